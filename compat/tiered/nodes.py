@@ -2,6 +2,8 @@
 
 import http.client
 import json
+import subprocess
+import time
 from collections.abc import Iterable, Mapping
 from contextlib import closing
 from functools import cached_property
@@ -13,7 +15,8 @@ from confluent_kafka.cimpl import NewTopic
 
 from harness.bucket import SHORT_INTERVALS, Bucket
 from harness.cluster import Cluster
-from harness.command import Zoolog
+from harness.command import Zoolog, environment
+from harness.paths import server_binary
 from harness.waiting import wait_until
 from security.rolling import AUTHORIZER, plain
 
@@ -108,6 +111,13 @@ class TieredCluster(Cluster):
         """Waits until the records before `offset` have left the disks of these nodes, or of all."""
         wait_until(lambda: min(map(self.local_start, numbers or self.ids)) >= offset, WAIT, f"a local log start of {offset}")
 
+    @staticmethod
+    def now() -> int:
+        """A time in milliseconds that is after all earlier events and before all later ones."""
+        start = time.time()
+        wait_until(lambda: time.time() > start + 0.004, WAIT)
+        return int(start * 1000) + 2
+
     def log(self, number: int = 1) -> str:
         """Everything that a node has logged."""
         return str((self.nodes[number].folder / "stderr.txt").read_text())
@@ -126,6 +136,17 @@ class TieredCluster(Cluster):
         """Logs in and calls the console's API."""
         login = json.loads(self.http("/console/api/login", {"name": user, "password": f"{user}-secret"}, number))
         return json.loads(self.http(f"/console/api/{call}", body, number, login["token"], status))
+
+
+def wait_problem(cluster: TieredCluster, text: str) -> None:
+    """Waits until `zoolog status` fails and prints a text."""
+
+    def is_shown() -> bool:
+        variables = environment(cluster.zoolog.variables)
+        done = subprocess.run([server_binary(), "status"], env=variables, capture_output=True, timeout=WAIT, check=False)
+        return done.returncode == 1 and text in (done.stdout + done.stderr).decode()
+
+    wait_until(is_shown, WAIT, f"the problem: {text}", every=0.1)
 
 
 def read(consumer: Consumer) -> list[int]:

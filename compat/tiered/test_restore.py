@@ -258,6 +258,67 @@ def test_an_earlier_tree_adopts_newer_segments_and_skips_deleted_ones(bucket: Bu
             cluster.zoolog("topic", "set", TOPIC, "--replication-factor", 2, "--wait")
 
 
+def test_an_import_at_a_time_undoes_a_deletion_with_its_groups_and_schemas(bucket: Bucket) -> None:
+    cluster = TieredCluster(bucket, 1, SETTINGS | {"remote.log.delete.delay.ms": 3_600_000})
+    registry = cluster.nodes[1].settings["schema.registry.listeners"] = f"http://127.0.0.1:{ports.block(1)}"
+    properties = cluster.folder / "registry.properties"
+    properties.write_text("basic.auth.user.info=admin:admin-secret")
+    schemas = Zoolog(ZOOLOG_SCHEMA_REGISTRY=registry, ZOOLOG_COMMAND_CONFIG=str(properties))
+
+    def add_schema(subject: str, text: bytes) -> int:
+        schemas("schema", "add", subject, "-", "--type=avro", stdin=text)
+        return schemas.json("schema", "show", subject)["id"]
+
+    def commit(offset: int) -> None:
+        with closing(cluster.consumer()) as consumer:
+            consumer.commit(offsets=[TopicPartition(TOPIC, 0, offset)], asynchronous=False)
+
+    with cluster:
+        fill(cluster, range(25))
+        earlier = add_schema("earlier", b'"long"')
+        commit(15)
+        at = cluster.now()
+        commit(18)
+        later = add_schema("later", b'"string"')
+        schemas("schema", "delete", "earlier", "--yes")
+        cluster.zoolog("topic", "delete", TOPIC, "--yes")
+        wait_until(lambda: committed(cluster, TOPIC)[0] < 0, WAIT, every=0.1)
+        wait_backup(cluster)
+        # The restart begins a new chain of backups.
+        cluster.nodes[1].restart()
+        wait_backup(cluster)
+        destroy(cluster)
+        assert "1 later schema version" in restore(cluster.nodes[1], "--take-over", f"--at={at}")
+        cluster.start()
+        assert read(cluster.consumer()) == list(range(20))
+        assert committed(cluster, TOPIC) == [15]
+        assert schemas.json("schema", "show", "earlier")["id"] == earlier
+        assert "later" not in schemas("schema", "list")
+        assert add_schema("new", b'"int"') > later
+
+
+def test_uploads_after_a_later_change_of_tiering_are_restored_or_listed(bucket: Bucket) -> None:
+    local = {"internal.segment.bytes": TIERED["internal.segment.bytes"]}
+    with TieredCluster(bucket, 1, SETTINGS) as cluster:
+        cluster.create(local)
+        cluster.create(local | {"remote.log.delete.on.disable": "true"}, topic="disabled")
+        at = cluster.now()
+        cluster.create({}, topic="empty")
+        for topic in TOPIC, "disabled":
+            cluster.zoolog("topic", "set", topic, "remote.storage.enable=true")
+            cluster.produce(range(25), cluster.producer(SINGLE), topic)
+            wait_uploads(cluster, 20, topic)
+        wait_backup(cluster)
+        destroy(cluster)
+        report = restore(cluster.nodes[1], "--take-over", f"--at={at}")
+        assert "events-0: 20 records (offsets 0 to 19) in 2 segments, 2 of them newer than the tree" in report
+        assert re.search(r"disabled-0: uploads are not restored .* remain in topics/.*offsets 0 to 19", report)
+        assert re.search(r"empty-0: no records, .* the restored tree does not have this partition", report)
+        cluster.start()
+        assert read(cluster.consumer()) == list(range(20))
+        assert cluster.zoolog("read", "disabled") == ""
+
+
 def share(cluster: TieredCluster, last: int) -> list[int]:
     """Accepts records in a share group up to an offset, and returns their offsets."""
     offsets: list[int] = []
@@ -338,6 +399,11 @@ def test_backups_follow_changes_survive_an_outage_and_are_pruned(bucket: Bucket)
     with TieredCluster(bucket, 1, settings) as cluster:
         node = cluster.nodes[1]
         fill(cluster, range(15))
+        # The last change of the tree is followed by a mark, and then an idle cluster writes only its heartbeat.
+        for _ in range(2):
+            heartbeat = "heartbeat" in bucket.objects() and bucket.read("heartbeat")
+            wait_until(lambda seen=heartbeat: "heartbeat" in bucket.objects() and bucket.read("heartbeat") != seen, WAIT)
+        wait_backup(cluster)
         objects = bucket.objects()
         wait_backup(cluster)
         assert bucket.objects() == objects

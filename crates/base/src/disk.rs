@@ -132,6 +132,11 @@ pub trait Disk: Send + Sync {
     fn exists(&self, path: &Path) -> bool;
     /// The time of last modification in milliseconds since the Unix epoch.
     fn modified_ms(&self, path: &Path) -> io::Result<i64>;
+    /// Identifies a file or directory on its file system. A rename keeps the value, and a copy gets another. None if
+    /// the path does not exist or this disk has no such identity.
+    fn file_id(&self, _path: &Path) -> Option<String> {
+        None
+    }
     /// Takes an exclusive lock on a file, creating it if needed. `WouldBlock` means that another process holds it.
     /// The lock lasts as long as the returned value, and no longer than the process.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>>;
@@ -379,6 +384,14 @@ impl Disk for SystemDisk {
 
     fn exists(&self, path: &Path) -> bool {
         path.exists()
+    }
+
+    fn file_id(&self, path: &Path) -> Option<String> {
+        // The device number can change at a reboot. The creation time distinguishes equal inodes of two file systems.
+        let metadata = fs::metadata(path).ok()?;
+        let created = metadata.created().ok().and_then(|it| it.duration_since(std::time::UNIX_EPOCH).ok());
+        let inode = std::os::unix::fs::MetadataExt::ino(&metadata);
+        Some(format!("{inode}-{}", created.unwrap_or_default().as_nanos()))
     }
 
     fn modified_ms(&self, path: &Path) -> io::Result<i64> {

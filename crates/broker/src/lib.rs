@@ -41,6 +41,8 @@ pub use requests::{
 };
 pub use source::Source;
 pub use tiering::backup::BackupMetrics;
-pub use tiering::{BucketStatus, OperationMetrics, RemoteLogStatus, RemoteMetrics, Tiering};
+pub use tiering::{
+    BucketStatus, OperationMetrics, RemoteLogStatus, RemoteMetrics, TakeOver, TakeOverReport, Tiering,
+};
 pub use traffic::{PartitionMetrics, TrafficMetrics};
 pub use waiters::{Waiter, Waiters};

@@ -8,6 +8,7 @@
 mod acl;
 mod arguments;
 mod balance;
+mod bucket;
 mod completions;
 mod config;
 mod consume;

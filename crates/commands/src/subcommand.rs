@@ -80,6 +80,8 @@ pub(crate) enum Known {
     Lock(WithTarget<lock::Lock>),
     /// Saves and restores all znodes of a running cluster
     Snapshot(WithTarget<snapshot::Snapshots>),
+    /// Takes over the bucket of tiered storage and backups
+    Bucket(WithTarget<crate::bucket::Bucket>),
     /// Collects the state of a cluster for a bug report
     Debug(WithTarget<debug::Diagnostics>),
     /// Saves connection flags under a name
@@ -144,6 +146,7 @@ impl ClientCommand {
             Known::Quota(it) => it.common(),
             Known::Lock(it) => it.common(),
             Known::Snapshot(it) => it.common(),
+            Known::Bucket(it) => it.common(),
             Known::Debug(it) => it.common(),
             Known::Profile(it) => (None, it.output, it.template.as_ref()),
             Known::Shell(target) => (Some(target), Format::Table, None),
@@ -205,6 +208,7 @@ impl ClientCommand {
             Known::User(it) => it.what.run(context, out).await,
             Known::Quota(it) => it.what.run(context, out).await,
             Known::Snapshot(it) => it.what.run(context, out).await,
+            Known::Bucket(it) => it.what.run(context, out).await,
             Known::Debug(it) => it.what.run(context, out).await,
             Known::Lock(it) => it.what.run(context).await,
             Known::Profile(it) => it.what.run(it.target, out),

@@ -10,6 +10,7 @@ use crate::scan::Step;
 use crate::segment::{FileKind, Segment};
 use base::Disk;
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::Path;
 
 /// The largest producer snapshot that is read: over 6 million producers.
@@ -31,10 +32,24 @@ pub(crate) fn replay(
     from: i64,
     producers: &mut Producers,
     high_watermark: i64,
+    visit: impl FnMut(Aborted),
+) -> Result<(), LogError> {
+    replay_range(segment, from..i64::MAX, producers, high_watermark, visit)
+}
+
+/// Like [`replay`], but ends before the first batch that is not entirely below the end of the range.
+pub(crate) fn replay_range(
+    segment: &Segment,
+    Range { start: from, end }: Range<i64>,
+    producers: &mut Producers,
+    high_watermark: i64,
     mut visit: impl FnMut(Aborted),
 ) -> Result<(), LogError> {
     let mut scan = segment.headers_from(from.max(segment.base_offset))?;
     while let Step::Found(found) = scan.step().map_err(|error| segment.io("reading", error))? {
+        if found.header.last_offset() >= end {
+            break;
+        }
         if found.header.last_offset() < from || !found.header.has_producer_id() {
             continue;
         }

@@ -7,11 +7,12 @@ use crate::partition_log::Log;
 use crate::producer::{ProducerEntry, Producers};
 use crate::producer_snapshot;
 use crate::read::ReadLimits;
-use crate::replay::{read_snapshot, replay};
+use crate::replay::{read_snapshot, replay_range};
 use crate::segment::FileKind;
 use base::reserve::Priority;
 use bytes::Bytes;
 use std::collections::HashMap;
+use std::ops::Range;
 
 /// The producers of a partition as of an offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,6 +27,18 @@ impl ProducerSnapshot {
     /// Parses the content of a `.snapshot` file.
     pub fn decode(bytes: &[u8]) -> Result<ProducerSnapshot, String> {
         producer_snapshot::decode(bytes).map(|entries| ProducerSnapshot(entries.into_iter().collect()))
+    }
+
+    /// The producers after those of `batches` whose last offset is in `offsets`.
+    pub fn after(self, batches: Bytes, offsets: &Range<i64>) -> ProducerSnapshot {
+        let mut producers = Producers::default();
+        self.0.into_iter().for_each(|(id, entry)| producers.restore(id, entry));
+        for batch in Batch::iter(batches).map_while(Result::ok) {
+            if offsets.contains(&batch.header().last_offset()) {
+                producers.apply(&batch);
+            }
+        }
+        ProducerSnapshot(producers.entries().clone())
     }
 }
 
@@ -114,20 +127,67 @@ impl Log {
         Ok(bytes)
     }
 
-    /// The producers as of `offset`, which is the base offset of a segment.
+    /// The producers as of `offset`, which is between two batches. If this needs the first segment's snapshot and that
+    /// is corrupt, the file is removed; see [`Log::missing_first_snapshot`].
     pub fn producers_at(&self, offset: i64) -> Result<ProducerSnapshot, LogError> {
         let mut segments = self.segments_from(0);
         segments.retain(|segment| segment.base_offset <= offset);
         let mut bases = segments.iter().rev().map(|segment| segment.base_offset);
         let snapshot =
             bases.find_map(|base| Some((base, read_snapshot(&*self.world.disk, &self.dir, base).ok()?)));
+        if snapshot.is_none()
+            && let Some(first) = segments.first().map(|segment| segment.base_offset)
+        {
+            let mut writer = self.writer.lock();
+            self.check_open()?;
+            if read_snapshot(&*self.world.disk, &self.dir, first).is_err() && writer.snapshots.remove(&first)
+            {
+                let path = FileKind::Producers.path(&self.dir, first);
+                tracing::warn!(file = %path.display(), "removing a corrupt producer snapshot");
+                self.remove_file(&path)?;
+            }
+        }
         let (from, entries) = snapshot.unwrap_or_default();
         let mut producers = Producers::default();
         entries.into_iter().for_each(|(id, entry)| producers.restore(id, entry));
         for segment in segments.iter().filter(|segment| (from..offset).contains(&segment.base_offset)) {
-            replay(segment, from, &mut producers, i64::MAX, |_| ())?;
+            replay_range(segment, from..offset, &mut producers, i64::MAX, |_| ())?;
         }
         Ok(ProducerSnapshot(producers.entries().clone()))
+    }
+
+    /// The log start offset, if there is no producer snapshot at it. The log may then not know the producers whose
+    /// records are all below that offset, and its later snapshots may lack them too.
+    pub fn missing_first_snapshot(&self) -> Option<i64> {
+        let writer = self.writer.lock();
+        let start = self.log_start_offset();
+        (start > 0 && !writer.snapshots.contains(&start) && self.segments.read().contains_key(&start))
+            .then_some(start)
+    }
+
+    /// Writes the snapshot that [`Log::missing_first_snapshot`] has named, and derives the producers from it again. It
+    /// does nothing if the log start offset has changed.
+    pub fn restore_first_snapshot(&self, offset: i64, producers: &ProducerSnapshot) -> Result<(), LogError> {
+        let mut writer = self.writer.lock();
+        let _flushing = self.flushing.lock();
+        self.check_open()?;
+        if self.log_start_offset() != offset || writer.snapshots.contains(&offset) {
+            return Ok(());
+        }
+        let (path, content) = (FileKind::Producers.path(&self.dir, offset), producers.encode());
+        let _admission = self.admit(Priority::High, content.len() as u64)?;
+        let mut restore = || {
+            // The incomplete snapshots are removed first, because the new file makes the log appear complete.
+            for later in writer.snapshots.split_off(&offset) {
+                self.remove_file(&FileKind::Producers.path(&self.dir, later))?;
+            }
+            self.sync_dir()?;
+            let written = self.world.disk.write_file_atomic(&path, &content);
+            written.map_err(|error| LogError::io("writing", &path, error))?;
+            writer.snapshots.insert(offset);
+            self.load_producers(&mut writer)
+        };
+        restore().map_err(|error| self.fail_unless_out_of_space(error))
     }
 
     /// Applies `local.retention.*` to the segments that end at or below `uploaded_end`. On a full disk the oldest of
@@ -176,6 +236,7 @@ impl Log {
     fn secure_snapshot(&self, offset: i64, truncations: u64) -> Result<(), LogError> {
         if read_snapshot(&*self.world.disk, &self.dir, offset).is_err()
             && let Ok(producers) = self.producers_at(offset)
+            && self.missing_first_snapshot().is_none()
         {
             let (mut writer, path) = (self.writer.lock(), FileKind::Producers.path(&self.dir, offset));
             self.check_open()?;

@@ -364,7 +364,8 @@ impl Node {
         self.kafka.load_dynamic_tls(&controller).await;
         self.inherit(&controller).await?;
         self.find_level(&controller).await?;
-        let tiering = Tiering::new(self.world.clone(), self.store.clone(), controller.clone());
+        let tiering =
+            Tiering::new(self.world.clone(), self.store.clone(), controller.clone(), self.ensemble().clone());
         let starting = Broker::start(BrokerOptions {
             world: self.world.clone(),
             node_id: self.settings.ensemble.node_id,

@@ -2,7 +2,8 @@
 //!
 //! [`Bucket`] is the interface that the simulator replaces; `cloud` and `directory` implement it on the threads of `runner`,
 //! with the timeouts of `progress`, and `open` selects one. Everything else uses it through [`Store`]. `segment` names uploaded
-//! segments, `metadata` is their index, and `owner` ties a prefix to one cluster. [`backup`] has the objects of backups.
+//! segments, `metadata` is their index, `owner` ties a prefix to one cluster, and `mark` to one history of it.
+//! `tombstone` records deleted topics. [`backup`] has the objects of backups.
 //!
 //! Invariants: every object consists of record batches. No error contains a credential.
 pub mod backup;
@@ -10,6 +11,7 @@ mod bucket;
 mod cloud;
 mod directory;
 mod document;
+mod mark;
 mod metadata;
 mod open;
 mod owner;
@@ -19,9 +21,11 @@ mod segment;
 mod store;
 #[cfg(test)]
 mod tests;
+mod tombstone;
 
 pub use bucket::{Bucket, BucketFuture, ObjectInfo, Part, RemoteError};
 pub use document::{decode_document, encode_document};
+pub use mark::Mark;
 pub use metadata::{CHUNK_BYTES, Chunk, SegmentIndex, SegmentMetadata};
 pub use open::{open, open_for_restore};
 pub use owner::{Owner, RestorePosition};

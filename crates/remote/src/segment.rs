@@ -3,8 +3,7 @@
 //! Kafka's DumpLogSegments takes the base offset from the text before the first dot.
 //!
 //! Invariants: no name is used twice. The `.meta` object is written last, so it proves that the `.log` was complete.
-use crate::bucket::{ObjectInfo, RemoteError};
-use crate::store::Store;
+use crate::bucket::ObjectInfo;
 use log::id::format_id;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,6 +39,14 @@ impl PartitionId {
         format!("{}/{segment}.meta", self.prefix())
     }
 
+    /// The uploads of which a listing has both objects, ordered by ID.
+    pub fn complete_uploads(self, objects: &[ObjectInfo]) -> Vec<SegmentId> {
+        let mut seen = BTreeSet::new();
+        let ids = objects.iter().filter_map(|object| self.segment_of(&object.key));
+        let complete: BTreeSet<SegmentId> = ids.filter(|id| !seen.insert(*id)).collect();
+        complete.into_iter().collect()
+    }
+
     /// The segment that an object belongs to; none for any other object.
     pub fn segment_of(self, key: &str) -> Option<SegmentId> {
         let name = key.strip_prefix(&self.prefix())?.strip_prefix('/')?;
@@ -54,9 +61,9 @@ pub struct SegmentId {
     pub base_offset: i64,
     /// The offset after the segment.
     pub end_offset: i64,
-    /// The epoch of the leader that uploaded it.
+    /// The leader epoch of the upload. A segment that fills a gap has that of the next segment.
     pub leader_epoch: i32,
-    /// The partition's generation in the high 32 bits, and a random number in the low ones.
+    /// From the high bits down: 16 for the bucket's history, 16 for the partition's generation, and 32 random ones.
     pub nonce: u64,
 }
 
@@ -67,14 +74,24 @@ impl std::fmt::Display for SegmentId {
 }
 
 impl SegmentId {
+    /// The highest generation that a name can hold.
+    pub const GENERATION_MAX: u32 = 0xffff;
+
     /// The nonce of a new upload.
-    pub fn nonce_for(generation: u32, random: u64) -> u64 {
-        (u64::from(generation) << 32) | (random >> 32)
+    pub fn nonce_for(history: u16, generation: u32, random: u64) -> u64 {
+        (u64::from(history) << 48)
+            | (u64::from(generation & SegmentId::GENERATION_MAX) << 32)
+            | (random >> 32)
+    }
+
+    /// The [`crate::Mark::history`] in which the upload began.
+    pub fn history(self) -> u16 {
+        (self.nonce >> 48) as u16
     }
 
     /// How often tiering had been disabled for the partition when the upload began.
     pub fn generation(self) -> u32 {
-        (self.nonce >> 32) as u32
+        (self.nonce >> 32) as u32 & SegmentId::GENERATION_MAX
     }
 
     /// Parses what `Display` writes.
@@ -95,7 +112,7 @@ impl SegmentId {
 pub struct RemoteSegment {
     /// Its name and offsets.
     pub id: SegmentId,
-    /// The size of the `.log` object.
+    /// The size of the `.log` object. It is 0 if the segment stands for records that are lost.
     pub bytes: u64,
     /// The largest timestamp of a record, or -1.
     pub max_timestamp: i64,
@@ -103,39 +120,19 @@ pub struct RemoteSegment {
     pub retention_timestamp: i64,
     /// The leader epochs of its records, each with its first offset in the segment.
     pub epochs: Vec<(i32, i64)>,
+    /// How many of its offsets have no record, because the topic was compacted earlier.
+    #[serde(default)]
+    pub compacted: u64,
 }
 
-impl Store {
-    /// Reconstructs from the bucket alone the newest contiguous run of a partition's segments that end after `offset`,
-    /// oldest first. It may begin after `offset`.
-    pub async fn segments_after(
-        &self,
-        partition: PartitionId,
-        generation: u32,
-        offset: i64,
-    ) -> Result<Vec<SegmentId>, RemoteError> {
-        Ok(newest_run(partition, &self.list(&partition.prefix()).await?, generation, offset))
-    }
-}
-
-/// [`Store::segments_after`] for a given listing.
+/// The newest contiguous run of `uploads` that end after `offset`, oldest first. It may begin after `offset`. The
+/// uploads must be of one history.
 ///
 /// Each upload begins at the committed end. So of two uploads of the same offsets, only that of the later leader can
 /// have been committed.
-pub fn newest_run(
-    partition: PartitionId,
-    objects: &[ObjectInfo],
-    generation: u32,
-    offset: i64,
-) -> Vec<SegmentId> {
-    let (mut seen, mut by_end) = (BTreeSet::new(), BTreeMap::new());
-    for id in objects.iter().filter_map(|object| partition.segment_of(&object.key)) {
-        let has_both_objects = !seen.insert(id);
-        // Disabling tiering deleted the records of earlier generations.
-        if has_both_objects && id.generation() >= generation {
-            by_end.insert((id.end_offset, id.leader_epoch), id);
-        }
-    }
+pub fn newest_run(uploads: impl IntoIterator<Item = SegmentId>, offset: i64) -> Vec<SegmentId> {
+    let by_end: BTreeMap<_, _> =
+        uploads.into_iter().map(|id| ((id.end_offset, id.leader_epoch), id)).collect();
     let last = by_end.values().max_by_key(|id| (id.leader_epoch, id.end_offset)).copied();
     let previous = |id: &SegmentId| {
         by_end.range((id.base_offset, 0)..=(id.base_offset, id.leader_epoch)).next_back().map(|(_, id)| *id)
@@ -165,23 +162,18 @@ mod tests {
         let keys =
             keys.chain([partition.log_key(id(25, 30, 2)), format!("{}/notes.log", partition.prefix())]);
         let objects: Vec<_> = keys.map(|key| ObjectInfo { key, bytes: 1, modified_ms: 0 }).collect();
-        assert_eq!(newest_run(partition, &objects, 0, 0), committed);
-        assert_eq!(newest_run(partition, &objects, 0, 10), committed[1..]);
-        assert_eq!(newest_run(partition, &objects, 0, 25), []);
+        let run = |offset| newest_run(partition.complete_uploads(&objects), offset);
+        assert_eq!(run(0), committed);
+        assert_eq!(run(10), committed[1..]);
+        assert_eq!(run(25), []);
     }
 
     #[test]
-    fn uploads_from_before_tiering_was_disabled_are_not_adopted() {
-        let partition = PartitionId { topic_id: Uuid::from_u128(7), index: 1 };
-        let ids = [(0, 10, 0), (10, 20, 1)].map(|(base_offset, end_offset, generation)| SegmentId {
-            base_offset,
-            end_offset,
-            leader_epoch: 0,
-            nonce: SegmentId::nonce_for(generation, 9),
-        });
-        let keys = ids.into_iter().flat_map(|id| [partition.log_key(id), partition.metadata_key(id)]);
-        let objects: Vec<_> = keys.map(|key| ObjectInfo { key, bytes: 1, modified_ms: 0 }).collect();
-        assert_eq!(newest_run(partition, &objects, 0, 0), ids);
-        assert_eq!(newest_run(partition, &objects, 1, 0), ids[1..]);
+    fn a_name_has_its_history_and_generation_and_older_names_are_of_the_first_history() {
+        let old = SegmentId::parse("00000000000000000000.10-0-00000003ffffffff").unwrap();
+        assert_eq!((old.history(), old.generation()), (0, 3));
+        let new = SegmentId { nonce: SegmentId::nonce_for(2, 3, u64::MAX), ..old };
+        assert_eq!(new.to_string(), "00000000000000000000.10-0-00020003ffffffff");
+        assert_eq!((new.history(), new.generation()), (2, 3));
     }
 }

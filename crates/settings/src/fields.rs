@@ -31,6 +31,7 @@ settings! {
     /// Tiered storage. The credentials are left out, so that they cannot be printed by accident.
     RemoteSettings {
         url: Option<String> = "remote.log.storage.url",
+        is_read_only: bool = "remote.log.storage.read.only",
         s3_endpoint: Option<String> = "remote.log.storage.s3.endpoint",
         s3_region: Option<String> = "remote.log.storage.s3.region",
         s3_instance_credentials: bool = "remote.log.storage.s3.instance.credentials.enable",

@@ -34,6 +34,12 @@ fn a_power_outage_leaves_no_gap_in_a_tiered_log() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
+#[test]
+fn copies_and_older_states_never_mix_histories_in_the_bucket() {
+    let output = nodes(&["--scenario", "bucket-history", "--seed", "0", "--seeds", "3"]);
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+}
+
 /// The first line that differs.
 fn difference(first: &[u8], second: &[u8]) -> String {
     let (first, second) = (String::from_utf8_lossy(first), String::from_utf8_lossy(second));

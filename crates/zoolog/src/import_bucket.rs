@@ -21,7 +21,7 @@ pub(crate) struct BucketOptions {
     #[arg(long, group = "bucket_mode")]
     take_over: bool,
 
-    /// With --from-bucket: restores the tree as of a time, such as 2026-03-01T08:30Z or -2h
+    /// With --from-bucket: restores the tree, groups and schemas as of a time, such as 2026-03-01T08:30Z or -2h
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time)]
     at: Option<i64>,
 
@@ -63,6 +63,9 @@ pub(crate) async fn run(
             );
         }
     };
+    if options.take_over && settings.broker.remote.is_read_only {
+        return Err("--take-over writes to the bucket, but remote.log.storage.read.only is true".into());
+    }
     let restore = BucketRestore { world, store: &store, broker: &settings.broker, until_ms: options.at };
     if options.take_over {
         print!("{}", restore.take_over(&node::folders_of(&settings), options.allow_missing).await?);

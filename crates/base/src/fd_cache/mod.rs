@@ -68,6 +68,10 @@ impl Disk for FdCacheDisk {
         SystemDisk.exists(path)
     }
 
+    fn file_id(&self, path: &Path) -> Option<String> {
+        SystemDisk.file_id(path)
+    }
+
     fn modified_ms(&self, path: &Path) -> io::Result<i64> {
         SystemDisk.modified_ms(path)
     }

@@ -149,7 +149,7 @@ pub(crate) struct Leadership {
     pub(crate) since_epoch: i32,
     /// Where this leader's epoch began.
     pub(crate) epoch_start: i64,
-    /// Whether this leader lacks records that are in the bucket, and must not serve yet.
+    /// Whether this leader lacks records or producers that are in the bucket, and must not serve yet.
     pub(crate) awaits_restart: bool,
     pub(crate) terms: ReplicaSettings,
     pub(crate) followers: BTreeMap<i32, FollowerState>,

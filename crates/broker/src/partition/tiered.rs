@@ -11,6 +11,7 @@ use kafka_wire::Records;
 use log::epochs::LeaderEpochs;
 use log::{LogError, ProducerSnapshot, ReadLimits};
 use remote::{PartitionId, SegmentId};
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -90,8 +91,47 @@ impl Partition {
         let remote = tier.log.load_full();
         self.follow_remote_start(&remote)?;
         // A follower of an older version can copy only local records.
-        let keeps_all = self.view().level < ClusterLevel::TIERED_STORAGE || self.diverges_from(&remote);
-        self.log.enforce_local_retention(if keeps_all { 0 } else { remote.end_offset() })
+        let keeps_all = self.view().level < ClusterLevel::TIERED_STORAGE
+            || self.diverges_from(&remote)
+            || tier.service.distrusts_bucket()
+            || self.missing_producers().is_some();
+        let gap = remote.gaps().find(|gap| gap.end > self.log.log_start_offset());
+        self.log.enforce_local_retention(if keeps_all {
+            0
+        } else {
+            gap.map_or(remote.end_offset(), |it| it.start)
+        })
+    }
+
+    /// The local log start offset, if the producer snapshot there is missing and the bucket has the records before it.
+    pub(crate) fn missing_producers(&self) -> Option<i64> {
+        let (remote, last) = (self.tier()?.log.load(), self.log.log_start_offset() - 1);
+        let segment = remote.segments_after(last).first()?;
+        let is_readable = segment.id.base_offset <= last && remote.state.offsets?.start <= last;
+        is_readable.then(|| self.log.missing_first_snapshot()).flatten().filter(|offset| *offset == last + 1)
+    }
+
+    /// Whether this log is intact, is of the same history as the uploaded records, and reaches `end`.
+    pub(crate) fn continues(&self, remote: &RemoteLog, end: i64) -> bool {
+        self.log.log_end_offset() >= end && !self.is_corrupt() && !self.diverges_from(remote)
+    }
+
+    /// The local offsets that each follower last reported to this leader; they start at -1 if it has not.
+    pub(crate) fn follower_offsets(&self) -> Vec<(i32, Range<i64>)> {
+        self.leadership
+            .read()
+            .followers
+            .iter()
+            .map(|(id, state)| (*id, state.log_start..state.log_end))
+            .collect()
+    }
+
+    /// Lets a leader serve that has waited for its producers.
+    pub(crate) fn resume_leading(&self, leader_epoch: i32) {
+        let mut leadership = self.leadership.write();
+        leadership.awaits_restart &= leadership.role.leader_epoch != leader_epoch;
+        drop(leadership);
+        self.tell_everybody();
     }
 
     /// Whether the last offset that both tiers have is from different leaders.
@@ -185,7 +225,17 @@ impl Partition {
             return self.propose();
         }
         let Some(tier) = self.tier().filter(|_| position < leader_start) else { return };
-        if let Some(segment) = tier.log.load().segments_after(leader_start - 1).first() {
+        let (remote, start) = (tier.log.load(), self.log.log_start_offset());
+        // The restart would discard records that this replica may yet be asked to upload.
+        let is_needed = |gap: Range<i64>| {
+            start < gap.end
+                && gap.end <= self.log.last_stable_offset().min(self.log.high_watermark())
+                && self.continues(&remote, gap.end)
+        };
+        if !tier.service.is_read_only() && remote.gaps().any(is_needed) {
+            return;
+        }
+        if let Some(segment) = remote.segments_after(leader_start - 1).first() {
             tier.bootstrap_follower(Restart {
                 leader_epoch,
                 position,
@@ -217,6 +267,10 @@ impl Partition {
             self.log.advance_high_watermark(remote.state.offsets.map_or(0, |offsets| offsets.start));
             if let Err(error) = self.follow_remote_start(&remote) {
                 tracing::warn!(partition = %self, %error, "cannot apply the log start offset");
+            }
+            if self.missing_producers().is_some() {
+                leadership.awaits_restart = true;
+                tier.restore_leader_producers(leadership.role.leader_epoch);
             }
         }
     }

@@ -150,7 +150,7 @@ impl Tiering {
 
     /// Checks the bucket also on a node that has nothing to upload yet, before it is given tiered replicas.
     pub(super) async fn run_probes(&self) {
-        while self.store.is_configured() {
+        while self.store.is_configured() && !self.is_read_only() {
             let result = if self.has_tiered_topics() { self.owned_store().await.map(drop) } else { Ok(()) };
             match result.map_err(|error| Failure::of(&error, self.now_ms())) {
                 Ok(()) => self.health.lock().probe_error = None,

@@ -1,11 +1,14 @@
 //! Tiered storage (KIP-405): older segments of a partition are in a bucket, and znodes list them.
 //!
 //! A leader runs `upload` and `retention`. Every replica serves `reading` through `cache` and `loading`, and `bootstrap` restarts one
-//! that lacks uploaded records. The controller's node runs `deletion`. `partition/tiered.rs` joins the two tiers.
-//! `backup` copies the tree, groups and schemas to the same bucket. `health` reports the failures of all of them.
+//! that lacks uploaded records. `backfill` closes gaps between the tiers, and `producers` replaces a lost producer snapshot.
+//! The controller's node runs `deletion` and `sweep`. `partition/tiered.rs` joins the two tiers. `backup` copies the tree,
+//! groups and schemas to the same bucket. Every write needs the permission of `ownership`, which `take_over` regains.
+//! `health` reports the failures of all of them.
 //!
 //! Invariants: a segment leaves the disk only after the view shows that its offsets are uploaded or deleted. No lock is
 //! held while waiting for the bucket. A failing bucket never causes OFFSET_OUT_OF_RANGE.
+mod backfill;
 pub(crate) mod backup;
 mod bootstrap;
 mod cache;
@@ -13,13 +16,18 @@ mod deletion;
 mod health;
 mod loading;
 mod metrics;
+mod ownership;
+mod producers;
 mod reading;
 mod retention;
+mod sweep;
+mod take_over;
 mod upload;
 
 pub use health::BucketStatus;
 pub use metrics::{OperationMetrics, RemoteLogStatus, RemoteMetrics};
 pub(crate) use retention::delete_records;
+pub use take_over::{TakeOver, TakeOverReport};
 
 use crate::partition::Partition;
 use crate::partitions::{Partitions, millis};
@@ -32,8 +40,10 @@ use controller::config::RemoteSettings;
 use controller::tiering::znodes::PartitionZnode;
 use controller::tiering::{LeaderFence, RemoteLog, TieringError};
 use controller::{ClusterView, Controller};
+use ensemble::Ensemble;
 use health::{Failure, Health};
 use metrics::{Counters, UploadLag};
+use ownership::OwnershipState;
 use reading::LoadedChunk;
 use remote::{SegmentIndex, Store};
 use std::collections::BTreeMap;
@@ -58,13 +68,14 @@ pub struct Tiering {
     world: World,
     store: Store,
     controller: Controller,
+    ensemble: Ensemble,
     indexes: Cache<SegmentIndex>,
     chunks: Cache<LoadedChunk>,
     searches: Semaphore,
     bootstraps: Semaphore,
     copy_throttle: Throttle,
     fetch_throttle: Throttle,
-    owner_valid_until_ms: tokio::sync::Mutex<u64>,
+    ownership: OwnershipState,
     next_warning_ms: Mutex<BTreeMap<&'static str, u64>>,
     deletions: Counters,
     health: Mutex<Health>,
@@ -72,7 +83,7 @@ pub struct Tiering {
 
 /// The state of a replica that is or was tiered.
 pub(crate) struct Tier {
-    service: Arc<Tiering>,
+    pub(crate) service: Arc<Tiering>,
     partition: Weak<Partition>,
     pub(crate) log: ArcSwap<RemoteLog>,
     /// The first readable offset in the bucket, or `i64::MAX`.
@@ -82,6 +93,10 @@ pub(crate) struct Tier {
     fetches: Counters,
     bootstraps: Counters,
     lag: Mutex<UploadLag>,
+    /// The last leader epoch in which this replica tried to upload, and a zxid at which the tree had that epoch.
+    upload_epoch: Mutex<Option<(i32, i64)>>,
+    /// For the current gap, the offset below which each follower has declined to upload.
+    declined: Mutex<BTreeMap<i32, i64>>,
 }
 
 impl Tier {
@@ -96,49 +111,39 @@ impl Tier {
             fetches: Counters::default(),
             bootstraps: Counters::default(),
             lag: Mutex::default(),
+            upload_epoch: Mutex::default(),
+            declined: Mutex::default(),
         })
     }
 }
 
 impl Tiering {
     /// Does not contact the bucket.
-    pub fn new(world: World, store: Store, controller: Controller) -> Arc<Tiering> {
+    pub fn new(world: World, store: Store, controller: Controller, ensemble: Ensemble) -> Arc<Tiering> {
         let cache_bytes =
             usize::try_from(controller.view().broker_config.remote.cache_bytes).unwrap_or(usize::MAX);
         Arc::new(Tiering {
             world,
             store,
             controller,
+            ensemble,
             indexes: Cache::new((cache_bytes / 8).max(INDEX_CACHE_BYTES_MIN)),
             chunks: Cache::new(cache_bytes - cache_bytes / 8),
             searches: Semaphore::new(UNCACHED_READS_MAX),
             bootstraps: Semaphore::new(UNCACHED_READS_MAX),
             copy_throttle: Throttle::default(),
             fetch_throttle: Throttle::default(),
-            owner_valid_until_ms: tokio::sync::Mutex::new(0),
+            ownership: OwnershipState::default(),
             next_warning_ms: Mutex::default(),
             deletions: Counters::default(),
             health: Mutex::default(),
         })
     }
 
-    /// The bucket, for a write or a deletion. Call this again before each.
-    ///
-    /// # Errors
-    /// The prefix is not this cluster's, or that cannot be checked.
-    pub async fn owned_store(&self) -> Result<&Store, TieringError> {
-        let mut valid_until_ms = self.owner_valid_until_ms.lock().await;
-        if self.now_ms() >= *valid_until_ms {
-            self.controller.verify_bucket_owner(&self.store).await?;
-            *valid_until_ms = self.now_ms()
-                + remote::Owner::VALID_MS.min(self.setting(|it| it.task_interval_ms).unsigned_abs());
-        }
-        Ok(&self.store)
-    }
-
     /// Runs the background work until the future is dropped. Retention does not wait for the loops that use the bucket.
     pub(crate) async fn run(self: Arc<Tiering>, partitions: Arc<Partitions>) {
         tokio::join!(
+            self.run_ownership(),
             self.run_retention(&partitions),
             self.run_uploads(&partitions),
             self.run_deletion(),
@@ -211,7 +216,16 @@ impl Tiering {
 /// The fence for a write of this partition's leader.
 fn leader_fence(partition: &Partition) -> Result<LeaderFence, TieringError> {
     let leader_epoch = partition.check_leader(-1).map_err(|_| TieringError::Outdated)?;
-    Ok(LeaderFence { partition: partition.id(), leader_epoch })
+    Ok(LeaderFence { partition: partition.id(), leader_epoch, is_follower: false })
+}
+
+/// Fails if the replica no longer has the role of `fence`.
+fn check_fence(partition: &Partition, fence: LeaderFence) -> Result<(), TieringError> {
+    let holds = match fence.is_follower {
+        true => partition.upstream().is_some_and(|it| it.leader_epoch == fence.leader_epoch),
+        false => partition.check_leader(fence.leader_epoch).is_ok(),
+    };
+    holds.then_some(()).ok_or(TieringError::Outdated)
 }
 
 /// Waits until the partition has applied `written` or a later state.
@@ -222,7 +236,16 @@ async fn until_applied(
 ) -> Result<(), TieringError> {
     let rank =
         |state: PartitionZnode| (state.generation, state.offsets.map(|offsets| (offsets.end, offsets.start)));
-    let shows = |view: &Arc<ClusterView>| rank(view.remote.log(fence.partition).state) >= rank(written);
+    until_shown(partitions, fence, |log| rank(log.state) >= rank(written)).await
+}
+
+/// Waits until the partition has applied a remote log for which `is_shown` holds.
+async fn until_shown(
+    partitions: &Partitions,
+    fence: LeaderFence,
+    is_shown: impl Fn(&RemoteLog) -> bool,
+) -> Result<(), TieringError> {
+    let shows = |view: &Arc<ClusterView>| is_shown(&view.remote.log(fence.partition));
     let mut views = partitions.applied();
     let applied = tokio::time::timeout(Duration::from_millis(APPLY_TIMEOUT_MS), views.wait_for(shows)).await;
     applied.map(drop).map_err(|_| AdminError::RequestTimedOut(APPLY_TIMEOUT_MS).into())

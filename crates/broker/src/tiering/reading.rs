@@ -84,13 +84,13 @@ impl Tier {
             let segments = log.segments_after(*offset);
             let Some(segment) = segments.first().map(|it| it.id).filter(|it| it.base_offset <= *offset)
             else {
-                // A follower may not have seen the latest change yet.
-                if partition.is_leader() && *offset >= partition.log_start_offset() {
-                    let next = segments.first().map_or(local_start, |it| it.id.base_offset);
-                    let error = format!(
-                        "offsets {offset} to {next} are in neither tier; if this persists, delete the records before offset {next}"
-                    );
-                    self.service.warn("find records of", partition, &error);
+                // The leader closes the gap, unless it may not write.
+                if self.service.is_read_only()
+                    && partition.is_leader()
+                    && *offset >= partition.log_start_offset()
+                {
+                    *offset = segments.first().map_or(local_start, |it| it.id.base_offset.min(local_start));
+                    continue;
                 }
                 return Ok(None);
             };

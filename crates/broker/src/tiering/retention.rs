@@ -40,7 +40,7 @@ impl Tiering {
         partition: &Partition,
         tier: &Tier,
     ) -> Result<(), TieringError> {
-        let uploads = uploads(partition);
+        let uploads = uploads(partition) && !self.is_read_only();
         if !uploads {
             *tier.lag.lock() = UploadLag::default();
         }
@@ -50,8 +50,12 @@ impl Tiering {
         if !partition.is_tiered() {
             return Ok(());
         }
+        // AlterConfigs discards the segments itself. This handles a direct write to the configuration's znode.
         if !config.remote_storage_enable && config.remote_log_delete_on_disable {
-            let written = self.controller.discard_remote_log(fence).await?;
+            if remote.state.offsets.is_none() {
+                return Ok(());
+            }
+            let written = self.controller.discard_remote_log(fence, remote.state.generation).await?;
             tracing::info!(%partition, "tiered storage is disabled; deleting the remote segments");
             return until_applied(partitions, fence, written).await;
         }
@@ -134,7 +138,8 @@ pub(crate) async fn delete_records(
     let Some(tier) = partition.tier().filter(|_| offset > partition.log_start_offset()) else {
         return Ok(());
     };
-    let fence = controller::tiering::LeaderFence { partition: partition.id(), leader_epoch };
+    let fence =
+        controller::tiering::LeaderFence { partition: partition.id(), leader_epoch, is_follower: false };
     let raise = async {
         until_applied(
             partitions,

@@ -3,7 +3,8 @@
 //! Replicas roll at different offsets, so an upload runs from the committed end to the end of the leader's own segment.
 //!
 //! Invariant: only offsets below the last stable offset are uploaded, so the outcome of each transaction is known.
-use super::{Tier, Tiering, leader_fence, until_applied};
+use super::backfill::GapState;
+use super::{Tier, Tiering, check_fence, leader_fence, until_shown};
 use crate::partition::Partition;
 use crate::partitions::Partitions;
 use bytes::Bytes;
@@ -11,9 +12,10 @@ use controller::ClusterLevel;
 use controller::tiering::{LeaderFence, TieringError};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use log::{Batch, Log, SegmentInfo};
+use log::{Batch, Log};
 use remote::{CHUNK_BYTES, Chunk, RemoteSegment, SegmentId, SegmentIndex, SegmentMetadata};
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,6 +30,7 @@ struct Uploaded {
     chunks: Vec<Chunk>,
     /// Not taken from the checkpoint: one wrong offset in it would make every other replica seem to diverge.
     epochs: Vec<(i32, i64)>,
+    records: u64,
 }
 
 impl Uploaded {
@@ -38,7 +41,9 @@ impl Uploaded {
             if epoch >= 0 && self.epochs.last().is_none_or(|(last, _)| *last != epoch) {
                 self.epochs.push((epoch, offset));
             }
-            offset = batch.header().next_offset();
+            let (count, next_offset) = (i64::from(batch.header().record_count), batch.header().next_offset());
+            self.records += count.min(next_offset - offset).max(0).unsigned_abs();
+            offset = next_offset;
         }
     }
 }
@@ -58,8 +63,9 @@ impl Tiering {
                 biased;
                 () = &mut interval => {
                     interval.set(self.pause());
-                    let due = partitions.tiered().into_iter().filter(|(it, _)| uploads(it) && busy.insert(it.id()));
+                    let due = partitions.tiered().into_iter().filter(|(it, tier)| has_work(it, tier) && busy.insert(it.id()));
                     queue.extend(due);
+                    self.report_gaps(partitions);
                 }
                 Some((partition, again)) = running.next() => match again {
                     Some(tier) => queue.push_back((partition, tier)),
@@ -78,6 +84,8 @@ impl Tiering {
     ) -> (Arc<Partition>, Option<Arc<Tier>>) {
         let attempt = self.try_upload(partitions, &partition, &tier).await.transpose();
         tier.lag.lock().has_failed = !matches!(attempt, None | Some(Ok(_) | Err(TieringError::Outdated)));
+        // Waiting for a mark is no request.
+        let attempt = attempt.filter(|result| !matches!(result, Err(TieringError::Outdated)));
         let uploaded = attempt.and_then(|result| self.record(&tier.copies, "upload", &partition, result));
         if let Some(bytes) = uploaded {
             tier.copies.bytes.add(bytes);
@@ -93,11 +101,22 @@ impl Tiering {
         partition: &Partition,
         tier: &Tier,
     ) -> Result<Option<u64>, TieringError> {
-        if !uploads(partition) || partition.view().level < ClusterLevel::TIERED_STORAGE {
+        if partition.view().level < ClusterLevel::TIERED_STORAGE {
             return Ok(None);
         }
+        self.restore_producers(partition, tier).await?;
+        if !partition.is_leader() {
+            return self.backfill(partitions, partition, tier).await;
+        }
         let fence = leader_fence(partition)?;
-        self.adopt(partitions, partition, tier, fence).await?;
+        match self.close_gap(partitions, partition, tier, fence).await? {
+            GapState::Reduced(bytes) => return Ok(Some(bytes)),
+            GapState::BlocksUploads => return Ok(None),
+            GapState::AllowsUploads => {}
+        }
+        if !uploads(partition) || self.is_read_only() {
+            return Ok(None);
+        }
         let remote = tier.log.load_full();
         let base_offset = remote.end_offset().max(partition.log().log_start_offset());
         let next =
@@ -107,24 +126,89 @@ impl Tiering {
         else {
             return Ok(None);
         };
-        let id = SegmentId {
-            base_offset,
-            end_offset: next.end_offset,
-            leader_epoch: fence.leader_epoch,
-            nonce: SegmentId::nonce_for(remote.state.generation, self.world.random.u64()),
-        };
-        let uploaded = self.upload_batches(partition, id).await?;
-        let metadata = self.with_log(partition, move |log| describe(log, id, next, uploaded)).await?;
-        // A log that was truncated meanwhile may have given other records, and a restore trusts any complete upload.
-        partition.check_leader(fence.leader_epoch).map_err(|_| TieringError::Outdated)?;
-        self.owned_store().await?.put_metadata(fence.partition, &metadata).await?;
-        let written = self.controller.commit_remote_segment(fence, remote.state, &metadata.segment).await?;
-        until_applied(partitions, fence, written).await?;
-        tracing::debug!(%partition, segment = %id, "uploaded a segment");
-        Ok(Some(metadata.segment.bytes))
+        let id = self.new_segment_id(partition, tier, fence, base_offset..next.end_offset).await?;
+        self.upload(partitions, partition, fence, id, next.retention_timestamp).await.map(Some)
     }
 
-    async fn upload_batches(&self, partition: &Partition, id: SegmentId) -> Result<Uploaded, TieringError> {
+    /// Names an upload. It fails until a mark covers the leader epoch, so that a tree with the newest mark never repeats it.
+    pub(super) async fn new_segment_id(
+        &self,
+        partition: &Partition,
+        tier: &Tier,
+        fence: LeaderFence,
+        offsets: Range<i64>,
+    ) -> Result<SegmentId, TieringError> {
+        let (remote, view) = (tier.log.load_full(), partition.view());
+        let state = view.partition(partition.topic(), partition.index()).ok_or(TieringError::Outdated)?;
+        let (_, zxid) = {
+            let mut known = tier.upload_epoch.lock();
+            let same = known.filter(|(epoch, _)| *epoch == fence.leader_epoch);
+            *known.insert(same.unwrap_or((fence.leader_epoch, state.state_zxid)))
+        };
+        let ownership = self.permit().await?;
+        if view.level >= ClusterLevel::TIMELINES && !ownership.covers(zxid) {
+            return Err(TieringError::Outdated);
+        }
+        // A restore relies on epochs that do not decrease from one segment to the next.
+        let next = remote.segments_after(offsets.end).first();
+        Ok(SegmentId {
+            base_offset: offsets.start,
+            end_offset: offsets.end,
+            leader_epoch: next.map_or(fence.leader_epoch, |next| next.id.leader_epoch),
+            nonce: SegmentId::nonce_for(
+                ownership.znode.history(),
+                remote.state.generation,
+                self.world.random.u64(),
+            ),
+        })
+    }
+
+    /// Uploads and commits local records. Returns their size.
+    pub(super) async fn upload(
+        &self,
+        partitions: &Partitions,
+        partition: &Partition,
+        fence: LeaderFence,
+        id: SegmentId,
+        retention_timestamp: i64,
+    ) -> Result<u64, TieringError> {
+        let uploaded = self.upload_batches(partition, fence, id).await?;
+        let metadata =
+            self.with_log(partition, move |log| describe(log, id, retention_timestamp, uploaded)).await?;
+        // A log that was truncated meanwhile may have given other records, and a restore trusts any complete upload.
+        check_fence(partition, fence)?;
+        if partition.missing_producers().is_some() {
+            return Err(TieringError::Outdated);
+        }
+        self.owned_store().await?.put_metadata(fence.partition, &metadata).await?;
+        self.commit(partitions, fence, id.generation(), &metadata.segment).await?;
+        tracing::debug!(%partition, segment = %id, "uploaded a segment");
+        Ok(metadata.segment.bytes)
+    }
+
+    /// Commits a complete upload, and waits until the partition shows it.
+    pub(super) async fn commit(
+        &self,
+        partitions: &Partitions,
+        fence: LeaderFence,
+        generation: u32,
+        segment: &RemoteSegment,
+    ) -> Result<(), TieringError> {
+        self.controller.commit_remote_segment(fence, generation, segment).await?;
+        until_shown(partitions, fence, |log| {
+            log.contains(segment.id)
+                || log.state.generation > generation
+                || log.state.offsets.is_some_and(|it| it.start >= segment.id.end_offset)
+        })
+        .await
+    }
+
+    async fn upload_batches(
+        &self,
+        partition: &Partition,
+        fence: LeaderFence,
+        id: SegmentId,
+    ) -> Result<Uploaded, TieringError> {
         // After a power loss, a log that ends below the uploaded offsets could not lead without the bucket.
         if partition.log().flushed_offset() < id.end_offset {
             self.with_log(partition, Log::flush_rolled).await?;
@@ -132,7 +216,7 @@ impl Tiering {
         let mut writer = self.owned_store().await?.writer(&partition.id().log_key(id))?;
         let (mut uploaded, mut offset, mut position) = (Uploaded::default(), id.base_offset, 0);
         while offset < id.end_offset {
-            partition.check_leader(id.leader_epoch).map_err(|_| TieringError::Outdated)?;
+            check_fence(partition, fence)?;
             while self.copy_throttle.is_exhausted(self.setting(|it| it.copy_bytes_per_second), self.now_ms())
             {
                 tokio::time::sleep(THROTTLE_PAUSE).await;
@@ -151,28 +235,11 @@ impl Tiering {
         writer.finish().await?;
         Ok(uploaded)
     }
+}
 
-    /// After the tree was restored from an older state, commits again the segments that have since left the disk.
-    async fn adopt(
-        &self,
-        partitions: &Partitions,
-        partition: &Partition,
-        tier: &Tier,
-        fence: LeaderFence,
-    ) -> Result<(), TieringError> {
-        let local_start = partition.log().log_start_offset();
-        let mut state = tier.log.load().state;
-        let Some(offsets) = state.offsets.filter(|offsets| offsets.end < local_start) else { return Ok(()) };
-        let store = self.owned_store().await?;
-        let mut run = store.segments_after(fence.partition, state.generation, offsets.end).await?;
-        run.retain(|id| id.base_offset < local_start && id.end_offset <= partition.log().log_end_offset());
-        for id in run {
-            let segment = store.metadata(fence.partition, id).await?.segment;
-            state = self.controller.commit_remote_segment(fence, state, &segment).await?;
-            tracing::warn!(%partition, segment = %id, "recovered a remote segment that had no znode");
-        }
-        until_applied(partitions, fence, state).await
-    }
+/// Whether a replica may have to upload, to close a gap, or to restore its producers. It does not wait for the log's locks.
+fn has_work(partition: &Partition, tier: &Tier) -> bool {
+    uploads(partition) || tier.log.load().state.offsets.is_some()
 }
 
 /// Whether this replica is the one that should upload.
@@ -188,15 +255,16 @@ pub(super) fn uploads(partition: &Partition) -> bool {
 fn describe(
     log: &Log,
     id: SegmentId,
-    info: SegmentInfo,
-    Uploaded { chunks, epochs }: Uploaded,
+    retention_timestamp: i64,
+    Uploaded { chunks, epochs, records }: Uploaded,
 ) -> Result<SegmentMetadata, log::LogError> {
     let segment = RemoteSegment {
         id,
         bytes: chunks.iter().map(|chunk| u64::from(chunk.bytes)).sum(),
         max_timestamp: chunks.iter().map(|chunk| chunk.max_timestamp).max().unwrap_or(-1),
-        retention_timestamp: info.retention_timestamp,
+        retention_timestamp,
         epochs,
+        compacted: id.end_offset.abs_diff(id.base_offset).saturating_sub(records),
     };
     let producers = log.producers_at(id.end_offset)?;
     if producers.0.values().any(|producer| producer.transaction_first_offset.is_some()) {

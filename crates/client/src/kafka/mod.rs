@@ -6,6 +6,7 @@
 mod acls;
 mod balancer;
 mod broker_client;
+mod bucket;
 mod cluster;
 mod configs;
 mod connection;

@@ -88,9 +88,25 @@ impl Controller {
             if validate_only {
                 return Ok(());
             }
-            if wanted != *current && !store_configs(&*coordinator, &entity, &wanted, stored.version).await? {
+            // The discard is part of the change, so a change that follows at once cannot cancel it.
+            let disabled = match resource {
+                ConfigResource::Topic(name) if crate::tiering::disables(&view, current, &wanted) => {
+                    view.topic(name)
+                }
+                _ => None,
+            };
+            let discard = match disabled {
+                Some(topic) => crate::tiering::discard_writes(&*coordinator, topic, 0).await?,
+                None => Vec::new(),
+            };
+            if wanted != *current
+                && !store_configs(&*coordinator, &entity, &wanted, stored.version, discard).await?
+            {
                 coordinator.sync().await?;
                 continue;
+            }
+            if let Some(topic) = disabled {
+                crate::tiering::discard_remaining(&*coordinator, topic).await?;
             }
             tell_of_idle(kind, &entity, current, &wanted);
             // The next change may be made before this one is shown.
@@ -208,25 +224,28 @@ async fn stored_configs(
 }
 
 /// Writes the settings and, as Kafka does, a notification for whoever waits for those. False if somebody else has changed them since
-/// `version`.
+/// `version`, or if one of the writes in `also` conflicts.
 async fn store_configs(
     coordinator: &dyn Coordinator,
     entity: &str,
     configs: &ConfigMap,
     version: Option<i32>,
+    also: Vec<Write>,
 ) -> Result<bool, AdminError> {
     /// Which of the writes is the settings'.
     const SETTINGS: usize = 0;
+    /// The first write of `also`.
+    const ALSO: usize = 2;
     let path = layout::config_path(entity);
     let data = Some(layout::encode(&ConfigEntity { version: 1, config: configs.clone() }));
     let store = match version {
         Some(version) => Write::Set { path, data, version },
         None => create(path, data),
     };
-    match coordinator.multi(vec![store, notification(entity)]).await {
+    match coordinator.multi([store, notification(entity)].into_iter().chain(also).collect()).await {
         Ok(_) => Ok(true),
         Err(CoordinatorError::Refused {
-            index: SETTINGS,
+            index: SETTINGS | ALSO..,
             error: TreeError::BadVersion | TreeError::NodeExists,
             ..
         }) => Ok(false),

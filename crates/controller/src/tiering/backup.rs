@@ -1,5 +1,5 @@
-//! What the writer of a backup needs from the tree: proof that it has not been deposed, and the cluster's owner ID.
-use super::znodes::{self, OwnerZnode};
+//! What the writer of a backup needs from the tree: proof that it has not been deposed.
+use super::znodes;
 use super::{LeaderFence, TieringError};
 use crate::controller::Controller;
 use crate::layout::{self, ControllerRegistration};
@@ -20,11 +20,5 @@ impl Controller {
         let current = znodes::read::<i32>(&*coordinator, layout::CONTROLLER_EPOCH).await?;
         let found = holder.zip(current).map(|((holder, _), (epoch, _))| (holder.brokerid, epoch));
         if found == Some((self.node_id(), epoch)) { Ok(()) } else { Err(TieringError::Outdated) }
-    }
-
-    /// The ID under which this cluster owns its prefix.
-    pub async fn bucket_owner_id(&self) -> Result<Option<String>, TieringError> {
-        let root = znodes::read::<OwnerZnode>(&*self.coordinator()?, znodes::ROOT).await?;
-        Ok(root.and_then(|(root, _)| root.owner_id))
     }
 }

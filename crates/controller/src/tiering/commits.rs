@@ -1,8 +1,9 @@
-//! The writes of a partition leader: committing a segment, raising the log start offset, and disabling tiering.
+//! The writes of a partition's replicas: committing a segment, raising the log start offset, and disabling tiering.
 //!
-//! Invariant: each is one transaction that checks the partition's state znode, so a deposed leader changes nothing.
-use super::TieringError;
-use super::znodes::{self, OwnerZnode, PartitionZnode, RemoteOffsets, SegmentZnode, TopicZnode};
+//! Invariants: each is one transaction that checks the partition's state znode, so a deposed leader changes nothing. A
+//! follower writes only in response to the leader's [`Backfill`]. No commit creates a gap.
+use super::znodes::{self, Backfill, OwnerZnode, PartitionZnode, RemoteOffsets, SegmentZnode, TopicZnode};
+use super::{RemoteLog, TieringError};
 use crate::controller::Controller;
 use crate::layout::{self, PartitionState};
 use ensemble::{Coordinator, CoordinatorError, Write};
@@ -17,33 +18,55 @@ const ATTEMPTS_MAX: usize = 8;
 pub struct LeaderFence {
     /// The partition.
     pub partition: PartitionId,
-    /// The epoch in which this broker leads it.
+    /// Its leader epoch.
     pub leader_epoch: i32,
+    /// Whether this broker follows in that epoch instead of leading.
+    pub is_follower: bool,
 }
 
 impl Controller {
-    /// Commits an upload that began when the partition's znode was `seen`. Returns the new state.
+    /// Commits an upload of `generation` that continues the uploaded records or begins a gap. Returns the new state.
     pub async fn commit_remote_segment(
         &self,
         fence: LeaderFence,
-        seen: PartitionZnode,
+        generation: u32,
         segment: &RemoteSegment,
     ) -> Result<PartitionZnode, TieringError> {
         let (base, end) = (segment.id.base_offset, segment.id.end_offset);
-        let change = |now: PartitionZnode| {
+        let change = |log: &RemoteLog| {
+            let now = log.state;
             let old = now.offsets.unwrap_or(RemoteOffsets { first: base, start: base, end: base });
-            let start = match old.start == old.end {
+            let fills =
+                |gap: Range<i64>| gap.start == base.max(old.start) && gap.start < end && end <= gap.end;
+            let offsets = match end > old.end {
+                false if log.gaps().any(fills) => old,
                 // Without readable segments nothing can overlap, even if records were deleted during the upload.
-                true => old.start.max(base),
-                false if seen.offsets?.end == old.end && base >= old.end => old.start,
-                false => return None,
+                true if old.start == old.end => RemoteOffsets { start: old.start.max(base), end, ..old },
+                true if base == old.end => RemoteOffsets { end, ..old },
+                _ => return None,
             };
-            (now.generation == seen.generation && end > old.end)
-                .then_some(PartitionZnode { offsets: Some(RemoteOffsets { start, end, ..old }), ..now })
+            let is_allowed = !fence.is_follower || log.backfill_by(self.node_id()).is_some();
+            let backfill = now.backfill.filter(|request| request.end != end);
+            (now.generation == generation && is_allowed).then_some(PartitionZnode {
+                generation,
+                offsets: Some(offsets),
+                backfill,
+            })
         };
-        let znode = SegmentZnode { generation: seen.generation, segment: segment.clone() };
+        let znode = SegmentZnode { generation, segment: segment.clone() };
         let create = znodes::write(znodes::segment_path(fence.partition, segment.id), &znode, None);
         self.change_remote_log(fence, Some(create), &change).await
+    }
+
+    /// Makes, declines or withdraws a request to a follower, if the partition's znode is still `seen`.
+    pub async fn set_backfill(
+        &self,
+        fence: LeaderFence,
+        seen: PartitionZnode,
+        backfill: Option<Backfill>,
+    ) -> Result<(), TieringError> {
+        let change = |log: &RemoteLog| (log.state == seen).then_some(PartitionZnode { backfill, ..seen });
+        self.change_remote_log(fence, None, &change).await.map(drop)
     }
 
     /// Deletes records from both tiers. The range begins at the log start offset and ends at most at the high watermark.
@@ -52,20 +75,23 @@ impl Controller {
         fence: LeaderFence,
         Range { start: first, end: offset }: Range<i64>,
     ) -> Result<PartitionZnode, TieringError> {
-        let change = |now: PartitionZnode| {
+        let change = |log: &RemoteLog| {
+            let now = log.state;
             let old =
                 now.offsets.unwrap_or(RemoteOffsets { first: first.min(offset), start: offset, end: offset });
             let offsets = RemoteOffsets { start: old.start.max(offset), end: old.end.max(offset), ..old };
-            Some(PartitionZnode { offsets: Some(offsets), ..now })
+            Some(PartitionZnode { offsets: Some(offsets), backfill: None, ..now })
         };
         self.change_remote_log(fence, None, &change).await
     }
 
-    /// Gives up all remote segments (`remote.log.delete.on.disable`).
-    pub async fn discard_remote_log(&self, fence: LeaderFence) -> Result<PartitionZnode, TieringError> {
-        let change = |now: PartitionZnode| {
-            Some(PartitionZnode { generation: now.generation.checked_add(1)?, offsets: None })
-        };
+    /// Gives up all remote segments of `generation` (`remote.log.delete.on.disable`).
+    pub async fn discard_remote_log(
+        &self,
+        fence: LeaderFence,
+        generation: u32,
+    ) -> Result<PartitionZnode, TieringError> {
+        let change = |log: &RemoteLog| log.state.discarded().filter(|_| log.state.generation == generation);
         self.change_remote_log(fence, None, &change).await
     }
 
@@ -73,15 +99,18 @@ impl Controller {
         &self,
         fence: LeaderFence,
         also: Option<Write>,
-        change: &(dyn Fn(PartitionZnode) -> Option<PartitionZnode> + Sync),
+        change: &(dyn Fn(&RemoteLog) -> Option<PartitionZnode> + Sync),
     ) -> Result<PartitionZnode, TieringError> {
         let (coordinator, path) = (self.coordinator()?, znodes::partition_path(fence.partition));
         let mut attempts = 0;
         loop {
             attempts += 1;
             let mut writes = self.preconditions(&*coordinator, fence).await?;
-            let (now, version) = znodes::read(&*coordinator, &path).await?.unzip();
-            let next = change(now.unwrap_or_default()).ok_or(TieringError::Outdated)?;
+            // Every change of the segments also writes this znode, so its version covers what is read after it.
+            let version = coordinator.get(&path).await?.map(|(_, stat)| stat.version);
+            let log = self.view().remote.log(fence.partition).reload(&*coordinator).await?;
+            let log = log.unwrap_or_else(|| RemoteLog::empty(fence.partition));
+            let next = change(&log).ok_or(TieringError::Outdated)?;
             writes.push(znodes::write(path.clone(), &next, version));
             writes.extend(also.clone());
             match coordinator.multi(writes).await {
@@ -105,7 +134,7 @@ impl Controller {
         let path = layout::state_path(&name, index);
         let (state, version) =
             znodes::read::<PartitionState>(coordinator, &path).await?.ok_or(TieringError::Outdated)?;
-        if (state.leader, state.leader_epoch) != (self.node_id(), fence.leader_epoch) {
+        if (state.leader != self.node_id(), state.leader_epoch) != (fence.is_follower, fence.leader_epoch) {
             return Err(TieringError::Outdated);
         }
         let mut writes = vec![Write::Check { path, version }];

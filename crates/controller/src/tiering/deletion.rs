@@ -1,5 +1,7 @@
-//! The znodes' part in deleting objects: marking a deleted topic, and removing znodes whose objects are gone.
-use super::znodes::{self, TopicZnode};
+//! The znodes' part in deleting objects: marking a deleted topic, discarding the segments of a topic whose tiering is
+//! disabled, and removing znodes whose objects are gone.
+use super::view::unless_invalid;
+use super::znodes::{self, PartitionZnode, TopicZnode};
 use super::{RemoteLog, TieringError};
 use crate::controller::Controller;
 use crate::executor::{collect_subtree, delete};
@@ -7,6 +9,7 @@ use crate::fenced_writes::WRITES_MAX;
 use crate::view::TopicView;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use remote::{PartitionId, SegmentId};
+use tree::TreeError;
 use uuid::Uuid;
 
 /// The write that allows the objects of a topic to be deleted and fences its uploads, if it can have any.
@@ -21,7 +24,70 @@ pub(crate) async fn mark_topic_deleted(
     Ok((version.is_some() || may_upload).then(|| znodes::write(path, &marked, version)))
 }
 
+/// The writes that give up the remote segments and fence the running uploads of a topic's partitions from `first` on, as
+/// many as fit into a transaction.
+pub(crate) async fn discard_writes(
+    coordinator: &dyn Coordinator,
+    topic: &TopicView,
+    first: usize,
+) -> Result<Vec<Write>, CoordinatorError> {
+    let (mut writes, path) = (Vec::new(), znodes::topic_path(topic.id));
+    if coordinator.get(znodes::ROOT).await?.is_none() {
+        return Ok(writes);
+    }
+    if coordinator.get(&path).await?.is_none() {
+        writes.push(znodes::write(path, &TopicZnode { name: topic.name.to_string(), deleted: false }, None));
+    }
+    for index in (0..).take(topic.partitions.len()).skip(first).take(WRITES_MAX) {
+        let path = znodes::partition_path(PartitionId { topic_id: topic.id, index });
+        // The partition's leader handles an invalid znode once it is corrected.
+        let Some(found) = unless_invalid(znodes::read::<PartitionZnode>(coordinator, &path).await)? else {
+            continue;
+        };
+        let (state, version) = found.unzip();
+        writes.extend(state.unwrap_or_default().discarded().map(|next| znodes::write(path, &next, version)));
+    }
+    Ok(writes)
+}
+
+/// Does the same for the partitions that the first [`discard_writes`] has left out.
+pub(crate) async fn discard_remaining(
+    coordinator: &dyn Coordinator,
+    topic: &TopicView,
+) -> Result<(), CoordinatorError> {
+    let mut first = WRITES_MAX;
+    while first < topic.partitions.len() {
+        let writes = discard_writes(coordinator, topic, first).await?;
+        let result = if writes.is_empty() { Ok(()) } else { coordinator.multi(writes).await.map(drop) };
+        match result {
+            Ok(()) => first += WRITES_MAX,
+            Err(CoordinatorError::Refused {
+                error: TreeError::BadVersion | TreeError::NodeExists, ..
+            }) => coordinator.sync().await?,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
+}
+
 impl Controller {
+    /// Removes the znodes of readable segments whose objects are lost. This leaves gaps, which the leader closes.
+    pub async fn drop_remote_segments(
+        &self,
+        partition: PartitionId,
+        segments: &[SegmentId],
+    ) -> Result<(), TieringError> {
+        let (coordinator, path) = (self.coordinator()?, znodes::partition_path(partition));
+        for segments in segments.chunks(WRITES_MAX) {
+            let found = znodes::read::<PartitionZnode>(&*coordinator, &path).await?;
+            let (state, version) = found.ok_or(TieringError::Outdated)?;
+            let deletions = segments.iter().map(|id| delete(znodes::segment_path(partition, *id)));
+            let rewrite = znodes::write(path.clone(), &state, Some(version));
+            coordinator.multi(deletions.chain([rewrite]).collect()).await?;
+        }
+        Ok(())
+    }
+
     /// A partition's remote part including every change that was committed before this call.
     pub async fn current_remote_log(&self, partition: PartitionId) -> Result<RemoteLog, TieringError> {
         let coordinator = self.coordinator()?;

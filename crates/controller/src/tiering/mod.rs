@@ -1,19 +1,22 @@
 //! The metadata of tiered storage: which segments of each partition are in the bucket.
 //!
 //! `znodes` defines paths and payloads, `view` reads them, `commits` has the writes of partition leaders, `deletion`
-//! those that follow the deletion of objects, and `ownership` ties the cluster to one prefix. `backup` fences backups.
+//! those that follow the deletion of objects, `ownership` ties the cluster to one prefix, and `marks` detects copies and
+//! older states of it. `backup` fences backups.
 //!
 //! Invariants: the segments of a partition never overlap, and a committed segment is never replaced. A view that shows
 //! a leader epoch also shows every segment that earlier leaders committed.
 mod backup;
 mod commits;
 mod deletion;
+mod marks;
 mod ownership;
 mod view;
 pub mod znodes;
 
 pub use commits::LeaderFence;
-pub(crate) use deletion::mark_topic_deleted;
+pub(crate) use deletion::{discard_remaining, discard_writes, mark_topic_deleted};
+pub use marks::{Ownership, TAKE_OVER_ADVICE};
 pub(crate) use view::RemoteItem;
 pub use view::{RemoteLog, RemoteView};
 
@@ -33,7 +36,7 @@ pub enum TieringError {
     /// The leader, the topic or the partition's remote offsets have changed. This is no fault.
     #[error("the partition's leader or remote offsets have changed")]
     Outdated,
-    /// The prefix is not this cluster's.
+    /// This cluster may not write to the prefix.
     #[error("{0}")]
     NotOwner(String),
     /// A znode cannot be parsed.
@@ -54,6 +57,13 @@ pub enum TieringError {
     /// The runtime is shutting down, or the znode log cannot be read.
     #[error(transparent)]
     Runtime(#[from] std::io::Error),
+}
+
+/// Whether a change of a topic's configuration disables tiering.
+pub(crate) fn disables(view: &ClusterView, before: &ConfigMap, after: &ConfigMap) -> bool {
+    let is_enabled =
+        |overrides| TopicConfig::effective(&view.broker_config, overrides).0.remote_storage_enable;
+    is_enabled(before) && !is_enabled(after)
 }
 
 /// Rejects `remote.storage.enable` for internal topics and during a rolling upgrade.

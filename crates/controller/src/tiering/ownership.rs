@@ -14,17 +14,18 @@ impl Controller {
     /// Checks that the prefix belongs to this cluster. Claims it if neither of them has been tied to another.
     pub async fn verify_bucket_owner(&self, store: &Store) -> Result<(), TieringError> {
         let coordinator = self.coordinator()?;
+        coordinator.sync().await?;
         let new_id = || format_id(random_id(&*self.shared.options.world.random));
         // The znode is read before the object, which exists by the time that the znode has its prefix ID.
         let (owner_id, prefix_id, version) = loop {
             match znodes::read(&*coordinator, znodes::ROOT).await?.unzip() {
-                (Some(OwnerZnode { owner_id: Some(id), prefix_id }), version) => {
+                (Some(OwnerZnode { owner_id: Some(id), prefix_id, .. }), version) => {
                     break (id, prefix_id, version);
                 }
                 (_, version) => {
                     try_write(
                         &*coordinator,
-                        OwnerZnode { owner_id: Some(new_id()), prefix_id: None },
+                        OwnerZnode { owner_id: Some(new_id()), ..OwnerZnode::default() },
                         version,
                     )
                     .await?
@@ -50,10 +51,18 @@ impl Controller {
             ))),
             Some(owner) if prefix_id.as_ref() == Some(&owner.prefix_id) => Ok(()),
             Some(owner) if prefix_id.is_none() => {
-                let claimed = OwnerZnode { owner_id: Some(owner_id), prefix_id: Some(owner.prefix_id) };
+                let claimed = OwnerZnode {
+                    owner_id: Some(owner_id),
+                    prefix_id: Some(owner.prefix_id),
+                    ..OwnerZnode::default()
+                };
                 try_write(&*coordinator, claimed.clone(), version).await?;
                 let stored = znodes::read::<OwnerZnode>(&*coordinator, znodes::ROOT).await?;
-                if stored.is_some_and(|(stored, _)| stored == claimed) { Ok(()) } else { Err(other_prefix()) }
+                if stored.is_some_and(|(stored, _)| stored.prefix_id == claimed.prefix_id) {
+                    Ok(())
+                } else {
+                    Err(other_prefix())
+                }
             }
             _ => Err(other_prefix()),
         }
@@ -62,7 +71,7 @@ impl Controller {
 
 fn other_prefix() -> TieringError {
     let message = "remote.log.storage.url lacks this cluster's `owner` object; use the same URL on all nodes, and mount \
-                   a shared directory on each of them";
+                   a shared directory on each of them. If the object is lost, run `zoolog bucket take-over`";
     TieringError::NotOwner(message.to_owned())
 }
 

@@ -9,6 +9,7 @@ use log::EpochStart;
 use log::id::parse_id;
 use remote::{PartitionId, RemoteSegment, SegmentId};
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -46,6 +47,27 @@ impl RemoteLog {
         &self.segments[self.segments.partition_point(|segment| segment.id.end_offset <= offset)..]
     }
 
+    /// The offsets below the uploaded end that are neither deleted nor in a segment, oldest first. Version 0.2.0 could
+    /// commit such a gap, and so does a restore or take-over that accepts missing objects.
+    pub fn gaps(&self) -> impl Iterator<Item = Range<i64>> {
+        let (start, end) = self.state.offsets.map_or((0, 0), |offsets| (offsets.start, offsets.end));
+        let starts = [start].into_iter().chain(self.segments.iter().map(|it| it.id.end_offset));
+        let ends = self.segments.iter().map(|it| it.id.base_offset).chain([end]);
+        starts.zip(ends).map(|(start, end)| start..end).filter(|gap| !gap.is_empty())
+    }
+
+    /// The offsets that the leader has asked `node` to upload.
+    pub fn backfill_by(&self, node: i32) -> Option<Range<i64>> {
+        let request = self.state.backfill.filter(|it| it.node == node && it.declined_below.is_none())?;
+        let gap = self.gaps().next().unwrap_or(self.end_offset()..request.end);
+        (gap.end == request.end && !gap.is_empty()).then_some(gap)
+    }
+
+    /// Whether a segment has a znode.
+    pub fn contains(&self, id: SegmentId) -> bool {
+        find(&self.segments, id).or(find(&self.expired, id)).is_some()
+    }
+
     /// The leader epoch of an uploaded record.
     pub fn epoch_at(&self, offset: i64) -> Option<i32> {
         let epochs = &self.segments_after(offset).first()?.epochs;
@@ -61,10 +83,10 @@ impl RemoteLog {
     }
 
     /// Whether an upload is provably redundant: tiering was disabled since, or each of its offsets was deleted or is
-    /// in another committed segment.
+    /// in another committed segment. This says nothing about an upload of another history.
     /// It can then never be committed. That it has no znode is not enough, because the tree may have been restored.
     pub fn supersedes(&self, id: SegmentId) -> bool {
-        if find(&self.segments, id).or(find(&self.expired, id)).is_some() {
+        if self.contains(id) {
             return false;
         }
         if id.generation() < self.state.generation {
@@ -76,7 +98,7 @@ impl RemoteLog {
         };
         let mut covered = id.base_offset.max(start);
         for segment in self.segments_after(covered) {
-            if covered >= id.end_offset || segment.id.base_offset > covered {
+            if covered >= id.end_offset || segment.id.base_offset > covered || segment.bytes == 0 {
                 break;
             }
             covered = segment.id.end_offset;
@@ -122,7 +144,7 @@ fn find(segments: &[Arc<RemoteSegment>], id: SegmentId) -> Option<&Arc<RemoteSeg
     segments.get(segments.binary_search_by_key(&id, |segment| segment.id).ok()?)
 }
 
-fn unless_invalid<T>(result: Result<T, TieringError>) -> Result<Option<T>, CoordinatorError> {
+pub(super) fn unless_invalid<T>(result: Result<T, TieringError>) -> Result<Option<T>, CoordinatorError> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(TieringError::Coordination(error)) => Err(error),
@@ -216,6 +238,7 @@ mod tests {
                 max_timestamp: 0,
                 retention_timestamp: 0,
                 epochs: Vec::new(),
+                compacted: 0,
             })
         };
         let mut log = RemoteLog::empty(PartitionId { topic_id: Uuid::nil(), index: 0 });
@@ -230,9 +253,14 @@ mod tests {
         {
             assert!(!log.supersedes(kept), "{kept}");
         }
-        log.state = PartitionZnode { generation: 1, offsets: None };
+        assert!(log.gaps().eq(std::iter::once(40..50)));
+        log.state = log.state.discarded().unwrap();
         assert_eq!(
-            [0, 1].map(|generation| log.supersedes(id(60, 70, SegmentId::nonce_for(generation, u64::MAX)))),
+            [0, 1].map(|generation| log.supersedes(id(
+                60,
+                70,
+                SegmentId::nonce_for(0, generation, u64::MAX)
+            ))),
             [true, false]
         );
     }

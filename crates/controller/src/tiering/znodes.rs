@@ -6,9 +6,10 @@ use crate::layout;
 use crate::reconcile::create;
 use ensemble::{Coordinator, Write};
 use log::id::format_id;
-use remote::{PartitionId, RemoteSegment, SegmentId};
+use remote::{Mark, PartitionId, RemoteSegment, SegmentId};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use uuid::Uuid;
 
 /// The root, which holds the [`OwnerZnode`].
@@ -29,13 +30,44 @@ pub fn segment_path(partition: PartitionId, segment: SegmentId) -> String {
     format!("{}/{segment}", partition_path(partition))
 }
 
-/// The cluster's copy of the IDs in [`remote::Owner`].
+/// The cluster's copy of the IDs in [`remote::Owner`], and of the newest mark.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnerZnode {
     /// Set before the first attempt to claim a prefix.
     pub owner_id: Option<String>,
     /// Set once a prefix is claimed. From then on no other is.
     pub prefix_id: Option<String>,
+    /// The newest mark that is known to be in the bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mark: Option<Mark>,
+    /// The zxid at which that mark's token was chosen. A tree that has the mark has all earlier transactions.
+    #[serde(default)]
+    pub mark_zxid: i64,
+    /// The next mark, which may or may not be in the bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pending_mark: Option<Mark>,
+    /// The ID of the timeline in which the current history is written.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<i64>,
+    /// Where each broker last ran as part of the owner.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub locations: BTreeMap<i32, Location>,
+}
+
+impl OwnerZnode {
+    /// The history that this cluster writes.
+    pub fn history(&self) -> u16 {
+        self.mark.as_ref().map_or(0, |mark| mark.history)
+    }
+}
+
+/// Two properties of a broker that a copy of its files does not usually have.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Location {
+    /// Its advertised addresses.
+    pub addresses: String,
+    /// The [`base::Disk::file_id`] of its znode log's directory.
+    pub directory: Option<String>,
 }
 
 /// A topic that has used tiered storage.
@@ -54,6 +86,31 @@ pub struct PartitionZnode {
     pub generation: u32,
     /// None until this generation has uploaded or deleted records.
     pub offsets: Option<RemoteOffsets>,
+    /// The leader's request to a follower, if records are in neither the bucket nor the leader's log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backfill: Option<Backfill>,
+}
+
+impl PartitionZnode {
+    /// The state after tiering is disabled; none if all generations are used.
+    pub fn discarded(self) -> Option<PartitionZnode> {
+        (self.generation < SegmentId::GENERATION_MAX).then(|| PartitionZnode {
+            generation: self.generation + 1,
+            offsets: None,
+            backfill: None,
+        })
+    }
+}
+
+/// A request to upload the records of a partition's first gap.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backfill {
+    /// The follower.
+    pub node: i32,
+    /// Where the gap ends.
+    pub end: i64,
+    /// Set by the follower if it cannot provide the records below this offset.
+    pub declined_below: Option<i64>,
 }
 
 /// The offsets of a tiered partition: `first <= start <= end`.

@@ -1,7 +1,7 @@
 //! AlterPartitionReassignments, key 45: the tables of its request and its response. The tags from 10000 on are Zoolog's own.
 
 use crate::table::messages;
-use crate::{ErrorCode, Str};
+use crate::{Bytes, ErrorCode, Str};
 
 /// The values of `balancer_action`. A server that ignores the tag does not set `is_action_applied`.
 pub mod balancer_action {
@@ -17,6 +17,16 @@ pub mod balancer_action {
     pub const CANCEL_BALANCE: i8 = 5;
 }
 
+/// The flags of `bucket_take_over`. The response to such a request has `report_json`.
+pub mod bucket_take_over {
+    /// Makes the cluster the owner of its bucket.
+    pub const REQUESTED: i8 = 1;
+    /// Changes nothing.
+    pub const DRY_RUN: i8 = 2;
+    /// Proceeds although objects are missing.
+    pub const ALLOW_MISSING: i8 = 4;
+}
+
 messages! {
     AlterPartitionReassignmentsRequest [0-1] flexible [0+] {
         timeout_ms: i32 [0+] = 60000;
@@ -24,6 +34,7 @@ messages! {
         topics: Vec<ReassignableTopic> [0+];
         balancer_action: i8 [0+] tag 10000 [0+];
         node_id: i32 [0+] tag 10001 [0+];
+        bucket_take_over: i8 [0+] tag 10010 [0+];
     }
 
     ReassignableTopic {
@@ -43,6 +54,7 @@ messages! {
         error_message: Option<Str> [0+] null[0+];
         responses: Vec<ReassignableTopicResponse> [0+];
         is_action_applied: bool [0+] tag 10000 [0+];
+        report_json: Bytes [0+] tag 10010 [0+];
     }
 
     ReassignableTopicResponse {

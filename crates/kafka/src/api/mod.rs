@@ -16,6 +16,7 @@ mod alter_user_scram_credentials;
 mod api_versions;
 mod balancer;
 mod broker_loggers;
+mod bucket;
 mod config_resources;
 mod consumer_group_describe;
 mod consumer_group_heartbeat;

@@ -496,3 +496,18 @@ async fn new_replicas_copy_only_the_tail_and_know_the_producers() {
     }
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_corrupt_producer_snapshot_is_replaced_from_the_bucket() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    let idempotent = builder(&[(None, Some("once"))]).producer(7, 0, 0).build().unwrap().to_bytes();
+    segment(&node, [idempotent.clone()]).await;
+    offload(&node).await;
+    let corrupt =
+        |data: &std::path::Path| fs::write(data.join("t-0/00000000000000000001.snapshot"), "x").unwrap();
+    let node = node.reopen_after(&bucket.settings(), corrupt).await.serve().await;
+    eventually(async || list_offset(&node, -1).await.is_ok()).await;
+    assert_eq!(node.client().await.produce("t", 0, idempotent).await.base_offset, 0);
+    node.stop().await;
+}

@@ -108,6 +108,10 @@ impl Disk for TrackedDisk {
         self.inner.exists(path)
     }
 
+    fn file_id(&self, path: &Path) -> Option<String> {
+        self.inner.file_id(path)
+    }
+
     fn modified_ms(&self, path: &Path) -> io::Result<i64> {
         self.inner.modified_ms(path)
     }

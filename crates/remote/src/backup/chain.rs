@@ -6,12 +6,14 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 const FULL: &str = "full";
+/// How many sequence numbers each history has.
+const SEQUENCES_PER_HISTORY: u64 = 1_000_000_000;
 
 /// Identifies and orders the chains of a log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ChainId {
     /// One more than the highest in the bucket when the chain began. Unlike epochs and offsets, it does not decrease
-    /// when data directories are restored from a copy.
+    /// when data directories are restored from a copy. The digits above the lowest nine are the history.
     pub sequence: u64,
     /// The writer's leader or controller epoch.
     pub epoch: i32,
@@ -20,6 +22,16 @@ pub struct ChainId {
 }
 
 impl ChainId {
+    /// The lowest sequence number of a history.
+    pub fn first_sequence(history: u16) -> u64 {
+        u64::from(history) * SEQUENCES_PER_HISTORY
+    }
+
+    /// The [`crate::Mark::history`] in which the chain was written.
+    pub fn history(&self) -> u16 {
+        u16::try_from(self.sequence / SEQUENCES_PER_HISTORY).unwrap_or(u16::MAX)
+    }
+
     /// The key of an increment from `base_offset`, or of a full backup.
     pub fn key(
         &self,

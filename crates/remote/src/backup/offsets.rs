@@ -30,6 +30,9 @@ pub struct ReplicaOffsets {
 pub struct BrokerOffsets {
     /// The cluster's [`crate::Owner::owner_id`]. Offsets from before a restore do not apply after it.
     pub owner_id: Option<String>,
+    /// The [`crate::Mark::history`] to which they apply.
+    #[serde(default)]
+    pub history: u16,
     /// When they were read, in milliseconds since 1970.
     pub time_ms: i64,
     /// The replicas.

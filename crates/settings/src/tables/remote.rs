@@ -111,6 +111,9 @@ server_rows! { BUCKET, Zoolog, WhenSet, Acts;
         "Whether a node without a key file uses the gcloud login of its user, or else the service account of its instance.";
     "remote.log.storage.idle.timeout.ms", Int, Some("30000"), AtLeast(100), ReadOnly,
         "How long a request to the bucket may make no progress, in milliseconds. Its duration is not limited.";
+    "remote.log.storage.read.only", Boolean, Some("false"), Any, ReadOnly,
+        "Whether this node only reads from the bucket: it uploads, backs up and deletes nothing. Set it on every node \
+         of a copy of a cluster, such as a staging system.";
     "remote.log.storage.s3.access.key.id", Password, None, Any, ReadOnly,
         "The access key ID. It overrides the credentials in the environment.";
     "remote.log.storage.s3.checksum.algorithm", String, Some("SHA256"),

@@ -1,7 +1,7 @@
 //! An object store in memory that all nodes share, and its faults.
 //!
 //! Invariants: a write is atomic, and an acknowledged one is durable. A failed one may take effect, even after its
-//! process has exited. Stored bytes never change; only responses are corrupted.
+//! process has exited. Stored objects change only through [`SimBucket::set_objects`]; otherwise only responses are corrupted.
 use super::mutant::Mutant;
 use super::network::Network;
 use super::random::SeededRandom;
@@ -11,6 +11,7 @@ use remote::{Bucket, BucketFuture, ObjectInfo, Part, RemoteError};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
@@ -49,12 +50,14 @@ enum Write {
     Delete(String),
 }
 
+/// The content of each object, and when it was written.
+pub(super) type Objects = BTreeMap<String, (Bytes, u64)>;
+
 struct State {
     dice: SeededRandom,
     health: Health,
     now_ms: u64,
-    /// The content of each object, and when it was written.
-    objects: BTreeMap<String, (Bytes, u64)>,
+    objects: Objects,
     late: Vec<(u64, Write)>,
     /// The objects that were deleted or replaced since the simulator last asked.
     removed: Vec<String>,
@@ -78,6 +81,8 @@ impl State {
 pub(super) struct SimBucket {
     state: Arc<Mutex<State>>,
     network: Arc<Network>,
+    /// How often this handle and its clones have tried to change segments or backups.
+    changes: Arc<AtomicU64>,
 }
 
 impl std::fmt::Debug for SimBucket {
@@ -97,7 +102,25 @@ impl SimBucket {
             removed: Vec::new(),
             record_reads: 0,
         };
-        SimBucket { state: Arc::new(Mutex::new(state)), network }
+        SimBucket { state: Arc::new(Mutex::new(state)), network, changes: Arc::default() }
+    }
+
+    /// A handle that counts its own changes.
+    pub(super) fn for_client(&self) -> SimBucket {
+        SimBucket { changes: Arc::default(), ..self.clone() }
+    }
+
+    pub(super) fn changes(&self) -> u64 {
+        self.changes.load(Relaxed)
+    }
+
+    pub(super) fn objects(&self) -> Objects {
+        self.state.lock().objects.clone()
+    }
+
+    /// Replaces the content, as a restore of the bucket or a failure of the store does.
+    pub(super) fn set_objects(&self, objects: Objects) {
+        self.state.lock().objects = objects;
     }
 
     pub(super) fn set_health(&self, health: Health) {
@@ -187,6 +210,10 @@ impl SimBucket {
     }
 
     async fn write(self, name: String, writes: Vec<Write>) -> Result<(), RemoteError> {
+        let is_of_data = |(Write::Put(key, _) | Write::PutIfAbsent(key, _) | Write::Delete(key)): &Write| {
+            key.starts_with(SEGMENTS) || key.starts_with("backup/")
+        };
+        self.changes.fetch_add(writes.iter().any(is_of_data).into(), Relaxed);
         let handle = |state: &mut State, is_late| {
             for write in writes {
                 match is_late {
@@ -245,9 +272,11 @@ impl Bucket for SimBucket {
     }
 
     fn list(&self, directory: String) -> BucketFuture<Vec<ObjectInfo>> {
+        let is_hidden =
+            self.network.mutant() == Some(Mutant::NoTombstones) && directory.starts_with("deleted");
         let prefix = format!("{directory}/");
         Box::pin(self.clone().request(format!("list {directory}"), move |state, _| {
-            let found = state.objects.iter().filter(|(key, _)| key.starts_with(&prefix));
+            let found = state.objects.iter().filter(|(key, _)| key.starts_with(&prefix) && !is_hidden);
             // The bucket's clock is decades behind, so no object is protected from the sweep by its age.
             let mut objects: Vec<ObjectInfo> = found
                 .map(|(key, (data, at_ms))| ObjectInfo {

@@ -39,6 +39,8 @@ pub(super) struct Medium {
     trouble: PendingFaults,
     /// The space that another program leaves for all files together.
     capacity: Option<u64>,
+    /// What [`Disk::file_id`] returns. A volume snapshot keeps it, and a copy of the files gets another.
+    pub(super) identity: u64,
     /// Counts changes, so that results computed from the files can be reused.
     version: u64,
 }
@@ -491,6 +493,10 @@ impl File for SimFile {
 }
 
 impl Disk for SimDisk {
+    fn file_id(&self, _path: &Path) -> Option<String> {
+        self.with(|medium| Ok(medium.identity.to_string())).ok()
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
         let file = self.with(|medium| {
             match (medium.names.get(path).copied(), mode) {

@@ -5,6 +5,7 @@
 //! `nodes` does.
 mod bit_flips;
 mod bucket;
+mod bucket_history;
 mod clock;
 mod damage;
 mod disk;

@@ -84,11 +84,19 @@ pub enum Mutant {
     ForkUnnoticed,
     /// A restart forgets which entries of the znode log were committed.
     CommittedOffsetForgotten,
+    /// Every copy of a cluster counts as the bucket's owner, as at level 3.
+    OwnershipWithoutMarks,
+    /// The sweep does not know of deleted topics, so their late uploads stay.
+    NoTombstones,
+    /// A replica that has lost a producer snapshot continues without it.
+    ProducersNotRestored,
+    /// Followers discard the records that the leader and the bucket lack.
+    GapNotFilled,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 30] = [
+    pub const ALL: [Mutant; 34] = [
         Mutant::WatchBeforeApply,
         Mutant::ExpireOnFollowerClock,
         Mutant::ErrorBeforeCommitted,
@@ -119,6 +127,10 @@ impl Mutant {
         Mutant::NoSweep,
         Mutant::ForkUnnoticed,
         Mutant::CommittedOffsetForgotten,
+        Mutant::OwnershipWithoutMarks,
+        Mutant::NoTombstones,
+        Mutant::ProducersNotRestored,
+        Mutant::GapNotFilled,
     ];
 
     /// Its name on the command line.
@@ -154,6 +166,10 @@ impl Mutant {
             Mutant::NoSweep => "no-sweep",
             Mutant::ForkUnnoticed => "fork-unnoticed",
             Mutant::CommittedOffsetForgotten => "committed-offset-forgotten",
+            Mutant::OwnershipWithoutMarks => "ownership-without-marks",
+            Mutant::NoTombstones => "no-tombstones",
+            Mutant::ProducersNotRestored => "producers-not-restored",
+            Mutant::GapNotFilled => "gap-not-filled",
         }
     }
 
@@ -189,8 +205,11 @@ impl Mutant {
             | Mutant::BootstrapWithoutProducers
             | Mutant::OutOfRangeWhenBucketFails
             | Mutant::DeletionByBaseOffset
+            | Mutant::ProducersNotRestored
             | Mutant::NoSweep => Scenario::BucketOutage,
             Mutant::ForkUnnoticed | Mutant::CommittedOffsetForgotten => Scenario::Rollback,
+            Mutant::OwnershipWithoutMarks | Mutant::NoTombstones => Scenario::BucketHistory,
+            Mutant::GapNotFilled => Scenario::RemoteDeletion,
             _ => Scenario::Mixed,
         }
     }
@@ -199,6 +218,7 @@ impl Mutant {
     pub(super) fn level(self) -> Option<ClusterLevel> {
         match self {
             Mutant::ElectionWithoutEvidence => Some(ClusterLevel::TRANSACTIONS),
+            Mutant::OwnershipWithoutMarks => Some(ClusterLevel::TIERED_STORAGE),
             Mutant::LevelIgnored => Some(ClusterLevel::LATEST),
             _ => None,
         }
@@ -232,8 +252,32 @@ impl Mutant {
                 }
             }));
         }
+        if matches!(self, Mutant::ProducersNotRestored | Mutant::GapNotFilled) {
+            let partitions = broker.partitions().clone();
+            drop(tokio::spawn(async move {
+                loop {
+                    partitions.each_partition(|partition| self.damage_tiered_replica(partition));
+                    tokio::time::sleep(PACE).await;
+                }
+            }));
+        }
         if self == Mutant::IsrBeforeCatchUp {
             drop(tokio::spawn(widen_in_sync_replicas(controller.clone())));
+        }
+    }
+
+    /// Acts before the broker can repair the replica or use its records.
+    fn damage_tiered_replica(self, partition: &broker::Partition) {
+        let (log, view) = (partition.log(), partition.view());
+        if self == Mutant::ProducersNotRestored {
+            let empty = log::ProducerSnapshot::default();
+            drop(log.missing_first_snapshot().map(|offset| log.restore_first_snapshot(offset, &empty)));
+            return;
+        }
+        let topic_id = view.topic(partition.topic()).map(|topic| topic.id).unwrap_or_default();
+        let remote = view.remote.log(remote::PartitionId { topic_id, index: partition.index() });
+        if let Some(request) = remote.state.backfill {
+            drop(log.delete_records_before(request.end));
         }
     }
 

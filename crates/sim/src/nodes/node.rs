@@ -23,7 +23,7 @@ pub(super) const SESSION_TIMEOUT_MS: u64 = 1_200;
 /// The size of a disk's reserve.
 pub(super) const RESERVE_BYTES: u64 = 8 << 20;
 /// `remote.log.delete.delay.ms`.
-pub(super) const DELETE_DELAY_MS: u64 = 600;
+const DELETE_DELAY_MS: u64 = 600;
 
 /// What a node is started with.
 pub(super) struct Parts {

@@ -10,7 +10,7 @@ use controller::layout;
 use controller::tiering::znodes::{self, PartitionZnode, TopicZnode};
 use log::Batch;
 use log::id::parse_id;
-use remote::{PartitionId, SegmentId, topic_prefix};
+use remote::{PartitionId, SegmentId};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
@@ -23,8 +23,6 @@ pub(super) struct RemotePartition {
     pub(super) end: i64,
     /// The uploaded end when tiering was last disabled. Any replica may lack the records below it.
     pub(super) discarded_end: i64,
-    /// The end of offsets below `discarded_end` that a new leader could not upload.
-    pub(super) gap_end: i64,
     /// Every batch that was ever committed to the bucket, by base offset.
     pub(super) batches: BTreeMap<i64, Bytes>,
 }
@@ -36,8 +34,8 @@ pub(super) struct RemoteHistory {
     partitions: BTreeMap<PartitionId, RemotePartition>,
     /// The objects of the readable segments.
     readable: BTreeMap<String, (PartitionId, SegmentId)>,
-    /// When topics were marked as deleted.
-    deleted_ms: BTreeMap<Uuid, u64>,
+    /// The topics that were marked as deleted.
+    deleted: BTreeSet<Uuid>,
     pub(super) uploads: u64,
 }
 
@@ -52,25 +50,17 @@ impl RemoteHistory {
         self.partition(index).map_or(0, |partition| partition.end)
     }
 
-    /// The objects that should be deleted. A deleted topic is listed only once, after `delete_delay_ms`.
-    pub(super) fn garbage(&self, bucket: &SimBucket, delete_delay_ms: u64) -> Vec<String> {
-        let is_too_late = |key: &str, written_ms: u64| {
-            self.deleted_ms.iter().any(|(id, at_ms)| {
-                written_ms > at_ms + delete_delay_ms && key.starts_with(&topic_prefix(*id))
-            })
-        };
-        let objects = bucket.segment_keys().into_iter();
-        objects
-            .filter(|(key, at_ms)| !self.readable.contains_key(key) && !is_too_late(key, *at_ms))
-            .map(|(key, _)| key)
-            .collect()
+    /// The objects that should be deleted.
+    pub(super) fn garbage(&self, bucket: &SimBucket) -> Vec<String> {
+        let keys = bucket.segment_keys().into_iter().map(|(key, _)| key);
+        keys.filter(|key| !self.readable.contains_key(key)).collect()
     }
 
     /// Checks what has happened in the tree and the bucket since the last call.
     pub(super) fn follow(&mut self, ledger: &Ledger, bucket: &SimBucket, now_ms: u64) -> Result<(), String> {
         let changes = ledger.kafka_changes(std::mem::replace(&mut self.followed, ledger.end()));
         for (zxid, path) in changes.map(|(zxid, path, _)| (zxid, path)).collect::<BTreeSet<_>>() {
-            self.apply(ledger, bucket, (zxid, path), now_ms)
+            self.apply(ledger, bucket, (zxid, path))
                 .map_err(|error| format!("{path} at zxid {zxid}: {error}"))?;
         }
         match bucket.advance(now_ms).iter().find(|key| self.readable.contains_key(*key)) {
@@ -84,12 +74,11 @@ impl RemoteHistory {
         ledger: &Ledger,
         bucket: &SimBucket,
         (zxid, path): (i64, &str),
-        now_ms: u64,
     ) -> Result<(), Box<dyn std::error::Error>> {
         let mut names = path.strip_prefix(znodes::ROOT).unwrap_or_default().split('/').skip(1);
         let Some(topic_id) = names.next().and_then(parse_id) else { return Ok(()) };
         let (before, after) = (ledger.data_at(path, zxid - 1), ledger.data_at(path, zxid));
-        if before == after || (after.is_none() && self.deleted_ms.contains_key(&topic_id)) {
+        if before == after || (after.is_none() && self.deleted.contains(&topic_id)) {
             return Ok(());
         }
         let Some(index) = names.next() else {
@@ -97,7 +86,7 @@ impl RemoteHistory {
             if topic.name == TOPIC {
                 self.workload_topic = topic_id;
             } else if topic.deleted {
-                self.deleted_ms.insert(topic_id, now_ms);
+                self.deleted.insert(topic_id);
                 self.readable.retain(|_, (partition, _)| partition.topic_id != topic_id);
             }
             return Ok(());
@@ -147,10 +136,7 @@ impl RemoteHistory {
         if let Some(end) =
             previous.offsets.filter(|it| it.start < it.end && it.end != segment.base_offset).map(|it| it.end)
         {
-            if !(end..=partition.discarded_end).contains(&segment.base_offset) {
-                return Err(format!("the previous segment ends at {end}"));
-            }
-            partition.gap_end = segment.base_offset;
+            return Err(format!("the previous segment ends at {end}"));
         }
         let keys = [id.metadata_key(segment), id.log_key(segment)];
         let content = bucket

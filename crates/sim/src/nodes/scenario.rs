@@ -32,6 +32,8 @@ pub enum Scenario {
     RemoteDeletion,
     /// Any subset of the nodes returns to an earlier state, with or without a new timeline
     Rollback,
+    /// Copies of a cluster share its bucket, and the cluster and the bucket return to earlier states
+    BucketHistory,
 }
 
 impl Scenario {
@@ -67,6 +69,7 @@ impl Scenario {
     pub(super) fn plan(self, dice: &mut SeededRandom, nodes: Option<usize>, brokers: Option<bool>) -> Plan {
         let (faults, trouble_ms): (&[Fault], u64) = match self {
             Scenario::Mixed => return Plan::of(dice, nodes, brokers),
+            Scenario::BucketHistory => return Plan { scenario: self, ..Plan::calm(1) },
             Scenario::FullStop => (&[Fault::FullStop], 5_000),
             Scenario::CutOff => (&[Fault::CutOff, Fault::CutOff, Fault::Freeze], 4_000),
             Scenario::FullDisk => (&[Fault::DiskFills], 2_000),

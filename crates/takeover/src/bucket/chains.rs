@@ -16,6 +16,9 @@ pub(super) trait Replay {
     /// Applies a batch, or ends the replay before it.
     fn apply(&mut self, batch: &Batch) -> io::Result<ControlFlow<()>>;
 
+    /// Is called before the batches of each object.
+    fn begin(&mut self, _object: &BackupObject) {}
+
     /// Whether the state can be restored.
     fn is_usable(&self) -> bool {
         true
@@ -40,10 +43,15 @@ pub(super) struct BackupEnd {
 }
 
 impl BackupEnd {
+    pub(super) fn history(&self) -> u16 {
+        self.chain.history()
+    }
+
     /// Describes the loss if a broker has recorded a later backup. Nothing else shows that the newest objects are missing.
     pub(super) fn missing_objects(&self, log: &TopicPartition, brokers: &[BrokerOffsets]) -> Option<String> {
         let (chain, end) = brokers.iter().filter_map(|broker| broker.backups.get(&log.to_string())).max()?;
-        (chain.topic_id == self.chain.topic_id && *chain >= self.chain && *end > self.offset).then(|| {
+        let is_later = chain.history() > self.history() || (*chain >= self.chain && *end > self.offset);
+        (chain.topic_id == self.chain.topic_id && is_later).then(|| {
             format!("{log} was backed up to offset {end}, but is readable only up to {}", self.offset)
         })
     }
@@ -87,6 +95,7 @@ async fn apply(
     object: &BackupObject,
     state: &mut impl Replay,
 ) -> std::result::Result<ControlFlow<()>, RemoteError> {
+    state.begin(object);
     let mut reader = BackupReader::new(store, object);
     while let Some(batches) = reader.read().await? {
         for batch in Batch::iter(batches) {

@@ -12,7 +12,7 @@ use ensemble::{Chroot, Timeline, ZNODES_TOPIC};
 use history::Znodes;
 use log::TopicPartition;
 use log::id::random_id;
-use remote::{Owner, PartitionId, RemoteSegment, SegmentId};
+use remote::{Mark, Owner, PartitionId, RemoteSegment, SegmentId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
@@ -35,6 +35,8 @@ pub(super) struct StoredPartition {
     pub(super) replication_factor: usize,
     pub(super) leader_epoch: i32,
     pub(super) is_tiered: bool,
+    /// Whether the topic's configuration allows remote segments, even if it does not upload any.
+    pub(super) may_have_segments: bool,
     pub(super) remote: PartitionZnode,
     /// The readable segments, oldest first.
     pub(super) segments: Vec<RemoteSegment>,
@@ -56,6 +58,13 @@ pub(super) struct Metadata {
 
 fn read<T: DeserializeOwned>(tree: &Znodes, path: &str) -> Option<T> {
     layout::decode("metadata", path, tree.data(path)?).ok()
+}
+
+/// The history of the bucket that a tree was writing.
+pub(super) fn history_of(tree: &tree::Tree) -> u16 {
+    let chroot = crate::kafka_place(tree).ok().flatten();
+    let root = chroot.and_then(|chroot| read::<OwnerZnode>(&Znodes::of(tree), &chroot.full(znodes::ROOT)));
+    root.map_or(0, |root| root.history())
 }
 
 /// The topics that have records in the bucket.
@@ -105,7 +114,10 @@ impl Metadata {
             };
             let topic_id = assignment.id().unwrap_or_else(|| random_id(random));
             let config = self.get::<ConfigEntity>(&layout::config_path(&format!("topics/{topic}")));
-            let enable = config.as_ref().and_then(|it| it.config.get("remote.storage.enable"));
+            let setting = |key| config.as_ref().and_then(|it| it.config.get(key));
+            let is_set = |key| setting(key).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"));
+            let is_tiered = topic != ZNODES_TOPIC && is_set("remote.storage.enable");
+            let is_compacted = setting("cleanup.policy").is_some_and(|it| it.contains("compact"));
             for (&index, replicas) in &assignment.partitions {
                 let id = PartitionId { topic_id, index };
                 let removing = assignment.removing_replicas.get(&index).map_or(0, Vec::len);
@@ -117,8 +129,9 @@ impl Metadata {
                         leader_epoch: self
                             .get::<PartitionState>(&layout::state_path(topic, index))
                             .map_or(0, |it| it.leader_epoch),
-                        is_tiered: topic != ZNODES_TOPIC
-                            && enable.is_some_and(|it| it.trim().eq_ignore_ascii_case("true")),
+                        is_tiered,
+                        may_have_segments: is_tiered
+                            || !(is_compacted || is_set("remote.log.delete.on.disable")),
                         remote: self.get(&znodes::partition_path(id)).unwrap_or_default(),
                         segments: Vec::new(),
                         expired: BTreeSet::new(),
@@ -152,7 +165,16 @@ impl Metadata {
         let (zxid, epoch, parent_end) = (owner.restore.zxid, owner.restore.epoch, self.tree.last.0 + 1);
         crate::timeline::begin(&mut self.tree, &Timeline { zxid, epoch, parent_end, ..timeline })?;
         let Owner { owner_id, prefix_id, .. } = owner.clone();
-        self.put(znodes::ROOT, &OwnerZnode { owner_id: Some(owner_id), prefix_id: Some(prefix_id) })
+        self.put(
+            znodes::ROOT,
+            &OwnerZnode { owner_id: Some(owner_id), prefix_id: Some(prefix_id), ..OwnerZnode::default() },
+        )
+    }
+
+    /// Begins a new history of the bucket. Call it after [`Metadata::begin_cluster`].
+    pub(super) fn begin_history(&mut self, mark: &Mark) -> Result<(), String> {
+        let root = self.get(znodes::ROOT).unwrap_or_default();
+        self.put(znodes::ROOT, &OwnerZnode { mark: Some(mark.clone()), ..root })
     }
 
     /// Makes a node the only replica of all partitions of a topic.
@@ -185,7 +207,7 @@ impl Metadata {
         stored: &StoredPartition,
         uploaded: &Uploaded,
     ) -> Result<(), String> {
-        if stored.segments == uploaded.segments {
+        if stored.segments == uploaded.segments && stored.remote_offsets() == uploaded.offsets {
             return Ok(());
         }
         let (id, generation, Range { start, end }) =
@@ -197,7 +219,11 @@ impl Metadata {
         let first = stored.remote.offsets.map_or(start, |offsets| offsets.first);
         self.put(
             &znodes::partition_path(id),
-            &PartitionZnode { generation, offsets: Some(RemoteOffsets { first, start, end }) },
+            &PartitionZnode {
+                generation,
+                offsets: Some(RemoteOffsets { first, start, end }),
+                backfill: None,
+            },
         )?;
         stored.segments.iter().for_each(|segment| self.remove(&znodes::segment_path(id, segment.id)));
         for segment in uploaded.segments.iter().cloned() {

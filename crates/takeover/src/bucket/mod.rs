@@ -3,7 +3,8 @@
 //! `plan` reads the bucket: `chains` replays backups, `state_topics` holds groups and schemas, `segments` finds the uploaded
 //! records, and `metadata` edits the tree. `directories` writes the result.
 //!
-//! Invariants: `owner` is the only object that is written, and only after a plan has succeeded. Zxids, epochs and
+//! Invariants: `owner` and a mark are the only objects that are written, and only after a plan has succeeded. Everything
+//! that is restored is of one history. Zxids, epochs and
 //! producer IDs continue above those of the lost cluster and of every earlier restore.
 mod chains;
 mod directories;
@@ -12,7 +13,7 @@ mod plan;
 mod segments;
 mod state_topics;
 
-use crate::error::Result;
+use crate::error::{Result, TakeoverError};
 use crate::source::Directories;
 use base::World;
 use controller::config::BrokerConfig;
@@ -34,7 +35,7 @@ pub struct BucketRestore<'a> {
     pub store: &'a Store,
     /// The new node's settings.
     pub broker: &'a BrokerConfig,
-    /// The time as of which the tree is restored, in milliseconds since 1970; none for the newest backup.
+    /// The time as of which the tree, groups and schemas are restored, in milliseconds since 1970; none for the newest backup.
     pub until_ms: Option<i64>,
 }
 
@@ -82,12 +83,15 @@ impl BucketRestore<'_> {
     /// As [`BucketRestore::dry_run`]; the directories have data; or objects are damaged and that is not allowed.
     pub async fn take_over(&self, directories: &Directories, allows_damage: bool) -> Result<RestoreReport> {
         let target = Target::open(self.world, directories)?;
-        let owner = Plan::read(self, None).await?.accept(allows_damage)?.into_owner();
+        let Plan { owner, mark, .. } = Plan::read(self, None).await?.accept(allows_damage)?;
         self.store.replace_owner(&owner).await?;
+        if !self.store.put_mark(&mark).await? {
+            return Err(TakeoverError::Backup("another cluster has taken it over meanwhile".to_owned()));
+        }
         // Nodes of the old cluster may upload and delete until their next check, so the bucket is read again after it.
         let valid_ms = Owner::VALID_MS.min(self.broker.remote.task_interval_ms.unsigned_abs());
         tokio::time::sleep(Duration::from_millis(valid_ms)).await;
-        let plan = Plan::read(self, Some(owner)).await?.accept(allows_damage)?;
+        let plan = Plan::read(self, Some((owner, mark))).await?.accept(allows_damage)?;
         target.write(&plan, self.broker.node_id)?;
         Ok(plan.report)
     }

@@ -2,8 +2,8 @@
 //!
 //! Invariant: nothing is written.
 use super::chains::{BackupEnd, replay};
-use super::metadata::{Metadata, StoredPartition};
-use super::segments::Uploaded;
+use super::metadata::{Metadata, StoredPartition, history_of};
+use super::segments::{Uploaded, merged};
 use super::state_topics::{Ends, Lowered, Record, StateLog};
 use super::{BucketRestore, READS_MAX, RestoreReport, unless_damaged};
 use crate::error::{Result, TakeoverError};
@@ -12,14 +12,14 @@ use crate::report::{counted, examples};
 use controller::layout::{self, ClusterId};
 use controller::tiering::BACKED_UP_TOPICS;
 use controller::tiering::znodes::{self, OwnerZnode, TopicZnode};
-use controller::view::TRANSACTIONS_TOPIC;
+use controller::view::{TRANSACTIONS_TOPIC, is_internal_topic};
 use ensemble::{Timeline, TimelineCause, TreeReplay, Used, ZNODES_TOPIC};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use history::{Znodes, utc};
 use log::TopicPartition;
 use log::id::{format_id, parse_id, random_id};
 use remote::backup::BrokerOffsets;
-use remote::{ObjectInfo, Owner, PartitionId, RestorePosition, Store};
+use remote::{Mark, ObjectInfo, Owner, PartitionId, RestorePosition, SegmentId, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use tree::SessionId;
@@ -27,6 +27,8 @@ use tree::SessionId;
 /// The content of the new node.
 pub(super) struct Plan {
     pub(super) owner: Owner,
+    /// The first mark of the new cluster's history.
+    pub(super) mark: Mark,
     pub(super) tree: Growing,
     pub(super) logs: Vec<PlannedLog>,
     pub(super) report: RestoreReport,
@@ -48,17 +50,23 @@ struct Recorded {
 
 struct Planner<'a> {
     store: &'a Store,
+    until_ms: Option<i64>,
+    /// The history that is restored.
+    history: u16,
     brokers: Vec<BrokerOffsets>,
     recorded: BTreeMap<PartitionId, Recorded>,
     report: RestoreReport,
 }
 
 impl Plan {
-    /// `owner` is that of an earlier plan of the same restore.
-    pub(super) async fn read(restore: &BucketRestore<'_>, owner: Option<Owner>) -> Result<Plan> {
+    /// `claim` is from an earlier plan of the same restore.
+    pub(super) async fn read(restore: &BucketRestore<'_>, claim: Option<(Owner, Mark)>) -> Result<Plan> {
+        let (owner, mark) = claim.unzip();
         let (store, random) = (restore.store, &*restore.world.random);
         let mut planner = Planner {
             store,
+            until_ms: restore.until_ms,
+            history: 0,
             brokers: Vec::new(),
             recorded: BTreeMap::new(),
             report: RestoreReport::default(),
@@ -88,6 +96,12 @@ impl Plan {
             restore: RestorePosition { zxid, epoch },
         });
         metadata.begin_cluster(&owner, timeline).map_err(unusable)?;
+        let (tree_log, token) = (TopicPartition::new(ZNODES_TOPIC, 0), format_id(random_id(random)));
+        let mark = match mark {
+            Some(mark) => mark,
+            None => store.first_mark_after(planner.history, &tree_log, token).await?,
+        };
+        metadata.begin_history(&mark).map_err(unusable)?;
         for topic in partitions.chunk_by(|left, right| left.name.topic == right.name.topic) {
             metadata.assign(topic, restore.broker.node_id, owner.restore.epoch).map_err(unusable)?;
             let (name, factor) =
@@ -110,7 +124,7 @@ impl Plan {
             .report
             .lost
             .push("anything that was written after the times above and is not listed as restored".to_owned());
-        Ok(Plan { owner, tree: metadata.tree, logs, report: planner.report })
+        Ok(Plan { owner, mark, tree: metadata.tree, logs, report: planner.report })
     }
 
     pub(super) fn accept(self, allows_damage: bool) -> Result<Plan> {
@@ -122,10 +136,6 @@ impl Plan {
             examples(&self.report.damage)
         )))
     }
-
-    pub(super) fn into_owner(self) -> Owner {
-        self.owner
-    }
 }
 
 impl Planner<'_> {
@@ -134,7 +144,17 @@ impl Planner<'_> {
         let (log, report, until_ms) =
             (TopicPartition::new(ZNODES_TOPIC, 0), &mut self.report, restore.until_ms);
         let chains = self.store.backup_chains(&log).await?;
-        let replayed = replay(self.store, &chains, || TreeReplay::new(until_ms), &mut report.damage).await?;
+        let mut replayed = None;
+        for chains in chains.chunk_by(|left, right| left.id.history() == right.id.history()).rev() {
+            replayed = replay(self.store, chains, || TreeReplay::new(until_ms), &mut report.damage).await?;
+            // A history's log reaches back before its take-over, but another history owned the bucket then.
+            replayed.take_if(|(it, end)| {
+                until_ms.is_some() && end.history() > 0 && it.tree().map(history_of) < Some(end.history())
+            });
+            if replayed.is_some() {
+                break;
+            }
+        }
         let Some((tree, epoch, end)) =
             replayed.as_ref().and_then(|(it, end)| Some((it.tree()?, it.epoch(), end)))
         else {
@@ -148,6 +168,10 @@ impl Planner<'_> {
         };
         if until_ms.is_none() {
             report.damage.extend(end.missing_objects(&log, &self.brokers));
+        }
+        self.history = end.history();
+        if let Some(newest) = chains.last().map(|chain| chain.id.history()).filter(|it| *it > 0) {
+            report.restored.push(format!("history {} of the bucket, whose newest is {newest}", self.history));
         }
         let chroot = crate::kafka_place(tree).map_err(unusable)?;
         let chroot = chroot
@@ -179,6 +203,7 @@ impl Planner<'_> {
     }
 
     fn select_offsets(&mut self, metadata: &Metadata) {
+        self.brokers.retain(|it| it.history == self.history);
         let owner_id = metadata.get::<OwnerZnode>(znodes::ROOT).and_then(|root| root.owner_id);
         for BrokerOffsets { replicas, time_ms, .. } in
             self.brokers.iter().filter(|it| it.owner_id == owner_id)
@@ -206,11 +231,26 @@ impl Planner<'_> {
         metadata: &mut Metadata,
         partitions: Vec<StoredPartition>,
     ) -> Result<Vec<PlannedLog>> {
-        let store = self.store;
+        let (store, history) = (self.store, self.history);
+        // The listing of a very large bucket can time out, which must not prevent its restore.
+        let objects = store.list("topics").await.unwrap_or_else(|error| {
+            let line = format!(
+                "any uploads of topics that were not tiered in the restored tree; cannot list them: {error}"
+            );
+            self.report.lost.push(line);
+            Vec::new()
+        });
+        let mut listed: BTreeMap<PartitionId, Vec<ObjectInfo>> = BTreeMap::new();
+        for object in objects {
+            if let Some(id) = partition_of(&object) {
+                listed.entry(id).or_default().push(object);
+            }
+        }
         let read = async |stored: StoredPartition| {
-            let has_objects = stored.is_tiered || !stored.segments.is_empty();
+            let has_objects =
+                stored.is_tiered || !stored.segments.is_empty() || listed.contains_key(&stored.id);
             let objects = if has_objects { store.list(&stored.id.prefix()).await? } else { Vec::new() };
-            let uploaded = Uploaded::find(store, &stored, &objects).await?;
+            let uploaded = Uploaded::find(store, &stored, history, &objects).await?;
             Result::Ok(PlannedLog { stored, uploaded, records: Vec::new() })
         };
         let mut logs: Vec<PlannedLog> =
@@ -224,26 +264,47 @@ impl Planner<'_> {
                     .lost
                     .push("the state of transactional IDs: restart their producers".to_owned()),
                 topic if topic == TRANSACTIONS_TOPIC || BACKED_UP_TOPICS.contains(&topic) => {}
-                _ => self.report_partition(stored, uploaded),
+                _ => {
+                    self.report_partition(stored, uploaded);
+                    self.report_omitted(stored, uploaded);
+                }
             }
         }
-        self.report_unknown(metadata, &logs).await;
+        self.report_unknown(metadata, &logs, &listed).await;
         Ok(logs)
     }
 
     fn report_partition(&mut self, stored: &StoredPartition, uploaded: &Uploaded) {
         let (name, listed, recorded) = (&stored.name, stored.remote_offsets(), self.recorded.get(&stored.id));
         if !uploaded.segments.is_empty() {
-            let adopted = uploaded.segments.iter().filter(|it| it.id.end_offset > listed.end).count();
-            let (offsets, count) = (describe(&uploaded.offsets), counted(uploaded.segments.len(), "segment"));
+            let adopted =
+                uploaded.segments.iter().filter(|it| it.id.end_offset > listed.end && it.bytes > 0).count();
+            let with_records = uploaded.segments.iter().filter(|it| it.bytes > 0);
+            let compacted = with_records.clone().fold(0, |sum: u64, it| sum.saturating_add(it.compacted));
+            let (offsets, count) =
+                (describe_all(&uploaded.ranges(), compacted), counted(with_records.count(), "segment"));
+            let note = match stored.is_tiered {
+                true => "",
+                false => "; the restored topic does not upload until you set remote.storage.enable=true",
+            };
             self.report
                 .restored
-                .push(format!("{name}: {offsets} in {count}, {adopted} of them newer than the tree"));
+                .push(format!("{name}: {offsets} in {count}, {adopted} of them newer than the tree{note}"));
         }
         let known = recorded
             .map_or(listed.clone(), |it| it.offsets.start.max(listed.start)..it.offsets.end.max(listed.end));
+        let (history, listed_ids) =
+            (self.history, BTreeSet::from_iter(stored.segments.iter().map(|it| it.id)));
+        let is_unused = |id: &SegmentId| id.history() == history && !listed_ids.contains(id);
         for gap in uploaded.gaps(known) {
             let reason = match recorded {
+                _ if uploaded
+                    .omitted
+                    .iter()
+                    .any(|it| is_unused(it) && it.base_offset < gap.end && gap.start < it.end_offset) =>
+                {
+                    "not restored".to_owned()
+                }
                 Some(it) if gap.start >= listed.end.max(uploaded.offsets.end) => {
                     format!(
                         "not {}, as of {}",
@@ -252,10 +313,7 @@ impl Planner<'_> {
                     )
                 }
                 _ if gap.end <= uploaded.offsets.start => "deleted from the bucket".to_owned(),
-                _ if gap.end < uploaded.offsets.end => format!(
-                    "not in the bucket; consumers stop there until you reset them to offset {}",
-                    gap.end
-                ),
+                _ if gap.end <= uploaded.offsets.end => "not in the bucket; consumers skip them".to_owned(),
                 _ => "not in the bucket".to_owned(),
             };
             self.report.lost.push(format!("{name}: {}, {reason}", describe(&gap)));
@@ -274,42 +332,63 @@ impl Planner<'_> {
         }
     }
 
-    /// Reports the partitions that have records or objects, but are not in the tree.
-    async fn report_unknown(&mut self, metadata: &Metadata, logs: &[PlannedLog]) {
+    fn report_omitted(&mut self, stored: &StoredPartition, uploaded: &Uploaded) {
+        let mut by_history: BTreeMap<u16, Vec<SegmentId>> = BTreeMap::new();
+        uploaded.omitted.iter().for_each(|id| by_history.entry(id.history()).or_default().push(*id));
+        for (history, uploads) in by_history {
+            let reason = match history == self.history {
+                false => format!("they are of history {history}"),
+                true if stored.may_have_segments => {
+                    "they are damaged or do not continue the restored records".to_owned()
+                }
+                true => "the restored topic is compacted or has tiering disabled".to_owned(),
+            };
+            let (name, uploads) = (&stored.name, describe_uploads(stored.id, &uploads));
+            self.report.lost.push(format!("{name}: uploads are not restored because {reason}; {uploads}"));
+        }
+    }
+
+    /// Reports the partitions that brokers had or that have objects, but are not in the tree.
+    async fn report_unknown(
+        &mut self,
+        metadata: &Metadata,
+        logs: &[PlannedLog],
+        listed: &BTreeMap<PartitionId, Vec<ObjectInfo>>,
+    ) {
         let known: BTreeSet<PartitionId> = logs.iter().map(|log| log.stored.id).collect();
         let is_unknown = |id: &PartitionId| {
             !known.contains(id)
                 && !metadata.get::<TopicZnode>(&znodes::topic_path(id.topic_id)).is_some_and(|it| it.deleted)
         };
         let lost = &mut self.report.lost;
-        for (_, Recorded { name, offsets, time_ms }) in
-            self.recorded.iter().filter(|(id, it)| is_unknown(id) && !it.offsets.is_empty())
+        for (id, Recorded { name, offsets, time_ms }) in self.recorded.iter().filter(|(id, _)| is_unknown(id))
         {
+            let records = match offsets.is_empty() {
+                true if is_internal_topic(&name.topic) => continue,
+                true => "no records".to_owned(),
+                false => describe(offsets),
+            };
+            let (time, topic_id) = (utc(*time_ms), format_id(id.topic_id));
             lost.push(format!(
-                "{name}: {}, as of {}; the restored tree does not have this partition",
-                describe(offsets),
-                utc(*time_ms)
+                "{name}: {records}, as of {time}; the restored tree does not have this partition of topic ID {topic_id}"
             ));
         }
-        // The listing of a very large bucket can time out, which must not prevent its restore.
-        let objects = self.store.list("topics").await.unwrap_or_else(|error| {
-            lost.push(format!("any partitions that are newer than the tree; cannot list them: {error}"));
-            Vec::new()
-        });
-        let segments: BTreeMap<_, _> = objects.iter().filter_map(segment_of).collect();
-        for (id, last) in segments.into_iter().filter(|(id, _)| is_unknown(id)) {
+        for (&id, objects) in listed.iter().filter(|(id, _)| is_unknown(id)) {
+            let uploads = id.complete_uploads(objects);
+            let Some(&last) = uploads.last() else { continue };
             let topic =
                 self.store.metadata(id, last).await.map_or_else(|_| format_id(id.topic_id), |it| it.topic);
+            let uploads = describe_uploads(id, &uploads);
             lost.push(format!(
-                "{topic}-{}: the restored tree does not have this partition; its objects remain in {}",
-                id.index,
-                id.prefix()
+                "{topic}-{}: the restored tree does not have this partition; {uploads}",
+                id.index
             ));
         }
     }
 
     async fn read_state_topics(&mut self, logs: &mut [PlannedLog]) -> Result<()> {
         let (store, mut ends, mut lowered) = (self.store, Ends::default(), Lowered::new());
+        let (history, until_ms) = (self.history, self.until_ms);
         for PlannedLog { stored, uploaded, .. } in &*logs {
             ends.topics.insert(stored.id.topic_id, stored.name.topic.clone());
             ends.offsets.insert(stored.name.clone(), uploaded.offsets.end);
@@ -317,24 +396,36 @@ impl Planner<'_> {
         for topic in BACKED_UP_TOPICS {
             let reads = logs.iter_mut().filter(|log| log.stored.name.topic == topic).map(|log| async move {
                 let (mut chains, mut damage) = (store.backup_chains(&log.stored.name).await?, Vec::new());
-                chains.retain(|chain| chain.id.topic_id == format_id(log.stored.id.topic_id));
-                let replayed = replay(store, &chains, || StateLog::new(topic), &mut damage).await?;
+                let topic_id = format_id(log.stored.id.topic_id);
+                chains.retain(|chain| chain.id.topic_id == topic_id && chain.id.history() == history);
+                let replayed = StateLog::read(store, topic, &chains, until_ms, &mut damage).await?;
                 Result::Ok((log, replayed, damage))
             });
             let (mut reads, mut count, mut newest_ms) = (stream::iter(reads).buffered(READS_MAX), 0, None);
             while let Some((log, replayed, damage)) = reads.try_next().await? {
                 self.report.damage.extend(damage);
-                self.report_backup(&log.stored, replayed.as_ref().map(|(_, end)| end));
+                if replayed.as_ref().is_none_or(|(state, _)| !state.is_cut) {
+                    self.report_backup(&log.stored, replayed.as_ref().map(|(_, end)| end));
+                }
                 if let Some((state, end)) = replayed {
+                    if state.later_schemas > 0 {
+                        let versions = counted(state.later_schemas, "later schema version");
+                        self.report.lost.push(format!(
+                            "{topic}: {versions}, kept as soft-deleted so that no ID is used again"
+                        ));
+                    }
                     log.records = state.into_records(&ends, &mut lowered);
                     (count, newest_ms) = (count + log.records.len(), newest_ms.max(Some(end.time_ms)));
                 }
             }
-            self.report.restored.extend(
-                newest_ms.map(|ms| {
-                    format!("{topic}: {}, last backed up at {}", counted(count, "record"), utc(ms))
-                }),
-            );
+            self.report.restored.extend(newest_ms.map(
+                |ms| match until_ms.filter(|until_ms| *until_ms < ms) {
+                    Some(until_ms) => {
+                        format!("{topic}: {} as of {}", counted(count, "record"), utc(until_ms))
+                    }
+                    None => format!("{topic}: {}, last backed up at {}", counted(count, "record"), utc(ms)),
+                },
+            ));
         }
         self.report.lost.extend(lowered.into_values());
         Ok(())
@@ -358,16 +449,36 @@ impl Planner<'_> {
     }
 }
 
-/// The segment that a `.meta` object describes.
-fn segment_of(object: &ObjectInfo) -> Option<(PartitionId, remote::SegmentId)> {
-    let mut names = object.key.strip_suffix(".meta")?.split('/').skip(1);
-    let id = PartitionId { topic_id: parse_id(names.next()?)?, index: names.next()?.parse().ok()? };
-    Some((id, id.segment_of(&object.key)?))
+/// The partition that an object below `topics` belongs to.
+fn partition_of(object: &ObjectInfo) -> Option<PartitionId> {
+    let mut names = object.key.split('/').skip(1);
+    Some(PartitionId { topic_id: parse_id(names.next()?)?, index: names.next()?.parse().ok()? })
 }
 
 fn describe(offsets: &Range<i64>) -> String {
-    let count = counted(offsets.end.abs_diff(offsets.start) as usize, "record");
-    format!("{count} (offsets {} to {})", offsets.start, offsets.end.saturating_sub(1))
+    describe_all(std::slice::from_ref(offsets), 0)
+}
+
+/// `compacted` of the offsets have no record.
+fn describe_all(ranges: &[Range<i64>], compacted: u64) -> String {
+    let offsets = ranges.iter().fold(0, |sum: u64, it| sum.saturating_add(it.end.abs_diff(it.start)));
+    format!(
+        "{} ({})",
+        counted(offsets.saturating_sub(compacted) as usize, "record"),
+        describe_offsets(ranges)
+    )
+}
+
+fn describe_offsets(ranges: &[Range<i64>]) -> String {
+    let ranges: Vec<String> =
+        ranges.iter().map(|it| format!("{} to {}", it.start, it.end.saturating_sub(1))).collect();
+    if ranges.is_empty() { "no offsets".to_owned() } else { format!("offsets {}", ranges.join(", ")) }
+}
+
+/// `uploads` is ordered by ID.
+fn describe_uploads(partition: PartitionId, uploads: &[SegmentId]) -> String {
+    let offsets = describe_offsets(&merged(uploads.iter().map(|it| it.base_offset..it.end_offset)));
+    format!("its objects remain in {}, with {offsets}: {}", partition.prefix(), examples(uploads))
 }
 
 fn unusable(reason: impl ToString) -> TakeoverError {

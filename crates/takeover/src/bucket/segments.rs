@@ -1,13 +1,17 @@
 //! Compares the segments that the restored tree lists for a partition with the objects in the bucket.
 //!
-//! Uploads that are newer than the tree are adopted. Absent segments at the start count as deleted, and later ones as
+//! Uploads of the same history that are newer than the tree are adopted, and all others are listed as omitted. Absent segments at the start count as deleted, and later ones as
 //! missing. The size of every `.log` object is checked here; its CRCs are checked when a consumer reads it.
 use super::metadata::StoredPartition;
 use super::unless_damaged;
 use crate::error::Result;
 use log::{Marker, ProducerSnapshot};
 use remote::{ObjectInfo, RemoteError, RemoteSegment, SegmentId, SegmentMetadata, Store, newest_run};
+use std::collections::BTreeSet;
 use std::ops::Range;
+
+/// How far version 0.2.0 raised the leader epochs in a restore, which did not begin a new history.
+const RESTORE_EPOCH_STEP: i32 = 100_000;
 
 /// The records of a partition that the bucket has.
 #[derive(Default)]
@@ -20,6 +24,8 @@ pub(super) struct Uploaded {
     /// The markers of the transactions that are open at the end.
     pub(super) markers: Vec<Marker>,
     pub(super) damage: Vec<String>,
+    /// The complete uploads that are not restored, although they are neither deleted nor redundant.
+    pub(super) omitted: Vec<SegmentId>,
 }
 
 impl Uploaded {
@@ -27,6 +33,29 @@ impl Uploaded {
     pub(super) async fn find(
         store: &Store,
         stored: &StoredPartition,
+        history: u16,
+        objects: &[ObjectInfo],
+    ) -> Result<Uploaded> {
+        let mut uploaded = Uploaded::select(store, stored, history, objects).await?;
+        let restored: BTreeSet<SegmentId> = uploaded.segments.iter().map(|it| it.id).collect();
+        let (start, ranges) = (stored.remote_offsets().start, uploaded.ranges());
+        let is_redundant = |id: &SegmentId| {
+            let covers = |it: &Range<i64>| it.start <= id.base_offset.max(start) && id.end_offset <= it.end;
+            id.end_offset <= start || id.generation() < stored.remote.generation || ranges.iter().any(covers)
+        };
+        uploaded.omitted = stored.id.complete_uploads(objects);
+        uploaded.omitted.retain(|id| {
+            !restored.contains(id)
+                && !stored.expired.contains(id)
+                && (id.history() != history || !is_redundant(id))
+        });
+        Ok(uploaded)
+    }
+
+    async fn select(
+        store: &Store,
+        stored: &StoredPartition,
+        history: u16,
         objects: &[ObjectInfo],
     ) -> Result<Uploaded> {
         let (partition, listed) = (stored.id, stored.remote_offsets());
@@ -45,11 +74,12 @@ impl Uploaded {
                 .all(|it| matches!(it, Err(RemoteError::NotFound(_))))
         };
         let known = stored.segments.iter().skip_while(|it| is_deleted(it.id)).map(|it| (it.id, Some(it)));
-        let candidates: Vec<_> =
-            known.chain(newer_uploads(stored, objects).into_iter().map(|id| (id, None))).collect();
+        let mut candidates: Vec<_> = known.collect();
+        let newer = newer_uploads(stored, history, candidates.last().map(|(id, _)| *id), objects);
+        candidates.extend(newer.into_iter().map(|id| (id, None)));
         let mut previous_end = None;
         for (id, known) in candidates {
-            if known.is_none() && previous_end.is_some_and(|end| end < id.base_offset) {
+            if known.is_none() && previous_end.is_some_and(|end: i64| end.max(listed.end) < id.base_offset) {
                 damage
                     .push(format!("the segment before {} is missing from the bucket", partition.log_key(id)));
             }
@@ -79,6 +109,7 @@ impl Uploaded {
                     markers: markers(&metadata),
                     producers: metadata.producers,
                     damage,
+                    omitted: Vec::new(),
                 });
             }
             segments.pop();
@@ -86,38 +117,89 @@ impl Uploaded {
         Ok(Uploaded { offsets: listed.end..listed.end, damage, ..Uploaded::default() })
     }
 
-    /// The parts of `offsets` that no segment has.
+    /// The contiguous ranges of the restored offsets. An empty segment stands for lost ones.
+    pub(super) fn ranges(&self) -> Vec<Range<i64>> {
+        let with_records = self.segments.iter().filter(|it| it.bytes > 0);
+        merged(with_records.map(|it| it.id.base_offset.max(self.offsets.start)..it.id.end_offset))
+    }
+
+    /// The parts of `offsets` that are not restored.
     pub(super) fn gaps(&self, offsets: Range<i64>) -> Vec<Range<i64>> {
-        let starts = [offsets.start]
-            .into_iter()
-            .chain(self.segments.iter().map(|it| it.id.end_offset.max(offsets.start)));
-        let ends = self.segments.iter().map(|it| it.id.base_offset).chain([offsets.end]);
+        let ranges = self.ranges();
+        let starts = [offsets.start].into_iter().chain(ranges.iter().map(|it| it.end.max(offsets.start)));
+        let ends = ranges.iter().map(|it| it.start).chain([offsets.end]);
         starts.zip(ends).map(|(start, end)| start..end).filter(|gap| !gap.is_empty()).collect()
     }
 }
 
-/// The complete uploads that can have been committed after the tree's backup, oldest first.
-fn newer_uploads(stored: &StoredPartition, objects: &[ObjectInfo]) -> Vec<SegmentId> {
-    let (end, mut objects, mut found) =
-        (stored.remote_offsets().end, objects.to_vec(), Vec::<SegmentId>::new());
-    loop {
-        // An earlier epoch is that of a deposed leader, or of the cluster that a restore has replaced.
-        let is_candidate = |id: SegmentId| {
-            stored.is_tiered
-                && id.leader_epoch >= stored.leader_epoch
-                && !stored.expired.contains(&id)
-                && (id.base_offset >= end || stored.segments.is_empty())
-                && found.first().is_none_or(|next| {
-                    id.end_offset <= next.base_offset && id.leader_epoch <= next.leader_epoch
-                })
-        };
-        objects.retain(|object| stored.id.segment_of(&object.key).is_some_and(is_candidate));
-        let run = newest_run(stored.id, &objects, stored.remote.generation, end);
-        if run.is_empty() {
-            return found;
+/// Joins the ranges that touch or overlap. They must be ordered by their starts.
+pub(super) fn merged(ranges: impl Iterator<Item = Range<i64>>) -> Vec<Range<i64>> {
+    let mut merged: Vec<Range<i64>> = Vec::new();
+    for range in ranges {
+        match merged.last_mut() {
+            Some(last) if range.start <= last.end => last.end = last.end.max(range.end),
+            _ => merged.push(range),
         }
+    }
+    merged
+}
+
+/// The complete uploads that can have been committed after the tree's backup, oldest first. `last` is the tree's last
+/// segment, unless all of them are deleted.
+fn newer_uploads(
+    stored: &StoredPartition,
+    history: u16,
+    last: Option<SegmentId>,
+    objects: &[ObjectInfo],
+) -> Vec<SegmentId> {
+    let (end, mut uploads) = (stored.remote_offsets().end, stored.id.complete_uploads(objects));
+    uploads.retain(|id| stored.may_have_segments && id.history() == history && Some(*id) != last);
+    let written_ms = |id: SegmentId| {
+        let key = stored.id.metadata_key(id);
+        objects.binary_search_by(|object| object.key.cmp(&key)).ok().map(|index| objects[index].modified_ms)
+    };
+    let forked = last.map(|last| forked_uploads(&uploads, last, written_ms)).unwrap_or_default();
+    // An earlier epoch is that of a deposed leader.
+    let step = if history == 0 { RESTORE_EPOCH_STEP } else { i32::MAX };
+    let epochs = stored.leader_epoch..stored.leader_epoch.saturating_add(step);
+    uploads.retain(|id| {
+        epochs.contains(&id.leader_epoch)
+            && id.generation() >= stored.remote.generation
+            && !stored.expired.contains(id)
+            && !forked.contains(id)
+            && (id.base_offset >= end || last.is_none())
+    });
+    let mut found = Vec::new();
+    loop {
+        let run = newest_run(uploads.iter().copied(), end);
+        let Some(&next) = run.first() else { return found };
+        uploads.retain(|id| id.end_offset <= next.base_offset && id.leader_epoch <= next.leader_epoch);
         found.splice(..0, run);
     }
+}
+
+/// The uploads that continue a rival of the committed segment `last`, and not that segment. They exist if version 0.2.0
+/// ran on restored data directories, which did not begin a new history. `uploads` is ordered by ID.
+fn forked_uploads(
+    uploads: &[SegmentId],
+    last: SegmentId,
+    written_ms: impl Fn(SegmentId) -> Option<i64>,
+) -> BTreeSet<SegmentId> {
+    let (mut own_ends, mut rival_ends, mut forked) =
+        (BTreeSet::from([last.end_offset]), BTreeSet::new(), BTreeSet::new());
+    for &id in uploads {
+        let follows_rival = rival_ends.contains(&id.base_offset);
+        // If both end at the same offset, the successor of the committed one cannot be older than it.
+        let follows_own =
+            own_ends.contains(&id.base_offset) && !(follows_rival && written_ms(id) < written_ms(last));
+        if follows_own {
+            own_ends.insert(id.end_offset);
+        } else if follows_rival || (id.base_offset < last.end_offset && id.end_offset >= last.end_offset) {
+            rival_ends.insert(id.end_offset);
+            forked.insert(id);
+        }
+    }
+    forked
 }
 
 /// Only stable offsets are uploaded, so a transaction that is open at the end committed unless it is listed as aborted.
@@ -139,4 +221,29 @@ fn markers(last: &SegmentMetadata) -> Vec<Marker> {
     let mut markers: Vec<Marker> = markers.collect();
     markers.sort_unstable_by_key(|marker| marker.producer_id);
     markers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The nonce is the time of the upload.
+    fn forked(last: (i64, i64, u64), others: &[(i64, i64, u64)]) -> Vec<i64> {
+        let id =
+            |(base_offset, end_offset, nonce)| SegmentId { base_offset, end_offset, leader_epoch: 1, nonce };
+        let uploads: Vec<SegmentId> = others.iter().copied().map(id).collect();
+        let forked = forked_uploads(&uploads, id(last), |it| i64::try_from(it.nonce).ok());
+        forked.iter().map(|it| it.base_offset).collect()
+    }
+
+    #[test]
+    fn uploads_that_continue_only_an_uncommitted_segment_are_forked() {
+        let abandoned = [(200, 400, 1), (400, 600, 2), (600, 800, 3)];
+        assert_eq!(forked((200, 500, 4), &abandoned), [400, 600]);
+        assert_eq!(forked((200, 400, 4), &abandoned), [200, 400, 600]);
+        // A deposed leader's upload does not discredit the successors of the committed one.
+        assert_eq!(forked((10, 30, 2), &[(10, 40, 1), (30, 40, 3), (40, 50, 4)]), [10]);
+        // A missing segment is damage.
+        assert_eq!(forked((10, 30, 2), &[(40, 50, 4)]), [0; 0]);
+    }
 }

@@ -1,8 +1,10 @@
 //! The current records of a partition of `__consumer_offsets`, `__share_group_state` or `_schemas`.
 //!
 //! Invariants: offsets of aborted and open transactions are dropped. No group's position stays beyond the restored end of
-//! its partition, where it would skip new records.
-use super::chains::Replay;
+//! its partition, where it would skip new records. With a time limit, later schemas are kept as deleted versions, so that
+//! their IDs are not assigned again and the restored records that use them stay readable.
+use super::chains::{BackupEnd, Replay, replay};
+use crate::error::Result;
 use bytes::Bytes;
 use controller::view::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
 use kafka_wire::messages::share_group_state::{
@@ -11,7 +13,10 @@ use kafka_wire::messages::share_group_state::{
 use kafka_wire::messages::{OffsetCommitKey, OffsetCommitValue};
 use kafka_wire::{Message, decode_prefixed, encode_prefixed};
 use log::{Batch, MarkerOutcome, Scratch, TopicPartition};
-use std::collections::BTreeMap;
+use remote::Store;
+use remote::backup::{BackupObject, Chain};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::ControlFlow;
 use uuid::Uuid;
@@ -21,6 +26,7 @@ const OFFSET_COMMITS: [[u8; 2]; 2] = [[0, 0], [0, 1]];
 const SHARE_SNAPSHOT: [u8; 2] = [0, 0];
 const SHARE_UPDATE: [u8; 2] = [0, 1];
 
+#[derive(Clone)]
 pub(super) struct Record {
     offset: i64,
     pub(super) timestamp: i64,
@@ -38,9 +44,20 @@ pub(super) struct Ends {
 /// The lowered positions by group and partition, as lines of the report.
 pub(super) type Lowered = BTreeMap<(String, TopicPartition), String>;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct StateLog {
     topic: String,
+    until_ms: Option<i64>,
+    /// Whether the current object was written after that time, so that it may have later records.
+    checks_time: bool,
+    /// Whether the replay has reached a later record.
+    pub(super) is_cut: bool,
+    /// The offset after the last batch, from which a later full backup continues the replay.
+    next_offset: i64,
+    /// The keys of `_schemas` that are restored.
+    schema_keys: BTreeSet<Bytes>,
+    /// How many schema versions are kept as deleted ones.
+    pub(super) later_schemas: usize,
     /// By the entity that they describe.
     records: BTreeMap<Bytes, Vec<Record>>,
     /// By producer ID.
@@ -48,8 +65,21 @@ pub(super) struct StateLog {
 }
 
 impl Replay for StateLog {
+    fn begin(&mut self, object: &BackupObject) {
+        self.checks_time = self.until_ms.is_some_and(|until_ms| object.time_ms > until_ms);
+    }
+
     fn apply(&mut self, batch: &Batch) -> io::Result<ControlFlow<()>> {
         let header = batch.header();
+        if header.next_offset() <= self.next_offset {
+            return Ok(ControlFlow::Continue(()));
+        }
+        self.is_cut |=
+            self.checks_time && self.until_ms.is_some_and(|until_ms| header.max_timestamp > until_ms);
+        if self.is_cut && !self.is_of_schemas() {
+            return Ok(ControlFlow::Break(()));
+        }
+        self.next_offset = header.next_offset();
         if let Some(marker) = MarkerOutcome::of(batch) {
             let records = self.uncommitted.remove(&header.producer_id).filter(|_| marker.commits);
             records.into_iter().flatten().for_each(|record| self.add(record));
@@ -74,7 +104,45 @@ impl StateLog {
         StateLog { topic: topic.to_owned(), ..StateLog::default() }
     }
 
-    fn add(&mut self, record: Record) {
+    /// Replays the backups of one history, up to a time if one is given. None if no backup is readable.
+    pub(super) async fn read(
+        store: &Store,
+        topic: &str,
+        chains: &[Chain],
+        until_ms: Option<i64>,
+        damage: &mut Vec<String>,
+    ) -> Result<Option<(StateLog, BackupEnd)>> {
+        // A later full backup may be compacted, so it only supplies what follows the end of an earlier chain.
+        let is_earlier =
+            |chain: &Chain| chain.objects.first().is_some_and(|first| Some(first.time_ms) <= until_ms);
+        let count =
+            until_ms.map_or(chains.len(), |_| chains.iter().rposition(is_earlier).map_or(0, |it| it + 1));
+        let empty = StateLog { until_ms, ..StateLog::new(topic) };
+        let mut found = replay(store, &chains[..count], || empty.clone(), damage).await?;
+        for chain in chains[count..].chunks(1) {
+            let state = found.as_ref().map_or(&empty, |(state, _)| state);
+            if state.is_cut && !state.is_of_schemas() {
+                break;
+            }
+            let continued = replay(store, chain, || state.clone(), damage).await?;
+            found = continued.or(found);
+        }
+        Ok(found)
+    }
+
+    fn is_of_schemas(&self) -> bool {
+        !matches!(&*self.topic, OFFSETS_TOPIC | SHARE_STATE_TOPIC)
+    }
+
+    fn add(&mut self, mut record: Record) {
+        if self.is_of_schemas() && self.until_ms.is_some() {
+            if self.is_cut {
+                let is_new = !self.schema_keys.contains(&record.key);
+                let Some(value) = as_deleted_version(&record).filter(|_| is_new) else { return };
+                (record.value, self.later_schemas) = (Some(value), self.later_schemas + 1);
+            }
+            self.schema_keys.insert(record.key.clone());
+        }
         let key = &record.key;
         let (entity, replaces) = match &*self.topic {
             OFFSETS_TOPIC => (key.clone(), true),
@@ -109,6 +177,14 @@ impl StateLog {
         }
         records
     }
+}
+
+/// The value of a record that registers a schema version, with that version soft-deleted.
+fn as_deleted_version(record: &Record) -> Option<Bytes> {
+    let key: Value = serde_json::from_slice(&record.key).ok()?;
+    let mut value: serde_json::Map<String, Value> = serde_json::from_slice(record.value.as_ref()?).ok()?;
+    value.insert("deleted".to_owned(), true.into());
+    (key["keytype"] == "SCHEMA").then(|| Value::Object(value).to_string().into())
 }
 
 fn edit<M: Message>(record: &mut Record, change: impl FnOnce(&mut M)) -> Option<()> {

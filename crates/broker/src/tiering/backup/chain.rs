@@ -37,9 +37,10 @@ impl Backup {
         open: &mut Option<OpenChain>,
         is_check_due: bool,
     ) -> Result<(), TieringError> {
-        let now_ms = self.tiering.now_ms();
+        let (now_ms, history) = (self.tiering.now_ms(), self.tiering.permit().await?.znode.history());
         let usable = open.as_mut().filter(|chain| {
-            (chain.id.epoch, &chain.id.topic_id) == (source.epoch, &source.topic_id)
+            (chain.id.history(), chain.id.epoch, &chain.id.topic_id)
+                == (history, source.epoch, &source.topic_id)
                 && chain.remaining_bytes > 0
                 && source.continues(chain.end_offset, now_ms - chain.current_ms)
         });
@@ -61,7 +62,12 @@ impl Backup {
         let newest = self.tiering.store.backup_chains(&source.name).await?.pop();
         source.confirm(&self.tiering).await?;
         let sequence = newest.as_ref().map_or(0, |chain| chain.id.sequence.saturating_add(1));
+        let sequence = sequence.max(ChainId::first_sequence(history));
         let id = ChainId { sequence, epoch: source.epoch, topic_id: source.topic_id.clone() };
+        if id.history() != history {
+            self.tiering.forget_permit().await;
+            return Err(TieringError::Outdated);
+        }
         let (end_offset, cost) = self.upload(source, &id, None).await?;
         let remaining_bytes = cost.max(INCREMENT_BYTES_MIN);
         let chain = open.insert(OpenChain { id, end_offset, current_ms: now_ms, remaining_bytes });
@@ -85,7 +91,9 @@ impl Backup {
         while let Some(bytes) = batches.read(&self.tiering).await? {
             writer.write(&bytes).await?;
         }
-        self.tiering.owned_store().await?;
+        if self.tiering.permit().await?.znode.history() != id.history() {
+            return Err(TieringError::Outdated);
+        }
         let bytes = writer.finish().await?;
         self.counters.bytes.add(bytes);
         Ok((end_offset, bytes + REQUEST_BYTES))
@@ -105,10 +113,12 @@ impl Backup {
         }
         let retention_ms = self.tiering.setting(|it| it.backup_retention_ms);
         let cutoff_ms = self.tiering.world.clock.wall_ms().saturating_sub(retention_ms);
-        for chain in expired_chains(&chains, &own.id, cutoff_ms) {
+        // The last chain of an earlier history is set aside with it.
+        let expired = expired_chains(&chains, &own.id, cutoff_ms).iter().zip(&chains[1..]);
+        for (chain, _) in expired.filter(|(chain, next)| chain.id.history() == next.id.history()) {
             let keys: Vec<String> = chain.objects.iter().rev().map(|object| object.key.clone()).collect();
             // A bucket that denies deletions still has a complete backup.
-            let deleted = self.tiering.owned_store().await?.delete(&keys).await.map_err(Into::into);
+            let deleted = self.tiering.delete_objects(&keys, own.id.history(), 0).await;
             if self
                 .tiering
                 .record(&self.tiering.deletions, "delete old backups of", &source.name, deleted)

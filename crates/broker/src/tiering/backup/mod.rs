@@ -68,7 +68,7 @@ impl Broker {
     /// Starts the backups, if they are configured. They end when the broker shuts down.
     pub fn start_backups(&self, tiering: Arc<Tiering>, ensemble: &Ensemble) {
         let interval_ms = tiering.setting(|it| it.backup_interval_ms);
-        if interval_ms > 0 && tiering.store.is_configured() {
+        if interval_ms > 0 && tiering.store.is_configured() && !tiering.is_read_only() {
             tiering.health.lock().backup = Some(BackupHealth {
                 interval_ms: interval_ms.unsigned_abs(),
                 started_ms: tiering.now_ms(),
@@ -196,9 +196,10 @@ impl Backup {
         let replicas = std::mem::take(&mut *replicas.lock());
         let backups = written.chains.iter().map(|(log, chain)| (log.to_string(), chain.end())).collect();
         if even_if_unchanged || replicas != written.offsets.replicas || backups != written.offsets.backups {
-            let offsets =
-                BrokerOffsets { owner_id: controller.bucket_owner_id().await?, time_ms, replicas, backups };
-            self.tiering.owned_store().await?.put_broker_offsets(controller.node_id(), &offsets).await?;
+            let ownership = self.tiering.permit().await?;
+            let (owner_id, history) = (ownership.znode.owner_id.clone(), ownership.znode.history());
+            let offsets = BrokerOffsets { owner_id, history, time_ms, replicas, backups };
+            self.tiering.store.put_broker_offsets(controller.node_id(), &offsets).await?;
             written.offsets = offsets;
         }
         Ok(())

@@ -87,7 +87,6 @@ impl Simulation {
         (machine.has_flipped_bits, machine.has_unread_flips) = (true, true);
         for _ in 0..self.dice.between(1, FLIPS_MAX) {
             if let Some(flip) = bit_flips::flip_any(&mut machine.medium.lock(), &mut self.dice) {
-                self.tiering.has_corrupt_snapshot |= flip.contains(".snapshot");
                 self.network.note(format_args!("node {node} has a flipped bit: {flip}"));
             }
         }

@@ -186,6 +186,9 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
     }
     let network = Network::new(dice.fork(), plan.foul.clone(), options.mutant, Trace::new(options.loud));
     network.note(format_args!("{plan:?}"));
+    if plan.scenario == Scenario::BucketHistory {
+        return super::bucket_history::run(plan, options.mutant, dice, &network);
+    }
     let mut simulation = Simulation::new(plan, options.mutant, dice, network.clone());
     match simulation.plan.scenario {
         Scenario::Balancing => simulation.run_balancing()?,

@@ -128,7 +128,14 @@ impl Simulation {
         self.until_in_sync(self.now_ms)
     }
 
+    /// Tiering is disabled and enabled again. The first leader then has older records than its followers, and fails.
     fn disable_tiering(&mut self) -> Result<(), String> {
+        let (local_retention, uploads) =
+            (self.tiering.config["local.retention.bytes"].clone(), self.tiering.history.uploads);
+        self.configure(&[("local.retention.bytes", "-2")])?;
+        self.eventually("replicas keep uploaded segments", |it| {
+            it.tiering.history.uploads >= uploads + 4 * PARTITIONS as u64
+        })?;
         self.hold_bucket(Health::Unreliable);
         self.pass_time(&[600])?;
         self.tiering.next_fault_ms = self.now_ms;
@@ -144,15 +151,29 @@ impl Simulation {
             self.require_no_garbage()?;
             self.tiering.next_fault_ms = self.now_ms;
         }
-        self.configure(&[("remote.storage.enable", "true")])?;
+        self.until_in_sync(self.now_ms)?;
+        let leader = self
+            .controller_view()
+            .and_then(|view| Some(view.partition(TOPIC, 0)?.leader))
+            .unwrap_or(0)
+            .max(0) as usize;
+        // Each replica applies retention at its own time.
+        let discarded_end = self.tiering.history.partition(0).map_or(0, |it| it.discarded_end);
+        for (_, machine) in self.machines.iter().enumerate().filter(|(node, _)| *node != leader) {
+            machine.with_broker(|broker| {
+                broker.partitions().get(TOPIC, 0)?.log().delete_records_before(discarded_end).ok()
+            });
+        }
+        self.tiering.config.insert("remote.storage.enable", "true".to_owned());
+        self.until(self.now_ms, "the first segment is uploaded again", |it| {
+            it.tiering.history.partition(0).is_some_and(|it| it.state.offsets.is_some())
+        })?;
+        self.end(leader, false);
+        self.configure(&[("local.retention.bytes", &local_retention)])?;
         self.eventually("uploads have resumed", |it| {
             (0..PARTITIONS)
                 .filter_map(|index| it.tiering.history.partition(index))
                 .all(|it| it.end > it.discarded_end)
-        })?;
-        // The broker's warning asks an operator to do this.
-        (0..PARTITIONS).try_for_each(|index| {
-            self.until_deleted(index, self.tiering.history.partition(index).map_or(0, |it| it.gap_end))
         })
     }
 

@@ -3,9 +3,10 @@
 //! At the end all records must leave the disks, and consumers read them again from the bucket alone.
 use super::super::bucket::{Health, SimBucket};
 use super::super::kafka::{Agent, PARTITIONS, TOPIC, topic_config};
-use super::super::node::{DATA, DELETE_DELAY_MS};
+use super::super::node::DATA;
 use super::super::plan::Plan;
 use super::super::remote_history::RemoteHistory;
+use super::super::scenario::Scenario;
 use super::{Machine, Simulation, TIMEOUT_MS, log_of, segments};
 use broker::Broker;
 use bytes::Bytes;
@@ -21,6 +22,9 @@ use tokio::task::JoinHandle;
 /// How often the disks and the topic's configuration are checked.
 pub(super) const CHECK_MS: u64 = 40;
 
+/// How long a replica may take to restore its producers from a healthy bucket.
+const RESTORE_MS: u64 = 1_000;
+
 /// The simulator's state of tiered storage.
 pub(super) struct Tiering {
     pub(super) bucket: SimBucket,
@@ -34,8 +38,6 @@ pub(super) struct Tiering {
     pub(super) deletable: BTreeMap<i32, i64>,
     /// The smallest `retention.bytes` so far.
     pub(super) retention_bytes: Option<usize>,
-    /// Whether a bit of a producer snapshot has flipped. Replicas may then forget producers without local records.
-    pub(super) has_corrupt_snapshot: bool,
 }
 
 impl Tiering {
@@ -59,7 +61,6 @@ impl Tiering {
             next_fault_ms: 0,
             deletable: BTreeMap::new(),
             retention_bytes: None,
-            has_corrupt_snapshot: false,
         }
     }
 
@@ -191,9 +192,12 @@ impl Simulation {
             })
         };
         self.eventually("all records are uploaded", |it| is_everywhere(it, |local| local.end))?;
-        (0..PARTITIONS).try_for_each(|index| self.compare_replicas_with_bucket(index))?;
+        self.until_replicas_match_bucket()?;
         self.tiering.config.insert("local.retention.bytes", "0".to_owned());
         self.eventually("all records have left the disks", |it| is_everywhere(it, |local| local.start))?;
+        if self.plan.scenario == Scenario::BucketOutage {
+            self.corrupt_producer_snapshots()?;
+        }
         self.agents.iter_mut().for_each(Agent::rewind);
         self.eventually("consumers have read all records from the bucket", |it| {
             let ends = (0..PARTITIONS).map(|index| (index, it.tiering.history.end(index))).collect();
@@ -205,8 +209,32 @@ impl Simulation {
         self.require_no_garbage()
     }
 
+    /// A node restarts without any readable producer snapshot or local record of the topic.
+    fn corrupt_producer_snapshots(&mut self) -> Result<(), String> {
+        let node = self.machines.iter().position(|it| it.local_offsets(0).is_some()).unwrap_or(0);
+        self.end(node, false);
+        let mut medium = self.machines[node].medium.lock();
+        let files = medium.list(&Path::new(DATA).join(format!("{TOPIC}-0"))).into_iter();
+        let snapshots = files.filter(|(path, _)| path.extension().is_some_and(|it| it == "snapshot"));
+        for (path, bytes) in snapshots.map(|(path, content)| (path, content.len())).collect::<Vec<_>>() {
+            medium.write_back(&path);
+            medium.rot(&path, bytes.saturating_sub(1), 1);
+        }
+        drop(medium);
+        self.until_in_sync(self.now_ms)?;
+        self.until_replicas_match_bucket()
+    }
+
+    /// A replica restores a corrupt producer snapshot in the background.
+    fn until_replicas_match_bucket(&mut self) -> Result<(), String> {
+        let compare =
+            |it: &Simulation| (0..PARTITIONS).try_for_each(|index| it.compare_replicas_with_bucket(index));
+        self.wait(RESTORE_MS, |it| it.now_ms.is_multiple_of(CHECK_MS) && compare(it).is_ok())?;
+        compare(self)
+    }
+
     pub(super) fn require_no_garbage(&mut self) -> Result<(), String> {
-        let garbage = |it: &Simulation| it.tiering.history.garbage(&it.tiering.bucket, DELETE_DELAY_MS);
+        let garbage = |it: &Simulation| it.tiering.history.garbage(&it.tiering.bucket);
         let is_clean = |it: &Simulation| {
             it.now_ms.is_multiple_of(CHECK_MS)
                 && !it.tiering.bucket.has_late_writes()
@@ -234,7 +262,7 @@ impl Simulation {
                 }
             }
             let replica = machine.with_broker(|broker| broker.partitions().get(TOPIC, index));
-            let Some(replica) = replica.filter(|_| !self.tiering.has_corrupt_snapshot) else {
+            let Some(replica) = replica else {
                 continue;
             };
             for (id, header) in last_batches.iter().map(|(id, batch)| (*id, batch.header())) {

@@ -1,0 +1,284 @@
+//! Closes a gap: offsets after the log start offset that are in no committed segment, and that regular uploads do not reach.
+//!
+//! The leader takes the records from its own log, from uploads that have no znode, or from a follower, which uploads them
+//! on request. If none of these has them, it commits an empty segment, which consumers skip.
+//!
+//! Invariants: a leader does not upload past a gap at the uploaded end. Records count as lost only after every replica
+//! has reported a log without them or is down and being removed, and the owned bucket has no upload of them.
+use super::{Tier, Tiering, until_applied};
+use crate::partition::Partition;
+use crate::partitions::Partitions;
+use bytes::Bytes;
+use controller::tiering::znodes::Backfill;
+use controller::tiering::{LeaderFence, RemoteLog, TieringError};
+use log::ProducerSnapshot;
+use remote::{RemoteError, RemoteSegment, SegmentId, SegmentIndex, SegmentMetadata, newest_run};
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+/// The kind of problem while consumers wait at a gap.
+const PROBLEM: &str = "remote_gap";
+
+/// The result of one step.
+pub(super) enum GapState {
+    /// A part of a gap was closed by uploading so many bytes.
+    Reduced(u64),
+    /// A gap at the uploaded end waits for a follower.
+    BlocksUploads,
+    /// There is no gap at the uploaded end.
+    AllowsUploads,
+}
+
+/// Who has the first records of a gap.
+enum Holder {
+    Follower(i32),
+    /// This replica has not reported its log, or is down.
+    Unknown(i32),
+    /// No follower has any record of the gap below this offset.
+    NoneBelow(i64),
+}
+
+/// The leader's first gap. One at the uploaded end is none for consumers if no earlier record is readable.
+fn first_gap(partition: &Partition, remote: &RemoteLog) -> Option<Range<i64>> {
+    let at_end = || Some(remote.state.offsets?.end..partition.log().log_start_offset());
+    remote.gaps().next().or_else(at_end).filter(|gap| !gap.is_empty())
+}
+
+fn has_readable_offsets(remote: &RemoteLog) -> bool {
+    remote.state.offsets.is_some_and(|offsets| offsets.start < offsets.end)
+}
+
+fn holder(partition: &Partition, tier: &Tier, gap: &Range<i64>) -> Holder {
+    let (declined, view) = (tier.declined.lock().clone(), partition.view());
+    let (mut unknown, mut first_held) = (None, gap.end);
+    // A move away from a lost node cannot complete before the gap is closed.
+    let state = view.partition(partition.topic(), partition.index());
+    let is_given_up =
+        |id: &i32| !view.brokers.contains_key(id) && state.is_some_and(|it| it.removing.contains(id));
+    for (id, offsets) in partition.follower_offsets().into_iter().filter(|(id, _)| !is_given_up(id)) {
+        let start = offsets.start.max(declined.get(&id).copied().unwrap_or(0));
+        if offsets.start < 0 {
+            unknown = Some(id);
+        } else if offsets.end >= gap.end && start > gap.start {
+            first_held = first_held.min(start);
+        } else if offsets.end >= gap.end && view.brokers.contains_key(&id) {
+            return Holder::Follower(id);
+        } else if offsets.end >= gap.end {
+            unknown = Some(id);
+        }
+    }
+    unknown.map_or(Holder::NoneBelow(first_held), Holder::Unknown)
+}
+
+impl Tiering {
+    /// The leader's next step on the partition's first gap.
+    pub(super) async fn close_gap(
+        &self,
+        partitions: &Partitions,
+        partition: &Partition,
+        tier: &Tier,
+        fence: LeaderFence,
+    ) -> Result<GapState, TieringError> {
+        let remote = tier.log.load_full();
+        let Some(gap) = first_gap(partition, &remote) else {
+            tier.declined.lock().clear();
+            if remote.state.backfill.is_some() {
+                self.controller.set_backfill(fence, remote.state, None).await?;
+            }
+            return Ok(GapState::AllowsUploads);
+        };
+        let local_start = partition.log().log_start_offset();
+        if local_start <= gap.start && !self.is_read_only() {
+            let uploaded = self.upload_gap(partitions, partition, tier, fence, gap).await?;
+            return Ok(uploaded.map_or(GapState::AllowsUploads, GapState::Reduced));
+        }
+        if let Some(Backfill { node, declined_below: Some(offset), .. }) = remote.state.backfill {
+            tier.declined.lock().insert(node, offset);
+        }
+        let is_at_end = gap.start >= remote.end_offset();
+        let waiting = if is_at_end { GapState::BlocksUploads } else { GapState::AllowsUploads };
+        let run = self.uploads_in(partition, &remote, &gap).await?;
+        let first_uploaded = run.first().map_or(i64::MAX, |id| id.base_offset);
+        if first_uploaded <= gap.start || (!run.is_empty() && !has_readable_offsets(&remote)) {
+            for id in run {
+                let segment = self.store.metadata(fence.partition, id).await?.segment;
+                self.commit(partitions, fence, remote.state.generation, &segment).await?;
+                tracing::warn!(%partition, segment = %id, "recovered a remote segment that had no znode");
+            }
+            return Ok(GapState::Reduced(0));
+        }
+        if !has_readable_offsets(&remote) {
+            return Ok(GapState::AllowsUploads);
+        }
+        match holder(partition, tier, &gap) {
+            _ if self.is_read_only() => Ok(waiting),
+            Holder::Unknown(_) => Ok(waiting),
+            Holder::Follower(node) => {
+                let request = Some(Backfill { node, end: gap.end, declined_below: None });
+                if remote.state.backfill != request {
+                    self.controller.set_backfill(fence, remote.state, request).await?;
+                    tracing::info!(%partition, node, offsets = ?gap, "asked a follower to upload records that this leader lacks");
+                }
+                Ok(waiting)
+            }
+            Holder::NoneBelow(offset) => {
+                let lost = gap.start..offset.min(first_uploaded).min(local_start);
+                self.skip(partitions, partition, tier, fence, lost).await.map(|()| GapState::Reduced(0))
+            }
+        }
+    }
+
+    /// A follower's next step on the leader's request. Returns the size of what it has uploaded.
+    pub(super) async fn backfill(
+        &self,
+        partitions: &Partitions,
+        partition: &Partition,
+        tier: &Tier,
+    ) -> Result<Option<u64>, TieringError> {
+        let (remote, node) = (tier.log.load_full(), self.controller.node_id());
+        let (Some(gap), Some(upstream)) = (remote.backfill_by(node), partition.upstream()) else {
+            return Ok(None);
+        };
+        let fence =
+            LeaderFence { partition: partition.id(), leader_epoch: upstream.leader_epoch, is_follower: true };
+        let declined_below = match partition.log().log_start_offset() {
+            _ if !partition.continues(&remote, gap.end) => gap.end,
+            start if start > gap.start => start,
+            _ => return self.upload_gap(partitions, partition, tier, fence, gap).await,
+        };
+        let declined = Backfill { node, end: gap.end, declined_below: Some(declined_below) };
+        self.controller.set_backfill(fence, remote.state, Some(declined)).await.map(|()| None)
+    }
+
+    /// Uploads the part of a gap that one local segment has, once its offsets are stable.
+    async fn upload_gap(
+        &self,
+        partitions: &Partitions,
+        partition: &Partition,
+        tier: &Tier,
+        fence: LeaderFence,
+        Range { start, end }: Range<i64>,
+    ) -> Result<Option<u64>, TieringError> {
+        let local = self.with_log(partition, move |log| log.segments_after(start)).await?.first().copied();
+        let stable = partition.log().last_stable_offset().min(partition.high_watermark());
+        let Some(local) = local.filter(|it| it.end_offset.min(end) <= stable) else { return Ok(None) };
+        let id = self.new_segment_id(partition, tier, fence, start..local.end_offset.min(end)).await?;
+        self.upload(partitions, partition, fence, id, local.retention_timestamp).await.map(Some)
+    }
+
+    /// The complete uploads without a znode that lead up to the end of a gap, as after the tree alone was restored.
+    async fn uploads_in(
+        &self,
+        partition: &Partition,
+        remote: &RemoteLog,
+        gap: &Range<i64>,
+    ) -> Result<Vec<SegmentId>, TieringError> {
+        let id = remote.partition;
+        let mut uploads = id.complete_uploads(&self.store.list(&id.prefix()).await?);
+        let (is_at_end, log_end) = (gap.start >= remote.end_offset(), partition.log().log_end_offset());
+        // The local log was written after the uploads at the end, but it shows nothing about those in an earlier gap.
+        let (oldest_history, limit) = match is_at_end {
+            true => (remote.segments.last().map_or(0, |it| it.id.history()), log_end),
+            false => (self.controller.ownership().await?.znode.history(), gap.end),
+        };
+        let may_overlap = remote.segments.first().is_none_or(|first| first.id.base_offset >= gap.end);
+        uploads.retain(|id| {
+            id.history() >= oldest_history
+                && id.generation() >= remote.state.generation
+                && (id.base_offset >= gap.start || may_overlap)
+                && id.base_offset < gap.end
+                && id.end_offset <= limit
+        });
+        let histories: BTreeSet<u16> = uploads.iter().map(|id| id.history()).collect();
+        let mut runs = histories.into_iter().rev().map(|history| {
+            newest_run(uploads.iter().copied().filter(|id| id.history() == history), gap.start)
+        });
+        Ok(runs.find(|run| !run.is_empty()).unwrap_or_default())
+    }
+
+    /// Lets consumers continue after records that no longer exist anywhere.
+    async fn skip(
+        &self,
+        partitions: &Partitions,
+        partition: &Partition,
+        tier: &Tier,
+        fence: LeaderFence,
+        lost: Range<i64>,
+    ) -> Result<(), TieringError> {
+        // This also confirms that the listing was of this cluster's bucket.
+        let id = self.new_segment_id(partition, tier, fence, lost.clone()).await?;
+        let remote = self.controller.current_remote_log(fence.partition).await?;
+        if first_gap(partition, &remote).is_none_or(|gap| gap.start != lost.start) {
+            return Err(TieringError::Outdated);
+        }
+        match remote.segments.iter().rfind(|it| it.id.end_offset <= lost.start) {
+            None => {
+                let written = self.controller.raise_remote_start(fence, lost.clone()).await?;
+                until_applied(partitions, fence, written).await?;
+            }
+            Some(previous) => {
+                let segment = RemoteSegment {
+                    id,
+                    bytes: 0,
+                    max_timestamp: -1,
+                    retention_timestamp: previous.retention_timestamp,
+                    epochs: Vec::new(),
+                    compacted: 0,
+                };
+                let producers = self.producers_after_loss(partition, previous.id, lost.end).await?;
+                let (topic, index) = (partition.topic().to_string(), SegmentIndex::default());
+                let metadata = SegmentMetadata { topic, segment, index, producers };
+                self.owned_store().await?.put(&fence.partition.log_key(id), Bytes::new()).await?;
+                self.owned_store().await?.put_metadata(fence.partition, &metadata).await?;
+                self.commit(partitions, fence, id.generation(), &metadata.segment).await?;
+            }
+        }
+        let (first, last) = (lost.start, lost.end - 1);
+        tracing::error!(%partition, "offsets {first} to {last} are lost: neither the bucket nor a replica has them; consumers skip them");
+        Ok(())
+    }
+
+    /// The producers at `offset` if the local log starts there, and otherwise those before the loss, without transactions.
+    async fn producers_after_loss(
+        &self,
+        partition: &Partition,
+        previous: SegmentId,
+        offset: i64,
+    ) -> Result<ProducerSnapshot, TieringError> {
+        if offset == partition.log().log_start_offset() {
+            return self.with_log(partition, move |log| log.producers_at(offset)).await;
+        }
+        let mut producers = match self.store.metadata(partition.id(), previous).await {
+            Err(error @ RemoteError::Unavailable(_)) => return Err(error.into()),
+            result => result.map(|metadata| metadata.producers).unwrap_or_default(),
+        };
+        producers.0.values_mut().for_each(|producer| producer.transaction_first_offset = None);
+        Ok(producers)
+    }
+
+    /// Replaces the problems about the gaps of the partitions that this node leads.
+    pub(super) fn report_gaps(&self, partitions: &Partitions) {
+        let describe = |partition: &Partition, tier: &Tier| {
+            let remote = tier.log.load();
+            let gap =
+                first_gap(partition, &remote).filter(|it| it.start < partition.log().log_start_offset());
+            let gap = gap.filter(|_| partition.is_leader() && has_readable_offsets(&remote))?;
+            let step = match holder(partition, tier, &gap) {
+                Holder::Follower(node) => format!("node {node} is uploading them"),
+                Holder::Unknown(node) => {
+                    format!("node {node} may have them: start it, or move its replica if that node is lost")
+                }
+                Holder::NoneBelow(_) => "no replica has them, and the bucket is being checked".to_owned(),
+            };
+            let (first, last) = (gap.start, gap.end - 1);
+            let message = format!(
+                "consumers of {partition} wait at offsets {first} to {last}, which are in neither tier; {step}"
+            );
+            Some((partition.to_string(), message))
+        };
+        let tiered = if self.is_read_only() { Vec::new() } else { partitions.tiered() };
+        self.world
+            .problems
+            .replace(PROBLEM, tiered.iter().filter_map(|(partition, tier)| describe(partition, tier)));
+    }
+}

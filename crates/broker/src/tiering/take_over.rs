@@ -1,0 +1,145 @@
+//! `zoolog bucket take-over`: makes a copy, or a cluster that was restored from an older state, the bucket's owner.
+//!
+//! Invariants: no object is deleted. Uploads that the tree does not list stay in the bucket under their old history. A
+//! segment's znode is removed only if its objects are missing and the operator has accepted that.
+use super::Tiering;
+use super::sweep::missing_segments;
+use controller::ClusterLevel;
+use controller::tiering::TieringError;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use remote::{PartitionId, SegmentId};
+use std::sync::atomic::Ordering;
+
+/// How many partitions are compared with the bucket at a time.
+const LISTINGS_MAX: usize = 16;
+
+/// The options of a take-over.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TakeOver {
+    /// Changes nothing.
+    pub is_dry_run: bool,
+    /// Gives up the segments whose objects are missing.
+    pub allows_missing: bool,
+}
+
+/// The outcome of a take-over.
+#[derive(Clone, Debug, Default, serde::Serialize)]
+pub struct TakeOverReport {
+    /// False after a dry run, and if objects are missing and that is not allowed.
+    pub applied: bool,
+    /// Whether the cluster was the owner already. Its history then continues.
+    pub was_owner: bool,
+    /// The history that the cluster writes.
+    pub history: u16,
+    /// For each partition, the uploads that are not part of this cluster's history.
+    pub set_aside: Vec<String>,
+    /// For each partition, the segments of this cluster that the bucket lacks.
+    pub missing: Vec<String>,
+}
+
+/// How one partition differs from the bucket.
+struct Difference {
+    id: PartitionId,
+    name: String,
+    unknown: Vec<SegmentId>,
+    missing: Vec<SegmentId>,
+}
+
+impl Difference {
+    fn describe(&self, segments: &[SegmentId]) -> Option<String> {
+        let start = segments.iter().map(|it| it.base_offset).min()?;
+        let last = segments.iter().map(|it| it.end_offset - 1).max()?;
+        let (name, count, prefix) = (&self.name, segments.len(), self.id.prefix());
+        Some(format!("{name}: {count} segment(s) between offsets {start} and {last}, in {prefix}"))
+    }
+}
+
+impl Tiering {
+    /// Compares the tree with the bucket, and makes this cluster the owner. It can be repeated after a failure.
+    ///
+    /// # Errors
+    /// The bucket is unavailable or belongs to an unrelated cluster, or this node may only read.
+    pub async fn take_over(&self, options: TakeOver) -> Result<TakeOverReport, TieringError> {
+        let level = self.controller.view().level.require(ClusterLevel::TIMELINES, "Take-overs of a bucket");
+        level.map_err(TieringError::NotOwner)?;
+        self.require_writable()?;
+        if !self.store.is_configured() {
+            return Err(TieringError::NotOwner("remote.log.storage.url is not set on this node".to_owned()));
+        }
+        let _advancing = self.ownership.advancing.lock().await;
+        let was_owner = match self.verify().await {
+            Ok(_) => true,
+            Err(TieringError::Bucket(error @ remote::RemoteError::Unavailable(_))) => {
+                return Err(error.into());
+            }
+            Err(_) => false,
+        };
+        self.controller.related_owner(&self.store).await?;
+        let differences = self.differences().await?;
+        let unknown = differences.iter().filter(|_| !was_owner);
+        let mut report = TakeOverReport {
+            applied: false,
+            was_owner,
+            history: self.controller.ownership().await?.znode.history(),
+            set_aside: unknown.filter_map(|it| it.describe(&it.unknown)).collect(),
+            missing: differences.iter().filter_map(|it| it.describe(&it.missing)).collect(),
+        };
+        if options.is_dry_run || !(report.missing.is_empty() || options.allows_missing) {
+            return Ok(report);
+        }
+        // First, because the gaps make the replicas keep their copies of these records.
+        for difference in &differences {
+            self.controller.drop_remote_segments(difference.id, &difference.missing).await?;
+        }
+        report.missing.iter().for_each(|line| tracing::error!("gave up missing objects of {line}"));
+        if !was_owner {
+            report.history =
+                self.controller.take_over_bucket(&self.store, self.location(), self.timeline()).await?;
+            tracing::warn!(
+                history = report.history,
+                "took the bucket over; the previous owner can no longer write"
+            );
+            for Difference { id, name, unknown, .. } in differences.iter().filter(|it| !it.unknown.is_empty())
+            {
+                let segments: Vec<String> = unknown.iter().map(SegmentId::to_string).collect();
+                tracing::error!(
+                    partition = name,
+                    prefix = id.prefix(),
+                    ?segments,
+                    "set aside uploads of the abandoned history"
+                );
+            }
+            self.ownership.is_original.store(true, Ordering::Release);
+            self.forget_permit().await;
+            self.set_refusal(None);
+            self.ownership.recheck.notify_one();
+        }
+        Ok(TakeOverReport { applied: true, ..report })
+    }
+
+    async fn differences(&self) -> Result<Vec<Difference>, TieringError> {
+        let (view, mut partitions) = (self.controller.view(), Vec::new());
+        for topic in view.topics.values() {
+            let ids =
+                (0..).take(topic.partitions.len()).map(|index| PartitionId { topic_id: topic.id, index });
+            let ids = ids.filter(|id| topic.config.is_tiered() || view.remote.logs.get(id).is_some());
+            partitions.extend(ids.map(|id| (id, format!("{}-{}", topic.name, id.index))));
+        }
+        let comparisons: Vec<_> =
+            partitions.into_iter().map(|(id, name)| self.difference(id, name)).collect();
+        stream::iter(comparisons).buffered(LISTINGS_MAX).try_collect().await
+    }
+
+    async fn difference(&self, id: PartitionId, name: String) -> Result<Difference, TieringError> {
+        let before = self.controller.view().remote.log(id);
+        let objects = self.store.list(&id.prefix()).await?;
+        let current = match self.controller.current_remote_log(id).await {
+            // The partition has no znode.
+            Err(TieringError::Outdated) => controller::tiering::RemoteLog::empty(id),
+            result => result?,
+        };
+        let mut unknown = id.complete_uploads(&objects);
+        unknown.retain(|segment| !current.contains(*segment));
+        Ok(Difference { id, name, unknown, missing: missing_segments(&before, &objects, &current) })
+    }
+}
