@@ -33,10 +33,17 @@ pub(crate) fn digits(bytes: &[u8]) -> Option<(&'static str, String)> {
 }
 
 /// A parsed decimal number.
+#[derive(PartialEq)]
 pub(crate) struct Decimal {
     is_negative: bool,
     digits: String,
     pub(crate) scale: i32,
+}
+
+impl std::fmt::Display for Decimal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}{:0>1}e{}", if self.is_negative { "-" } else { "" }, self.digits, -self.scale)
+    }
 }
 
 impl Decimal {
@@ -49,6 +56,28 @@ impl Decimal {
             .then_some(())?;
         let scale = fraction.len() as i32 - i32::from(exponent.parse::<i16>().ok()?);
         Some(Decimal { is_negative: unsigned.len() < text.len(), digits, scale })
+    }
+
+    /// The same number without leading and trailing zeros. Equal numbers have equal reduced forms.
+    pub(crate) fn reduced(&self) -> Decimal {
+        let significant = self.digits.trim_end_matches('0');
+        let scale = self.scale - (self.digits.len() - significant.len()) as i32;
+        match significant.trim_start_matches('0') {
+            "" => Decimal { is_negative: false, digits: String::new(), scale: 0 },
+            digits => Decimal { is_negative: self.is_negative, digits: digits.to_owned(), scale },
+        }
+    }
+
+    pub(crate) fn digit_count(&self) -> usize {
+        self.digits.len()
+    }
+
+    /// The value, if it is an integer in the range of the result.
+    pub(crate) fn integer(&self) -> Option<i128> {
+        let Decimal { is_negative, digits, scale } = self.reduced();
+        let factor = 10_i128.checked_pow((-scale).try_into().ok()?)?;
+        let magnitude = format!("0{digits}").parse::<i128>().ok()?.checked_mul(factor)?;
+        Some(if is_negative { -magnitude } else { magnitude })
     }
 
     /// The shortest unscaled integer at `scale`. `None` if digits would be lost or it has more than `precision` digits.

@@ -3,7 +3,7 @@ use crate::limits::{REFERENCE_DEPTH_MAX, REFERENCES_MAX, TOTAL_BYTES_MAX};
 use crate::{Error, Guid, ensure, error, subject};
 use md5::{Digest as _, Md5};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ pub enum Format {
     /// Apache Avro.
     #[default]
     Avro,
-    /// Protocol Buffers, `proto2` and `proto3`.
+    /// Protocol Buffers, `proto2`, `proto3` and editions.
     Protobuf,
     /// JSON Schema, drafts 4 to 2020-12.
     Json,
@@ -119,18 +119,88 @@ impl Definition {
 
     /// All schemas that this one, which is in `context`, references directly or indirectly. Each follows its own dependencies.
     ///
+    /// If references use one name for several versions, Protobuf takes the direct reference or else the latest version, because
+    /// that has all fields. The other formats take the first, as Confluent's serializers do.
+    ///
     /// # Errors
     /// See [`ResolveError`].
     pub fn resolve(&self, context: &str, lookup: Lookup) -> Result<Vec<Dependency>, ResolveError> {
-        let mut resolver = Resolver { lookup, found: Vec::new(), heights: HashMap::new(), bytes: 0 };
-        resolver.visit(self, context, 0)?;
-        Ok(resolver.found)
+        self.resolver(context, lookup).map(|it| it.found)
+    }
+
+    /// Checks that each name in the references of a new schema has one meaning, so that no field or type is hidden.
+    ///
+    /// # Errors
+    /// A name refers to different schemas, unless the one that is used is a later version of a Protobuf file.
+    pub fn check_references(&self, context: &str, lookup: Lookup) -> Result<(), ResolveError> {
+        let resolver = self.resolver(context, lookup)?;
+        for (name, hidden) in &resolver.hidden {
+            let used = &resolver.targets[name];
+            ensure!(
+                lookup(&used.0, used.1) == lookup(&hidden.0, hidden.1)
+                    || (self.format == Format::Protobuf && is_later(used, hidden)),
+                "the references use the name {name:.200} for version {} of subject '{}' and for version {} of subject '{}'; \
+                 make them refer to the same version",
+                used.1,
+                used.0,
+                hidden.1,
+                hidden.0
+            );
+        }
+        Ok(())
+    }
+
+    fn resolver<'a, 'b>(
+        &self,
+        context: &str,
+        lookup: Lookup<'a, 'b>,
+    ) -> Result<Resolver<'a, 'b>, ResolveError> {
+        let is_protobuf = self.format == Format::Protobuf;
+        let direct = self.references.iter().rev().filter(|_| is_protobuf);
+        let direct: HashMap<_, _> = direct.map(|it| (it.name.clone(), it.target(context))).collect();
+        let (mut targets, mut passes) = (direct.clone(), 0);
+        loop {
+            let (found, hidden, heights) = Default::default();
+            let mut resolver = Resolver { lookup, found, targets, hidden, heights, bytes: 0 };
+            resolver.visit(self, context, 0)?;
+            let mut preferred = resolver.targets.clone();
+            for (name, hidden) in
+                resolver.hidden.iter().filter(|it| is_protobuf && !direct.contains_key(&it.0))
+            {
+                if is_later(hidden, &preferred[name]) {
+                    preferred.insert(name.clone(), hidden.clone());
+                }
+            }
+            // A later version can have other references, which need another pass.
+            passes += 1;
+            if preferred == resolver.targets || passes == REFERENCE_DEPTH_MAX {
+                return Ok(resolver);
+            }
+            targets = preferred;
+        }
+    }
+}
+
+/// A qualified subject and a version.
+type Target = (String, i32);
+
+fn is_later(a: &Target, b: &Target) -> bool {
+    a.0 == b.0 && a.1 > b.1
+}
+
+impl Reference {
+    fn target(&self, context: &str) -> Target {
+        (subject::qualify(context, &self.subject), self.version)
     }
 }
 
 struct Resolver<'a, 'b> {
     lookup: Lookup<'a, 'b>,
     found: Vec<Dependency>,
+    /// The version that is used for each name.
+    targets: HashMap<String, Target>,
+    /// The names and versions of the references for which another version is used.
+    hidden: BTreeSet<(String, Target)>,
     /// The longest chain below each name that was visited.
     heights: HashMap<String, usize>,
     bytes: usize,
@@ -145,7 +215,12 @@ impl Resolver<'_, '_> {
             "the schema and its references exceed {TOTAL_BYTES_MAX} bytes"
         );
         let mut height = 0;
-        for Reference { name, subject, version } in &schema.references {
+        for reference in &schema.references {
+            let (name, own) = (&reference.name, reference.target(context));
+            let used = self.targets.entry(name.clone()).or_insert_with(|| own.clone()).clone();
+            if used != own && self.hidden.len() < REFERENCES_MAX {
+                self.hidden.insert((name.clone(), own));
+            }
             let known = self.heights.get(name).copied();
             ensure!(
                 depth + known.unwrap_or(0) < REFERENCE_DEPTH_MAX,
@@ -159,9 +234,9 @@ impl Resolver<'_, '_> {
                 self.heights.len() < REFERENCES_MAX,
                 "the schema has more than {REFERENCES_MAX} references"
             );
-            let subject = subject::qualify(context, subject);
-            let Some(target) = (self.lookup)(&subject, *version) else {
-                return Err(ResolveError::Missing(subject, *version));
+            let (subject, version) = used;
+            let Some(target) = (self.lookup)(&subject, version) else {
+                return Err(ResolveError::Missing(subject, version));
             };
             ensure!(
                 target.format == schema.format,

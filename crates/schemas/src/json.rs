@@ -39,10 +39,17 @@ impl From<&str> for Json {
 
 impl Json {
     pub(crate) fn parse(text: &str) -> Result<Json> {
-        // This checks the syntax without recursion, so `read` only has to split valid JSON.
-        serde_json::from_str::<serde::de::IgnoredAny>(text)
-            .map_err(|error| error!("invalid JSON: {error}"))?;
-        read(&mut { text }, 0)
+        parse(text, true)
+    }
+
+    /// Parses the value of a record. A repeated key is an error, because one of its values would be lost.
+    pub(crate) fn parse_value(text: &str) -> Result<Json> {
+        parse(text, false)
+    }
+
+    /// Parses JSON that may have `//` and `/* */` comments.
+    pub(crate) fn parse_with_comments(text: &str) -> Result<Json> {
+        Json::parse(&without_comments(text)?)
     }
 
     /// Builds an object. The last of several members with the same key is kept.
@@ -141,6 +148,46 @@ impl Json {
     }
 }
 
+fn parse(text: &str, keys_may_repeat: bool) -> Result<Json> {
+    // This checks the syntax without recursion, so `read` only has to split valid JSON.
+    serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(|error| error!("invalid JSON: {error}"))?;
+    read(&mut { text }, 0, keys_may_repeat)
+}
+
+/// Replaces comments with spaces, so that positions in error messages stay right.
+fn without_comments(text: &str) -> Result<String> {
+    let (mut plain, mut rest) = (String::with_capacity(text.len()), text);
+    while let Some(start) = rest.find(['"', '/']) {
+        plain.push_str(&rest[..start]);
+        rest = &rest[start..];
+        let comment = match rest.as_bytes() {
+            [b'/', b'/', ..] => rest.find(['\n', '\r']).unwrap_or(rest.len()),
+            [b'/', b'*', ..] => 4 + rest[2..].find("*/").ok_or_else(|| error!("unterminated comment"))?,
+            _ => 0,
+        };
+        let length = if rest.starts_with('"') { string_length(rest.as_bytes()) } else { comment.max(1) };
+        match comment {
+            0 => plain.push_str(&rest[..length]),
+            _ => plain.extend(rest[..length].chars().map(|it| if it == '\n' { it } else { ' ' })),
+        }
+        rest = &rest[length..];
+    }
+    plain.push_str(rest);
+    Ok(plain)
+}
+
+/// The length of the string literal at the start of `text`, with its quotes. An unterminated one takes the whole text.
+pub(crate) fn string_length(text: &[u8]) -> usize {
+    let mut length = 1;
+    while let Some(byte) = text.get(length) {
+        length += if *byte == b'\\' { 2 } else { 1 };
+        if *byte == text[0] {
+            break;
+        }
+    }
+    length.min(text.len())
+}
+
 fn sort(members: &mut Vec<Member>) {
     members.sort_by(|a, b| a.key.cmp(&b.key));
     members.dedup_by(|a, b| a.key == b.key);
@@ -156,19 +203,23 @@ fn skip(rest: &mut &str, token: char) -> bool {
     rest.strip_prefix(token).map(|after| *rest = after).is_some()
 }
 
-fn read(rest: &mut &str, depth: usize) -> Result<Json> {
+fn read(rest: &mut &str, depth: usize, keys_may_repeat: bool) -> Result<Json> {
     ensure!(depth <= DEPTH_MAX, "the JSON is nested deeper than {DEPTH_MAX} levels");
     if skip(rest, '[') {
         let mut items = Vec::new();
         while !skip(rest, ']') {
-            items.push(read(rest, depth + 1)?);
+            items.push(read(rest, depth + 1, keys_may_repeat)?);
         }
         return Ok(Json::Array(items.into()));
     }
     if skip(rest, '{') {
         let mut members = Vec::new();
         while !skip(rest, '}') {
-            members.push((read_string(rest)?, read(rest, depth + 1)?));
+            members.push((read_string(rest)?, read(rest, depth + 1, keys_may_repeat)?));
+        }
+        let mut seen = std::collections::HashSet::new();
+        if !keys_may_repeat && let Some((key, _)) = members.iter().find(|it| !seen.insert(&it.0)) {
+            return Err(error!("the key occurs twice").at(key));
         }
         return Ok(Json::object(members));
     }

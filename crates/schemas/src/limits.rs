@@ -19,6 +19,8 @@ pub const PROTOBUF_TOKENS_MAX: usize = 400_000;
 pub const NAME_BYTES_MAX: usize = 1_024;
 /// The steps of one compatibility check or validation.
 const STEPS_MAX: usize = 4_000_000;
+/// The additional steps for each byte of a value that is encoded, validated or decoded.
+const STEPS_PER_BYTE: usize = 64;
 
 /// The remaining steps of an operation whose cost is not linear in its input.
 #[derive(Debug)]
@@ -31,6 +33,11 @@ impl Default for Budget {
 }
 
 impl Budget {
+    /// The budget for a value of this size.
+    pub(crate) fn for_value(bytes: usize) -> Budget {
+        Budget(bytes.saturating_mul(STEPS_PER_BYTE).saturating_add(STEPS_MAX))
+    }
+
     /// Uses up `steps`. After one failure, every later call fails.
     pub(crate) fn spend(&mut self, steps: usize) -> Result<()> {
         self.0 = self.0.saturating_sub(steps);

@@ -1,15 +1,16 @@
 //! Writes decoded values as JSON. Every method returns `None` if the value cannot be written.
 use crate::decimal;
-use crate::limits::DEPTH_MAX;
+use crate::limits::{Budget, DEPTH_MAX};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::Serialize;
 use std::io::Write as _;
 
-/// How values that JSON lacks are written. In all styles, a union is written as the value of its branch.
+/// How values that JSON lacks are written. A union is written as the value of its branch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Style {
     /// For display, and accepted by [`crate::Schema::encode`]. Bytes are Base64, Avro timestamps keep their unit, and Protobuf
-    /// timestamps are RFC 3339 strings.
+    /// timestamps are RFC 3339 strings. Where the value alone would be encoded differently, it names its union branch or its
+    /// Protobuf message. Protobuf extensions and unknown fields are included.
     Lossless,
     /// For typed columns, as [`crate::Type`] describes. Bytes are hexadecimal, timestamps are milliseconds, and decimals have
     /// an exponent (`1250e-2`).
@@ -23,6 +24,8 @@ pub(crate) struct Output<'a> {
     pub(crate) json: &'a mut Vec<u8>,
     pub(crate) style: Style,
     pub(crate) bytes_max: usize,
+    /// Bounds the work that produces no output.
+    pub(crate) budget: Budget,
 }
 
 impl Output<'_> {

@@ -2,16 +2,19 @@
 use crate::avro::Avro;
 use crate::json::Json;
 use crate::json_schema::JsonSchema;
-use crate::limits::{REFERENCES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX};
+use crate::limits::{Budget, REFERENCES_MAX, SCHEMA_BYTES_MAX, TOTAL_BYTES_MAX};
 use crate::output::Output;
 use crate::protobuf::Protobuf;
 use crate::{Dependency, Format, Incompatibility, Result, Style, Type, ensure, error};
+use std::any::Any;
 
 /// A parsed schema with its dependencies.
 #[derive(Debug)]
 pub struct Schema {
     parsed: Parsed,
     source_bytes: usize,
+    /// See [`Schema::hold`].
+    reservation: Option<Box<dyn Any + Send + Sync>>,
 }
 
 #[derive(Debug)]
@@ -39,7 +42,12 @@ impl Schema {
             Format::Protobuf => Parsed::Protobuf(Protobuf::parse(text, dependencies)?.into()),
             Format::Json => Parsed::Json(JsonSchema::parse(text, dependencies)?),
         };
-        Ok(Schema { parsed, source_bytes: total })
+        Ok(Schema { parsed, source_bytes: total, reservation: None })
+    }
+
+    /// Keeps the caller's reservation of memory until the schema is dropped. See [`crate::MemoryEstimate`].
+    pub fn hold(&mut self, reservation: Box<dyn Any + Send + Sync>) {
+        self.reservation = Some(reservation);
     }
 
     /// The size of the texts that were parsed, for callers that bound a cache.
@@ -68,13 +76,27 @@ impl Schema {
         }
     }
 
-    /// The text that a registry stores. Two schemas are equal if their texts are.
+    /// The text that a registry stores.
     pub fn text(&self, normalize: bool) -> String {
         match &self.parsed {
             Parsed::Avro(schema) => schema.text(normalize),
             Parsed::Protobuf(schema) => schema.text(normalize),
             Parsed::Json(schema) => schema.root().json.text(normalize),
         }
+    }
+
+    /// A text that is the same for all spellings of a schema. It is only for comparisons: unlike the normalized text, it does
+    /// not depend on how Protobuf options are written, and it may change between releases.
+    pub fn canonical_text(&self) -> String {
+        match &self.parsed {
+            Parsed::Protobuf(schema) => schema.canonical_text(),
+            _ => self.text(true),
+        }
+    }
+
+    /// Whether this is a Protobuf schema that declares an edition.
+    pub fn has_edition(&self) -> bool {
+        matches!(&self.parsed, Parsed::Protobuf(schema) if schema.has_edition())
     }
 
     /// The `FileDescriptorProto` of a Protobuf schema in Base64.
@@ -87,10 +109,13 @@ impl Schema {
 
     /// The reasons why this schema cannot read data that was written with `writer`.
     pub fn incompatibilities(&self, writer: &Schema) -> Vec<Incompatibility> {
+        let bytes = self.source_bytes + writer.source_bytes;
         match (&self.parsed, &writer.parsed) {
             (Parsed::Avro(reader), Parsed::Avro(writer)) => reader.incompatibilities(writer),
             (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => reader.incompatibilities(writer),
-            (Parsed::Json(reader), Parsed::Json(writer)) => Vec::from_iter(reader.incompatibility(writer)),
+            (Parsed::Json(reader), Parsed::Json(writer)) => {
+                Vec::from_iter(reader.incompatibility(writer, bytes))
+            }
             _ => vec![Incompatibility::new("SCHEMA_TYPE_CHANGED", "", "the schemas have different types")],
         }
     }
@@ -119,7 +144,7 @@ impl Schema {
     /// The payload does not match the schema, or its JSON would exceed `bytes_max`.
     pub fn decode(&self, payload: &[u8], style: Style, bytes_max: usize, json: &mut Vec<u8>) -> Result<()> {
         json.clear();
-        let mut output = Output { json, style, bytes_max };
+        let mut output = Output { json, style, bytes_max, budget: Budget::for_value(payload.len()) };
         let decoded = match &self.parsed {
             Parsed::Avro(schema) => schema.decode(payload, &mut output),
             Parsed::Protobuf(schema) => schema.decode(payload, &mut output),
@@ -133,14 +158,14 @@ impl Schema {
     /// the default is the first in the file.
     ///
     /// # Errors
-    /// The JSON does not match the schema.
+    /// The JSON does not match the schema, is ambiguous, or has a value that its type could only hold approximately.
     pub fn encode(&self, json: &str, message: Option<&str>) -> Result<Vec<u8>> {
-        let value = Json::parse(json)?;
+        let (value, budget) = (Json::parse_value(json)?, Budget::for_value(json.len()));
         match &self.parsed {
             Parsed::Protobuf(schema) => schema.encode(&value, message),
             _ if message.is_some() => Err(error!("only a Protobuf schema has messages")),
-            Parsed::Avro(schema) => schema.encode(&value),
-            Parsed::Json(schema) => schema.accepts(&value).map(|()| value.text(false).into_bytes()),
+            Parsed::Avro(schema) => schema.encode(&value, budget),
+            Parsed::Json(schema) => schema.accepts(&value, budget).map(|()| value.text(false).into_bytes()),
         }
     }
 }

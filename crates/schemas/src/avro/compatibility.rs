@@ -11,13 +11,16 @@ use std::mem::discriminant;
 /// The reader's record and field, unless it is the top level.
 type Location<'a> = Option<(&'a str, &'a str)>;
 
-/// The cost of queueing a pair, in steps. It bounds the memory of a check.
+/// The cost of queueing a pair, in steps.
 const PAIR_STEPS: usize = 8;
+/// The pairs of one check in addition to one for each type of the two schemas. It bounds the memory.
+const EXTRA_PAIRS_MAX: usize = 100_000;
 
 struct Check<'a> {
     reader: &'a [Node],
     writer: &'a [Node],
     queue: VecDeque<(usize, usize, Location<'a>)>,
+    pairs_left: usize,
     budget: Budget,
     found: Vec<Incompatibility>,
 }
@@ -29,6 +32,7 @@ impl Avro {
             reader: &self.nodes,
             writer: &writer.nodes,
             queue,
+            pairs_left: EXTRA_PAIRS_MAX + self.nodes.len() + writer.nodes.len(),
             budget: Budget::default(),
             found: Vec::new(),
         };
@@ -54,7 +58,8 @@ impl<'a> Check<'a> {
 
     fn enqueue(&mut self, reader: usize, writer: usize, at: Location<'a>) -> Result<()> {
         self.queue.push_back((reader, writer, at));
-        self.budget.spend(PAIR_STEPS)
+        self.pairs_left = self.pairs_left.saturating_sub(1);
+        self.budget.spend(if self.pairs_left > 0 { PAIR_STEPS } else { usize::MAX })
     }
 
     fn pair(&mut self, reader_index: usize, writer_index: usize, at: Location<'a>) -> Result<()> {

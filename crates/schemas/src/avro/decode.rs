@@ -19,10 +19,10 @@ impl Avro {
         match &self.nodes[node] {
             Node::Null => out.put(()),
             Node::Boolean => out.put(fixed(input)? != [0]),
-            Node::Long { per_millisecond: Some(units) } if out.style == Style::Columns => {
+            Node::Long { per_millisecond: Some(units), .. } if out.style == Style::Columns => {
                 out.put(zigzag(input)?.div_euclid(*units))
             }
-            Node::Long { per_millisecond: Some(units) } if out.style == Style::Exact => {
+            Node::Long { per_millisecond: Some(units), .. } if out.style == Style::Exact => {
                 let (time, per_second) = (zigzag(input)?, units * 1000);
                 let nanos = time.rem_euclid(per_second) * (1_000_000 / units);
                 out.time(time.div_euclid(per_second), Some(nanos), time.div_euclid(*units))
@@ -37,7 +37,15 @@ impl Avro {
             Node::Bytes(decimal) => bytes(sized(input)?, *decimal, out),
             Node::Fixed(_, size, decimal) => bytes(input.split_off(..*size)?, *decimal, out),
             Node::Enum { symbols, .. } => out.put(symbols.get(count(input)?)?.as_str()),
-            Node::Union(branches) => self.value(*branches.get(count(input)?)?, input, out, depth + 1),
+            Node::Union(branches) => {
+                let (index, start) = (count(input)?, out.json.len());
+                self.value(*branches.get(index)?, input, out, depth + 1)?;
+                if out.style == Style::Lossless {
+                    self.name_branch(branches, index, start, out)
+                } else {
+                    Some(())
+                }
+            }
             Node::Array(item) => self.blocks(*b"[]", *item, input, out, depth + 1),
             Node::Map(item) => self.blocks(*b"{}", *item, input, out, depth + 1),
             Node::Record(_, fields) => {

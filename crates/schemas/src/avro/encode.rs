@@ -4,27 +4,29 @@ use crate::binary::put_zigzag;
 use crate::json::Json;
 use crate::limits::Budget;
 use crate::output::Output;
-use crate::{Result, Style, decimal, error};
+use crate::{Error, Result, Style, TimeEncoding, decimal, error, exact};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use std::collections::HashSet;
 
 /// The number of string bytes that cost one step.
-const BYTES_PER_STEP: usize = 16;
+pub(super) const BYTES_PER_STEP: usize = 16;
+const DAY_NANOSECONDS: i64 = 86_400_000_000_000;
 
-struct Encoder<'a> {
-    nodes: &'a [Node],
-    out: Vec<u8>,
-    budget: Budget,
-    /// Whether the value is a default, which has one character per byte instead of Base64.
-    is_default: bool,
+pub(super) struct Encoder<'a> {
+    pub(super) avro: &'a Avro,
+    pub(super) out: Vec<u8>,
+    pub(super) budget: Budget,
+    /// Whether the value is a default, which has one character per byte instead of Base64, and may be rounded.
+    pub(super) is_default: bool,
 }
 
 impl Avro {
-    fn encoder(&self, is_default: bool) -> Encoder<'_> {
-        Encoder { nodes: &self.nodes, out: Vec::new(), budget: Budget::default(), is_default }
+    pub(super) fn encoder(&self, is_default: bool, budget: Budget) -> Encoder<'_> {
+        Encoder { avro: self, out: Vec::new(), budget, is_default }
     }
 
-    pub(crate) fn encode(&self, json: &Json) -> Result<Vec<u8>> {
-        let mut encoder = self.encoder(false);
+    pub(crate) fn encode(&self, json: &Json, budget: Budget) -> Result<Vec<u8>> {
+        let mut encoder = self.encoder(false, budget);
         if let Node::Bytes(decimal) = self.nodes[self.root] {
             return encoder
                 .bytes(json, decimal)
@@ -36,16 +38,17 @@ impl Avro {
 
     /// A field's default as a decoded value, unless it is null, invalid or very large.
     pub(super) fn default_json(&self, field: &Field) -> Option<String> {
-        let (mut encoder, mut json) = (self.encoder(true), Vec::new());
+        let (mut encoder, mut json) = (self.encoder(true, Budget::default()), Vec::new());
         encoder.value(field.node, field.default.as_ref()?, 0).ok()?;
-        let mut output = Output { json: &mut json, style: Style::Exact, bytes_max: 64 << 10 };
+        let mut output =
+            Output { json: &mut json, style: Style::Exact, bytes_max: 64 << 10, budget: Budget::default() };
         self.value(field.node, &mut &encoder.out[..], &mut output, 0)?;
         String::from_utf8(json).ok().filter(|it| it != "null")
     }
 
     pub(crate) fn validate(&self) -> Result<()> {
         self.invalid_name.clone().map_or(Ok(()), Err)?;
-        let mut encoder = self.encoder(true);
+        let mut encoder = self.encoder(true, Budget::default());
         for node in &self.nodes[self.first_own..] {
             let Node::Record(record, fields) = node else { continue };
             for Field { name, node, default, .. } in fields {
@@ -59,10 +62,14 @@ impl Avro {
 }
 
 impl Encoder<'_> {
-    fn value(&mut self, node: usize, json: &Json, depth: usize) -> Result<()> {
+    pub(super) fn value(&mut self, node: usize, json: &Json, depth: usize) -> Result<()> {
         self.budget.descend(depth)?;
-        self.budget.spend(json.as_str().map_or(0, str::len) / BYTES_PER_STEP)?;
-        match (&self.nodes[node], json) {
+        // Defaults can refer to each other, so each byte that they produce costs a step.
+        let bytes = json.as_str().map_or(0, str::len);
+        self.budget.spend(if self.is_default { 4 + bytes } else { bytes / BYTES_PER_STEP })?;
+        let time = self.annotated_time(node, json);
+        let json = time.as_ref().unwrap_or(json);
+        match (&self.avro.nodes[node], json) {
             (Node::Union(branches), _) => self.union(branches, json, depth + 1)?,
             (Node::Record(_, fields), Json::Object(_)) => self.record(fields, json, depth + 1)?,
             (Node::Array(item), Json::Array(items)) => {
@@ -81,24 +88,61 @@ impl Encoder<'_> {
                 }
                 self.out.extend(members.first().map(|_| 0));
             }
-            (node, _) => self
-                .scalar(node, json)
-                .ok_or_else(|| error!("expected {}, found {}", expected(node), json.summary()))?,
+            (node, _) => self.scalar(node, json).ok_or_else(|| mismatch(node, json))?,
         }
         Ok(())
     }
 
+    /// The stored number of a time in text, for an integer that an annotation such as Debezium's marks as a time.
+    fn annotated_time(&self, node: usize, json: &Json) -> Option<Json> {
+        let is_integer = matches!(
+            self.avro.nodes[node],
+            Node::Int { is_date: false } | Node::Long { per_millisecond: None, .. }
+        );
+        let text = json.as_str().filter(|_| is_integer && !self.is_default)?;
+        let number = match self.avro.times.get(&node)? {
+            TimeEncoding::Days => exact::since_epoch(text, DAY_NANOSECONDS),
+            TimeEncoding::SinceEpoch(per_second) => exact::since_epoch(text, 1_000_000_000 / per_second),
+            TimeEncoding::SinceMidnight(per_second) => {
+                exact::since_epoch(&format!("1970-01-01T{text}Z"), 1_000_000_000 / per_second)
+            }
+            TimeEncoding::Text => None,
+        };
+        Some(Json::Number(number?.to_string().into()))
+    }
+
     fn scalar(&mut self, node: &Node, json: &Json) -> Option<()> {
-        let double = || {
-            json.number::<f64>().or_else(|| json.as_str()?.parse().ok().filter(|it: &f64| !it.is_finite()))
+        let float = match json {
+            Json::Number(text) => Some(&**text),
+            _ => json.as_str().filter(|it| exact::is_name(it)),
         };
         match (node, json) {
             (Node::Null, Json::Null) => {}
             (Node::Boolean, Json::Bool(value)) => self.out.push((*value).into()),
+            (Node::Int { is_date: true }, Json::String(text)) if !self.is_default => {
+                put_zigzag(
+                    &mut self.out,
+                    i32::try_from(exact::since_epoch(text, DAY_NANOSECONDS)?).ok()?.into(),
+                );
+            }
+            (Node::Long { per_millisecond: Some(units), is_local }, Json::String(text))
+                if !self.is_default =>
+            {
+                let has_offset = text.get("2000-01-01".len()..)?.contains(['+', '-']);
+                let time =
+                    exact::since_epoch(text, 1_000_000 / units).filter(|_| !(*is_local && has_offset))?;
+                put_zigzag(&mut self.out, time);
+            }
             (Node::Int { .. }, _) => put_zigzag(&mut self.out, json.number::<i32>()?.into()),
             (Node::Long { .. }, _) => put_zigzag(&mut self.out, json.number()?),
-            (Node::Float, _) => self.out.extend((double()? as f32).to_le_bytes()),
-            (Node::Double, _) => self.out.extend(double()?.to_le_bytes()),
+            (Node::Float, _) if self.is_default => {
+                self.out.extend((float?.parse::<f64>().ok()? as f32).to_le_bytes())
+            }
+            (Node::Double, _) if self.is_default => {
+                self.out.extend(float?.parse::<f64>().ok()?.to_le_bytes())
+            }
+            (Node::Float, _) => self.out.extend(exact::float::<f32>(float?)?.to_le_bytes()),
+            (Node::Double, _) => self.out.extend(exact::float::<f64>(float?)?.to_le_bytes()),
             (Node::String, Json::String(text)) => self.sized(text.as_bytes()),
             (Node::Enum { symbols, .. }, Json::String(text)) => {
                 self.budget.spend(symbols.len() / BYTES_PER_STEP).ok()?;
@@ -128,32 +172,19 @@ impl Encoder<'_> {
         }
     }
 
-    /// Takes the first branch that fits. Otherwise `{"TYPE": value}` selects a branch, as in Avro's JSON encoding.
-    fn union(&mut self, branches: &[usize], json: &Json, depth: usize) -> Result<()> {
-        let (nodes, start) = (self.nodes, self.out.len());
-        let is_wrapped = !self.is_default && json.members().len() == 1;
-        let plain = (0..branches.len()).map(|index| (index, json));
-        let wrapped = (0..branches.len())
-            .filter(|_| is_wrapped)
-            .filter_map(|index| Some((index, json.get(nodes[branches[index]].label())?)));
-        let mut failure = None;
-        for (index, json) in plain.chain(wrapped) {
-            self.count(index);
-            let Err(error) = self.value(branches[index], json, depth) else { return Ok(()) };
-            self.budget.spend(1 + error.0.len() / BYTES_PER_STEP)?;
-            self.out.truncate(start);
-            if !matches!(nodes[branches[index]], Node::Null) {
-                failure = Some(error);
-            }
-        }
-        Err(failure.unwrap_or_else(|| error!("no branch of the union accepts {}", json.summary())))
-    }
-
     fn record(&mut self, fields: &[Field], json: &Json, depth: usize) -> Result<()> {
-        let (is_default, mut used) = (self.is_default, 0);
+        let is_default = self.is_default;
+        // This check comes first, so that a union rejects the wrong records without descending into them.
+        self.budget.spend(fields.len() / BYTES_PER_STEP)?;
+        if !is_default
+            && fields.iter().filter(|it| json.get(&it.name).is_some()).count() < json.members().len()
+        {
+            let names: HashSet<_> = fields.iter().map(|it| it.name.as_str()).collect();
+            let unknown = json.members().iter().find(|it| !names.contains(&*it.key));
+            return Err(error!("the schema has no such field").at(unknown.map_or("", |it| &it.key)));
+        }
         for field in fields {
             let given = json.get(&field.name);
-            used += usize::from(given.is_some());
             self.is_default |= given.is_none();
             let encoded = match given.or(field.default.as_ref()) {
                 Some(value) => self.value(field.node, value, depth),
@@ -164,17 +195,10 @@ impl Encoder<'_> {
             self.is_default = is_default;
             encoded.map_err(|error| error.at(&field.name))?;
         }
-        if !is_default
-            && used < json.members().len()
-            && let Some(unknown) =
-                json.members().iter().find(|it| fields.iter().all(|field| *field.name != *it.key))
-        {
-            return Err(error!("the schema has no such field").at(&unknown.key));
-        }
         Ok(())
     }
 
-    fn count(&mut self, count: usize) {
+    pub(super) fn count(&mut self, count: usize) {
         put_zigzag(&mut self.out, count as i64);
     }
 
@@ -184,13 +208,25 @@ impl Encoder<'_> {
     }
 }
 
-fn expected(node: &Node) -> String {
-    match node {
+fn mismatch(node: &Node, json: &Json) -> Error {
+    let expected = match node {
         Node::Bytes(Some(it)) | Node::Fixed(_, _, Some(it)) => {
             format!("decimal({}, {})", it.precision, it.scale)
         }
         Node::Fixed(_, size, None) => format!("{size} bytes"),
         Node::Enum { name, .. } => format!("a symbol of {}", name.full),
+        Node::Int { is_date: true } => "int or a date".to_owned(),
+        Node::Long { per_millisecond: Some(units), is_local } => format!(
+            "long or an RFC 3339 time with at most {} fractional digits{}",
+            3 + units.ilog10(),
+            if *is_local { " and no offset" } else { "" }
+        ),
         _ => node.label().to_owned(),
-    }
+    };
+    let rounding = match (node, json) {
+        (Node::Float, Json::Number(text)) => exact::rounding::<f32>(text),
+        (Node::Double, Json::Number(text)) => exact::rounding::<f64>(text),
+        _ => String::new(),
+    };
+    error!("expected {expected}, found {}{rounding}", json.summary())
 }

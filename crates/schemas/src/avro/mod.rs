@@ -5,6 +5,7 @@ mod decode;
 mod encode;
 mod parse;
 mod print;
+mod union;
 
 use crate::json::Json;
 use crate::types::Expansion;
@@ -34,6 +35,8 @@ enum Node {
     /// A timestamp has the number of its units per millisecond.
     Long {
         per_millisecond: Option<i64>,
+        /// Whether it is a timestamp without a time zone.
+        is_local: bool,
     },
     Float,
     Double,
@@ -128,7 +131,7 @@ impl Avro {
                 Node::Null => Type::Any,
                 Node::Boolean => Type::Boolean,
                 Node::Int { is_date: true } => Type::Date,
-                Node::Long { per_millisecond: Some(_) } => Type::Timestamp,
+                Node::Long { per_millisecond: Some(_), .. } => Type::Timestamp,
                 _ if self.times.contains_key(&node) => Type::Encoded(self.times[&node]),
                 Node::Int { .. } | Node::Long { .. } => Type::Integer,
                 Node::Float | Node::Double => Type::Double,

@@ -20,10 +20,12 @@ impl Avro {
     pub(crate) fn parse(text: &str, dependencies: &[Dependency]) -> Result<Avro> {
         let mut parser = Parser::default();
         for Dependency { name, text } in dependencies {
-            Json::parse(text).and_then(|json| parser.add(&json, "")).map_err(|error| error.at(name))?;
+            Json::parse_with_comments(text)
+                .and_then(|json| parser.add(&json, ""))
+                .map_err(|error| error.at(name))?;
             (parser.first_own, parser.invalid_name) = (parser.nodes.len(), None);
         }
-        let source = Json::parse(text)?;
+        let source = Json::parse_with_comments(text)?;
         let root = parser.add(&source, "")?;
         let Parser { nodes, times, first_own, invalid_name, .. } = parser;
         Ok(Avro { nodes, root, times, first_own, source, invalid_name })
@@ -152,6 +154,7 @@ pub(super) fn primitive(name: &str, json: &Json) -> Option<Node> {
                 "timestamp-nanos" => Some(1_000_000),
                 _ => None,
             },
+            is_local: logical.starts_with("local-"),
         },
         "float" => Node::Float,
         "double" => Node::Double,

@@ -2,12 +2,13 @@
 //!
 //! A schema is a conjunction of terms: its own constraints, each `oneOf` or `anyOf`, and the terms of `$ref` and `allOf`. Every
 //! term of the reader must follow from one term of the writer. A pair that is being compared is assumed to be compatible, which
-//! ends cycles of `$ref`.
+//! ends cycles of `$ref`. A pair is never compared as text, because equal texts can refer to different definitions.
 use super::keywords::{self, ARRAY, DEPENDENCIES, Evaluator, FRACTION, NUMBER, OBJECT, SIZES, STRING};
 use super::{ACCEPT_ALL, JsonSchema, Node};
 use crate::Incompatibility;
 use crate::json::Json;
-use std::collections::HashSet;
+use std::borrow::Cow;
+use std::collections::{BTreeSet, HashSet};
 
 type Outcome<T = ()> = Result<T, Box<Incompatibility>>;
 
@@ -17,19 +18,14 @@ impl From<crate::Error> for Box<Incompatibility> {
     }
 }
 
-/// Keywords that the reader may only keep unchanged or remove.
-const OPAQUE: [&str; 8] = [
-    "if",
-    "then",
-    "else",
-    "contains",
-    "minContains",
-    "maxContains",
-    "unevaluatedItems",
-    "unevaluatedProperties",
-];
+/// The pairs that one check can assume: this many, and one more for every [`BYTES_PER_PAIR`] of the two schemas.
+const PAIRS_MIN: usize = 20_000;
+const BYTES_PER_PAIR: usize = 20;
+/// Stands for all properties or items.
+const EVERYTHING: (&str, Cow<str>) = ("", Cow::Borrowed("*"));
 /// Keywords that are not among the own constraints of a schema.
-const STRUCTURAL: [&str; 6] = ["$ref", "allOf", "oneOf", "anyOf", "definitions", "$defs"];
+const STRUCTURAL: [&str; 8] =
+    ["$ref", "$dynamicRef", "$recursiveRef", "allOf", "oneOf", "anyOf", "definitions", "$defs"];
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum View {
@@ -41,7 +37,8 @@ enum View {
 }
 
 type Term<'a> = (Node<'a>, View);
-type Pair = [(*const Json, View); 2];
+/// A reader and a writer, and [`Check::is_selector`].
+type Pair = ([(*const Json, View); 2], bool);
 
 #[derive(Default)]
 struct Check {
@@ -49,17 +46,26 @@ struct Check {
     assumed: HashSet<Pair>,
     /// `assumed` in the order of insertion. A failure retracts the pairs that may have relied on it.
     trail: Vec<Pair>,
+    pairs_max: usize,
     depth: usize,
+    /// Whether the schemas select values, as within `if` and `not`, instead of describing them.
+    is_selector: bool,
 }
 
 impl JsonSchema {
-    pub(crate) fn incompatibility(&self, writer: &JsonSchema) -> Option<Incompatibility> {
-        Check::default().schemas(self.root(), writer.root()).err().map(|it| *it)
+    /// `bytes` is the size of both schemas.
+    pub(crate) fn incompatibility(&self, writer: &JsonSchema, bytes: usize) -> Option<Incompatibility> {
+        let mut check = Check { pairs_max: PAIRS_MIN + bytes / BYTES_PER_PAIR, ..Check::default() };
+        check.schemas(self.root(), writer.root()).err().map(|it| *it)
     }
 }
 
 fn fail(rule: &'static str, detail: impl Into<String>) -> Outcome {
     Err(Incompatibility::new(rule, "", detail).into())
+}
+
+fn added(keyword: &str) -> Outcome {
+    fail("CONSTRAINT_ADDED", format!("the reader adds or changes `{keyword}`"))
 }
 
 /// Prefixes the location of a failure.
@@ -99,6 +105,12 @@ impl Check {
             if !seen.insert(std::ptr::from_ref(json)) {
                 continue;
             }
+            let budget = &mut self.evaluator.budget;
+            let target = node.target(budget)?;
+            if node.is_only_ref() {
+                pending.extend(target);
+                continue;
+            }
             let mut own = json.members().iter().filter(|it| !STRUCTURAL.contains(&&*it.key));
             if matches!(json, Json::Bool(false))
                 || own.any(|it| keywords::shape(&it.key, &it.value).is_some())
@@ -108,7 +120,8 @@ impl Check {
             terms.extend(
                 [(node, View::OneOf), (node, View::AnyOf)].into_iter().filter(|it| !branches(*it).is_empty()),
             );
-            pending.extend(node.children("allOf").chain(node.target(&mut self.evaluator.budget)?));
+            // The dynamic scope always begins with the root, which is where extensions of a schema put their anchors.
+            pending.extend(node.children("allOf").chain(target).chain(node.dynamic_target(&[0], budget)?));
         }
         Ok(terms)
     }
@@ -153,8 +166,9 @@ impl Check {
 
     fn pair(&mut self, reader: Term, writer: Term) -> Outcome {
         self.evaluator.budget.descend(self.depth)?;
-        self.spend(8)?;
-        let pair = [reader, writer].map(|(node, view)| (std::ptr::from_ref(node.json), view));
+        self.spend(if self.trail.len() < self.pairs_max { 8 } else { usize::MAX })?;
+        let pair =
+            ([reader, writer].map(|(node, view)| (std::ptr::from_ref(node.json), view)), self.is_selector);
         if !self.assumed.insert(pair) {
             return Ok(());
         }
@@ -215,16 +229,16 @@ impl Check {
         }
         self.values(reader.json, writer.json, types)?;
         limits(reader.json, writer.json, types)?;
-        if let Some(excluded) = reader.json.get("not") {
-            let is_kept = writer
-                .json
-                .get("not")
-                .is_some_and(|it| self.schemas(writer.with(it), reader.with(excluded)).is_ok());
-            if !is_kept {
-                return fail("NOT_EXTENDED", "the reader's `not` excludes more values");
-            }
+        if reader.json.get("not").is_some()
+            && (writer.json.get("not").is_none()
+                || !self.is_same_or_wider(writer.child("not"), reader.child("not"))?)
+        {
+            return fail("NOT_EXTENDED", "the reader's `not` excludes more values");
         }
+        self.conditions(reader, writer)?;
         if types & ARRAY != 0 {
+            self.contains(reader, writer)?;
+            self.unevaluated("unevaluatedItems", reader, writer)?;
             for index in 0..=reader.tuple().0.len().max(writer.tuple().0.len()) {
                 at(&index.to_string(), self.schemas(reader.item(index), writer.item(index)))?;
             }
@@ -233,6 +247,7 @@ impl Check {
             self.properties(reader, writer)?;
             self.other_properties(reader, writer)?;
             self.requirements(reader, writer)?;
+            self.unevaluated("unevaluatedProperties", reader, writer)?;
         }
         Ok(())
     }
@@ -252,14 +267,149 @@ impl Check {
                 }
             }
         }
-        for keyword in OPAQUE.into_iter().chain((types & STRING != 0).then_some("pattern")) {
-            if let Some(value) = reader.get(keyword)
-                && self.identity(value)? != self.identity(&writer[keyword])?
-            {
-                return fail("CONSTRAINT_ADDED", format!("the reader adds or changes `{keyword}`"));
-            }
+        if types & STRING != 0
+            && let Some(pattern) = reader.get("pattern")
+            && self.identity(pattern)? != self.identity(&writer["pattern"])?
+        {
+            return added("pattern");
         }
         Ok(())
+    }
+
+    /// Whether `wider` accepts all values of `narrower`. Only running out of steps is an error.
+    fn includes(&mut self, wider: Node, narrower: Node) -> Outcome<bool> {
+        let is_included = self.schemas(wider, narrower).is_ok();
+        self.spend(1).map(|()| is_included)
+    }
+
+    /// Each branch of the reader must accept the values that reach it.
+    fn conditions(&mut self, reader: Node, writer: Node) -> Outcome {
+        if reader.json.get("if").is_none() {
+            return Ok(());
+        }
+        let (read, written) = (reader.child("if"), writer.child("if"));
+        for (branch, wider, narrower) in [("then", written, read), ("else", read, written)] {
+            if self.includes(reader.child(branch), writer.with(&ACCEPT_ALL))? {
+                continue;
+            }
+            // The values that take this branch in the reader must have taken it in the writer.
+            if writer.json.get("if").is_none() || !self.is_same_or_wider(wider, narrower)? {
+                return added("if");
+            }
+            at(branch, self.schemas(reader.child(branch), writer.child(branch)))?;
+        }
+        Ok(())
+    }
+
+    /// Like [`Check::includes`], for a schema that selects values. There, a default does not replace a required property.
+    fn is_same_or_wider(&mut self, wider: Node, narrower: Node) -> Outcome<bool> {
+        let outer = std::mem::replace(&mut self.is_selector, true);
+        let is_included = self.includes(wider, narrower);
+        self.is_selector = outer;
+        is_included
+    }
+
+    fn contains(&mut self, reader: Node, writer: Node) -> Outcome {
+        if reader.json.get("contains").is_none() {
+            return Ok(());
+        }
+        let range = |it: Node| match it.json.get("contains") {
+            Some(_) => (
+                it.json["minContains"].number().unwrap_or(1.0),
+                it.json["maxContains"].number().unwrap_or(f64::INFINITY),
+            ),
+            None => (0.0, f64::INFINITY),
+        };
+        let ((min, max), (written_min, written_max)) = (range(reader), range(writer));
+        let (read, written) = (reader.child("contains"), writer.child("contains"));
+        if min > written_min
+            || max < written_max
+            || (max.is_finite() && !self.is_same_or_wider(written, read)?)
+        {
+            return added("contains");
+        }
+        if min > 0.0 { at("contains", self.schemas(read, written)) } else { Ok(()) }
+    }
+
+    /// The reader must evaluate what the writer evaluates, and accept what the writer accepts of the rest.
+    fn unevaluated(&mut self, keyword: &str, reader: Node, writer: Node) -> Outcome {
+        if self.includes(reader.child(keyword), writer.with(&ACCEPT_ALL))? {
+            return Ok(());
+        }
+        if writer.json.get(keyword).is_none() {
+            return added(keyword);
+        }
+        let (read, written) = (self.evaluated(keyword, reader)?, self.evaluated(keyword, writer)?);
+        match written.difference(&read).next().filter(|_| !read.contains(&EVERYTHING)) {
+            Some((_, name)) => at(
+                name,
+                fail(
+                    "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
+                    format!("the reader leaves this to `{keyword}`"),
+                ),
+            ),
+            None => at(keyword, self.schemas(reader.child(keyword), writer.child(keyword))),
+        }
+    }
+
+    /// What a schema and those that apply in its place evaluate: pairs of a keyword and a name, or [`EVERYTHING`].
+    fn evaluated<'a>(
+        &mut self,
+        keyword: &str,
+        node: Node<'a>,
+    ) -> Outcome<BTreeSet<(&'static str, Cow<'a, str>)>> {
+        let (mut found, mut pending, mut seen) = (BTreeSet::new(), vec![node], HashSet::new());
+        while let Some(part) = pending.pop() {
+            let (json, budget) = (part.json, &mut self.evaluator.budget);
+            if !seen.insert(std::ptr::from_ref(json)) {
+                continue;
+            }
+            let before = found.len();
+            let rest = if keyword == "unevaluatedItems" {
+                found.extend((0..part.tuple().0.len()).map(|it| ("prefixItems", it.to_string().into())));
+                found.extend(json.get("contains").map(|_| ("contains", "contains".into())));
+                if matches!(json["items"], Json::Array(_)) { "additionalItems" } else { "items" }
+            } else {
+                for keyword in ["properties", "patternProperties"] {
+                    found.extend(json[keyword].members().iter().map(|it| (keyword, Cow::from(&*it.key))));
+                }
+                "additionalProperties"
+            };
+            let own = json.get(keyword).filter(|_| seen.len() > 1);
+            if json.get(rest).or(own).is_some_and(|it| !matches!(it, Json::Bool(false))) {
+                found.insert(EVERYTHING);
+            }
+            let before = before + pending.len();
+            pending.extend(part.target(budget)?.into_iter().chain(part.dynamic_target(&[0], budget)?));
+            pending.extend(["allOf", "anyOf", "oneOf"].into_iter().flat_map(|it| part.children(it)));
+            let dependent = DEPENDENCIES.into_iter().flat_map(|it| json[it].members()).map(|it| &it.value);
+            pending.extend(
+                ["if", "then", "else"]
+                    .into_iter()
+                    .filter_map(|it| json.get(it))
+                    .chain(dependent)
+                    .map(|it| part.with(it)),
+            );
+            self.spend(8 + found.len() + pending.len() - before)?;
+        }
+        Ok(found)
+    }
+
+    /// The schemas that constrain a property that is not in the writer's `properties`.
+    fn written_property<'a>(&mut self, writer: Node<'a>, name: &str) -> Outcome<Vec<Node<'a>>> {
+        let mut given = self.evaluator.property(writer, name)?;
+        if writer.json.get("unevaluatedProperties").is_some() {
+            let mut is_evaluated = false;
+            for (keyword, key) in self.evaluated("unevaluatedProperties", writer)? {
+                is_evaluated |= match keyword {
+                    "properties" => key == name,
+                    "patternProperties" => self.evaluator.is_match(&key, name)?,
+                    _ => true,
+                };
+            }
+            given.extend((!is_evaluated).then(|| writer.child("unevaluatedProperties")));
+        }
+        Ok(given)
     }
 
     fn properties(&mut self, reader: Node, writer: Node) -> Outcome {
@@ -268,7 +418,7 @@ impl Check {
             self.spend(member.key.len() / 16)?;
             let given = match written.get(&member.key) {
                 Some(json) => vec![writer.with(json)],
-                None => self.evaluator.property(writer, &member.key)?,
+                None => self.written_property(writer, &member.key)?,
             };
             let mut outcome = self.any(given.len(), 0, &mut |check, index| {
                 check.schemas(reader.with(&member.value), given[index])
@@ -335,7 +485,7 @@ impl Check {
 
     fn requirements(&mut self, reader: Node, writer: Node) -> Outcome {
         for name in self.added(&reader.json["required"], &writer.json["required"])? {
-            if reader.json["properties"][name].get("default").is_none() {
+            if self.is_selector || reader.json["properties"][name].get("default").is_none() {
                 return at(
                     name,
                     fail(

@@ -1,9 +1,10 @@
 //! The keywords of JSON Schema, as the compatibility check and the validation of values both interpret them.
 use super::Node;
+use super::pattern::Pattern;
+use crate::decimal::Decimal;
 use crate::json::Json;
 use crate::limits::Budget;
-use crate::{Result, ensure, error};
-use regex::{Regex, RegexBuilder};
+use crate::{Result, ensure};
 use std::collections::HashMap;
 
 pub(super) const NULL: u8 = 1;
@@ -63,7 +64,7 @@ pub(super) fn shape(keyword: &str, value: &Json) -> Option<Shape> {
             Shape::Number
         }
         "minProperties" | "maxProperties" | "minContains" | "maxContains" => Shape::Number,
-        "$ref" | "pattern" => Shape::String,
+        "$ref" | "$dynamicRef" | "$recursiveRef" | "pattern" => Shape::String,
         "enum" | "required" => Shape::Array,
         "type" | "const" | "exclusiveMinimum" | "exclusiveMaximum" | "uniqueItems" | "dependentRequired" => {
             Shape::Other
@@ -157,8 +158,20 @@ pub(super) fn values(schema: &Json) -> Option<&[Json]> {
 
 /// A text that is the same for equal values.
 pub(super) fn identity(value: &Json) -> String {
-    let number = value.number::<i128>().map(|it| it.to_string());
-    number.or_else(|| value.number::<f64>().map(|it| it.to_string())).unwrap_or_else(|| value.text(true))
+    let list = |parts: Vec<String>| parts.join(",");
+    match value {
+        Json::Number(text) => {
+            Decimal::parse(text).map_or_else(|| text.to_string(), |it| it.reduced().to_string())
+        }
+        Json::Array(items) => format!("[{}]", list(items.iter().map(identity).collect())),
+        Json::Object(members) => {
+            format!(
+                "{{{}}}",
+                list(members.iter().map(|it| format!("{:?}:{}", it.key, identity(&it.value))).collect())
+            )
+        }
+        _ => value.text(true),
+    }
 }
 
 /// The types that `type`, `const` and `enum` allow.
@@ -191,47 +204,39 @@ pub(super) fn is_multiple(number: f64, divisor: f64) -> bool {
     number == divisor || (quotient - quotient.round()).abs() <= quotient.abs() * 4.0 * f64::EPSILON
 }
 
-/// The size of a compiled pattern.
-const PATTERN_BYTES_MAX: usize = 256 << 10;
-/// The cost of compiling a pattern, in steps, and the additional cost of each of its bytes.
-const PATTERN_STEPS: (usize, usize) = (20_000, 500);
-
-/// The budget and the compiled patterns of one check.
+/// The budget and the parsed patterns of one check.
 #[derive(Default)]
 pub(super) struct Evaluator {
     pub(super) budget: Budget,
-    patterns: HashMap<String, Regex>,
+    patterns: HashMap<String, Pattern>,
 }
 
 impl Evaluator {
+    pub(super) fn new(budget: Budget) -> Evaluator {
+        Evaluator { budget, patterns: HashMap::new() }
+    }
+
     pub(super) fn is_match(&mut self, pattern: &str, text: &str) -> Result<bool> {
-        self.budget.spend(1 + pattern.len() / 16 + text.len())?;
+        self.budget.spend(1 + pattern.len() / 16)?;
         if !self.patterns.contains_key(pattern) {
-            self.budget.spend(PATTERN_STEPS.0 + PATTERN_STEPS.1 * pattern.len())?;
-            // These classes are ASCII in ECMAScript.
-            let pieces =
-                pattern.split(r"\\").map(|it| it.replace(r"\w", "[[:word:]]").replace(r"\d", "[0-9]"));
-            let regex = RegexBuilder::new(&Vec::from_iter(pieces).join(r"\\"))
-                .size_limit(PATTERN_BYTES_MAX)
-                .nest_limit(32)
-                .build();
-            let regex = regex
-                .map_err(|_| error!("the pattern {pattern:.200} is too large or uses unsupported syntax"))?;
-            self.patterns.insert(pattern.to_owned(), regex);
+            self.patterns.insert(pattern.to_owned(), Pattern::parse(pattern, &mut self.budget)?);
         }
-        Ok(self.patterns[pattern].is_match(text))
+        self.patterns[pattern].is_match(text, &mut self.budget)
     }
 
     /// The schemas that apply to a property. There is at least one.
     pub(super) fn property<'a>(&mut self, object: Node<'a>, name: &str) -> Result<Vec<Node<'a>>> {
+        let found = self.declared_property(object, name)?;
+        Ok(if found.is_empty() { vec![object.child("additionalProperties")] } else { found })
+    }
+
+    /// The schemas of a property in `properties` and `patternProperties`.
+    pub(super) fn declared_property<'a>(&mut self, object: Node<'a>, name: &str) -> Result<Vec<Node<'a>>> {
         let mut found = Vec::from_iter(object.json["properties"].get(name).map(|it| object.with(it)));
         for member in object.json["patternProperties"].members() {
             if self.is_match(&member.key, name)? {
                 found.push(object.with(&member.value));
             }
-        }
-        if found.is_empty() {
-            found.push(object.child("additionalProperties"));
         }
         Ok(found)
     }

@@ -1,32 +1,31 @@
 //! JSON Schema, drafts 4 to 2020-12. A `$ref` resolves only within the schema and its registered references.
 mod compatibility;
 mod keywords;
+mod pattern;
+mod resources;
 mod validation;
 
 use crate::json::Json;
-use crate::limits::{Budget, NAME_BYTES_MAX};
-use crate::subject::percent_decode;
+use crate::limits::Budget;
 use crate::types::Expansion;
 use crate::{Dependency, Field, Result, Type, ensure};
 use keywords::{ARRAY, BOOLEAN, INTEGER, NULL, NUMBER, OBJECT, STRING};
-use std::collections::HashMap;
-
-/// The number of `$id` and `$anchor` keywords in a schema and its references.
-const IDENTIFIERS_MAX: usize = 20_000;
+pub(crate) use resources::IDENTIFIERS_MAX;
+use resources::Resources;
 
 #[derive(Debug)]
 pub(crate) struct JsonSchema {
     /// The schema, followed by its dependencies.
     documents: Vec<Json>,
-    /// The document and the child indexes that lead to each reference name, `$id` and anchor.
-    identified: HashMap<String, (usize, Vec<u32>)>,
+    resources: Resources,
 }
 
 /// A subschema.
 #[derive(Clone, Copy)]
 pub(crate) struct Node<'a> {
     schema: &'a JsonSchema,
-    document: usize,
+    /// The base of its references.
+    resource: usize,
     pub(crate) json: &'a Json,
 }
 
@@ -36,66 +35,39 @@ impl JsonSchema {
     pub(crate) fn parse(text: &str, dependencies: &[Dependency]) -> Result<JsonSchema> {
         let mut documents = vec![Json::parse(text)?];
         ensure!(keywords::is_schema(&documents[0]), "a JSON Schema must be an object or a Boolean");
-        let mut names = Vec::new();
         for Dependency { name, text } in dependencies {
-            names.push((name.clone(), (documents.len(), Vec::new())));
             documents.push(Json::parse(text).map_err(|error| error.at(name))?);
         }
-        for (document, json) in documents.iter().enumerate() {
-            keywords::walk(json, &mut Vec::new(), &mut |json, path| {
-                let id = json["$id"].as_str().or(json["id"].as_str());
-                let anchor = json["$anchor"].as_str().or_else(|| id?.strip_prefix('#'));
-                let id = id.filter(|id| !id.starts_with('#')).map(|id| id.trim_end_matches('#').to_owned());
-                let found = id.into_iter().chain(anchor.map(|anchor| format!("{document}#{anchor}")));
-                names.extend(found.map(|name| (name, (document, path.to_vec()))));
-                ensure!(
-                    names.len() <= IDENTIFIERS_MAX,
-                    "the schema has more than {IDENTIFIERS_MAX} identifiers"
-                );
-                Ok(())
-            })?;
-        }
-        // The first use of a name wins, and a full name wins over the last segment of another.
-        let short = names.iter().rev().map(|(name, target)| (last_segment(name).to_owned(), target.clone()));
-        let mut identified: HashMap<_, _> = short.collect();
-        identified.extend(names.into_iter().rev());
-        Ok(JsonSchema { documents, identified })
+        let resources =
+            Resources::new(&documents, &Vec::from_iter(dependencies.iter().map(|it| it.name.as_str())))?;
+        Ok(JsonSchema { documents, resources })
     }
 
     pub(crate) fn root(&self) -> Node<'_> {
-        Node { schema: self, document: 0, json: &self.documents[0] }
+        Node { schema: self, resource: 0, json: &self.documents[0] }
     }
 
     pub(crate) fn validate(&self) -> Result<()> {
         let mut budget = Budget::default();
-        keywords::walk(self.root().json, &mut Vec::new(), &mut |json, _| {
+        // Each entry is a subschema that encloses the current one, with the length of its path.
+        let mut enclosing = vec![(0, self.root())];
+        keywords::walk(self.root().json, &mut Vec::new(), &mut |json, path| {
             keywords::check(json)?;
-            self.root().with(json).target(&mut budget).map(drop)
+            enclosing.truncate(enclosing.partition_point(|it| it.0 < path.len()).max(1));
+            let node = enclosing[enclosing.len() - 1].1.with(json);
+            enclosing.push((path.len(), node));
+            ["$ref", "$dynamicRef", "$recursiveRef"]
+                .into_iter()
+                .try_for_each(|it| node.follow(it, true, &mut budget).map(drop))
         })
     }
 
     pub(crate) fn describe(&self) -> Type {
         self.root().describe(&mut Expansion::new())
     }
-
-    fn find(&self, name: &str) -> Option<Node<'_>> {
-        let (document, path) = self.identified.get(name)?;
-        let json = path.iter().try_fold(&self.documents[*document], |json, index| {
-            json.members().get(*index as usize).map(|it| &it.value).or(json.items().get(*index as usize))
-        })?;
-        Some(Node { schema: self, document: *document, json })
-    }
-}
-
-fn last_segment(url: &str) -> &str {
-    url.rsplit('/').next().unwrap_or(url)
 }
 
 impl<'a> Node<'a> {
-    fn with(self, json: &'a Json) -> Node<'a> {
-        Node { json, ..self }
-    }
-
     /// The subschema of a keyword. A missing one accepts everything.
     fn child(self, keyword: &str) -> Node<'a> {
         self.with(self.json.get(keyword).unwrap_or(&ACCEPT_ALL))
@@ -116,32 +88,6 @@ impl<'a> Node<'a> {
     fn item(self, index: usize) -> Node<'a> {
         let (leading, rest) = self.tuple();
         leading.get(index).map_or(rest, |json| self.with(json))
-    }
-
-    /// The target of `$ref`, if there is one.
-    fn target(self, budget: &mut Budget) -> Result<Option<Node<'a>>> {
-        let Some(url) = self.json["$ref"].as_str() else { return Ok(None) };
-        budget.spend(1 + url.len() / 16)?;
-        let target = Some(url).filter(|url| url.len() <= NAME_BYTES_MAX).and_then(|url| self.resolve(url));
-        ensure!(target.is_some(), "$ref {url:.200} is neither in the schema nor among its references");
-        Ok(target)
-    }
-
-    fn resolve(self, url: &str) -> Option<Node<'a>> {
-        let (name, fragment) = url.split_once('#').unwrap_or((url, ""));
-        let base = match name {
-            "" => self.with(&self.schema.documents[self.document]),
-            _ if name.contains("://json-schema.org/") => return Some(self.with(&ACCEPT_ALL)),
-            _ => self.schema.find(name).or_else(|| self.schema.find(last_segment(name)))?,
-        };
-        if !fragment.is_empty() && !fragment.starts_with('/') {
-            return self.schema.find(&format!("{}#{fragment}", base.document));
-        }
-        let json = percent_decode(fragment)?.split('/').skip(1).try_fold(base.json, |json, step| {
-            json.get(&step.replace("~1", "/").replace("~0", "~"))
-                .or_else(|| json.items().get(step.parse::<usize>().ok()?))
-        })?;
-        Some(base.with(json))
     }
 
     fn describe(self, expansion: &mut Expansion<*const Json>) -> Type {

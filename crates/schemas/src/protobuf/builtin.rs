@@ -1,9 +1,21 @@
-//! The files outside `google/protobuf/` that serializers import without registering them. Only names and numbers matter.
+//! The files that serializers import without registering them, and that `prost-reflect` lacks. Only names and numbers matter.
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::prost_types::descriptor_proto::ExtensionRange;
+
+/// Allows the features of all languages in the library's copy of `descriptor.proto`, which predates those of Go.
+pub(super) fn updated(mut file: FileDescriptorProto) -> FileDescriptorProto {
+    for message in file.message_type.iter_mut().filter(|it| it.name() == "FeatureSet") {
+        message.extension_range =
+            vec![ExtensionRange { start: Some(1_000), end: Some(10_001), options: None }];
+    }
+    file
+}
 
 /// The text of a built-in file.
 pub(super) fn text(path: &str) -> Option<String> {
     let (package, body) = match path.strip_suffix(".proto")?.rsplit_once('/')? {
         ("google/type", name) => ("google.type", google_type(name)?),
+        ("google/protobuf", name) => return features(name.strip_suffix("_features")?),
         ("confluent/type" | "confluent/types", "decimal") => {
             ("confluent.type", message("Decimal", "bytes value; uint32 precision; int32 scale"))
         }
@@ -27,6 +39,44 @@ pub(super) fn text(path: &str) -> Option<String> {
         _ => return None,
     };
     Some(format!("syntax = \"proto3\"; package {package}; {body}"))
+}
+
+/// The features of a language, which files with an edition can set.
+fn features(language: &str) -> Option<String> {
+    let (name, number, fields, types) = match language {
+        "cpp" => (
+            "Cpp",
+            1_000,
+            "bool legacy_closed_enum; StringType string_type; bool enum_name_uses_string_view; RepeatedType repeated_type",
+            enumeration("StringType", "STRING_TYPE_UNKNOWN VIEW CORD STRING")
+                + &enumeration("RepeatedType", "REPEATED_TYPE_UNKNOWN LEGACY PROXY"),
+        ),
+        "java" => (
+            "Java",
+            1_001,
+            "bool legacy_closed_enum; Utf8Validation utf8_validation; bool large_enum; \
+             bool use_old_outer_classname_default; NestInFileClass nest_in_file_class",
+            enumeration("Utf8Validation", "UTF8_VALIDATION_UNKNOWN DEFAULT VERIFY")
+                + &enumeration("NestInFileClass", "NEST_IN_FILE_CLASS_UNKNOWN NO YES LEGACY"),
+        ),
+        "go" => (
+            "Go",
+            1_002,
+            "bool legacy_unmarshal_json_enum; APILevel api_level; StripEnumPrefix strip_enum_prefix; OptimizeMode optimize_mode",
+            enumeration("APILevel", "API_LEVEL_UNSPECIFIED API_OPEN API_HYBRID API_OPAQUE")
+                + &enumeration(
+                    "StripEnumPrefix",
+                    "STRIP_ENUM_PREFIX_UNSPECIFIED STRIP_ENUM_PREFIX_KEEP STRIP_ENUM_PREFIX_GENERATE_BOTH STRIP_ENUM_PREFIX_STRIP",
+                )
+                + &enumeration("OptimizeMode", "OPTIMIZE_MODE_UNSPECIFIED SPEED CODE_SIZE"),
+        ),
+        _ => return None,
+    };
+    Some(format!(
+        "edition = \"2023\"; package pb; {} {} extend google.protobuf.FeatureSet {{ {name}Features {language} = {number}; }}",
+        import("descriptor"),
+        message(&format!("{name}Features"), fields).replace('}', &(types + "}"))
+    ))
 }
 
 fn google_type(name: &str) -> Option<String> {

@@ -1,7 +1,10 @@
 //! Converts Protobuf messages to JSON, and describes the result.
 //!
 //! It follows the ProtoJSON mapping, with the declared field names, 64-bit integers as numbers, and default values included.
+//! [`Style::Lossless`] adds what encoding needs to restore the message: extensions, unknown fields, and an ambiguous type.
 //! The serializer of `prost-reflect` is not used, because it bounds neither its memory nor the nesting of `Any`.
+use super::encode::{field_named, mask_paths};
+use super::options::{self, Interpreter};
 use super::wire::{self, Entry};
 use super::{Protobuf, print};
 use crate::binary::{count, fixed, varint, zigzag};
@@ -11,11 +14,16 @@ use crate::{Field, Style, Type};
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost::encoding::WireType;
 use prost_reflect::prost_types::{Duration, Timestamp};
-use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, Value};
+use prost_reflect::{DynamicMessage, ExtensionDescriptor, FieldDescriptor, Kind, MessageDescriptor, Value};
+use std::collections::{HashMap, HashSet};
 
-pub(super) const DECIMAL: &str = "confluent.type.Decimal";
+const DECIMAL: &str = "confluent.type.Decimal";
+/// The key that names the type of a message.
+pub(super) const TYPE_KEY: &str = "@type";
+/// The key of the fields that the schema lacks, which are encoded and in Base64.
+pub(super) const UNKNOWN_KEY: &str = "@unknown";
 /// The seconds from the year 1 to the year 9999.
-const TIMESTAMP_SECONDS: std::ops::Range<i64> = -62_135_596_800..253_402_300_800;
+pub(super) const TIMESTAMP_SECONDS: std::ops::Range<i64> = -62_135_596_800..253_402_300_800;
 
 impl Protobuf {
     /// Reads the message indexes at the start of a payload.
@@ -32,17 +40,86 @@ impl Protobuf {
 
     pub(crate) fn decode(&self, mut payload: &[u8], out: &mut Output) -> Option<()> {
         let kind = self.select(&mut payload)?;
-        message(&kind, &[payload], out, 0)
+        if out.style != Style::Lossless || !self.resembles_first(&kind) {
+            return message(&kind, &[payload], out, 0);
+        }
+        out.push(b'{');
+        out.key(TYPE_KEY)?;
+        out.put(kind.full_name())?;
+        out.push(b',');
+        members(&kind, &Entries::read(&[payload], out)?, out, 0)?;
+        out.close(b'}')
+    }
+
+    /// Whether the JSON of a message could be mistaken for the first message of the file, which is the default for encoding.
+    fn resembles_first(&self, kind: &MessageDescriptor) -> bool {
+        self.file.messages().next().filter(|first| first != kind && special(kind).is_none()).is_some_and(
+            |first| {
+                kind.fields().all(|it| is_nullable(&it.kind()) || field_named(&first, it.name()).is_some())
+            },
+        )
     }
 
     pub(crate) fn describe(&self, mut payload: &[u8]) -> Type {
-        self.select(&mut payload).map_or(Type::Any, |it| describe_message(&it, &mut Expansion::new()))
+        let (mut decimals, interpreter) = (Decimals::new(), Interpreter::new(self.file.parent_pool()));
+        if self.file.parent_pool().get_message_by_name(DECIMAL).is_some() {
+            options::visit(&mut self.source(), &mut |kind, element, options| {
+                let declared = interpreter.take(kind, element, options).as_ref().and_then(declared_decimal);
+                decimals.extend(declared.map(|it| (element.to_owned(), it)));
+            });
+        }
+        self.select(&mut payload)
+            .map_or(Type::Any, |it| describe_message(&it, &decimals, &mut Expansion::new()))
+    }
+}
+
+/// The declared precision and scale of fields, by their full names.
+type Decimals = HashMap<String, Type>;
+
+/// What the encoding depends on, for a field or an extension.
+pub(super) struct Slot {
+    pub(super) number: u32,
+    pub(super) kind: Kind,
+    /// That of one value.
+    pub(super) wire_type: WireType,
+    pub(super) is_list: bool,
+    pub(super) is_map: bool,
+    pub(super) is_packed: bool,
+    pub(super) has_presence: bool,
+}
+
+macro_rules! slot_from {
+    ($($descriptor:ty),*) => {$(
+        impl From<&$descriptor> for Slot {
+            fn from(it: &$descriptor) -> Slot {
+                let kind = it.kind();
+                Slot {
+                    number: it.number(),
+                    wire_type: if it.is_group() { WireType::StartGroup } else { kind.wire_type() },
+                    kind,
+                    is_list: it.is_list(),
+                    is_map: it.is_map(),
+                    is_packed: it.is_packed(),
+                    has_presence: it.supports_presence(),
+                }
+            }
+        }
+    )*};
+}
+slot_from!(FieldDescriptor, ExtensionDescriptor);
+
+/// Whether `null` is a value of this type, instead of meaning that the field is absent.
+pub(super) fn is_nullable(kind: &Kind) -> bool {
+    match kind {
+        Kind::Message(it) => it.full_name() == "google.protobuf.Value",
+        Kind::Enum(it) => it.full_name() == "google.protobuf.NullValue",
+        _ => false,
     }
 }
 
 /// The message types that have their own JSON form.
 #[derive(PartialEq)]
-enum Special {
+pub(super) enum Special {
     Timestamp,
     Duration,
     FieldMask,
@@ -53,7 +130,7 @@ enum Special {
     Wrapper,
 }
 
-fn special(kind: &MessageDescriptor) -> Option<Special> {
+pub(super) fn special(kind: &MessageDescriptor) -> Option<Special> {
     Some(match kind.full_name().strip_prefix("google.protobuf.") {
         Some("Timestamp") => Special::Timestamp,
         Some("Duration") => Special::Duration,
@@ -96,7 +173,7 @@ impl<'a> Entries<'a> {
 fn message(kind: &MessageDescriptor, pieces: &[&[u8]], out: &mut Output, depth: usize) -> Option<()> {
     out.check_limits(depth)?;
     let entries = Entries::read(pieces, out)?;
-    let mut only = |number| field(&kind.get_field(number)?, entries.of(number), out, depth);
+    let mut only = |number| field(&Slot::from(&kind.get_field(number)?), entries.of(number), out, depth);
     match special(kind) {
         Some(Special::Wrapper) => only(1),
         Some(Special::Value) => only(entries.0.last().map_or(1, |it| it.number)),
@@ -118,8 +195,14 @@ fn message(kind: &MessageDescriptor, pieces: &[&[u8]], out: &mut Output, depth: 
             }
         }
         Some(Special::FieldMask) => {
-            let paths = entries.of(1).iter().map(|it| str::from_utf8(it.bytes).ok().map(print::camel_case));
-            out.put(paths.collect::<Option<Vec<_>>>()?.join(",").as_str())
+            let paths =
+                entries.of(1).iter().map(|it| str::from_utf8(it.bytes).ok()).collect::<Option<Vec<_>>>()?;
+            let text = Vec::from_iter(paths.iter().copied().map(print::camel_case)).join(",");
+            if out.style != Style::Lossless || mask_paths(&text) == paths {
+                return out.put(text.as_str());
+            }
+            // Paths such as `line_1` have no form in camel case.
+            out.put(serde_json::json!({ "paths": paths }))
         }
         Some(Special::Any) => any(kind, &entries, out, depth + 1),
         None => {
@@ -133,7 +216,7 @@ fn message(kind: &MessageDescriptor, pieces: &[&[u8]], out: &mut Output, depth: 
 fn any(kind: &MessageDescriptor, entries: &Entries, out: &mut Output, depth: usize) -> Option<()> {
     let (url, content) = (str::from_utf8(entries.last(1)).ok()?, entries.last(2));
     out.push(b'{');
-    out.key("@type")?;
+    out.key(TYPE_KEY)?;
     out.put(url)?;
     out.push(b',');
     match kind.parent_pool().get_message_by_name(url.rsplit('/').next()?) {
@@ -148,29 +231,64 @@ fn any(kind: &MessageDescriptor, entries: &Entries, out: &mut Output, depth: usi
 
 /// A field that can be absent is written as null, which also keeps the time proportional to the output.
 fn members(kind: &MessageDescriptor, entries: &Entries, out: &mut Output, depth: usize) -> Option<()> {
+    let is_lossless = out.style == Style::Lossless;
+    let replaced = if is_lossless { replaced_in_oneofs(kind, entries) } else { HashSet::new() };
     for it in kind.fields() {
-        out.key(it.name())?;
-        match entries.of(it.number()) {
-            [] if it.supports_presence() => out.put(())?,
-            found => field(&it, found, out, depth)?,
+        let found = if replaced.contains(&it.number()) { &[] } else { entries.of(it.number()) };
+        let is_absent = found.is_empty() && it.supports_presence();
+        if is_absent && is_lossless && is_nullable(&it.kind()) {
+            out.budget.spend(1).ok()?;
+            continue;
         }
+        out.key(it.name())?;
+        if is_absent { out.put(()) } else { field(&Slot::from(&it), found, out, depth) }?;
         out.push(b',');
     }
-    Some(())
+    if is_lossless { other_members(kind, entries, out, depth) } else { Some(()) }
 }
 
-fn field(it: &FieldDescriptor, entries: &[Entry], out: &mut Output, depth: usize) -> Option<()> {
+/// The fields that a later field of the same oneof replaces, as when messages are concatenated.
+fn replaced_in_oneofs(kind: &MessageDescriptor, entries: &Entries) -> HashSet<u32> {
+    let mut replaced = HashSet::new();
+    for oneof in kind.oneofs().filter(|it| it.fields().len() > 1) {
+        // All entries are slices of one payload, so their addresses are in the order of the payload.
+        let set = oneof.fields().filter_map(|it| entries.of(it.number()).last());
+        let mut set = Vec::from_iter(set.map(|it| (it.bytes.as_ptr(), it.number)));
+        set.sort_unstable();
+        replaced.extend(set.iter().rev().skip(1).map(|it| it.1));
+    }
+    replaced
+}
+
+/// Writes the extensions and the unknown fields.
+fn other_members(kind: &MessageDescriptor, entries: &Entries, out: &mut Output, depth: usize) -> Option<()> {
+    let mut unknown = Vec::new();
+    for found in
+        entries.0.chunk_by(|a, b| a.number == b.number).filter(|it| kind.get_field(it[0].number).is_none())
+    {
+        out.budget.spend(kind.extensions().len() / 16).ok()?;
+        if let Some(extension) = kind.get_extension(found[0].number) {
+            out.key(extension.json_name())?;
+            field(&Slot::from(&extension), found, out, depth)?;
+            out.push(b',');
+        } else {
+            found.iter().for_each(|it| wire::put(&mut unknown, it.number, it.wire_type, it.bytes));
+        }
+    }
+    if unknown.is_empty() { Some(()) } else { out.key(UNKNOWN_KEY).and_then(|()| out.bytes(&unknown)) }
+}
+
+fn field(it: &Slot, entries: &[Entry], out: &mut Output, depth: usize) -> Option<()> {
     out.check_limits(depth)?;
-    let (kind, depth) = (it.kind(), depth + 1);
-    let wire_type = if it.is_group() { WireType::StartGroup } else { kind.wire_type() };
-    let is_packed = |entry: &Entry| it.is_list() && entry.wire_type == WireType::LengthDelimited;
+    let (kind, wire_type, depth) = (&it.kind, it.wire_type, depth + 1);
+    let is_packed = |entry: &Entry| it.is_list && entry.wire_type == WireType::LengthDelimited;
     entries.iter().all(|entry| entry.wire_type == wire_type || is_packed(entry)).then_some(())?;
-    match &kind {
-        Kind::Message(entry) if it.is_map() => map(entry, entries, out, depth),
-        _ if it.is_list() => {
+    match kind {
+        Kind::Message(entry) if it.is_map => map(entry, entries, out, depth),
+        _ if it.is_list => {
             out.push(b'[');
             for &Entry { wire_type: found, mut bytes, .. } in entries {
-                let mut item = |bytes| value(&kind, bytes, out, depth).map(|()| out.push(b','));
+                let mut item = |bytes| value(kind, bytes, out, depth).map(|()| out.push(b','));
                 if found == wire_type {
                     item(std::mem::take(&mut bytes))?;
                 }
@@ -183,14 +301,14 @@ fn field(it: &FieldDescriptor, entries: &[Entry], out: &mut Output, depth: usize
         Kind::Message(inner) => {
             message(inner, &Vec::from_iter(entries.iter().map(|it| it.bytes)), out, depth)
         }
-        Kind::String | Kind::Bytes => value(&kind, entries.last().map_or(&[], |it| it.bytes), out, depth),
-        _ => value(&kind, entries.last().map_or(&[0; 8], |it| it.bytes), out, depth),
+        Kind::String | Kind::Bytes => value(kind, entries.last().map_or(&[], |it| it.bytes), out, depth),
+        _ => value(kind, entries.last().map_or(&[0; 8], |it| it.bytes), out, depth),
     }
 }
 
 fn map(kind: &MessageDescriptor, entries: &[Entry], out: &mut Output, depth: usize) -> Option<()> {
-    let (key, value) = (kind.get_field(1)?, kind.get_field(2)?);
-    let quote = (key.kind() != Kind::String).then_some(b'"');
+    let (key, value) = (Slot::from(&kind.get_field(1)?), Slot::from(&kind.get_field(2)?));
+    let quote = (key.kind != Kind::String).then_some(b'"');
     out.push(b'{');
     for entry in entries {
         let pair = Entries::read(&[entry.bytes], out)?;
@@ -235,18 +353,24 @@ fn value(kind: &Kind, mut bytes: &[u8], out: &mut Output, depth: usize) -> Optio
     }
 }
 
-fn describe_message(kind: &MessageDescriptor, expansion: &mut Expansion<String>) -> Type {
+fn describe_message(
+    kind: &MessageDescriptor,
+    decimals: &Decimals,
+    expansion: &mut Expansion<String>,
+) -> Type {
     expansion.expand(kind.full_name().to_owned(), |expansion| match special(kind) {
         Some(Special::Timestamp) => Type::Timestamp,
         Some(Special::Duration | Special::FieldMask) => Type::String,
         Some(Special::Any | Special::Value) => Type::Any,
         Some(Special::Decimal) => Type::Double,
-        Some(Special::Wrapper) => kind.get_field(1).map_or(Type::Any, |it| describe_field(&it, expansion)),
+        Some(Special::Wrapper) => {
+            kind.get_field(1).map_or(Type::Any, |it| describe_field(&it, decimals, expansion))
+        }
         None => Type::Record(
             kind.fields()
                 .map(|it| Field {
                     name: it.name().to_owned(),
-                    kind: describe_field(&it, expansion),
+                    kind: describe_field(&it, decimals, expansion),
                     default: None,
                     aliases: Vec::new(),
                 })
@@ -255,15 +379,15 @@ fn describe_message(kind: &MessageDescriptor, expansion: &mut Expansion<String>)
     })
 }
 
-fn describe_field(field: &FieldDescriptor, expansion: &mut Expansion<String>) -> Type {
+fn describe_field(field: &FieldDescriptor, decimals: &Decimals, expansion: &mut Expansion<String>) -> Type {
     let item = expansion.expand(field.full_name().to_owned(), |expansion| match field.kind() {
         Kind::Message(entry) if field.is_map() => {
-            Type::Map(describe_field(&entry.map_entry_value_field(), expansion).into())
+            Type::Map(describe_field(&entry.map_entry_value_field(), decimals, expansion).into())
         }
         Kind::Message(inner) if inner.full_name() == DECIMAL => {
-            declared_decimal(field).unwrap_or(Type::Double)
+            decimals.get(field.full_name()).cloned().unwrap_or(Type::Double)
         }
-        Kind::Message(inner) => describe_message(&inner, expansion),
+        Kind::Message(inner) => describe_message(&inner, decimals, expansion),
         Kind::Double | Kind::Float => Type::Double,
         Kind::Uint64 | Kind::Fixed64 => Type::Decimal { precision: 20, scale: 0 },
         Kind::Bool => Type::Boolean,
@@ -275,8 +399,7 @@ fn describe_field(field: &FieldDescriptor, expansion: &mut Expansion<String>) ->
 }
 
 /// Every decimal value has its own scale, unless the field declares one in `confluent.field_meta`.
-fn declared_decimal(field: &FieldDescriptor) -> Option<Type> {
-    let options = field.options();
+fn declared_decimal(options: &DynamicMessage) -> Option<Type> {
     let (_, meta) = options.extensions().find(|it| it.0.full_name() == "confluent.field_meta")?;
     let parameters = meta.as_message()?.get_field_by_name("params")?;
     let number = |name: &str| {

@@ -1,31 +1,188 @@
-//! Converts a serialized `FileDescriptorProto`, which some serializers register instead of text, to text.
+//! Converts between text and a serialized `FileDescriptorProto`, which some serializers register and request instead of text.
+use super::editions::{self, EDITIONS};
+use super::options::{self, Interpreter};
 use super::{print, wire};
 use crate::limits::{PROTOBUF_DEPTH_MAX, PROTOBUF_TOKENS_MAX};
+use crate::memory::Counts;
 use crate::{Result, ensure, error};
-use prost_reflect::prost_types::uninterpreted_option::NamePart;
-use prost_reflect::prost_types::{FileDescriptorProto, UninterpretedOption};
-use prost_reflect::{DescriptorPool, DynamicMessage, Kind, MessageDescriptor, ReflectMessage as _, Value};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use prost_reflect::prost::Message as _;
+use prost_reflect::prost::encoding::{WireType, int32};
+use prost_reflect::prost_types::field_descriptor_proto::Type;
+use prost_reflect::prost_types::{
+    DescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
+};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, FileDescriptor, Kind, MessageDescriptor, ReflectMessage as _, Value,
+};
 
+pub(super) const FILE: &str = "google/protobuf/descriptor.proto";
+const FILE_MESSAGE: &str = "google.protobuf.FileDescriptorProto";
 /// Field numbers of `FileDescriptorProto`.
-pub(super) const DEPENDENCY: u32 = 3;
 const SOURCE_CODE_INFO: u32 = 9;
+const EDITION: u32 = 14;
+const OPTION_DEPENDENCY: u32 = 15;
+/// The field of all options messages.
+const UNINTERPRETED_OPTION: u32 = 999;
+
+/// Returns `None` for Protobuf text.
+pub(super) fn from_base64(text: &str) -> Option<Vec<u8>> {
+    BASE64_STANDARD.decode(text.trim()).ok()
+}
 
 /// Options that `pool` does not declare are omitted.
 pub(super) fn to_text(bytes: &[u8], pool: &DescriptorPool) -> Result<String> {
-    let file = decode(bytes, pool).ok_or_else(|| {
+    let (mut file, edition) = decode(bytes, pool).ok_or_else(|| {
         error!("the schema is neither Protobuf text nor a serialized descriptor within the limits")
     })?;
-    ensure!(file.syntax() != "editions", "Protobuf editions are not supported");
+    if file.syntax() == "editions" {
+        let name = EDITIONS.into_iter().find(|it| Some(it.1) == edition).map(|it| it.0.to_owned());
+        file.syntax = Some(name.ok_or_else(|| error!("the edition is not supported; use 2023 or 2024"))?);
+        let has_option_imports =
+            wire::without(bytes, OPTION_DEPENDENCY).is_some_and(|it| it.len() < bytes.len());
+        ensure!(!has_option_imports, "`import option` is not supported");
+    }
     Ok(print::file(&file))
 }
 
-fn decode(bytes: &[u8], pool: &DescriptorPool) -> Option<FileDescriptorProto> {
-    let kind = pool.get_message_by_name("google.protobuf.FileDescriptorProto")?;
+fn decode(bytes: &[u8], pool: &DescriptorPool) -> Option<(FileDescriptorProto, Option<i32>)> {
+    let kind = pool.get_message_by_name(FILE_MESSAGE)?;
     let bytes = wire::without(bytes, SOURCE_CODE_INFO)?;
     check_size(&bytes, &kind, 0, &mut { PROTOBUF_TOKENS_MAX })?;
     let mut file = DynamicMessage::decode(kind, &bytes[..]).ok()?;
     spell_out_options(&mut file)?;
-    file.transcode_to().ok()
+    let (edition, bytes) = (file.get_field_by_number(EDITION)?.as_enum_number(), file.encode_to_vec());
+    drop(file);
+    Some((FileDescriptorProto::decode(&bytes[..]).ok()?, edition))
+}
+
+/// Adds a descriptor to the counts of a memory estimate. Returns false if the text is not Base64.
+pub(crate) fn count(text: &str, counts: &mut Counts) -> bool {
+    let Some(bytes) = from_base64(text) else { return false };
+    if let Some(kind) = DescriptorPool::global().get_message_by_name(FILE_MESSAGE) {
+        count_message(&bytes, &kind, (0, 0), counts);
+    }
+    true
+}
+
+fn count_message(
+    bytes: &[u8],
+    kind: &MessageDescriptor,
+    (depth, scope): (usize, usize),
+    counts: &mut Counts,
+) {
+    let entries = || {
+        std::iter::from_fn({
+            let mut rest = bytes;
+            move || wire::next(&mut rest)
+        })
+    };
+    let is_name = |number| kind.get_field(number).is_some_and(|it| matches!(it.name(), "name" | "package"));
+    let scope = scope + entries().filter(|it| is_name(it.number)).map(|it| 1 + it.bytes.len()).sum::<usize>();
+    let is_block =
+        matches!(kind.name(), "DescriptorProto" | "EnumDescriptorProto" | "ServiceDescriptorProto");
+    counts.names += usize::from(kind.name().ends_with("DescriptorProto") || kind.name().ends_with("Range"));
+    counts.options += if kind.name().ends_with("Options") { 5 } else { 0 };
+    if is_block || depth == 0 {
+        counts.blocks += 1;
+        (counts.longest_name, counts.depth) = (counts.longest_name.max(scope), counts.depth.max(depth));
+    }
+    for entry in entries().filter(|it| depth > 0 || it.number != SOURCE_CODE_INFO) {
+        counts.tokens += 1;
+        let field = kind.get_field(entry.number);
+        counts.names += usize::from(field.as_ref().is_some_and(|it| it.name() == "reserved_name"));
+        counts.imports += usize::from(field.as_ref().is_some_and(|it| it.name() == "dependency"));
+        match field.map(|it| it.kind()) {
+            Some(Kind::Message(inner)) if depth <= PROTOBUF_DEPTH_MAX => {
+                count_message(entry.bytes, &inner, (depth + 1, scope), counts)
+            }
+            Some(_) => {
+                counts.bytes +=
+                    entry.bytes.len() + entry.bytes.iter().filter(|it| !it.is_ascii_graphic()).count()
+            }
+            // A custom option, in which each byte can become several tokens.
+            None => {
+                (counts.bytes, counts.tokens) =
+                    (counts.bytes + 32 + 8 * entry.bytes.len(), counts.tokens + 8 + 2 * entry.bytes.len())
+            }
+        }
+    }
+}
+
+/// Completes a parsed file with the types and JSON names of the compiled one, and with one spelling of each default.
+pub(super) fn complete(file: &mut FileDescriptorProto, compiled: &FileDescriptor) {
+    let (pool, compiled) = (compiled.parent_pool(), compiled.file_descriptor_proto());
+    let methods = file.service.iter_mut().flat_map(|it| &mut it.method);
+    for (method, compiled) in methods.zip(compiled.service.iter().flat_map(|it| &it.method)) {
+        (method.input_type, method.output_type) = (compiled.input_type.clone(), compiled.output_type.clone());
+    }
+    complete_fields(&mut file.extension, &compiled.extension, pool);
+    complete_messages(&mut file.message_type, &compiled.message_type, pool);
+}
+
+fn complete_messages(messages: &mut [DescriptorProto], compiled: &[DescriptorProto], pool: &DescriptorPool) {
+    for (message, compiled) in messages.iter_mut().zip(compiled) {
+        complete_fields(&mut message.field, &compiled.field, pool);
+        complete_fields(&mut message.extension, &compiled.extension, pool);
+        complete_messages(&mut message.nested_type, &compiled.nested_type, pool);
+    }
+}
+
+fn complete_fields(
+    fields: &mut [FieldDescriptorProto],
+    compiled: &[FieldDescriptorProto],
+    pool: &DescriptorPool,
+) {
+    for (field, compiled) in fields.iter_mut().zip(compiled) {
+        (field.type_name, field.extendee) = (compiled.type_name.clone(), compiled.extendee.clone());
+        field.json_name.clone_from(&compiled.json_name);
+        if field.r#type.is_none() {
+            field.set_type(if pool.get_enum_by_name(field.type_name()).is_some() {
+                Type::Enum
+            } else {
+                Type::Message
+            });
+        }
+        if field.r#type() == Type::Float
+            && let Ok(default) = field.default_value().parse::<f64>()
+        {
+            field.default_value = Some((default as f32).to_string().to_ascii_lowercase());
+        }
+    }
+}
+
+/// The serialized descriptor of a parsed file.
+pub(super) fn encode(mut file: FileDescriptorProto, compiled: &FileDescriptor) -> Option<Vec<u8>> {
+    complete(&mut file, compiled);
+    // The types of `prost-types` cannot hold custom options, so the encoded options travel as the value of an uninterpreted one.
+    let interpreter = Interpreter::new(compiled.parent_pool());
+    options::visit(&mut file, &mut |kind, element, options| {
+        let string_value = interpreter.take(kind, element, options).map(|it| it.encode_to_vec());
+        *options = vec![UninterpretedOption { string_value, ..Default::default() }];
+    });
+    let edition = editions::number(&file);
+    file.syntax = edition.map(|_| "editions".to_owned()).or(file.syntax);
+    let mut bytes =
+        inline_options(&file.encode_to_vec(), &DescriptorPool::global().get_message_by_name(FILE_MESSAGE)?)?;
+    edition.iter().for_each(|it| int32::encode(EDITION, it, &mut bytes));
+    Some(bytes)
+}
+
+fn inline_options(mut bytes: &[u8], kind: &MessageDescriptor) -> Option<Vec<u8>> {
+    let mut out = Vec::new();
+    while !bytes.is_empty() {
+        let wire::Entry { number, wire_type, bytes } = wire::next(&mut bytes)?;
+        match kind.get_field(number)?.kind() {
+            _ if number == UNINTERPRETED_OPTION => {
+                out.extend(UninterpretedOption::decode(bytes).ok()?.string_value())
+            }
+            Kind::Message(inner) => {
+                wire::put(&mut out, number, WireType::LengthDelimited, &inline_options(bytes, &inner)?)
+            }
+            _ => wire::put(&mut out, number, wire_type, bytes),
+        }
+    }
+    Some(out)
 }
 
 /// Charges each field for the memory and text that it becomes.
@@ -63,15 +220,8 @@ fn spell_out_options(message: &mut DynamicMessage) -> Option<()> {
     let mut options = Vec::new();
     for (name, text) in assignments(message, ['(', ')']) {
         if name != "map_entry" && name != list.name() {
-            let name = vec![NamePart { name_part: name, is_extension: false }];
             let mut option = DynamicMessage::new(list.kind().as_message()?.clone());
-            option
-                .transcode_from(&UninterpretedOption {
-                    name,
-                    identifier_value: Some(text),
-                    ..Default::default()
-                })
-                .ok()?;
+            option.transcode_from(&options::verbatim(name, text)).ok()?;
             options.push(Value::Message(option));
         }
     }
@@ -79,7 +229,7 @@ fn spell_out_options(message: &mut DynamicMessage) -> Option<()> {
 }
 
 /// The names and values of the fields of a message, in a deterministic order. Extensions are named in `brackets`.
-fn assignments(message: &DynamicMessage, [open, close]: [char; 2]) -> Vec<(String, String)> {
+pub(super) fn assignments(message: &DynamicMessage, [open, close]: [char; 2]) -> Vec<(String, String)> {
     let fields = message.fields().map(|(it, value)| (it.name().to_owned(), it.kind(), value));
     let extensions = message
         .extensions()

@@ -6,7 +6,9 @@ mod builtin;
 mod compatibility;
 mod decode;
 mod descriptor;
+mod editions;
 mod encode;
+mod options;
 mod prepare;
 mod print;
 mod sanitize;
@@ -15,22 +17,25 @@ mod wire;
 use crate::limits::{PROTOBUF_TOKENS_MAX, TOTAL_BYTES_MAX};
 use crate::{Dependency, Result, ensure, error};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+pub(crate) use descriptor::count as count_descriptor;
+use options::{Interpreter, has_unique_extensions};
 use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DescriptorPool, FileDescriptor, MessageDescriptor};
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 
 /// The file name of the schema itself.
 const FILE_NAME: &str = "default";
 
 #[derive(Debug)]
 pub(crate) struct Protobuf {
-    /// As written: type names are unresolved and options are uninterpreted.
-    source: FileDescriptorProto,
+    /// The encoded `FileDescriptorProto` as written: type names are unresolved and options are uninterpreted.
+    source: Vec<u8>,
+    has_edition: bool,
+    /// Has only the options that affect the encoding.
     file: FileDescriptor,
 }
 
-#[derive(Clone)]
 struct Compiler {
     pool: DescriptorPool,
     /// The files that each file imports publicly, directly or indirectly.
@@ -40,50 +45,42 @@ struct Compiler {
 
 impl Protobuf {
     pub(crate) fn parse(text: &str, dependencies: &[Dependency]) -> Result<Protobuf> {
-        let mut compiler = Compiler {
-            pool: DescriptorPool::new(),
-            exported: HashMap::new(),
-            tokens_left: PROTOBUF_TOKENS_MAX,
-        };
-        for Dependency { name, text } in dependencies {
-            ensure!(name != FILE_NAME, "a reference cannot be named {FILE_NAME}");
-            if DescriptorPool::global().get_file_by_name(name).is_none() {
-                let source = compiler.read(name, text).map_err(|error| error.at(name))?;
-                compiler.add(&source, false).map_err(|error| error.at(name))?;
-            }
-        }
-        let source = compiler.read(FILE_NAME, text)?;
-        let mut with_options = compiler.clone();
-        let mut file = compiler.add(&source, false)?;
-        // Options that cannot be interpreted are kept in the text only, because other registries accept them.
-        if has_unique_extensions(&compiler.pool)
-            && let Ok(complete) = with_options.add(&source, true)
-        {
-            file = complete;
-        }
-        Ok(Protobuf { source, file })
+        let converted =
+            descriptor::from_base64(text).map(|it| descriptor_as_text(&it, dependencies)).transpose()?;
+        let mut compiler = Compiler::new(dependencies)?;
+        let source = compiler.parse(FILE_NAME, converted.as_deref().unwrap_or(text))?;
+        let (encoded, has_edition) = (source.encode_to_vec(), editions::number(&source).is_some());
+        Ok(Protobuf { source: encoded, has_edition, file: compiler.add(source)? })
+    }
+
+    fn source(&self) -> FileDescriptorProto {
+        FileDescriptorProto::decode(&self.source[..]).expect("`parse` has encoded it and bounded its nesting")
+    }
+
+    pub(crate) fn has_edition(&self) -> bool {
+        self.has_edition
     }
 
     pub(crate) fn text(&self, normalize: bool) -> String {
-        let mut source = self.source.clone();
+        let mut source = self.source();
         if normalize {
             print::normalize(&mut source, self.file.file_descriptor_proto());
         }
         print::file(&source)
     }
 
+    pub(crate) fn canonical_text(&self) -> String {
+        let (mut source, interpreter) = (self.source(), Interpreter::new(self.file.parent_pool()));
+        descriptor::complete(&mut source, &self.file);
+        print::normalize(&mut source, self.file.file_descriptor_proto());
+        options::visit(&mut source, &mut |kind, element, options| {
+            interpreter.canonicalize(kind, element, options)
+        });
+        print::file(&source)
+    }
+
     pub(crate) fn serialized(&self) -> String {
-        // The compiled file lists indirect imports too.
-        let mut encoded =
-            wire::without(&self.file.encode_to_vec(), descriptor::DEPENDENCY).unwrap_or_default();
-        let imports = FileDescriptorProto {
-            dependency: self.source.dependency.clone(),
-            public_dependency: self.source.public_dependency.clone(),
-            weak_dependency: self.source.weak_dependency.clone(),
-            ..FileDescriptorProto::default()
-        };
-        encoded.extend(imports.encode_to_vec());
-        BASE64_STANDARD.encode(encoded)
+        BASE64_STANDARD.encode(descriptor::encode(self.source(), &self.file).unwrap_or_default())
     }
 
     /// The messages of the file, including nested ones but not map entries.
@@ -95,44 +92,63 @@ impl Protobuf {
     }
 }
 
-/// `prost-reflect` panics if it interprets two options that have the same number.
-fn has_unique_extensions(pool: &DescriptorPool) -> bool {
-    let mut seen = HashSet::new();
-    pool.all_extensions().all(|it| seen.insert((it.containing_message().full_name().to_owned(), it.number())))
+/// Custom options can only be decoded after the files that declare them are compiled, which may include the descriptor itself.
+fn descriptor_as_text(bytes: &[u8], dependencies: &[Dependency]) -> Result<String> {
+    let text = descriptor::to_text(bytes, &DescriptorPool::global())?;
+    // Declaring an option requires an import too.
+    if !text.contains("\nimport ") {
+        return Ok(text);
+    }
+    let mut draft = Compiler::new(dependencies)?;
+    let source = draft.parse(FILE_NAME, &text)?;
+    draft.add(source)?;
+    if draft.pool.all_extensions().len() == 0 || !has_unique_extensions(&draft.pool) {
+        return Ok(text);
+    }
+    draft.import(descriptor::FILE)?;
+    descriptor::to_text(bytes, &draft.pool)
 }
 
 impl Compiler {
-    /// Parses text or a Base64 descriptor.
-    fn read(&mut self, name: &str, text: &str) -> Result<FileDescriptorProto> {
-        let Ok(bytes) = BASE64_STANDARD.decode(text.trim()) else { return self.parse(name, text) };
-        let text = descriptor::to_text(&bytes, &DescriptorPool::global())?;
-        if name != FILE_NAME {
-            return self.parse(name, &text);
+    fn new(dependencies: &[Dependency]) -> Result<Compiler> {
+        let mut compiler = Compiler {
+            pool: DescriptorPool::new(),
+            exported: HashMap::new(),
+            tokens_left: PROTOBUF_TOKENS_MAX,
+        };
+        for Dependency { name, text } in dependencies {
+            ensure!(name != FILE_NAME, "a reference cannot be named {FILE_NAME}");
+            if DescriptorPool::global().get_file_by_name(name).is_none() {
+                compiler.add_dependency(name, text).map_err(|error| error.at(name))?;
+            }
         }
-        // Custom options can only be decoded after the files that declare them are compiled.
-        let mut draft = self.clone();
-        let source = draft.parse(name, &text)?;
-        draft.add(&source, false)?;
-        if draft.pool.all_extensions().len() == 0 || !has_unique_extensions(&draft.pool) {
-            return Ok(source);
-        }
-        draft.import("google/protobuf/descriptor.proto")?;
-        self.parse(name, &descriptor::to_text(&bytes, &draft.pool)?)
+        Ok(compiler)
+    }
+
+    fn add_dependency(&mut self, name: &str, text: &str) -> Result<FileDescriptor> {
+        let converted = descriptor::from_base64(text)
+            .map(|it| descriptor::to_text(&it, &DescriptorPool::global()))
+            .transpose()?;
+        let source = self.parse(name, converted.as_deref().unwrap_or(text))?;
+        self.add(source)
     }
 
     fn parse(&mut self, name: &str, text: &str) -> Result<FileDescriptorProto> {
         ensure!(text.len() <= TOTAL_BYTES_MAX, "the schema exceeds {TOTAL_BYTES_MAX} bytes as text");
         let text = sanitize::sanitize(text, &mut self.tokens_left)?;
+        let (edition, text) =
+            editions::to_proto2(&text)?.map_or((None, text), |(edition, text)| (Some(edition), text));
         let parsed = protox::file::File::from_source("", &text);
         let parsed =
             parsed.map_err(|error| error!("{:.500}", format!("{error:?}").trim_start_matches(':')))?;
         let mut file =
             FileDescriptorProto { name: Some(name.to_owned()), source_code_info: None, ..parsed.into() };
+        file.syntax = edition.map(str::to_owned).or(file.syntax);
         prepare::check(&mut file)?;
         Ok(file)
     }
 
-    fn add(&mut self, source: &FileDescriptorProto, with_options: bool) -> Result<FileDescriptor> {
+    fn add(&mut self, source: FileDescriptorProto) -> Result<FileDescriptor> {
         // The library's own traversal of public imports is incomplete and can take exponential time.
         let (mut visible, mut exported) = (BTreeSet::new(), BTreeSet::new());
         for (position, name) in (0..).zip(&source.dependency) {
@@ -154,11 +170,12 @@ impl Compiler {
             dependency,
             public_dependency: Vec::new(),
             weak_dependency: Vec::new(),
-            ..source.clone()
+            ..source
         };
-        if !with_options {
-            prepare::remove_options(&mut file);
+        if editions::number(&file).is_some() {
+            editions::lower(&mut file)?;
         }
+        prepare::remove_options(&mut file);
         self.compile(file)
     }
 
@@ -175,11 +192,11 @@ impl Compiler {
         }
         if let Some(file) = DescriptorPool::global().get_file_by_name(name) {
             file.dependencies().try_for_each(|it| self.import(it.name()).map(drop))?;
-            return self.compile(file.file_descriptor_proto().clone());
+            return self.compile(builtin::updated(file.file_descriptor_proto().clone()));
         }
         let text = builtin::text(name)
             .ok_or_else(|| error!("the import {name:.200} is not among the references"))?;
         let source = self.parse(name, &text)?;
-        self.add(&source, false)
+        self.add(source)
     }
 }

@@ -3,7 +3,8 @@ use crate::limits::{NAME_BYTES_MAX, REFERENCES_MAX};
 use crate::{Result, ensure};
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
-    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FieldOptions, FileDescriptorProto,
+    UninterpretedOption,
 };
 
 /// The reserved and extension ranges of one message or enum. Every field is compared with each.
@@ -63,7 +64,7 @@ fn check_ranges(name: &str, mut ranges: Vec<(i32, i32)>) -> Result<()> {
     Ok(())
 }
 
-/// Removes all options except those that affect which schemas are valid.
+/// Removes all options except those that affect which schemas are valid, the encoding, and how other options are compared.
 pub(super) fn remove_options(file: &mut FileDescriptorProto) {
     file.options = None;
     for service in &mut file.service {
@@ -73,19 +74,37 @@ pub(super) fn remove_options(file: &mut FileDescriptorProto) {
     remove_in_scope(&mut file.message_type, &mut file.enum_type, &mut file.extension);
 }
 
+fn remove_in_field(field: &mut FieldDescriptorProto) {
+    let Some(FieldOptions { packed, uninterpreted_option: options, .. }) = field.options.take() else {
+        return;
+    };
+    let packed =
+        packed.or(options.iter().find(|it| is_named(it, "packed")).map(|it| it.identifier_value() == "true"));
+    let retention = options
+        .into_iter()
+        .find(|it| is_named(it, "retention") && it.identifier_value() == "RETENTION_SOURCE");
+    if packed.is_some() || retention.is_some() {
+        field.options = Some(FieldOptions {
+            packed,
+            uninterpreted_option: Vec::from_iter(retention),
+            ..FieldOptions::default()
+        });
+    }
+}
+
 fn remove_in_scope(
     messages: &mut [DescriptorProto],
     enums: &mut [EnumDescriptorProto],
     extensions: &mut [FieldDescriptorProto],
 ) {
-    extensions.iter_mut().for_each(|it| it.options = None);
+    extensions.iter_mut().for_each(remove_in_field);
     for it in enums {
         it.options.iter_mut().for_each(|it| it.uninterpreted_option.retain(|it| is_named(it, "allow_alias")));
         it.value.iter_mut().for_each(|it| it.options = None);
     }
     for message in messages {
         message.options.iter_mut().for_each(|it| it.uninterpreted_option.clear());
-        message.field.iter_mut().for_each(|it| it.options = None);
+        message.field.iter_mut().for_each(remove_in_field);
         message.oneof_decl.iter_mut().for_each(|it| it.options = None);
         message.extension_range.iter_mut().for_each(|it| it.options = None);
         remove_in_scope(&mut message.nested_type, &mut message.enum_type, &mut message.extension);

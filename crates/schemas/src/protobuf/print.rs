@@ -1,6 +1,7 @@
 //! Prints a Protobuf file without comments. The input may be an unchecked descriptor; the output is parsed again.
 //!
 //! Invariant: messages keep their indexes, because records refer to them. The entry of a map field takes an index too.
+use super::editions;
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, ServiceDescriptorProto,
@@ -9,6 +10,13 @@ use prost_reflect::prost_types::{
 use std::collections::{BTreeMap, HashMap};
 
 const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Syntax {
+    Proto2,
+    Proto3,
+    Edition,
+}
 
 /// The options of any element.
 macro_rules! options {
@@ -55,8 +63,13 @@ fn normalize_fields(fields: &mut [FieldDescriptorProto], compiled: &[FieldDescri
 }
 
 pub(super) fn file(file: &FileDescriptorProto) -> String {
-    let is_proto3 = file.syntax() == "proto3";
-    let mut head = format!("syntax = \"proto{}\";\n", if is_proto3 { 3 } else { 2 });
+    let (syntax, mut head) = match file.syntax() {
+        "proto3" => (Syntax::Proto3, "syntax = \"proto3\";\n".to_owned()),
+        edition if editions::number(file).is_some() => {
+            (Syntax::Edition, format!("edition = \"{edition}\";\n"))
+        }
+        _ => (Syntax::Proto2, "syntax = \"proto2\";\n".to_owned()),
+    };
     head.extend((!file.package().is_empty()).then(|| format!("package {};\n", file.package())));
     let public = file.public_dependency.iter().map(|it| (*it, "public "));
     let modifiers: HashMap<_, _> =
@@ -64,7 +77,7 @@ pub(super) fn file(file: &FileDescriptorProto) -> String {
     let imports = (0..).zip(&file.dependency).map(|(index, name)| {
         format!("import {}{};\n", modifiers.get(&index).unwrap_or(&""), quote(name.as_bytes()))
     });
-    let mut scope = Scope::new(is_proto3, &file.message_type, &[], &file.extension);
+    let mut scope = Scope::new(syntax, &file.message_type, &[], &file.extension);
     let extensions = scope.extensions(&file.extension);
     let [first, second] = scope.finish(&file.enum_type, extensions);
     sections(&[
@@ -79,7 +92,7 @@ pub(super) fn file(file: &FileDescriptorProto) -> String {
 
 /// The messages that a file or a message declares.
 struct Scope<'a> {
-    is_proto3: bool,
+    syntax: Syntax,
     /// The messages that are not printed yet. `None` is the place of one that a map or group field declares.
     pending: std::vec::IntoIter<Option<&'a DescriptorProto>>,
     /// The messages that fields declare, by field.
@@ -91,7 +104,7 @@ struct Scope<'a> {
 
 impl<'a> Scope<'a> {
     fn new(
-        is_proto3: bool,
+        syntax: Syntax,
         messages: &'a [DescriptorProto],
         fields: &[FieldDescriptorProto],
         extensions: &[FieldDescriptorProto],
@@ -107,27 +120,19 @@ impl<'a> Scope<'a> {
             inline.extend(declared.map(|it| (std::ptr::from_ref(field), it)));
         }
         let has_group_extension = extensions.iter().any(|it| it.r#type() == Type::Group);
-        Scope {
-            is_proto3,
-            pending: pending.into_iter(),
-            inline,
-            preceding: String::new(),
-            has_group_extension,
-        }
+        Scope { syntax, pending: pending.into_iter(), inline, preceding: String::new(), has_group_extension }
     }
 
     /// The messages up to the next one that a field declares.
     fn messages(&mut self) -> String {
         let messages = self.pending.by_ref().map_while(|it| it);
-        messages
-            .map(|it| block(&format!("message {}", it.name()), &message_body(it, self.is_proto3)))
-            .collect()
+        messages.map(|it| block(&format!("message {}", it.name()), &message_body(it, self.syntax))).collect()
     }
 
     /// The remaining types and the extensions, in the order in which they are printed.
     fn finish(mut self, enums: &[EnumDescriptorProto], extensions: String) -> [String; 2] {
         let mut types = self.messages();
-        types.extend(enums.iter().map(enumeration));
+        types.extend(enums.iter().map(|it| enumeration(it, self.syntax)));
         if self.has_group_extension { [extensions, types] } else { [types, extensions] }
     }
 
@@ -135,7 +140,11 @@ impl<'a> Scope<'a> {
         let label = match field.label() {
             Label::Repeated => "repeated ",
             Label::Required => "required ",
-            _ if field.proto3_optional() || (!self.is_proto3 && field.oneof_index.is_none()) => "optional ",
+            _ if field.proto3_optional()
+                || (self.syntax == Syntax::Proto2 && field.oneof_index.is_none()) =>
+            {
+                "optional "
+            }
             Label::Optional => "",
         };
         let (name, tail) = (field.name(), format!("= {}{}", field.number(), field_options(field)));
@@ -150,7 +159,7 @@ impl<'a> Scope<'a> {
             }
             _ => block(
                 &format!("{label}group {} {tail}", declared.name()),
-                &message_body(declared, self.is_proto3),
+                &message_body(declared, self.syntax),
             ),
         }
     }
@@ -176,8 +185,8 @@ fn is_map(field: &FieldDescriptorProto, entry: &DescriptorProto) -> bool {
         && entry.name() == camel_case(&format!("_{}_entry", field.name()))
 }
 
-fn message_body(message: &DescriptorProto, is_proto3: bool) -> String {
-    let mut scope = Scope::new(is_proto3, &message.nested_type, &message.field, &message.extension);
+fn message_body(message: &DescriptorProto, syntax: Syntax) -> String {
+    let mut scope = Scope::new(syntax, &message.nested_type, &message.field, &message.extension);
     let (mut fields, mut oneofs, mut members) = (String::new(), String::new(), BTreeMap::<_, Vec<_>>::new());
     for field in &message.field {
         match field.oneof_index.filter(|_| !field.proto3_optional()).map(|it| it as usize) {
@@ -199,6 +208,7 @@ fn message_body(message: &DescriptorProto, is_proto3: bool) -> String {
     let reserved = reserved(
         message.reserved_range.iter().map(|it| numbers(it.start(), it.end())).collect(),
         &message.reserved_name,
+        syntax,
     );
     let ranges = message.extension_range.iter().map(|it| {
         format!("extensions {}{};\n", numbers(it.start(), it.end()), bracketed(Vec::new(), options!(it)))
@@ -210,10 +220,11 @@ fn message_body(message: &DescriptorProto, is_proto3: bool) -> String {
     sections(&[reserved, options, fields, oneofs, ranges.collect(), first, second])
 }
 
-fn enumeration(it: &EnumDescriptorProto) -> String {
+fn enumeration(it: &EnumDescriptorProto, syntax: Syntax) -> String {
     let reserved = reserved(
         it.reserved_range.iter().map(|it| range(it.start(), it.end(), i32::MAX)).collect(),
         &it.reserved_name,
+        syntax,
     );
     let mut body = statements(options!(it));
     body.extend(
@@ -253,8 +264,10 @@ fn range(first: i32, last: i32, max: i32) -> String {
     }
 }
 
-fn reserved(ranges: Vec<String>, names: &[String]) -> String {
-    let lists = [ranges, names.iter().map(|it| quote(it.as_bytes())).collect()].into_iter();
+fn reserved(ranges: Vec<String>, names: &[String], syntax: Syntax) -> String {
+    let names =
+        names.iter().map(|it| if syntax == Syntax::Edition { it.clone() } else { quote(it.as_bytes()) });
+    let lists = [ranges, names.collect()].into_iter();
     Vec::from_iter(lists.filter(|it| !it.is_empty()).map(|it| format!("reserved {};\n", it.join(", "))))
         .concat()
 }
@@ -279,7 +292,7 @@ fn statements(options: &[UninterpretedOption]) -> String {
     Vec::from_iter(options.iter().map(|it| format!("option {};\n", option(it)))).concat()
 }
 
-fn option_name(option: &UninterpretedOption) -> String {
+pub(super) fn option_name(option: &UninterpretedOption) -> String {
     let parts = option
         .name
         .iter()
@@ -288,13 +301,16 @@ fn option_name(option: &UninterpretedOption) -> String {
 }
 
 fn option(option: &UninterpretedOption) -> String {
-    let value = (option.identifier_value.clone())
+    format!("{} = {}", option_name(option), option_value(option))
+}
+
+pub(super) fn option_value(option: &UninterpretedOption) -> String {
+    (option.identifier_value.clone())
         .or(option.positive_int_value.map(|it| it.to_string()))
         .or(option.negative_int_value.map(|it| it.to_string()))
         .or(option.double_value.map(|it| format!("{it:?}").replace("inf", "1e999")))
         .or(option.string_value.as_deref().map(quote))
-        .unwrap_or_else(|| format!("{{ {} }}", option.aggregate_value()));
-    format!("{} = {value}", option_name(option))
+        .unwrap_or_else(|| format!("{{ {} }}", option.aggregate_value()))
 }
 
 pub(super) fn quote(bytes: &[u8]) -> String {

@@ -64,8 +64,12 @@ impl Scanner {
             _ => is_number && word.iter().any(|it| matches!(it, b'e' | b'E')),
         };
         match word {
-            b"edition" if self.out.trim_end().is_empty() => {
-                return Err(error!("Protobuf editions are not supported"));
+            // The parser accepts `-inf` only as a default value.
+            b"inf"
+                if self.out.trim_end().strip_suffix('-').is_some_and(|it| it.trim_end().ends_with('=')) =>
+            {
+                self.out.push_str("1e999");
+                return Ok(1);
             }
             b"extensions" => self.ranges = Some(1),
             b"to" | b"max" => {}

@@ -1,6 +1,6 @@
-//! Splits an encoded Protobuf message into its fields, without copying or recursion.
+//! Splits an encoded Protobuf message into its fields, without copying or recursion, and writes fields.
 use crate::binary::varint;
-use prost_reflect::prost::encoding::WireType;
+use prost_reflect::prost::encoding::{WireType, encode_varint};
 
 /// One occurrence of a field.
 #[derive(Clone, Copy)]
@@ -42,6 +42,19 @@ pub(super) fn next<'a>(input: &mut &'a [u8]) -> Option<Entry<'a>> {
             WireType::StartGroup => depth += 1,
             other => _ = value(input, other)?,
         }
+    }
+}
+
+/// The reverse of [`next`].
+pub(super) fn put(out: &mut Vec<u8>, number: u32, wire_type: WireType, bytes: &[u8]) {
+    let tag = |wire_type: WireType| u64::from(number) << 3 | wire_type as u64;
+    encode_varint(tag(wire_type), out);
+    if wire_type == WireType::LengthDelimited {
+        encode_varint(bytes.len() as u64, out);
+    }
+    out.extend_from_slice(bytes);
+    if wire_type == WireType::StartGroup {
+        encode_varint(tag(WireType::EndGroup), out);
     }
 }
 

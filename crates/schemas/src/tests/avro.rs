@@ -187,3 +187,12 @@ fn aliases_and_annotated_times_are_described() {
     assert_eq!(fields[0].kind, Type::Encoded(crate::TimeEncoding::SinceEpoch(1_000_000)));
     assert_eq!(fields[0].aliases, ["b"]);
 }
+
+#[test]
+fn comments_are_skipped() {
+    let text = "/* 'Licence' é\n */ {'type':'int', // c\r\n'doc':'http://a /* \\' */'} // end";
+    assert_eq!(parse(Avro, text).text(false), quoted("{'type':'int','doc':'http://a /* \\' */'}"));
+    assert!(try_parse(Avro, &field("'S'"), &[("S", &format!("// c\n{}", TYPES[22]))]).is_ok());
+    assert_invalid(Avro, "'int' /* c", "unterminated comment");
+    assert_invalid(Avro, "'int' / 2", "invalid JSON");
+}

@@ -42,16 +42,23 @@ fn the_protobuf_libraries_only_get_checked_input() {
         ("message M { reserved 1 to 9, 2; }".into(), "overlapping"),
         ("package google.protobuf; message FileOptions {}".into(), "cannot be redefined"),
         ("import public 'default';".into(), "not among the references"),
-        ("edition = '2023';".into(), "editions are not supported"),
+        ("edition = '2099';".into(), "edition \"2099\" is not supported"),
     ] {
         assert_invalid(Protobuf, &text, expected);
     }
-    parse(Protobuf, &format!("{} option java_package = '{}';", " ".repeat(99_999), "éa".repeat(20_000)));
+    for long in ["éa", "é", "a", "\\n", " "].map(|it| it.repeat(20_000)) {
+        let options =
+            format!("option java_package = '{long}'; option (confluent.file_meta) = {{ doc: '{long}' }};");
+        let schema =
+            parse(Protobuf, &format!("{} import 'confluent/meta.proto'; {options}", " ".repeat(99_999)));
+        assert!(schema.canonical_text().contains("(confluent.file_meta) = { doc: "));
+    }
     parse(
         Protobuf,
         "import 'google/protobuf/descriptor.proto'; option (a) = 'x'; option (b) = 1;
         extend google.protobuf.FileOptions { repeated string a = 5000; repeated int32 b = 5000; }",
-    );
+    )
+    .canonical_text();
 }
 
 #[test]

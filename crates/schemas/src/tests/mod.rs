@@ -2,7 +2,9 @@
 mod avro;
 mod json_schema;
 mod limits;
+mod memory;
 mod protobuf;
+mod round_trips;
 
 use crate::{Compatibility, Dependency, Format, Guid, Schema, SchemaId, Style};
 

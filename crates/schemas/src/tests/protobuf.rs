@@ -163,3 +163,79 @@ fn values_encoded_by_prost_are_decoded() {
         );
     }
 }
+
+#[test]
+fn all_spellings_of_an_option_have_one_canonical_text() {
+    let rules = "package r; import 'google/protobuf/descriptor.proto';
+        message R { optional R r = 1; optional double d = 2; repeated string s = 3; optional int32 n = 4 [retention = RETENTION_SOURCE]; }
+        extend google.protobuf.FieldOptions { optional R rule = 5000; }";
+    let parse = |text: &str| try_parse(Protobuf, text, &[("r", rules)]).expect(text);
+    let with = |options: &str| {
+        parse(&format!("package r.p; import 'r'; message M {{ optional int32 a = 1 [{options}]; }}"))
+    };
+    let first = with("(r.rule).r.d = -inf, (r.rule).s = 'a', deprecated = true, (r.rule).s = 'b'");
+    assert!(first.text(true).contains("(r.rule).s = \"a\""), "the stored text keeps the spelling");
+    for other in [
+        with("deprecated = true, (rule) = { s: ['a', '\\142'] r < d: -inf > }"),
+        with("(.r.rule) = { s: 'a'; s: '' 'b' n: 1 }, (rule).r = { d: -1e999 }, deprecated = true"),
+        parse(&first.serialized().expect("Protobuf")),
+    ] {
+        assert_eq!(other.canonical_text(), first.canonical_text());
+    }
+    for other in [
+        "(rule) = { s: ['b', 'a'] r { d: -inf } }",
+        "(rule) = { s: ['a', 'b'] r { d: -inf } }, (undeclared) = 1",
+    ] {
+        assert_ne!(with(&format!("deprecated = true, {other}")).canonical_text(), first.canonical_text());
+    }
+}
+
+#[test]
+fn the_features_of_an_edition_decide_the_encoding() {
+    let text = "edition = '2023'; import 'google/protobuf/go_features.proto'; option features.(pb.go).api_level = API_OPAQUE;
+        option features.message_encoding = DELIMITED; enum E { X = 0; reserved Z; }
+        message M { int32 explicit = 1 [default = 3]; int32 implicit = 2 [features.field_presence = IMPLICIT]; reserved old, max;
+          repeated int32 packed = 3; repeated int32 expanded = 4 [features = { repeated_field_encoding: EXPANDED }];
+          .M delimited = 5; map<int32, M> by_id = 6; oneof o { E e = 7; } }";
+    let original = parse(Protobuf, text);
+    assert!(
+        original.text(false).starts_with("edition = \"2023\";\n")
+            && original.text(false).contains("  reserved old, max;\n")
+    );
+    for schema in
+        [original.text(false), original.serialized().expect("Protobuf")].map(|it| parse(Protobuf, &it))
+    {
+        assert_eq!(schema.canonical_text(), original.canonical_text());
+        let json =
+            "{'explicit':0,'implicit':0,'packed':[1],'expanded':[1],'delimited':{},'by_id':{'1':{}},'e':'X'}";
+        assert_eq!(
+            schema.encode(&quoted(json), None),
+            Ok(vec![0, 8, 0, 26, 1, 1, 32, 1, 43, 44, 50, 4, 8, 1, 18, 0, 56, 0])
+        );
+    }
+    let edition = |body: &str| format!("edition = '2024'; message M {{ {body} }}");
+    assert_rule(Protobuf, &message("optional int32 a = 1;"), &edition("int32 a = 1;"), "");
+    assert_rule(
+        Protobuf,
+        &edition(""),
+        &edition("int32 a = 1 [features.field_presence = LEGACY_REQUIRED];"),
+        "REQUIRED_FIELD_ADDED",
+    );
+    assert_rule(
+        Protobuf,
+        &edition("M a = 1;"),
+        &edition("M a = 1 [features.message_encoding = DELIMITED];"),
+        "FIELD_KIND_CHANGED",
+    );
+    assert_invalid(Protobuf, &edition("optional int32 a = 1;"), "editions have no label");
+    assert_invalid(Protobuf, &edition("repeated group G = 1 {}"), "editions have no groups");
+    assert_invalid(Protobuf, &edition("local message N {}"), "`local message` is not supported");
+}
+
+#[test]
+fn a_field_can_declare_the_scale_of_its_decimals() {
+    let text = "import 'confluent/meta.proto'; import 'confluent/type/decimal.proto'; message M { optional confluent.type.Decimal a = 1
+        [(confluent.field_meta) = { params: [{ key: 'precision' value: '9' }, { key: 'scale' value: '2' }] }]; }";
+    let Type::Record(fields) = parse(Protobuf, text).describe(None) else { panic!("not a record") };
+    assert_eq!(fields[0].kind, Type::Decimal { precision: 9, scale: 2 });
+}
