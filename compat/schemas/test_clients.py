@@ -19,7 +19,7 @@ from harness.cluster import Cluster
 from harness.command import Zoolog
 from harness.node import Node
 from harness.paths import TOOLS
-from schemas.support import LISTENERS, SECONDS, leader, record, register
+from schemas.support import LISTENERS, SECONDS, call, leader, record, register
 
 NODE_CLIENT = "@kafkajs/confluent-schema-registry@4.1.0"
 VALUE = {"line": {"item": "green tea"}}
@@ -127,6 +127,8 @@ def test_the_cli_manages_subjects_and_copies_framed_records(cluster: Cluster) ->
     (version,) = zoolog.json("schema", "list", "cli-value")
     assert zoolog("schema", "show", "--id", version["id"]) == zoolog("schema", "show", "cli-value@1") == record("Cli") + "\n"
     assert "item: expected string" in zoolog.fails(1, "write", "cli", "--schema", '{"item":1}')
+    assert "line 2" in zoolog.fails(1, "write", "cli", "--schema", stdin=b'{"item":"a"}\n{}\n')
+    zoolog.fails(3, "topic", "show", "cli")
     zoolog("write", "cli", "--schema", "--key-schema=cli-value@1", "-k", '{"item":"k"}', '{"item":"v"}')
     zoolog("write", "copy", stdin=zoolog("read", "cli", "-o", "json").encode())
     zoolog("schema", "delete", "cli-value", "--yes")
@@ -137,3 +139,34 @@ def test_the_cli_manages_subjects_and_copies_framed_records(cluster: Cluster) ->
     zoolog.fails(3, "schema", "show", "cli-value")
     undecoded = zoolog.run("read", "copy", "--values")
     assert undecoded.stdout == raw and b"without decoding" in undecoded.stderr
+
+
+def test_read_finds_the_schema_and_its_references_in_the_context_of_the_topic(cluster: Cluster) -> None:
+    node = cluster.nodes[1]
+    zoolog = Zoolog(ZOOLOG_KAFKA=cluster.kafka, ZOOLOG_SCHEMA_REGISTRY=cluster.nodes[2].settings[LISTENERS])
+    for context, field in [("", "celsius"), (":.linked:", "cents")]:
+        amount = {"type": "record", "name": "A", "fields": [{"name": field, "type": "int"}]}
+        register(node, f"{context}amount", json.dumps(amount))
+    number = register(node, "unrelated-value", record("Unrelated"))
+    body = {"schema": '["null","A"]', "references": [{"name": "A", "subject": "amount", "version": 1}], "id": number + 10}
+    for subject in ("readings-value", ":.linked:prices-value"):
+        assert call(node, "PUT", f"/mode/{subject}", {"mode": "IMPORT"})[0] == 200
+        status, stored = call(node, "POST", f"/subjects/{subject}/versions", body)
+        assert status == 200, stored
+    producer, guid = Producer({"bootstrap.servers": cluster.kafka}), bytes.fromhex(stored["guid"].replace("-", ""))
+    for topic, expected in [("readings", '{"celsius":7}\n'), ("prices", '{"cents":7}\n')]:
+        topics.create(cluster.kafka, topic)
+        for prefix in (body["id"].to_bytes(5, "big"), b"\1" + guid):
+            assert send(producer, topic, value=prefix + b"\2\x0e") is None
+        assert zoolog("read", topic) == expected * 2
+
+
+def test_read_piped_into_write_keeps_the_branch_of_a_union(cluster: Cluster) -> None:
+    zoolog = Zoolog(ZOOLOG_KAFKA=cluster.kafka, ZOOLOG_SCHEMA_REGISTRY=cluster.nodes[1].settings[LISTENERS])
+    register(cluster.nodes[1], "locks-value", f'[{record("Locked")},{record("Unlocked")},"float","double"]')
+    assert "fits both Locked and Unlocked" in zoolog.fails(1, "write", "locks", "--schema", '{"item":"a"}')
+    values = '{"Unlocked":{"item":"a"}}\n0.1234567890123\n'
+    zoolog("write", "locks", "--schema", stdin=values.encode())
+    assert zoolog("read", "locks") == values
+    zoolog("write", "locks-copy", "--schema=locks-value", stdin=zoolog("read", "locks").encode())
+    assert zoolog.run("read", "locks-copy", "--raw").stdout == zoolog.run("read", "locks", "--raw").stdout

@@ -116,6 +116,9 @@ def test_limits_reject_requests_and_leave_the_node_running(new_node: NewNode) ->
     for kind, text in [("AVRO", "[" * 99_999 + "]" * 99_999), ("PROTOBUF", "message M {" * 99_999), ("JSON", " " * (3 << 20))]:
         assert call(node, "POST", "/subjects/a/versions", {"schemaType": kind, "schema": text})[0] == 422
     assert call(node, "POST", "/subjects/a/versions", {"metadata": [0] * 99_999})[0] == 413
+    oversized = {"schema": " " * (12 << 20)}
+    assert "exceeds" in call(node, "POST", "/subjects/a/versions", oversized)[1]["message"]
+    assert call(node, "POST", "/subjects/a/versions", oversized, Origin="null")[0] == 403
     assert call(node, "POST", "/subjects/a/versions", {"schema": '"int"'}, Origin="null")[0] == 403
     register(node, "large", json.dumps({"type": "int", "doc": "x" * 1_500_000}))
     assert "registry is full" in call(node, "POST", "/subjects/a/versions", {"schema": '"int"'})[1]["message"]
@@ -147,7 +150,7 @@ def test_https_with_kafka_users_and_topic_acls(new_node: NewNode, tmp_path: Path
         "listeners": "SASL_PLAINTEXT://127.0.0.1:0", "inter.broker.listener.name": "SASL_PLAINTEXT",
         "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol": "PLAIN",
         "listener.name.sasl_plaintext.plain.sasl.jaas.config": module,
-        "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer", "super.users": "User:admin",
+        "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer", "super.users": "User:admin", "audit.enable": "true",
         "listener.name.schema_registry.ssl.keystore.location": tmp_path / "node.pem",
     }).start()
     assert "listener.name.schema_registry" not in node.said()
@@ -168,3 +171,27 @@ def test_https_with_kafka_users_and_topic_acls(new_node: NewNode, tmp_path: Path
     assert "requires Delete" in ann.fails(1, "schema", "delete", "orders-value", "--yes")
     assert "requires AlterConfigs" in ann.fails(1, "schema", "compatibility", "orders-value", "--set", "NONE")
     assert "Authenticate" in Zoolog(**common, ZOOLOG_PASSWORD="wrong").fails(1, "schema", "list")
+    denial = "User:ann is Denied operation = {} from host = 127.0.0.1 on resource = Topic:LITERAL:{} for request = SchemaRegistry"
+    change = "user=User:ann\tip=127.0.0.1\toperation={}\tsubject=orders-value\t{}"
+    lines = [
+        denial.format("DESCRIBE", "orders"), denial.format("WRITE", "orders"), denial.format("DESCRIBE", "private"),
+        change.format("register", "version=1\tid=2\tresult=success"),
+        change.format("deleteSubject", "error_code=40301\tresult=failure"),
+        change.format("setConfig", "error_code=40301\tresult=failure"),
+    ]
+    wait_until(lambda: lines[-1] in node.said())
+    assert [node.said().count(it) for it in lines] == [1] * len(lines), node.said()
+
+
+def test_head_and_the_cluster_id(new_node: NewNode) -> None:
+    node = new_node(settings()).start()
+    register(node, "a", '"int"')
+    connection = http.client.HTTPConnection(node.settings[LISTENERS].removeprefix("http://"), timeout=SECONDS)
+    with contextlib.closing(connection):
+        for method, body in [("HEAD", b""), ("GET", b'["a"]')]:
+            connection.request(method, "/subjects")
+            response = connection.getresponse()
+            assert (response.status, response.read()) == (200, body)
+    expected = json.loads(Zoolog(ZOOLOG_ZK=node.zk)("get", "/cluster/id"))["id"]
+    assert call(node, "GET", "/v1/metadata/id")[1]["scope"]["clusters"]["kafka-cluster"] == expected
+    assert "schema.registry.audit" not in node.said()

@@ -31,6 +31,8 @@ pub struct AdminConfig {
     pub is_for_metrics: bool,
     /// Whether this is one of `schema.registry.listeners`, which serves nothing else.
     pub is_schema_registry: bool,
+    /// `audit.enable`: whether the changes that a listener of the schema registry receives are logged.
+    pub audits: bool,
 }
 
 impl AdminConfig {
@@ -63,6 +65,7 @@ impl Default for AdminConfig {
             backup_interval_ms: 300_000,
             is_for_metrics: false,
             is_schema_registry: false,
+            audits: false,
         }
     }
 }

@@ -10,8 +10,10 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Either};
 use hyper::body::{Body as _, Incoming};
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue, ORIGIN, WWW_AUTHENTICATE};
+use hyper::http::request::Parts;
 use hyper::{HeaderMap, Request, StatusCode};
 use registry::{Access, Code, Error, Registry};
+use security::authorizer::AclOperation;
 use serde_json::json;
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -52,8 +54,28 @@ impl AsRef<[u8]> for Charged {
     }
 }
 
+struct KafkaClient {
+    client: Arc<kafka::InternalClient>,
+    is_audited: bool,
+}
+
+impl registry::Client for KafkaClient {
+    fn is_allowed(&self, operation: AclOperation, topic: Option<&str>) -> bool {
+        self.client.is_allowed(operation, topic)
+    }
+
+    fn log_denial(&self, operation: AclOperation, topic: Option<&str>) {
+        self.client.log_denial("SchemaRegistry", operation, topic);
+    }
+
+    fn audited_as(&self) -> Option<(String, IpAddr)> {
+        self.is_audited.then(|| self.client.origin())
+    }
+}
+
+/// The permissions of a client of the console, which changes nothing in the registry.
 pub(crate) fn access(client: Arc<kafka::InternalClient>) -> Access {
-    Access::new(move |operation, topic| client.is_allowed(operation, topic))
+    Access::new(KafkaClient { client, is_audited: false })
 }
 
 impl RegistryRouter {
@@ -67,9 +89,14 @@ impl RegistryRouter {
         connection: ConnectionInfo,
         request: Request<Incoming>,
     ) -> Response {
-        let page = match self.respond(connection, request).await {
+        let (head, mut body) = request.into_parts();
+        let deadline = tokio::time::Instant::now() + self.state.config.time_limit;
+        let page = match self.respond(connection, head, &mut body).await {
             Ok(body) => http::page(StatusCode::OK, CONTENT_TYPE, body),
             Err(mut error) => {
+                // Most clients send the whole body before they read. Closing the connection earlier would hide the error.
+                let discard = async { while let Some(Ok(_)) = body.frame().await {} };
+                let _is_late = tokio::time::timeout_at(deadline, discard).await;
                 error.message.truncate(error.message.floor_char_boundary(FREE_BYTES));
                 let status =
                     StatusCode::from_u16(error.error_code.status()).unwrap_or(StatusCode::BAD_GATEWAY);
@@ -83,8 +110,12 @@ impl RegistryRouter {
         page.map(Either::Left)
     }
 
-    async fn respond(&self, connection: ConnectionInfo, request: Request<Incoming>) -> Result<Bytes, Error> {
-        let (mut head, body) = request.into_parts();
+    async fn respond(
+        &self,
+        connection: ConnectionInfo,
+        mut head: Parts,
+        body: &mut Incoming,
+    ) -> Result<Bytes, Error> {
         let registry =
             self.registry().ok_or_else(|| Code::UNAVAILABLE.with("The broker is not running yet."))?;
         let access = self.authenticate(connection, &mut head.headers).await?;
@@ -118,7 +149,7 @@ impl RegistryRouter {
         Ok(())
     }
 
-    async fn read(&self, mut incoming: Incoming) -> Result<Bytes, Error> {
+    async fn read(&self, incoming: &mut Incoming) -> Result<Bytes, Error> {
         let mut body = Charged::default();
         while let Some(frame) = incoming.frame().await {
             body.bytes.extend_from_slice(
@@ -179,6 +210,7 @@ impl RegistryRouter {
             ),
             None => None,
         };
-        caller.admit(&self.state.sources, login.as_ref()).kafka.map(access).ok_or_else(denied)
+        let client = caller.admit(&self.state.sources, login.as_ref()).kafka.ok_or_else(denied)?;
+        Ok(Access::new(KafkaClient { client, is_audited: self.state.config.audits }))
     }
 }

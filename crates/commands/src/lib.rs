@@ -13,6 +13,7 @@ mod completions;
 mod config;
 mod consume;
 mod debug;
+mod destination;
 mod failure;
 mod files;
 mod group;

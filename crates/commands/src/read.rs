@@ -176,7 +176,7 @@ impl Read {
         out: &mut Output,
     ) -> Result<i64, Failure> {
         let (mut scratch, Fetched { partition, offsets, batches }) = (Scratch::new(), fetched);
-        decoding.load(batches).await?;
+        decoding.load(&self.topic, batches).await?;
         // An offset that was not there yet when the reading began.
         let first =
             if let (Position::Offset(offset), None) = (self.position(), &self.group) { offset } else { 0 };

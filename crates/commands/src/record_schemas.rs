@@ -25,10 +25,10 @@ impl Decoding {
         Decoding { registry, decoder: Decoder::default(), has_warned: false }
     }
 
-    pub(crate) async fn load(&mut self, batches: &[Batch]) -> Result<(), Failure> {
+    pub(crate) async fn load(&mut self, topic: &str, batches: &[Batch]) -> Result<(), Failure> {
         let Some(registry) = &self.registry else { return Ok(()) };
         let missing = self.decoder.missing(batches);
-        let loaded = self.decoder.load(registry, missing).await;
+        let loaded = self.decoder.load(registry, topic, missing).await;
         loaded.map_err(|error| Failure::Failed(format!("{error}; --raw prints the records without decoding")))
     }
 

@@ -3,6 +3,7 @@
 //! Invariants: exit code 0 means that every record is acknowledged by the ISR; a line is sent without waiting for the next one;
 //! input that is not stored byte for byte causes a notice.
 use crate::config::parse_setting;
+use crate::destination::Destination;
 use crate::failure::{Failure, explained};
 use crate::lines::{Lines, Mode};
 use crate::output::{Output, counted, note, warn};
@@ -12,7 +13,7 @@ use crate::record_schemas::Encoding;
 use crate::target::Context;
 use crate::template::unescape;
 use bytes::Bytes;
-use client::kafka::{Record, Writer};
+use client::kafka::Record;
 use log::{Codec, Compression};
 use serde_json::json;
 use std::ffi::OsString;
@@ -125,35 +126,26 @@ impl Write {
         }
         let kafka = context.kafka()?;
         self.encoding.load(context, &self.topic).await?;
-        let is_new = match kafka.cluster_with(&[&self.topic]).await {
-            Err(error) if error.is_missing() => true,
-            found => found.map(|_| false)?,
-        };
-        let mut writer = Writer::open(&kafka, &self.topic, Compression::new(self.compression)).await?;
-        if is_new {
-            note(&format!(
-                "the topic {} did not exist and was created with {}",
-                self.topic,
-                counted(writer.partition_count(), "partition")
-            ));
-        }
+        let compression = Compression::new(self.compression);
+        let mut writer = Destination::new(kafka, &self.topic, compression, self.encoding.is_active()).await?;
+        writer.maps_partitions = self.partition.is_none() && !self.keep_partitions;
         if reads_input {
             self.write_input(&mut writer).await?;
         } else if self.tombstone {
-            send(&mut writer, &[self.encoding.encode(self.blank()).map_err(Failure::Failed)?]).await?;
+            send(&mut writer, vec![self.encoding.encode(self.blank()).map_err(Failure::Failed)?]).await?;
         } else {
             let values = std::mem::take(&mut self.values).into_iter().zip(1..);
             let records =
                 values.map(|(value, number)| self.record(value.into_encoded_bytes().into(), number, &writer));
             let records = records.collect::<Result<Vec<_>, _>>()?;
-            send(&mut writer, &records).await?;
+            send(&mut writer, records).await?;
         }
         let count = writer.written();
         let sentence = format!("Wrote {} to {}.", counted(count, "record"), self.topic);
         out.done(&sentence, &json!({"topic": self.topic, "records": count}))
     }
 
-    async fn write_input(&mut self, writer: &mut Writer) -> Result<(), Failure> {
+    async fn write_input(&mut self, writer: &mut Destination) -> Result<(), Failure> {
         let is_typed = io::stdin().is_terminal();
         if is_typed {
             note("each line is a record; press Ctrl-D to finish");
@@ -188,20 +180,20 @@ impl Write {
                 for record in empty.chain([record]) {
                     records.push(record);
                     if records.len() == CHUNK_RECORDS {
-                        send(writer, &std::mem::take(&mut records)).await?;
+                        send(writer, std::mem::take(&mut records)).await?;
                     }
                 }
                 empty_lines = 0;
             }
             self.report_conversion(lines.conversion, &mut is_conversion_reported);
             if !lines.is_ready() {
-                send(writer, &std::mem::take(&mut records)).await?;
+                send(writer, std::mem::take(&mut records)).await?;
                 progress.show(|| format!("wrote {}", writer.written()));
             }
         }
         let dropped = (empty_lines > 0).then_some("empty lines at the end were removed");
         self.report_conversion(lines.conversion.or(dropped), &mut is_conversion_reported);
-        send(writer, &records).await
+        send(writer, records).await
     }
 
     /// Prints the first conversion of text. In JSON input, line endings and encodings are not part of the records.
@@ -240,12 +232,12 @@ impl Write {
         }
     }
 
-    fn record(&mut self, line: Bytes, number: u64, writer: &Writer) -> Result<Record, Failure> {
+    fn record(&mut self, line: Bytes, number: u64, writer: &Destination) -> Result<Record, Failure> {
         let record = self.parse_line(line, number, writer)?;
         self.encoding.encode(record).map_err(|reason| stopped(writer, &format!("line {number}: {reason}")))
     }
 
-    fn parse_line(&mut self, line: Bytes, number: u64, writer: &Writer) -> Result<Record, Failure> {
+    fn parse_line(&mut self, line: Bytes, number: u64, writer: &Destination) -> Result<Record, Failure> {
         let blank = self.blank();
         if self.is_detected && !record_json::is_printed_record(&line) {
             self.warn_once(number, "is not from `read -o json` and is stored as a value");
@@ -257,8 +249,7 @@ impl Write {
             if !self.keep_partitions {
                 // Keys are hashed again, because the partition counts may differ. Records without one keep their order.
                 let source = record.partition.filter(|_| record.key.is_none());
-                record.partition =
-                    self.partition.or(source.map(|it| it % writer.partition_count().cast_signed()));
+                record.partition = self.partition.or(source);
             }
             return Ok(record);
         }
@@ -305,18 +296,18 @@ impl Write {
     }
 }
 
-async fn send(writer: &mut Writer, records: &[Record]) -> Result<(), Failure> {
+async fn send(writer: &mut Destination, records: Vec<Record>) -> Result<(), Failure> {
     let sent = writer.write(records).await;
     sent.map_err(
         |error| if writer.written() == 0 { error.into() } else { stopped(writer, &explained(&error)) },
     )
 }
 
-fn stopped(writer: &Writer, reason: &str) -> Failure {
+fn stopped(writer: &Destination, reason: &str) -> Failure {
     Failure::Failed(format!("{reason}; acknowledged records: {}", writer.written()))
 }
 
-fn unreadable(writer: &Writer, error: &io::Error) -> Failure {
+fn unreadable(writer: &Destination, error: &io::Error) -> Failure {
     let advice =
         if error.kind() == io::ErrorKind::InvalidData { ", or use --input raw for binary data" } else { "" };
     stopped(writer, &format!("the input cannot be read: {error}{advice}"))

@@ -133,12 +133,21 @@ impl<'a> Permissions<'a> {
         }
     }
 
+    /// Logs a denial that was decided quietly, for a request that is no Kafka API. Without a topic, it is about the cluster.
+    pub(crate) fn log_denial(&self, request: &str, operation: AclOperation, topic: Option<&str>) {
+        let (resource_type, name) =
+            topic.map_or((ResourceType::Cluster, CLUSTER_NAME), |it| (ResourceType::Topic, it));
+        let decision = Decision { rights: self, request, is_allowed: false, operation, resource_type, name };
+        tracing::info!(target: "kafka.authorizer.logger", "{decision}");
+    }
+
     fn may(&self, operation: AclOperation, resource_type: ResourceType, name: &str) -> bool {
         let Some(access) = &self.access else { return true };
         let Peer { subject, remote, .. } = self.peer;
         let is_allowed = access.authorizer.is_allowed(subject, remote.ip(), operation, resource_type, name)
             || self.may_as_broker(operation, resource_type, name);
-        let decision = Decision { rights: self, is_allowed, operation, resource_type, name };
+        let decision =
+            Decision { rights: self, request: self.api.name(), is_allowed, operation, resource_type, name };
         if is_allowed {
             tracing::debug!(target: "kafka.authorizer.logger", "{decision}");
         } else if let Some(rejections) = self.rejections {
@@ -156,6 +165,7 @@ impl<'a> Permissions<'a> {
 /// An answer in the words of Kafka's authorizer, which people search for and programs read.
 struct Decision<'a> {
     rights: &'a Permissions<'a>,
+    request: &'a str,
     is_allowed: bool,
     operation: AclOperation,
     resource_type: ResourceType,
@@ -164,14 +174,14 @@ struct Decision<'a> {
 
 impl fmt::Display for Decision<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Decision { rights: Permissions { peer, api, .. }, resource_type, .. } = self;
+        let Decision { rights: Permissions { peer, .. }, request, resource_type, .. } = self;
         f.write_str("Principal = ")?;
         write_line_part(f, &peer.subject.principal().to_string())?;
         f.write_str(if self.is_allowed { " is Allowed operation = " } else { " is Denied operation = " })?;
         write_in_capitals(f, self.operation.name())?;
         write!(f, " from host = {} on resource = {resource_type}:LITERAL:", peer.remote.ip())?;
         write_line_part(f, self.name)?;
-        write!(f, " for request = {} with resourceRefCount = 1", api.name())
+        write!(f, " for request = {request} with resourceRefCount = 1")
     }
 }
 
@@ -211,7 +221,15 @@ mod tests {
             claims_broker: false,
         };
         let line = |is_allowed, operation, resource_type, name| {
-            Decision { rights: &rights, is_allowed, operation, resource_type, name }.to_string()
+            Decision {
+                rights: &rights,
+                request: rights.api.name(),
+                is_allowed,
+                operation,
+                resource_type,
+                name,
+            }
+            .to_string()
         };
         assert_eq!(
             line(false, AclOperation::Read, ResourceType::Topic, "a\nb"),

@@ -201,6 +201,19 @@ impl InternalClient {
         })
     }
 
+    /// Logs that a request of the named kind has failed because [`InternalClient::is_allowed`] denied this.
+    pub fn log_denial(&self, request: &str, operation: AclOperation, topic: Option<&str>) {
+        if let Some(frontend) = self.acceptor.frontend() {
+            frontend.rights(&self.connection.peer, ApiKey::Metadata).log_denial(request, operation, topic);
+        }
+    }
+
+    /// The principal and the address of the client.
+    pub fn origin(&self) -> (String, std::net::IpAddr) {
+        let Peer { subject, remote, .. } = &self.connection.peer;
+        (subject.principal().to_string(), remote.ip())
+    }
+
     /// Has a node answer a request.
     ///
     /// # Errors

@@ -1,13 +1,16 @@
 //! What queries and changes share: finding versions, parsing submitted schemas, and comparing them with stored ones.
 use crate::error::require;
+use crate::memory::Reservation;
 use crate::records::{LEVEL, Setting, Version, is_empty};
 use crate::request::{LATEST, Request};
 use crate::state::State;
 use crate::{Access, Code, Error, Result};
 use base::{Clock, RwLock};
-use schemas::{Compatibility, Definition, Format, Guid, Reference, Schema, subject};
+use schemas::{Compatibility, Definition, Format, MemoryEstimate, Reference, Schema, subject};
 use serde::Deserialize;
 use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// How long one request may compare schemas.
@@ -19,6 +22,7 @@ const METADATA_BYTES_MAX: usize = 64 << 10;
 pub(crate) struct Catalog<'a> {
     pub(crate) state: &'a RwLock<State>,
     pub(crate) clock: &'a dyn Clock,
+    pub(crate) reservation: Reservation<'a>,
     deadline_ms: u64,
 }
 
@@ -32,6 +36,7 @@ struct Submission {
     metadata: Value,
     rule_set: Value,
     id: Option<i32>,
+    guid: Option<String>,
     version: Option<i32>,
 }
 
@@ -42,23 +47,77 @@ pub(crate) struct Candidate {
     /// A text that cannot be parsed still matches a version that another registry has stored.
     parsed: Result<Schema>,
     /// The text before it was reformatted.
-    submitted: Arc<str>,
-    normalize: bool,
+    pub(crate) submitted: Arc<str>,
+    pub(crate) normalize: bool,
 }
 
 impl Candidate {
+    /// Frees the parsed schema.
+    pub(crate) fn into_version(self) -> Version {
+        self.version
+    }
+
     pub(crate) fn schema(&self) -> Result<&Schema> {
         self.parsed.as_ref().map_err(Error::clone)
     }
+
+    /// Whether it equals the stored versions whose canonical text is the same, and not only those whose formatted text is.
+    /// A descriptor has fully qualified type names, so it equals its source text only in the canonical form.
+    pub(crate) fn is_compared_canonically(&self) -> bool {
+        self.normalize || self.version.definition.format == Format::Protobuf
+    }
+
+    pub(crate) fn fingerprint(&self, is_canonical: bool) -> Result<Option<[u8; 32]>> {
+        let schema = self.schema()?;
+        Ok(*self.version.fingerprints[usize::from(is_canonical)]
+            .get_or_init(|| Some(fingerprint(schema, is_canonical))))
+    }
+
+    pub(crate) fn has_references_of(&self, old: &Version) -> bool {
+        let references = |it: &Version| {
+            BTreeSet::from_iter(it.definition.references.iter().map(|it| it.name.clone()).zip(it.targets()))
+        };
+        references(old) == references(&self.version)
+    }
 }
 
-fn fingerprint(schema: &Schema) -> Guid {
-    Definition { text: schema.text(true).into(), ..Definition::default() }.guid(&[])
+/// Returns `None` for a schema that cannot be parsed, and keeps the errors that do not depend on the schema alone.
+pub(crate) fn unless_invalid<T>(parsed: Result<T>) -> Result<Option<T>> {
+    parsed
+        .map(Some)
+        .or_else(|error| if error.error_code == Code::INVALID_SCHEMA { Ok(None) } else { Err(error) })
+}
+
+pub(crate) fn version_not_found(number: i32) -> Error {
+    Code::VERSION_NOT_FOUND.with(format!("Version {number} not found."))
+}
+
+pub(crate) fn hash(text: &str) -> [u8; 32] {
+    Sha256::digest(text).into()
+}
+
+fn fingerprint(schema: &Schema, is_canonical: bool) -> [u8; 32] {
+    hash(&if is_canonical { schema.canonical_text() } else { schema.text(false) })
+}
+
+/// Whether Protobuf text looks as if a registry has formatted it. Other registries print options and ranges in their own way.
+fn has_stored_layout(text: &str, formatted: &str) -> bool {
+    let indentation =
+        text.lines().find(|it| it.starts_with([' ', '\t'])).map(|it| it.len() - it.trim_start().len());
+    let comments = |it: &str| it.matches("//").count() + it.matches("/*").count();
+    text.split('\n').next() == formatted.split('\n').next()
+        && text.ends_with('\n')
+        && indentation.is_none_or(|it| it == 2)
+        && comments(text) == comments(formatted)
 }
 
 impl<'a> Catalog<'a> {
-    pub(crate) fn new(state: &'a RwLock<State>, clock: &'a dyn Clock) -> Catalog<'a> {
-        Catalog { state, clock, deadline_ms: clock.monotonic_ms() + COMPARISON_MS_MAX }
+    pub(crate) fn new(
+        state: &'a RwLock<State>,
+        clock: &'a dyn Clock,
+        reservation: Reservation<'a>,
+    ) -> Catalog<'a> {
+        Catalog { state, clock, reservation, deadline_ms: clock.monotonic_ms() + COMPARISON_MS_MAX }
     }
 
     /// The versions of a subject. There is at least one.
@@ -75,19 +134,48 @@ impl<'a> Catalog<'a> {
             .versions(subject, with_deleted)?
             .into_iter()
             .rfind(|it| number == LATEST || it.number == number);
-        found.ok_or_else(|| Code::VERSION_NOT_FOUND.with(format!("Version {number} not found.")))
+        found.ok_or_else(|| version_not_found(number))
     }
 
+    /// Only the error INVALID_SCHEMA says something about the schema; the others are about memory.
     pub(crate) fn parse(&self, version: &Version) -> Result<Schema> {
-        let Version { definition, .. } = version;
+        self.parse_with_size(version).map(|it| it.0)
+    }
+
+    fn parse_with_size(&self, version: &Version) -> Result<(Schema, usize)> {
+        let Definition { format, text, .. } = &version.definition;
         let dependencies = {
             let state = self.state.read();
-            definition.resolve(version.context(), &|subject, number| {
-                state.version(subject, number).map(|it| &it.definition)
-            })
+            version
+                .definition
+                .resolve(version.context(), &|subject, number| state.definition(subject, number))
         };
-        Schema::parse(definition.format, &definition.text, &dependencies.map_err(Error::invalid_schema)?)
-            .map_err(Error::invalid_schema)
+        let dependencies = dependencies.map_err(Error::invalid_schema)?;
+        let MemoryEstimate { peak, retained } = MemoryEstimate::of(*format, text, &dependencies);
+        let share = self.reservation.reserve(peak, retained)?;
+        let mut schema = Schema::parse(*format, text, &dependencies).map_err(Error::invalid_schema)?;
+        schema.hold(Box::new(share));
+        Ok((schema, retained))
+    }
+
+    /// For the transitive levels, which compare every new schema with the same versions.
+    fn parse_cached(&self, version: &Arc<Version>) -> Result<Arc<Schema>> {
+        let memory = self.reservation.memory;
+        memory.cached(version).map_or_else(
+            || self.parse_with_size(version).map(|(schema, bytes)| memory.offer(version, schema, bytes)),
+            Ok,
+        )
+    }
+
+    /// The hash of the canonical or the formatted text of a stored version, or `None` if it cannot be parsed.
+    pub(crate) fn fingerprint(&self, version: &Version, is_canonical: bool) -> Result<Option<[u8; 32]>> {
+        let known = &version.fingerprints[usize::from(is_canonical)];
+        if let Some(known) = known.get() {
+            return Ok(*known);
+        }
+        self.check_deadline()?;
+        let schema = unless_invalid(self.parse(version))?;
+        Ok(*known.get_or_init(|| schema.map(|it| fingerprint(&it, is_canonical))))
     }
 
     fn check_deadline(&self) -> Result<()> {
@@ -111,7 +199,7 @@ impl<'a> Catalog<'a> {
         let mut references = body.references.unwrap_or_default();
         for reference in &mut references {
             let target = subject::qualify(request.context(), &reference.subject);
-            access.map_or(Ok(()), |it| it.require_read(&self.state.read(), &target))?;
+            access.map_or(Ok(()), |it| it.require_version(&self.state.read(), &target, reference.version))?;
             if reference.version == LATEST {
                 reference.version = self
                     .version(&target, LATEST, false)
@@ -142,11 +230,22 @@ impl<'a> Catalog<'a> {
         let parsed = self.parse(&version);
         let normalize = request.flag("normalize")
             || self.state.read().inherited(Setting::Config, &request.subject, "normalize") == true;
-        // An imported text is kept, so that its GUID stays the same.
-        let keeps_text =
-            version.id > 0 && !normalize && (format != Format::Protobuf || submitted.contains(' '));
-        if !keeps_text && let Ok(schema) = &parsed {
-            version.definition.text = schema.text(normalize).into();
+        if let Ok(schema) = &parsed {
+            let formatted = schema.text(normalize);
+            // Records can name a schema by its GUID, which is a hash of the text. So an import keeps a text that had a GUID before.
+            let had_guid = || {
+                let guid = version.computed_guid().to_string();
+                body.guid.as_ref() == Some(&guid)
+                    || self
+                        .state
+                        .read()
+                        .retired_guid(version.context(), version.id)
+                        .is_some_and(|it| *it == guid)
+                    || (format == Format::Protobuf && has_stored_layout(&submitted, &formatted))
+            };
+            if version.id == 0 || normalize || !had_guid() {
+                version.definition.text = formatted.into();
+            }
         }
         Ok(Candidate { version, parsed, submitted, normalize })
     }
@@ -159,18 +258,12 @@ impl<'a> Catalog<'a> {
         versions: &[Arc<Version>],
     ) -> Result<Option<Arc<Version>>> {
         let new = &candidate.version;
-        let references = |it: &Version| {
-            std::collections::BTreeSet::from_iter(
-                it.definition.references.iter().map(|it| it.name.clone()).zip(it.targets()),
-            )
-        };
-        let wanted = references(new);
         let similar = versions.iter().rev().filter(|old| {
             old.definition.format == new.definition.format
                 && (new.id == 0 || new.id == old.id)
                 && (new.number == 0 || new.number == old.number)
                 && (new.metadata().is_none() || new.metadata() == old.metadata())
-                && references(old) == wanted
+                && candidate.has_references_of(old)
         });
         if let Some(old) = similar
             .clone()
@@ -178,18 +271,24 @@ impl<'a> Catalog<'a> {
         {
             return Ok(Some(old.clone()));
         }
-        // A descriptor has fully qualified type names, so it equals its source text only when both are normalized.
-        let normalize = candidate.normalize || new.definition.format == Format::Protobuf;
-        let wanted = Some(fingerprint(candidate.schema()?));
+        candidate.schema()?;
+        let is_canonical = candidate.is_compared_canonically();
         for old in similar {
-            self.check_deadline()?;
-            if *old.fingerprint.get_or_init(|| self.parse(old).ok().as_ref().map(fingerprint)) == wanted
-                && self.parse(old)?.text(normalize) == candidate.schema()?.text(normalize)
-            {
+            if candidate.fingerprint(is_canonical)? == self.fingerprint(old, is_canonical)? {
                 return Ok(Some(old.clone()));
             }
         }
         Ok(None)
+    }
+
+    /// Applies the checks for a new schema that do not depend on the other versions of its subject.
+    pub(crate) fn validate(&self, candidate: &Candidate) -> Result<()> {
+        candidate.schema()?.validate().map_err(Error::invalid_schema)?;
+        let (state, version) = (self.state.read(), &candidate.version);
+        let checked = version
+            .definition
+            .check_references(version.context(), &|subject, number| state.definition(subject, number));
+        checked.map_err(Error::invalid_schema)
     }
 
     pub(crate) fn level(&self, subject: &str) -> Compatibility {
@@ -206,8 +305,14 @@ impl<'a> Catalog<'a> {
         let level = self.level(&candidate.version.subject);
         for old in versions.iter().rev().take(level.versions_checked()) {
             self.check_deadline()?;
-            let violations = match self.parse(old) {
+            let parsed = if level.versions_checked() > 1 {
+                self.parse_cached(old)
+            } else {
+                self.parse(old).map(Arc::new)
+            };
+            let violations = match parsed {
                 Ok(schema) => level.check(candidate.schema()?, &schema, old.number),
+                Err(error) if error.error_code != Code::INVALID_SCHEMA => return Err(error),
                 Err(error) => vec![format!(
                     "version {} cannot be compared; delete it or use level NONE ({})",
                     old.number, error.message

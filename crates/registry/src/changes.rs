@@ -1,12 +1,12 @@
 //! Turns a request into the records that apply it. The leader appends them as one batch, so a change is atomic.
-use crate::catalog::{Candidate, Catalog};
+use crate::catalog::{Candidate, Catalog, hash};
 use crate::error::require;
 use crate::records::{Body, Fields, Key, LEVEL, Setting, Version, is_empty, to_json};
 use crate::request::{LATEST, Operation, Request};
 use crate::state::{State, retired_subject};
-use crate::{Code, Error, Result};
+use crate::{Code, Result};
 use schemas::subject::DEFAULT_CONTEXT;
-use schemas::{Compatibility, SchemaId};
+use schemas::{Compatibility, Format, SchemaId};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -22,12 +22,18 @@ const UNSUPPORTED: [&str; 6] = [
     "overrideRuleSet",
 ];
 
+/// How many versions with the same outline a registration examines, and how many schemas among them it parses.
+const OUTLINES_MAX: usize = 1_000;
+const SPELLINGS_MAX: usize = 16;
+
 /// The effect of a request.
 #[derive(Default)]
 pub(crate) struct Change {
     /// Keys and values.
     pub(crate) records: Vec<(String, Option<String>)>,
     pub(crate) response: String,
+    /// Whether it stores a Protobuf edition, which nodes before 0.3.0 cannot parse.
+    pub(crate) has_edition: bool,
 }
 
 impl Change {
@@ -135,13 +141,80 @@ impl Catalog<'_> {
             );
             self.admit(&mut candidate, &live, &deleted)?;
         }
-        let mut new = candidate.version;
-        // Reformatting can push a schema over a limit, and what is stored must be usable.
-        self.parse(&new)?;
-        new.number = if new.number == 0 { next } else { new.number };
+        change.has_edition = candidate.schema()?.has_edition();
+        let stored = self.find_stored_spelling(&candidate)?;
+        let is_reformatted = candidate.version.definition.text != candidate.submitted;
+        let mut new = candidate.into_version();
         new.guid = new.computed_guid();
+        if let Some(old) = stored {
+            new.definition = old.definition.clone();
+            new.guid = if new.extra.get("ruleSet") == old.extra.get("ruleSet") {
+                old.guid
+            } else {
+                new.computed_guid()
+            };
+        } else if is_reformatted {
+            // Reformatting can push a schema over a limit, and what is stored must be usable.
+            self.parse(&new)?;
+        }
+        new.number = if new.number == 0 { next } else { new.number };
         store(&self.state.read(), &mut new, &deleted, change)?;
         self.show(request, &new)
+    }
+
+    /// Finds the same schema with another text under any subject of the context, so that it keeps its ID. Such texts come from
+    /// other registries, from imports, and from Protobuf descriptors.
+    fn find_stored_spelling(&self, candidate: &Candidate) -> Result<Option<Arc<Version>>> {
+        let (new, outline) = (&candidate.version, candidate.version.definition.outline());
+        let mut ids = BTreeSet::new();
+        let others = {
+            let state = self.state.read();
+            let holder = state.identified(new.context(), SchemaId::Id(new.id)).take(1);
+            let similar = state.with_outline(outline).take(if new.id == 0 { OUTLINES_MAX } else { 0 });
+            let others = holder.chain(similar).filter(|old| {
+                old.context() == new.context()
+                    && old.definition.format == new.definition.format
+                    && old.metadata() == new.metadata()
+                    && (new.id > 0 || old.extra.get("ruleSet") == new.extra.get("ruleSet"))
+                    && candidate.has_references_of(old)
+                    && ids.insert(old.id)
+            });
+            let exact = state.identified(new.context(), SchemaId::Guid(new.computed_guid()));
+            if new.id == 0
+                && exact.filter(|it| it.context() == new.context()).any(|it| it.has_same_schema(new))
+            {
+                return Ok(None);
+            }
+            Vec::from_iter(others.take(SPELLINGS_MAX).cloned())
+        };
+        for old in others {
+            match self.is_spelling_of(candidate, &old) {
+                Ok(true) => return Ok(Some(old)),
+                // A schema that is too large or too slow to compare can always get an ID of its own.
+                Err(error) if new.id > 0 => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    fn is_spelling_of(&self, candidate: &Candidate, old: &Version) -> Result<bool> {
+        let Version { id, definition, .. } = &candidate.version;
+        let is_equal = |is_canonical| -> Result<bool> {
+            Ok(candidate.fingerprint(is_canonical)? == self.fingerprint(old, is_canonical)?)
+        };
+        if old.definition.text == definition.text {
+            return Ok(true);
+        }
+        if *id > 0 {
+            return is_equal(candidate.is_compared_canonically());
+        }
+        // A client that asks for normalization gets a normalized text.
+        Ok(self.fingerprint(old, false)? == Some(hash(&definition.text))
+            || (candidate.normalize
+                && definition.format == Format::Protobuf
+                && is_equal(true)?
+                && Some(hash(&self.parse(old)?.text(true))) == self.fingerprint(old, false)?))
     }
 
     /// Checks a new schema, and completes it from the subject's other versions.
@@ -151,7 +224,7 @@ impl Catalog<'_> {
         live: &[Arc<Version>],
         deleted: &[Arc<Version>],
     ) -> Result<()> {
-        candidate.schema()?.validate().map_err(Error::invalid_schema)?;
+        self.validate(candidate)?;
         for (target, number) in candidate.version.targets() {
             let is_live = self.state.read().version(&target, number).is_some_and(|it| !it.is_deleted());
             require!(
@@ -300,8 +373,7 @@ fn assign_id(state: &State, new: &Version) -> Result<i32> {
     let is_free = holder(SchemaId::Guid(new.guid)).is_none_or(|it| it.has_same_schema(new));
     require!(is_free, INVALID_SCHEMA, "A different schema has the same GUID; change the text.");
     if id > 0 {
-        let retired =
-            state.own_setting(Setting::Config, &retired_subject(context, id)).and_then(|it| it.get("guid"));
+        let retired = state.retired_guid(context, id);
         let is_free = holder(SchemaId::Id(id)).is_none_or(|it| it.has_same_schema(new))
             && retired.is_none_or(|it| *it == new.guid.to_string().as_str());
         require!(is_free, NOT_PERMITTED, "ID {id} was assigned to a different schema.");

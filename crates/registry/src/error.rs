@@ -1,4 +1,5 @@
 //! The errors of the REST API.
+use security::authorizer::AclOperation;
 use serde::{Deserialize, Serialize};
 
 /// An `error_code`. Its first three digits are the HTTP status.
@@ -41,7 +42,7 @@ impl Code {
 
     /// An error with this code.
     pub fn with(self, message: impl ToString) -> Error {
-        Error { error_code: self, message: message.to_string() }
+        Error { error_code: self, message: message.to_string(), denial: None }
     }
 
     /// The HTTP status.
@@ -57,6 +58,9 @@ pub struct Error {
     pub error_code: Code,
     /// The explanation.
     pub message: String,
+    /// The missing permission, for the log. Without a topic, it is one on the cluster.
+    #[serde(skip)]
+    pub(crate) denial: Option<(AclOperation, Option<String>)>,
 }
 
 impl Error {

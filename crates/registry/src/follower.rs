@@ -112,16 +112,16 @@ impl Registry {
                 continue;
             }
             if !response.data.is_empty() {
-                (position, reloaded) = self
-                    .blocking(move |catalog| {
-                        let records = parse(response.data, &mut position)?;
-                        let mut current = catalog.state.write();
-                        let state = reloaded.as_mut().unwrap_or(&mut *current);
-                        records.into_iter().for_each(|record| state.apply(record));
-                        state.position = position;
-                        Ok((position, reloaded))
-                    })
-                    .await?;
+                let this = self.clone();
+                let applied = self.runtime.spawn_blocking(move || -> Result<_> {
+                    let records = parse(response.data, &mut position)?;
+                    let mut current = this.state.write();
+                    let state = reloaded.as_mut().unwrap_or(&mut *current);
+                    records.into_iter().for_each(|record| state.apply(record));
+                    state.position = position;
+                    Ok((position, reloaded))
+                });
+                (position, reloaded) = applied.await.map_err(Error::unavailable)??;
                 if position.offset < response.high_watermark {
                     continue;
                 }

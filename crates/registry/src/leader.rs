@@ -7,6 +7,7 @@ use crate::error::require;
 use crate::peers::lost;
 use crate::{Code, Error, Registry, Request, Result, TOPIC};
 use broker::{Partition, Source, TopicKey};
+use controller::ClusterLevel;
 use controller::admin::{AdminError, NewTopic};
 use controller::view::OFFSETS_TOPIC;
 use kafka_wire::messages::schema_registry::{RegistryCall, RegistryResult};
@@ -18,6 +19,8 @@ use std::time::Duration;
 const FETCH_BYTES: usize = 1 << 20;
 /// `max.message.bytes` of a new topic. It fits the largest schema as an escaped JSON string.
 const BATCH_BYTES_MAX: usize = 8 << 20;
+/// The first level at which all nodes can parse Protobuf editions.
+const EDITIONS_LEVEL: ClusterLevel = ClusterLevel::TIMELINES;
 /// The time limit of each step of a change.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -43,7 +46,11 @@ impl Registry {
             || (call.offset > 0 && epoch >= 0 && (epoch < call.last_epoch || epoch_end < call.offset));
         if offset < until && !result.has_diverged {
             let limits = ReadLimits { max_bytes: FETCH_BYTES, at_least_one: true, until };
-            let read = self.blocking(move |_| Ok(log.read(offset, limits))).await?;
+            let read = self
+                .runtime
+                .spawn_blocking(move || log.read(offset, limits))
+                .await
+                .map_err(Error::unavailable)?;
             result.data = read
                 .inspect_err(|error| partition.note_failure(error))
                 .map_err(Error::unavailable)?
@@ -116,9 +123,13 @@ impl Registry {
             return Err(Error::unavailable("its leader has not read all of it"));
         }
         let is_deletion = request.method == "DELETE";
-        let change = self.blocking(move |catalog| catalog.change(&request)).await?;
+        let change = self.with_catalog(true, STEP_TIMEOUT, move |catalog| catalog.change(&request)).await?;
         if change.records.is_empty() {
             return Ok(change.response);
+        }
+        if change.has_edition {
+            let level = self.cluster.controller.view().level;
+            level.require(EDITIONS_LEVEL, "Protobuf editions").map_err(Error::invalid_schema)?;
         }
         let config = self.cluster.controller.view().broker_config.clone();
         let (group, bytes_max) = (&config.schema_registry.group_id, config.schema_registry.max_bytes);

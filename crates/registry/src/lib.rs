@@ -3,20 +3,23 @@
 //! The logic performs no I/O: `records` parses the topic into `state`, `request` routes a request and `access` authorizes it,
 //! `queries` answers it, and `changes` turns it into new records. `service` connects these to the cluster: `follower` keeps the
 //! state current on every node, `leader` serves the log and executes changes, and `peers` carries requests between them.
-//! `validation` checks produced batches. The `admin` crate provides HTTP and authentication.
+//! `validation` checks produced batches, `memory` bounds parsing, and `audit` logs changes.
+//! The `admin` crate provides HTTP and authentication.
 //!
 //! Invariants:
 //!
 //! - The state contains only committed records.
 //! - Only the partition's leader writes, and only if its state includes the whole log. So an ID is assigned once.
 //! - A node reports that something does not exist only after it has caught up with the current leader.
-//! - Schemas are parsed on blocking threads, and never under the lock of the state.
+//! - Schemas are parsed on blocking threads, within reserved memory, and never under the lock of the state.
 mod access;
+mod audit;
 mod catalog;
 mod changes;
 mod error;
 mod follower;
 mod leader;
+mod memory;
 mod peers;
 mod queries;
 mod records;
@@ -27,7 +30,7 @@ mod state;
 mod tests;
 mod validation;
 
-pub use access::Access;
+pub use access::{Access, Client};
 pub use error::{Code, Error};
 pub use peers::is_for_registry;
 pub use request::{Request, routes};

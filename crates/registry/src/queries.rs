@@ -1,5 +1,6 @@
-//! Authorizes requests, and answers those that change nothing. Lists contain only what the client may read.
-use crate::catalog::Catalog;
+//! Authorizes requests, and answers those that change nothing. Lists contain only the subjects that the client may read directly.
+use crate::access::denied;
+use crate::catalog::{Catalog, version_not_found};
 use crate::error::require;
 use crate::records::{Body, Fields, LEVEL, Setting, Version, to_json};
 use crate::request::{LATEST, Operation, Request};
@@ -7,6 +8,7 @@ use crate::state::State;
 use crate::{Access, Code, Error, Result};
 use schemas::subject::{self, DEFAULT_CONTEXT};
 use schemas::{Format, SchemaId};
+use security::authorizer::AclOperation::Describe;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,15 +45,62 @@ pub(crate) fn cached(state: &State, request: &Request, access: &Access) -> Optio
     (!request.wants_descriptor()).then(|| render(request, version, &version.definition.text))
 }
 
+/// Whether a successful lookup by ID cannot change when this node catches up. It could if another context has the subject.
+pub(crate) fn is_settled(state: &State, request: &Request) -> bool {
+    match request.id {
+        Some(SchemaId::Id(id)) if request.searches_contexts => {
+            state.context_of(&request.subject, id) == Some(DEFAULT_CONTEXT)
+        }
+        _ => true,
+    }
+}
+
 impl Catalog<'_> {
     /// Returns `None` for an authorized request that the leader has to execute.
+    ///
+    /// A subject without a context is also looked for in the other contexts. Consumers of linked or imported topics rely on
+    /// that, because a record does not name the context of its ID.
     pub(crate) fn query(&self, request: &Request, access: &Access) -> Result<Option<String>> {
+        let within = |context: &str| Request {
+            subject: subject::qualify(context, &request.subject),
+            ..request.clone()
+        };
         if let Some(id) = request.id {
-            return self.query_id(request, id, access).map(Some);
+            let moved = match id {
+                SchemaId::Id(id) if request.searches_contexts => {
+                    self.state.read().context_of(&request.subject, id).map(within)
+                }
+                _ => None,
+            };
+            return self.query_id(moved.as_ref().unwrap_or(request), id, access).map(Some);
         }
+        let is_miss =
+            |it: &Result<_>| it.as_ref().is_err_and(|it: &Error| matches!(it.error_code.status(), 403 | 404));
+        let outcome = self.query_context(request, access);
+        let is_lookup =
+            matches!(request.operation, Operation::Version | Operation::VersionText | Operation::Lookup);
+        if !(request.searches_contexts && is_lookup && is_miss(&outcome)) {
+            return outcome;
+        }
+        let others = {
+            let state = self.state.read();
+            let all = state.contexts.keys().filter(|it| *it != DEFAULT_CONTEXT).map(|it| within(it));
+            Vec::from_iter(all.filter(|it| !state.versions(&it.subject).is_empty()))
+        };
+        others.iter().map(|it| self.query_context(it, access)).find(|it| !is_miss(it)).unwrap_or(outcome)
+    }
+
+    fn query_context(&self, request: &Request, access: &Access) -> Result<Option<String>> {
         let Request { subject, operation, .. } = request;
-        if !subject::split(subject).1.is_empty() && matches!(request.method, "GET" | "POST") {
-            access.require_read(&self.state.read(), subject)?;
+        match operation {
+            Operation::Version | Operation::VersionText | Operation::ReferencedBy => {
+                access.require_version(&self.state.read(), subject, request.version.unwrap_or(LATEST))?;
+            }
+            Operation::Lookup | Operation::Register => {}
+            _ if matches!(request.method, "GET" | "POST") && !subject::split(subject).1.is_empty() => {
+                access.require_subject(subject)?
+            }
+            _ => {}
         }
         let with_deleted = request.flag("deleted") || request.flag("deletedOnly");
         let version = |with_deleted| self.version(subject, request.version.unwrap_or(LATEST), with_deleted);
@@ -81,14 +130,15 @@ impl Catalog<'_> {
             Operation::Version | Operation::VersionText => self.show(request, &*version(with_deleted)?)?,
             Operation::ReferencedBy => {
                 let target = version(request.version != Some(LATEST))?;
-                let ids = BTreeSet::from_iter(
-                    self.state.read().referrers_of(&target).filter(|it| !it.is_deleted()).map(|it| it.id),
-                );
-                to_json(&request.page(ids, usize::MAX))
+                let (state, sees_all) = (self.state.read(), access.may_read_directly(subject));
+                let referrers = state
+                    .referrers_of(&target)
+                    .filter(|it| !it.is_deleted() && (sees_all || access.may_read(&state, it)));
+                to_json(&request.page(BTreeSet::from_iter(referrers.map(|it| it.id)), usize::MAX))
             }
+            Operation::WithMetadata => self.show(request, &*self.with_metadata(request, with_deleted)?)?,
             Operation::Lookup => {
-                let versions = self.versions(subject, with_deleted)?;
-                let found = self.find_equal(&self.candidate(request, Some(access))?, &versions)?;
+                let (_, found) = self.look_up(request, self.versions(subject, with_deleted), access)?;
                 self.show(request, &*found.ok_or_else(|| Code::SCHEMA_NOT_FOUND.with("Schema not found"))?)?
             }
             Operation::Check => self.check(request, access)?,
@@ -96,14 +146,53 @@ impl Catalog<'_> {
                 to_json(&self.setting(*setting, subject, request.flag("defaultToGlobal"))?)
             }
             Operation::Register => {
-                let candidate = self.candidate(request, Some(access))?;
-                match self.find_equal(&candidate, &self.versions(subject, false).unwrap_or_default())? {
-                    Some(known) => self.show(request, &known)?,
-                    None => return access.require_change(request, candidate.version.id > 0).map(|()| None),
+                let versions = self.versions(subject, false).unwrap_or_default();
+                match self.look_up(request, Ok(versions), access)? {
+                    (_, Some(known)) => self.show(request, &known)?,
+                    (new, None) => {
+                        access.require_change(request, new.id > 0)?;
+                        return access.require_references(&self.state.read(), &new).map(|()| None);
+                    }
                 }
             }
             _ => return access.require_change(request, false).map(|()| None),
         }))
+    }
+
+    /// The submitted schema, and the one of `versions` that equals it. Without direct access, only referenced versions are found.
+    fn look_up(
+        &self,
+        request: &Request,
+        mut versions: Result<Vec<Arc<Version>>>,
+        access: &Access,
+    ) -> Result<(Version, Option<Arc<Version>>)> {
+        let direct = access.require_subject(&request.subject);
+        if let Err(denial) = &direct {
+            let mut open = versions.unwrap_or_default();
+            open.retain(|it| access.may_read(&self.state.read(), it));
+            versions = if open.is_empty() { Err(denial.clone()) } else { Ok(open) };
+        }
+        let (versions, candidate) = (versions?, self.candidate(request, Some(access))?);
+        let found = self.find_equal(&candidate, &versions)?;
+        if found.is_none() {
+            direct?;
+        }
+        Ok((candidate.into_version(), found))
+    }
+
+    /// The latest version whose metadata has all the properties that the parameters `key` and `value` list.
+    fn with_metadata(&self, request: &Request, with_deleted: bool) -> Result<Arc<Version>> {
+        let [keys, values] = ["key", "value"].map(|it| request.parameters(it).collect::<Option<Vec<_>>>());
+        let pairs = keys.zip(values).filter(|(keys, values)| keys.len() == values.len());
+        let (keys, values) =
+            pairs.ok_or_else(|| Code::BAD_REQUEST.with("Each parameter key requires a parameter value."))?;
+        let has_all = |version: &Arc<Version>| {
+            keys.iter()
+                .zip(&values)
+                .all(|(key, value)| version.metadata().is_some_and(|it| it["properties"][key] == *value))
+        };
+        let found = self.versions(&request.subject, with_deleted)?.into_iter().rfind(has_all);
+        found.ok_or_else(|| Code::SCHEMA_NOT_FOUND.with("Schema not found"))
     }
 
     pub(crate) fn show(&self, request: &Request, version: &Version) -> Result<String> {
@@ -115,9 +204,13 @@ impl Catalog<'_> {
     /// The versions with an ID that the client may read. There is at least one.
     fn identified(&self, context: &str, id: SchemaId, access: &Access) -> Result<Vec<Arc<Version>>> {
         let mut versions = Vec::from_iter(self.state.read().identified(context, id).cloned());
-        versions.first().ok_or_else(|| schema_not_found(id))?;
-        versions.retain(|it| access.may_read(&self.state.read(), &it.subject));
-        require!(!versions.is_empty(), FORBIDDEN, "Schema {id} requires Describe on a topic that uses it.");
+        let first = versions.first().ok_or_else(|| schema_not_found(id))?.clone();
+        versions.retain(|it| access.may_read(&self.state.read(), it));
+        if versions.is_empty() {
+            // Only the log names a topic, because the client may not know it.
+            let message = format!("Schema {id} requires Describe on a topic that uses it.");
+            return Err(Error { message, ..denied(Describe, subject::topic(&first.subject)) });
+        }
         Ok(versions)
     }
 
@@ -161,7 +254,7 @@ impl Catalog<'_> {
         );
         listed.retain_mut(|versions| {
             versions.retain(|it| with_deleted || !it.is_deleted());
-            versions.first().is_some_and(|it| access.may_read(&self.state.read(), &it.subject))
+            versions.first().is_some_and(|it| access.may_read_directly(&it.subject))
         });
         listed
     }
@@ -170,10 +263,12 @@ impl Catalog<'_> {
         let versions = match request.version {
             None => self.versions(&request.subject, false).unwrap_or_default(),
             Some(LATEST) => Vec::from_iter(self.version(&request.subject, LATEST, false)),
-            Some(number) => vec![self.version(&request.subject, number, false)?],
+            Some(number) => {
+                vec![self.version(&request.subject, number, false).map_err(|_| version_not_found(number))?]
+            }
         };
         let candidate = self.candidate(request, Some(access))?;
-        candidate.schema()?.validate().map_err(Error::invalid_schema)?;
+        self.validate(&candidate)?;
         let messages = self.violations(&candidate, &versions)?;
         let mut response = json!({ "is_compatible": messages.is_empty() });
         if request.flag("verbose") {

@@ -29,8 +29,10 @@ pub(crate) struct Version {
     /// The offset of its record, which orders the versions of an ID.
     pub(crate) offset: i64,
     pub(crate) deleted: AtomicBool,
-    /// The hash of the normalized text, or `None` if it cannot be parsed.
-    pub(crate) fingerprint: OnceLock<Option<Guid>>,
+    /// See [`Definition::outline`].
+    pub(crate) outline: u64,
+    /// The hashes of the formatted and of the canonical text, or `None` if it cannot be parsed.
+    pub(crate) fingerprints: [OnceLock<Option<[u8; 32]>>; 2],
     /// The positions at which the rest of the subject is the name of a record in the schema.
     pub(crate) record_name_starts: OnceLock<Vec<usize>>,
 }
@@ -281,6 +283,7 @@ impl SchemaFields {
             deleted: self.deleted.unwrap_or(false).into(),
             ..Version::default()
         };
+        version.outline = version.definition.outline();
         version.guid = self.guid.as_deref().and_then(Guid::parse).unwrap_or_else(|| version.computed_guid());
         version
     }

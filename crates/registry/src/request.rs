@@ -15,6 +15,7 @@ const BODY_VALUES_MAX: usize = 20_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Operation {
     Root,
+    ClusterId,
     Types,
     Contexts,
     Schemas,
@@ -28,6 +29,7 @@ pub(crate) enum Operation {
     Version,
     VersionText,
     ReferencedBy,
+    WithMetadata,
     Lookup,
     Check,
     Get(Setting),
@@ -38,7 +40,7 @@ pub(crate) enum Operation {
     Reset(Setting),
 }
 
-const ROUTES: [(&str, &str, Operation); 33] = {
+const ROUTES: [(&str, &str, Operation); 35] = {
     use {Operation::*, Setting::*};
     [
         ("GET", "/schemas/ids/{id}", Schema),
@@ -48,6 +50,7 @@ const ROUTES: [(&str, &str, Operation); 33] = {
         ("GET", "/schemas/ids/{id}/versions", SchemaVersions),
         ("GET", "/schemas/guids/{guid}/ids", SchemaIds),
         ("GET", "/", Root),
+        ("GET", "/v1/metadata/id", ClusterId),
         ("GET", "/schemas/types", Types),
         ("GET", "/schemas", Schemas),
         ("GET", "/contexts", Contexts),
@@ -56,6 +59,7 @@ const ROUTES: [(&str, &str, Operation); 33] = {
         ("GET", "/subjects/{subject}/versions/{version}", Version),
         ("GET", "/subjects/{subject}/versions/{version}/schema", VersionText),
         ("GET", "/subjects/{subject}/versions/{version}/referencedby", ReferencedBy),
+        ("GET", "/subjects/{subject}/metadata", WithMetadata),
         ("POST", "/subjects/{subject}", Lookup),
         ("POST", "/compatibility/subjects/{subject}/versions", Check),
         ("POST", "/compatibility/subjects/{subject}/versions/{version}", Check),
@@ -97,6 +101,8 @@ pub struct Request {
     /// The version of the path; [`LATEST`] for `latest`.
     pub(crate) version: Option<i32>,
     pub(crate) id: Option<SchemaId>,
+    /// Whether it names a subject but no context, so that a lookup may find the subject in any context.
+    pub(crate) searches_contexts: bool,
 }
 
 pub(crate) const LATEST: i32 = -1;
@@ -111,11 +117,12 @@ fn decode(text: &str) -> Result<String> {
 }
 
 impl Request {
-    /// Routes a request. `target` is its path with the query.
+    /// Routes a request. `target` is its path with the query. HEAD has the routes of GET.
     ///
     /// # Errors
     /// There is no such route, or a part of the path is invalid.
     pub fn new(method: &str, target: &str, body: Bytes) -> Result<Request> {
+        let method = if method == "HEAD" { "GET" } else { method };
         let all = Vec::from_iter(segments(target.split('?').next().unwrap_or_default()));
         let (path_context, path) = match &all[..] {
             ["contexts", name, rest @ ..] => {
@@ -141,6 +148,7 @@ impl Request {
             subject: String::new(),
             version: None,
             id: None,
+            searches_contexts: false,
         };
         let mut name = None;
         for (placeholder, text) in segments(pattern).zip(path) {
@@ -159,6 +167,8 @@ impl Request {
                 _ => {}
             }
         }
+        request.searches_contexts = request.path_context.is_none()
+            && name.as_ref().is_some_and(|it| !it.is_empty() && !it.starts_with(":."));
         request.subject = subject::qualify(
             request.path_context.as_deref().unwrap_or(DEFAULT_CONTEXT),
             &name.unwrap_or_default(),
@@ -190,9 +200,14 @@ impl Request {
     }
 
     pub(crate) fn parameter(&self, name: &str) -> Option<String> {
-        let mut pairs =
-            self.target.split_once('?')?.1.split('&').map(|it| it.split_once('=').unwrap_or((it, "")));
-        subject::percent_decode(&pairs.find(|it| it.0 == name)?.1.replace('+', " "))
+        self.parameters(name).next()?
+    }
+
+    /// Each value of a parameter, or `None` in place of one that is malformed.
+    pub(crate) fn parameters(&self, name: &str) -> impl Iterator<Item = Option<String>> {
+        let query = self.target.split_once('?').map_or("", |it| it.1);
+        let pairs = query.split('&').map(|it| it.split_once('=').unwrap_or((it, "")));
+        pairs.filter(move |it| it.0 == name).map(|it| subject::percent_decode(&it.1.replace('+', " ")))
     }
 
     pub(crate) fn flag(&self, name: &str) -> bool {

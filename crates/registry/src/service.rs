@@ -1,6 +1,7 @@
 //! The registry of one node: decides when a request needs the leader, and on which thread it runs.
 use crate::catalog::Catalog;
 use crate::follower::Follower;
+use crate::memory::{Memory, Reservation, is_large};
 use crate::request::Operation;
 use crate::state::State;
 use crate::{Access, Code, Error, Request, Result, queries};
@@ -9,10 +10,12 @@ use broker::Broker;
 use controller::Controller;
 use kafka_wire::ErrorCode;
 use net::Peers;
+use serde_json::json;
+use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
-use tokio::sync::{Mutex, Semaphore};
+use tokio::sync::{Mutex, Semaphore, oneshot};
 use tokio::time::{Instant, sleep};
 
 /// How long a request waits for a leader. It covers a failover.
@@ -20,7 +23,7 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a query waits for the leader before it uses what this node already has.
 const STALE_READ_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const RETRY_BACKOFF: Duration = Duration::from_millis(100);
-/// The number of blocking threads for queries. Changes use one more.
+/// The number of blocking threads for queries. Changes use one more, and so do large requests.
 const QUERY_THREADS: usize = 2;
 
 type GroupSize = dyn Fn(&str) -> Result<usize, ErrorCode> + Send + Sync;
@@ -50,12 +53,15 @@ pub struct Registry {
     /// Held while a change is forwarded, so that changes wait where their clients can cancel them.
     forwarder: Mutex<()>,
     query_threads: Arc<Semaphore>,
+    memory: Memory,
 }
 
 impl Registry {
     /// Creates a registry whose tasks run on the current runtime.
     pub fn new(cluster: Cluster) -> Arc<Registry> {
+        let bytes = cluster.controller.view().broker_config.schema_registry.parser_max_bytes;
         Arc::new(Registry {
+            memory: Memory::new(bytes.try_into().unwrap_or(usize::MAX)),
             cluster,
             runtime: Handle::current(),
             state: RwLock::new(State::default()),
@@ -75,12 +81,35 @@ impl Registry {
         if is_by_id && let Some(response) = queries::cached(&self.state.read(), &request, access) {
             return Ok(response);
         }
-        let is_immutable = is_by_id || matches!(request.operation, Operation::Root | Operation::Types);
-        let (query, access) = (request.clone(), access.clone());
-        match Box::pin(self.read(is_immutable, move |catalog| catalog.query(&query, &access))).await? {
-            Some(response) => Ok(response),
-            None => Box::pin(self.write(&request)).await,
+        if request.operation == Operation::ClusterId {
+            return Ok(self.cluster_id());
         }
+        let is_immutable = (is_by_id && queries::is_settled(&self.state.read(), &request))
+            || matches!(request.operation, Operation::Root | Operation::Types);
+        let (query, client) = (request.clone(), access.clone());
+        let failure =
+            match Box::pin(self.read(is_immutable, move |catalog| catalog.query(&query, &client))).await {
+                Ok(Some(response)) => return Ok(response),
+                outcome => outcome.err().inspect(|error| access.log_denial(error)),
+            };
+        let mut event = access.audit(&request);
+        let outcome = match failure {
+            Some(error) => Err(error),
+            None => Box::pin(self.write(&request)).await,
+        };
+        event.iter_mut().for_each(|it| it.end(&request, &outcome));
+        outcome
+    }
+
+    /// Reserves memory for a schema that another part of the node parses, until the result is dropped. It does not wait.
+    pub fn reserve_memory(&self, bytes: usize) -> Option<Box<dyn Any + Send + Sync>> {
+        Some(Box::new(self.memory.take(bytes)?))
+    }
+
+    fn cluster_id(&self) -> String {
+        let view = self.cluster.controller.view();
+        let clusters = json!({ "kafka-cluster": &*view.cluster_id, "schema-registry-cluster": view.broker_config.schema_registry.group_id });
+        json!({ "scope": { "path": [], "clusters": clusters }, "id": &*view.cluster_id }).to_string()
     }
 
     /// Runs a query on the current state. A successful result may come from an older state if it `is_immutable` or the leader
@@ -92,38 +121,51 @@ impl Registry {
     ) -> Result<T> {
         if is_immutable || self.catch_up(STALE_READ_TIMEOUT).await.is_err() {
             if (is_immutable || self.follower.has_loaded())
-                && let Ok(result) = self.query(query.clone()).await
+                && let Ok(result) = self.with_catalog(false, LEADER_TIMEOUT, query.clone()).await
             {
                 return Ok(result);
             }
             self.catch_up(LEADER_TIMEOUT).await?;
         }
-        self.query(query).await
+        self.with_catalog(false, LEADER_TIMEOUT, query).await
     }
 
-    async fn query<T: Send + 'static>(
+    /// Runs `work` on a blocking thread, and again whenever it lacked memory. `timeout` limits the waiting for both.
+    pub(crate) async fn with_catalog<T: Send + 'static>(
         self: &Arc<Self>,
-        query: impl FnOnce(&Catalog) -> Result<T> + Send + 'static,
+        is_change: bool,
+        timeout: Duration,
+        work: impl Fn(&Catalog) -> Result<T> + Clone + Send + 'static,
     ) -> Result<T> {
-        let permit = tokio::time::timeout(LEADER_TIMEOUT, self.query_threads.clone().acquire_owned())
-            .await
-            .map_err(|_| overloaded())?;
-        self.blocking(move |catalog| {
-            let _permit = permit;
-            query(catalog)
-        })
-        .await
-    }
-
-    pub(crate) async fn blocking<T: Send + 'static>(
-        self: &Arc<Self>,
-        work: impl FnOnce(&Catalog) -> Result<T> + Send + 'static,
-    ) -> Result<T> {
-        let this = self.clone();
-        let task = self
-            .runtime
-            .spawn_blocking(move || work(&Catalog::new(&this.state, &*this.cluster.broker.world().clock)));
-        task.await.map_err(Error::unavailable)?
+        let (deadline, mut permit) = (Instant::now() + timeout, None);
+        loop {
+            let is_large = permit.as_ref().is_some_and(is_large);
+            let turn = tokio::time::timeout_at(deadline, self.query_threads.clone().acquire_owned());
+            let turn = if is_change || is_large { None } else { Some(turn.await.map_err(|_| overloaded())?) };
+            let (this, work, (sender, result)) = (self.clone(), work.clone(), oneshot::channel());
+            let attempt = move || {
+                let (_turn, world) = (turn, this.cluster.broker.world());
+                let catalog =
+                    Catalog::new(&this.state, &*world.clock, Reservation::new(&this.memory, permit));
+                let outcome = work(&catalog);
+                if is_large {
+                    world.workers.give_memory_back();
+                }
+                let shortage = catalog.reservation.shortage();
+                drop(catalog);
+                let _is_cancelled = sender.send(shortage.map_or(Ok(outcome), Err));
+            };
+            if is_large {
+                self.memory.run_large(Box::new(attempt))?;
+            } else {
+                self.runtime.spawn_blocking(attempt);
+            }
+            let bytes = match result.await.map_err(Error::unavailable)? {
+                Ok(outcome) => return outcome,
+                Err(bytes) => bytes,
+            };
+            permit = Some(self.memory.wait(bytes, is_change, deadline).await?);
+        }
     }
 
     async fn write(self: &Arc<Self>, request: &Request) -> Result<String> {
@@ -155,6 +197,6 @@ impl Registry {
     }
 }
 
-fn overloaded() -> Error {
+pub(crate) fn overloaded() -> Error {
     Code::UNAVAILABLE.with("The schema registry is overloaded; retry later.")
 }

@@ -1,14 +1,14 @@
 //! The registry's state: the result of applying the records of `_schemas` in order. Compaction does not change that result.
 use crate::records::{Content, Fields, Key, RETIRED_PREFIX, Record, Setting, Version, to_json};
 use kafka_wire::Uuid;
-use schemas::{Guid, SchemaId, subject};
+use schemas::{Definition, Guid, SchemaId, subject};
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The memory that a version or a setting needs in addition to its text.
-const ENTRY_BYTES: usize = 600;
+const ENTRY_BYTES: usize = 700;
 
 /// How much of the log a state includes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,6 +30,7 @@ pub(crate) struct State {
     pub(crate) subjects: BTreeMap<String, Vec<Arc<Version>>>,
     by_id: Index<i32>,
     by_guid: Index<Guid>,
+    by_outline: Index<u64>,
     by_referenced_subject: Index<String>,
     /// The highest ID that each context has ever used.
     pub(crate) contexts: BTreeMap<String, i32>,
@@ -40,7 +41,7 @@ pub(crate) struct State {
     pub(crate) bytes: usize,
 }
 
-fn under<K: Ord + Clone>(index: &Index<K>, key: K) -> impl Iterator<Item = &Arc<Version>> {
+fn under<K: Ord + Clone>(index: &Index<K>, key: K) -> impl DoubleEndedIterator<Item = &Arc<Version>> {
     index.range((key.clone(), i64::MIN)..=(key, i64::MAX)).map(|(_, version)| version)
 }
 
@@ -72,6 +73,10 @@ impl State {
         versions.binary_search_by_key(&number, |it| it.number).ok().map(|index| &versions[index])
     }
 
+    pub(crate) fn definition(&self, subject: &str, number: i32) -> Option<&Definition> {
+        self.version(subject, number).map(|it| &it.definition)
+    }
+
     /// The versions of a subject, of a context, or of the whole registry if `scope` is empty.
     pub(crate) fn within<'a>(&'a self, scope: &'a str) -> impl Iterator<Item = &'a Arc<Version>> {
         let is_prefix = subject::split(scope).1.is_empty();
@@ -99,15 +104,29 @@ impl State {
         }
     }
 
-    /// The versions that reference any version of a subject.
-    pub(crate) fn referrers(&self, subject: &str) -> impl Iterator<Item = &Arc<Version>> + use<'_> {
-        under(&self.by_referenced_subject, subject.to_owned())
+    /// The context in which a subject of this unqualified name has an ID. The default context comes first.
+    pub(crate) fn context_of(&self, name: &str, id: i32) -> Option<&str> {
+        under(&self.by_id, id)
+            .map(|it| subject::split(&it.subject))
+            .filter(|it| it.1 == name)
+            .map(|it| it.0)
+            .min()
+    }
+
+    /// The versions that may be another spelling of a schema, newest first.
+    pub(crate) fn with_outline(&self, outline: u64) -> impl Iterator<Item = &Arc<Version>> {
+        under(&self.by_outline, outline).rev()
     }
 
     pub(crate) fn referrers_of<'a>(&'a self, target: &'a Version) -> impl Iterator<Item = &'a Arc<Version>> {
-        self.referrers(&target.subject).filter(|it| {
+        under(&self.by_referenced_subject, target.subject.clone()).filter(|it| {
             it.targets().any(|(subject, number)| number == target.number && subject == target.subject)
         })
+    }
+
+    /// The GUID of the schema that had an ID before it was deleted permanently.
+    pub(crate) fn retired_guid(&self, context: &str, id: i32) -> Option<&Value> {
+        self.own_setting(Setting::Config, &retired_subject(context, id))?.get("guid")
     }
 
     pub(crate) fn own_setting(&self, setting: Setting, scope: &str) -> Option<&Fields> {
@@ -192,6 +211,7 @@ impl State {
         self.bytes += size_of_version(&version);
         self.by_id.insert((*id, *offset), version.clone());
         self.by_guid.insert((*guid, *offset), version.clone());
+        self.by_outline.insert((version.outline, *offset), version.clone());
         self.by_referenced_subject
             .extend(version.targets().map(|(target, _)| ((target, *offset), version.clone())));
         let versions = self.subjects.entry(subject.clone()).or_default();
@@ -208,6 +228,7 @@ impl State {
         self.bytes -= size_of_version(&version);
         self.by_id.remove(&(version.id, version.offset));
         self.by_guid.remove(&(version.guid, version.offset));
+        self.by_outline.remove(&(version.outline, version.offset));
         version
             .targets()
             .for_each(|(target, _)| _ = self.by_referenced_subject.remove(&(target, version.offset)));

@@ -1,10 +1,34 @@
 //! The REST API against an in-memory log. Every script runs twice: as is, and with compaction and a reload after each change.
 use crate::catalog::Catalog;
+use crate::memory::{Memory, Reservation};
 use crate::records::{Record, to_json};
 use crate::state::State;
-use crate::{Access, Code, Request, Result};
+use crate::{Access, Client, Code, Request, Result};
 use base::RwLock;
 use security::authorizer::AclOperation;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+const MIB: usize = 1 << 20;
+
+/// A limited client may only describe and write topic `t`.
+struct User {
+    is_limited: bool,
+}
+
+impl Client for User {
+    fn is_allowed(&self, operation: AclOperation, topic: Option<&str>) -> bool {
+        !self.is_limited
+            || (topic == Some("t") && matches!(operation, AclOperation::Describe | AclOperation::Write))
+    }
+
+    fn log_denial(&self, _: AclOperation, _: Option<&str>) {}
+
+    fn audited_as(&self) -> Option<(String, IpAddr)> {
+        Some(("User:ann".to_owned(), [10, 0, 0, 7].into()))
+    }
+}
 
 struct Fixture {
     log: Vec<(String, Option<String>)>,
@@ -12,7 +36,7 @@ struct Fixture {
 }
 
 impl Fixture {
-    fn call(&mut self, access: &Access, method: &str, target: &str, body: &str) -> Result<String> {
+    fn state(&self) -> RwLock<State> {
         let mut state = State::default();
         for (offset, (key, value)) in self.log.iter().enumerate() {
             let is_obsolete = value.is_none() || self.log[offset + 1..].iter().any(|later| later.0 == *key);
@@ -23,9 +47,13 @@ impl Fixture {
                 .filter(|_| !(self.compacts && is_obsolete))
                 .for_each(|it| state.apply(it));
         }
-        let (state, world) = (RwLock::new(state), base::World::system());
-        let (catalog, request) =
-            (Catalog::new(&state, &*world.clock), Request::new(method, target, expand(body).into())?);
+        RwLock::new(state)
+    }
+
+    fn call(&mut self, access: &Access, method: &str, target: &str, body: &str) -> Result<String> {
+        let (state, world, memory) = (self.state(), base::World::system(), Memory::new(128 * MIB));
+        let catalog = Catalog::new(&state, &*world.clock, Reservation::new(&memory, None));
+        let request = Request::new(method, target, expand(body).into())?;
         if let Some(response) = catalog.query(&request, access)? {
             return Ok(response);
         }
@@ -45,6 +73,7 @@ fn expand(text: &str) -> String {
         ("$OPTIONAL", record("{`name`:`a`,`type`:`int`,`default`:0}")),
         ("$REQUIRED", record("{`name`:`a`,`type`:`int`}")),
     ];
+    let text = text.replace("$PROTO ", "'schemaType':'PROTOBUF','schema':");
     let text =
         text.replace("$REFERRER", "'schema':'[`R`]','references':[{'name':'R','subject':'r','version':-1}]");
     let text =
@@ -72,15 +101,13 @@ fn run(script: &str) -> Fixture {
                 fixture.log.push((expand(target), Some(expand(body))));
                 continue;
             }
-            let is_limited = method.starts_with('*');
-            let access = Access::new(move |operation, topic| {
-                !is_limited
-                    || (topic == Some("t")
-                        && matches!(operation, AclOperation::Describe | AclOperation::Write))
-            });
+            let access = Access::new(User { is_limited: method.starts_with('*') });
             let outcome = fixture.call(&access, method.trim_start_matches('*'), target, body);
             match codes.iter().find(|it| it.0 == expected) {
-                Some((_, code)) => assert_eq!(outcome.map_err(|it| it.error_code), Err(*code), "{line}"),
+                Some((_, code)) => {
+                    let found = outcome.map_err(|it| (it.error_code, it.denial.is_some()));
+                    assert_eq!(found, Err((*code, *code == Code::FORBIDDEN)), "{line}");
+                }
                 None => assert!(
                     outcome.as_ref().is_ok_and(|it| it.contains(&expand(expected))),
                     "{line}: {}",
@@ -254,4 +281,206 @@ fn records_of_other_registries_are_read_and_kept_readable() {
         let record = format!("{key} {}", value.as_deref().unwrap_or_default());
         assert!(record.starts_with(&expand(expected)), "{record}");
     }
+}
+
+#[test]
+fn a_reference_opens_only_its_version() {
+    run("POST /subjects/base/versions {$INT} => 'id':1
+        POST /subjects/r/versions {$EMPTY} => 'id':2
+        POST /subjects/t-value/versions {$REFERRER} => 'id':3
+        POST /subjects/r/versions {$OPTIONAL,'references':[{'name':'b','subject':'base','version':1}]} => 'id':4
+        POST /subjects/other/versions {'schema':'[`R`,`int`]','references':[{'name':'R','subject':'r','version':1}]} => 'id':5
+        *GET /subjects/r/versions/1 => $EMPTY
+        *GET /subjects/r/versions/1/schema => 'fields':[]
+        *GET /subjects/r/versions/1/referencedby => [3]
+        *GET /schemas/ids/2 => $EMPTY
+        *POST /subjects/r {$EMPTY} => 'version':1
+        *GET /subjects/r/versions/2 => FORBIDDEN
+        *GET /subjects/r/versions/3 => FORBIDDEN
+        *GET /subjects/r/versions/latest => FORBIDDEN
+        *GET /subjects/r/versions/2/schema => FORBIDDEN
+        *GET /subjects/r/versions/2/referencedby => FORBIDDEN
+        *GET /subjects/r/versions => FORBIDDEN
+        *GET /subjects/r/metadata => FORBIDDEN
+        *GET /subjects/base/versions/1 => FORBIDDEN
+        *GET /config/r?defaultToGlobal=true => FORBIDDEN
+        *GET /mode/r?defaultToGlobal=true => FORBIDDEN
+        *GET /schemas/ids/4 => FORBIDDEN
+        *GET /schemas/ids/4/versions => FORBIDDEN
+        *GET /schemas/ids/1 => FORBIDDEN
+        *GET /subjects => ['t-value']
+        *GET /schemas?subjectPrefix=r => []
+        *POST /subjects/r {$REQUIRED} => FORBIDDEN
+        *POST /compatibility/subjects/r/versions {$EMPTY} => FORBIDDEN
+        *POST /compatibility/subjects/t-key/versions {$INT,'references':[{'name':'R','subject':'r','version':2}]} => FORBIDDEN
+        *POST /subjects/t-key/versions {$REFERRER} => FORBIDDEN
+        *POST /subjects/t-key/versions {$INT,'references':[{'name':'R','subject':'r','version':1}]} => FORBIDDEN
+        *POST /subjects/t-value/versions {'schema':'[`R`,`long`]','references':[{'name':'R','subject':'r','version':1}]} => 'version':2");
+}
+
+#[test]
+fn a_subject_is_found_in_any_context() {
+    run("POST /subjects/a/versions {$INT} => 'id':1
+        POST /subjects/:.c:t-value/versions {$LONG} => 'id':1
+        POST /subjects/:.c:a/versions {$LONG} => 'id':1
+        POST /subjects/:.c:t-value/versions {'schema':'`double`'} => 'id':2
+        GET /schemas/ids/1?subject=t-value => $LONG
+        *GET /schemas/ids/2/schema?subject=t-value => 'double'
+        GET /schemas/ids/1/subjects?subject=t-value => [':.c:a',':.c:t-value']
+        GET /schemas/ids/1?subject=a => $INT
+        GET /schemas/ids/1?subject=unknown => $INT
+        GET /schemas/ids/1?subject=:.:t-value => $INT
+        GET /schemas/ids/2 => SCHEMA_NOT_FOUND
+        GET /contexts/.d/schemas/ids/1?subject=t-value => SCHEMA_NOT_FOUND
+        GET /subjects/t-value/versions/latest => 'subject':':.c:t-value','version':2
+        GET /subjects/a/versions/1 => $INT
+        POST /subjects/t-value {$LONG} => 'subject':':.c:t-value','version':1
+        GET /subjects/t-value/versions/3 => SUBJECT_NOT_FOUND
+        *GET /subjects/a/versions/1 => FORBIDDEN
+        DELETE /subjects/t-value => SUBJECT_NOT_FOUND");
+    let state = run("POST /subjects/a/versions {$INT} => 'id':1").state();
+    for (query, expected) in [("", true), ("?subject=a", true), ("?subject=t-value", false)] {
+        let request =
+            Request::new("GET", &format!("/schemas/ids/1{query}"), Default::default()).expect("a route");
+        assert_eq!(crate::queries::is_settled(&state.read(), &request), expected, "{query}");
+    }
+}
+
+#[test]
+fn an_import_is_formatted_and_every_spelling_keeps_its_id() {
+    run("PUT /mode {'mode':'IMPORT'} => IMPORT
+        POST /subjects/a/versions {'schema':'{ `name`: `R`, `type`: `record`, `fields`: [] }','id':5} => $EMPTY
+        POST /subjects/b/versions {$EMPTY,'id':5} => 'id':5
+        POST /subjects/c/versions {$OPTIONAL,'id':5} => NOT_PERMITTED
+        POST /subjects/p/versions {$PROTO 'message M { optional M m = 1; } // c','id':6} => message M {\\n  optional M m = 1;\\n}\\n'
+        POST /subjects/q/versions {$PROTO 'message M { optional .M m = 1; }','id':6} => optional M m
+        POST /subjects/k/versions {$PROTO 'syntax = `proto3`;\\n\\nmessage K {\\n  reserved 1;\\n  reserved 2;\\n}\\n','id':7} => reserved 2;
+        POST /subjects/g/versions {'schema':' `int`','id':8,'guid':'25bdae94-e02a-a7b2-9c71-50e4f2df58db'} => 'schema':' `int`'
+        RECORD {'keytype':'SCHEMA','subject':'old','version':1,'magic':1} {'id':9,'schemaType':'JSON','schema':'{ `title`: `T` }'}
+        POST /subjects/d/versions {'schemaType':'JSON','schema':'{`title`:`T`}','id':9} => 'id':9
+        DELETE /mode => IMPORT
+        POST /subjects/e/versions {$EMPTY} => 'id':5
+        POST /subjects/f/versions {'schemaType':'JSON','schema':'{`title`:`T`}'} => 'id':9
+        POST /subjects/h/versions {$INT} => 'id':8
+        POST /subjects/i/versions {'schemaType':'JSON','schema':'{`T`:`title`}'} => 'id':10
+        POST /subjects/j/versions?normalize=true {$PROTO 'message M { optional M m = 1; }'} => 'id':11");
+}
+
+#[test]
+fn options_are_compared_by_their_values() {
+    run("POST /subjects/a/versions?normalize=true {$PROTO 'import `confluent/meta.proto`; option (confluent.file_meta).doc = `d`;'} => file_meta).doc =
+        POST /subjects/a {$PROTO 'import `confluent/meta.proto`; option (.confluent.file_meta) = { doc: `d` };'} => 'id':1
+        POST /subjects/b/versions?normalize=true {$PROTO 'import `confluent/meta.proto`; option (confluent.file_meta) = { doc: `d` };'} => 'id':1
+        POST /subjects/a {$PROTO 'import `confluent/meta.proto`; option (confluent.file_meta).doc = `e`;'} => SCHEMA_NOT_FOUND");
+}
+
+#[test]
+fn a_name_cannot_hide_another_schema() {
+    let [c1, c2] = [1, 2].map(|it| format!("{{'name':'c','subject':'c','version':{it}}}"));
+    let [a, b] = ["a", "b"].map(|it| format!("{{'name':'{it}','subject':'{it}','version':1}}"));
+    run(&format!(
+        "POST /subjects/c/versions {{$PROTO 'message C {{}}'}} => 'version':1
+        POST /subjects/c/versions {{$PROTO 'message C {{}} message New {{}}'}} => 'version':2
+        POST /subjects/a/versions {{$PROTO 'import public `c`;','references':[{c1}]}} => 'version':1
+        POST /subjects/b/versions {{$PROTO 'import public `c`; message B {{}}','references':[{c2}]}} => 'version':1
+        POST /subjects/direct/versions {{$PROTO 'import `a`; import `c`; message M {{ optional New n = 1; }}','references':[{a},{c2}]}} => 'version':1
+        POST /subjects/diamond/versions {{$PROTO 'import `a`; import `b`; message M {{ optional New n = 1; }}','references':[{a},{b}]}} => 'version':1
+        POST /subjects/older/versions {{$PROTO 'import `b`; import `c`;','references':[{b},{c1}]}} => INVALID_SCHEMA"
+    ));
+    run(&format!(
+        "POST /subjects/c/versions {{$EMPTY}} => 'version':1
+        POST /subjects/c/versions {{$OPTIONAL}} => 'version':2
+        POST /subjects/a/versions {{'schema':'[`R`]','references':[{c1}]}} => 'version':1
+        POST /subjects/same/versions {{'schema':'[`R`]','references':[{a},{c1}]}} => 'version':1
+        POST /subjects/mixed/versions {{'schema':'[`R`]','references':[{a},{c2}]}} => INVALID_SCHEMA"
+    ));
+}
+
+#[test]
+fn versions_are_found_by_their_metadata() {
+    run(
+        "POST /subjects/a/versions {$INT,'metadata':{'properties':{'major':'1','team':'a b'}}} => 'version':1
+        POST /subjects/a/versions {$LONG} => 'version':2
+        POST /subjects/a/versions {'schema':'`double`','metadata':{'properties':{'major':'2'}}} => 'version':3
+        GET /subjects/a/metadata?key=major&value=1 => 'version':2
+        GET /subjects/a/metadata?key=major&key=team&value=2&value=a+b => SCHEMA_NOT_FOUND
+        DELETE /subjects/a/versions/2 => 2
+        GET /subjects/a/metadata?key=major&value=1&key=team&value=a%20b => 'version':1
+        GET /subjects/a/metadata?key=major&value=1&deleted=true => 'version':2
+        GET /subjects/a/metadata?key=major => BAD_REQUEST
+        GET /subjects/b/metadata?key=major&value=1 => SUBJECT_NOT_FOUND
+        POST /compatibility/subjects/absent/versions/1 {$INT} => VERSION_NOT_FOUND
+        HEAD /subjects => ['a']",
+    );
+}
+
+#[test]
+fn changes_are_described_for_the_audit_log() {
+    for (method, target, outcome, expected) in [
+        (
+            "POST",
+            "/subjects/a/versions",
+            Some(Ok("{'version':2,'id':7}")),
+            "register subject=a version=2 id=7 result=success",
+        ),
+        ("PUT", "/mode", Some(Ok("{'mode':'IMPORT'}")), "setMode mode=IMPORT result=success"),
+        (
+            "DELETE",
+            "/subjects/a/versions/latest",
+            Some(Ok("3")),
+            "deleteVersion subject=a version=3 result=success",
+        ),
+        (
+            "DELETE",
+            "/subjects/a%09%0Ab?permanent=true",
+            None,
+            "deleteSubject subject=ab permanent=true result=invoked",
+        ),
+        ("DELETE", "/config", Some(Err(Code::FORBIDDEN)), "deleteConfig error_code=40301 result=failure"),
+        ("PUT", "/config", Some(Err(Code::OUTCOME_UNKNOWN)), "setConfig error_code=50002 result=invoked"),
+    ] {
+        let request = Request::new(method, target, Default::default()).expect("a route");
+        let mut event = Access::new(User { is_limited: false }).audit(&request).expect("a change");
+        outcome.into_iter().for_each(|it| event.end(&request, &it.map(expand).map_err(|it| it.with(""))));
+        assert_eq!(
+            event.line(),
+            format!("user=User:ann ip=10.0.0.7 operation={expected}").replace(' ', "\t")
+        );
+    }
+}
+
+#[test]
+fn a_transitive_check_parses_each_version_once() {
+    let state = run("PUT /config {'compatibility':'FULL_TRANSITIVE'} => FULL
+        POST /subjects/a/versions {$EMPTY} => 'version':1
+        POST /subjects/a/versions {$OPTIONAL} => 'version':2")
+    .state();
+    let (world, memory, versions) =
+        (base::World::system(), Memory::new(32 * MIB), state.read().versions("a").to_vec());
+    let [first, second] = [(); 2].map(|()| {
+        let request = Request::new("POST", "/compatibility/subjects/a/versions", expand("{$EMPTY}").into())
+            .expect("a route");
+        let catalog = Catalog::new(&state, &*world.clock, Reservation::new(&memory, None));
+        assert!(catalog.query(&request, &Access::new(User { is_limited: false })).is_ok());
+        Vec::from_iter(versions.iter().map(|it| Arc::as_ptr(&memory.cached(it).expect("cached"))))
+    });
+    assert_eq!(first, second);
+    assert!(memory.take(32 * MIB).is_some(), "the cache gives up its memory");
+    assert!(memory.cached(&versions[0]).is_none());
+}
+
+#[tokio::test]
+async fn requests_wait_for_memory_or_are_refused_early() {
+    let (memory, deadline) = (Memory::new(100 * MIB), tokio::time::Instant::now() + Duration::from_secs(600));
+    let [running, late] = [memory.take(30 * MIB), None].map(|it| Reservation::new(&memory, it));
+    let share = running.reserve(80 * MIB, 50 * MIB).expect("within the limit");
+    assert_eq!(running.reserve(80 * MIB, 0).map(drop).map_err(|it| it.error_code), Err(Code::TOO_LARGE));
+    assert!(late.reserve(21 * MIB, 0).is_err());
+    assert_eq!(late.shortage(), Some(21 * MIB));
+    assert!(late.reserve(80 * MIB, 0).is_err());
+    assert_eq!((running.shortage(), late.shortage()), (None, Some(80 * MIB)));
+    let wait = async |bytes, is_change| memory.wait(bytes, is_change, deadline).await.is_ok();
+    let finish = async move { drop((share, running)) };
+    let outcomes = tokio::join!(biased; wait(80 * MIB, false), wait(80 * MIB, false), wait(80 * MIB, false), wait(80 * MIB, true), wait(MIB, false), finish);
+    assert_eq!(outcomes, (true, true, false, true, true, ()));
 }

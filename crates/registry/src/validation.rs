@@ -1,4 +1,5 @@
 //! Schema ID validation of produced batches. It checks that each ID is registered under the topic's subject, not the payload.
+use crate::catalog::unless_invalid;
 use crate::records::Version;
 use crate::state::State;
 use crate::{Code, Registry};
@@ -110,9 +111,11 @@ impl Registry {
         let outcome = self.read(true, move |catalog| {
             for id in usages.iter().filter(|it| it.1 != SubjectNameStrategy::Topic).filter_map(|it| it.2) {
                 let versions = Vec::from_iter(catalog.state.read().identified(DEFAULT_CONTEXT, id).cloned());
-                let names = std::cell::LazyCell::new(|| {
-                    catalog.parse(&versions[0]).map(|it| it.record_names()).unwrap_or_default()
-                });
+                let Some(first) = versions.iter().find(|it| it.record_name_starts.get().is_none()) else {
+                    continue;
+                };
+                let names =
+                    unless_invalid(catalog.parse(first))?.map(|it| it.record_names()).unwrap_or_default();
                 for version in &versions {
                     let starts = || {
                         names

@@ -67,6 +67,7 @@ settings! {
         url: Option<String> = "schema.registry.url",
         group_id: String = "schema.registry.group.id",
         max_bytes: i64 = "schema.registry.max.bytes",
+        parser_max_bytes: i64 = "schema.registry.parser.max.bytes",
     }
 }
 

@@ -385,7 +385,7 @@ impl Loading {
         let (broker, cluster) = self.cluster(disk, &zoo, broker, pairs, id, zookeeper.client_port);
         self.tls(&zoo.tls, &mut zookeeper);
         self.https(&admin);
-        admin.extend(self.schema_registry(&broker, frontends.kafka != PortSetting::Closed));
+        admin.extend(self.schema_registry(&broker, frontends.kafka != PortSetting::Closed, zookeeper.audits));
         self.logins(&zoo, &broker, &mut zookeeper);
         let jaas = self.kafka_logins(&zoo, &broker);
         let chroot = self.chroot(&zoo, &broker, zookeeper.client_port);

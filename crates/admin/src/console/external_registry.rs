@@ -51,7 +51,7 @@ impl Filter {
         let denied = || forbidden("You are not authorized to read this subject.");
         let readable = |name: &str| {
             percent_decode(name)
-                .filter(|it| self.access.may_read_directly(it))
+                .filter(|it| self.authorize(it, None))
                 .map(|it| escape(&it))
                 .ok_or_else(denied)
         };
@@ -69,7 +69,7 @@ impl Filter {
             }
             ["subjects", name, "versions", version] => {
                 let name = percent_decode(name).ok_or_else(denied)?;
-                if !self.may_read(&name, version.parse().ok()) {
+                if !self.authorize(&name, version.parse().ok()) {
                     return Err(denied());
                 }
                 self.version(&name, version, query).await
@@ -86,6 +86,15 @@ impl Filter {
         }
     }
 
+    /// Like [`Filter::may_read`], but logs a denial.
+    fn authorize(&self, subject: &str, version: Option<i32>) -> bool {
+        let is_allowed = self.may_read(subject, version);
+        if !is_allowed {
+            self.access.log_read_denial(subject);
+        }
+        is_allowed
+    }
+
     fn may_read(&self, subject: &str, version: Option<i32>) -> bool {
         self.access.may_read_directly(subject)
             || version.is_some_and(|version| self.referenced.lock().contains(&(subject.to_owned(), version)))
@@ -98,7 +107,10 @@ impl Filter {
             self.registry.request("GET", path.trim_end_matches('&'), None).await?;
         match versions.iter().find(|it| self.may_read(&it.subject, Some(it.version))) {
             Some(it) => self.version(&it.subject, &it.version.to_string(), "deleted=true").await.map(Some),
-            None => Ok(None),
+            None => {
+                versions.iter().take(1).for_each(|it| self.access.log_read_denial(&it.subject));
+                Ok(None)
+            }
         }
     }
 

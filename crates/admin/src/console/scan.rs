@@ -161,7 +161,7 @@ impl Scan {
         range: Range<i64>,
     ) -> Result<Piece, Problem> {
         let batches = fetch(brokers, place, range.start, FETCH_BYTES).await?;
-        self.load_schemas(batches.clone()).await;
+        self.load_schemas(place.topic, batches.clone()).await;
         let (scan, partition) = (self.clone(), place.partition);
         // Unpacking and searching can take long, which the doors' threads must not.
         let sifted = tokio::task::spawn_blocking(move || scan.sift(batches, partition, &range)).await;
@@ -171,7 +171,7 @@ impl Scan {
         })
     }
 
-    async fn load_schemas(&mut self, batches: Bytes) {
+    async fn load_schemas(&mut self, topic: &str, batches: Bytes) {
         let Some(registry) = &self.registry else { return };
         let (mut decoder, batches) =
             (self.decoder.clone(), Vec::from_iter(Batch::iter(batches).map_while(Result::ok)));
@@ -180,7 +180,7 @@ impl Scan {
         {
             self.decoder = decoder;
             // The records are then shown as bytes, with the decoder's problem.
-            let _is_unavailable = self.decoder.load(registry, missing).await;
+            let _is_unavailable = self.decoder.load(registry, topic, missing).await;
         }
     }
 

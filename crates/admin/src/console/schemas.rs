@@ -43,7 +43,7 @@ pub(super) fn registry_of(asker: &Asker<'_>) -> Result<Option<Registry>, Problem
     asker.brokers()?;
     let (node, client) = (asker.shown.kafka.lock().clone(), asker.internal_clients.kafka.clone());
     let Some((node, access)) = node.zip(client.map(crate::registry::access)) else { return Ok(None) };
-    let config = node.controller.view().broker_config.clone();
+    let (config, memory) = (node.controller.view().broker_config.clone(), node.registry.clone());
     let (mut registry, timeout) = match config.schema_registry.url.as_deref().filter(|it| !it.is_empty()) {
         Some(urls) => {
             let mut external = external(urls, &config).map_err(|it| Problem::unavailable(it.to_string()))?;
@@ -55,6 +55,7 @@ pub(super) fn registry_of(asker: &Asker<'_>) -> Result<Option<Registry>, Problem
         None => (built_in(node.registry, access), TIMEOUT),
     };
     registry.timeout = timeout;
+    registry.limit_memory(move |bytes| memory.reserve_memory(bytes));
     Ok(Some(registry))
 }
 

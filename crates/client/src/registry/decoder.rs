@@ -13,10 +13,11 @@ const LOOKUPS_MAX: usize = 1_000;
 /// The size of the texts of the cached schemas.
 const CACHE_BYTES_MAX: usize = 16 << 20;
 
-/// A cache of the schemas that records use. Clones share the parsed schemas.
+/// A cache of the schemas that the records of one topic use. Clones share the parsed schemas.
 #[derive(Clone, Debug, Default)]
 pub struct Decoder {
-    schemas: HashMap<SchemaId, Option<Arc<Schema>>>,
+    /// Keys and values are apart, because their subjects can be in different contexts.
+    schemas: HashMap<(Part, SchemaId), Option<Arc<Schema>>>,
     bytes: usize,
     misses: [usize; 2],
     problem: Arc<OnceLock<String>>,
@@ -66,7 +67,7 @@ impl Decoder {
                     ids.extend(
                         unframe(&record, *part)
                             .map(|it| it.0)
-                            .filter(|id| !self.schemas.contains_key(id) && !ids.contains(id)),
+                            .filter(|id| !self.schemas.contains_key(&(*part, *id)) && !ids.contains(id)),
                     );
                 }
             }
@@ -74,13 +75,14 @@ impl Decoder {
         missing.into_iter().flat_map(|(part, ids)| ids.into_iter().map(move |id| (part, id))).collect()
     }
 
-    /// Fetches schemas. One that is missing, forbidden or invalid is reported by [`Decoder::problem`].
+    /// Fetches the schemas of records of `topic`. One that is missing, forbidden or invalid is reported by [`Decoder::problem`].
     ///
     /// # Errors
     /// The registry is unavailable. No more schemas are fetched after that.
     pub async fn load(
         &mut self,
         registry: &Registry,
+        topic: &str,
         ids: Vec<(Part, SchemaId)>,
     ) -> Result<(), RegistryError> {
         if !ids.is_empty() && !registry.exists().await? {
@@ -94,7 +96,7 @@ impl Decoder {
                 self.problem.get_or_init(|| "the records use too many schemas".to_owned());
                 break;
             }
-            let schema = registry.schema(id).await;
+            let schema = registry.schema_of(&part.subject(topic), id).await;
             if let Err(error) = &schema {
                 self.problem.get_or_init(|| error.to_string());
                 self.misses[part as usize] += 1;
@@ -104,7 +106,7 @@ impl Decoder {
                 }
             }
             self.bytes += schema.as_ref().map_or(0, Schema::source_bytes);
-            self.schemas.insert(id, schema.ok().map(Arc::new));
+            self.schemas.insert((part, id), schema.ok().map(Arc::new));
         }
         Ok(())
     }
@@ -114,8 +116,12 @@ impl Decoder {
         let mut cost = 0;
         let [key, value] = [Part::Key, Part::Value].map(|part| {
             let ((id, payload), mut json) = (unframe(record, part)?, Vec::new());
-            let decoded =
-                self.schemas.get(&id)?.as_ref()?.decode(&payload, Style::Lossless, bytes_max, &mut json);
+            let decoded = self.schemas.get(&(part, id))?.as_ref()?.decode(
+                &payload,
+                Style::Lossless,
+                bytes_max,
+                &mut json,
+            );
             cost += json.len();
             decoded
                 .map_err(|error| {

@@ -10,11 +10,12 @@ use crate::kafka::Kafka;
 use crate::{Error, TIMEOUT_DEFAULT};
 use base::properties::Properties;
 use futures_util::future::BoxFuture;
-use schemas::{Definition, ResolveError, Schema, SchemaId, subject};
+use schemas::{Definition, Dependency, MemoryEstimate, ResolveError, Schema, SchemaId, subject};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use servers::Servers;
+use std::any::Any;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,6 +76,20 @@ pub struct Version {
 
 type Response = BoxFuture<'static, Result<Vec<u8>, RegistryError>>;
 
+/// Reserves a number of bytes until the result is dropped.
+type Reserve = dyn Fn(usize) -> Option<Box<dyn Any + Send + Sync>> + Send + Sync;
+
+/// The response to a lookup by ID. Only recent registries name a subject.
+#[derive(Deserialize)]
+struct Identified {
+    subject: Option<String>,
+    #[serde(flatten)]
+    definition: Definition,
+}
+
+/// How many contexts of a GUID are examined.
+const CONTEXTS_MAX: usize = 16;
+
 enum Backend {
     Configured(Servers),
     Discovered(Kafka, Properties, OnceCell<Option<Servers>>),
@@ -85,6 +100,7 @@ enum Backend {
 #[derive(Clone)]
 pub struct Registry {
     backend: Arc<Backend>,
+    reserve: Option<Arc<Reserve>>,
     /// The time limit of a request, for all URLs together.
     pub timeout: Duration,
 }
@@ -104,6 +120,7 @@ impl Registry {
     pub fn new(urls: &str, properties: &Properties) -> Result<Registry, Error> {
         Ok(Registry {
             backend: Backend::Configured(Servers::new(urls, properties)?).into(),
+            reserve: None,
             timeout: TIMEOUT_DEFAULT,
         })
     }
@@ -121,12 +138,24 @@ impl Registry {
             }
             None => Backend::Discovered(kafka, properties, OnceCell::new()),
         };
-        Ok(Registry { backend: backend.into(), timeout })
+        Ok(Registry { backend: backend.into(), reserve: None, timeout })
     }
 
     /// A read-only registry whose GET requests are answered by a function of the path.
     pub fn in_process(get: impl Fn(String) -> Response + Send + Sync + 'static) -> Registry {
-        Registry { backend: Backend::InProcess(Box::new(get)).into(), timeout: TIMEOUT_DEFAULT }
+        Registry {
+            backend: Backend::InProcess(Box::new(get)).into(),
+            reserve: None,
+            timeout: TIMEOUT_DEFAULT,
+        }
+    }
+
+    /// Makes each parsed schema reserve its memory through `reserve`, which returns `None` if that many bytes are not available.
+    pub fn limit_memory(
+        &mut self,
+        reserve: impl Fn(usize) -> Option<Box<dyn Any + Send + Sync>> + Send + Sync + 'static,
+    ) {
+        self.reserve = Some(Arc::new(reserve));
     }
 
     /// Whether a registry is configured or can be discovered.
@@ -175,10 +204,62 @@ impl Registry {
         self.request("GET", &format!("/subjects/{}/versions/{version}", escape(subject)), None).await
     }
 
-    /// The parsed schema that a record names.
+    /// The parsed schema that a record names, in the default context.
     pub async fn schema(&self, id: SchemaId) -> Result<Schema, RegistryError> {
-        let kind = if matches!(id, SchemaId::Id(_)) { "ids" } else { "guids" };
-        self.parse("", &self.request("GET", &format!("/schemas/{kind}/{id}"), None).await?).await
+        self.schema_of("", id).await
+    }
+
+    /// The parsed schema that a record names. The subject of its topic selects the context, because each has its own IDs.
+    pub async fn schema_of(&self, subject: &str, id: SchemaId) -> Result<Schema, RegistryError> {
+        let found = match id {
+            SchemaId::Id(id) => self.identified(subject, id).await?,
+            SchemaId::Guid(_) => {
+                let definition: Definition =
+                    self.request("GET", &format!("/schemas/guids/{id}"), None).await?;
+                let context = if definition.references.is_empty() {
+                    None
+                } else {
+                    self.context_of(subject, id).await?
+                };
+                Identified { subject: context, definition }
+            }
+        };
+        self.parse(&found.subject.unwrap_or_default(), &found.definition).await
+    }
+
+    async fn identified(&self, subject: &str, id: i32) -> Result<Identified, RegistryError> {
+        let path = format!("/schemas/ids/{id}");
+        if !subject.is_empty() {
+            match self.request("GET", &format!("{path}?subject={}", escape(subject)), None).await {
+                // Some registries do not fall back to the other subjects of the default context.
+                Err(error) if error.is_missing() => {}
+                found => return found,
+            }
+        }
+        self.request("GET", &path, None).await
+    }
+
+    /// A subject in the context to which the references of a GUID are relative. That of `subject` is preferred.
+    async fn context_of(&self, subject: &str, guid: SchemaId) -> Result<Option<String>, RegistryError> {
+        #[derive(Deserialize)]
+        struct Use {
+            context: String,
+            id: i32,
+        }
+        let uses: Vec<Use> = match self.request("GET", &format!("/schemas/guids/{guid}/ids"), None).await {
+            Err(RegistryError::Rejected { .. }) => Vec::new(),
+            uses => uses?,
+        };
+        for Use { context, id } in
+            uses.iter().take(CONTEXTS_MAX).filter(|_| uses.len() > 1 && !subject.is_empty())
+        {
+            let qualified = subject::qualify(context, subject);
+            if self.identified(&qualified, *id).await.is_ok_and(|it| it.subject.as_ref() == Some(&qualified))
+            {
+                return Ok(Some(qualified));
+            }
+        }
+        Ok(uses.first().map(|it| subject::qualify(&it.context, "")))
     }
 
     /// Fetches the references of a schema of `subject`, and parses it.
@@ -190,10 +271,11 @@ impl Registry {
             });
             match resolved {
                 Ok(dependencies) => {
-                    let (format, text) = (definition.format, definition.text.clone());
-                    let parsed =
-                        tokio::task::spawn_blocking(move || Schema::parse(format, &text, &dependencies));
-                    return Ok(parsed.await.map_err(unavailable)??);
+                    let (definition, reserve) = (definition.clone(), self.reserve.clone());
+                    let parsed = tokio::task::spawn_blocking(move || {
+                        parse_within(reserve.as_deref(), &definition, &dependencies)
+                    });
+                    return parsed.await.map_err(unavailable)?;
                 }
                 Err(ResolveError::Invalid(error)) => return Err(error.into()),
                 Err(ResolveError::Missing(subject, version)) => {
@@ -203,6 +285,23 @@ impl Registry {
             }
         }
     }
+}
+
+fn parse_within(
+    reserve: Option<&Reserve>,
+    definition: &Definition,
+    dependencies: &[Dependency],
+) -> Result<Schema, RegistryError> {
+    let Definition { format, text, .. } = definition;
+    let Some(reserve) = reserve else { return Ok(Schema::parse(*format, text, dependencies)?) };
+    let MemoryEstimate { peak, retained } = MemoryEstimate::of(*format, text, dependencies);
+    let reserved = reserve(retained).and_then(|kept| Some((kept, reserve(peak - retained)?)));
+    let (kept, _temporary) = reserved.ok_or_else(|| {
+        unavailable("the memory for parsing (schema.registry.parser.max.bytes) is exhausted")
+    })?;
+    let mut schema = Schema::parse(*format, text, dependencies)?;
+    schema.hold(kept);
+    Ok(schema)
 }
 
 fn unavailable(reason: impl ToString) -> RegistryError {

@@ -7,7 +7,7 @@ use testkit::node::{open_ensemble, serve_all};
 use testkit::until;
 
 /// Registers a schema through node 1. The other nodes have no registry listener, and support `level`.
-async fn register(level: ClusterLevel) -> Result<Value, RegistryError> {
+async fn register(level: ClusterLevel, schema: Value) -> Result<Value, RegistryError> {
     let opened = open_ensemble(3, |settings| match settings.broker.node_id {
         1 => settings.admin.push(AdminConfig::for_schema_registry(Some("127.0.0.1".to_owned()), 0)),
         _ => settings.supported_level = level,
@@ -27,17 +27,27 @@ async fn register(level: ClusterLevel) -> Result<Value, RegistryError> {
         controller.create_topic(&topic, false, 30_000).await.expect("a topic on node 2");
     }
     let registry = Registry::new(&node.places().schema_registry[0], &Default::default()).expect("a URL");
-    registry.request::<Value>("POST", "/subjects/a/versions", Some(&json!({ "schema": "\"int\"" }))).await?;
+    registry.request::<Value>("POST", "/subjects/a/versions", Some(&schema)).await?;
     registry.request("GET", "/schemas/ids/1/schema", None).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_needs_no_listener_and_a_listener_needs_no_replica() {
-    assert_eq!(register(ClusterLevel::LATEST).await, Ok(json!("int")));
+    assert_eq!(register(ClusterLevel::LATEST, json!({ "schema": "\"int\"" })).await, Ok(json!("int")));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_are_rejected_until_all_nodes_are_upgraded() {
-    let error = register(ClusterLevel::TRANSACTIONS).await.expect_err("an old node").to_string();
+    let error = register(ClusterLevel::TRANSACTIONS, json!({ "schema": "\"int\"" }))
+        .await
+        .expect_err("an old node")
+        .to_string();
     assert!(error.contains("level 3"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn editions_are_rejected_until_all_nodes_can_parse_them() {
+    let schema = json!({ "schemaType": "PROTOBUF", "schema": "edition = \"2023\";" });
+    let error = register(ClusterLevel::ELIGIBLE_LEADERS, schema).await.expect_err("an old node").to_string();
+    assert!(error.contains("level 4"), "{error}");
 }

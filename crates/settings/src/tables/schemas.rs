@@ -18,6 +18,9 @@ server_rows! { REGISTRY, Zoolog, WhenSet, Acts;
          `ssl.*` keys, which `listener.name.schema_registry.ssl.*` overrides.";
     "schema.registry.max.bytes", Long, Some("536870912"), AtLeast(1), ClusterWide,
         "The memory that schemas may use on each node, in bytes. Above it, the registry accepts only deletions.";
+    "schema.registry.parser.max.bytes", Long, Some("134217728"), AtLeast(33_554_432), ReadOnly,
+        "The memory for parsing and comparing schemas on each node, in bytes. Requests wait for it, and one that \
+         needs more is rejected.";
     "schema.registry.url", String, None, Any, ReadOnly,
         "The URLs of an external schema registry for the console and the command line, separated by commas.";
 }

@@ -20,7 +20,12 @@ fn listener(url: &str, broker: &BrokerConfig) -> Option<AdminConfig> {
 }
 
 impl Loading {
-    pub(super) fn schema_registry(&mut self, broker: &BrokerConfig, is_broker: bool) -> Vec<AdminConfig> {
+    pub(super) fn schema_registry(
+        &mut self,
+        broker: &BrokerConfig,
+        is_broker: bool,
+        audits: bool,
+    ) -> Vec<AdminConfig> {
         let settings = &broker.schema_registry;
         let mut urls = settings.url.iter().filter(|it| !it.is_empty()).flat_map(|it| it.split(','));
         if urls.any(|url| net::WebAddress::parse(url.trim()).is_none()) {
@@ -35,7 +40,7 @@ impl Loading {
                     "HTTPS requires ssl.keystore.location"
                 }
                 Some(it) => {
-                    listeners.push(it);
+                    listeners.push(AdminConfig { audits, ..it });
                     continue;
                 }
             };

@@ -7,8 +7,8 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// The targets of tracing whose lines are the audit log: changes of ZooKeeper clients, and what Kafka clients were and weren't allowed.
-pub(crate) const TARGETS: [&str; 2] = ["zookeeper.audit", "kafka.authorizer.logger"];
+/// The targets of tracing whose lines are the audit log: changes of znodes, decisions of the authorizer, and changes of schemas.
+pub(crate) const TARGETS: [&str; 3] = ["zookeeper.audit", "kafka.authorizer.logger", "schema.registry.audit"];
 
 /// How much may wait to be written.
 const QUEUED_BYTES_MAX: usize = 16 << 20;

@@ -142,13 +142,23 @@ impl Client {
 
     /// A request to the schema registry, with a body that fits every route.
     pub(super) async fn registry(self, node: &Node, method: &str, path: &str) -> (u16, String) {
+        let body = r#"{"schema": "\"int\"", "compatibility": "FULL", "mode": "READWRITE"}"#;
+        self.registry_with(node, method, path, body).await
+    }
+
+    pub(super) async fn registry_with(
+        self,
+        node: &Node,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> (u16, String) {
         let address =
             node.places().schema_registry[0].trim_start_matches("https://").parse().expect("an address");
         let authorization =
             self.user.map(|name| format!("Basic {}", STANDARD.encode(format!("{name}:{name}"))));
-        let body = br#"{"schema": "\"int\"", "compatibility": "FULL", "mode": "READWRITE"}"#;
         let (status, body) =
-            self.request(address, method, &authorization.unwrap_or_default(), path, body).await;
+            self.request(address, method, &authorization.unwrap_or_default(), path, body.as_bytes()).await;
         (status, String::from_utf8_lossy(&body).into_owned())
     }
 

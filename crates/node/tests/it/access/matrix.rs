@@ -46,6 +46,10 @@ enum Probe {
     Registry {
         is_global: bool,
     },
+    /// Requests about `salaries-value`, whose version 1 is referenced by `shipments-value`: those for that version, or the others.
+    Referenced {
+        is_needed: bool,
+    },
     /// A path prefix, the route names below it, and the znode or topic that the requests refer to.
     Http(&'static str, &'static str, &'static str),
 }
@@ -56,7 +60,7 @@ enum Route {
     Console,
     Topic,
 }
-use Probe::{Create, Delete, Deleted, Fetch, Get, History, Http, Produce, Quorum, Registry};
+use Probe::{Create, Delete, Deleted, Fetch, Get, History, Http, Produce, Quorum, Referenced, Registry};
 
 const ZNODE_CALLS: &str = "children znode znode/export znode/create znode/set znode/acl znode/delete \
     znode/import znode/search sessions session locks";
@@ -125,6 +129,8 @@ const ROWS: &[(&str, &[Probe])] = &[
         "Subjects and all changes: schema registry, console",
         &[Registry { is_global: false }, Http(CONSOLE, "subjects subject", "")],
     ),
+    ("A schema version that a readable subject references", &[Referenced { is_needed: true }]),
+    ("The rest of that version's subject; new references to it", &[Referenced { is_needed: false }]),
     (EXTERNAL_REGISTRY_ROW, &[]),
     (STALE_LOGIN_ROW, &[]),
     ("Reading global settings: schema registry", &[Registry { is_global: true }]),
@@ -246,6 +252,7 @@ impl Target<'_> {
             Deleted(path, route) => self.reads_secret(client, path, route).await,
             History(path) => return self.assert_history(client, path, expected).await,
             Registry { is_global } => return self.assert_registry(client, is_global, expected).await,
+            Referenced { is_needed } => return self.assert_referenced(client, is_needed, expected).await,
             Quorum => return self.assert_quorum(client, expected).await,
             Http(prefix, names, subject) => {
                 for name in names.split(' ') {
@@ -315,7 +322,8 @@ impl Target<'_> {
 
     /// A permanent deletion is authorized and then rejected, so the subject stays.
     async fn assert_registry(&self, client: Client, is_global: bool, expected: bool) {
-        let global = ["/", "/schemas/types", "/contexts", "/config", "/mode"].map(|path| ("GET", path));
+        let global = ["/", "/v1/metadata/id", "/schemas/types", "/contexts", "/config", "/mode"]
+            .map(|path| ("GET", path));
         for (method, route) in registry::routes().filter(|it| global.contains(it) == is_global) {
             let path = route.replace("{subject}", "orders-value").replace("{guid}", SCHEMA_GUID);
             let path = path.replace("{id}", "1").replace("{version}", "1") + "?permanent=true";
@@ -325,6 +333,28 @@ impl Target<'_> {
                 _ => status == 200 || (status, method) == (404, "DELETE"),
             };
             assert_eq!(granted, expected, "{method} {path} {client:?}: {body}");
+        }
+    }
+
+    /// The new reference has a wrong version number, so it is authorized and then rejected.
+    async fn assert_referenced(&self, client: Client, is_needed: bool, expected: bool) {
+        let requests: &[(&str, &str)] = match is_needed {
+            true => &[("GET", "/subjects/salaries-value/versions/1"), ("GET", "/schemas/ids/2")],
+            false => &[
+                ("GET", "/subjects/salaries-value/versions/2"),
+                ("GET", "/subjects/salaries-value/versions/latest"),
+                ("GET", "/subjects/salaries-value/versions"),
+                ("GET", "/schemas/ids/3"),
+                ("POST", "/subjects/shipments-key/versions"),
+            ],
+        };
+        for (method, path) in requests {
+            let (status, body) = client.registry_with(self.node, method, path, &referrer(99)).await;
+            assert_eq!(
+                status == 200 || body.contains("next version"),
+                expected,
+                "{method} {path} {client:?}: {body}"
+            );
         }
     }
 
@@ -433,6 +463,33 @@ fn clients(setup: Setup) -> [Client; 3] {
     }
 }
 
+/// The registration of a schema that references version 1 of `salaries-value`.
+fn referrer(version: i32) -> String {
+    let references = json!([{ "name": "salary", "subject": "salaries-value", "version": 1 }]);
+    json!({ "schema": "\"string\"", "references": references, "version": version }).to_string()
+}
+
+/// Registers two versions of `salaries-value` and a reference to the first, which ann may read and extend.
+async fn populate_references(nodes: &[&Node], client: Client, setup: Setup) {
+    let [first, second] = ["\"long\"", "\"double\""].map(|it| json!({ "schema": it }).to_string());
+    for (topic, body) in [("salaries", first), ("salaries", second), ("shipments", referrer(1))] {
+        let path = format!("/subjects/{topic}-value/versions");
+        assert_eq!(client.registry_with(nodes[0], "POST", &path, &body).await.0, 200);
+    }
+    if setup == Setup::Authorizer {
+        let acl = json!({
+            "principal": "User:ann", "host": "*", "permission": "Allow", "operation": "Write",
+            "resource_type": "Topic", "pattern_type": "Literal", "resource": "shipments",
+        });
+        let body = json!({ "acls": [acl] }).to_string();
+        assert_eq!(client.http(nodes[0], &format!("{CONSOLE}acl/create"), body.as_bytes()).await.0, 200);
+        for node in nodes {
+            until(|| async { Client::user("ann").registry(node, "GET", "/schemas/ids/4").await.0 == 200 })
+                .await;
+        }
+    }
+}
+
 /// Creates the znode `/app`, and a topic and a group named `orders`.
 async fn populate(nodes: &[&Node], client: Client) {
     for node in nodes {
@@ -483,6 +540,7 @@ async fn check_column(column: usize, setup: Setup, skip_acl: bool) {
     let nodes: Vec<&Node> = cluster.iter().map(|running| &running.node).collect();
     let [outsider, permitted, privileged] = clients(setup);
     populate(&nodes, privileged).await;
+    populate_references(&nodes, privileged, setup).await;
     let secret_zxid = delete_secrets(&nodes).await;
     let (status, snapshot) = privileged.http(nodes[0], "/commands/snapshot", b"").await;
     assert_eq!(status, 200);
@@ -516,7 +574,7 @@ async fn check_column(column: usize, setup: Setup, skip_acl: bool) {
                         _ => false,
                     };
                 target.assert(permitted, probe, !is_unsupported).await;
-                if matches!(probe, Http(..) | Registry { .. }) && title != PUBLIC_ROW {
+                if matches!(probe, Http(..) | Registry { .. } | Referenced { .. }) && title != PUBLIC_ROW {
                     target.assert(Client { has_foreign_host: true, ..Client::default() }, probe, false).await;
                     if !matches!(setup, Setup::TlsOnly | Setup::Loopback) {
                         target.assert(Client { is_remote: true, ..Client::default() }, probe, false).await;

@@ -26,7 +26,7 @@ zookeeper_rows! { SECURITY, Nothing(OWN_LOGIN);
         "Whether a client stays connected, unauthenticated, after SASL authentication fails.",
         Acts;
     "audit.enable", ZooKeeperProperty, Boolean, Some("false"), Any,
-        "Whether audit logging is enabled, with the log targets `zookeeper.audit` and `kafka.authorizer.logger`.",
+        "Whether audit logging is enabled, with the log targets `zookeeper.audit`, `kafka.authorizer.logger` and `schema.registry.audit`.",
         Acts;
     "audit.impl.class", ZooKeeperProperty, String, None, Any,
         "The class that writes the audit log.",
