@@ -4,6 +4,7 @@
 //! random numbers only through [`World`], so a simulator that replaces it controls everything that could
 //! differ between runs.
 pub mod clock;
+mod contention;
 mod descriptors;
 pub mod disk;
 mod fd_cache;
@@ -25,6 +26,7 @@ pub mod worker;
 use std::sync::Arc;
 
 pub use clock::{Clock, SystemClock};
+pub use contention::Sleepers;
 pub use descriptors::Descriptors;
 pub use disk::{Disk, File, OpenMode, Space, SystemDisk};
 pub use fd_cache::FdCacheDisk;

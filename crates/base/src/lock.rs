@@ -4,9 +4,40 @@
 //! they spin (parking_lot's do) hand a busy processor to whoever computes there, for up to a whole slice of 3 ms, and come
 //! back long after the lock was let go; with few processors that decided the latency of one write in a hundred.
 use std::fmt;
-use std::sync::PoisonError;
+use std::sync::{LockResult, PoisonError, TryLockError, TryLockResult};
 
 pub use std::sync::{MutexGuard, RwLockReadGuard, RwLockWriteGuard};
+
+#[inline(always)]
+fn acquired<G>(attempt: TryLockResult<G>) -> Option<G> {
+    match attempt {
+        Ok(guard) => Some(guard),
+        Err(TryLockError::Poisoned(poisoned)) => Some(poisoned.into_inner()),
+        Err(TryLockError::WouldBlock) => None,
+    }
+}
+
+#[inline(always)]
+fn acquire<G>(attempt: impl Fn() -> TryLockResult<G>, sleep: impl Fn() -> LockResult<G>) -> G {
+    match acquired(attempt()) {
+        Some(guard) => guard,
+        None => contended(attempt, sleep),
+    }
+}
+
+#[cold]
+#[inline(never)]
+fn contended<G>(attempt: impl Fn() -> TryLockResult<G>, sleep: impl Fn() -> LockResult<G>) -> G {
+    let mut guard = None;
+    crate::contention::wait(&mut |may_sleep| {
+        guard = match may_sleep {
+            true => Some(sleep().unwrap_or_else(PoisonError::into_inner)),
+            false => acquired(attempt()),
+        };
+        guard.is_some()
+    });
+    guard.expect("the wait ends only with the lock")
+}
 
 /// Lets one at a time at a value. A panic under the lock leaves the value as it is for the next.
 #[derive(Default)]
@@ -27,7 +58,12 @@ impl<T> Mutex<T> {
 impl<T: ?Sized> Mutex<T> {
     /// Waits until the lock is free, and takes it.
     pub fn lock(&self) -> MutexGuard<'_, T> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        acquire(|| self.0.try_lock(), || self.0.lock())
+    }
+
+    /// Takes the lock if it is free.
+    pub fn try_lock(&self) -> Option<MutexGuard<'_, T>> {
+        acquired(self.0.try_lock())
     }
 
     /// The value; nobody else can hold the lock.
@@ -56,12 +92,17 @@ impl<T> RwLock<T> {
 impl<T: ?Sized> RwLock<T> {
     /// Waits until nobody writes, and reads.
     pub fn read(&self) -> RwLockReadGuard<'_, T> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        acquire(|| self.0.try_read(), || self.0.read())
     }
 
     /// Waits until the lock is free, and takes it alone.
     pub fn write(&self) -> RwLockWriteGuard<'_, T> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        acquire(|| self.0.try_write(), || self.0.write())
+    }
+
+    /// Takes the lock exclusively if it is free.
+    pub fn try_write(&self) -> Option<RwLockWriteGuard<'_, T>> {
+        acquired(self.0.try_write())
     }
 }
 

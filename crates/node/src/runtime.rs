@@ -30,10 +30,14 @@ impl DedicatedRuntime {
         if threads == 0 || current.runtime_flavor() != RuntimeFlavor::MultiThread {
             return Ok(DedicatedRuntime { handle: current, is_separate: false, own: None });
         }
+        let sleepers = base::Sleepers::among(threads);
         let own = Builder::new_multi_thread()
             .worker_threads(threads)
             .thread_name(name)
-            .on_thread_start(crate::scheduling::use_default_time_slice)
+            .on_thread_start(move || {
+                crate::scheduling::use_default_time_slice();
+                sleepers.enroll();
+            })
             .enable_all()
             .build()?;
         Ok(DedicatedRuntime { handle: own.handle().clone(), is_separate: true, own: Some(own) })
