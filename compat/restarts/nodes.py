@@ -1,11 +1,14 @@
 """The clusters of the suite, and the steps that its tests share."""
 
+import subprocess
 from collections.abc import Iterable
 
 from confluent_kafka.admin import AdminClient, NewTopic
 from kazoo.client import KazooClient
 
 from harness.cluster import START_SECONDS, Cluster
+from harness.command import environment
+from harness.paths import server_binary
 from harness.waiting import wait_until
 
 TOPIC = "orders"
@@ -30,6 +33,26 @@ def create_topic(cluster: Cluster, leader: int, config: dict[str, str] | None = 
     cluster.wait_in_sync()
     admin.create_topics([NewTopic(TOPIC, 1, replica_assignment=[replicas], config=config or {})])[TOPIC].result(30)
     cluster.wait_in_sync([TOPIC])
+
+
+def assign(bootstrap: str, replicas: dict[str, list[int]]) -> None:
+    """Creates topics with one partition on these brokers."""
+    admin = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0})
+    for creation in admin.create_topics([NewTopic(name, 1, replica_assignment=[ids]) for name, ids in replicas.items()]).values():
+        creation.result(60)
+
+
+def state(bootstrap: str, topic: str) -> tuple[int, list[int]]:
+    """The leader and the sorted ISR of a topic's first partition."""
+    partitions = AdminClient({"bootstrap.servers": bootstrap, "log_level": 0}).list_topics(timeout=30).topics[topic].partitions
+    return partitions[0].leader, sorted(partitions[0].isrs)
+
+
+def status(bootstrap: str) -> str:
+    """What `zoolog status` prints, whatever its exit code."""
+    command = [str(server_binary()), "status", "--kafka", bootstrap]
+    done = subprocess.run(command, env=environment({}), capture_output=True, text=True, timeout=90, check=False)
+    return done.stdout + done.stderr
 
 
 def kill_all(cluster: Cluster) -> None:

@@ -28,6 +28,7 @@ pub(crate) const VALGRIND: Tool = Tool { probe: "command -v valgrind", packages:
 /// For building librdkafka's own tests.
 pub(crate) const NPM: Tool = Tool { probe: "command -v npm", packages: &["npm"] };
 pub(crate) const CXX: Tool = Tool { probe: "command -v g++", packages: &["g++"] };
+const STRACE: Tool = Tool { probe: "command -v strace", packages: &["strace"] };
 const CHROMIUM: Tool = Tool {
     probe: "chromium --version || chromium-browser --version || google-chrome --version",
     packages: &["chromium", "fonts-dejavu-core"],
@@ -66,6 +67,7 @@ pub(crate) fn require(tools: &[Tool]) -> Result<()> {
 pub(crate) fn for_suite(root: &Path, folder: &str) -> Result<()> {
     match folder {
         "console" => require(&[CHROMIUM]),
+        "disks" => require(&[STRACE]),
         "packages" => helm(root),
         "service" => prometheus(root),
         "tiered" if std::env::var("ZOOLOG_BUCKET").is_ok_and(|kind| kind == "s3") => seaweedfs(root),

@@ -17,6 +17,10 @@ impl InSyncReplicas for Controller {
         Controller::report_offline(self, replicas);
     }
 
+    fn report_full(&self, replicas: OfflineReplicas) {
+        Controller::report_full(self, replicas);
+    }
+
     fn report_logs(&self, logs: Vec<ReplicaLog>) -> UnreportedLogs<'_> {
         Box::pin(Controller::report_logs(self, logs))
     }

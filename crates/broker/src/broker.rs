@@ -37,6 +37,8 @@ pub struct BrokerOptions {
     pub node_id: i32,
     /// The opened folders of `log.dirs`, at least one.
     pub log_dirs: Vec<Arc<LogDir>>,
+    /// The absolute paths of the other directories of `log.dirs`, which have failed.
+    pub failed_log_dirs: Vec<std::path::PathBuf>,
     /// Memory for the newest batches of all logs.
     pub tail: Arc<TailBudget>,
     /// The cluster as the controller sees it; nothing happens before it has a cluster id.
@@ -70,12 +72,12 @@ pub struct Broker {
     partitions: Arc<Partitions>,
     sessions: FetchSessions,
     replica_sessions: ReplicaSessions,
-    listener: OnceLock<Arc<dyn PartitionListener>>,
-    fetchers: Option<Fetchers>,
+    pub(crate) listener: OnceLock<Arc<dyn PartitionListener>>,
+    pub(crate) fetchers: Option<Fetchers>,
     pub(crate) backup: OnceLock<Arc<tiering::backup::Backup>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     /// Held while partitions change and those who build on them hear of it.
-    following: tokio::sync::Mutex<()>,
+    pub(crate) following: tokio::sync::Mutex<()>,
 }
 
 impl Broker {
@@ -88,6 +90,7 @@ impl Broker {
             world,
             node_id,
             log_dirs,
+            failed_log_dirs,
             tail,
             mut views,
             znodes,
@@ -109,8 +112,14 @@ impl Broker {
         });
         let peer_brokers = PeerBrokers::new(node_id, world.clock.clone(), places);
         let fetchers = peers.map(|peers| Fetchers::new(peer_brokers.clone(), peers));
-        let partitions =
-            Partitions::new(world.clone(), peer_brokers, log_dirs, tail, znodes.clone(), tiering.clone())?;
+        let partitions = Partitions::new(
+            world.clone(),
+            peer_brokers,
+            (log_dirs, failed_log_dirs),
+            tail,
+            znodes.clone(),
+            tiering.clone(),
+        )?;
         let partitions = Arc::new(partitions);
         let slots = usize::try_from(view.broker_config.network.fetch_session_slots_max).unwrap_or(0);
         let broker = Arc::new(Broker {
@@ -133,6 +142,7 @@ impl Broker {
         ];
         if let Some(keeper) = in_sync_replicas {
             tasks.push(tokio::spawn(broker.partitions.clone().report_logs(keeper.clone())));
+            tasks.push(tokio::spawn(broker.partitions.clone().watch_directories(keeper.clone())));
             tasks.push(tokio::spawn(carry_proposals(broker.partitions.clone(), keeper)));
             tasks.push(tokio::spawn(watch_lag(broker.partitions.clone())));
         }
@@ -142,7 +152,7 @@ impl Broker {
         Ok(broker)
     }
 
-    /// From now on the broker answers clients only while it has a lease.
+    /// From now on the broker answers clients only while it has a lease, or for partitions whose followers confirm it as leader.
     pub fn require_lease(&self, leases: watch::Receiver<Lease>) {
         self.tasks.lock().push(tokio::spawn(follow_lease(self.partitions.clone(), leases)));
     }
@@ -227,7 +237,7 @@ impl Broker {
     }
 
     /// Tells those who build on partitions what has changed.
-    fn tell(&self, changes: Vec<Change>) {
+    pub(crate) fn tell(&self, changes: Vec<Change>) {
         for change in changes {
             match (change, self.listener.get()) {
                 (Change::Moved(partition), _) => {
@@ -400,7 +410,8 @@ impl Broker {
             self.partitions.peer_brokers().note_fetch(replica.id, now);
             if request.session_epoch >= 0 {
                 let fresh_id = || self.world.random.u64() as i32;
-                return self.replica_sessions.fetch(request, replica, limits, resolve, now, fresh_id).await;
+                let time = (&**self.partitions.peer_brokers(), now);
+                return self.replica_sessions.fetch(request, replica, limits, resolve, time, fresh_id).await;
             }
         }
         let opened = self.sessions.open(&mut request, self.world.clock.monotonic_ms());

@@ -1,34 +1,49 @@
 //! Whether this broker may answer clients from its view of the cluster.
 //!
 //! A broker that is cut off from the quorum does not see that others have taken over its partitions. Once its lease has run out it answers
-//! NOT_LEADER_OR_FOLLOWER and NOT_COORDINATOR. Replication and the coordinators' own work go on, because leader epochs fence them.
+//! NOT_LEADER_OR_FOLLOWER and NOT_COORDINATOR, except for partitions whose followers confirm that it leads (`partition/confirmation.rs`).
+//! Replication and the coordinators' own work go on, because leader epochs fence them.
 //!
 //! Invariant: the lease is compared with the clock at each request, so it also runs out while the process is frozen.
-use crate::partition::Partition;
 use crate::partitions::Partitions;
 use base::Clock;
 use controller::{ClusterView, Lease};
+use std::cell::Cell;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
+
+/// How often a broker without a lease checks which partitions it can still serve.
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The end of the lease that applies to the view which the partitions follow.
 pub struct BrokerLease {
     clock: Arc<dyn Clock>,
     until_ms: AtomicU64,
+    /// Whether the last check without a lease found a partition whose followers confirm this leader.
+    has_confirmed_partition: AtomicBool,
 }
 
 impl BrokerLease {
     /// A lease without an end, until [`follow_lease`] sets one.
     pub(crate) fn new(clock: Arc<dyn Clock>) -> BrokerLease {
-        BrokerLease { clock, until_ms: AtomicU64::new(u64::MAX) }
+        BrokerLease {
+            clock,
+            until_ms: AtomicU64::new(u64::MAX),
+            has_confirmed_partition: AtomicBool::new(false),
+        }
     }
 
     /// Whether the lease holds now.
     pub fn holds(&self) -> bool {
         let until_ms = self.until_ms.load(Ordering::Relaxed);
         until_ms == u64::MAX || self.clock.monotonic_ms() < until_ms
+    }
+
+    /// Whether the broker serves any partition, with or without the lease. This may be out of date by a moment.
+    pub fn serves_any_partition(&self) -> bool {
+        self.holds() || self.has_confirmed_partition.load(Ordering::Relaxed)
     }
 
     /// Takes over a lease, unless the view belongs to another registration. Returns how long it holds.
@@ -59,10 +74,8 @@ pub(crate) fn follow_lease(
                 (true, false) => {
                     tracing::warn!(
                         "the broker has lost contact with the quorum or its session; until that is \
-                         restored it returns NOT_LEADER_OR_FOLLOWER and NOT_COORDINATOR"
+                         restored it serves only the partitions that it leads and whose whole ISR fetches from it"
                     );
-                    // Producers that wait for a commit look for the new leader.
-                    partitions.each_partition(Partition::tell_everybody);
                 }
                 (false, true) => {
                     tracing::info!("the broker is in contact with the quorum and serves clients again")
@@ -70,12 +83,29 @@ pub(crate) fn follow_lease(
                 _ => {}
             }
             has_held = !left.is_zero();
+            if !has_held {
+                check_confirmations(&partitions);
+            }
             tokio::select! {
                 renewed = leases.changed() => if renewed.is_err() { return },
                 // The sender lives in `partitions`, so waiting can't fail.
                 _ = views.changed() => {}
                 () = tokio::time::sleep(left), if has_held && lease != Lease::Unlimited => {}
+                () = tokio::time::sleep(CHECK_INTERVAL), if !has_held => {}
             }
         }
     }
+}
+
+/// Sends the producers that wait for a commit in an unconfirmed partition to look for its leader.
+fn check_confirmations(partitions: &Partitions) {
+    let has_any = Cell::new(false);
+    partitions.each_partition(|partition| {
+        if partition.is_confirmed() {
+            has_any.set(true);
+        } else if partition.high_watermark() < partition.log().log_end_offset() {
+            partition.waiters().changed();
+        }
+    });
+    partitions.lease().has_confirmed_partition.store(has_any.get(), Ordering::Relaxed);
 }

@@ -9,6 +9,7 @@ mod broker;
 mod cold_reads;
 mod fetch;
 mod fsync_threads;
+mod hanging_io;
 mod lease;
 mod listener;
 mod partition;
@@ -31,7 +32,7 @@ pub use kafka_wire::{ErrorCode, Records};
 pub use listener::PartitionListener;
 pub use log::{Guard, Marker, ProducerEntry};
 pub use partition::{Appended, Partition, PartitionRead, ReadOptions, Reader, error_code};
-pub use partitions::Partitions;
+pub use partitions::{HangingCall, HangingCalls, Partitions};
 pub use produce::PendingProduce;
 pub use replication::{AlteredIsr, InSyncReplicas, PeerBrokers, UnreportedLogs};
 pub use requests::{

@@ -4,7 +4,6 @@
 //! whether it is handled alone or together with others, and never waits for a later request.
 use crate::ErrorCode;
 use crate::fsync_threads;
-use crate::lease::BrokerLease;
 use crate::partition::{Appended, Guard, Partition};
 use crate::partitions::Partitions;
 use crate::requests::{Acks, ProducePartition, ProduceRequest, ProducedPartition};
@@ -25,7 +24,6 @@ const CHECKED_BYTES_MAX: usize = 2 << 20;
 /// A request whose batches are in their partitions' logs, or refused.
 pub struct PendingProduce<'a> {
     clock: &'a dyn Clock,
-    lease: &'a BrokerLease,
     request: ProduceRequest,
     /// One for each of its partitions.
     replies: Vec<ProducedPartition>,
@@ -58,7 +56,7 @@ impl<'a> PendingProduce<'a> {
         request: ProduceRequest,
         admitted: &[Result<Option<Guard>, ErrorCode>],
     ) -> PendingProduce<'a> {
-        let mut production = PendingProduce::new(partitions, clock, request);
+        let mut production = PendingProduce::new(clock, request);
         let (count, mut deferred, mut bytes) = (production.request.partitions.len(), Vec::new(), 0);
         for place in 0..count {
             let admission = admitted.get(place).copied().unwrap_or(Ok(None));
@@ -91,7 +89,7 @@ impl<'a> PendingProduce<'a> {
         requests: Vec<ProduceRequest>,
     ) -> Vec<PendingProduce<'a>> {
         let mut all: Vec<_> =
-            requests.into_iter().map(|request| PendingProduce::new(partitions, clock, request)).collect();
+            requests.into_iter().map(|request| PendingProduce::new(clock, request)).collect();
         let (mut checked, mut bytes) = (Vec::with_capacity(all.len()), 0);
         for production in 0..all.len() {
             for place in 0..all[production].request.partitions.len() {
@@ -111,16 +109,9 @@ impl<'a> PendingProduce<'a> {
         all
     }
 
-    fn new(partitions: &'a Partitions, clock: &'a dyn Clock, request: ProduceRequest) -> PendingProduce<'a> {
+    fn new(clock: &'a dyn Clock, request: ProduceRequest) -> PendingProduce<'a> {
         let replies = Vec::with_capacity(request.partitions.len());
-        PendingProduce {
-            clock,
-            lease: partitions.lease(),
-            request,
-            replies,
-            for_tree: Vec::new(),
-            uncommitted: Vec::new(),
-        }
+        PendingProduce { clock, request, replies, for_tree: Vec::new(), uncommitted: Vec::new() }
     }
 
     /// Checks the first batch that has no reply, and gives it one. If it is for a partition's log, [`PendingProduce::note`] has to replace that.
@@ -206,7 +197,7 @@ impl<'a> PendingProduce<'a> {
                 in_time.unwrap_or_else(|_| ProducedPartition::refused(ErrorCode::REQUEST_TIMED_OUT, None));
         }
         if !self.uncommitted.is_empty() {
-            wait_for_commits(&mut self.replies, self.uncommitted, timeout, self.lease).await;
+            wait_for_commits(&mut self.replies, self.uncommitted, timeout).await;
         }
         self.replies
     }
@@ -301,7 +292,6 @@ async fn wait_for_commits(
     replies: &mut [ProducedPartition],
     mut uncommitted: Vec<Uncommitted>,
     timeout: Duration,
-    lease: &BrokerLease,
 ) {
     let waiter = Waiter::new();
     let wait = async {
@@ -309,7 +299,9 @@ async fn wait_for_commits(
             uncommitted.retain(|one| {
                 let mark = one.partition.waiters().mark();
                 let outcome = one.partition.commit_outcome(one.last_offset, one.leader_epoch);
-                match outcome.or_else(|| (!lease.holds()).then_some(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))) {
+                match outcome.or_else(|| {
+                    (!one.partition.may_serve()).then_some(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER))
+                }) {
                     Some(Ok(())) => false,
                     Some(Err(error)) => {
                         replies[one.reply] = ProducedPartition::refused(error, None);

@@ -61,7 +61,14 @@ fn input(topics: i32, before: i32, after: i32, racks: i32) -> PlanInput {
         let rack = id.checked_rem(racks).map(|rack| rack.to_string());
         view.brokers.insert(
             id,
-            Arc::new(BrokerView { id, epoch: 0, endpoints: Vec::new(), rack, offline: Default::default() }),
+            Arc::new(BrokerView {
+                id,
+                epoch: 0,
+                endpoints: Vec::new(),
+                rack,
+                offline: Default::default(),
+                full: Default::default(),
+            }),
         );
         usage.add(&view, id, report);
     }

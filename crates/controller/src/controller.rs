@@ -67,6 +67,8 @@ pub(crate) struct Shared {
     pub(crate) brokers_expected: AtomicUsize,
     /// The replicas that this broker can't serve.
     pub(crate) offline: watch::Sender<OfflineReplicas>,
+    /// The replicas of this broker that have no space for new records.
+    pub(crate) full: watch::Sender<OfflineReplicas>,
     /// The levels that this node found for brokers that report none.
     pub(crate) probed: watch::Sender<BTreeMap<i32, MemberLevel>>,
     pub(crate) unclean_elections: base::Counter,
@@ -112,6 +114,7 @@ impl Controller {
             given_up: Mutex::default(),
             brokers_expected: AtomicUsize::new(1),
             offline: watch::Sender::default(),
+            full: watch::Sender::default(),
             probed: watch::Sender::default(),
             balancer: BalancerShared::default(),
             stopping: watch::Sender::new(false),
@@ -160,6 +163,16 @@ impl Controller {
             *known = replicas;
             is_new
         });
+    }
+
+    /// Reports the replicas that have no space for new records, so that the controller moves their work to other replicas.
+    pub fn report_full(&self, replicas: OfflineReplicas) {
+        self.shared.full.send_replace(replicas);
+    }
+
+    /// The addresses that this broker advertises.
+    pub fn advertised(&self) -> &[Listener] {
+        &self.shared.options.advertised
     }
 
     /// The picture as of now.

@@ -162,16 +162,21 @@ impl ElectionContext<'_> {
         Some(self.unproven(partition, leader, vec![leader], true))
     }
 
-    /// Whether the leader is draining or in maintenance, and one of `members` can replace it.
-    fn should_transfer(&self, partition: &PartitionView, members: &[i32]) -> bool {
-        let can_lead = |id: &i32| !self.leaving.contains(id) && !self.view.avoids_leadership(*id);
-        self.view.avoids_leadership(partition.leader)
-            && members.iter().any(|id| can_lead(id) && partition.replicas.contains(id))
+    /// What speaks against a replica as leader, the worst first: its disk is full, or its broker is draining or in maintenance.
+    fn drawbacks(&self, id: i32, partition: &PartitionView) -> (bool, bool) {
+        (partition.full.contains(&id), self.view.avoids_leadership(id))
     }
 
-    /// The first of `ids`, preferring brokers that are not stopping, and then those that are not draining or in maintenance.
-    fn pick(&self, ids: &[i32]) -> Option<i32> {
-        ids.iter().copied().min_by_key(|id| (self.leaving.contains(id), self.view.avoids_leadership(*id)))
+    /// Whether one of `members` has fewer drawbacks than the leader and can replace it.
+    fn should_transfer(&self, partition: &PartitionView, members: &[i32]) -> bool {
+        let present = self.drawbacks(partition.leader, partition);
+        let is_better = |id: &i32| !self.leaving.contains(id) && self.drawbacks(*id, partition) < present;
+        members.iter().any(|id| is_better(id) && partition.replicas.contains(id))
+    }
+
+    /// The first of `ids`, preferring brokers that are not stopping, and then those with fewer drawbacks.
+    fn pick(&self, partition: &PartitionView, ids: &[i32]) -> Option<i32> {
+        ids.iter().copied().min_by_key(|id| (self.leaving.contains(id), self.drawbacks(*id, partition)))
     }
 
     /// The members of the in-sync set that can stay in it, in its order.
@@ -201,7 +206,7 @@ impl ElectionContext<'_> {
         if partition.partition_epoch < 0 {
             let isr: Vec<i32> =
                 partition.replicas.iter().filter(|id| self.is_live(**id, partition)).copied().collect();
-            let leader = self.pick(&isr)?;
+            let leader = self.pick(partition, &isr)?;
             return Some(self.state(leader, 0, isr, false));
         }
         if &*topic.name == ensemble::ZNODES_TOPIC {
@@ -229,6 +234,8 @@ impl ElectionContext<'_> {
         partition: &PartitionView,
     ) -> Option<PartitionState> {
         let mut members = self.members(partition);
+        let excluded = partition.excluded_from(&members, topic.config.min_insync_replicas);
+        members.retain(|id| !excluded.contains(id));
         let leads_on = self.is_steady(partition.leader, partition);
         if leads_on && members.is_empty() {
             members.push(partition.leader);
@@ -250,7 +257,7 @@ impl ElectionContext<'_> {
     fn candidate(&self, partition: &PartitionView, members: &[i32]) -> Option<i32> {
         let ordered: Vec<i32> =
             partition.replicas.iter().filter(|id| members.contains(id)).copied().collect();
-        self.pick(&ordered).or_else(|| self.pick(members))
+        self.pick(partition, &ordered).or_else(|| self.pick(partition, members))
     }
 
     /// A live replica, of the last ISR if possible.
@@ -258,7 +265,7 @@ impl ElectionContext<'_> {
         let mut live: Vec<i32> =
             partition.replicas.iter().filter(|id| self.is_live(**id, partition)).copied().collect();
         live.sort_by_key(|id| !partition.isr.contains(id));
-        self.pick(&live)
+        self.pick(partition, &live)
     }
 
     /// The znode log is replicated by consensus, so that every live broker has it.
@@ -294,7 +301,7 @@ impl ElectionContext<'_> {
             && members.contains(&preferred)
             && self.is_steady(preferred, partition)
             && !self.leaving.contains(&preferred)
-            && !self.view.avoids_leadership(preferred);
+            && self.drawbacks(preferred, partition) == (false, false);
         if !may_lead {
             return Err(NoElection::NoCandidate);
         }

@@ -78,6 +78,8 @@ struct EventLoop<'a> {
     warnings: Warnings,
     /// The replicas that this broker can't serve.
     offline: watch::Receiver<OfflineReplicas>,
+    /// Its replicas that have no space for new records.
+    full: watch::Receiver<OfflineReplicas>,
 }
 
 impl Shared {
@@ -154,8 +156,9 @@ impl<'a> EventLoop<'a> {
             publishes: false,
             next_balance_check: Instant::now(),
             next_token_check: Instant::now(),
-            warnings: Warnings::new(),
+            warnings: Warnings::new(shared.options.world.problems.clone()),
             offline: shared.offline.subscribe(),
+            full: shared.full.subscribe(),
         };
         live.be_elected(elected);
         Ok(live)
@@ -192,6 +195,7 @@ impl<'a> EventLoop<'a> {
             followed = self.follower.follow() => return followed,
             // The sender lives in `shared`, so waiting can't fail; the next turn tells the others.
             _ = self.offline.changed() => {}
+            _ = self.full.changed() => {}
             // The event that requires an election or a resignation may have been consumed during this turn.
             () = tokio::time::sleep(Duration::from_millis(ELECTION_CHECK_MS)), if is_misplaced => {}
             Some(command) = commands.recv() => self.obey(command).await?,
@@ -211,8 +215,11 @@ impl<'a> EventLoop<'a> {
             self.shared.register_broker(&*self.coordinator).await?;
             self.follower.catch_up().await?;
         }
-        let told = self.follower.picture().brokers.get(&node_id).map(|broker| &broker.offline);
-        if told.is_some_and(|told| *told != *self.offline.borrow_and_update()) {
+        let is_outdated = self.follower.picture().brokers.get(&node_id).is_some_and(|registered| {
+            registered.offline != *self.offline.borrow_and_update()
+                || registered.full != *self.full.borrow_and_update()
+        });
+        if is_outdated {
             self.shared.renew_registration(&*self.coordinator).await?;
             self.follower.catch_up().await?;
         }
@@ -268,6 +275,7 @@ impl<'a> EventLoop<'a> {
         self.scope = Scope::All;
         self.next_balance_check = Instant::now() + Duration::from_millis(FIRST_BALANCE_CHECK_MS);
         self.leaving.clear();
+        self.warnings.clear_problems();
         match (was, elected.is_some()) {
             (false, true) => tracing::info!("this broker is the controller now"),
             (true, false) => tracing::info!("another broker is the controller now"),

@@ -330,6 +330,9 @@ pub struct BrokerRegistration {
     /// Replicas that the broker was given and can't serve. Kafka's tools pass over it.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub offline_replicas: OfflineReplicas,
+    /// Replicas that have no space for new records. Written from [`ClusterLevel::FULL_REPLICAS`] on.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
+    pub full_replicas: OfflineReplicas,
     /// The highest cluster level that the broker supports. Version 0.1.0 reports none.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub supported_level: Option<ClusterLevel>,

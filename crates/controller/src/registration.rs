@@ -141,6 +141,7 @@ impl Shared {
             listener_security_protocol_map: protocols.collect(),
             features: BTreeMap::new(),
             offline_replicas: self.offline.borrow().clone(),
+            full_replicas: self.full.borrow().clone(),
             supported_level: Some(self.options.supported_level),
             software_version: Some(crate::level::VERSION.to_owned()),
         }

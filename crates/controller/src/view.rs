@@ -129,12 +129,19 @@ pub struct BrokerView {
     pub rack: Option<String>,
     /// The replicas that it can't serve although it lives.
     pub offline: OfflineReplicas,
+    /// Its replicas that have no space for new records.
+    pub full: OfflineReplicas,
 }
 
 impl BrokerView {
     /// Whether it can't serve its replica of a partition.
     pub fn is_offline(&self, topic: &str, partition: i32) -> bool {
         self.offline.get(topic).is_some_and(|partitions| partitions.contains(&partition))
+    }
+
+    /// Whether its replica of a partition has no space for new records.
+    pub fn is_full(&self, topic: &str, partition: i32) -> bool {
+        self.full.get(topic).is_some_and(|partitions| partitions.contains(&partition))
     }
 
     /// Where it listens under a listener's name.
@@ -211,6 +218,8 @@ pub struct PartitionView {
     pub recovering: bool,
     /// Live brokers that can't serve their replica of it.
     pub offline: Vec<i32>,
+    /// Live brokers whose replica has no space for new records.
+    pub full: Vec<i32>,
     /// The ELR and the other replicas that can hold committed records (KIP-966).
     pub evidence: Evidence,
 }
@@ -231,8 +240,16 @@ impl PartitionView {
             created_zxid: -1,
             recovering: false,
             offline: Vec::new(),
+            full: Vec::new(),
             evidence: Evidence::default(),
         }
+    }
+
+    /// The replicas that must stay out of an ISR with these members: the full ones, if `min.insync.replicas` members have space.
+    /// Removing or adding a full replica does not change the result, so the controller and the leader never undo each other's change.
+    pub fn excluded_from(&self, isr: &[i32], min_insync_replicas: i32) -> &[i32] {
+        let needed = usize::try_from(min_insync_replicas).unwrap_or(0).max(1);
+        if isr.iter().filter(|id| !self.full.contains(id)).count() >= needed { &self.full } else { &[] }
     }
 
     /// Whether its replicas are being moved (KIP-455).

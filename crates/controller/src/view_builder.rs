@@ -397,7 +397,9 @@ impl ViewBuilder {
 
     async fn refresh_broker(&mut self, id: i32) -> Result<(), CoordinatorError> {
         let path = layout::broker_path(id);
-        let offline = |view: &ClusterView| view.brokers.get(&id).map(|broker| broker.offline.clone());
+        let offline = |view: &ClusterView| {
+            view.brokers.get(&id).map(|broker| [broker.offline.clone(), broker.full.clone()])
+        };
         let before = offline(&self.view).unwrap_or_default();
         match self.read::<BrokerRegistration>("broker registration", &path).await? {
             Some((registration, stat)) if is_foreign(&stat) => {
@@ -420,17 +422,17 @@ impl ViewBuilder {
         }
         let now = offline(&self.view).unwrap_or_default();
         if before != now {
-            let names: BTreeSet<&String> = before.keys().chain(now.keys()).collect();
+            let names: BTreeSet<&String> = before.iter().chain(&now).flat_map(BTreeMap::keys).collect();
             names.into_iter().for_each(|name| self.show_offline(name));
         }
         Ok(())
     }
 
-    /// Shows which brokers can't serve their replicas of a topic.
+    /// Shows which brokers have offline or full replicas of a topic.
     fn show_offline(&mut self, name: &str) {
         let Some(topic) = self.view.topics.get_mut(name) else { return };
         for (index, partition) in (0..).zip(&mut Arc::make_mut(topic).partitions) {
-            partition.offline = offline_at(&self.view.brokers, name, index);
+            show_replicas(partition, &self.view.brokers, name, index);
         }
     }
 
@@ -513,7 +515,7 @@ impl ViewBuilder {
         partition.adding = assignment.adding_replicas.get(&index).cloned().unwrap_or_default();
         partition.removing = assignment.removing_replicas.get(&index).cloned().unwrap_or_default();
         partition.move_reason = assignment.move_reason(index);
-        partition.offline = offline_at(&self.view.brokers, topic, index);
+        show_replicas(&mut partition, &self.view.brokers, topic, index);
         self.read_state(topic, index, &mut partition).await?;
         Ok(partition)
     }
@@ -736,9 +738,15 @@ fn dirty_of(path: &str) -> Option<Dirty> {
     })
 }
 
-/// The brokers that can't serve their replica of a partition.
-fn offline_at(brokers: &BTreeMap<i32, Arc<BrokerView>>, topic: &str, index: i32) -> Vec<i32> {
-    brokers.values().filter(|broker| broker.is_offline(topic, index)).map(|broker| broker.id).collect()
+/// Sets the brokers whose replica of a partition is offline or full.
+fn show_replicas(
+    partition: &mut PartitionView,
+    brokers: &BTreeMap<i32, Arc<BrokerView>>,
+    topic: &str,
+    index: i32,
+) {
+    partition.offline = brokers.values().filter(|it| it.is_offline(topic, index)).map(|it| it.id).collect();
+    partition.full = brokers.values().filter(|it| it.is_full(topic, index)).map(|it| it.id).collect();
 }
 
 fn broker_view(id: i32, epoch: i64, registration: BrokerRegistration) -> BrokerView {
@@ -758,5 +766,6 @@ fn broker_view(id: i32, epoch: i64, registration: BrokerRegistration) -> BrokerV
             })
         })
         .collect();
-    BrokerView { id, epoch, endpoints, rack: registration.rack, offline: registration.offline_replicas }
+    let BrokerRegistration { rack, offline_replicas: offline, full_replicas: full, .. } = registration;
+    BrokerView { id, epoch, endpoints, rack, offline, full }
 }

@@ -95,6 +95,8 @@ impl<T> PendingResponse<T> {
     /// long.
     pub(crate) async fn committed(self) -> Result<T, ErrorCode> {
         let outcome = match self.partition.commit_outcome(self.last_write, self.epoch) {
+            // No new commit shows that this node still leads, so another coordinator may have newer state.
+            Some(Ok(())) if !self.partition.confirm().await => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
             Some(outcome) => outcome,
             None => self.partition.wait_for_commit(self.last_write, self.epoch, self.timeout).await,
         };

@@ -79,10 +79,10 @@ impl<M: Machine> Shards<M> {
     /// The shard of a partition.
     ///
     /// # Errors
-    /// NOT_COORDINATOR if this node does not lead it or has no lease.
+    /// NOT_COORDINATOR if this node does not lead it, or has neither a lease nor its followers' confirmation.
     pub(crate) fn shard(&self, index: i32) -> Result<Arc<Shard<M>>, ErrorCode> {
         let shard = self.led.read().get(&index).cloned();
-        shard.filter(|_| self.partitions.lease().holds()).ok_or(ErrorCode::NOT_COORDINATOR)
+        shard.filter(|shard| shard.partition().may_serve()).ok_or(ErrorCode::NOT_COORDINATOR)
     }
 
     /// Has an entity decide; see [`Shard::step`].
@@ -115,10 +115,13 @@ impl<M: Machine> Shards<M> {
     /// Shows every entity that this node coordinates to `visit`.
     ///
     /// # Errors
-    /// COORDINATOR_LOAD_IN_PROGRESS while any shard is still being loaded, COORDINATOR_NOT_AVAILABLE without a lease.
+    /// COORDINATOR_LOAD_IN_PROGRESS while any shard is still being loaded, COORDINATOR_NOT_AVAILABLE if any may be out of date.
     pub(crate) fn visit(&self, mut visit: impl FnMut(&M)) -> Result<(), ErrorCode> {
-        self.check_lease()?;
-        self.all().iter().try_for_each(|shard| match shard.visit(&mut visit) {
+        let shards = self.all();
+        if !self.partitions.is_connected() || !shards.iter().all(|shard| shard.partition().may_serve()) {
+            return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        }
+        shards.iter().try_for_each(|shard| match shard.visit(&mut visit) {
             Err(ErrorCode::NOT_COORDINATOR) => Ok(()),
             visited => visited,
         })
@@ -137,12 +140,15 @@ impl<M: Machine> Shards<M> {
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE` while there is none.
     pub(crate) async fn find(&self, key: &str) -> Result<i32, ErrorCode> {
-        self.check_lease()?;
         if self.partitions.view().topic(M::TOPIC).is_none() {
+            self.check_lease()?;
             self.create_topic().await?;
         }
         let index = self.partition_of(key);
         let leader = self.leader_of(index)?;
+        if !self.partitions.may_name_leader(M::TOPIC, index, leader) {
+            return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        }
         if let Ok(shard) = self.shard(index) {
             // Sparing the client a round of COORDINATOR_LOAD_IN_PROGRESS; a long load is its own to wait for.
             let _loading = tokio::time::timeout(LOAD_WAIT, shard.loaded()).await;

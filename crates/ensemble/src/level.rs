@@ -30,6 +30,8 @@ impl ClusterLevel {
     pub const ENCRYPTED_BACKUPS: ClusterLevel = ClusterLevel(4);
     /// Version 0.3.0: a restore can raise counters without the ADMIN permission, and can raise the ACL version.
     pub const RESTORED_COUNTERS: ClusterLevel = ClusterLevel(4);
+    /// Version 0.3.0: brokers report replicas on full disks. An older leader would keep adding such a replica to the ISR.
+    pub const FULL_REPLICAS: ClusterLevel = ClusterLevel(4);
     /// The highest level that this program supports.
     pub const LATEST: ClusterLevel = ClusterLevel::TIMELINES;
 

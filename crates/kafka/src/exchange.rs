@@ -42,6 +42,9 @@ pub(crate) struct Peer {
     pub(crate) software: Software,
     /// Its share sessions, which end with it.
     pub(crate) share_connection: OnceLock<Box<ShareConnection>>,
+    /// Since when its Metadata requests have found a broker that serves no partition, or `u64::MAX`. None for a client within this
+    /// process, which cannot ask another broker.
+    pub(crate) unserved_since_ms: Option<std::sync::atomic::AtomicU64>,
 }
 
 impl Peer {
@@ -72,6 +75,7 @@ impl Peer {
             takes_files: false,
             software: Software::default(),
             share_connection: OnceLock::new(),
+            unserved_since_ms: Some(u64::MAX.into()),
         }
     }
 

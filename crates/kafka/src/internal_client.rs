@@ -174,7 +174,11 @@ fn connect(
     listener: Arc<str>,
     subject: Arc<Subject>,
 ) -> InProcessConnection {
-    let peer = Peer { can_be_node: false, ..Peer::proven(remote, listener, &acceptor.listeners, subject) };
+    let peer = Peer {
+        can_be_node: false,
+        unserved_since_ms: None,
+        ..Peer::proven(remote, listener, &acceptor.listeners, subject)
+    };
     InProcessConnection { acceptor: acceptor.clone(), peer }
 }
 

@@ -347,6 +347,11 @@ impl Log {
         self.offline.get().map(String::as_str)
     }
 
+    /// Whether an append would have to wait for another operation.
+    pub fn is_writing(&self) -> bool {
+        self.writer.try_lock().is_none()
+    }
+
     /// Whether it was closed or discarded.
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Acquire)

@@ -14,6 +14,7 @@ mod cluster_id_check;
 mod controlled_shutdown;
 mod data_dirs;
 mod disk_space;
+mod failed_dirs;
 mod hung_io;
 mod kafka_chroot;
 mod levels;

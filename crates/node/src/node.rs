@@ -132,6 +132,8 @@ pub struct Node {
     new_cluster_id: Option<String>,
     /// Locked for as long as the node lives.
     folders: DataDirectories,
+    /// The directories of `log.dirs` that had failed at startup.
+    failed_dirs: Vec<std::path::PathBuf>,
     _space_monitor: tokio::task::JoinSet<()>,
     listeners: Vec<(String, SocketAddr)>,
     ways: Option<PeerTransports>,
@@ -147,7 +149,7 @@ pub struct Node {
     store: remote::Store,
     fence: Arc<Fence>,
     /// None where the broker has no threads of its own.
-    _watchdog: Option<Watchdog>,
+    watchdog: Option<Watchdog>,
     broker_runtime: DedicatedRuntime,
     admin_runtime: DedicatedRuntime,
 }
@@ -181,11 +183,16 @@ impl Node {
             kerberos: settings.kerberos,
         })?;
         let store = settings.store()?;
+        let failed_dirs = crate::failed_dirs::exclude(&world, &mut settings);
         migration::move_in(&world, &network, &settings).await?;
         disk_space::unify_paths(&mut settings);
         let reserves = disk_space::reserves(&world, &settings);
-        let threads =
-            if settings.is_broker { tokio::runtime::Handle::current().metrics().num_workers() } else { 0 };
+        // At least two, because a hanging disk call keeps its thread.
+        let threads = if settings.is_broker {
+            tokio::runtime::Handle::current().metrics().num_workers().max(2)
+        } else {
+            0
+        };
         let broker_runtime = match settings.broker_runtime.clone() {
             Some(handle) => DedicatedRuntime::external(handle),
             None => DedicatedRuntime::start("broker", threads)?,
@@ -278,6 +285,7 @@ impl Node {
             settings,
             new_cluster_id,
             folders,
+            failed_dirs,
             _space_monitor: space_monitor,
             listeners,
             ways,
@@ -292,7 +300,7 @@ impl Node {
             coordinators: None,
             store,
             fence,
-            _watchdog: watchdog,
+            watchdog,
             broker_runtime,
             admin_runtime,
         })
@@ -370,6 +378,7 @@ impl Node {
             world: self.world.clone(),
             node_id: self.settings.ensemble.node_id,
             log_dirs: self.folders.logs.clone(),
+            failed_log_dirs: self.failed_dirs.clone(),
             tail: TailBudget::new(TAIL_BYTES, TAIL_BYTES_PER_PARTITION),
             views: controller.subscribe(),
             znodes: Some(Arc::new(ZnodeTopic::new(self.ensemble()))),
@@ -382,6 +391,9 @@ impl Node {
         // The tree knows all that is here by this node's number now; the rest are strays.
         self.folders.identity.forget_former_node_ids().map_err(DirectoryError::from)?;
         broker.require_lease(controller.lease());
+        if let Some(watchdog) = &self.watchdog {
+            broker.contain_hanging_io(watchdog.calls());
+        }
         broker.start_backups(tiering, self.ensemble());
         self.broker = Some(broker.clone());
         let peers = self.ways.as_ref().map(|ways| ways.to_brokers.clone());
@@ -552,9 +564,9 @@ impl Node {
         self.ensemble.stop().await?;
         let left = self.kafka.stop().await;
         tokio::join!(self.broker_runtime.stop(), self.admin_runtime.stop());
-        for dir in closed {
-            dir.mark_clean(broker_epoch).map_err(|error| error.to_string())?;
-        }
+        // A directory that has failed must not cost the others their mark.
+        let marked: Vec<_> = closed.iter().map(|dir| dir.mark_clean(broker_epoch)).collect();
+        marked.into_iter().collect::<Result<(), _>>().map_err(|error| error.to_string())?;
         Ok(left)
     }
 

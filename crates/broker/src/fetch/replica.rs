@@ -9,6 +9,8 @@
 use super::{FetchLimits, Outcome, read_one};
 use crate::ErrorCode;
 use crate::cold_reads::Prefetch;
+use crate::partition::{Reader, Subscription};
+use crate::replication::PeerBrokers;
 use crate::requests::{FetchPartition, FetchReply, FetchRequest, FetchedPartition, Replica, TopicKey};
 use crate::source::Source;
 use crate::waiters::{Waiter, Woken};
@@ -63,6 +65,22 @@ struct Slot {
     /// The high watermark and the log start that the follower was told.
     told: (i64, i64),
     prefetch: Prefetch,
+    subscription: Option<Arc<Subscription>>,
+}
+
+impl Slot {
+    /// Lets the partition know that the follower fetches it, after the request or the source has changed.
+    #[inline]
+    fn subscribe(&mut self, reader: &Reader, contact_ms: &Arc<AtomicU64>) {
+        let (Ok(Source::Partition(partition)), Reader::Replica(replica)) = (&self.source, reader) else {
+            self.subscription = None;
+            return;
+        };
+        let epoch = self.request.current_leader_epoch;
+        if !self.subscription.as_ref().is_some_and(|it| it.is_for(partition, epoch)) {
+            self.subscription = Some(partition.subscribe(replica.id, epoch, contact_ms));
+        }
+    }
 }
 
 /// One fetcher's session.
@@ -76,6 +94,11 @@ struct Session {
     again: Vec<usize>,
     waiter: Arc<Waiter>,
     limits: FetchLimits,
+    /// When the last two responses were complete, the older one first. At most two requests are in flight, so the follower has received
+    /// the older one when it sends the next request.
+    responded_ms: Option<[u64; 2]>,
+    /// The time after which the follower sent its newest request, or 0.
+    contact_ms: Arc<AtomicU64>,
 }
 
 /// An answer in the making.
@@ -94,7 +117,7 @@ impl ReplicaSessions {
         replica: Replica,
         limits: FetchLimits,
         resolve: impl Fn(&FetchPartition) -> Result<Source, ErrorCode>,
-        now_ms: u64,
+        (peer_brokers, now_ms): (&PeerBrokers, u64),
         fresh_id: impl FnMut() -> i32,
     ) -> FetchReply {
         let refused = |error| FetchReply { error, session_id: 0, partitions: Vec::new() };
@@ -115,7 +138,13 @@ impl ReplicaSessions {
             session.put(partition, &resolve);
         }
         session.look_again(&resolve);
+        if let Some([received_ms, _]) = session.responded_ms {
+            session.contact_ms.store(received_ms, Ordering::Release);
+            peer_brokers.note_contact(received_ms);
+        }
         let partitions = session.answer(&superseded).await;
+        let now_ms = peer_brokers.now_ms();
+        session.responded_ms = Some([session.responded_ms.map_or(now_ms, |[_, last_ms]| last_ms), now_ms]);
         let is_kept = !session.places.is_empty() && session.places.len() <= SESSION_PARTITIONS_MAX;
         if !is_kept {
             self.inner.lock().remove(&id);
@@ -211,6 +240,8 @@ impl Session {
             again: Vec::new(),
             waiter: Waiter::new(),
             limits,
+            responded_ms: None,
+            contact_ms: Arc::default(),
         }
     }
 
@@ -229,12 +260,15 @@ impl Session {
             slot.request = request;
             slot.source = source;
             slot.fresh = true;
+            slot.subscribe(&self.limits.reader, &self.contact_ms);
             self.stale.insert((slot.place, index));
             return;
         }
         let place = self.take_place();
-        let slot =
-            Slot { request, source, place, fresh: true, told: UNREPORTED, prefetch: Prefetch::default() };
+        let prefetch = Prefetch::default();
+        let mut slot =
+            Slot { request, source, place, fresh: true, told: UNREPORTED, prefetch, subscription: None };
+        slot.subscribe(&self.limits.reader, &self.contact_ms);
         let index = match self.free.pop() {
             Some(index) => index,
             None => {
@@ -255,6 +289,7 @@ impl Session {
                 && slot.told == UNREPORTED
             {
                 slot.source = resolve(&slot.request);
+                slot.subscribe(&self.limits.reader, &self.contact_ms);
             }
         }
     }

@@ -113,10 +113,11 @@ impl Partition {
                 return Ok(false);
             }
             // A follower without space still follows the log start, because that frees some.
-            let appended = match self.append_copies(&copied.batches) {
-                Err(error) if !error.is_out_of_space() => return Err(error),
-                appended => appended,
-            };
+            let appended =
+                match self.append_copies(&copied.batches).inspect_err(|it| self.note_failed_append(it)) {
+                    Err(error) if !error.is_out_of_space() => return Err(error),
+                    appended => appended,
+                };
             // Never backwards: what was committed stays committed, even if a new leader has yet to find out.
             self.log.advance_high_watermark(copied.high_watermark);
             let start = copied.log_start.min(self.log.high_watermark());

@@ -32,6 +32,8 @@ pub(crate) struct Role {
     pub(crate) recovering: bool,
     /// Whether the state has eligible leader replicas, which count as having every committed record (KIP-966).
     pub(crate) has_elr: bool,
+    /// The replicas that must not join the ISR even if they have caught up: offline ones, and those on full disks.
+    pub(crate) excluded: Vec<i32>,
 }
 
 impl Role {
@@ -45,6 +47,7 @@ impl Role {
         state_zxid: -1,
         recovering: false,
         has_elr: false,
+        excluded: Vec::new(),
     };
 }
 
@@ -59,11 +62,19 @@ pub(crate) struct ReplicaSettings {
     pub(crate) copies_throttled: bool,
     /// The replica that the balancer is adding.
     pub(crate) move_target: Option<i32>,
+    /// `unclean.leader.election.enable`.
+    pub(crate) allows_unclean: bool,
 }
 
 impl Default for ReplicaSettings {
     fn default() -> ReplicaSettings {
-        ReplicaSettings { min_insync: 1, sends_throttled: false, copies_throttled: false, move_target: None }
+        ReplicaSettings {
+            min_insync: 1,
+            sends_throttled: false,
+            copies_throttled: false,
+            move_target: None,
+            allows_unclean: false,
+        }
     }
 }
 
@@ -181,7 +192,7 @@ impl Leadership {
         let stale = role.leader_epoch < old.leader_epoch
             || (role.leader_epoch == old.leader_epoch && role.partition_epoch < old.partition_epoch);
         if stale {
-            role = Role { replicas: role.replicas, ..old.clone() };
+            role = Role { replicas: role.replicas, excluded: role.excluded, ..old.clone() };
         }
         if role == *old {
             return RoleChange::default();
@@ -253,7 +264,7 @@ impl Leadership {
     }
 
     /// Whether a replica is in sync or may be.
-    fn may_be_in_sync(&self, id: i32) -> bool {
+    pub(super) fn may_be_in_sync(&self, id: i32) -> bool {
         self.role.isr.contains(&id) || self.pending.as_ref().is_some_and(|pending| pending.isr.contains(&id))
     }
 
@@ -282,7 +293,9 @@ impl Leadership {
             // A replica that has caught up is waited for, or it could never reach a high watermark that moves on.
             let counts = follower.log_end < committed
                 && (self.may_be_in_sync(*id)
-                    || (follower.is_caught_up(log_end, now_ms, lag_max_ms) && may_join(*id, follower)));
+                    || (follower.is_caught_up(log_end, now_ms, lag_max_ms)
+                        && !self.role.excluded.contains(id)
+                        && may_join(*id, follower)));
             if counts {
                 committed = follower.log_end;
             }
@@ -339,7 +352,7 @@ impl Leadership {
     ) -> bool {
         // Who is not assigned any more may still fetch; a proposal would leave it out again and again.
         let may_join_anew = self.role.replicas.contains(&id) && !self.role.isr.contains(&id);
-        if !self.is_leader() || self.pending.is_some() || !may_join_anew {
+        if !self.is_leader() || self.pending.is_some() || !may_join_anew || self.role.excluded.contains(&id) {
             return false;
         }
         let Some(follower) = self.followers.get(&id) else { return false };
@@ -525,6 +538,7 @@ mod tests {
             state_zxid: 50,
             recovering: false,
             has_elr: false,
+            excluded: Vec::new(),
         }
     }
 

@@ -232,8 +232,10 @@ impl Partition {
     /// The in-sync replica of the consumer's rack that it should read from, unless that is this one (KIP-392).
     pub(super) fn nearer_replica(&self, leadership: &Leadership, rack: &str, offset: i64) -> Option<i32> {
         let peer_brokers = &self.peer_brokers;
+        // Without a quorum only leaders serve consumers.
         if rack.is_empty()
             || !peer_brokers.selects_by_rack()
+            || !peer_brokers.lease.holds()
             || peer_brokers.rack_is(peer_brokers.node_id(), rack)
         {
             return None;

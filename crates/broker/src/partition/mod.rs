@@ -7,12 +7,15 @@
 //! high watermark or the log start, or changes the role, tells the waiters after the fact.
 //!
 //! Errors of the disk take this partition offline (KAFKA_STORAGE_ERROR) and no other.
+mod blocked;
+mod confirmation;
 mod following;
 mod integrity;
 mod leadership;
 mod leading;
 mod reading;
 mod repair;
+mod space;
 mod tiered;
 mod transactions;
 
@@ -36,6 +39,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::Semaphore;
 use uuid::Uuid;
 
+pub(crate) use confirmation::Subscription;
 pub(crate) use following::FetchedData;
 use integrity::Integrity;
 use leadership::Leadership;
@@ -63,6 +67,9 @@ pub struct Partition {
     /// How often the log's end was taken back.
     cuts: AtomicU64,
     integrity: Integrity,
+    subscriptions: confirmation::Subscriptions,
+    /// Until when it counts as full because a write found no space.
+    out_of_space_until_ms: AtomicU64,
     tier: OnceLock<Arc<Tier>>,
     /// What went through it.
     traffic: Traffic,
@@ -111,6 +118,8 @@ impl Partition {
             unseen_bytes: AtomicU64::new(0),
             cuts: AtomicU64::new(0),
             integrity: Integrity::default(),
+            subscriptions: Default::default(),
+            out_of_space_until_ms: AtomicU64::new(0),
             tier: OnceLock::new(),
             traffic: Traffic::default(),
             gone: AtomicBool::new(false),
@@ -402,6 +411,7 @@ impl Partition {
         };
         drop(leadership);
         let info = appended.map_err(|error| {
+            self.note_failed_append(&error);
             self.note_failure(&error);
             (error_code(&error), Some(error))
         })?;
@@ -445,6 +455,7 @@ impl Partition {
             return;
         }
         if error.is_storage_failure() {
+            self.peer_brokers.has_storage_failure.store(true, Ordering::Release);
             self.propose();
             self.tell_everybody();
         } else if self.is_corrupt() {

@@ -203,9 +203,10 @@ impl Partitions {
     }
 
     /// Opens the logs of partitions that are new to this node, several at a time.
-    fn open_all(&self, view: &ClusterView, due: &[&TopicView], first: bool) {
-        let (lost, openings): (Vec<_>, _) =
-            self.openings(view, due).into_iter().partition(|opening| opening.is_lost);
+    pub(super) fn open_all(&self, view: &ClusterView, due: &[&TopicView], first: bool) {
+        let mut openings = self.openings(view, due);
+        openings.retain(|opening| !self.stays_offline(view, &opening.wanted, first));
+        let (lost, openings): (Vec<_>, _) = openings.into_iter().partition(|opening| opening.is_lost);
         if !lost.is_empty() {
             self.note_lost(view, lost);
         }
@@ -227,6 +228,26 @@ impl Partitions {
             let took_ms = self.world.clock.monotonic_ms().saturating_sub(begun);
             tracing::info!(partitions = count, took_ms, "partitions loaded");
         }
+    }
+
+    /// Takes a replica offline instead of giving it a new log, if its old log still exists and would compete with the new one: it may be
+    /// in a directory that has failed, or its I/O hangs.
+    fn stays_offline(&self, view: &ClusterView, wanted: &LogSpec, first: bool) -> bool {
+        let name = &wanted.partition;
+        let had_directory = |state: &PartitionView| self.folders.made.had(name, state.created_zxid);
+        let absence = if self.hanging.lock().contains_key(name) {
+            Absence::Hanging
+        } else if first
+            && !self.failed_dirs.is_empty()
+            && !self.folders.has_found(name, wanted.topic_id)
+            && view.partition(&name.topic, name.partition).is_some_and(had_directory)
+        {
+            Absence::Unreadable
+        } else {
+            return false;
+        };
+        self.host(&name.topic.as_str().into(), name.partition, wanted.topic_id, Hosted::Offline(absence));
+        true
     }
 
     /// `num.recovery.threads.per.data.dir` for each folder. A simulator opens one after another.
@@ -268,7 +289,8 @@ impl Partitions {
                     config: log_config(&topic.config, &view.broker_config),
                 };
                 let load = counted.get_or_insert_with(|| self.load_of_folders(&topics));
-                let Some(least) = (0..load.len()).min_by_key(|position| load[*position]) else { continue };
+                let rank = |position: &usize| (self.folders.all()[*position].drawbacks(), load[*position]);
+                let Some(least) = (0..load.len()).min_by_key(rank) else { continue };
                 if !is_found && !is_lost {
                     load[least] += 1;
                 }
@@ -295,7 +317,12 @@ impl Partitions {
     fn open(&self, opening: Opening) {
         let Opening { topic, index, wanted, folder, is_lost: _ } = opening;
         let is_found = self.folders.has_found(&wanted.partition, wanted.topic_id);
-        let hosted = match self.folders.open_log(&wanted, &folder) {
+        let mut opened = self.folders.open_log(&wanted, &folder);
+        // This may have been the first write to the directory since it failed.
+        for other in self.folders.all().iter().filter(|other| !is_found && !Arc::ptr_eq(other, &folder)) {
+            opened = opened.or_else(|_| self.folders.open_log(&wanted, other));
+        }
+        let hosted = match opened {
             Ok(opened) => {
                 let log = Arc::new(opened.log);
                 let peer_brokers = self.peer_brokers.clone();
@@ -368,7 +395,9 @@ impl Partitions {
         let config = Arc::new(log_config(&topic.config, &view.broker_config));
         let node_id = self.peer_brokers.node_id();
         for (index, state) in (0..).zip(&topic.partitions) {
-            let Some(partition) = self.get(&topic.name, index) else { continue };
+            let Some(partition) = self.get(&topic.name, index).filter(|it| it.until_unblocked()) else {
+                continue;
+            };
             // A leadership that was given to an earlier incarnation of this broker has ended: what that one had may be gone, and
             // followers must not go by what is left. The controller elects anew.
             let is_inherited = state.leader == node_id
@@ -384,8 +413,11 @@ impl Partitions {
                 state_zxid: state.state_zxid,
                 recovering: state.recovering,
                 has_elr: !state.evidence.elr.is_empty(),
+                excluded: [state.excluded_from(&state.isr, topic.config.min_insync_replicas), &state.offline]
+                    .concat(),
             };
             let terms = ReplicaSettings {
+                allows_unclean: topic.config.unclean_leader_election_enable,
                 min_insync: topic.config.min_insync_replicas.max(1).unsigned_abs() as usize,
                 move_target: state.move_reason.and(state.adding.first().copied()),
                 sends_throttled: topic.config.leader_throttled_replicas.contains(index, node_id),

@@ -45,7 +45,9 @@ pub(crate) struct LogDirectory {
     /// What was written into each checkpoint last, so that nothing is written that did not change.
     written: Mutex<HashMap<&'static str, BTreeMap<TopicPartition, i64>>>,
     /// Whether it failed to take a file when it was asked last: a checkpoint, or a new partition's folder.
-    refuses: AtomicBool,
+    pub(super) refuses: AtomicBool,
+    /// Whether an I/O error has taken one of its logs offline.
+    pub(super) has_offline_log: AtomicBool,
     /// Held while a deleted partition's folder is removed: thousands at once would take every thread that may block, and free so much between
     /// two flushes that everybody's would wait for it.
     pub(super) removing: tokio::sync::Mutex<()>,
@@ -112,6 +114,7 @@ impl LogDirectories {
                 cleaned: Mutex::new(cleaned),
                 written: Mutex::new(written),
                 refuses: AtomicBool::new(false),
+                has_offline_log: AtomicBool::new(false),
                 removing: tokio::sync::Mutex::default(),
             }));
         }

@@ -124,7 +124,7 @@ impl Partitions {
     /// Does something with every log that is online; a failure concerns that log only.
     fn each(&self, work: impl Fn(&Replica) -> Result<(), LogError>) {
         for replica in self.replicas().iter() {
-            if replica.partition.log().offline_reason().is_some() {
+            if replica.partition.log().offline_reason().is_some() || !replica.partition.until_unblocked() {
                 continue;
             }
             match work(replica) {
@@ -202,7 +202,7 @@ impl Partitions {
     pub(super) fn checkpoint(&self, kind: Checkpoint, offset: impl Fn(&Replica) -> Option<i64>) {
         // Held throughout, so that who comes later writes what is newer.
         let mut checkpointed = self.checkpointed.lock();
-        let replicas = self.replicas();
+        let replicas = self.replicas_with_hanging();
         let now =
             (Arc::downgrade(&replicas), replicas.iter().map(|replica| offset(replica)).collect::<Vec<_>>());
         let before = checkpointed.remove(kind.file_name());
@@ -234,7 +234,7 @@ impl Partitions {
         let mut closed = self.changing.lock();
         *closed = true;
         let replicas = self.replicas();
-        let failed = Mutex::new(Vec::new());
+        let failed = Mutex::new(self.hanging.lock().values().map(|it| it.folder.clone()).collect::<Vec<_>>());
         let workers = match self.world.workers {
             base::Workers::Tasks => 1,
             base::Workers::Threads => CLOSING_THREADS,

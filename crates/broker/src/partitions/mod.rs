@@ -5,8 +5,10 @@
 //! the partitions follow it; a partition that cannot be opened is offline (KAFKA_STORAGE_ERROR) and no other suffers.
 mod compaction;
 mod created;
+mod disk_health;
 mod evidence;
 mod follow;
+mod hanging;
 mod log_dirs;
 mod maintenance;
 mod moving;
@@ -35,6 +37,7 @@ use hashbrown::HashMap;
 use log::{Log, LogDir, LogError, TailBudget, TopicPartition};
 use log_dirs::{LogDirectories, LogDirectory};
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
@@ -42,6 +45,7 @@ use uuid::Uuid;
 
 pub(crate) use evidence::Queue;
 pub(crate) use follow::Change;
+pub use hanging::{HangingCall, HangingCalls};
 pub(crate) use maintenance::millis;
 pub(crate) use moving::Step;
 pub(crate) use settings::log_config;
@@ -63,6 +67,8 @@ enum Absence {
     Unmade,
     /// It had one, and its folder has gone.
     Lost,
+    /// A disk call on one of its files has not returned.
+    Hanging,
 }
 
 /// A partition with the folder that it is in.
@@ -103,7 +109,9 @@ pub struct Partitions {
     due_reports: evidence::Queue<ReplicaLog>,
     epochs_ahead: evidence::Queue<controller::timeline::EpochAhead>,
     due_flushes: evidence::Queue<evidence::DueFlush>,
-    lease: BrokerLease,
+    /// The directories of `log.dirs` that could not be used at startup.
+    failed_dirs: Vec<PathBuf>,
+    hanging: hanging::HangingReplicas,
     /// Held by whoever changes the set of partitions; true once it is closed for good.
     changing: Mutex<bool>,
     /// The view that the partitions follow.
@@ -118,7 +126,7 @@ impl Partitions {
     pub(crate) fn new(
         world: World,
         peer_brokers: Arc<PeerBrokers>,
-        dirs: Vec<Arc<LogDir>>,
+        (dirs, failed_dirs): (Vec<Arc<LogDir>>, Vec<PathBuf>),
         tail: Arc<TailBudget>,
         znodes: Option<Arc<Znodes>>,
         tiering: Option<Arc<Tiering>>,
@@ -128,7 +136,8 @@ impl Partitions {
         Ok(Partitions {
             cold_reads: ColdReads::new(world.clone(), znodes.clone()),
             validates_schemas: AtomicBool::new(false),
-            lease: BrokerLease::new(world.clock.clone()),
+            failed_dirs,
+            hanging: Mutex::default(),
             world,
             peer_brokers,
             tiering,
@@ -161,7 +170,7 @@ impl Partitions {
 
     /// Whether clients may be answered from the view.
     pub fn lease(&self) -> &BrokerLease {
-        &self.lease
+        &self.peer_brokers.lease
     }
 
     /// Whether any topic on this node may need schema validation. If not, a produce request skips the lookup.
@@ -173,11 +182,39 @@ impl Partitions {
     /// The source of a partition for a client's request.
     ///
     /// # Errors
-    /// NOT_LEADER_OR_FOLLOWER without a lease, and those of [`Partitions::source`].
+    /// NOT_LEADER_OR_FOLLOWER without a lease unless the followers confirm this leader, and those of [`Partitions::source`].
     pub fn source_for_client(&self, topic: &TopicKey, index: i32) -> Result<Source, ErrorCode> {
-        match self.lease.holds() {
+        match self.lease().holds() {
             true => self.source(topic, index),
-            false => Err(ErrorCode::NOT_LEADER_OR_FOLLOWER),
+            false => {
+                self.confirmed(topic, index).map(Source::Partition).ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)
+            }
+        }
+    }
+
+    /// A partition that this broker leads, if the followers confirm that.
+    #[cold]
+    fn confirmed(&self, topic: &TopicKey, index: i32) -> Option<Arc<Partition>> {
+        match self.source(topic, index) {
+            Ok(Source::Partition(partition)) if partition.is_confirmed() => Some(partition),
+            _ => None,
+        }
+    }
+
+    /// Whether the broker has a lease, or at least replicates to or from another broker.
+    pub fn is_connected(&self) -> bool {
+        self.lease().holds() || self.peer_brokers.has_contact()
+    }
+
+    /// Whether clients may be told of the leader that the view shows for a partition. Without a lease, the broker names itself only if its
+    /// followers confirm it, and another broker only while it is not cut off from all of them.
+    pub fn may_name_leader(&self, topic: &str, index: i32, leader: i32) -> bool {
+        if self.lease().holds() {
+            return true;
+        }
+        match leader == self.peer_brokers.node_id() {
+            true => self.get(topic, index).is_some_and(|partition| partition.is_confirmed()),
+            false => topic != ZNODES_TOPIC && self.peer_brokers.has_contact(),
         }
     }
 
@@ -303,9 +340,9 @@ impl Partitions {
         &self.peer_brokers
     }
 
-    /// Does something with every partition that is open.
+    /// Does something with every partition that is open, except those whose I/O hangs.
     pub fn each_partition(&self, work: impl Fn(&Partition)) {
-        for replica in self.replicas().iter() {
+        for replica in self.replicas().iter().filter(|replica| replica.partition.until_unblocked()) {
             work(&replica.partition);
         }
     }
@@ -413,6 +450,13 @@ impl Partitions {
                     replicas: sizes,
                 }
             })
+            .chain(self.failed_dirs.iter().map(|path| LogDirDescription {
+                error: ErrorCode::KAFKA_STORAGE_ERROR,
+                path: path.to_string_lossy().into_owned(),
+                total_bytes: -1,
+                usable_bytes: -1,
+                replicas: Vec::new(),
+            }))
             .collect()
     }
 }

@@ -85,6 +85,9 @@ impl Partitions {
     /// got: should it get it, it will be made there. `UNKNOWN_TOPIC_OR_PARTITION` for a partition that
     /// doesn't exist.
     pub(crate) fn move_to(&self, name: &TopicPartition, path: &str) -> Result<(), ErrorCode> {
+        if self.failed_dirs.iter().any(|failed| failed == Path::new(path)) {
+            return Err(ErrorCode::KAFKA_STORAGE_ERROR);
+        }
         let mut folders = self.folders.all().iter();
         let to =
             folders.find(|folder| folder.path() == Path::new(path)).ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;

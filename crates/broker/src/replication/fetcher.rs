@@ -53,6 +53,8 @@ const MOVE_FETCH_BYTES_MIN: i32 = 16 << 10;
 const BLOCKING_BYTES_MIN: usize = 64 << 10;
 /// How much a partition fetches while the disk is full: enough for transaction markers and the log start offset.
 const FULL_DISK_BYTES: i32 = 4096;
+/// How long the request that closes a session may occupy its connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running fetcher; dropping it ends the conversation.
 pub(crate) struct Fetcher {
@@ -187,6 +189,7 @@ impl Fetcher {
                 in_second_lane: false,
                 failures: 0,
                 place: 0,
+                last_address: None,
                 refusals: 0,
                 time_limit: FetchTimeout::default(),
                 write_behind: WriteBehind::new(),
@@ -207,6 +210,13 @@ impl Fetcher {
         }
         other.remove(key);
         target.put(key, partition, leader_epoch);
+    }
+
+    /// Ends the fetcher and returns its partitions with their leader epochs. A loop that is blocked skips the rest of its response.
+    pub(crate) fn into_partitions(self) -> Vec<(Key, Arc<Partition>, i32)> {
+        let _membership = self.loops.membership.lock();
+        let all = [false, true].map(|it| std::mem::take(&mut self.loops.get(it).state.lock().followed));
+        all.into_iter().flatten().map(|(key, it)| (key, it.partition, it.leader_epoch)).collect()
     }
 
     /// Stops following a partition.
@@ -294,6 +304,8 @@ struct FetchLoop {
     failures: u32,
     /// How many places were called in vain: the next one is the leader's in this turn.
     place: usize,
+    /// Where the present session was opened. The view has no address for a leader whose registration has ended.
+    last_address: Option<Address>,
     /// Answers in a row of a node that leads nothing that it was asked for.
     refusals: u32,
     time_limit: FetchTimeout,
@@ -381,7 +393,10 @@ impl FetchLoop {
         let wanted = self.wanted(&view);
         let (delta, replaced) = self.session.next(wanted);
         if self.session.is_empty() {
-            // The leader's side of the session is dropped when there is something to say again.
+            // Otherwise the partitions only pause, and still follow this leader.
+            if self.shared().state.lock().followed.is_empty() {
+                self.close_session(delta.session_id, &view);
+            }
             self.session.restart();
             return;
         }
@@ -404,17 +419,48 @@ impl FetchLoop {
         let places = self.peer_brokers.places_of(self.leader);
         let calling = match places.get(self.place % places.len().max(1)) {
             Some(address) => {
+                if !self.session.is_established() {
+                    self.last_address = Some(address.clone());
+                }
                 self.in_second_lane = !self.under_way.is_empty() && !self.in_second_lane;
                 let lane = Lane::ReplicaFetch(self.first_lane + u16::from(self.in_second_lane));
                 self.peers.call(address, lane, FETCH_VERSION, Request::Fetch(request), timeout)
             }
             None => {
+                self.close_session(delta.session_id, &view);
                 let nowhere = Address { host: format!("broker {}", self.leader), port: 0 };
                 Box::pin(std::future::ready(Err(CallError::Refused(nowhere))))
             }
         };
         let sent_ms = self.peer_brokers.now_ms();
         self.under_way.push_back(UnderWay { calling, replaced, sent_ms, wait_ms });
+    }
+
+    /// Ends the session at a leader that this broker no longer follows, so that the session stops confirming that leader. The
+    /// response does not matter: if the request is lost, the session stops counting when its last request is too old.
+    fn close_session(&self, session_id: i32, view: &ClusterView) {
+        let Some(address) = self.last_address.as_ref().filter(|_| self.session.is_established()) else {
+            return;
+        };
+        let node_id = self.peer_brokers.node_id();
+        let replica_epoch = view.brokers.get(&node_id).map_or(-1, |broker| broker.epoch);
+        let request = FetchRequest {
+            cluster_id: Some(Str::from(&*view.cluster_id)),
+            replica_state: ReplicaState { replica_id: node_id, replica_epoch },
+            max_wait_ms: 0,
+            // This replaces the session with an empty one, which the leader does not keep.
+            session_id,
+            session_epoch: 0,
+            ..FetchRequest::default()
+        };
+        let lane = Lane::ReplicaFetch(self.first_lane + 1);
+        drop(tokio::spawn(self.peers.call(
+            address,
+            lane,
+            FETCH_VERSION,
+            Request::Fetch(request),
+            CLOSE_TIMEOUT,
+        )));
     }
 
     /// The oldest request has ended: learns from it how long the next ones may take.
@@ -424,6 +470,7 @@ impl FetchLoop {
             None => {
                 let took_ms = self.peer_brokers.now_ms().saturating_sub(ended.sent_ms);
                 self.time_limit.answered(took_ms, ended.wait_ms);
+                self.peer_brokers.note_contact(ended.sent_ms);
             }
             Some(CallError::Lost { .. }) => {
                 self.time_limit.missed(socket_timeout_ms(&self.peer_brokers.view()));

@@ -59,6 +59,20 @@ impl Fetchers {
         }
     }
 
+    /// Stops fetching a replica whose I/O hangs. Its fetcher may be in that call, so the other partitions of it get a new fetcher.
+    pub(crate) fn abandon(&self, partition: &Partition) {
+        let mut inner = self.inner.lock();
+        let Some(place) = inner.places.remove(&(partition.topic_id(), partition.index())) else { return };
+        let Some(blocked) = inner.fetchers.remove(&place) else { return };
+        let fetcher = Fetcher::start(place.0, place.1, self.peer_brokers.clone(), self.peers.clone());
+        for (key, other, leader_epoch) in blocked.into_partitions() {
+            if inner.places.contains_key(&key) {
+                fetcher.put(key, other, leader_epoch);
+            }
+        }
+        inner.fetchers.insert(place, fetcher);
+    }
+
     /// Spreads partitions over a leader's fetchers.
     fn number(&self, (topic_id, index): Key) -> u16 {
         let configured = self.peer_brokers.view().broker_config.replication.fetchers.max(1).unsigned_abs();

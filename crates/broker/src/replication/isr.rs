@@ -24,6 +24,9 @@ pub trait InSyncReplicas: Send + Sync + 'static {
     /// Takes note of all replicas that this broker can't serve, in place of those that it named before.
     fn report_offline(&self, replicas: OfflineReplicas);
 
+    /// Reports all replicas of this broker that have no space for new records.
+    fn report_full(&self, replicas: OfflineReplicas);
+
     /// Reports logs to partitions that wait for them to elect a leader.
     fn report_logs(&self, logs: Vec<ReplicaLog>) -> UnreportedLogs<'_>;
 }
@@ -52,9 +55,11 @@ pub(crate) async fn carry_proposals(partitions: Arc<Partitions>, keeper: Arc<dyn
         }
         let mut proposals: Vec<_> = names
             .into_iter()
-            .filter_map(|(topic, index)| match partitions.get(&topic, index) {
-                Some(partition) => partition.proposal().map(|change| (Some(partition), change)),
-                None => partitions.resignation(&topic, index).map(|change| (None, change)),
+            .filter_map(|(topic, index)| {
+                match partitions.get(&topic, index).filter(|it| it.until_unblocked()) {
+                    Some(partition) => partition.proposal().map(|change| (Some(partition), change)),
+                    None => partitions.resignation(&topic, index).map(|change| (None, change)),
+                }
             })
             .collect();
         let mut uncertain = false;

@@ -4,6 +4,7 @@
 //! Invariant: the view is the newest one that the broker has started to apply. Partitions never wait for it.
 use super::throttle::{BURST_MS, MOVE_BURST_MS, Throttle, ThrottleKind};
 use crate::ErrorCode;
+use crate::lease::BrokerLease;
 use crate::partition::FollowerState;
 use crate::partitions::Queue;
 use crate::requests::Replica;
@@ -14,7 +15,7 @@ use controller::view::{BrokerView, ClusterView};
 use net::Address;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
 
 /// The end of the class name that stands for choosing replicas by rack, whatever package it is in.
@@ -58,6 +59,11 @@ pub struct PeerBrokers {
     pub(crate) suspect_offsets: Queue<(Arc<str>, i32, i64)>,
     /// Signalled when a follower has truncated flushed records, so that the checkpoints claim too much.
     pub(crate) recovery_point_lowered: Notify,
+    /// Set when a replica's I/O has failed, until the log directories have been checked.
+    pub(crate) has_storage_failure: AtomicBool,
+    pub(crate) lease: BrokerLease,
+    /// The monotonic time of the last round trip of a replica fetch, as leader or as follower, or 0.
+    contact_ms: AtomicU64,
 }
 
 impl PeerBrokers {
@@ -68,6 +74,7 @@ impl PeerBrokers {
     ) -> Arc<PeerBrokers> {
         Arc::new(PeerBrokers {
             node_id,
+            lease: BrokerLease::new(clock.clone()),
             clock,
             places,
             view: ArcSwap::from_pointee(ClusterView::default()),
@@ -81,6 +88,8 @@ impl PeerBrokers {
             copying: Default::default(),
             suspect_offsets: Queue::default(),
             recovery_point_lowered: Notify::new(),
+            has_storage_failure: AtomicBool::new(false),
+            contact_ms: AtomicU64::new(0),
         })
     }
 
@@ -153,6 +162,22 @@ impl PeerBrokers {
     /// A broker fetches. What it does not name it has as it had it before, which is how idle partitions cost nothing.
     pub(crate) fn note_fetch(&self, id: i32, now_ms: u64) {
         self.fetched.lock().insert(id, now_ms);
+    }
+
+    /// Another broker has reacted to a message that this one sent at `sent_ms`.
+    pub(crate) fn note_contact(&self, sent_ms: u64) {
+        self.contact_ms.fetch_max(sent_ms, Ordering::Relaxed);
+    }
+
+    /// Whether this broker has recently replicated to or from another one.
+    pub(crate) fn has_contact(&self) -> bool {
+        self.is_recent(self.contact_ms.load(Ordering::Relaxed))
+    }
+
+    /// Whether a contact is no older than a lease lasts. A broker that is cut off from all nodes thus stops before its session expires.
+    pub(crate) fn is_recent(&self, contact_ms: u64) -> bool {
+        let timeout_ms = self.view.load().broker_config.zookeeper.session_timeout_ms.max(0).unsigned_abs();
+        contact_ms > 0 && self.now_ms() < contact_ms + u64::from(timeout_ms) * 3 / 4
     }
 
     /// When a broker last fetched from this node.

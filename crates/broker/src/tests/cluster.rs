@@ -172,6 +172,7 @@ impl TestCluster {
         let views = self.shared.views.lock().entry(id).or_insert_with(|| watch::channel(truth).0).subscribe();
         let transport = TestTransport { from: id, shared: self.shared.clone() };
         let broker = Broker::start(BrokerOptions {
+            failed_log_dirs: Vec::new(),
             tiering: None,
             world,
             node_id: id,
@@ -440,7 +441,7 @@ fn registration(id: i32, epoch: i64) -> BrokerView {
         protocol: "PLAINTEXT".into(),
     };
     let (rack, offline) = (Some(format!("r{id}")), OfflineReplicas::new());
-    BrokerView { id, epoch, endpoints: vec![endpoint], rack, offline }
+    BrokerView { id, epoch, endpoints: vec![endpoint], rack, offline, full: Default::default() }
 }
 
 /// Keeps in-sync replicas for one node.
@@ -470,6 +471,14 @@ impl InSyncReplicas for Keeper {
     fn report_logs(&self, logs: Vec<controller::ReplicaLog>) -> crate::UnreportedLogs<'_> {
         self.shared.reported.lock().extend(logs.into_iter().map(|log| (self.node, log)));
         Box::pin(std::future::ready(Vec::new()))
+    }
+
+    fn report_full(&self, replicas: OfflineReplicas) {
+        self.shared.change(|view| {
+            let Some(broker) = view.brokers.get(&self.node) else { return };
+            let broker = BrokerView { full: replicas, ..BrokerView::clone(broker) };
+            view.brokers.insert(self.node, Arc::new(broker));
+        });
     }
 
     fn report_offline(&self, replicas: OfflineReplicas) {

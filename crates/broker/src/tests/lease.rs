@@ -1,13 +1,115 @@
 //! A broker whose lease has run out sends clients elsewhere.
 use super::cluster::{TestCluster, consumer_fetch, record};
 use crate::ErrorCode;
-use crate::requests::{Acks, Isolation, ListOffset};
+use crate::requests::{Acks, FetchRequest, Isolation, ListOffset, Replica, TopicKey};
 use controller::Lease;
+use std::time::Duration;
 use tokio::sync::watch;
+
+/// A follower's confirmation lasts 600 ms, and no follower leaves the ISR by itself.
+const SETTINGS: [(&str, &str); 2] =
+    [("zookeeper.session.timeout.ms", "800"), ("replica.lag.time.max.ms", "600000")];
+
+/// Three brokers with the topic `t`, whose leader 1 has no lease.
+async fn without_quorum(topic_settings: &[(&str, &str)]) -> (TestCluster, watch::Sender<Lease>) {
+    let cluster = TestCluster::start(3, &SETTINGS).await;
+    cluster.create(&[1, 2, 3], topic_settings).await;
+    let leases = watch::Sender::new(Lease::None);
+    cluster.broker(1).require_lease(leases.subscribe());
+    cluster.until("the followers confirm the leader", || serves(&cluster)).await;
+    (cluster, leases)
+}
+
+fn serves(cluster: &TestCluster) -> bool {
+    cluster.broker(1).partitions().source_for_client(&TopicKey::Name("t".into()), 0).is_ok()
+}
+
+/// Leaves only these brokers in the ISR, and keeps the others from fetching.
+async fn shrink(cluster: &TestCluster, isr: &[i32]) {
+    (2..=3).filter(|id| !isr.contains(id)).for_each(|id| cluster.shared.cut(1, id, true));
+    *cluster.shared.keeper.lock() = super::cluster::IsrOutcome::LostBefore;
+    cluster.deregister(3).await;
+    cluster.shared.change_partition("t", 0, |state| (state.isr, state.partition_epoch) = (isr.to_vec(), 9));
+    tokio::time::sleep(Duration::from_secs(1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_without_a_lease_serves_only_while_its_whole_isr_fetches() {
+    let (cluster, _leases) = without_quorum(&[]).await;
+    tokio::time::sleep(Duration::from_secs(5)).await;
+    assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::NONE);
+    let fetched = cluster.broker(1).fetch_as(consumer_fetch(0, "", false), |_| true, |_| true).await;
+    assert!(!fetched.partitions[0].records.is_empty());
+    let partition = cluster.broker(1).partition_for_test("t", 0);
+    assert!(partition.confirm().await);
+
+    cluster.shared.cut(1, 3, true);
+    assert!(serves(&cluster) && !partition.confirm().await, "old fetches do not confirm a new read");
+    assert_eq!(cluster.produce(1, Acks::All, record("b")).await.error, ErrorCode::NOT_LEADER_OR_FOLLOWER);
+    cluster.shared.cut(1, 3, false);
+    cluster.until("the follower confirms the leader again", || serves(&cluster)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn followers_withdraw_their_confirmation_when_they_learn_of_another_leader() {
+    let (cluster, _leases) = without_quorum(&[]).await;
+    cluster.shared.blind(1, true);
+    cluster.shared.change_partition("t", 0, |state| {
+        (state.leader, state.leader_epoch, state.partition_epoch, state.isr) = (2, 1, 1, vec![2, 3]);
+    });
+    // One long poll later, well before the confirmation would expire.
+    tokio::time::sleep(Duration::from_millis(150)).await;
+    assert!(!serves(&cluster));
+}
+
+#[tokio::test(start_paused = true)]
+async fn followers_cannot_confirm_a_leader_that_another_replica_may_replace() {
+    let (cluster, _leases) = without_quorum(&[]).await;
+    shrink(&cluster, &[1, 2]).await;
+    assert!(serves(&cluster));
+    cluster
+        .shared
+        .change_partition("t", 0, |state| (state.evidence.elr, state.partition_epoch) = (vec![3], 10));
+    cluster.until("the ELR ends the confirmation", || !serves(&cluster)).await;
+
+    let (cluster, _leases) = without_quorum(&[("unclean.leader.election.enable", "true")]).await;
+    shrink(&cluster, &[1, 2]).await;
+    assert!(!serves(&cluster), "replica 3 would be elected");
+
+    let (cluster, _leases) = without_quorum(&[]).await;
+    shrink(&cluster, &[1]).await;
+    assert!(!serves(&cluster), "no follower is left");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_delayed_fetch_confirms_nothing() {
+    let (cluster, _leases) = without_quorum(&[]).await;
+    cluster.shared.cut(1, 3, true);
+    cluster.until("the confirmation expires", || !serves(&cluster)).await;
+    let broker = cluster.broker(1);
+    let replica = Some(Replica { id: 3, epoch: broker.applied().borrow().brokers[&3].epoch });
+    let fetch = async |session_id, session_epoch| {
+        let mut request = FetchRequest { replica, session_id, session_epoch, ..consumer_fetch(0, "", false) };
+        request.partitions[0].current_leader_epoch = 0;
+        broker.fetch_as(request, |_| true, |_| true).await.session_id
+    };
+    let session_id = fetch(0, 0).await;
+    assert!(!serves(&cluster), "the first request of a session can be of any age");
+    fetch(session_id, 1).await;
+    assert!(serves(&cluster));
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    // Both requests may have been in flight all that time.
+    for session_epoch in [2, 3] {
+        fetch(session_id, session_epoch).await;
+        assert!(!serves(&cluster));
+    }
+    fetch(session_id, 4).await;
+    assert!(serves(&cluster));
+}
 
 #[tokio::test(start_paused = true)]
 async fn without_a_lease_a_broker_is_not_a_leader() {
-    let cluster = TestCluster::start(2, &[]).await;
+    let cluster = TestCluster::start(2, &SETTINGS).await;
     cluster.create(&[1, 2], &[]).await;
     let broker = cluster.broker(1);
     let broker_epoch = broker.applied().borrow().brokers[&1].epoch;

@@ -241,6 +241,7 @@ impl Cluster {
             recovering: false,
             created_zxid: 0,
             offline: Vec::new(),
+            full: Vec::new(),
         };
         self.put_led(name, vec![led; partitions as usize], settings);
     }
@@ -339,6 +340,7 @@ impl Setup {
             log_dirs.push(open_once_free(&world, &self.folder.path().join(format!("data{index}"))).await);
         }
         let broker = Broker::start(BrokerOptions {
+            failed_log_dirs: Vec::new(),
             tiering: None,
             world: world.clone(),
             node_id: NODE,

@@ -112,6 +112,7 @@ async fn unknown_and_foreign_partitions_have_their_codes() {
         recovering: false,
         created_zxid: 0,
         offline: Vec::new(),
+        full: Vec::new(),
     };
     node.cluster.put_led("elsewhere", vec![elsewhere], &[]);
     node.cluster.put("__consumer_offsets", 1, &[]);
@@ -224,6 +225,7 @@ fn led(leader: i32, leader_epoch: i32, isr: &[i32], replicas: &[i32]) -> Partiti
         recovering: false,
         created_zxid: 0,
         offline: Vec::new(),
+        full: Vec::new(),
     }
 }
 

@@ -135,7 +135,17 @@ mod tests {
     fn brokers(racks: &[Option<&str>]) -> BTreeMap<i32, Arc<BrokerView>> {
         let broker = |(id, rack): (i32, &Option<&str>)| {
             let (rack, offline) = (rack.map(str::to_owned), Default::default());
-            (id, Arc::new(BrokerView { id, epoch: 1, endpoints: Vec::new(), rack, offline }))
+            (
+                id,
+                Arc::new(BrokerView {
+                    id,
+                    epoch: 1,
+                    endpoints: Vec::new(),
+                    rack,
+                    offline,
+                    full: Default::default(),
+                }),
+            )
         };
         (0..).zip(racks).map(broker).collect()
     }

@@ -53,7 +53,14 @@ impl Cluster {
         let rack = (rack != '-').then(|| rack.to_string());
         self.view.brokers.insert(
             id,
-            Arc::new(BrokerView { id, epoch: 1, endpoints: Vec::new(), rack, offline: BTreeMap::new() }),
+            Arc::new(BrokerView {
+                id,
+                epoch: 1,
+                endpoints: Vec::new(),
+                rack,
+                offline: BTreeMap::new(),
+                full: Default::default(),
+            }),
         );
     }
 

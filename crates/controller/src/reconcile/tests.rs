@@ -1,4 +1,5 @@
 //! Tests of the actions that the controller computes from a view.
+mod full_disks;
 mod recovery;
 
 use super::*;
@@ -28,7 +29,14 @@ fn view_with(
     let mut view = ClusterView { controller_epoch: 7, ..ClusterView::default() };
     for (id, epoch) in brokers {
         let offline = Default::default();
-        let broker = BrokerView { id: *id, epoch: *epoch, endpoints: Vec::new(), rack: None, offline };
+        let broker = BrokerView {
+            id: *id,
+            epoch: *epoch,
+            endpoints: Vec::new(),
+            rack: None,
+            offline,
+            full: Default::default(),
+        };
         view.brokers.insert(*id, Arc::new(broker));
     }
     let overrides: ConfigMap =

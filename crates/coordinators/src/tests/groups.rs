@@ -102,6 +102,7 @@ fn led_by(leader: i32, isr: &[i32], epoch: i32) -> Vec<PartitionView> {
         recovering: false,
         created_zxid: 0,
         offline: Vec::new(),
+        full: Vec::new(),
     };
     vec![partition; 3]
 }
@@ -257,6 +258,7 @@ async fn kafka_2_23_a_coordinator_answers_only_after_the_commit() {
         recovering: false,
         created_zxid: 0,
         offline: Vec::new(),
+        full: Vec::new(),
     };
     let slow = (0..3).map(|partition| led(vec![0, 1], partition == index)).collect();
     node.cluster.put_led(OFFSETS_TOPIC, slow, &[("cleanup.policy", "compact")]);
@@ -363,6 +365,7 @@ async fn a_partition_that_moves_away_takes_its_groups_along() {
         recovering: false,
         created_zxid: 0,
         offline: Vec::new(),
+        full: Vec::new(),
     };
     node.cluster.put_led(OFFSETS_TOPIC, vec![away; 3], &[("cleanup.policy", "compact")]);
     node.settle().await;

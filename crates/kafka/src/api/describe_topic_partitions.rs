@@ -92,7 +92,8 @@ impl Page<'_> {
         let partitions: Vec<_> = all
             .take(self.left)
             .map(|(partition_index, partition, (leader_id, leader_epoch))| {
-                let error_code = leader_error(self.call, self.view, leader_id);
+                let error_code =
+                    leader_error(self.call, self.view, (&topic.name, partition_index), leader_id);
                 let evidence = &partition.evidence;
                 // As in Kafka, the second list has the former members that may have lost records.
                 let (elr, last_known_elr): (Vec<i32>, Vec<i32>) =

@@ -6,6 +6,7 @@ use crate::quotas::Fetched;
 use base::Mutex;
 use broker::{FetchReply, FetchedPartition, Isolation, Replica, TopicKey};
 use controller::ClusterView;
+use futures_util::future::{OptionFuture, join_all};
 use kafka_wire::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchableTopicResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData,
 };
@@ -82,7 +83,8 @@ pub(super) async fn handle(call: &Call<'_>, request: FetchRequest) -> FetchRespo
 }
 
 /// OFFSET_OUT_OF_RANGE makes a consumer skip or repeat records, and a leader that was replaced a moment ago lacks the newest ones. So the
-/// error stands only if the quorum confirms the leader epoch of `view`, which was taken before the read.
+/// error stands only if the quorum confirms the leader epoch of `view`, which was taken before the read. Without a lease,
+/// the partition's followers must confirm it instead.
 async fn confirm_out_of_range(call: &Call<'_>, view: &ClusterView, fetched: &mut [FetchedPartition]) {
     if view.has_one_broker() {
         return;
@@ -99,7 +101,19 @@ async fn confirm_out_of_range(call: &Call<'_>, view: &ClusterView, fetched: &mut
             Some(((topic.name.clone(), partition.partition, epoch), partition))
         })
         .unzip();
-    let confirmed = call.frontend.node.controller.confirm_leader_epochs(&epochs).await;
+    let node = &call.frontend.node;
+    let confirmed = if node.broker.has_lease() {
+        node.controller.confirm_leader_epochs(&epochs).await
+    } else {
+        let by_followers = epochs.iter().map(|(topic, index, epoch)| {
+            let partition = node.broker.partitions().get(topic, *index);
+            let partition = partition.filter(|it| it.check_leader(*epoch).is_ok());
+            async move {
+                OptionFuture::from(partition.as_ref().map(|it| it.confirm_by_followers())).await == Some(true)
+            }
+        });
+        join_all(by_followers).await
+    };
     for (partition, _) in partitions.into_iter().zip(confirmed).filter(|(_, is_confirmed)| !is_confirmed) {
         let (topic, index) = (partition.topic.clone(), partition.partition);
         *partition = FetchedPartition::refused(topic, index, ErrorCode::NOT_LEADER_OR_FOLLOWER);

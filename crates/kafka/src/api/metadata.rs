@@ -2,10 +2,10 @@
 //!
 //! As in Kafka 4, the response that auto-creates a topic has UNKNOWN_TOPIC_OR_PARTITION (reference 2.25); the client
 //! asks again, and by then it is there.
-use super::Call;
 use super::nodes;
 use super::operations;
 use super::topics;
+use super::{Call, HandlerResult};
 use crate::errors::code;
 use broker::TopicKey;
 use controller::admin::{AdminError, NewTopic, validate_topic_name};
@@ -19,6 +19,7 @@ use security::authorizer::AclOperation;
 use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The first version in which topics can be asked for by id.
@@ -34,8 +35,31 @@ const CREATION_TIMEOUT_MS: u64 = 5_000;
 const FAILURE_DETECTION_WAIT_MS: u64 = 2;
 /// How long an answer waits for the successors of a leader that has just gone; usually they are there after a tenth of a second.
 const SUCCESSOR_MS: u64 = 500;
+/// How long a broker that serves no partition keeps answering on one connection.
+const UNSERVED_MS: u64 = 1_000;
 
-pub(super) async fn handle(call: &Call<'_>, request: MetadataRequest) -> MetadataResponse {
+pub(super) async fn handle(call: &Call<'_>, request: MetadataRequest) -> HandlerResult {
+    match should_ask_elsewhere(call) {
+        true => HandlerResult::Close("the broker has no lease, and the client should ask another one"),
+        false => HandlerResult::Response(respond(call, request).await.into()),
+    }
+}
+
+/// Whether a client keeps asking a broker that serves no partition. Clients prefer an open connection, so it must be closed.
+///
+/// Leaving this broker out of the response would also send the client elsewhere. But librdkafka then forgets the broker, and if all listed
+/// ones are down, it may wait for `metadata.recovery.rebootstrap.trigger.ms` (five minutes) before it uses its bootstrap servers.
+fn should_ask_elsewhere(call: &Call<'_>) -> bool {
+    let (node, Some(since_ms)) = (&call.frontend.node, &call.peer.unserved_since_ms) else { return false };
+    if node.broker.partitions().lease().serves_any_partition() || call.view().brokers.len() < 2 {
+        since_ms.store(u64::MAX, Ordering::Relaxed);
+        return false;
+    }
+    let now_ms = node.world.clock.monotonic_ms();
+    now_ms.saturating_sub(since_ms.fetch_min(now_ms, Ordering::Relaxed)) >= UNSERVED_MS
+}
+
+async fn respond(call: &Call<'_>, request: MetadataRequest) -> MetadataResponse {
     let wants_all = match &request.topics {
         None => true,
         Some(topics) => call.version == 0 && topics.is_empty(),
@@ -59,9 +83,9 @@ pub(super) async fn handle(call: &Call<'_>, request: MetadataRequest) -> Metadat
     }
     let (broker, own) = (&call.frontend.node.broker, call.frontend.node.controller.node_id());
     let mut brokers = nodes::all_of_late(&view, &broker.just_departed(), &call.peer.listener);
-    if !broker.has_lease() && brokers.len() > 1 {
-        // As a fenced broker in Kafka, it is not listed, so that clients send their next requests to the others.
-        brokers.retain(|node| node.id != own);
+    if brokers.iter().all(|node| node.id != own) {
+        // Its registration has ended, but it may be the only listed broker that the client can reach.
+        brokers.extend(nodes::own(call));
     }
     let controller = view.controller.filter(|id| *id != own || broker.has_lease());
     MetadataResponse {
@@ -234,7 +258,7 @@ fn describe(
         is_internal: topic.is_internal(among_all),
         partitions: leaders(call, view, topic)
             .map(|(partition_index, partition, leader)| {
-                let error_code = leader_error(call, view, leader.0);
+                let error_code = leader_error(call, view, (&topic.name, partition_index), leader.0);
                 MetadataResponsePartition {
                     error_code,
                     partition_index,
@@ -271,8 +295,14 @@ pub(super) fn leaders<'a>(
 }
 
 /// What is wrong with a partition's leader from the client's point of view.
-pub(super) fn leader_error(call: &Call<'_>, view: &ClusterView, leader: i32) -> ErrorCode {
-    let broker = view.brokers.get(&leader).filter(|_| call.frontend.node.broker.has_lease());
+pub(super) fn leader_error(
+    call: &Call<'_>,
+    view: &ClusterView,
+    (topic, index): (&str, i32),
+    leader: i32,
+) -> ErrorCode {
+    let partitions = call.frontend.node.broker.partitions();
+    let broker = view.brokers.get(&leader).filter(|_| partitions.may_name_leader(topic, index, leader));
     match broker {
         None => ErrorCode::LEADER_NOT_AVAILABLE,
         // Sent back to the broker that is gone, a client would ask again only after a while; told that there is no leader, it asks soon.

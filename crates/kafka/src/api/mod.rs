@@ -313,7 +313,7 @@ served! {
     Produce: Items => produce, answers;
     Fetch: Items => fetch;
     ListOffsets: Items => list_offsets;
-    Metadata: Items => metadata;
+    Metadata: Items => metadata, answers;
     ControlledShutdown: ClusterAction => controlled_shutdown;
     OffsetCommit: Items => offset_commit;
     OffsetFetch: Items => offset_fetch;

@@ -29,6 +29,18 @@ pub(super) fn all_of_late(
     view.brokers.values().chain(departed).filter_map(|broker| address(broker, listener)).collect()
 }
 
+/// This broker, whether it is registered or not.
+pub(super) fn own(call: &Call<'_>) -> Option<NodeAddress> {
+    let controller = &call.frontend.node.controller;
+    let listener = controller.advertised().iter().find(|it| it.name == *call.peer.listener)?;
+    Some(NodeAddress {
+        id: controller.node_id(),
+        host: Str::from(listener.host.as_deref().unwrap_or("localhost")),
+        port: i32::from(listener.port),
+        rack: call.view().broker_config.rack.as_deref().map(Str::from),
+    })
+}
+
 /// One live broker, if it has the listener.
 pub(super) fn one(view: &ClusterView, listener: &str, id: i32) -> Option<NodeAddress> {
     address(view.brokers.get(&id)?, listener)

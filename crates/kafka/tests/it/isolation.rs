@@ -9,9 +9,10 @@ use bytes::Bytes;
 use ensemble::{ConfiguredVoter, Coordinator, EmbeddedClient};
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use kafka_wire::messages::create_partitions::CreatePartitionsTopic;
 use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
-use kafka_wire::messages::{FetchRequest, ListOffsetsRequest, OffsetCommitRequest};
+use kafka_wire::messages::{CreatePartitionsRequest, FetchRequest, ListOffsetsRequest, OffsetCommitRequest};
 use kafka_wire::{ErrorCode, Records};
 use net::Address;
 use std::time::Duration;
@@ -153,13 +154,14 @@ async fn a_cold_fetch_of_a_follower_does_not_hold_up_its_other_partitions() {
     cluster.stop().await;
 }
 
-/// Hanging writes block all of the broker's threads. A follower's hanging read blocks none, so only the watchdog can end the leadership.
+/// Eight producers wait for a hanging write. A follower's hanging read blocks no producer, so only the watchdog can end the leadership.
 async fn hang_a_file_of_the_quorum_leader(stall: Stall) {
     let disks = <[Stalls; 3]>::default();
     let cluster = cluster_on(&disks, &[("broker.session.timeout.ms", "4000")]).await;
     let node = cluster.nodes.iter().find(|node| node.leads_quorum()).unwrap();
     let (disk, other) = (&disks[node.id as usize - 1], cluster.node(node.id % 3 + 1));
     cluster.create("t", &[node.id, other.id]).await;
+    cluster.create("alone", &[node.id]).await;
     assert_eq!(node.client().await.produce("t", 0, large()).await.error_code, ErrorCode::NONE);
     let session = EmbeddedClient::connect(node.node.ensemble(), 4_000).await.unwrap();
     let epoch = node.node.ensemble().status().epoch;
@@ -171,6 +173,7 @@ async fn hang_a_file_of_the_quorum_leader(stall: Stall) {
     let state = || other.broker.applied().borrow().partition("t", 0).map(|it| (it.leader, it.isr.len()));
     wait_until(|| state() == Some((other.id, 1))).await;
     assert_eq!(other.client().await.produce("t", 0, large()).await.base_offset, 1);
+    assert_eq!(node.client().await.produce("alone", 0, large()).await.error_code, ErrorCode::NONE);
     http_get(node, "/livez").await;
     assert!(http_get(node, "/metrics").await.contains("\nkafka_server_kafkaserver_brokerstate "));
     session.sync().await.unwrap();
@@ -188,8 +191,56 @@ async fn a_hanging_read_costs_the_leadership_but_no_session_or_election() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn coordination_and_monitoring_go_on_while_all_broker_threads_hang() {
+async fn a_hanging_write_costs_the_leadership_but_no_session_or_election() {
     hang_a_file_of_the_quorum_leader(Stall::Writes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_node_with_a_hanging_write_serves_its_other_partitions_and_applies_metadata() {
+    let disk = Stalls::default();
+    let (node, _) = node_on(&disk, &[("broker.session.timeout.ms", "4000")]).await;
+    let mut clients: Vec<Client> = join_all((0..8).map(|_| node.client())).await;
+    disk.stall(Stall::Writes, "t-0");
+    for client in &mut clients {
+        client.send(9, &produce_request("t", 0, -1, large()).into()).await;
+    }
+    wait_until(|| disk.stalled() > 0).await;
+    // The new partition makes the broker visit the hanging one, usually before the watchdog has found it.
+    let topics = vec![CreatePartitionsTopic { name: "t".into(), count: 2, assignments: None }];
+    let mut client = node.client().await;
+    ask!(client, CreatePartitions 3, CreatePartitionsRequest { topics, timeout_ms: 0, validate_only: false });
+    assert_eq!(client.produce("hot", 0, large()).await.error_code, ErrorCode::NONE);
+    let leaders = || -> Vec<i32> {
+        node.broker.applied().borrow().topic("t").unwrap().partitions.iter().map(|it| it.leader).collect()
+    };
+    wait_until(|| leaders() == [-1, node.id]).await;
+    assert_eq!(client.produce("t", 0, large()).await.error_code, ErrorCode::KAFKA_STORAGE_ERROR);
+    assert_eq!(client.produce("t", 1, large()).await.error_code, ErrorCode::NONE);
+    assert_eq!(node.broker.world().problems.list()[0].kind, "io_hangs");
+
+    disk.release();
+    wait_until(|| leaders() == [node.id; 2] && node.broker.world().problems.list().is_empty()).await;
+    let appended = client.produce("t", 0, large()).await;
+    assert!(appended.error_code == ErrorCode::NONE && appended.base_offset >= 2, "{appended:?}");
+    drop((clients, client));
+    node.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hanging_write_of_a_follower_does_not_stop_the_other_partitions_of_its_fetcher() {
+    let disks = <[Stalls; 3]>::default();
+    let settings = [("broker.session.timeout.ms", "4000"), ("replica.lag.time.max.ms", "600000")];
+    let cluster = cluster_on(&disks, &settings).await;
+    cluster.create("t", &[1, 2]).await;
+    cluster.create("hot", &[1, 2]).await;
+    let produce = async |topic: &str| cluster.client(1).await.produce(topic, 0, large()).await.error_code;
+    let isr = |topic| cluster.node(1).broker.applied().borrow().partition(topic, 0).unwrap().isr.clone();
+    disks[1].stall(Stall::Writes, "t-0");
+    assert_eq!((produce("t").await, produce("hot").await), (ErrorCode::NONE, ErrorCode::NONE));
+    assert_eq!((isr("t"), isr("hot")), (vec![1], vec![1, 2]));
+    disks[1].release();
+    wait_until(|| isr("t") == [1, 2]).await;
+    cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

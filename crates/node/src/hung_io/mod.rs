@@ -1,16 +1,20 @@
 //! The watchdog for disk calls that don't return.
 //!
 //! It runs on the coordination runtime and takes no lock of a partition. A call that lasts half of `broker.session.timeout.ms` is logged with
-//! its path. An open, read or write of a partition's file that lasts the whole timeout fences the broker: the call may hold locks that the broker needs
-//! to follow the cluster's metadata, so the broker gives up its registration, and other brokers take over its partitions. A slow fsync is only
-//! logged, because flushing a large segment in the background can take that long on a healthy disk.
+//! its path. If it is on a partition's file, it is reported to the broker, which takes that replica offline until the call returns.
+//!
+//! The broker cannot do that if all its threads hang, or if the call is part of a metadata update. An open, read or write that lasts the whole
+//! timeout then fences the broker: it gives up its registration, and other brokers take over its partitions. A slow fsync never does, because
+//! flushing a large segment in the background can take that long on a healthy disk.
 //!
 //! Invariant: a fenced broker does not register again before the call has returned.
 mod disk;
 
 use base::{Mutex, World};
+use broker::{HangingCall, HangingCalls};
 use disk::{Call, Operation, TrackedDisk};
 use ensemble::{EmbeddedClient, ZNODES_TOPIC};
+use log::TopicPartition;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,6 +26,10 @@ use tokio::task::JoinHandle;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the warning about one call is repeated.
 const WARNING_INTERVAL_MS: u64 = 60_000;
+/// The least age at which a call is reported to the broker, unless the session timeout is shorter. A busy disk delays writes by less.
+const HANGING_MS_MIN: u64 = 3_000;
+/// The broker is fenced only if it has failed to deal with this many reports in a row.
+const UNHANDLED_REPORTS_MAX: u32 = 3;
 
 /// The broker's coordination session, as far as the watchdog controls it.
 #[derive(Default)]
@@ -43,24 +51,42 @@ impl Fence {
 }
 
 /// The running watchdog. Dropping it stops it.
-pub(crate) struct Watchdog(JoinHandle<()>);
+pub(crate) struct Watchdog(JoinHandle<()>, Arc<HangingCalls>);
 
 impl Watchdog {
-    /// Replaces the disk of `world` with one whose calls are watched. Without a `fence` hung calls are only logged.
+    /// Replaces the disk of `world` with one whose calls are watched. Without a `fence` the broker keeps its registration.
     pub(crate) fn start(world: &mut World, timeout_ms: i32, fence: Option<Arc<Fence>>) -> Watchdog {
         let disk = Arc::new(TrackedDisk::new(world.disk.clone()));
         world.disk = disk.clone();
         let (clock, mut ages) = (world.clock.clone(), Ages::new(timeout_ms.unsigned_abs().into()));
-        Watchdog(tokio::spawn(async move {
+        let calls = Arc::<HangingCalls>::default();
+        let broker = calls.clone();
+        let watch = async move {
             loop {
                 tokio::time::sleep(CHECK_INTERVAL).await;
+                let had_calls = !ages.seen.is_empty();
                 let findings = ages.update(disk.calls(), clock.monotonic_ms());
                 findings.log();
+                let mut unhandled = 0;
+                // Even an empty report helps: it wakes an idle worker if the hanging one was polling the sockets.
+                if had_calls || !ages.seen.is_empty() {
+                    unhandled = broker.report(findings.reported);
+                }
                 if let Some(fence) = &fence {
-                    enforce(fence, findings.blocking.as_deref()).await;
+                    enforce(
+                        fence,
+                        findings.blocking.as_deref().filter(|_| unhandled >= UNHANDLED_REPORTS_MAX),
+                    )
+                    .await;
                 }
             }
-        }))
+        };
+        Watchdog(tokio::spawn(watch), calls)
+    }
+
+    /// Where the broker learns of hanging calls.
+    pub(crate) fn calls(&self) -> Arc<HangingCalls> {
+        self.1.clone()
     }
 }
 
@@ -106,7 +132,9 @@ struct Findings {
     hanging: Vec<(Call, u64)>,
     /// Calls that were warned about and have returned.
     returned: Vec<Call>,
-    /// A partition's file for whose sake the broker is to be fenced.
+    /// The calls whose replicas the broker should take offline.
+    reported: Vec<HangingCall>,
+    /// A partition's file for whose sake the broker is to be fenced, unless it has done that.
     blocking: Option<Arc<Path>>,
 }
 
@@ -137,11 +165,14 @@ impl Ages {
                 seen.warned_ms = Some(now_ms);
                 findings.hanging.push((seen.call.clone(), age_ms));
             }
-            if age_ms >= self.timeout_ms
-                && seen.call.operation != Operation::Fsync
-                && is_partition_file(&seen.call.path)
+            if age_ms >= (self.timeout_ms / 2).max(HANGING_MS_MIN).min(self.timeout_ms)
+                && let Some(partition) = partition_of(&seen.call.path)
             {
-                findings.blocking = Some(seen.call.path.clone());
+                let (path, is_fsync) = (seen.call.path.clone(), seen.call.operation == Operation::Fsync);
+                if age_ms >= self.timeout_ms && !is_fsync {
+                    findings.blocking = Some(path.clone());
+                }
+                findings.reported.push(HangingCall { partition, path, is_fsync });
             }
             self.seen.insert(seen.call.id, seen);
         }
@@ -151,12 +182,10 @@ impl Ages {
     }
 }
 
-/// Whether a file lies in a directory `TOPIC-PARTITION` other than that of the znode log.
-fn is_partition_file(path: &Path) -> bool {
-    let directory = path.parent().and_then(Path::file_name).and_then(|name| name.to_str());
-    directory
-        .and_then(|name| name.rsplit_once('-'))
-        .is_some_and(|(topic, index)| topic != ZNODES_TOPIC && index.parse::<u32>().is_ok())
+/// The partition of a file in a directory `TOPIC-PARTITION` other than that of the znode log.
+fn partition_of(path: &Path) -> Option<TopicPartition> {
+    let (topic, index) = path.parent()?.file_name()?.to_str()?.rsplit_once('-')?;
+    Some(TopicPartition::new(topic, index.parse().ok()?)).filter(|_| topic != ZNODES_TOPIC)
 }
 
 #[cfg(test)]
