@@ -64,7 +64,9 @@ pub(crate) fn slice(root: &Path) -> Result<()> {
     let nodes = toolbox::target(root).join("debug").join("nodes");
     SLICE_SEEDS.iter().try_for_each(|(first, count)| {
         process::run(Command::new(&nodes).args(["--seed", first, "--seeds", count]))
-    })
+    })?;
+    // No seed selects this scenario.
+    process::run(Command::new(&nodes).args(["--scenario", "no-quorum", "--seed", "0", "--seeds", "1"]))
 }
 
 /// Storms over the core, or the bugs that they find.

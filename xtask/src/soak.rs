@@ -86,6 +86,7 @@ impl Part {
             Part::Nodes => vec![
                 format!("cargo xtask sim --nodes --seeds 200 --seed {seed}"),
                 format!("cargo xtask sim --nodes --scenario bucket-history --seeds 10 --seed {seed}"),
+                format!("cargo xtask sim --nodes --scenario no-quorum --seeds 16 --seed {seed}"),
                 format!("cargo xtask sim --nodes --scenario balancing --count 30 --seeds 2 --seed {seed}"),
             ],
             Part::Properties => one(format!("env PROPTEST_RNG_SEED={seed} cargo xtask test --only unit")),

@@ -272,7 +272,7 @@ impl Medium {
         self.names.values().map(|file| self.files[file].cached.len() as u64).sum()
     }
 
-    fn usable(&self) -> u64 {
+    pub(super) fn usable(&self) -> u64 {
         self.capacity.map_or(TOTAL_BYTES / 2, |capacity| capacity.saturating_sub(self.used()))
     }
 

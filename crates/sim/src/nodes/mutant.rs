@@ -56,6 +56,8 @@ pub enum Mutant {
     ElectionWithoutEvidence,
     /// A broker that is cut off keeps answering from its view.
     LeaseNeverEnds,
+    /// A leader without a lease keeps counting the last fetches of its followers as new ones.
+    ConfirmationNeverExpires,
     /// A broker that no longer leads answers fetches with OFFSET_OUT_OF_RANGE.
     OutOfRangeWhenDeposed,
     /// A node has no space to release when its disk is full.
@@ -96,7 +98,7 @@ pub enum Mutant {
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 34] = [
+    pub const ALL: [Mutant; 35] = [
         Mutant::WatchBeforeApply,
         Mutant::ExpireOnFollowerClock,
         Mutant::ErrorBeforeCommitted,
@@ -113,6 +115,7 @@ impl Mutant {
         Mutant::TaskGivenTwice,
         Mutant::ElectionWithoutEvidence,
         Mutant::LeaseNeverEnds,
+        Mutant::ConfirmationNeverExpires,
         Mutant::OutOfRangeWhenDeposed,
         Mutant::NoBallast,
         Mutant::NoScrub,
@@ -152,6 +155,7 @@ impl Mutant {
             Mutant::TaskGivenTwice => "task-given-twice",
             Mutant::ElectionWithoutEvidence => "election-without-evidence",
             Mutant::LeaseNeverEnds => "lease-never-ends",
+            Mutant::ConfirmationNeverExpires => "confirmation-never-expires",
             Mutant::OutOfRangeWhenDeposed => "out-of-range-when-deposed",
             Mutant::NoBallast => "no-ballast",
             Mutant::NoScrub => "no-scrub",
@@ -194,6 +198,7 @@ impl Mutant {
         match self {
             Mutant::ElectionWithoutEvidence => Scenario::FullStop,
             Mutant::LeaseNeverEnds => Scenario::CutOff,
+            Mutant::ConfirmationNeverExpires => Scenario::NoQuorum,
             Mutant::OutOfRangeWhenDeposed => Scenario::CutOff,
             Mutant::NoBallast => Scenario::FullDisk,
             Mutant::NoScrub => Scenario::BitFlips,
@@ -242,6 +247,9 @@ impl Mutant {
                     tokio::time::sleep(PACE).await;
                 }
             }));
+        }
+        if self == Mutant::ConfirmationNeverExpires {
+            drop(tokio::spawn(repeat_old_fetches(broker.clone())));
         }
         if self == Mutant::RetentionBeforeUpload {
             let partitions = broker.partitions().clone();
@@ -381,6 +389,56 @@ async fn end_sessions(node: i32, ensemble: Ensemble) {
         for id in due.flat_map(|(_, ids)| ids) {
             // One that has ended already is refused.
             let _ended = ensemble.close_session(id).await;
+        }
+    }
+}
+
+/// While the broker has no lease, repeats the fetches of followers that have gone silent. They commit nothing new.
+async fn repeat_old_fetches(broker: std::sync::Arc<broker::Broker>) {
+    let (own, mut session_ids) = (broker.partitions().peer_brokers().node_id(), BTreeMap::new());
+    loop {
+        tokio::time::sleep(PACE).await;
+        let view = broker.partitions().view();
+        let Some(topic) = view.topic(super::kafka::TOPIC).filter(|_| !broker.has_lease()) else { continue };
+        for (partition, state) in (0..).zip(&topic.partitions).filter(|(_, state)| state.leader == own) {
+            let key = broker::TopicKey::Id(topic.id);
+            let replica = broker.partitions().get(&topic.name, partition);
+            let Some(fetch_offset) = replica.map(|it| it.high_watermark()) else { continue };
+            if broker.partitions().source_for_client(&key, partition).is_ok() {
+                continue;
+            }
+            let wanted = broker::FetchPartition {
+                topic: key,
+                partition,
+                current_leader_epoch: state.leader_epoch,
+                fetch_offset,
+                last_fetched_epoch: -1,
+                log_start_offset: 0,
+                max_bytes: 0,
+            };
+            for (id, session_epoch) in
+                state.isr.iter().filter(|id| **id != own).flat_map(|id| [(*id, 0), (*id, 1)])
+            {
+                let session_id = session_ids.entry((id, partition)).or_insert(0);
+                let request = broker::FetchRequest {
+                    max_wait_ms: 0,
+                    min_bytes: 0,
+                    max_bytes: 0,
+                    isolation: broker::Isolation::ReadUncommitted,
+                    allows_zstd: true,
+                    allows_follower: false,
+                    takes_files: false,
+                    identities: Default::default(),
+                    rack_id: "".into(),
+                    replica: view.brokers.get(&id).map(|it| broker::Replica { id, epoch: it.epoch }),
+                    session_id: *session_id,
+                    session_epoch,
+                    by_id: true,
+                    partitions: vec![wanted.clone()],
+                    forgotten: Vec::new(),
+                };
+                *session_id = broker.fetch_as(request, |_| true, |_| true).await.session_id;
+            }
         }
     }
 }

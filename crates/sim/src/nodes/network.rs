@@ -13,7 +13,7 @@ use bytes::Bytes;
 use kafka_wire::{ApiKey, Request, RequestHeader, Str, decode_response};
 use net::{Address, CallError, Lane, PendingCall, Transport};
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap};
+use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -135,6 +135,8 @@ struct State {
     weather: NetworkConditions,
     /// Ways from node to node that carry nothing.
     cut: BTreeMap<(usize, usize), ()>,
+    /// Nodes whose connections of the quorum carry nothing, while those between brokers work.
+    without_quorum: BTreeSet<usize>,
     lines: BTreeMap<LineKey, LineState>,
     calls: BTreeMap<u64, Call>,
     next_call: u64,
@@ -169,6 +171,7 @@ impl Network {
                 dice,
                 weather,
                 cut: BTreeMap::new(),
+                without_quorum: BTreeSet::new(),
                 lines: BTreeMap::new(),
                 calls: BTreeMap::new(),
                 next_call: 0,
@@ -210,6 +213,16 @@ impl Network {
             true => drop(state.cut.insert((from, to), ())),
             false => drop(state.cut.remove(&(from, to))),
         }
+    }
+
+    /// Cuts or restores a node's connections of the quorum only, as if the voters were separate machines.
+    pub(super) fn cut_quorum(&self, node: usize, is_cut: bool) {
+        let nodes = &mut self.state.lock().without_quorum;
+        if is_cut {
+            nodes.insert(node)
+        } else {
+            nodes.remove(&node)
+        };
     }
 
     /// Lets all ways carry again.
@@ -289,7 +302,7 @@ impl Network {
     pub(super) fn accept(&self, line: &Line, call: u64) -> bool {
         let mut state = self.state.lock();
         let Some(run) = state.up.get(&line.to).copied() else {
-            let cut = state.is_cut(line.to, line.from.node);
+            let cut = state.is_cut(line.to, line.from.node, line.lane);
             if !cut {
                 state.fail(call, Loss::Refused);
             }
@@ -311,7 +324,7 @@ impl Network {
     pub(super) fn respond(&self, line: &Line, call: u64, frame: Bytes) {
         let mut state = self.state.lock();
         let breaks = state.lossy(line);
-        let cut = state.is_cut(line.to, line.from.node);
+        let cut = state.is_cut(line.to, line.from.node, line.lane);
         let delay = state.delay();
         let now = state.now_ms;
         let Some(found) = state.lines.get_mut(&(line.from, line.to, line.lane)) else { return };
@@ -363,7 +376,7 @@ impl Network {
         let again = matches!(lane, Lane::Quorum | Lane::ZnodeFetch)
             && api != ApiKey::AddRaftVoter
             && state.dice.chance(again);
-        let (cut, delay, now) = (state.is_cut(from.node, to), state.delay(), state.now_ms);
+        let (cut, delay, now) = (state.is_cut(from.node, to, lane), state.delay(), state.now_ms);
         let found = state.lines.entry(key).or_default();
         if cut {
             found.broken = true;
@@ -432,8 +445,10 @@ impl State {
         self.dice.between(low, high) + late
     }
 
-    fn is_cut(&self, from: usize, to: usize) -> bool {
+    fn is_cut(&self, from: usize, to: usize, lane: Lane) -> bool {
+        let is_of_quorum = matches!(lane, Lane::Quorum | Lane::ZnodeFetch | Lane::Forward);
         self.cut.contains_key(&(from, to))
+            || (is_of_quorum && [from, to].iter().any(|node| self.without_quorum.contains(node)))
     }
 
     fn lossy(&mut self, _line: &Line) -> bool {

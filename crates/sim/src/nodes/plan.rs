@@ -131,6 +131,8 @@ pub(super) enum Fault {
     DiskStalls,
     /// All nodes lose their unflushed pages. Not in mixed runs.
     PowerOutage,
+    /// Some brokers cannot reach the quorum, but still reach each other. Not in mixed runs.
+    QuorumCut,
 }
 
 const ALL: [Fault; 23] = [

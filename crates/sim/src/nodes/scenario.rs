@@ -34,10 +34,12 @@ pub enum Scenario {
     Rollback,
     /// Copies of a cluster share its bucket, and the cluster and the bucket return to earlier states
     BucketHistory,
+    /// Brokers lose the quorum and keep replicating: all of them, a leader alone, or a whole ISR
+    NoQuorum,
 }
 
 impl Scenario {
-    /// Consecutive seeds take turns. Seeds 0 to 8, 29 to 31, and 42 cover every scenario.
+    /// Consecutive seeds take turns. Seeds 0 to 8, 29 to 31, and 42 cover every scenario except [`Scenario::NoQuorum`].
     pub(super) fn of_seed(seed: u64) -> Scenario {
         match seed % 16 {
             10 | 11 if seed % 64 >= 32 => Scenario::Rollback,
@@ -80,6 +82,9 @@ impl Scenario {
             Scenario::Rollback => {
                 (&[Fault::Kill, Fault::Power, Fault::Stop, Fault::Pause, Fault::Isolate, Fault::Voters], 0)
             }
+            Scenario::NoQuorum => {
+                (&[Fault::QuorumCut, Fault::QuorumCut, Fault::Kill, Fault::Pause, Fault::CutOneWay], 4_000)
+            }
             Scenario::Balancing
             | Scenario::BucketOutage
             | Scenario::UncleanElection
@@ -103,7 +108,7 @@ impl Scenario {
             // The last node starts later.
             Scenario::Balancing => nodes.max(3) + 1,
             // The quorum must survive the failure of two replicas.
-            Scenario::UncleanElection => nodes.max(5),
+            Scenario::UncleanElection | Scenario::NoQuorum => nodes.max(5),
             Scenario::BucketOutage | Scenario::RemoteDeletion => nodes.max(3),
             _ => nodes,
         };
@@ -136,6 +141,7 @@ impl Scenario {
                 let years_ms = if dice.chance(800) { 100_000_000_000 } else { 0 };
                 plan.settings.wall_skew_ms.iter_mut().for_each(|skew_ms| *skew_ms += years_ms);
             }
+            Scenario::NoQuorum => plan.settings.voters = 5,
             Scenario::Balancing => {
                 plan.settings.voters = if nodes > 5 { 5 } else { 3 };
                 plan.settings.balancer_throttle = Some(*dice.pick(&[20_000, 50_000, 1_000_000]));

@@ -120,6 +120,10 @@ impl Agent {
         }
     }
 
+    pub(in crate::nodes) fn is_producer(&self) -> bool {
+        matches!(self.role, Role::Producer(_))
+    }
+
     pub(in crate::nodes) fn is_consumer(&self) -> bool {
         matches!(self.role, Role::Consumer(_))
     }

@@ -38,6 +38,17 @@ impl Tally {
         batches.find_map(|(_, base, records)| Some((*base)? + records.len() as i64)).unwrap_or(0)
     }
 
+    /// How many batches have been acknowledged.
+    pub(in crate::nodes) fn acknowledged_count(&self) -> usize {
+        self.acknowledged.len()
+    }
+
+    /// Whether every partition has had a batch acknowledged after the first `count`.
+    pub(in crate::nodes) fn has_all_partitions_after(&self, count: usize) -> bool {
+        let later = self.acknowledged.get(count..).unwrap_or_default();
+        (0..super::PARTITIONS).all(|partition| later.iter().any(|(other, ..)| *other == partition))
+    }
+
     pub(in crate::nodes) fn log_start(&self, partition: i32) -> i64 {
         self.log_starts.get(&partition).copied().unwrap_or(0)
     }

@@ -76,17 +76,17 @@ impl Simulation {
         self.machines[lost as usize].stays_down = true;
         self.end(lost as usize, false);
         self.degrade(lost as usize);
-        // If all members of an ISR crash, the election waits for each of them.
-        self.until_view("the lost node has left every ISR", |_, view| {
-            partitions(view).all(|it| !it.isr.contains(&lost))
-        })?;
+        self.step_with_faults()?;
+        self.require_progress()?;
         let is_replaced = |view: &ClusterView| partitions(view).all(|it| !it.replicas.contains(&lost));
         if let Err(timeout) = self.stage(REPLACED, |_, view| is_replaced(view)) {
-            // It also waits for a replica that left just before the crash, until an operator unregisters that node.
+            // If the other ISR members have crashed too, the election waits for the lost node until an operator unregisters it.
             let is_awaited = |view: &ClusterView| {
                 partitions(view).any(|it| it.leader < 0 && it.evidence.former_isr.contains_key(&lost))
             };
-            if !timeout.contains(REPLACED) || !self.controller_view().is_some_and(|view| is_awaited(&view)) {
+            if !timeout.starts_with("timed out")
+                || !self.controller_view().is_some_and(|view| is_awaited(&view))
+            {
                 return Err(timeout);
             }
             self.request(
@@ -136,6 +136,11 @@ impl Simulation {
             self.network.note(format_args!("node {victim} is killed during a move"));
             self.end(victim as usize, loses_power);
         }
+        self.step_with_faults()?;
+        self.settle(goal, is_reached)
+    }
+
+    fn step_with_faults(&mut self) -> Result<(), String> {
         self.schedule_fault();
         let end_ms = self.now_ms + self.plan.trouble_ms;
         while self.now_ms < end_ms {
@@ -143,7 +148,7 @@ impl Simulation {
         }
         self.next_fault_ms = u64::MAX;
         self.machines.iter().for_each(|machine| machine.medium.lock().trouble().dies_after = None);
-        self.settle(goal, is_reached)
+        Ok(())
     }
 
     /// Waits for a goal, with no fault in effect, no move running and every replica in the ISR.

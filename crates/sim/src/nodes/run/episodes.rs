@@ -1,6 +1,6 @@
 //! Faults that take several steps, with the invariants that hold while they last.
 //!
-//! Invariant: one episode runs at a time. In a mixed run the short faults continue during it, and nothing is required of its availability.
+//! Invariant: one episode runs at a time. In a mixed run the short faults continue during it, except while `progress` checks its availability.
 use super::super::disk::Latency;
 use super::super::kafka::{Agent, TOPIC};
 use super::super::node::{RESERVE_BYTES, SESSION_TIMEOUT_MS};
@@ -15,6 +15,8 @@ use controller::ClusterLevel;
 const SHUTDOWN_TIMEOUT_MS: u64 = 8_000;
 /// How soon the partitions of an unresponsive leader must accept writes again.
 pub(super) const FAILOVER_MS: u64 = SESSION_TIMEOUT_MS + 2_000;
+/// How soon a replica on a full disk must have left its ISR.
+const FULL_DISK_FAILOVER_MS: u64 = 2_500;
 /// How long a call on a hanging file takes: the watchdog needs up to two more of its rounds.
 const HANG_MS: u64 = FAILOVER_MS + 1_000;
 
@@ -92,7 +94,7 @@ impl Simulation {
             self.machines[node].starts_at_ms = self.now_ms;
             self.pass_time(&[10, 400, 2_000])?;
         }
-        Ok(())
+        self.require_progress()
     }
 
     /// All nodes lose their unflushed pages. That loses acknowledged records, and leaves the logs in disagreement with each other.
@@ -167,15 +169,24 @@ impl Simulation {
             self.require_failover(node, FAILOVER_MS - expiry_ms)?;
         }
         self.pass_time(&[1_200])?;
+        self.require_progress()?;
         self.expired = None;
-        let cuts = self.cuts.iter_mut().map(|(until_ms, ..)| until_ms);
-        let ends = cuts.chain(&mut self.machines[node].paused_until_ms);
-        ends.filter(|until_ms| **until_ms == u64::MAX).for_each(|until_ms| *until_ms = self.now_ms);
+        self.end_lasting_faults();
         Ok(())
+    }
+
+    /// Ends the cuts and pauses that have no end of their own.
+    pub(super) fn end_lasting_faults(&mut self) {
+        let cuts = self.cuts.iter_mut().map(|(until_ms, ..)| until_ms);
+        let of_nodes =
+            self.machines.iter_mut().flat_map(|it| [&mut it.paused_until_ms, &mut it.quorum_cut_until_ms]);
+        let ends = cuts.chain(of_nodes.flatten());
+        ends.filter(|until_ms| **until_ms == u64::MAX).for_each(|until_ms| *until_ms = self.now_ms);
     }
 
     /// Another program fills one disk or all, completely or into the reserve. No node may exit, and none is restarted afterwards.
     fn fill_disks(&mut self, node: usize) -> Result<(), String> {
+        let is_required = self.prepare_failover()?;
         let (fills_all, usable) = (self.dice.chance(600), *self.dice.pick(&[0, 0, RESERVE_BYTES / 2]));
         self.network.note(format_args!("{usable} bytes are left; on all nodes: {fills_all}"));
         for (other, machine) in self.machines.iter().enumerate() {
@@ -183,6 +194,9 @@ impl Simulation {
             if machine.has_served && (fills_all || other == node) {
                 machine.medium.lock().set_usable(Some(usable));
             }
+        }
+        if is_required && !fills_all {
+            self.require_failover(node, FULL_DISK_FAILOVER_MS)?;
         }
         self.pass_time(&[300, 2_000])?;
         match self.dice.below(3) {
@@ -207,6 +221,7 @@ impl Simulation {
                 },
             )?;
         }
+        self.require_progress()?;
         self.machines.iter().for_each(|machine| machine.medium.lock().set_usable(None));
         Ok(())
     }

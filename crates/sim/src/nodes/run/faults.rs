@@ -36,6 +36,10 @@ impl Simulation {
                 self.cut(until, node, other);
             }
             Fault::Isolate => self.isolate(node, until),
+            Fault::QuorumCut => {
+                let count = self.dice.index(self.machines.len()) + 1;
+                (node..node + count).for_each(|it| self.cut_quorum(it % self.machines.len(), until + span));
+            }
             Fault::Upgrade => self.upgrade(node),
             Fault::BitFlip => self.harm = Some((DiskFault::Flip, self.frail.unwrap_or(node))),
             Fault::StaleDisk => self.harm = Some((DiskFault::Stale, node)),
@@ -95,7 +99,12 @@ impl Simulation {
         }
     }
 
-    fn cut(&mut self, until: u64, from: usize, to: usize) {
+    pub(super) fn cut_quorum(&mut self, node: usize, until: u64) {
+        self.machines[node].quorum_cut_until_ms = Some(until);
+        self.network.cut_quorum(node, true);
+    }
+
+    pub(super) fn cut(&mut self, until: u64, from: usize, to: usize) {
         if from != to {
             self.network.cut(from, to, true);
             self.cuts.push((until, from, to));
@@ -109,7 +118,10 @@ impl Simulation {
         for (_, from, to) in ended {
             network.cut(from, to, self.cuts.iter().any(|cut| (cut.1, cut.2) == (from, to)));
         }
-        for machine in &mut self.machines {
+        for (node, machine) in self.machines.iter_mut().enumerate() {
+            if machine.quorum_cut_until_ms.take_if(|until| now_ms >= *until).is_some() {
+                network.cut_quorum(node, false);
+            }
             if machine.disk_full_until_ms.is_some_and(|until| now_ms >= until) {
                 machine.disk_full_until_ms = None;
                 machine.medium.lock().trouble().full = false;

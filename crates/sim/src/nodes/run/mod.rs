@@ -6,6 +6,8 @@ mod balancing;
 mod data_loss;
 mod episodes;
 mod faults;
+mod no_quorum;
+mod progress;
 mod repair;
 mod rollback;
 mod scaling;
@@ -96,6 +98,7 @@ struct Machine {
     /// Whether the machine loses its power when the process dies in the middle of work on the disk.
     dies_with_power: bool,
     disk_full_until_ms: Option<u64>,
+    quorum_cut_until_ms: Option<u64>,
     /// The id of the disk, once a process has looked.
     directory: Option<Uuid>,
     /// What happens to the disk once the process has ended.
@@ -195,10 +198,12 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
         Scenario::BucketOutage => simulation.run_bucket_outage()?,
         Scenario::UncleanElection => simulation.run_unclean_election()?,
         Scenario::RemoteDeletion => simulation.run_remote_deletion()?,
+        Scenario::NoQuorum => simulation.run_no_quorum()?,
         Scenario::Rollback => simulation.run_rollback()?,
         _ => simulation.trouble()?,
     }
     if simulation.plan.scenario.has_one_history() {
+        simulation.require_progress()?;
         simulation.peace()?;
         simulation.judge()?;
     }
@@ -296,10 +301,11 @@ impl Simulation {
             machine.paused_until_ms = machine.paused_until_ms.map(|_| self.now_ms);
             *machine.medium.lock().trouble() = super::disk::PendingFaults::default();
             machine.disk_full_until_ms = None;
+            machine.quorum_cut_until_ms = Some(self.now_ms);
         }
         let begun = self.now_ms;
         for node in 0..self.machines.len() {
-            // Whoever had a bad disk or an old version is started anew, as an operator would do it.
+            // Producers have had to continue without this. As in Kafka, a replica that had an I/O error stays offline until a restart.
             let machine = &mut self.machines[node];
             machine.next_level = ClusterLevel::LATEST;
             if machine.disk_failed || machine.level < machine.next_level {
