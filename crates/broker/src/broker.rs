@@ -110,7 +110,7 @@ impl Broker {
             config.compression = Some(log::Compression::NONE);
             Znodes::new(feed, node_id, config)
         });
-        let peer_brokers = PeerBrokers::new(node_id, world.clock.clone(), places);
+        let peer_brokers = PeerBrokers::new(node_id, &world, places);
         let fetchers = peers.map(|peers| Fetchers::new(peer_brokers.clone(), peers));
         let partitions = Partitions::new(
             world.clone(),

@@ -34,10 +34,12 @@ pub use log::{Guard, Marker, ProducerEntry};
 pub use partition::{Appended, Partition, PartitionRead, ReadOptions, Reader, error_code};
 pub use partitions::{HangingCall, HangingCalls, Partitions};
 pub use produce::PendingProduce;
-pub use replication::{AlteredIsr, InSyncReplicas, PeerBrokers, UnreportedLogs};
+pub use replication::{
+    AlteredIsr, InSyncReplicas, PeerBrokers, UnreportedLogs, attach_samples, take_histories,
+};
 pub use requests::{
     Acks, DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, FetchPartition, FetchReply, FetchRequest,
-    FetchedPartition, Isolation, ListOffset, ListedOffset, LogDirDescription, ProducePartition,
+    FetchedPartition, History, Isolation, ListOffset, ListedOffset, LogDirDescription, ProducePartition,
     ProduceRequest, ProducedPartition, Replica, ReplicaSize, TopicKey,
 };
 pub use source::Source;

@@ -168,6 +168,17 @@ pub struct FetchPartition {
     pub log_start_offset: i64,
     /// The most bytes of this partition.
     pub max_bytes: i32,
+    /// Samples of a follower's log, until this leader has compared them with its own.
+    pub samples: Option<Arc<[log::Sample]>>,
+}
+
+/// What a leader tells a follower about the origin of its records.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct History {
+    /// An offset at which the follower has other records in the same leader epoch.
+    pub conflict_offset: Option<i64>,
+    /// The writers of the records in the response that are new to the follower.
+    pub writers: Vec<log::WriterSpan>,
 }
 
 /// The reply to fetch.
@@ -206,6 +217,8 @@ pub struct FetchedPartition {
     pub current_leader: Option<(i32, i32)>,
     /// The replica that the consumer should fetch from instead (KIP-392); -1 for none.
     pub preferred_read_replica: i32,
+    /// For a follower, if there is anything to tell.
+    pub history: Option<Box<History>>,
     /// The batches.
     pub records: Records,
 }
@@ -224,6 +237,7 @@ impl FetchedPartition {
             aborted: None,
             current_leader: None,
             preferred_read_replica: -1,
+            history: None,
             records: Records::EMPTY,
         }
     }

@@ -187,6 +187,7 @@ impl Znodes {
             log_start_offset,
             until: high_watermark,
             diverging: None,
+            history: None,
             preferred: None,
             records: kafka_wire::Records::EMPTY,
             next_offset: None,

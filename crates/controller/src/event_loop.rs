@@ -381,7 +381,7 @@ impl<'a> EventLoop<'a> {
             _ => 1,
         };
         self.next_token_check = Instant::now() + Duration::from_millis(interval_ms);
-        let now_ms = self.shared.options.world.clock.wall_ms();
+        let now_ms = self.shared.options.world.clock.expiry_ms();
         let removed = remove_expired(&*self.coordinator, view.access.tokens(), now_ms).await?;
         if removed > 0 {
             tracing::info!(removed, "delegation tokens have expired");

@@ -216,7 +216,7 @@ impl Shared {
         &self,
         coordinator: &dyn Coordinator,
     ) -> Result<(), CoordinatorError> {
-        let now = self.options.world.clock.wall_ms();
+        let now = self.options.world.clock.expiry_ms();
         for name in coordinator.children(layout::CONFIG_CHANGES).await?.unwrap_or_default() {
             let path = format!("{}/{name}", layout::CONFIG_CHANGES);
             let Some((_, stat)) = coordinator.get(&path).await? else { continue };

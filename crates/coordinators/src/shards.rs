@@ -112,6 +112,17 @@ impl<M: Machine> Shards<M> {
         self.all().iter().for_each(|shard| shard.sweep(&sweep));
     }
 
+    /// Like [`Shards::sweep`], for a sweep that deletes by age. It is skipped while the cluster time is not confirmed.
+    pub(crate) fn sweep_expired(
+        &self,
+        sweep: impl Fn(&mut M, &Context<'_>, &mut Effects<M>) + Send + Sync + 'static,
+    ) {
+        let now_ms = self.world.clock.wall_ms();
+        if self.world.clock.expiry_ms() >= now_ms {
+            self.sweep(sweep);
+        }
+    }
+
     /// Shows every entity that this node coordinates to `visit`.
     ///
     /// # Errors

@@ -45,6 +45,8 @@ pub(crate) struct Core {
     /// Held while history is deleted.
     pub(crate) enforcing_retention: Mutex<()>,
     pub(crate) levels: MemberLevels,
+    pub(crate) duplicates: crate::duplicates::Duplicates,
+    pub(crate) node_queries: std::sync::OnceLock<crate::NodeQueryHandler>,
     /// Held while a snapshot is written or installed.
     snapshotting: Mutex<()>,
     /// A snapshot takes the place of the tree; writing one of the old tree is given up.
@@ -77,6 +79,8 @@ impl Core {
             history_status: Mutex::default(),
             enforcing_retention: Mutex::default(),
             levels: MemberLevels::new(),
+            duplicates: crate::duplicates::Duplicates::default(),
+            node_queries: std::sync::OnceLock::new(),
             snapshotting: Mutex::new(()),
             installing: AtomicBool::new(false),
             stopping: watch::Sender::new(false),

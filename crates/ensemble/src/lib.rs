@@ -28,6 +28,7 @@ mod config;
 mod coordinator;
 mod copy;
 mod core;
+mod duplicates;
 mod election_status;
 mod ensemble;
 mod follower_counts;
@@ -70,6 +71,7 @@ pub use metrics::Metrics;
 pub use offline::{Head, stored_tree};
 pub use replica::{OtherVoter, Presence};
 pub use retained_log::{HistoryStatus, RetainedLog, TxnInfo};
+pub use serve::NodeQueryHandler;
 pub use start::{RunningEnsemble, StartError};
 pub use state::{
     Closed, Completion, Identities, LeftBehind, OpResult, Outcome, ReadView, Recipient, Refusal, Subscriber,

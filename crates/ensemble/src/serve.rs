@@ -7,6 +7,7 @@ use crate::replica::{Correction, QuorumRequest, Refuser};
 use crate::state::Owner;
 use crate::timeline::Timeline;
 use kafka_wire::messages::forwarded::{ForwardedResults, ForwardedWrites};
+use kafka_wire::messages::node_query::{self, NodeQuery, NodeReport};
 use kafka_wire::messages::{EnvelopeRequest, EnvelopeResponse};
 use kafka_wire::{ErrorCode, Request, Response};
 use std::sync::Arc;
@@ -17,11 +18,33 @@ use tree::SessionId;
 /// The version of what an Envelope holds.
 const VERSION: i16 = 0;
 
+/// Responds to another node's query about this one.
+pub type NodeQueryHandler = Box<dyn Fn(&Ensemble, NodeQuery) -> NodeReport + Send + Sync>;
+
 impl Ensemble {
+    /// Sets the handler of [`NodeQuery`], once. Without one the node responds like a version that does not know the query.
+    pub fn serve_node_queries(&self, handler: NodeQueryHandler) {
+        self.core.node_queries.get_or_init(|| handler);
+    }
+
+    #[cold]
+    fn serve_node_query(&self, envelope: EnvelopeRequest) -> EnvelopeResponse {
+        let query = kafka_wire::decode_prefixed(envelope.request_data).ok();
+        let response_data = self.core.node_queries.get().zip(query).and_then(|(handler, (_, query))| {
+            let report = NodeReport { has_data: self.core.log.end() > 0, ..handler(self, query) };
+            kafka_wire::encode_prefixed(&report, node_query::VERSION).ok()
+        });
+        let error_code = if response_data.is_some() { ErrorCode::NONE } else { ErrorCode::INVALID_REQUEST };
+        EnvelopeResponse { response_data, error_code }
+    }
+
     /// Answers a request of another node, or of a tool about the quorum: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch of the znode log by a
     /// replica, FetchSnapshot, DescribeQuorum, Add-, Remove- and UpdateRaftVoter, Envelope. Works before the node serves clients.
     pub async fn serve_peer(&self, request: Request, version: i16) -> Response {
         if let Request::Envelope(envelope) = request {
+            if envelope.request_data.starts_with(&node_query::VERSION.to_be_bytes()) {
+                return Response::Envelope(self.serve_node_query(envelope));
+            }
             return Response::Envelope(serve_envelope(&self.core, envelope).await);
         }
         let refuser = Refuser::of(&request);
@@ -131,6 +154,9 @@ async fn serve_envelope(core: &Arc<Core>, envelope: EnvelopeRequest) -> Envelope
     if !until_leading(core, epoch).await {
         return refuse(ErrorCode::NOT_CONTROLLER);
     }
+    if forwarded.asks.is_empty() && forwarded.reconfigs.is_empty() && is_duplicate(core, &forwarded) {
+        return refuse(ErrorCode::DUPLICATE_VOTER);
+    }
     core.levels.report(forwarded.node_id, forwarded.supported_level, epoch, core.world.clock.monotonic_ms());
     let message = match forwarded.reconfigs.pop() {
         Some(reconfig) => members::serve(core, epoch, reconfig).await,
@@ -146,6 +172,15 @@ async fn serve_envelope(core: &Arc<Core>, envelope: EnvelopeRequest) -> Envelope
     match kafka_wire::encode_prefixed(&message, VERSION) {
         Ok(data) => EnvelopeResponse { response_data: Some(data), error_code: ErrorCode::NONE },
         Err(_) => refuse(ErrorCode::UNKNOWN_SERVER_ERROR),
+    }
+}
+
+/// Whether a heartbeat is from a second process with the ID of a running node.
+fn is_duplicate(core: &Core, heartbeat: &ForwardedWrites) -> bool {
+    let (own, node, incarnation) = (core.order.own(), heartbeat.node_id, heartbeat.incarnation);
+    match node == own.node {
+        true => incarnation != own.incarnation,
+        false => core.duplicates.is_duplicate(node, incarnation, core.world.clock.monotonic_ms()),
     }
 }
 

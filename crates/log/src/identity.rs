@@ -27,6 +27,8 @@ struct Member {
 pub struct Identity {
     members: Vec<Member>,
     is_taken_over: bool,
+    /// The node ID that the directories had when they were opened.
+    owner: Option<i32>,
 }
 
 impl Identity {
@@ -63,7 +65,7 @@ impl Identity {
             };
             Member { dir, written, meta }
         });
-        let mut identity = Identity { members: members.collect(), is_taken_over };
+        let mut identity = Identity { members: members.collect(), is_taken_over, owner };
         if !is_taken_over {
             identity.write()?;
         }
@@ -93,6 +95,12 @@ impl Identity {
     /// Whether the folders were another node's, or this one's under another number, and still say so.
     pub fn is_taken_over(&self) -> bool {
         self.is_taken_over
+    }
+
+    /// The node ID and the last directory's ID in `meta.properties`, while these are another node's.
+    pub fn other_owner(&self) -> Option<(i32, Uuid)> {
+        let directory_id = self.members.last()?.written.as_ref().and_then(|meta| meta.directory_id);
+        self.owner.filter(|_| self.is_taken_over).map(|owner| (owner, directory_id.unwrap_or_default()))
     }
 
     /// The numbers that the data had before, as long as something may know it by them.
@@ -146,7 +154,7 @@ fn common_node(found: &[Found]) -> Result<Option<i32>, LogDirError> {
             id == owner || meta.former_node_ids.contains(owner) || last.former_node_ids.contains(id);
         if !is_same {
             let reason = format!(
-                "it belongs to node {id}, but {} belongs to node {owner}; remove one of the two directories from the configuration",
+                "it belongs to node {id}, but {} belongs to node {owner}; mount each volume on its own node, or correct the paths in the configuration",
                 decisive.display()
             );
             return Err(mismatch(dir, reason));

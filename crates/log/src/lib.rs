@@ -82,7 +82,7 @@ pub use integrity::{IntegrityMetrics, Scrubbed};
 pub use marker::{Marker, MarkerOutcome};
 pub use meta::MetaProperties;
 pub use notice::Notice;
-pub use partition_dir::partition_of;
+pub use partition_dir::{partition_of, topic_id_in};
 pub use partition_log::{AppendInfo, Log, LogOptions};
 pub use producer::{AppendOrigin, ProducerEntry};
 pub use read::{FetchData, ReadLimits, ZeroCopyData, ZeroCopyFile, ZeroCopyRead};

@@ -59,6 +59,11 @@ pub fn partition_of(disk: &dyn Disk, dir: &Path) -> Result<Option<(TopicPartitio
     Ok(Some((partition, PartitionMetadata::read(disk, dir)?.map(|metadata| metadata.topic_id))))
 }
 
+/// The topic ID in a directory's `partition.metadata`, if that can be read.
+pub fn topic_id_in(disk: &dyn Disk, dir: &Path) -> Option<Uuid> {
+    Some(PartitionMetadata::read(disk, dir).ok()??.topic_id)
+}
+
 /// The content of `partition.metadata` (KIP-516).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PartitionMetadata {

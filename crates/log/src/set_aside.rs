@@ -68,6 +68,13 @@ impl Log {
         Ok(to)
     }
 
+    /// Logs, counts and reports that [`Log::restart_at`] is about to set acknowledged records aside.
+    pub fn report_diverging(&self, reason: &str) {
+        self.report_set_aside(self.log_start_offset(), reason);
+        self.integrity.committed_truncations.add(1);
+        tracing::error!(partition = %self.partition, directory = %self.dir.display(), "{reason}. The log is kept in .set-aside files");
+    }
+
     /// Writes the notice for the records from `offset` on. It precedes their removal, so that a crash cannot hide that.
     pub fn report_set_aside(&self, offset: i64, reason: &str) {
         let (first, end) = (offset.max(self.log_start_offset()), self.log_end_offset());

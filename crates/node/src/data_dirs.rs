@@ -2,7 +2,7 @@
 //!
 //! Invariants: while [`DataDirectories`] exists, no other process uses the directories. All belong to one
 //! node of one cluster. Partitions without metadata stop the start before anything is changed. Data of
-//! another node ID is adopted; see [`Identity`].
+//! another node ID can be adopted; see [`Identity`] and `directory_owner`.
 use crate::settings::Settings;
 use base::{Disk, World};
 use controller::admin::HeldLogs;
@@ -83,14 +83,6 @@ impl DataDirectories {
         let others = logs.iter().filter(|dir| !Arc::ptr_eq(dir, &znodes));
         let all = others.chain([&znodes]).cloned().collect();
         let identity = Identity::establish(&*world.random, node_id, all)?;
-        if identity.is_taken_over() {
-            let (former, folder) = (identity.former_node_ids(), absolute(znodes.path()));
-            tracing::warn!(
-                ?former,
-                dir = %folder.display(),
-                "node {node_id} is adopting data that was written under another node ID"
-            );
-        }
         Ok(DataDirectories { identity, logs, znodes })
     }
 

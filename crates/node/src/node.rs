@@ -8,7 +8,8 @@
 //!
 //! Invariant: whatever has started is in [`Node`] before anything is waited for, so that a start that is given up can be stopped.
 use crate::bind_retry::open_ports;
-use crate::data_dirs::{DataDirectories, DirectoryError};
+use crate::cluster_time::ClusterClock;
+use crate::data_dirs::{DataDirectories, DirectoryError, ZNODES_DIR};
 use crate::hung_io::{Fence, Watchdog};
 use crate::levels::{self, LevelTasks};
 use crate::peer_transports::{PeerTransports, broker_fallbacks};
@@ -17,8 +18,8 @@ use crate::reverted_tree::RevertedTree;
 use crate::runtime::{DedicatedRuntime, within};
 use crate::settings::{Network, Settings};
 use crate::{
-    cluster_id_check, controlled_shutdown, disk_space, kafka_chroot, migration, schema_registry,
-    startup_warnings,
+    clone_check, cluster_id_check, controlled_shutdown, directory_owner, disk_space, kafka_chroot, migration,
+    node_query, schema_registry, startup_warnings,
 };
 use admin::{RunningAdmin, Sources};
 use base::World;
@@ -99,13 +100,38 @@ pub enum StartError {
     /// The others are of another cluster.
     #[error(
         "this node's data belongs to cluster {own}, but its configured peers belong to cluster \
-         {theirs}; correct their addresses, or start with an empty data directory"
+         {theirs}; correct their addresses or mount this node's own volume. An empty data directory also works, but loses its data"
     )]
     OtherCluster {
         /// The cluster of this node's folders.
         own: String,
         /// The cluster that the others' tree names.
         theirs: String,
+    },
+    /// The data directory is another member's.
+    #[error(
+        "{} belongs to node {owner}, which is a member of the cluster, but this is node {node_id}; nothing was changed. Mount each \
+         volume on its own node, or correct node.id or myid. To restore all nodes from one backup, start node {owner} first",
+        path.display()
+    )]
+    OtherMember {
+        /// The directory of the znode log.
+        path: std::path::PathBuf,
+        /// The node ID in its `meta.properties`.
+        owner: i32,
+        /// The configured node ID.
+        node_id: i32,
+    },
+    /// The data directory is a copy of a running node's.
+    #[error(
+        "node {node_id} is already running{place}, and this data directory is a copy of that node's; stop the other process, or \
+         give this node its own ID and an empty data directory"
+    )]
+    Clone {
+        /// The ID of both.
+        node_id: i32,
+        /// ` at HOST:PORT`, if the address is known.
+        place: String,
     },
     /// The partitions.
     #[error("the partitions cannot be opened: {0}")]
@@ -134,7 +160,9 @@ pub struct Node {
     folders: DataDirectories,
     /// The directories of `log.dirs` that had failed at startup.
     failed_dirs: Vec<std::path::PathBuf>,
-    _space_monitor: tokio::task::JoinSet<()>,
+    /// Watch free space and the clocks.
+    _monitors: tokio::task::JoinSet<()>,
+    clock: Arc<ClusterClock>,
     listeners: Vec<(String, SocketAddr)>,
     ways: Option<PeerTransports>,
     ensemble: RunningEnsemble,
@@ -183,6 +211,7 @@ impl Node {
             kerberos: settings.kerberos,
         })?;
         let store = settings.store()?;
+        let clock = ClusterClock::install(&mut world, !settings.is_alone());
         let failed_dirs = crate::failed_dirs::exclude(&world, &mut settings);
         migration::move_in(&world, &network, &settings).await?;
         disk_space::unify_paths(&mut settings);
@@ -205,20 +234,28 @@ impl Node {
         });
         disk_space::install(&mut world, reserves);
         let folders = DataDirectories::open(&world, &settings)?;
-        let space_monitor = disk_space::monitor(&world);
         let node_id = settings.ensemble.node_id;
         let is_carried = matches!(network, Network::Carried(_));
-        let (ports, carrier) = match network {
-            Network::Sockets => (open_ports(&world, &settings).await?, None),
-            Network::Opened(ports) => (ports, None),
-            Network::Carried(peers) => (Ports::default(), peers),
-        };
         let inter_node = settings.inter_node(&*world.random)?;
-        let ways = match is_carried {
-            true => carrier.map(PeerTransports::carried),
-            false => Some(PeerTransports::by_sockets(&settings, &inter_node, broker_runtime.handle())),
+        let ways = match &network {
+            Network::Carried(carrier) => carrier.clone().map(PeerTransports::carried),
+            _ => Some(PeerTransports::by_sockets(&settings, &inter_node, broker_runtime.handle())),
         };
         let peers = ways.as_ref().map(|ways| ways.to_quorum.clone());
+        let has_run =
+            !folders.identity.is_taken_over() && world.disk.exists(&settings.ensemble.dir.join(ZNODES_DIR));
+        if let Some(peers) = peers.as_ref().filter(|_| has_run) {
+            clone_check::check(&settings, peers, folders.identity.directory_id()).await?;
+        }
+        let ports = match network {
+            Network::Sockets => open_ports(&world, &settings).await?,
+            Network::Opened(ports) => ports,
+            Network::Carried(_) => Ports::default(),
+        };
+        if let Some((peers, (owner, directory_id))) = peers.as_ref().zip(folders.identity.other_owner()) {
+            directory_owner::check(&settings, peers, owner, directory_id).await?;
+        }
+        let mut monitors = disk_space::monitor(&world);
         let listeners = ports.listeners()?;
         settings.for_clients = settings.for_clients.iter().map(|told| fill_in(told, &listeners)).collect();
         settings.for_peers = settings.for_peers.map(|told| fill_in(&told, &listeners));
@@ -241,6 +278,10 @@ impl Node {
             _ => None,
         };
         let ensemble = RunningEnsemble::start(world.clone(), settings.ensemble.clone(), peers.clone())?;
+        node_query::serve(ensemble.ensemble(), clock.clone());
+        if let Some(peers) = peers.clone() {
+            monitors.spawn(clock.clone().synchronize(ensemble.ensemble().clone(), peers));
+        }
         if settings.is_broker {
             // Until the controller has read the level.
             ensemble.ensemble().set_cluster_level(ClusterLevel::BASE);
@@ -286,7 +327,8 @@ impl Node {
             new_cluster_id,
             folders,
             failed_dirs,
-            _space_monitor: space_monitor,
+            _monitors: monitors,
+            clock,
             listeners,
             ways,
             ensemble,
@@ -314,6 +356,7 @@ impl Node {
 
     async fn join_and_serve(&mut self) -> Result<(), StartError> {
         self.until_serving().await?;
+        self.clock.until_known().await;
         self.join_cluster(cluster_id(self.ensemble()).as_deref())?;
         self.use_up_permissions();
         let own = self.folders.identity.cluster_id().map(str::to_owned);

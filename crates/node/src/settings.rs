@@ -123,6 +123,14 @@ impl Settings {
         listeners.filter_map(|listener| listener.host.clone()).chain(own).collect()
     }
 
+    /// The other nodes in the configuration. The IDs of bootstrap servers are unknown.
+    pub(crate) fn peer_addresses(&self) -> Vec<(Option<i32>, Address)> {
+        let cluster = &self.ensemble.cluster;
+        let listed = cluster.places().filter(|(id, _)| *id != self.ensemble.node_id);
+        let listed = listed.map(|(id, address)| (Some(id), address.clone()));
+        listed.chain(cluster.bootstrap.iter().map(|address| (None, address.clone()))).collect()
+    }
+
     /// Whether the configuration names a node of this number.
     pub(crate) fn names(&self, id: i32) -> bool {
         let mut members = self.ensemble.membership.iter().flat_map(|membership| membership.named.iter());

@@ -167,9 +167,12 @@ pub async fn open_ensemble(count: i32, adjust: impl Fn(&mut Settings)) -> Vec<Ru
 
 /// The same with a directory for each.
 pub async fn open_ensemble_in(folders: Vec<TempDir>, adjust: impl Fn(&mut Settings)) -> Vec<Running> {
+    // Together, because a node with a copy of another's directory waits for that node.
+    let members = bind_ensemble(folders, adjust).await.into_iter();
+    let opening: Vec<_> = members.map(|member| tokio::spawn(member.open())).collect();
     let mut opened = Vec::new();
-    for member in bind_ensemble(folders, adjust).await {
-        opened.push(member.open().await);
+    for running in opening {
+        opened.push(running.await.expect("no panic"));
     }
     opened
 }

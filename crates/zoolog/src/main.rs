@@ -35,6 +35,7 @@ use net::Address;
 use node::{Network, Node};
 use signals::Signals;
 use std::io;
+use std::mem::ManuallyDrop;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -78,8 +79,8 @@ fn with_diagnostics(task: Task, log_level: Option<&str>) -> ExitCode {
         Err(error) => return fail(&format!("the threads of the node cannot be started: {error}")),
     };
     let code = runtime.block_on(run(task, log_level));
-    // What still runs has been told to stop or must not be waited for.
-    runtime.shutdown_background();
+    // What still runs ends with the process. Shutting the runtime down would make threads that use its timers panic.
+    std::mem::forget(runtime);
     diagnostics::finish();
     code
 }
@@ -173,11 +174,12 @@ async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
     let settings = wiring::settings(config);
     let is_open = sql::is_open(&settings);
     let starting = async {
-        let mut node = Node::open(world.clone(), Network::Sockets, settings).await?;
+        // A node that is not stopped in order ends with the process, as in a crash. Dropping it would shut down runtimes that are in use.
+        let mut node = ManuallyDrop::new(Node::open(world.clone(), Network::Sockets, settings).await?);
         let membership = membership.map(|membership| membership.start(&node));
         let served = node.serve().await;
         if node.ensemble().must_restart() {
-            return Err(restart::restart(node, None).await);
+            return Err(restart::restart(ManuallyDrop::into_inner(node), None).await);
         }
         served.map(|()| (node, membership))
     };
@@ -201,13 +203,17 @@ async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
 }
 
 /// Runs the node until a signal or a failure ends it.
-async fn serve_until_stopped(node: Node, worker: Option<sql::Supervisor>, signals: &mut Signals) -> ExitCode {
+async fn serve_until_stopped(
+    node: ManuallyDrop<Node>,
+    worker: Option<sql::Supervisor>,
+    signals: &mut Signals,
+) -> ExitCode {
     let request = tokio::select! {
         request = signals.next() => request,
         never = systemd::attend(node.ensemble()) => match never {},
         reason = node.failed() => {
             if node.ensemble().must_restart() {
-                return fail(&restart::restart(node, worker).await.to_string());
+                return fail(&restart::restart(ManuallyDrop::into_inner(node), worker).await.to_string());
             }
             tracing::error!(reason, "fatal node error");
             return fail(&format!("the node had to stop: {reason}"));
@@ -220,7 +226,7 @@ async fn serve_until_stopped(node: Node, worker: Option<sql::Supervisor>, signal
         if let Some(worker) = worker {
             worker.stop().await;
         }
-        node.stop().await
+        ManuallyDrop::into_inner(node).stop().await
     });
     tokio::select! {
         stopped = tokio::time::timeout(STOP_TIMEOUT, stopping) => match stopped.map(flatten) {

@@ -218,6 +218,7 @@ impl Round {
         let take = |Slot { result, .. }: &mut Slot| FetchedPartition {
             topic: result.topic.clone(),
             aborted: result.aborted.take(),
+            history: result.history.take(),
             records: std::mem::take(&mut result.records),
             ..*result
         };
@@ -379,6 +380,7 @@ fn answered(request: &FetchPartition, read: PartitionRead, limits: &FetchLimits)
             aborted: limits.reader.is_read_committed().then_some(read.aborted),
             current_leader: None,
             preferred_read_replica: read.preferred.unwrap_or(-1),
+            history: read.history,
             records: read.records,
         },
     }

@@ -306,6 +306,7 @@ mod tests {
             last_fetched_epoch: -1,
             log_start_offset: -1,
             max_bytes: 1024,
+            samples: None,
         }
     }
 
@@ -341,6 +342,7 @@ mod tests {
             aborted: None,
             current_leader: None,
             preferred_read_replica: -1,
+            history: None,
             records: Records::from(Bytes::from_static(records.as_bytes())),
         }
     }

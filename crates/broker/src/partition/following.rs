@@ -6,7 +6,7 @@ use super::{Partition, blocking};
 use crate::replication::ThrottleKind;
 use base::reserve::Priority;
 use controller::view::is_coordinator_topic;
-use log::{Batch, LogError};
+use log::{Batch, LogError, WriterSpan};
 use std::sync::atomic::Ordering;
 
 /// Whom a follower copies from.
@@ -25,6 +25,8 @@ pub(crate) struct FetchedData {
     pub(crate) offset: i64,
     /// Whole batches.
     pub(crate) batches: Vec<Batch>,
+    /// Those of their writers that are new to this replica.
+    pub(crate) writers: Vec<WriterSpan>,
     /// The leader's high watermark.
     pub(crate) high_watermark: i64,
     /// The leader's log start.
@@ -111,6 +113,10 @@ impl Partition {
         let done = self.as_follower(copied.leader_epoch, || {
             if self.log.log_end_offset() != copied.offset {
                 return Ok(false);
+            }
+            if let Some(last) = copied.batches.last().filter(|_| !copied.writers.is_empty()) {
+                let is_copied = |span: &WriterSpan| span.start_offset < last.header().next_offset();
+                self.log.add_writers(copied.writers.iter().copied().filter(is_copied));
             }
             // A follower without space still follows the log start, because that frees some.
             let appended =
@@ -199,7 +205,7 @@ impl Partition {
                 // This log lacks the leader's epoch: it goes back to what it has below, and asks again.
                 _ => own_epoch_end.min(own_end),
             };
-            self.truncate(to)
+            self.truncate(leader_epoch, to)
         })
     }
 
@@ -219,7 +225,7 @@ impl Partition {
             self.log.check_leader_epochs(leader_epoch);
             let end = self.log.log_end_offset();
             if end == offset && leader_end < end {
-                return self.truncate(leader_end);
+                return self.truncate(leader_epoch, leader_end);
             }
             if end == offset && leader_start > end {
                 tracing::warn!(partition = %self, end, leader_start, "the replica is behind the leader's log start offset; truncating fully");
@@ -227,10 +233,6 @@ impl Partition {
             }
             Ok(self.log.log_end_offset())
         })
-    }
-
-    fn truncate(&self, to: i64) -> Result<i64, LogError> {
-        self.cut(|| self.log.truncate_and_set_aside(to))
     }
 
     /// Takes the log's end back, and counts that afterwards: who has read before sees it at the latest once it holds the role.

@@ -9,11 +9,20 @@ pub(super) struct Integrity {
     is_damaged: AtomicBool,
     /// The zxid of the last state under which this replica ran fsync as leader, or -1.
     flushed_zxid: AtomicI64,
+    /// The offset up to which the log had acknowledged records before this start, if it is shorter now; otherwise -1.
+    former_end: AtomicI64,
+    /// Whether a leader has compared the recent epochs of the log with its own since it was opened.
+    pub(super) was_compared: AtomicBool,
 }
 
 impl Default for Integrity {
     fn default() -> Integrity {
-        Integrity { is_damaged: AtomicBool::new(true), flushed_zxid: AtomicI64::new(-1) }
+        Integrity {
+            is_damaged: AtomicBool::new(true),
+            flushed_zxid: AtomicI64::new(-1),
+            former_end: AtomicI64::new(-1),
+            was_compared: AtomicBool::new(false),
+        }
     }
 }
 
@@ -32,6 +41,24 @@ impl Partition {
     /// Notes that nothing is known to be missing: the log was found whole, or the replica is in the ISR.
     pub(crate) fn mark_undamaged(&self) {
         self.integrity.is_damaged.store(false, Ordering::Release);
+        self.integrity.former_end.store(-1, Ordering::Release);
+    }
+
+    /// Notes that the log was opened without the acknowledged records that it had up to `former_end`.
+    pub(crate) fn note_shortened(&self, former_end: i64) {
+        self.integrity.former_end.store(former_end, Ordering::Release);
+        tracing::error!(
+            partition = %self, end = self.log.log_end_offset(), former_end,
+            "a log is shorter than before the restart; the records are fetched again if another replica has them"
+        );
+    }
+
+    /// Reports those records as lost if the replica becomes the leader before it has fetched them again.
+    pub(super) fn report_lost_records(&self) {
+        let former_end = self.integrity.former_end.swap(-1, Ordering::AcqRel);
+        if former_end > self.log.log_end_offset() {
+            self.log.report_lost_records(former_end);
+        }
     }
 
     /// The zxid of the last state under which this replica ran fsync as leader, or -1.

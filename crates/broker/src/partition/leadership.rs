@@ -320,6 +320,12 @@ impl Leadership {
         true
     }
 
+    /// Forgets how far a follower has come, so that it is removed from the ISR. Returns whether it is in the ISR or may be.
+    pub(crate) fn forget_follower(&mut self, id: i32) -> bool {
+        self.followers.entry(id).and_modify(|follower| *follower = FollowerState::UNKNOWN);
+        self.may_be_in_sync(id)
+    }
+
     /// Whether a follower that has everything was last seen so long ago that [`Leadership::note_idle`] should look again before
     /// more is appended.
     pub(crate) fn has_idle(&self, log_end: i64, now_ms: u64, lag_max_ms: u64) -> bool {

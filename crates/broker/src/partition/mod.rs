@@ -10,6 +10,7 @@
 mod blocked;
 mod confirmation;
 mod following;
+mod histories;
 mod integrity;
 mod leadership;
 mod leading;
@@ -202,11 +203,14 @@ impl Partition {
         if turn.new_epoch {
             self.check_against_remote(&mut leadership);
             let outcome = match leadership.is_leader() {
-                true => self.log.start_epoch(leadership.role.leader_epoch),
+                true => self.start_epoch(leadership.role.leader_epoch),
                 false => self.forget_unattributed(),
             };
             if let Err(error) = outcome {
                 tracing::error!(partition = %self, %error, "cannot apply the new leader epoch");
+            }
+            if leadership.is_leader() && !leadership.awaits_restart {
+                self.report_lost_records();
             }
         }
         let recovers = leadership.propose_recovery() || leadership.propose_empty_elr();

@@ -4,7 +4,7 @@
 use super::{FollowerFetch, Partition};
 use crate::ErrorCode;
 use crate::replication::ThrottleKind;
-use crate::requests::{EpochEnd, FetchPartition, Isolation, ListedOffset, Replica};
+use crate::requests::{EpochEnd, FetchPartition, History, Isolation, ListedOffset, Replica};
 use base::page_cache;
 use kafka_wire::{BatchFile, FileRange, Records};
 use log::{FetchData, LogError, ReadLimits, ZeroCopyData, ZeroCopyFile, ZeroCopyRead};
@@ -97,6 +97,7 @@ pub struct PartitionRead {
     /// Where the reader's part of the log ends; records behind it are not for it.
     pub until: i64,
     pub(crate) diverging: Option<(i32, i64)>,
+    pub(crate) history: Option<Box<History>>,
     /// A replica that is nearer to the consumer; then there are no records.
     pub(crate) preferred: Option<i32>,
     /// The batches.
@@ -167,8 +168,11 @@ impl Partition {
                 return Err(error);
             }
         };
-        if fresh && read.diverging.is_none() {
-            self.note_request(request, reader, leader_end)?;
+        let Reader::Replica(replica) = reader else { return Ok(read) };
+        match read.diverging {
+            Some(_) if read.history.is_some() => self.exclude_follower(replica.id)?,
+            None if fresh => self.note_request(request, reader, leader_end)?,
+            _ => {}
         }
         Ok(read)
     }
@@ -233,6 +237,7 @@ impl Partition {
             log_start_offset,
             until,
             diverging: None,
+            history: None,
             preferred: None,
             records: Records::EMPTY,
             next_offset: None,
@@ -262,6 +267,14 @@ impl Partition {
         }
         let throttle = match reader {
             Reader::Replica(replica) => {
+                match request.samples.as_deref().map(|samples| self.find_conflict(samples, &mut read)) {
+                    Some(Ok(true)) => return Ok((read, log_end)),
+                    Some(Err(error)) => {
+                        drop(leadership);
+                        return Err(self.read_failed(&error));
+                    }
+                    Some(Ok(false)) | None => {}
+                }
                 if self.tier().is_some()
                     && (log_start_offset..self.follower_start(request)).contains(&request.fetch_offset)
                 {
@@ -288,6 +301,9 @@ impl Partition {
             Ok(size) => {
                 if let Some(kind) = throttle {
                     self.peer_brokers.note_sent(kind, size);
+                }
+                if size > 0 && matches!(reader, Reader::Replica(_)) {
+                    self.add_writers(request, &mut read);
                 }
                 Ok((read, log_end))
             }

@@ -80,6 +80,14 @@ impl Partition {
         if start > self.log.log_start_offset() {
             self.log.delete_records_before(start)?;
         }
+        // The bucket replaces a missing or corrupt local segment.
+        let uploaded_end = remote.end_offset().min(self.log.high_watermark());
+        if let Some(intact) = self.log.offset_after_corruption().filter(|offset| *offset <= uploaded_end)
+            && self.view().level >= ClusterLevel::TIERED_STORAGE
+            && !self.diverges_from(remote)
+        {
+            self.log.delete_records_before(intact)?;
+        }
         Ok(())
     }
 
@@ -310,10 +318,12 @@ impl Partition {
             || self.tier().is_some_and(|tier| self.diverges_from(&tier.log.load()));
         if self.is_corrupt() {
             self.mark_damaged();
+        } else if self.tier().is_some_and(|tier| self.diverges_from(&tier.log.load())) {
+            self.report_diverging_from_bucket();
         }
         self.cut(|| self.log.restart_at(offset, producers, has_other_records))?;
         if leadership.is_leader() {
-            self.log.start_epoch(leader_epoch)?;
+            self.start_epoch(leader_epoch)?;
             (leadership.epoch_start, leadership.awaits_restart) = (offset, false);
         }
         tracing::info!(partition = %self, offset, set_aside = has_other_records, "the log restarts after the records in the bucket");

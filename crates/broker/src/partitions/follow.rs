@@ -109,6 +109,7 @@ impl Partitions {
                     if matches!(hosted, Hosted::Offline(_)) {
                         // Nobody misses it any more.
                         self.folders.forget_broken(&TopicPartition::new(&**name, index));
+                        self.clear_missing(name, index);
                         self.peer_brokers.propose((name.clone(), index));
                     }
                     dropped.push(hosted);
@@ -352,6 +353,7 @@ impl Partitions {
         let entry =
             topics.entry(topic.clone()).or_insert_with(|| Topic { id: topic_id, partitions: HashMap::new() });
         if entry.partitions.insert(index, hosted).is_some() {
+            self.clear_missing(topic, index);
             self.peer_brokers.propose((topic.clone(), index));
         }
     }
@@ -361,24 +363,18 @@ impl Partitions {
         let mut elsewhere = 0;
         for Opening { topic, index, wanted, folder, is_lost: _ } in lost {
             let id = self.peer_brokers.node_id();
-            let isr = view.partition(&topic, index).map(|partition| &partition.isr);
+            let state = view.partition(&topic, index);
             if let Some(dir) = self.folders.found_dir(&wanted.partition) {
                 tracing::error!(
                     partition = %wanted.partition, directory = %dir.display(), expected = log::id::format_id(wanted.topic_id),
                     "partition.metadata is corrupt or has another topic ID, so the replica is offline. It is fetched again if another \
                      in-sync replica exists. Otherwise, if the directory belongs to this topic, delete that file and restart"
                 );
-            } else if isr.is_some_and(|isr| isr.iter().any(|other| *other != id)) {
+            } else if state.is_some_and(|state| state.isr.iter().any(|other| *other != id)) {
                 elsewhere += 1;
             } else {
                 let place = folder.dir.partition_dir(&wanted.partition);
-                tracing::error!(
-                    partition = %wanted.partition,
-                    "the directory of a partition's only replica is missing from log.dirs, so the \
-                     partition is offline; mount the missing volume and restart, or create the empty \
-                     directory {} and restart to accept the loss of its records",
-                    place.display()
-                );
+                self.report_missing(&wanted, &place, state.is_some_and(|state| state.replicas.len() > 1));
             }
             self.host(&topic, index, wanted.topic_id, Hosted::Offline(Absence::Lost));
         }

@@ -21,6 +21,22 @@ const STRAY_SUFFIX: &str = "-stray";
 /// The longest name of a folder.
 const DIR_NAME_MAX: usize = 255;
 
+/// The length of the random part in a stray directory's name.
+const STRAY_ID_LENGTH: usize = 32;
+
+/// The entry of the recovery point checkpoint that says that the extent files of all logs are up to date. Versions that do not
+/// maintain these files drop it at their first start. A topic name cannot contain `#`.
+fn extents_key() -> TopicPartition {
+    TopicPartition::new("#extents", 0)
+}
+
+/// What precedes and what follows the random part in the name of a partition's stray directory.
+pub(super) fn stray_affixes(TopicPartition { topic, partition }: &TopicPartition) -> (String, &'static str) {
+    let index = format!("-{partition}.");
+    let topic_max = DIR_NAME_MAX - index.len() - STRAY_ID_LENGTH - STRAY_SUFFIX.len();
+    (format!("{}{index}", topic.get(..topic_max).unwrap_or(topic)), STRAY_SUFFIX)
+}
+
 /// What the checkpoints of a folder said at start.
 #[derive(Debug, Default)]
 struct Checkpoints {
@@ -152,7 +168,7 @@ impl LogDirectories {
         }
         self.make_way(&wanted.partition)?;
         let dir = fresh.dir.partition_dir(&wanted.partition);
-        let log = Log::open(self.options(fresh, dir, wanted, true));
+        let log = Log::open_replica(self.options(fresh, dir, wanted, true), true);
         fresh.refuses.store(log.is_err(), Ordering::Relaxed);
         let log = log?;
         log.belongs_to(wanted.topic_id);
@@ -223,7 +239,7 @@ impl LogDirectories {
     pub(super) fn open_moved(&self, folder: &LogDirectory, dir: PathBuf, of: &Log) -> Result<Log, LogError> {
         folder.forget_cleaned(of.partition());
         let known = (of.log_end_offset(), of.log_start_offset(), of.high_watermark());
-        Log::open(LogOptions { clean_shutdown: true, ..self.options_of(dir, of, known) })
+        Log::open_replica(LogOptions { clean_shutdown: true, ..self.options_of(dir, of, known) }, true)
     }
 
     /// The options of a log that is a copy of another one.
@@ -249,7 +265,7 @@ impl LogDirectories {
         wanted: &LogSpec,
         unnamed: bool,
     ) -> Result<Opened, LogError> {
-        let log = Log::open(self.options(folder, dir, wanted, false))?;
+        let log = Log::open_replica(self.options(folder, dir, wanted, false), folder.had_extents())?;
         if unnamed {
             log.belongs_to(wanted.topic_id);
             // Nobody must take its records for a later topic's. One that never held any is marked later, as a new one.
@@ -334,16 +350,14 @@ impl LogDirectories {
     fn set_aside(&self, folder: &LogDirectory, found: &FoundLog, reason: &str) {
         folder.forget_cleaned(&found.partition);
         let unique = uuid::Builder::from_random_bytes(self.world.random.bytes16()).into_uuid();
-        let suffix = format!("-{}.{}{STRAY_SUFFIX}", found.partition.partition, unique.simple());
-        let topic = &found.partition.topic;
-        let topic = topic.get(..DIR_NAME_MAX.saturating_sub(suffix.len())).unwrap_or(topic);
-        let aside = folder.dir.path().join(format!("{topic}{suffix}"));
+        let (prefix, suffix) = stray_affixes(&found.partition);
+        let aside = folder.dir.path().join(format!("{prefix}{}{suffix}", unique.simple()));
         match self.world.disk.rename(&found.dir, &aside) {
             Ok(()) => tracing::warn!(
                 dir = %found.dir.display(),
                 aside = %aside.display(),
                 reason,
-                "renamed a stray partition directory; delete it when its records are no longer needed"
+                "renamed a stray partition directory; it may be the only copy of its records, so delete it only if no partition is offline"
             ),
             Err(error) => tracing::warn!(
                 dir = %found.dir.display(),
@@ -394,11 +408,23 @@ impl LogDirectory {
         let (log, checkpoints) = (partition.log(), &self.checkpoints);
         let noted =
             |offsets: &BTreeMap<TopicPartition, i64>| offsets.get(log.partition()).copied().unwrap_or(-1);
+        // A clean shutdown checkpoints the log end offset as the recovery point.
+        let closed_end = if self.dir.was_clean() { noted(&checkpoints.recovery) } else { -1 };
+        let former_end = noted(&checkpoints.high_watermark).max(closed_end);
+        if log.log_end_offset() < former_end {
+            partition.note_shortened(former_end);
+        }
         if log.log_end_offset() < noted(&checkpoints.recovery).max(noted(&checkpoints.high_watermark)) {
             return partition.mark_damaged();
         }
         partition.mark_undamaged();
         partition.set_flushed_zxid(noted(&checkpoints.flushed_states));
+    }
+
+    /// Whether the last process that used the directory maintained the extent files. Every version writes the checkpoint
+    /// when it starts with logs, so an empty one means that this was the process that created them.
+    fn had_extents(&self) -> bool {
+        self.checkpoints.recovery.is_empty() || self.checkpoints.recovery.contains_key(&extents_key())
     }
 
     /// Whether its disk seems to have failed: it takes no files, or has logs that can't be read.
@@ -427,6 +453,13 @@ impl LogDirectory {
             if let Some(offset) = at_start.and_then(|known| known.get(partition)) {
                 offsets.insert(partition.clone(), *offset);
             }
+        }
+        let are_all_opened = || self.found.lock().is_empty() && self.unopened.lock().is_empty();
+        if kind == Checkpoint::RecoveryPoint
+            && !offsets.is_empty()
+            && (self.had_extents() || are_all_opened())
+        {
+            offsets.insert(extents_key(), 1);
         }
         if written.get(kind.file_name()) == Some(&offsets) {
             return Ok(());

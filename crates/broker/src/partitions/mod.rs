@@ -11,6 +11,7 @@ mod follow;
 mod hanging;
 mod log_dirs;
 mod maintenance;
+mod missing;
 mod moving;
 mod reverted_tree;
 mod scrub;

@@ -304,6 +304,8 @@ fn copy_piece(source: &Log, copy: &Log) -> Result<usize, LogError> {
         copy.truncate_fully_and_start_at(first)?;
     }
     let _admission = copy.admit(base::reserve::Priority::Low, size as u64)?;
+    let until = batches.last().map_or(first, |batch| batch.header().next_offset());
+    copy.add_writers(source.writers_for(copy.log_end_offset(), until, copy.latest_epoch().unwrap_or(-1)));
     copy.append_with_offsets(&batches)?;
     // Or the copy would keep every transaction in mind as one whose marker isn't committed.
     copy.advance_high_watermark(source.high_watermark());

@@ -1,6 +1,6 @@
 //! Frees disk space: retention without its usual delays while a disk is full, and the expiry of files that were set aside.
 use super::Partitions;
-use log::SetAsideFile;
+use log::{Notice, SetAsideFile};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ impl Partitions {
         let settings = &view.broker_config.log;
         let oldest_ms = match settings.set_aside_retention_ms {
             ..0 => i64::MIN,
-            age => self.world.clock.wall_ms().saturating_sub(age),
+            age => self.world.clock.expiry_ms().saturating_sub(age),
         };
         let bytes_max = u64::try_from(settings.set_aside_retention_bytes).unwrap_or(u64::MAX);
         for folder in self.folders.all() {
@@ -40,8 +40,13 @@ impl Partitions {
             let here = replicas
                 .iter()
                 .filter(|replica| Arc::ptr_eq(&replica.folder, folder) && !replica.partition.is_damaged());
-            let files =
-                here.flat_map(|replica| replica.partition.log().set_aside_files().unwrap_or_default());
+            let files = here.flat_map(|replica| {
+                let log = replica.partition.log();
+                let files = log.set_aside_files().unwrap_or_default();
+                // The files stay until the operator has acknowledged the loss.
+                let is_reported = || self.world.disk.exists(&Notice::RecordsSetAside.path(log.dir()));
+                if files.is_empty() || is_reported() { Vec::new() } else { files }
+            });
             for SetAsideFile { path, .. } in expired(files.collect(), oldest_ms, bytes_max) {
                 match self.world.disk.remove_file(&path) {
                     Ok(()) => tracing::info!(file = %path.display(), "deleted an expired .set-aside file"),

@@ -12,6 +12,7 @@
 //! so the leader receives its fetch offsets in order.
 use super::ThrottleKind;
 use super::fetch_timeout::FetchTimeout;
+use super::history_fields::{decode_histories, encode_samples};
 use super::peer_brokers::PeerBrokers;
 use super::response::take_data;
 use super::session::{FollowerSession, Key, Replaced, SessionPartition};
@@ -23,7 +24,7 @@ use base::Mutex;
 use controller::view::ClusterView;
 use kafka_wire::messages::FetchRequest;
 use kafka_wire::messages::FetchResponse;
-use kafka_wire::messages::fetch::{PartitionData, ReplicaState};
+use kafka_wire::messages::fetch::{FetchTopic, PartitionData, PartitionSamples, ReplicaState};
 use kafka_wire::{Records, Request, Response, Str};
 use net::{Address, CallError, Lane, Peers, PendingCall};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -118,6 +119,20 @@ struct Followed {
     has_waited: bool,
     /// Throttled bytes that were copied since the last flush began.
     unflushed_bytes: usize,
+    /// Whether the leader has compared the log with its own. Until then every request carries samples.
+    is_compared: bool,
+}
+
+impl Followed {
+    /// Ends the comparison if the leader has accepted a request with samples, or one of an empty log.
+    #[cold]
+    fn note_comparison(&mut self, asked: SessionPartition, data: &PartitionData) {
+        let is_accepted = data.error_code == ErrorCode::NONE && data.diverging_epoch.end_offset < 0;
+        if is_accepted && (asked.is_sampled || asked.last_epoch < 0) {
+            self.is_compared = true;
+            self.partition.note_compared();
+        }
+    }
 }
 
 impl State {
@@ -254,6 +269,7 @@ impl Shared {
                 leader_high_watermark: i64::MAX,
                 has_waited: false,
                 unflushed_bytes: 0,
+                is_compared: false,
             },
         );
         state.touched.insert(key);
@@ -391,6 +407,7 @@ impl FetchLoop {
     fn say(&mut self) {
         let view = self.peer_brokers.view();
         let wanted = self.wanted(&view);
+        let has_samples = wanted.values().flatten().any(|asked| asked.is_sampled);
         let (delta, replaced) = self.session.next(wanted);
         if self.session.is_empty() {
             // Otherwise the partitions only pause, and still follow this leader.
@@ -410,6 +427,7 @@ impl FetchLoop {
             max_bytes: settings.fetch_response_max_bytes,
             session_id: delta.session_id,
             session_epoch: delta.session_epoch,
+            log_samples: if has_samples { self.samples(&delta.topics) } else { Vec::new() },
             topics: delta.topics,
             forgotten_topics_data: delta.forgotten,
             ..FetchRequest::default()
@@ -463,6 +481,20 @@ impl FetchLoop {
         )));
     }
 
+    /// Samples of the partitions in a request that the leader has not compared yet.
+    #[cold]
+    fn samples(&self, topics: &[FetchTopic]) -> Vec<PartitionSamples> {
+        let named =
+            topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic_id, it.partition)));
+        let sample = |key: Key| {
+            let asked = self.session.asked(&key, None).filter(|asked| asked.is_sampled)?;
+            let partition = self.shared().state.lock().followed.get(&key)?.partition.clone();
+            let samples = partition.samples(asked.offset);
+            (!samples.is_empty()).then(|| encode_samples(key, samples))
+        };
+        blocking(|| named.filter_map(sample).collect())
+    }
+
     /// The oldest request has ended: learns from it how long the next ones may take.
     fn note_time(&mut self, error: Option<&CallError>) {
         let Some(ended) = self.under_way.pop_front() else { return };
@@ -512,6 +544,7 @@ impl FetchLoop {
                     offset: position.log_end,
                     last_epoch: position.last_epoch,
                     log_start: position.log_start,
+                    is_sampled: !followed.is_compared && position.last_epoch >= 0,
                     max_bytes: if followed.partition.lacks_space_to_copy() {
                         FULL_DISK_BYTES
                     } else if throttle == Some(ThrottleKind::Balancer) {
@@ -592,19 +625,25 @@ impl FetchLoop {
             );
         };
         let (mut flushing, mut transfers) = (Vec::new(), Vec::new());
+        let histories = decode_histories(&response.histories);
         for topic in &response.responses {
             for data in &topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
                 let later = self.under_way.front().map(|later| &later.replaced);
                 let Some(asked) = self.session.asked(&key, later) else { continue };
                 let followed = {
-                    let state = self.shared().state.lock();
-                    let followed = state.followed.get(&key);
+                    let mut state = self.shared().state.lock();
+                    let followed = state.followed.get_mut(&key);
                     // What was asked for in another epoch, or before a pause, counts no more.
                     let followed = followed.filter(|followed| {
                         followed.leader_epoch == asked.leader_epoch && followed.resume_ms.is_none()
                     });
-                    followed.map(|followed| followed.partition.clone())
+                    followed.map(|followed| {
+                        if !followed.is_compared {
+                            followed.note_comparison(asked, data);
+                        }
+                        followed.partition.clone()
+                    })
                 };
                 let Some(partition) = followed else { continue };
                 let bytes = data.records.as_ref().map_or(0, Records::len);
@@ -627,15 +666,27 @@ impl FetchLoop {
                     self.peer_brokers.note_copied(kind, bytes);
                 }
                 if bytes > 0 && partition.log().flushes_next_append() {
-                    flushing.push((key, partition, asked, data.clone()));
+                    flushing.push((key, partition, asked, data.clone(), histories.get(&key).cloned()));
                 } else {
-                    note(key, &partition, asked, data.error_code, take_data(&partition, asked, data));
+                    note(
+                        key,
+                        &partition,
+                        asked,
+                        data.error_code,
+                        take_data(&partition, asked, data, histories.get(&key)),
+                    );
                 }
             }
         }
         if !flushing.is_empty() {
-            let outcomes = fsync_threads::map(flushing, |(key, partition, asked, data)| {
-                (take_data(&partition, asked, &data), key, partition, asked, data.error_code)
+            let outcomes = fsync_threads::map(flushing, |(key, partition, asked, data, history)| {
+                (
+                    take_data(&partition, asked, &data, history.as_ref()),
+                    key,
+                    partition,
+                    asked,
+                    data.error_code,
+                )
             });
             for (outcome, key, partition, asked, error_code) in outcomes {
                 note(key, &partition, asked, error_code, outcome);
@@ -664,6 +715,15 @@ impl FetchLoop {
     /// The conversation broke: it begins anew after a pause.
     async fn recover(&mut self, reason: &Interruption) {
         self.begin_anew();
+        if self.failures == 0 {
+            // The leader may come back from a backup.
+            self.shared()
+                .state
+                .lock()
+                .followed
+                .values_mut()
+                .for_each(|followed| followed.is_compared = false);
+        }
         if reason.is_of_a_place() {
             self.place += 1;
         }

@@ -6,6 +6,7 @@
 mod fetch_timeout;
 mod fetcher;
 mod fetchers;
+mod history_fields;
 mod isr;
 mod peer_brokers;
 mod response;
@@ -14,6 +15,7 @@ mod throttle;
 mod write_behind;
 
 pub(crate) use fetchers::Fetchers;
+pub use history_fields::{attach_samples, take_histories};
 pub use isr::{AlteredIsr, InSyncReplicas, UnreportedLogs};
 pub(crate) use isr::{carry_proposals, watch_lag};
 pub use peer_brokers::PeerBrokers;

@@ -9,7 +9,7 @@ use crate::partition::FollowerState;
 use crate::partitions::Queue;
 use crate::requests::Replica;
 use arc_swap::ArcSwap;
-use base::{Clock, Mutex};
+use base::{Clock, Mutex, World};
 use controller::config::ConfigValue;
 use controller::view::{BrokerView, ClusterView};
 use net::Address;
@@ -37,6 +37,8 @@ pub(crate) type PartitionName = (Arc<str>, i32);
 /// The other brokers, as this node's partitions see them.
 pub struct PeerBrokers {
     node_id: i32,
+    /// Identifies this process as the leader that appended a record. Random, and never 0.
+    pub(crate) writer_id: i64,
     clock: Arc<dyn Clock>,
     /// Where this node's own files say that others are.
     places: BTreeMap<i32, Address>,
@@ -67,15 +69,12 @@ pub struct PeerBrokers {
 }
 
 impl PeerBrokers {
-    pub(crate) fn new(
-        node_id: i32,
-        clock: Arc<dyn Clock>,
-        places: BTreeMap<i32, Address>,
-    ) -> Arc<PeerBrokers> {
+    pub(crate) fn new(node_id: i32, world: &World, places: BTreeMap<i32, Address>) -> Arc<PeerBrokers> {
         Arc::new(PeerBrokers {
             node_id,
-            lease: BrokerLease::new(clock.clone()),
-            clock,
+            lease: BrokerLease::new(world.clock.clone()),
+            writer_id: world.random.u64().cast_signed() | 1,
+            clock: world.clock.clone(),
             places,
             view: ArcSwap::from_pointee(ClusterView::default()),
             selects_by_rack: AtomicBool::new(false),

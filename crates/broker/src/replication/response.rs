@@ -2,6 +2,7 @@
 use super::session::SessionPartition;
 use crate::ErrorCode;
 use crate::partition::{FetchedData, Partition};
+use crate::requests::History;
 use kafka_wire::messages::fetch::PartitionData;
 use log::Batch;
 use log::batch::ParseFault;
@@ -12,6 +13,7 @@ pub(super) fn take_data(
     partition: &Partition,
     asked: SessionPartition,
     data: &PartitionData,
+    history: Option<&History>,
 ) -> Result<(), String> {
     let epoch = asked.leader_epoch;
     let (diverging_epoch, diverging_end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
@@ -22,10 +24,12 @@ pub(super) fn take_data(
                 repaired => repaired.map(|_| ()),
             }
         }
-        ErrorCode::NONE if diverging_end >= 0 => {
-            let diverged = partition.diverge(epoch, asked.offset, diverging_epoch, diverging_end);
-            diverged.transpose().map(|_| ())
-        }
+        ErrorCode::NONE if diverging_end >= 0 => match history.and_then(|history| history.conflict_offset) {
+            Some(at) => partition.resolve_conflict(epoch, asked.offset, at, diverging_end).unwrap_or(Ok(())),
+            None => {
+                partition.diverge(epoch, asked.offset, diverging_epoch, diverging_end).transpose().map(|_| ())
+            }
+        },
         ErrorCode::NONE => {
             let bytes = data.records.as_ref().map(|records| records.to_bytes()).unwrap_or_default();
             let copied = FetchedData {
@@ -34,6 +38,7 @@ pub(super) fn take_data(
                 batches: whole_batches(bytes, epoch).inspect_err(|reason| {
                     tracing::warn!(%partition, offset = asked.offset, reason, "the leader sent an invalid batch");
                 })?,
+                writers: history.map(|history| history.writers.clone()).unwrap_or_default(),
                 high_watermark: data.high_watermark,
                 log_start: data.log_start_offset,
             };

@@ -18,6 +18,8 @@ pub(crate) struct SessionPartition {
     pub(crate) last_epoch: i32,
     pub(crate) log_start: i64,
     pub(crate) max_bytes: i32,
+    /// Whether the request carries samples of the log.
+    pub(crate) is_sampled: bool,
 }
 
 /// The session's part of a request.
@@ -147,7 +149,14 @@ mod tests {
     }
 
     fn at(offset: i64) -> Option<SessionPartition> {
-        Some(SessionPartition { leader_epoch: 1, offset, last_epoch: 0, log_start: 0, max_bytes: 100 })
+        Some(SessionPartition {
+            leader_epoch: 1,
+            offset,
+            last_epoch: 0,
+            log_start: 0,
+            max_bytes: 100,
+            is_sampled: false,
+        })
     }
 
     fn said(delta: &Delta) -> (i32, i32, Vec<(i32, i64)>, Vec<i32>) {

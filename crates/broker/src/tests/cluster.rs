@@ -83,6 +83,7 @@ pub struct TestCluster {
     /// Whether nodes have another folder in `log.dirs`, within the first.
     has_second_folder: bool,
     clock: Arc<TestClock>,
+    problems: BTreeMap<i32, base::Problems>,
     /// Where the files of nodes that start say that others are.
     pub places: BTreeMap<i32, Address>,
 }
@@ -129,6 +130,7 @@ impl TestCluster {
             folders: (1..=count).map(folder).collect(),
             has_second_folder,
             clock: TestClock::new(),
+            problems: BTreeMap::new(),
             places: BTreeMap::new(),
         };
         for id in 1..=count {
@@ -154,6 +156,7 @@ impl TestCluster {
             workers: Workers::Tasks,
             problems: base::Problems::default(),
         };
+        self.problems.insert(id, world.problems.clone());
         let path = self.folders[&id].path().to_owned();
         let mut steps = 0;
         let dir = loop {
@@ -283,6 +286,11 @@ impl TestCluster {
     /// The monotonic time of all nodes.
     pub fn now_ms(&self) -> u64 {
         base::Clock::monotonic_ms(&*self.clock)
+    }
+
+    /// The current problems of a node.
+    pub fn problems(&self, id: i32) -> Vec<base::Problem> {
+        self.problems[&id].list()
     }
 
     pub fn isr(&self) -> Vec<i32> {
@@ -585,12 +593,15 @@ async fn serve(broker: &Broker, request: kafka_wire::messages::FetchRequest) -> 
             last_fetched_epoch: partition.last_fetched_epoch,
             log_start_offset: partition.log_start_offset,
             max_bytes: partition.partition_max_bytes,
+            samples: None,
         })
     });
+    let mut partitions: Vec<FetchPartition> = partitions.collect();
+    crate::attach_samples(&request.log_samples, &mut partitions);
     let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
         topic.partitions.iter().map(|partition| (TopicKey::Id(topic.topic_id), *partition))
     });
-    let reply = broker
+    let mut reply = broker
         .fetch(FetchRequest {
             max_wait_ms: request.max_wait_ms,
             min_bytes: request.min_bytes,
@@ -608,12 +619,13 @@ async fn serve(broker: &Broker, request: kafka_wire::messages::FetchRequest) -> 
             session_id: request.session_id,
             session_epoch: request.session_epoch,
             by_id: true,
-            partitions: partitions.collect(),
+            partitions,
             forgotten: forgotten.collect(),
         })
         .await;
     let mut response =
         FetchResponse { error_code: reply.error, session_id: reply.session_id, ..Default::default() };
+    response.histories = crate::take_histories(&mut reply.partitions);
     for partition in reply.partitions {
         let TopicKey::Id(topic_id) = partition.topic else { panic!("asked by id") };
         let diverging = |(epoch, end_offset)| EpochEndOffset { epoch, end_offset };
@@ -662,6 +674,7 @@ pub fn consumer_fetch(offset: i64, rack: &str, allows_follower: bool) -> FetchRe
             last_fetched_epoch: -1,
             log_start_offset: -1,
             max_bytes: 1 << 20,
+            samples: None,
         }],
         forgotten: Vec::new(),
     }

@@ -19,6 +19,7 @@ fn partition(topic: &str, partition: i32, fetch_offset: i64) -> FetchPartition {
         last_fetched_epoch: -1,
         log_start_offset: -1,
         max_bytes: 1 << 20,
+        samples: None,
     }
 }
 

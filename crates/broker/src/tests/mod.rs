@@ -8,6 +8,8 @@ mod evidence;
 #[cfg(test)]
 mod fetching;
 #[cfg(test)]
+mod histories;
+#[cfg(test)]
 mod lease;
 #[cfg(test)]
 mod lost;

@@ -153,6 +153,7 @@ fn fetch(topic: TopicKey, offset: i64, max_wait_ms: i32) -> FetchRequest {
             last_fetched_epoch: -1,
             log_start_offset: -1,
             max_bytes: 1 << 20,
+            samples: None,
         }],
         forgotten: Vec::new(),
     }

@@ -78,7 +78,7 @@ impl Tiering {
         });
         let segments: Vec<SegmentInfo> = uploaded.chain(local).collect();
         let retention = Retention { ms: config.retention_ms, bytes: config.retention_bytes };
-        match retained_start(&segments, retention, self.world.clock.wall_ms(), partition.high_watermark()) {
+        match retained_start(&segments, retention, self.world.clock.expiry_ms(), partition.high_watermark()) {
             Some(start) if config.cleanup_policy.delete => {
                 until_applied(
                     partitions,

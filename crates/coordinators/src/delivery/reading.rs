@@ -130,6 +130,7 @@ impl LoadedPartition {
             last_fetched_epoch: -1,
             log_start_offset: -1,
             max_bytes: i32::MAX,
+            samples: None,
         };
         let isolation = match &*config.share_isolation_level {
             "read_committed" => Isolation::ReadCommitted,

@@ -324,7 +324,7 @@ impl Groups {
     }
 
     pub(crate) fn expire_now(&self) {
-        self.shards.sweep(|entry, context, effects| entry.expire(context, effects));
+        self.shards.sweep_expired(|entry, context, effects| entry.expire(context, effects));
     }
 }
 

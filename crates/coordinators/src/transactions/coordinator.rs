@@ -295,7 +295,7 @@ impl Transactions {
     }
 
     pub(crate) fn expire(&self) {
-        self.shards.sweep(|it, context, effects| it.expire(context, effects));
+        self.shards.sweep_expired(|it, context, effects| it.expire(context, effects));
     }
 }
 

@@ -332,7 +332,7 @@ impl Replica {
         }
         Err(format!(
             "this node's data belongs to cluster {own}, but its peers have a different cluster ID; \
-             correct the voter list or empty this node's data directory"
+             correct the voter list or mount this node's own volume. An empty data directory also works, but loses its data"
         ))
     }
 }

@@ -53,7 +53,7 @@ pub(crate) fn load(disk: &dyn Disk, path: &Path) -> io::Result<Option<VoteState>
     let vote = VoteState { epoch, voted_for, leader: number("leaderId").filter(|id| *id >= 0) };
     if value.get("copy").is_some_and(|copy| *copy != copy_of(&vote)) {
         return Err(bad(
-            "the file is corrupt; start this node with an empty data directory, or delete the file if it is the only voter",
+            "the file is corrupt; delete it. Unless this node is the only voter, also delete the line directory.id from meta.properties, so that it rejoins as a new voter with its data",
         ));
     }
     Ok(Some(vote))

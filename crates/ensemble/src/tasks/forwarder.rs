@@ -8,7 +8,7 @@ use crate::tasks::lease;
 use crate::tasks::reports::Reports;
 use kafka_wire::messages::EnvelopeRequest;
 use kafka_wire::messages::forwarded::{ForwardedResults, ForwardedWrites};
-use kafka_wire::{Request, Response, Str};
+use kafka_wire::{ErrorCode, Request, Response, Str};
 use net::PendingCall;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -87,7 +87,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                     flights.extend(send(&core, &mut reports, nothing, 0));
                 }
             }
-            answer = next_answer(&mut flights) => {
+            answer = next_answer(&core, &mut flights) => {
                 let now_ms = core.world.clock.monotonic_ms();
                 is_near = answer.as_ref().is_some_and(|(flight, _)| now_ms - flight.sent_ms <= NEAR_MS);
                 if let Some((flight, answer)) = answer
@@ -107,7 +107,10 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 /// The oldest envelope's answer; waits for ever while none is under way.
-async fn next_answer(flights: &mut VecDeque<Flight>) -> Option<(Flight, Option<ForwardedResults>)> {
+async fn next_answer(
+    core: &Core,
+    flights: &mut VecDeque<Flight>,
+) -> Option<(Flight, Option<ForwardedResults>)> {
     let Some(oldest) = flights.front_mut() else { return std::future::pending().await };
     let answer = (&mut oldest.calling).await;
     let flight = flights.pop_front()?;
@@ -117,6 +120,13 @@ async fn next_answer(flights: &mut VecDeque<Flight>) -> Option<(Flight, Option<F
             .and_then(|data| kafka_wire::decode_prefixed::<ForwardedResults>(data).ok())
             .map(|(_, verdicts)| verdicts)
             .filter(|verdicts| !verdicts.error_code.is_error() && verdicts.verdicts.len() == flight.count),
+        Ok(Response::Envelope(envelope)) if envelope.error_code == ErrorCode::DUPLICATE_VOTER => {
+            let node = core.config.node_id;
+            core.fail(format!(
+                "another process is running as node {node}; each node needs its own ID and data directory"
+            ));
+            None
+        }
         Ok(_) => None,
         Err(error) => {
             tracing::debug!(%error, "cannot forward requests to the leader");

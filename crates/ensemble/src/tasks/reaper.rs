@@ -19,7 +19,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         if core.order.leading().is_none() {
             continue;
         }
-        let now = core.world.clock.wall_ms();
+        let now = core.world.clock.expiry_ms();
         let due = core.state.read().tree.reap_candidates(now, &core.config.tree);
         for path in due.into_iter().take(share) {
             // Whoever changed the node meanwhile wins: the removal is judged anew and may be refused.

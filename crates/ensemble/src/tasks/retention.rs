@@ -64,10 +64,9 @@ pub(super) fn enforce(core: &Core) {
 }
 
 fn try_enforce(core: &Core) -> io::Result<HistoryStatus> {
-    let (disk, now_ms) = (&*core.world.disk, core.world.clock.wall_ms());
+    let (disk, now_ms) = (&*core.world.disk, core.world.clock.expiry_ms());
     let is_full = reserve(core).is_some_and(|it| it.space.usable < free_bytes_min(core));
-    let until_ms =
-        if is_full { i64::MAX } else { core.world.clock.expiry_ms().saturating_sub(core.config.history.ms) };
+    let until_ms = if is_full { i64::MAX } else { now_ms.saturating_sub(core.config.history.ms) };
     delete_previous_timelines(disk, core.log.dir(), until_ms)?;
     let archived_bytes = core.log.catalog()?.enforce(
         disk,

@@ -1,7 +1,7 @@
-//! Fetch, key 1: the tables of its request and its response.
+//! Fetch, key 1: the tables of its request and its response. The tags from 10000 on are Zoolog's own.
 
 use crate::table::messages;
-use crate::{ErrorCode, Records, Str, Uuid};
+use crate::{Bytes, ErrorCode, Records, Str, Uuid};
 
 messages! {
     FetchRequest [4-18] flexible [12+] {
@@ -19,12 +19,26 @@ messages! {
         rack_id: Str [11+], ignorable;
         znode_epochs: Vec<ZnodeEpoch> [18+] tag 10010 [18+], ignorable;
         last_znode_batch_crc: i64 [18+] tag 10011 [18+] = -1, ignorable;
+        log_samples: Vec<PartitionSamples> [17+] tag 10020 [17+], ignorable;
     }
 
     ZnodeEpoch {
         epoch: i32 [18+];
         start_offset: i64 [18+];
         id: i32 [18+];
+    }
+
+    PartitionSamples {
+        topic_id: Uuid [17+];
+        partition: i32 [17+];
+        samples: Vec<LogSample> [17+];
+    }
+
+    LogSample {
+        offset: i64 [17+];
+        leader_epoch: i32 [17+];
+        writer_id: i64 [17+];
+        batch_header: Bytes [17+];
     }
 
     ForgottenTopic {
@@ -62,6 +76,20 @@ messages! {
         responses: Vec<FetchableTopicResponse> [0+];
         node_endpoints: Vec<NodeEndpoint> [16+] tag 0 [16+];
         has_znode_fork: bool [18+] tag 10010 [18+], ignorable;
+        histories: Vec<PartitionHistory> [17+] tag 10020 [17+], ignorable;
+    }
+
+    PartitionHistory {
+        topic_id: Uuid [17+];
+        partition: i32 [17+];
+        conflict_offset: i64 [17+] = -1;
+        writers: Vec<WriterSpan> [17+];
+    }
+
+    WriterSpan {
+        start_offset: i64 [17+];
+        leader_epoch: i32 [17+];
+        writer_id: i64 [17+];
     }
 
     NodeEndpoint {

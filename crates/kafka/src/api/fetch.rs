@@ -79,7 +79,8 @@ pub(super) async fn handle(call: &Call<'_>, request: FetchRequest) -> FetchRespo
             }
         }
     }
-    FetchResponse { throttle_time_ms, ..to_wire(call, reply) }
+    let histories = if is_replica { broker::take_histories(&mut reply.partitions) } else { Vec::new() };
+    FetchResponse { throttle_time_ms, histories, ..to_wire(call, reply) }
 }
 
 /// OFFSET_OUT_OF_RANGE makes a consumer skip or repeat records, and a leader that was replaced a moment ago lacks the newest ones. So the
@@ -199,7 +200,12 @@ fn to_domain(call: &Call<'_>, view: &ClusterView, request: FetchRequest) -> brok
             last_fetched_epoch: partition.last_fetched_epoch,
             log_start_offset: partition.log_start_offset,
             max_bytes: partition.partition_max_bytes,
+            samples: None,
         }));
+    }
+    let replica = replica(call.version, &request);
+    if replica.is_some() && !request.log_samples.is_empty() {
+        broker::attach_samples(&request.log_samples, &mut partitions);
     }
     let forgotten = request.forgotten_topics_data.iter().flat_map(|topic| {
         let key = key(&topic.topic, topic.topic_id);
@@ -219,7 +225,7 @@ fn to_domain(call: &Call<'_>, view: &ClusterView, request: FetchRequest) -> brok
         takes_files: call.peer.takes_files,
         identities: call.peer.identities.clone(),
         rack_id: request.rack_id.as_str().into(),
-        replica: replica(call.version, &request),
+        replica,
         session_id: request.session_id,
         session_epoch: request.session_epoch,
         by_id,

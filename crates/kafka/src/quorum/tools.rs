@@ -39,12 +39,12 @@ pub(super) async fn answer(
     request: Request,
 ) -> Response {
     let is_of_node = has_node_client_id(header);
-    let peers = peers.filter(|_| !is_of_node);
     match request {
-        Request::DescribeQuorum(request) if !is_of_node => {
+        // A forwarded request names no topic and is not forwarded again. A starting node asks like a tool.
+        Request::DescribeQuorum(request) if !is_of_node || !request.topics.is_empty() => {
             Response::from(describe(ensemble, peers, request, header.version).await)
         }
-        request => change(ensemble, peers, request, header.version).await,
+        request => change(ensemble, peers.filter(|_| !is_of_node), request, header.version).await,
     }
 }
 

@@ -41,6 +41,8 @@ pub enum Lane {
     Markers(u8),
     /// Requests of the schema registry, by kind.
     SchemaRegistry(u8),
+    /// Queries about a node's clock and identity. Their timeouts must not close a connection that the quorum uses.
+    Probe,
     /// Whatever else brokers ask each other.
     Broker,
 }

@@ -112,7 +112,7 @@ impl Backup {
             return Err(RemoteError::NotFound(format!("with a part of the backup of {}", source.name)).into());
         }
         let retention_ms = self.tiering.setting(|it| it.backup_retention_ms);
-        let cutoff_ms = self.tiering.world.clock.wall_ms().saturating_sub(retention_ms);
+        let cutoff_ms = self.tiering.world.clock.expiry_ms().saturating_sub(retention_ms);
         // The last chain of an earlier history is set aside with it.
         let expired = expired_chains(&chains, &own.id, cutoff_ms).iter().zip(&chains[1..]);
         for (chain, _) in expired.filter(|(chain, next)| chain.id.history() == next.id.history()) {

@@ -1,0 +1,131 @@
+//! Replicas that hold different records at the same leader epoch and offset, as after a restore of some nodes.
+//!
+//! A follower's first fetch from a leader carries samples of its log (see `log::Sample`). Invariants: a fetch whose samples
+//! contradict the leader's log is not counted. The follower leaves the ISR before it is told to truncate, so that it cannot be
+//! elected with a truncated log. The leader's records win, and the follower's are set aside.
+use super::{Partition, PartitionRead, blocking};
+use crate::ErrorCode;
+use crate::requests::{FetchPartition, History};
+use controller::ClusterLevel;
+use log::{LogError, Sample, WriterSpan};
+use std::sync::atomic::Ordering;
+
+/// A leader epoch that is this far ahead of a replica's last one was raised by a restore, not by elections.
+const RESTORE_EPOCH_JUMP: i32 = 100_000;
+
+impl Partition {
+    /// Records that this process appends the records of a new leader epoch.
+    pub(super) fn start_epoch(&self, epoch: i32) -> Result<(), LogError> {
+        self.log.start_epoch(epoch)?;
+        let (start_offset, writer_id) = (self.log.log_end_offset(), self.peer_brokers.writer_id);
+        self.log.add_writers([WriterSpan { start_offset, epoch, writer_id }]);
+        Ok(())
+    }
+
+    /// Samples of the records below `end`, for a leader that has not compared them yet.
+    pub(crate) fn samples(&self, end: i64) -> Vec<Sample> {
+        self.log.samples(end, !self.integrity.was_compared.load(Ordering::Acquire))
+    }
+
+    /// A leader has accepted the samples. Later leaders need only the last record, unless this one may have ignored them.
+    pub(crate) fn note_compared(&self) {
+        if self.view().level >= ClusterLevel::TIMELINES {
+            self.integrity.was_compared.store(true, Ordering::Release);
+        }
+    }
+
+    /// Compares a follower's samples with the leader's log. Returns whether they differ; `read` then says where.
+    #[cold]
+    pub(super) fn find_conflict(
+        &self,
+        samples: &[Sample],
+        read: &mut PartitionRead,
+    ) -> Result<bool, LogError> {
+        let Some(conflict) = blocking(|| self.log.find_conflict(samples))? else { return Ok(false) };
+        read.diverging = Some((self.epoch_at(conflict.offset).unwrap_or(-1), conflict.start_offset));
+        read.history =
+            Some(Box::new(History { conflict_offset: Some(conflict.offset), writers: Vec::new() }));
+        Ok(true)
+    }
+
+    /// Adds the writers of the records in `read` that the follower does not know yet.
+    #[inline]
+    pub(super) fn add_writers(&self, request: &FetchPartition, read: &mut PartitionRead) {
+        let until = read.next_offset.unwrap_or(read.until);
+        let writers = self.log.writers_for(request.fetch_offset, until, request.last_fetched_epoch);
+        if !writers.is_empty() {
+            read.history = Some(Box::new(History { conflict_offset: None, writers }));
+        }
+    }
+
+    /// Stops counting a follower whose log differs from the leader's.
+    ///
+    /// # Errors
+    /// OFFSET_NOT_AVAILABLE until it has left the ISR.
+    #[cold]
+    pub(super) fn exclude_follower(&self, id: i32) -> Result<(), ErrorCode> {
+        let may_be_in_sync = self.leadership.write().forget_follower(id);
+        if may_be_in_sync {
+            self.check_lag();
+            return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
+        }
+        Ok(())
+    }
+
+    /// The leader has other records at `conflict_offset`, from a writer that began at `leader_start`. This replica ended at
+    /// `offset` when it asked. What remains after the truncation is compared again.
+    pub(crate) fn resolve_conflict(
+        &self,
+        leader_epoch: i32,
+        offset: i64,
+        conflict_offset: i64,
+        leader_start: i64,
+    ) -> Option<Result<(), LogError>> {
+        self.as_follower(leader_epoch, || {
+            if self.log.log_end_offset() != offset || conflict_offset >= offset {
+                return Ok(());
+            }
+            // A corrupt header is repaired like other corruption.
+            self.log.verify_batch(conflict_offset)?;
+            self.integrity.was_compared.store(false, Ordering::Release);
+            let to = self.log.writer_start(conflict_offset).max(leader_start).min(conflict_offset);
+            self.set_aside(to, "the leader has other records at the same offsets and leader epoch").map(drop)
+        })
+    }
+
+    /// Truncates to follow the leader of `leader_epoch`. Returns the new log end offset.
+    pub(super) fn truncate(&self, leader_epoch: i32, to: i64) -> Result<i64, LogError> {
+        let first_removed = to.max(self.log.log_start_offset());
+        if first_removed < self.log.high_watermark() {
+            return self
+                .set_aside(to, "truncated below the high watermark: the leader lacks committed records");
+        }
+        // After a crash the high watermark may not show that the records were acknowledged.
+        let follows_restore = self
+            .log
+            .latest_epoch()
+            .is_some_and(|last| leader_epoch.saturating_sub(last) >= RESTORE_EPOCH_JUMP);
+        if follows_restore && first_removed < self.log.log_end_offset() {
+            return self.set_aside(to, "the leader was restored to a state without these records");
+        }
+        self.cut(|| self.log.truncate_and_set_aside(to))
+    }
+
+    /// Reports the loss before a tiered log restarts, if acknowledged records are among those that it sets aside.
+    pub(super) fn report_diverging_from_bucket(&self) {
+        let Some(remote) = self.tier().map(|tier| tier.log.load()) else { return };
+        let last = remote.end_offset().min(self.log.high_watermark()) - 1;
+        if remote.epoch_at(last).is_some_and(|uploaded| self.log.has_other_epoch(last, uploaded)) {
+            self.log.report_diverging("the bucket has other records at the same offsets");
+        }
+    }
+
+    fn set_aside(&self, to: i64, reason: &str) -> Result<i64, LogError> {
+        // Compaction may have removed earlier records in favour of those that are now removed.
+        let is_in_closed_segment = self.log.segment_offsets().last().is_some_and(|active| to < *active);
+        let needs_all = self.log.config().cleanup.compact && is_in_closed_segment;
+        let to = if needs_all { to.min(self.log.log_start_offset()) } else { to };
+        self.mark_damaged();
+        self.cut(|| self.log.set_aside_diverging(to, reason))
+    }
+}

@@ -1,0 +1,143 @@
+//! Replicas with different records at the same leader epoch and offset, and replicas with missing segments.
+use super::cluster::{IsrOutcome, TestCluster, consumer_fetch, record};
+use crate::ErrorCode;
+use crate::requests::Acks;
+use std::path::PathBuf;
+use std::time::Duration;
+
+async fn produce(cluster: &TestCluster, leader: i32, values: &[&str]) {
+    for value in values {
+        assert_eq!(cluster.produce(leader, Acks::All, record(value)).await.error, ErrorCode::NONE);
+    }
+}
+
+fn problem_kinds(cluster: &TestCluster, id: i32) -> Vec<String> {
+    cluster.problems(id).into_iter().map(|problem| problem.kind.to_owned()).collect()
+}
+
+fn set_aside(cluster: &TestCluster, id: i32) -> Vec<u8> {
+    let files = cluster.broker(id).partition_for_test("t", 0).log().set_aside_files().unwrap();
+    files.iter().flat_map(|file| std::fs::read(&file.path).unwrap()).collect()
+}
+
+fn segment(cluster: &TestCluster, id: i32, base_offset: i64) -> PathBuf {
+    cluster.path(id).join(format!("t-0/{base_offset:020}.log"))
+}
+
+/// Node 2 has `a b old` and is stopped. Node 1 went back to `a b` and then wrote `values` in the same leader epoch.
+async fn diverged(values: &[&str]) -> (TestCluster, Vec<u8>) {
+    let mut cluster = TestCluster::start(2, &[]).await;
+    cluster.create(&[1, 2], &[]).await;
+    produce(&cluster, 1, &["a", "b", "old"]).await;
+    cluster.until_same(1, 2).await;
+    let old = cluster.content(2);
+    cluster.stop_node(2).await;
+    cluster.stop_node(1).await;
+    cluster.forget_last_batch(1);
+    cluster.shared.change_partition("t", 0, |partition| partition.isr = vec![1]);
+    cluster.start_node_as_registered(1).await;
+    produce(&cluster, 1, values).await;
+    (cluster, old)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_follower_with_other_records_in_the_same_epoch_sets_them_aside() {
+    // The third case has the same bytes at the follower's last offset, so only the writer IDs differ.
+    for values in [&["new"][..], &["new", "more"], &["old", "more"]] {
+        let (mut cluster, old) = diverged(values).await;
+        cluster.start_node(2).await;
+        cluster.until("2 is in sync", || cluster.isr() == [1, 2]).await;
+        assert!(cluster.content(1) == cluster.content(2), "{values:?}");
+        if values[0] == "new" {
+            let kept = set_aside(&cluster, 2);
+            assert!(!kept.is_empty() && old.ends_with(&kept));
+            assert_eq!(cluster.broker(2).numbers()[0].integrity.committed_truncations, 1);
+            cluster.stop_node(2).await;
+            cluster.start_node(2).await;
+            assert_eq!(problem_kinds(&cluster, 2), ["records_set_aside"]);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_isr_member_with_other_records_neither_commits_nor_truncates_until_it_has_left() {
+    let (mut cluster, old) = diverged(&[]).await;
+    *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
+    cluster.shared.change_partition("t", 0, |partition| {
+        partition.isr = vec![1, 2];
+        partition.partition_epoch += 1;
+    });
+    cluster.settle().await;
+    cluster.produce(1, Acks::Leader, record("new")).await;
+    cluster.start_node_as_registered(2).await;
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert!(cluster.high_watermark(1) <= 2 && cluster.content(2) == old);
+    *cluster.shared.keeper.lock() = IsrOutcome::Kept;
+    cluster.until_same(1, 2).await;
+    cluster.until("2 is in sync", || cluster.isr() == [1, 2]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn truncating_an_unacknowledged_tail_is_no_problem() {
+    let cluster = TestCluster::start(2, &[("replica.lag.time.max.ms", "30000")]).await;
+    cluster.create(&[1, 2], &[]).await;
+    produce(&cluster, 1, &["a"]).await;
+    cluster.shared.cut(1, 2, true);
+    cluster.produce(1, Acks::Leader, record("tail")).await;
+    cluster.elect(2, &[2]).await;
+    produce(&cluster, 2, &["b"]).await;
+    cluster.shared.cut(1, 2, false);
+    cluster.until_same(1, 2).await;
+    assert_eq!((cluster.problems(1), cluster.problems(2)), (vec![], vec![]));
+}
+
+/// Each replica has three segments with two records each.
+async fn with_segments(replicas: &[i32]) -> TestCluster {
+    let cluster = TestCluster::start(2, &[]).await;
+    cluster.create(replicas, &[]).await;
+    for segment in 0..3 {
+        produce(&cluster, 1, &["a", "b"]).await;
+        for id in replicas {
+            cluster.until_same(1, *id).await;
+            if segment < 2 {
+                cluster.broker(*id).partition_for_test("t", 0).log().roll().unwrap();
+            }
+        }
+    }
+    cluster
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_segment_is_fetched_again_and_never_replicated() {
+    for (victim, base_offset) in [(1, 0), (1, 2), (2, 0), (2, 2), (2, 4)] {
+        let mut cluster = with_segments(&[1, 2]).await;
+        let (all, other) = (cluster.content(1), 3 - victim);
+        cluster.stop_node(victim).await;
+        std::fs::remove_file(segment(&cluster, victim, base_offset)).unwrap();
+        cluster.start_node_as_registered(victim).await;
+        if victim == 1 {
+            cluster.until("the leader resigns", || cluster.isr() == [other]).await;
+            cluster.elect(other, &[other]).await;
+        }
+        let replica = cluster.broker(victim).partition_for_test("t", 0);
+        let is_repaired = || !replica.is_corrupt() && cluster.log_end(victim) == 6 && cluster.isr() == [1, 2];
+        cluster.until("it is fetched again", is_repaired).await;
+        assert!(cluster.content(1) == all && cluster.content(2) == all, "{victim} {base_offset}");
+        assert_eq!(cluster.problems(victim), []);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_replica_reports_a_deleted_segment() {
+    for (base_offset, kind) in [(0, "replica_corrupt"), (2, "replica_corrupt"), (4, "records_lost")] {
+        let mut cluster = with_segments(&[1]).await;
+        cluster.stop_node(1).await;
+        std::fs::remove_file(segment(&cluster, 1, base_offset)).unwrap();
+        cluster.start_node_as_registered(1).await;
+        assert_eq!(problem_kinds(&cluster, 1), [kind]);
+        if kind == "replica_corrupt" {
+            let fetched = cluster.broker(1).fetch(consumer_fetch(base_offset, "", false)).await;
+            assert_eq!(fetched.partitions[0].error, ErrorCode::CORRUPT_MESSAGE);
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! The cluster time: the median of the clocks of the voters and this node. It replaces the wall clock of the whole node.
+//!
+//! Each node reads the voters' clocks every few seconds, and extrapolates with its monotonic clock in between. It uses its own
+//! wall clock while that is close to the cluster time, and ignores a jump of it at once.
+//!
+//! Invariants: data expires only by a time that a majority of the clocks has reached. While the reachable clocks disagree and
+//! no majority decides, timestamps use the latest possible cluster time and expiry uses the earliest, so nothing expires early.
+use crate::node_query::{self, Reply};
+use base::{Clock, World};
+use ensemble::Ensemble;
+use net::Peers;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+
+/// Clocks that differ by at most this much agree.
+const TOLERANCE_MS: u64 = 2_000;
+/// A clock that differs from the cluster time by more than this is reported.
+const SKEW_REPORTED_MS: u64 = 10_000;
+/// How often the clocks are read, and how often until a majority has responded.
+const INTERVAL: Duration = Duration::from_secs(2);
+const FIRST_INTERVAL: Duration = Duration::from_millis(250);
+/// How long a start waits for the cluster time once the node has a quorum.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
+/// The kind of the problem.
+const PROBLEM: &str = "clock_skew";
+
+/// In place of an offset: use the machine's clock.
+const SYSTEM: i64 = i64::MIN;
+/// In place of the offset for expiry: nothing expires yet.
+const UNKNOWN: i64 = i64::MAX;
+
+/// The range that contains the cluster time, as offsets from this node's monotonic clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Estimate {
+    earliest: i64,
+    latest: i64,
+}
+
+/// A clock that shows the cluster time.
+pub(crate) struct ClusterClock {
+    system: Arc<dyn Clock>,
+    earliest: AtomicI64,
+    latest: AtomicI64,
+    has_estimate: watch::Sender<bool>,
+    is_awaited: Notify,
+}
+
+impl ClusterClock {
+    /// Replaces the clock of `world`. A node without peers starts with its own time; any other expires nothing at first.
+    pub(crate) fn install(world: &mut World, has_peers: bool) -> Arc<ClusterClock> {
+        let clock = Arc::new(ClusterClock {
+            system: world.clock.clone(),
+            earliest: AtomicI64::new(if has_peers { UNKNOWN } else { SYSTEM }),
+            latest: AtomicI64::new(SYSTEM),
+            has_estimate: watch::Sender::new(!has_peers),
+            is_awaited: Notify::new(),
+        });
+        world.clock = clock.clone();
+        clock
+    }
+
+    /// The machine's time, and the cluster time if a majority has determined it.
+    pub(crate) fn readings(&self) -> (i64, Option<i64>) {
+        (self.system.wall_ms(), self.decided().map(|offset| self.elapsed_ms().saturating_add(offset)))
+    }
+
+    /// Waits for a limited time until the clocks of a majority have been read, so that the first timestamps are right.
+    pub(crate) async fn until_known(&self) {
+        if !*self.has_estimate.borrow() {
+            self.is_awaited.notify_one();
+            let mut has_estimate = self.has_estimate.subscribe();
+            let _in_time = tokio::time::timeout(START_TIMEOUT, has_estimate.wait_for(|it| *it)).await.is_ok();
+        }
+    }
+
+    /// Keeps the cluster time up to date until the future is dropped.
+    pub(crate) async fn synchronize(self: Arc<Self>, ensemble: Ensemble, peers: Peers) {
+        loop {
+            self.read_clocks(&ensemble, &peers).await;
+            self.report_skew(ensemble.world());
+            let pause = if *self.has_estimate.borrow() { INTERVAL } else { FIRST_INTERVAL };
+            let _awaited = tokio::time::timeout(pause, self.is_awaited.notified()).await;
+        }
+    }
+
+    async fn read_clocks(&self, ensemble: &Ensemble, peers: &Peers) {
+        let (own_id, voters) = (ensemble.config().node_id, ensemble.voter_ids());
+        if voters == [own_id] {
+            return self.set(Estimate { earliest: SYSTEM, latest: SYSTEM });
+        }
+        let others: Vec<i32> = voters.into_iter().filter(|id| *id != own_id).collect();
+        let mut queries = JoinSet::new();
+        for (id, address) in others.iter().filter_map(|id| Some((*id, ensemble.address_of(*id)?))) {
+            let (query, clock) = (node_query::ask(peers.clone(), address, Vec::new()), self.system.clone());
+            queries.spawn(async move {
+                let sent_ms = clock.monotonic_ms();
+                (id, query.await, sent_ms, clock.monotonic_ms())
+            });
+        }
+        let own = self.system.wall_ms() - self.elapsed_ms();
+        let (mut offsets, mut previous, mut outcome) = (vec![own], self.decided(), None);
+        while let Some(Ok((id, reply, sent_ms, received_ms))) = queries.join_next().await {
+            let offset_of = |time_ms: i64| time_ms.saturating_sub(received_ms.cast_signed());
+            match reply {
+                // A pause of this process can outlast the timeout.
+                Reply::Report(report) if report.node_id == id && received_ms - sent_ms < TOLERANCE_MS => {
+                    offsets.push(offset_of(report.system_time_ms));
+                    previous =
+                        previous.or((report.cluster_time_ms >= 0).then(|| offset_of(report.cluster_time_ms)));
+                }
+                // During a rolling upgrade, retention continues as it did before.
+                Reply::Unsupported => offsets.push(own),
+                _ => continue,
+            }
+            outcome = estimate(&mut offsets, others.len() + 1, previous);
+            // A decision need not wait for a voter that does not respond.
+            outcome.iter().filter(|it| it.earliest == it.latest).for_each(|decided| self.set(*decided));
+        }
+        outcome.into_iter().for_each(|estimate| self.set(estimate));
+    }
+
+    fn set(&self, estimate: Estimate) {
+        self.latest.store(estimate.latest, Relaxed);
+        self.earliest.store(estimate.earliest, Relaxed);
+        self.has_estimate.send_replace(true);
+    }
+
+    fn decided(&self) -> Option<i64> {
+        let earliest = self.earliest.load(Relaxed);
+        (earliest != SYSTEM && earliest == self.latest.load(Relaxed)).then_some(earliest)
+    }
+
+    fn elapsed_ms(&self) -> i64 {
+        self.system.monotonic_ms().cast_signed()
+    }
+
+    #[inline]
+    fn time_at(&self, offset: i64) -> i64 {
+        let system_ms = self.system.wall_ms();
+        if offset == SYSTEM {
+            return system_ms;
+        }
+        let cluster_ms = self.elapsed_ms().saturating_add(offset);
+        if system_ms.abs_diff(cluster_ms) <= TOLERANCE_MS { system_ms } else { cluster_ms }
+    }
+
+    fn report_skew(&self, world: &World) {
+        if !*self.has_estimate.borrow() {
+            return;
+        }
+        let (ahead_ms, spread_ms) = (-self.correction_ms(), self.expiry_ms().abs_diff(self.wall_ms()));
+        let message = if spread_ms > SKEW_REPORTED_MS {
+            format!(
+                "the clocks of the running nodes differ by {} s, and no majority of the voters agrees; data expires by the \
+                 earliest clock until you correct it or start the other voters",
+                spread_ms / 1000
+            )
+        } else if ahead_ms.unsigned_abs() > SKEW_REPORTED_MS {
+            format!(
+                "the clock is {} s {} the cluster time, which the node uses instead; correct the clock",
+                ahead_ms.unsigned_abs() / 1000,
+                if ahead_ms > 0 { "ahead of" } else { "behind" }
+            )
+        } else {
+            if world.problems.clear(PROBLEM, "") {
+                tracing::info!("the clock agrees with the cluster time again");
+            }
+            return;
+        };
+        if world.problems.raise(PROBLEM, "", message.clone()) {
+            tracing::error!("{message}");
+        }
+    }
+}
+
+impl Clock for ClusterClock {
+    fn wall_ms(&self) -> i64 {
+        self.time_at(self.latest.load(Relaxed))
+    }
+
+    fn expiry_ms(&self) -> i64 {
+        match self.earliest.load(Relaxed) {
+            UNKNOWN => 0,
+            offset => self.time_at(offset),
+        }
+    }
+
+    fn correction_ms(&self) -> i64 {
+        let correction_ms = self.wall_ms().saturating_sub(self.system.wall_ms());
+        if correction_ms.unsigned_abs() <= TOLERANCE_MS { 0 } else { correction_ms }
+    }
+
+    fn monotonic_ms(&self) -> u64 {
+        self.system.monotonic_ms()
+    }
+
+    fn monotonic_us(&self) -> u64 {
+        self.system.monotonic_us()
+    }
+}
+
+/// The median of `count` clocks, of which `offsets` are known. `None` unless these are a majority. Where the unknown clocks
+/// would decide, a `previous` cluster time is kept if the known ones allow it.
+fn estimate(offsets: &mut [i64], count: usize, previous: Option<i64>) -> Option<Estimate> {
+    offsets.sort_unstable();
+    let majority = count / 2 + 1;
+    let (earliest, latest) = (offsets[offsets.len().checked_sub(majority)?], offsets[majority - 1]);
+    let decided = match earliest.abs_diff(latest) <= TOLERANCE_MS {
+        true => Some(earliest),
+        false => previous.map(|previous| previous.clamp(earliest, latest)),
+    };
+    Some(
+        decided.map_or(Estimate { earliest, latest }, |offset| Estimate { earliest: offset, latest: offset }),
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: i64 = 1_700_000_000_000;
+    const YEAR: i64 = 365 * 86_400_000;
+
+    fn range(offsets: &[i64], count: usize, previous: Option<i64>) -> Option<(i64, i64)> {
+        estimate(&mut offsets.to_vec(), count, previous).map(|it| (it.earliest, it.latest))
+    }
+
+    #[test]
+    fn a_minority_of_wrong_clocks_does_not_move_the_cluster_time() {
+        for wrong in [0, NOW - YEAR, NOW + YEAR] {
+            assert_eq!(range(&[wrong, NOW, NOW], 3, None), Some((NOW, NOW)));
+            assert_eq!(range(&[wrong, NOW, NOW, NOW], 4, Some(wrong)), Some((NOW, NOW)));
+            assert_eq!(range(&[wrong, wrong, NOW, NOW, NOW], 5, None), Some((NOW, NOW)));
+            assert_eq!(range(&[wrong, NOW], 3, Some(NOW)), Some((NOW, NOW)), "one voter is down");
+            assert_eq!(range(&[wrong], 3, Some(NOW)), None, "the node is isolated");
+        }
+    }
+
+    #[test]
+    fn a_majority_moves_the_cluster_time_and_a_tie_leaves_it_open() {
+        assert_eq!(range(&[NOW + YEAR, NOW + YEAR], 3, Some(NOW)), Some((NOW + YEAR, NOW + YEAR)));
+        assert_eq!(range(&[NOW + YEAR, NOW], 3, None), Some((NOW, NOW + YEAR)));
+    }
+
+    struct Machine(AtomicI64);
+
+    impl Clock for Machine {
+        fn wall_ms(&self) -> i64 {
+            self.0.load(Relaxed)
+        }
+
+        fn monotonic_ms(&self) -> u64 {
+            0
+        }
+
+        fn monotonic_us(&self) -> u64 {
+            0
+        }
+    }
+
+    #[test]
+    fn nothing_expires_before_the_first_reading_and_a_jump_is_ignored_before_the_next() {
+        let machine = Arc::new(Machine(AtomicI64::new(NOW)));
+        let mut world = World { clock: machine.clone(), ..World::system() };
+        let clock = ClusterClock::install(&mut world, true);
+        assert_eq!((world.clock.wall_ms(), world.clock.expiry_ms()), (NOW, 0));
+        clock.set(Estimate { earliest: NOW - 5, latest: NOW - 5 });
+        assert_eq!((world.clock.wall_ms(), world.clock.expiry_ms()), (NOW, NOW));
+        machine.0.store(NOW + YEAR, Relaxed);
+        assert_eq!((world.clock.wall_ms(), world.clock.expiry_ms()), (NOW - 5, NOW - 5));
+        clock.report_skew(&world);
+        assert!(world.problems.list()[0].message.contains("31536000 s ahead of the cluster time"));
+        machine.0.store(NOW, Relaxed);
+        clock.report_skew(&world);
+        assert_eq!(world.problems.list(), []);
+    }
+}
