@@ -9,8 +9,8 @@ use anyhow::Result;
 
 use crate::{debug, process, toolbox};
 
-/// The seeds of whole nodes that `cargo xtask test` runs, as first seed and count. The second range uses tiered storage.
-const SLICE_SEEDS: [(&str, &str); 3] = [("0", "9"), ("28", "4"), ("42", "2")];
+/// The seeds of whole nodes that `cargo xtask test` runs, as first seed and count. Seeds 28 to 31 use tiered storage.
+const SLICE_SEEDS: [(&str, &str); 3] = [("0", "9"), ("28", "8"), ("42", "2")];
 
 /// The arguments of `cargo xtask sim`.
 #[derive(clap::Args, Default)]

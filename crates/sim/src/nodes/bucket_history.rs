@@ -458,6 +458,7 @@ impl Run {
                 last_fetched_epoch: -1,
                 log_start_offset: -1,
                 max_bytes: 1 << 20,
+                samples: None,
             };
             let result = self.sites[site].process.look(|| leader.read(&request, &reader, options, true));
             for batch in

@@ -83,8 +83,8 @@ struct Content {
     durable: Vec<u8>,
     /// Writes since the last flush, oldest first.
     dirty: Vec<Dirty>,
-    /// The positions and values of bytes with a flipped bit.
-    flips: Vec<(usize, u8)>,
+    /// The position, the value and the flipped bits of each corrupt byte.
+    flips: Vec<(usize, u8, u8)>,
 }
 
 #[derive(Clone)]
@@ -153,7 +153,7 @@ impl Content {
             resize(&mut self.cached, at + bytes.len());
         }
         self.cached[at..at + bytes.len()].copy_from_slice(bytes);
-        self.flips.retain(|(flipped, _)| !(at..at + bytes.len()).contains(flipped));
+        self.flips.retain(|(flipped, ..)| !(at..at + bytes.len()).contains(flipped));
         self.dirty.push(Dirty::Write { at, length: bytes.len() });
     }
 
@@ -290,13 +290,14 @@ impl Medium {
     /// The content of a file before its first flipped bit.
     pub(super) fn before_flips(&self, path: &Path) -> Option<&[u8]> {
         let content = &self.files[self.names.get(path)?];
-        content.cached.get(..content.flips.iter().map(|(at, _)| *at).min()?)
+        content.cached.get(..content.flips.iter().map(|(at, ..)| *at).min()?)
     }
 
     /// The files that still have a flipped bit.
     pub(super) fn flipped_files(&self) -> impl Iterator<Item = &Path> {
-        let has_flip =
-            |content: &Content| content.flips.iter().any(|(at, byte)| content.cached.get(*at) == Some(byte));
+        let has_flip = |content: &Content| {
+            content.flips.iter().any(|(at, byte, _)| content.cached.get(*at) == Some(byte))
+        };
         self.names.iter().filter(move |(_, file)| has_flip(&self.files[file])).map(|(path, _)| path.as_path())
     }
 
@@ -314,12 +315,22 @@ impl Medium {
             (Some(durable), Some(cached)) if !is_dirty => {
                 *durable ^= bits;
                 *cached = *durable;
-                content.flips.push((at, *cached));
+                content.flips.push((at, *cached, bits));
                 self.version += 1;
                 true
             }
             _ => false,
         }
+    }
+
+    /// An operator corrects the flipped bits of a file.
+    pub(super) fn correct(&mut self, path: &Path) {
+        let Some(content) = self.names.get(path).and_then(|file| self.files.get_mut(file)) else { return };
+        for (at, byte, bits) in std::mem::take(&mut content.flips).into_iter().rev() {
+            content.write(at, &[byte ^ bits]);
+        }
+        content.flush();
+        self.version += 1;
     }
 
     /// What would be left of a file if the power went now.

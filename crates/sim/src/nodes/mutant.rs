@@ -12,7 +12,10 @@ use base::{Disk, Mutex};
 use bytes::Bytes;
 use controller::{ClusterLevel, Controller, IsrChange, Lease};
 use ensemble::{Ensemble, ZNODES_TOPIC};
+use kafka_wire::messages::EnvelopeResponse;
+use kafka_wire::messages::node_query::{self, NodeReport};
 use kafka_wire::{ErrorCode, Request, Response};
+use net::Lane;
 use remote::{SegmentMetadata, decode_document, encode_document};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -94,11 +97,21 @@ pub enum Mutant {
     ProducersNotRestored,
     /// Followers discard the records that the leader and the bucket lack.
     GapNotFilled,
+    /// A starting node does not look for a running process with its identity.
+    CloneUnchecked,
+    /// A node adopts any directory with another node ID.
+    DirectoryUnchecked,
+    /// A missing segment is taken for the result of retention or compaction.
+    GapsUnchecked,
+    /// A leader compares only a follower's epochs and offsets with its own.
+    RecordsUncompared,
+    /// Each node relies on its own wall clock.
+    OwnClockTrusted,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 35] = [
+    pub const ALL: [Mutant; 40] = [
         Mutant::WatchBeforeApply,
         Mutant::ExpireOnFollowerClock,
         Mutant::ErrorBeforeCommitted,
@@ -134,6 +147,11 @@ impl Mutant {
         Mutant::NoTombstones,
         Mutant::ProducersNotRestored,
         Mutant::GapNotFilled,
+        Mutant::CloneUnchecked,
+        Mutant::DirectoryUnchecked,
+        Mutant::GapsUnchecked,
+        Mutant::RecordsUncompared,
+        Mutant::OwnClockTrusted,
     ];
 
     /// Its name on the command line.
@@ -174,6 +192,11 @@ impl Mutant {
             Mutant::NoTombstones => "no-tombstones",
             Mutant::ProducersNotRestored => "producers-not-restored",
             Mutant::GapNotFilled => "gap-not-filled",
+            Mutant::CloneUnchecked => "clone-unchecked",
+            Mutant::DirectoryUnchecked => "directory-unchecked",
+            Mutant::GapsUnchecked => "gaps-unchecked",
+            Mutant::RecordsUncompared => "records-uncompared",
+            Mutant::OwnClockTrusted => "own-clock-trusted",
         }
     }
 
@@ -215,6 +238,10 @@ impl Mutant {
             Mutant::ForkUnnoticed | Mutant::CommittedOffsetForgotten => Scenario::Rollback,
             Mutant::OwnershipWithoutMarks | Mutant::NoTombstones => Scenario::BucketHistory,
             Mutant::GapNotFilled => Scenario::RemoteDeletion,
+            Mutant::CloneUnchecked => Scenario::Clone,
+            Mutant::DirectoryUnchecked => Scenario::SwappedDisks,
+            Mutant::GapsUnchecked | Mutant::RecordsUncompared => Scenario::ChangedLogs,
+            Mutant::OwnClockTrusted => Scenario::ClockJumps,
             _ => Scenario::Mixed,
         }
     }
@@ -313,8 +340,35 @@ impl Mutant {
 
     /// Changes a request to another node.
     pub(super) fn change_peer_request(self, request: &mut Request) {
-        if let (Mutant::ForkUnnoticed, Request::Fetch(fetch)) = (self, request) {
-            (fetch.znode_epochs, fetch.last_znode_batch_crc) = (Vec::new(), -1);
+        match (self, request) {
+            (Mutant::ForkUnnoticed, Request::Fetch(fetch)) => {
+                (fetch.znode_epochs, fetch.last_znode_batch_crc) = (Vec::new(), -1);
+            }
+            (Mutant::RecordsUncompared, Request::Fetch(fetch)) => fetch.log_samples.clear(),
+            _ => {}
+        }
+    }
+
+    /// The response that a caller gets instead of the one of node `to`.
+    pub(super) fn forged_peer_response(self, to: usize, lane: Lane, request: &Request) -> Option<Response> {
+        let envelope =
+            |error_code, response_data| Response::Envelope(EnvelopeResponse { response_data, error_code });
+        match (self, lane, request) {
+            (Mutant::CloneUnchecked, Lane::Probe, Request::DescribeQuorum(_)) => {
+                Some(Response::DescribeQuorum(Default::default()))
+            }
+            // Every peer appears to have an empty directory.
+            (Mutant::DirectoryUnchecked, Lane::Probe, Request::Envelope(_)) => {
+                let report = NodeReport { node_id: to as i32, ..NodeReport::default() };
+                Some(envelope(
+                    ErrorCode::NONE,
+                    kafka_wire::encode_prefixed(&report, node_query::VERSION).ok(),
+                ))
+            }
+            (Mutant::OwnClockTrusted, Lane::Probe, Request::Envelope(_)) => {
+                Some(envelope(ErrorCode::INVALID_REQUEST, None))
+            }
+            _ => None,
         }
     }
 
@@ -415,6 +469,7 @@ async fn repeat_old_fetches(broker: std::sync::Arc<broker::Broker>) {
                 last_fetched_epoch: -1,
                 log_start_offset: 0,
                 max_bytes: 0,
+                samples: None,
             };
             for (id, session_epoch) in
                 state.isr.iter().filter(|id| **id != own).flat_map(|id| [(*id, 0), (*id, 1)])

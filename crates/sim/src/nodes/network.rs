@@ -146,6 +146,8 @@ struct State {
     client_runs: BTreeMap<(usize, usize, u64), Option<u64>>,
     /// The run of each node that is up.
     up: BTreeMap<usize, u64>,
+    /// A second process of a node. It can call the others, but has no address.
+    clone: Option<Run>,
     /// The bug that is planted.
     mutant: Option<Mutant>,
     trace: Trace,
@@ -178,6 +180,7 @@ impl Network {
                 client_order: BTreeMap::new(),
                 client_runs: BTreeMap::new(),
                 up: BTreeMap::new(),
+                clone: None,
                 mutant,
                 trace,
             }),
@@ -239,6 +242,19 @@ impl Network {
         }
         state.calls.retain(|_, call| call.line.from.node != node || Some(call.line.from.number) == run);
         state.lines.retain(|(from, _, _), _| from.node != node || Some(from.number) == run);
+    }
+
+    /// Lets a second process of a node make calls, or stops that.
+    pub(super) fn admit_clone(&self, run: Option<Run>) {
+        self.state.lock().clone = run;
+    }
+
+    /// A request reached a process that has not opened its ports yet.
+    pub(super) fn refuse(&self, line: &Line, call: u64) {
+        let mut state = self.state.lock();
+        if !state.is_cut(line.to, line.from.node) {
+            state.fail(call, Loss::Refused);
+        }
     }
 
     /// The next parcel whose time has come.
@@ -363,7 +379,7 @@ impl Network {
         let mut state = self.state.lock();
         state.next_call += 1;
         let call = state.next_call;
-        if state.up.get(&from.node) != Some(&from.number) {
+        if state.up.get(&from.node) != Some(&from.number) && state.clone != Some(from) {
             // A destructor of a process that is gone.
             return (call, answering);
         }
@@ -512,11 +528,15 @@ impl Transport for SimPeers {
             api,
             version,
             correlation_id: 1,
-            client_id: Some(Str::from(format!("node{}", self.run.node))),
+            client_id: Some(Str::from(format!("broker-{}", self.run.node))),
         };
         let Some(node) = node_at(&to).filter(|node| *node < self.nodes) else {
             return Box::pin(std::future::ready(Err(CallError::Refused(to))));
         };
+        let mutant = self.network.mutant();
+        if let Some(response) = mutant.and_then(|it| it.forged_peer_response(node, lane, &request)) {
+            return Box::pin(std::future::ready(Ok(response)));
+        }
         let frame = match request.to_frame(&header) {
             Ok(chunks) => chunks.concat(),
             Err(error) => return Box::pin(std::future::ready(Err(lost(&error.to_string())))),

@@ -24,6 +24,14 @@ pub(super) const SESSION_TIMEOUT_MS: u64 = 1_200;
 pub(super) const RESERVE_BYTES: u64 = 8 << 20;
 /// `remote.log.delete.delay.ms`.
 const DELETE_DELAY_MS: u64 = 600;
+/// The keys that say when data expires by age.
+const EXPIRY_INTERVALS: [&str; 5] = [
+    "log.initial.task.delay.ms",
+    "log.retention.check.interval.ms",
+    "offsets.retention.check.interval.ms",
+    "producer.id.expiration.check.interval.ms",
+    "transaction.remove.expired.transaction.cleanup.interval.ms",
+];
 
 /// What a node is started with.
 pub(super) struct Parts {
@@ -217,7 +225,9 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
             ("log.segment.delete.delay.ms", "100"),
         ]
     });
-    let read = BrokerConfig::from_file(pairs.into_iter().chain(balancer).chain(tiering));
+    let expiry =
+        EXPIRY_INTERVALS.into_iter().filter(|_| parts.settings.expires_often).map(|key| (key, "200"));
+    let read = BrokerConfig::from_file(pairs.into_iter().chain(balancer).chain(expiry).chain(tiering));
     let (config, _warnings) = read.expect("the simulator's settings are right");
     config
 }

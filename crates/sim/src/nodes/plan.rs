@@ -49,6 +49,8 @@ pub(super) struct Settings {
     pub(super) flushes_topic: bool,
     /// Whether the broker has a runtime of its own, as in production.
     pub(super) separates_broker: bool,
+    /// Whether retention and the expiry of offsets and IDs run several times a second.
+    pub(super) expires_often: bool,
     /// The balancer's throttle in bytes per second, if continuous balancing is on.
     pub(super) balancer_throttle: Option<u64>,
     /// Set if the workload's topic is tiered.
@@ -176,6 +178,7 @@ impl Plan {
             durable: false,
             flushes_topic: false,
             separates_broker: false,
+            expires_often: false,
             balancer_throttle: None,
             tiering: None,
         };
@@ -231,6 +234,7 @@ impl Plan {
             durable,
             flushes_topic: durable,
             separates_broker: false,
+            expires_often: false,
             balancer_throttle: None,
             tiering: None,
             wall_skew_ms: (0..nodes).map(|_| if skews { signed(dice, 100_000) } else { 0 }).collect(),

@@ -235,7 +235,7 @@ impl Process {
     pub(super) fn deliver(&mut self, parcel: Packet) {
         let is_for_broker = match &parcel {
             Packet::Call { line, .. } => {
-                !matches!(line.lane, Lane::Quorum | Lane::ZnodeFetch | Lane::Forward)
+                !matches!(line.lane, Lane::Quorum | Lane::ZnodeFetch | Lane::Forward | Lane::Probe)
             }
             parcel => matches!(parcel, Packet::KafkaRequest { .. }),
         };
@@ -351,7 +351,10 @@ async fn answer_line(
         if frontend.is_none() {
             frontend = report.lock().frontend.as_ref().map(|frontend| frontend.connect(remote, LISTENER));
         }
-        let Some(frontend) = &frontend else { continue };
+        let Some(frontend) = &frontend else {
+            network.refuse(&line, call);
+            continue;
+        };
         let frame = frontend.call(frame).await.map(|chunks| chunks.concat());
         if let Some(frame) = frame.filter(|frame| frame.len() > 4 && !again) {
             network.respond(&line, call, Bytes::from(frame).slice(4..));

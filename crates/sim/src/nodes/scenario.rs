@@ -36,13 +36,25 @@ pub enum Scenario {
     BucketHistory,
     /// Brokers lose the quorum and keep replicating: all of them, a leader alone, or a whole ISR
     NoQuorum,
+    /// A copy of a running node's disk is started on another machine
+    Clone,
+    /// Two nodes start with each other's disks
+    SwappedDisks,
+    /// A replica loses a segment, goes back to an earlier state, or has other records in the same epoch
+    ChangedLogs,
+    /// One clock at a time is wrong by years, while retention runs
+    ClockJumps,
 }
 
 impl Scenario {
-    /// Consecutive seeds take turns. Seeds 0 to 8, 29 to 31, and 42 cover every scenario except [`Scenario::NoQuorum`].
+    /// Consecutive seeds take turns. Seeds 0 to 8, 29 to 35, and 42 cover every scenario except [`Scenario::NoQuorum`].
     pub(super) fn of_seed(seed: u64) -> Scenario {
         match seed % 16 {
             10 | 11 if seed % 64 >= 32 => Scenario::Rollback,
+            0 if seed % 64 == 32 => Scenario::Clone,
+            1 if seed % 64 == 33 => Scenario::SwappedDisks,
+            2 if seed % 64 == 34 => Scenario::ChangedLogs,
+            3 if seed % 64 == 35 => Scenario::ClockJumps,
             1 | 9 => Scenario::FullStop,
             2 => Scenario::CutOff,
             3 => Scenario::FullDisk,
@@ -85,6 +97,9 @@ impl Scenario {
             Scenario::NoQuorum => {
                 (&[Fault::QuorumCut, Fault::QuorumCut, Fault::Kill, Fault::Pause, Fault::CutOneWay], 4_000)
             }
+            Scenario::Clone | Scenario::SwappedDisks | Scenario::ChangedLogs | Scenario::ClockJumps => {
+                (&[], 0)
+            }
             Scenario::Balancing
             | Scenario::BucketOutage
             | Scenario::UncleanElection
@@ -110,6 +125,9 @@ impl Scenario {
             // The quorum must survive the failure of two replicas.
             Scenario::UncleanElection | Scenario::NoQuorum => nodes.max(5),
             Scenario::BucketOutage | Scenario::RemoteDeletion => nodes.max(3),
+            Scenario::Clone | Scenario::SwappedDisks | Scenario::ChangedLogs | Scenario::ClockJumps => {
+                nodes.max(3)
+            }
             _ => nodes,
         };
         let mut plan = Plan {
@@ -142,6 +160,7 @@ impl Scenario {
                 plan.settings.wall_skew_ms.iter_mut().for_each(|skew_ms| *skew_ms += years_ms);
             }
             Scenario::NoQuorum => plan.settings.voters = 5,
+            Scenario::ClockJumps => plan.settings.expires_often = true,
             Scenario::Balancing => {
                 plan.settings.voters = if nodes > 5 { 5 } else { 3 };
                 plan.settings.balancer_throttle = Some(*dice.pick(&[20_000, 50_000, 1_000_000]));

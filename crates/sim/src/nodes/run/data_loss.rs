@@ -17,8 +17,8 @@ impl Simulation {
     /// Whether every committed record survives, on a replica that can be elected, if this node loses its partitions.
     pub(super) fn may_lose_records(&self, node: usize) -> bool {
         // Older versions elect the first ISR member that returns.
-        let has_old_node = self.machines.iter().any(|machine| machine.level < ClusterLevel::LATEST);
-        let had_old_node = self.plan.levels.iter().any(|level| *level < ClusterLevel::LATEST);
+        let has_old_node = self.machines.iter().any(|machine| machine.level < ClusterLevel::ELIGIBLE_LEADERS);
+        let had_old_node = self.plan.levels.iter().any(|level| *level < ClusterLevel::ELIGIBLE_LEADERS);
         let is_degraded = |id: &i32| self.machines[*id as usize].degraded_in_run.is_some();
         let own = node as i32;
         let mut hosted = self.ledger.partitions().filter(|it| it.replicas.contains(&own));

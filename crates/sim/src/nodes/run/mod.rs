@@ -6,6 +6,7 @@ mod balancing;
 mod data_loss;
 mod episodes;
 mod faults;
+mod mistakes;
 mod no_quorum;
 mod progress;
 mod repair;
@@ -183,6 +184,7 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
     let is_tiered = options.tiered.unwrap_or(is_tiered_seed(seed) && options.mutant.is_none());
     if plan.agents.is_some()
         && plan.scenario.has_one_history()
+        && plan.scenario != Scenario::ChangedLogs
         && (is_tiered || plan.scenario.needs_tiering())
     {
         plan.settings.tiering = Some(TieringSettings::of(&mut dice, plan.scenario));
@@ -200,6 +202,10 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
         Scenario::RemoteDeletion => simulation.run_remote_deletion()?,
         Scenario::NoQuorum => simulation.run_no_quorum()?,
         Scenario::Rollback => simulation.run_rollback()?,
+        Scenario::Clone => simulation.run_clones()?,
+        Scenario::SwappedDisks => simulation.run_swapped_disks()?,
+        Scenario::ChangedLogs => simulation.run_changed_logs()?,
+        Scenario::ClockJumps => simulation.run_clock_jumps()?,
         _ => simulation.trouble()?,
     }
     if simulation.plan.scenario.has_one_history() {

@@ -1,8 +1,9 @@
 //! Disks that lose what they had flushed, and what an operator does about it.
 //!
 //! Invariants: one node at a time lacks entries of the znode log that it had flushed, until it has them again; `data_loss` has the rule for
-//! partitions. A node whose znode log stays corrupt, or that refuses to start or to open a replica because of a corrupt file, gets an empty disk.
+//! partitions. A corrupt `meta.properties` is corrected. A node whose znode log or vote file stays corrupt gets an empty disk.
 use super::super::damage::{self, ZNODES};
+use super::super::node::DATA;
 use super::super::process::Process;
 use super::Simulation;
 use std::path::Path;
@@ -11,6 +12,8 @@ use std::path::Path;
 const VOTERS_MIN: usize = 3;
 /// How long the operator waits for a node to join.
 const JOIN_TIMEOUT_MS: u64 = 5_000;
+/// The file with the cluster ID, the node ID and the directory ID.
+const IDENTITY: &str = "meta.properties";
 /// How often the disks are looked at.
 const CHECK_MS: u64 = 50;
 
@@ -37,10 +40,9 @@ impl Simulation {
         self.note_recoveries();
         for node in 0..self.machines.len() {
             let is_rotten = self.frail == Some(node) && damage::is_rotten(&self.machines[node].medium.lock());
-            if self.machines[node].needs_disk
-                || (!self.trouble
-                    && (is_rotten || self.has_unreadable_epochs(node) || self.has_corrupt_identity(node)))
-            {
+            if self.has_corrupt_identity(node) {
+                self.correct_identity(node);
+            } else if self.machines[node].needs_disk || (!self.trouble && is_rotten) {
                 self.try_harm(DiskFault::Empty, node);
             } else if self.frail == Some(node) && !is_rotten && self.is_whole(node) {
                 self.network.note(format_args!("node {node} has the whole znode log again"));
@@ -52,24 +54,19 @@ impl Simulation {
     /// Whether a node cannot join because of a flipped bit in `meta.properties`, such as in its cluster ID.
     fn has_corrupt_identity(&self, node: usize) -> bool {
         let machine = &self.machines[node];
-        self.now_ms > machine.starts_at_ms.saturating_add(JOIN_TIMEOUT_MS)
-            && machine.process.as_ref().is_some_and(|process| !process.serves())
-            && machine.medium.lock().flipped_files().any(|path| path.ends_with("meta.properties"))
+        let is_waiting = !self.trouble
+            && self.now_ms > machine.starts_at_ms.saturating_add(JOIN_TIMEOUT_MS)
+            && machine.process.as_ref().is_some_and(|process| !process.serves());
+        (is_waiting || machine.needs_disk)
+            && machine.medium.lock().flipped_files().any(|path| path.ends_with(IDENTITY))
     }
 
-    /// Whether a node reports a replica as offline whose leader epoch checkpoint is corrupt.
-    fn has_unreadable_epochs(&self, node: usize) -> bool {
-        let machine = &self.machines[node];
-        let Some(controller) = machine.process.as_ref().and_then(Process::controller) else { return false };
-        let is_offline = |path: &Path| {
-            let (topic, index) = path.parent()?.file_name()?.to_str()?.rsplit_once('-')?;
-            Some(controller.view().partition(topic, index.parse().ok()?)?.offline.contains(&(node as i32)))
-        };
-        machine
-            .medium
-            .lock()
-            .flipped_files()
-            .any(|path| path.ends_with("leader-epoch-checkpoint") && is_offline(path) == Some(true))
+    /// Stops the node and corrects its `meta.properties`.
+    fn correct_identity(&mut self, node: usize) {
+        self.network.note(format_args!("node {node} gets its identity corrected"));
+        self.end(node, false);
+        self.machines[node].medium.lock().correct(&Path::new(DATA).join(IDENTITY));
+        self.machines[node].needs_disk = false;
     }
 
     /// Harms a disk if the others can do without it; whether they can.
