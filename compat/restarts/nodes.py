@@ -6,9 +6,11 @@ from collections.abc import Iterable
 from confluent_kafka.admin import AdminClient, NewTopic
 from kazoo.client import KazooClient
 
+from harness import topics
 from harness.cluster import START_SECONDS, Cluster
-from harness.command import environment
+from harness.command import Zoolog, environment
 from harness.paths import server_binary
+from harness.replicas import assert_replicas_equal
 from harness.waiting import wait_until
 
 TOPIC = "orders"
@@ -98,3 +100,29 @@ def start_as_first_broker(cluster: Cluster, first: int) -> None:
         cluster.nodes[number].settings = settings[number]
         cluster.launch(number)
         cluster.nodes[number].wait_ready(START_SECONDS)
+
+
+def command_line(cluster: Cluster) -> Zoolog:
+    """The `zoolog` command for the nodes that are running now."""
+    running = [number for number in cluster.ids if cluster.nodes[number].alive()]
+    zk = ",".join(cluster.address(number, "zk") for number in running)
+    return Zoolog(ZOOLOG_KAFKA=addresses(cluster, running), ZOOLOG_ZK=zk)
+
+
+def wait_for_problem(cluster: Cluster, text: str) -> str:
+    """Waits until `zoolog status` fails with this text, and returns its output."""
+    variables = environment(command_line(cluster).variables)
+
+    def failing_status() -> str | None:
+        done = subprocess.run([server_binary(), "status"], env=variables, capture_output=True, text=True, check=False)
+        output = done.stdout + done.stderr
+        return output if done.returncode == 1 and text in output else None
+
+    return str(wait_until(failing_status, START_SECONDS, f"the problem {text!r}", every=0.2))
+
+
+def assert_healthy(cluster: Cluster, values: list[bytes]) -> None:
+    """Waits until `zoolog status` succeeds. The topic must have these values, and all replicas must be equal."""
+    command_line(cluster)("status", "--wait")
+    assert [message.value() for message in topics.read_all(cluster.kafka, TOPIC)] == values
+    assert_replicas_equal(cluster)
