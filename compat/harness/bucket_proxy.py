@@ -9,7 +9,6 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Self
 
 STEP_BYTES = 16 << 10
-SLOW_DOWN = b"<Error><Code>SlowDown</Code><Message>Please reduce your request rate.</Message></Error>"
 
 
 class BucketProxy:
@@ -19,9 +18,12 @@ class BucketProxy:
         self.upstream = upstream
         # For all connections and both directions together.
         self.bytes_per_second: float | None = None
-        # Whether a request with this method and path gets 503.
+        # Whether a request with this method and path gets `error`, a status and an error code of S3.
         self.rejects: Callable[[str, str], bool] = lambda _method, _path: False
+        self.error = 503, "SlowDown"
         self.rewrite: Callable[[str, str], str] = lambda _method, path: path
+        # Added to each response that lacks them.
+        self.default_headers: dict[str, str] = {}
         self.forwarded: list[tuple[str, str]] = []
         self._lock, self._free_at = threading.Lock(), 0.0
         proxy = self
@@ -68,7 +70,7 @@ class BucketProxy:
             self._throttle(len(step))
             body += step
         if self.rejects(client.command, client.path):
-            status, headers, data = 503, [], SLOW_DOWN
+            status, headers, data = self.error[0], [], f"<Error><Code>{self.error[1]}</Code></Error>".encode()
         else:
             with closing(http.client.HTTPConnection(self.upstream, timeout=60)) as server:
                 server.request(client.command, self.rewrite(client.command, client.path), body, dict(client.headers))
@@ -79,8 +81,9 @@ class BucketProxy:
         for name, value in headers:
             if name.lower() not in ("connection", "transfer-encoding"):
                 client.send_header(name, value)
-        if not any(name.lower() == "content-length" for name, _ in headers):
-            client.send_header("Content-Length", str(len(data)))
+        for name, value in {**self.default_headers, "Content-Length": str(len(data))}.items():
+            if not any(name.lower() == present.lower() for present, _ in headers):
+                client.send_header(name, value)
         client.end_headers()
         for start in range(0, 0 if client.command == "HEAD" else len(data), STEP_BYTES):
             self._throttle(min(STEP_BYTES, len(data) - start))

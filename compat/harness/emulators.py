@@ -124,7 +124,8 @@ def gcs(directory: Path) -> Iterator[EmulatedBucket]:
         {"type": "service_account", "private_key": key, "private_key_id": "1", "client_email": "test@example.invalid"}))
     (directory / "data" / BUCKET).mkdir(parents=True)
     with BucketProxy(f"127.0.0.1:{port}") as proxy:
-        # The emulator accepts a PUT of the XML API only as a signed URL.
+        # The emulator accepts a PUT of the XML API only as a signed URL, and responds to it without an ETag.
+        proxy.default_headers = {"ETag": '"none"'}
         proxy.rewrite = lambda method, path: f"{path}?X-Goog-Algorithm=none" if method == "PUT" else path
         command = [programs / "fake-gcs-server", "-scheme=http", "-host=127.0.0.1", f"-port={port}", "-backend=memory",
                    "-data=data", f"-public-host={proxy.address}"]

@@ -110,3 +110,21 @@ def test_a_bucket_with_object_lock_and_versioning(bucket: S3Bucket, monkeypatch:
     check_life_cycle(bucket, MULTIPART_BYTES)
     versions = bucket.server.request("GET", "", query={"versions": "", "prefix": f"{bucket.prefix}/topics/"})
     assert b"<Version>" in versions and b"<DeleteMarker>" in versions
+
+
+@needs_s3
+def test_denied_deletions_delay_nothing_else(bucket: Bucket, proxy: BucketProxy) -> None:
+    proxy.rejects, proxy.error = lambda _method, path: "?delete" in path, (403, "AccessDenied")
+    with TieredCluster(bucket, 1, {INTERVAL: 100, "remote.backup.retention.ms": 0}) as cluster:
+        fill(cluster, range(25))
+        # The new full backup makes the old one expire.
+        cluster.nodes[1].restart()
+        wait_until(lambda: "cannot delete old backups" in cluster.log(), WAIT)
+        for end in range(35, 125, 10):
+            fill(cluster, range(end - 10, end))
+        cluster.zoolog("topic", "delete", TOPIC, "--yes")
+        wait_until(lambda: "cannot delete topics/" in cluster.log(), WAIT)
+        cluster.zoolog("status", "--wait")
+        assert bucket.objects(".log") and "cannot back up" not in cluster.log()
+        proxy.rejects = lambda _method, _path: False
+        wait_until(lambda: not bucket.objects(".log"), WAIT, every=0.2)
