@@ -104,6 +104,10 @@ class Feed:
         self.consumer.close()
 
 
+# Zoolog's own children of /zookeeper are readable by their paths, but not listed.
+UNLISTED = ["/zookeeper/kafka", "/zookeeper/levels", "/zookeeper/timeline"]
+
+
 def tree_of(zk, path="/"):
     """Every znode that a ZooKeeper client sees, by path, as (data, stat)."""
     found = {}
@@ -113,6 +117,8 @@ def tree_of(zk, path="/"):
         found[here] = zk.get(here)
         prefix = here.rstrip("/")
         todo += [f"{prefix}/{child}" for child in zk.get_children(here)]
+        if here == "/zookeeper":
+            todo += [own for own in UNLISTED if own not in todo and zk.exists(own)]
     return found
 
 

@@ -15,6 +15,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError, NoNodeError
 
 from harness.cluster import Cluster
+from harness.feed import UNLISTED
 from harness.node import Node
 
 # A batch begins with its base offset and the length of the rest.
@@ -83,7 +84,7 @@ def tree_of(node: Node) -> dict[str, Any]:
     client.start(30)
     try:
         client.sync("/")
-        znodes, paths = {}, ["/"]
+        znodes, paths = {}, ["/", *UNLISTED]
         while paths:
             path = paths.pop()
             try:
