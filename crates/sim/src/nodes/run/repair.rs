@@ -1,7 +1,7 @@
 //! Disks that lose what they had flushed, and what an operator does about it.
 //!
 //! Invariants: one node at a time lacks entries of the znode log that it had flushed, until it has them again; `data_loss` has the rule for
-//! partitions. A corrupt `meta.properties` is corrected. A node whose znode log or vote file stays corrupt gets an empty disk.
+//! partitions. A corrupt `meta.properties` is corrected. A node that refuses to start on another corrupt file gets an empty disk.
 use super::super::damage::{self, ZNODES};
 use super::super::node::DATA;
 use super::super::process::Process;
@@ -39,10 +39,13 @@ impl Simulation {
         }
         self.note_recoveries();
         for node in 0..self.machines.len() {
-            let is_rotten = self.frail == Some(node) && damage::is_rotten(&self.machines[node].medium.lock());
+            // After the faults, a node must work with the corruption that remains in obsolete files.
+            let is_rotten = self.trouble
+                && self.frail == Some(node)
+                && damage::is_rotten(&self.machines[node].medium.lock());
             if self.has_corrupt_identity(node) {
                 self.correct_identity(node);
-            } else if self.machines[node].needs_disk || (!self.trouble && is_rotten) {
+            } else if self.machines[node].needs_disk {
                 self.try_harm(DiskFault::Empty, node);
             } else if self.frail == Some(node) && !is_rotten && self.is_whole(node) {
                 self.network.note(format_args!("node {node} has the whole znode log again"));
