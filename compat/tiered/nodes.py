@@ -2,7 +2,6 @@
 
 import http.client
 import json
-import subprocess
 import time
 from collections.abc import Iterable, Mapping
 from contextlib import closing
@@ -15,8 +14,7 @@ from confluent_kafka.cimpl import NewTopic
 
 from harness.bucket import SHORT_INTERVALS, Bucket
 from harness.cluster import Cluster
-from harness.command import Zoolog, environment
-from harness.paths import server_binary
+from harness.command import Zoolog
 from harness.waiting import wait_until
 from security.rolling import AUTHORIZER, plain
 
@@ -142,8 +140,7 @@ def wait_problem(cluster: TieredCluster, text: str) -> None:
     """Waits until `zoolog status` fails and prints a text."""
 
     def is_shown() -> bool:
-        variables = environment(cluster.zoolog.variables)
-        done = subprocess.run([server_binary(), "status"], env=variables, capture_output=True, timeout=WAIT, check=False)
+        done = cluster.zoolog.run("status", code=None)
         return done.returncode == 1 and text in (done.stdout + done.stderr).decode()
 
     wait_until(is_shown, WAIT, f"the problem: {text}", every=0.1)

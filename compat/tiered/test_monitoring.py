@@ -60,7 +60,7 @@ def test_tools_report_both_tiers_and_an_outage(bucket: Bucket) -> None:
         wait_until(lambda: metric(cluster, "remotedeleterequests_total") > 0, WAIT, every=0.1)
 
 
-def test_local_retention_is_accepted_only_for_tiered_topics(bucket: Bucket) -> None:
+def test_local_retention_causes_a_warning_unless_the_topic_is_tiered(bucket: Bucket) -> None:
     with TieredCluster(bucket, 1) as cluster:
         zoolog, enable, retention = cluster.zoolog, "remote.storage.enable=true", "local.retention.ms=1000"
         assert zoolog.run("topic", "create", "tiered", enable, retention).stderr == b""
@@ -68,5 +68,5 @@ def test_local_retention_is_accepted_only_for_tiered_topics(bucket: Bucket) -> N
         for topic, status in ("tiered", 200), ("local", 428):
             cluster.console("setting/set", status=status, of={"topic": topic}, name="local.retention.ms", value="5", confirm="")
         assert zoolog.run("topic", "set", "tiered", retention).stderr == b""
-        assert "no effect" in zoolog.fails(1, "topic", "set", "local", retention)
+        assert b"no effect" in zoolog.run("topic", "set", "local", retention).stderr
         assert zoolog.run("topic", "set", "local", retention, enable).stderr == b""

@@ -42,6 +42,7 @@ def test_an_outage_is_reported_until_it_ends(bucket: Bucket) -> None:
 
 
 def test_a_drain_names_the_node_without_a_url_and_continues_when_it_has_one(bucket: Bucket) -> None:
+    # The drain must not depend on how full the host's disk is.
     cluster = TieredCluster(bucket, settings={"balancer.disk.threshold.percent": 100})
     cluster.nodes[3].settings["remote.log.storage.url"] = None
     with cluster:
