@@ -10,7 +10,7 @@ use anyhow::{Result, bail, ensure};
 use client::kafka::Fetched;
 use rows::warnings::warn;
 use rows::{Decoder, Field, Format, KeyFormat, Kind, Layout, Sample, Scope, framed};
-use schemas::Schema;
+use schemas::{Part, Schema};
 
 /// The names of the formats that use a schema registry.
 const SCHEMA_FORMATS: [(&str, schemas::Format); 3] = [
@@ -33,7 +33,7 @@ pub(crate) async fn infer(topic: &str, sample: &Sample, registry: &Registry) -> 
     }
     let mut layout = rows::guess(sample);
     if sample.values.are_framed() {
-        match registry.describe(&sample.values).await? {
+        match registry.describe(topic, Part::Value, &sample.values).await? {
             Ok(types) => {
                 (layout.format, layout.inferred) = (framed_format(types[0].0, None), true);
                 layout.converts_times = types.iter().any(|it| framed::has_encoded_times(&it.1));
@@ -53,7 +53,7 @@ pub(crate) async fn infer(topic: &str, sample: &Sample, registry: &Registry) -> 
         }
     }
     if sample.keys.are_framed()
-        && let Ok(types) = registry.describe(&sample.keys).await?
+        && let Ok(types) = registry.describe(topic, Part::Key, &sample.keys).await?
     {
         let key = |index: usize| [Field::new(rows::KEY, framed::kind_of(&types[index].1))];
         let mut newest = key(0);

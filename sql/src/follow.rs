@@ -17,7 +17,7 @@ use tokio::time::Instant;
 pub(crate) async fn run(mut query: Query, catalog: &mut Catalog, answer: &Answer) -> Result<()> {
     let mut left = take_limit(&mut query)?;
     let shape = |plan| planner::for_people(plan, &query);
-    let blueprint = Blueprint::new(&query, shape, &mut BTreeMap::new(), false, catalog).await?;
+    let blueprint = Blueprint::new(&query, shape, &mut BTreeMap::new(), false, false, catalog).await?;
     catalog.tree.close().await;
     let (mut flow, mut feed) =
         (Flow::new(&blueprint, Settings::default(), &catalog.registry)?, Feed::new(&catalog.kafka));

@@ -7,18 +7,20 @@ use anyhow::{Context as _, Result, ensure};
 use client::registry::{self, RegistryError};
 use log::Batch;
 use rows::{Decoded, Decoder, Halt, Payloads, Schemas};
-use schemas::{SchemaId, Type};
+use schemas::{Part, SchemaId, Type};
+use std::collections::HashMap;
 use std::ops::Range;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
-/// How many schema IDs one query may encounter.
+/// How many schema IDs one query may encounter in a topic.
 const IDS_MAX: usize = 10_000;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Registry {
     client: Option<registry::Registry>,
-    known: Arc<Mutex<Schemas>>,
+    /// By topic, because an ID means different schemas in different contexts.
+    known: Arc<Mutex<HashMap<String, Schemas>>>,
 }
 
 impl Registry {
@@ -41,10 +43,11 @@ impl Registry {
         batches: &[Batch],
         offsets: &Range<i64>,
     ) -> Result<Decoded> {
-        let mut known = self.known.lock().await;
+        let mut all = self.known.lock().await;
+        let known = all.entry(topic.to_owned()).or_default();
         loop {
-            match decoder.decode(partition, batches, offsets, &known) {
-                Err(Halt::Schema(id)) => self.fetch(id, &mut known).await?,
+            match decoder.decode(partition, batches, offsets, known) {
+                Err(Halt::Schema(part, id)) => self.fetch(topic, part, id, known).await?,
                 decoded => return decoded.map_err(|halt| damaged(topic, halt)),
             }
         }
@@ -53,16 +56,19 @@ impl Registry {
     /// The formats and types of sampled keys or values, newest schema first. The inner error says why there are none.
     pub(crate) async fn describe(
         &self,
+        topic: &str,
+        part: Part,
         sample: &Payloads,
     ) -> Result<Result<Vec<(schemas::Format, Type)>, String>> {
         if self.existing().await?.is_none() {
             return Ok(Err("no schema registry is configured (--schema-registry)".to_owned()));
         }
-        let (mut known, mut types) = (self.known.lock().await, Vec::new());
+        let (mut all, mut types) = (self.known.lock().await, Vec::new());
+        let known = all.entry(topic.to_owned()).or_default();
         let mut reason = "no sampled record has a schema ID".to_owned();
         for (id, payload) in sample.schemas.iter().rev() {
-            self.fetch(*id, &mut known).await?;
-            match &known[id] {
+            self.fetch(topic, part, *id, known).await?;
+            match &known[&(part, *id)] {
                 Ok(schema) => types.push((schema.format(), schema.describe(Some(payload)))),
                 Err(error) => reason.clone_from(error),
             }
@@ -70,19 +76,17 @@ impl Registry {
         Ok(if types.is_empty() { Err(reason) } else { Ok(types) })
     }
 
-    /// The fields of all schemas that have been fetched.
-    pub(crate) async fn known_fields(&self) -> Vec<Vec<rows::Field>> {
-        self.known
-            .lock()
-            .await
-            .values()
-            .flatten()
-            .map(|it| rows::framed::fields_of(&it.describe(None)))
+    /// The fields of the value schemas of a topic that have been fetched.
+    pub(crate) async fn known_fields(&self, topic: &str) -> Vec<Vec<rows::Field>> {
+        let all = self.known.lock().await;
+        let values = all.get(topic).into_iter().flatten().filter(|((part, _), _)| *part == Part::Value);
+        values
+            .filter_map(|(_, it)| Some(rows::framed::fields_of(&it.as_ref().ok()?.describe(None))))
             .collect()
     }
 
-    async fn fetch(&self, id: SchemaId, known: &mut Schemas) -> Result<()> {
-        if known.contains_key(&id) {
+    async fn fetch(&self, topic: &str, part: Part, id: SchemaId, known: &mut Schemas) -> Result<()> {
+        if known.contains_key(&(part, id)) {
             return Ok(());
         }
         ensure!(known.len() < IDS_MAX, "the records have more than {IDS_MAX} schema IDs; check their format");
@@ -90,12 +94,12 @@ impl Registry {
             .existing()
             .await?
             .context("the records need a schema; set --schema-registry, or declare avro_schema")?;
-        let schema = match client.schema(id).await {
+        let schema = match client.schema_of(&part.subject(topic), id).await {
             Err(error) if error.is_missing() => Err(format!("the registry has no schema {id}")),
             Err(RegistryError::Invalid(error)) => Err(format!("schema {id}: {error}")),
             schema => Ok(schema?),
         };
-        known.insert(id, schema);
+        known.insert((part, id), schema);
         Ok(())
     }
 }

@@ -110,7 +110,7 @@ impl Inputs {
                     continue;
                 }
                 let former = field.kind.clone();
-                for others in registry.known_fields().await {
+                for others in registry.known_fields(&table.topic).await {
                     rows::framed::widen_decimals(std::slice::from_mut(field), &others);
                 }
                 has_changed = true;

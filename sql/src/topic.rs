@@ -59,7 +59,7 @@ pub(crate) async fn read_latest(
 pub(crate) fn damaged(topic: &str, halt: Halt) -> anyhow::Error {
     match halt {
         Halt::Damaged(reason) => anyhow!("topic {topic}: {reason}"),
-        Halt::Schema(id) => anyhow!("topic {topic}: the schema {id} is not known"),
+        Halt::Schema(_, id) => anyhow!("topic {topic}: the schema {id} is not known"),
     }
 }
 

@@ -165,6 +165,18 @@ def test_a_table_joins_on_a_key_with_a_schema_id(registry):
     assert sql(query) == job_rows(sql, "STREAM", query) == [{"city": "Oslo"}]
 
 
+def test_a_schema_id_is_looked_up_in_the_context_of_the_topics_subject(registry):
+    sql, records = registry.sql, {}
+    for name in ["north", "south"]:
+        topic, schema = sql.topic(), record_type(field(name))
+        path = f"/subjects/:.{name}:{topic}-value/versions"
+        status, response = call(registry.node, "POST", path, {"schema": json.dumps(schema)})
+        assert status == 200, response
+        records[name] = topic
+        sql.write(topic, [Record(b"\0" + response["id"].to_bytes(4) + plain(schema, {name: 1}))])
+    assert sql(f"SELECT north, south FROM {records['north']}, {records['south']}") == [{"north": 1, "south": 1}]
+
+
 def test_avro_schema_reads_plain_avro_even_if_it_resembles_a_schema_id(jobs):
     schema = record_type(field("note", ["null", "string"]), field("text", "string"))
     # After its first five bytes, the last value is a complete record too.
@@ -203,8 +215,12 @@ def test_a_key_that_moved_to_another_partition_is_one_row(jobs):
         assert_same(rows, jobs(count))
 
 
-def test_one_record_in_another_encoding_affects_only_itself(sql):
+def test_one_record_in_another_encoding_affects_only_itself(jobs):
+    sql, copy = jobs, fresh()
     topic = sql.topic([Record(it, it) for it in [b"tea", "café".encode("latin-1"), "café".encode()]])
     answer = sql.ask(f"SELECT _key, _value FROM {topic}")
     assert answer.rows == [{"_key": it, "_value": it} for it in ["tea", None, "café"]]
     assert answer.end["bad"] == 1 and "not UTF-8" in answer.end["text"]
+    sql(f"CREATE STREAM {copy} AS SELECT * FROM {topic}")
+    assert sql.caught_up(copy)["bad"] == 0
+    assert {(it.key(), it.value()) for it in sql.read(copy)} == {(it.key(), it.value()) for it in sql.read(topic)}

@@ -22,7 +22,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub enum Halt {
     /// The schema with this id is needed first.
-    Schema(SchemaId),
+    Schema(Part, SchemaId),
     /// A batch can't be read.
     Damaged(String),
 }

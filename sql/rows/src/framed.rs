@@ -12,8 +12,8 @@ const JSON_BYTES_MAX: usize = 64 << 20;
 /// The column of a value that is not a record.
 const SCALAR: &str = "value";
 
-/// Schemas by ID, or the reason why one is unusable.
-pub type Schemas = HashMap<SchemaId, Result<Schema, String>>;
+/// The schemas of one topic, or the reason why one is unusable. Keys and values have their own subjects, and so perhaps other contexts.
+pub type Schemas = HashMap<(Part, SchemaId), Result<Schema, String>>;
 
 /// The schema ID and payload of a key or value.
 pub(crate) fn unframe<'a>(record: &RecordView<'a>, part: Part) -> Option<(SchemaId, Cow<'a, [u8]>)> {
@@ -29,7 +29,7 @@ pub(crate) struct Reader<'a> {
     declared: Option<&'a Schema>,
     schemas: &'a Schemas,
     /// By part and schema ID; the declared schema has none.
-    resolutions: HashMap<(usize, Option<SchemaId>), Option<Resolution>, foldhash::fast::RandomState>,
+    resolutions: HashMap<(Part, Option<SchemaId>), Option<Resolution>, foldhash::fast::RandomState>,
     /// The result of the last call.
     pub(crate) json: Vec<u8>,
 }
@@ -53,7 +53,12 @@ impl<'a> Reader<'a> {
             }
             (None, None) => return Ok(Err(format!("its {} has no schema ID", part.name()))),
             (None, Some((id, payload))) => {
-                let schema = self.schemas.get(&id).ok_or(Halt::Schema(id))?.as_ref().map_err(Clone::clone);
+                let schema = self
+                    .schemas
+                    .get(&(part, id))
+                    .ok_or(Halt::Schema(part, id))?
+                    .as_ref()
+                    .map_err(Clone::clone);
                 let decode = |schema: &'a Schema| match schema.decode(&payload, style, JSON_BYTES_MAX, json) {
                     Ok(()) => Ok(schema),
                     Err(error) => Err(format!("schema {id}: {error}")),
@@ -62,10 +67,8 @@ impl<'a> Reader<'a> {
             }
         };
         Ok(decoded.map(|schema| {
-            let resolution = self
-                .resolutions
-                .entry((part as usize, id))
-                .or_insert_with(|| resolution(schema, layout, part));
+            let resolution =
+                self.resolutions.entry((part, id)).or_insert_with(|| resolution(schema, layout, part));
             if let Some(resolved) = resolution.as_ref().and_then(|it| it.apply(str::from_utf8(json).ok()?)) {
                 *json = resolved.into_bytes();
             }

@@ -33,11 +33,13 @@ pub(crate) struct Blueprint {
 
 impl Blueprint {
     /// `shape` selects the output columns. `tables` takes precedence over the catalog, and afterwards holds exactly the query's tables.
+    /// `copies_records` says that the output is the unchanged value of a record.
     pub(crate) async fn new(
         query: &Query,
         shape: impl Fn(LogicalPlan) -> Result<LogicalPlan>,
         tables: &mut Tables,
         is_legacy: bool,
+        copies_records: bool,
         catalog: &mut Catalog,
     ) -> Result<Blueprint> {
         // The other rules would produce operators that a flow does not have.
@@ -66,6 +68,11 @@ impl Blueprint {
         let (mut plan, mut relaxed) = (state.optimize(&typed)?, tables.clone());
         let schema = plan.schema().clone();
         relaxed.values_mut().for_each(|table| inference::relax(table, query));
+        // A value that is only copied need not be UTF-8. Stored state would contain it as text.
+        if copies_records && query.mentions(rows::VALUE) == 0 && !query.has_keyword(&["DISTINCT", "OVER"]) {
+            let texts = relaxed.values_mut().filter(|it| it.layout.format == rows::Format::Text);
+            texts.for_each(|it| it.layout.format = rows::Format::Bytes);
+        }
         if relaxed != *tables {
             plan = state.optimize(&shape(inference::plan(&planner, query, &mut relaxed, empty).await?)?)?;
         }

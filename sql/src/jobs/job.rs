@@ -152,9 +152,8 @@ impl Plan {
             star => star,
         };
         let inherits = !is_legacy && options.key.is_none();
-        let blueprint =
-            Blueprint::new(&query, |plan| written(plan, star, inherits), &mut job.tables, is_legacy, catalog)
-                .await?;
+        let (shape, copies) = (|plan| written(plan, star, inherits), inherits && star == Star::Alone);
+        let blueprint = Blueprint::new(&query, shape, &mut job.tables, is_legacy, copies, catalog).await?;
         let flow = Flow::new(&blueprint, options.flow, &catalog.registry)?;
         let properties = &flow.properties;
         let sink_options = SinkOptions {
