@@ -9,7 +9,13 @@ use testkit::until;
 /// Registers a schema through node 1. The other nodes have no registry listener, and support `level`.
 async fn register(level: ClusterLevel, schema: Value) -> Result<Value, RegistryError> {
     let opened = open_ensemble(3, |settings| match settings.broker.node_id {
-        1 => settings.admin.push(AdminConfig::for_schema_registry(Some("127.0.0.1".to_owned()), 0)),
+        1 => {
+            settings.admin.push(AdminConfig::for_schema_registry(Some("127.0.0.1".to_owned()), 0));
+            // From level 3 on, a node refuses to join a cluster that a newer node has started.
+            if level >= ClusterLevel::ELIGIBLE_LEADERS {
+                settings.supported_level = level;
+            }
+        }
         _ => settings.supported_level = level,
     });
     let cluster = serve_all(opened.await).await;
