@@ -136,8 +136,12 @@ def test_one_reconfig_changes_roles_and_ports_right_after_servers_have_stopped(s
         assert session.exists("/two-of-three")
 
 
-def test_a_standalone_server_has_no_observers(servers: list[Server]) -> None:
+def test_observers_need_a_participant(servers: list[Server]) -> None:
+    configure(servers[0], [entry(servers[0], "observer")], "")
+    refused = run(servers[0], "serve")
+    assert refused.returncode == 1 and "at least one voter is required" in refused.stderr
+    # Unlike in ZooKeeper, one is enough without standaloneEnabled=false, as in every release.
     for server in servers[:2]:
         configure(server, [entry(servers[0], "observer"), entry(servers[1])], "")
-        refused = run(server, "serve")
-        assert refused.returncode == 1 and "standaloneEnabled=false" in refused.stderr
+    start(*servers[:2])
+    assert servers[0].mode() == "observer"

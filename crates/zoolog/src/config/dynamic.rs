@@ -143,14 +143,6 @@ impl NodeConfig {
         }
         let is_maintained = self.member_files.is_maintained(&self.zoo);
         let has_run = is_maintained && self.member_files.version().is_some();
-        // ZooKeeper rejects this with data too. Here a running ensemble can reach it, by shrinking or by a recovery.
-        if self.zoo.may_be_standalone && !has_run {
-            return Err(format!(
-                "server.{} is the only participant, which makes it a standalone server that cannot have observers; \
-                 add participants, or set standaloneEnabled=false",
-                voter.id
-            ));
-        }
         if voter.id == self.node_id && has_run && self.permissions.is_empty() {
             return Err(format!(
                 "{} has no data, but this server is the only voter of an existing ensemble; run zoolog recover on an observer and \
