@@ -252,7 +252,7 @@ impl Network {
     /// A request reached a process that has not opened its ports yet.
     pub(super) fn refuse(&self, line: &Line, call: u64) {
         let mut state = self.state.lock();
-        if !state.is_cut(line.to, line.from.node) {
+        if !state.is_cut(line.to, line.from.node, line.lane) {
             state.fail(call, Loss::Refused);
         }
     }
