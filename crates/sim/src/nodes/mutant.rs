@@ -13,7 +13,7 @@ use bytes::Bytes;
 use controller::{ClusterLevel, Controller, IsrChange, Lease};
 use ensemble::{Ensemble, ZNODES_TOPIC};
 use kafka_wire::messages::EnvelopeResponse;
-use kafka_wire::messages::node_query::{self, NodeReport};
+use kafka_wire::messages::node_query::{self, NodeQuery, NodeReport};
 use kafka_wire::{ErrorCode, Request, Response};
 use net::Lane;
 use remote::{SegmentMetadata, decode_document, encode_document};
@@ -358,7 +358,13 @@ impl Mutant {
                 Some(Response::DescribeQuorum(Default::default()))
             }
             // Every peer appears to have an empty directory.
-            (Mutant::DirectoryUnchecked, Lane::Probe, Request::Envelope(_)) => {
+            (Mutant::DirectoryUnchecked, Lane::Probe, Request::Envelope(request)) => {
+                let (_, query) =
+                    kafka_wire::decode_prefixed::<NodeQuery>(request.request_data.clone()).ok()?;
+                // A query without node IDs only reads the clock.
+                if query.node_ids.is_empty() {
+                    return None;
+                }
                 let report = NodeReport { node_id: to as i32, ..NodeReport::default() };
                 Some(envelope(
                     ErrorCode::NONE,
