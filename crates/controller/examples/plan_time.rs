@@ -41,7 +41,7 @@ fn input(topics: i32, before: i32, after: i32, racks: i32) -> PlanInput {
         view.topics.insert(name, Arc::new(topic));
     };
     add_topic(ensemble::ZNODES_TOPIC.into(), vec![PartitionView::unelected((0..before).collect())]);
-    let empty = BrokerUsage { disk: DiskUsage { total: 1 << 50, used: 0 }, replicas: Vec::new() };
+    let empty = BrokerUsage { disk: DiskUsage { total: 1 << 50, used: 0 }, ..BrokerUsage::default() };
     let mut reports = vec![empty; before.max(after) as usize];
     for topic in 0..topics {
         let name: Arc<str> = format!("topic-{topic}").into();
