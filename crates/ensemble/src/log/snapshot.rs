@@ -2,7 +2,8 @@
 //!
 //! Invariants: a file under its final name is whole (it is written beside, flushed, then renamed) and says in its first batch
 //! how many records it holds; its records lie in offset order, so that it can be served as the head of the topic; a
-//! znode or session occurs once, at the offset of its last change.
+//! znode or session occurs once, at the offset of its last change. The first batch has a checksum of the offsets and epochs of
+//! all batches, which their CRCs do not cover.
 use crate::log::chunks::Chunks;
 use crate::log::control;
 use crate::log::records::{HeaderText, append_node, append_session, decode_snapshot_record};
@@ -100,6 +101,10 @@ struct Scan {
     places: Vec<Place>,
     summary: Option<Summary>,
     records: u64,
+    /// The [`offsets_checksum`] of the batches so far.
+    checksum: u64,
+    /// The one in the first batch. Version 0.2.0 writes none.
+    declared_checksum: Option<u64>,
 }
 
 impl Scan {
@@ -120,7 +125,9 @@ impl Scan {
                 size: batch.size() as u32,
             });
             self.position += batch.size() as u64;
+            self.checksum = offsets_checksum(self.checksum, header);
             if header.is_control() {
+                self.declared_checksum = declared_checksum(&batch, &mut scratch);
                 let summary = declared_summary(&batch, self.end, &mut scratch);
                 decoded.declared =
                     self.summary.insert(summary.ok_or_else(|| corrupt("its header is corrupt"))?).records;
@@ -168,6 +175,8 @@ impl SnapshotFile {
             places: Vec::new(),
             summary: None,
             records: 0,
+            checksum: 0,
+            declared_checksum: None,
         };
         let build = |decoded: &mut Decoded| {
             if let Some(tree) = &mut tree {
@@ -180,6 +189,9 @@ impl SnapshotFile {
             io::ErrorKind::InvalidData => invalid(path, &error.to_string()),
             _ => error,
         })?;
+        if scan.declared_checksum.is_some_and(|declared| declared != scan.checksum) {
+            return Err(invalid(path, "a batch is missing, or has a wrong base offset or leader epoch"));
+        }
         match scan.summary {
             Some(Summary { records, last_zxid, time_ms, voters, secrecy, epochs })
                 if records == scan.records =>
@@ -314,6 +326,8 @@ pub(crate) struct SnapshotWriter<'a> {
     /// The headers of one record, whose memory serves for all.
     headers: HeaderText,
     summary: Summary,
+    /// The [`offsets_checksum`] of the batches so far.
+    checksum: u64,
 }
 
 impl<'a> SnapshotWriter<'a> {
@@ -340,15 +354,17 @@ impl<'a> SnapshotWriter<'a> {
             builder: None,
             headers: HeaderText::default(),
             summary: summary.clone(),
+            checksum: 0,
         };
-        writer.write_header()?;
+        writer.write(writer.header()?)?;
         Ok(writer)
     }
 
-    /// The first batch: offset 0 is never a znode's, because a log begins with its first leader's control batch.
-    fn write_header(&mut self) -> io::Result<()> {
+    /// The first batch: offset 0 is never a znode's, because a log begins with its first leader's control batch. Its size does not
+    /// depend on the checksum, so it can be overwritten at the end.
+    fn header(&self) -> io::Result<BatchBuilder> {
         let Summary { records, last_zxid, time_ms, voters, secrecy, epochs } = self.summary.clone();
-        let epochs = epochs.to_string();
+        let (epochs, checksum) = (epochs.to_string(), format!("{:016x}", self.checksum));
         let (records, last_zxid, secrecy) = (records.to_string(), last_zxid.to_string(), secrecy.to_string());
         let at = voters.as_ref().map(|(offset, _)| offset.to_string());
         let mut headers = vec![
@@ -356,6 +372,7 @@ impl<'a> SnapshotWriter<'a> {
             RecordHeader { key: b"zxid", value: Some(last_zxid.as_bytes()) },
             RecordHeader { key: b"secrecy", value: Some(secrecy.as_bytes()) },
             RecordHeader { key: b"epochs", value: Some(epochs.as_bytes()) },
+            RecordHeader { key: b"offsets", value: Some(checksum.as_bytes()) },
         ];
         headers.extend(at.as_ref().map(|at| RecordHeader { key: b"voters", value: Some(at.as_bytes()) }));
         let mut key = [0; 4];
@@ -370,7 +387,7 @@ impl<'a> SnapshotWriter<'a> {
             let no_headers: [RecordHeader<'_>; 0] = [];
             builder.append(time_ms, Some(&key), Some(&value), &no_headers).map_err(io::Error::other)?;
         }
-        self.write(builder)
+        Ok(builder)
     }
 
     /// Adds the next record to the batch that is being made; offsets must rise. False if it has no room: then [`SnapshotWriter::write_batch`] is
@@ -414,12 +431,16 @@ impl<'a> SnapshotWriter<'a> {
         let size = batch.size() as u32;
         self.places.push(Place { last_offset: batch.header().last_offset(), position: self.position, size });
         self.position += u64::from(size);
+        self.checksum = offsets_checksum(self.checksum, batch.header());
         Ok(())
     }
 
     /// Makes the snapshot whole and durable under its final name.
     pub(crate) fn finish(mut self) -> io::Result<SnapshotFile> {
         self.write_batch()?;
+        let header = self.header()?.build().map_err(io::Error::other)?;
+        self.file
+            .write_all_vectored_at(&[io::IoSlice::new(header.head()), io::IoSlice::new(header.body())], 0)?;
         self.file.sync_data()?;
         self.disk.rename(&self.part.path, &self.path)?;
         self.part.is_whole = true;
@@ -549,6 +570,20 @@ fn declared_summary(batch: &Batch, end: LogOffset, scratch: &mut Scratch) -> Opt
     Some(Summary { records, last_zxid, time_ms, voters, secrecy, epochs })
 }
 
+/// Extends a checksum with the fields of a batch that its CRC does not cover. A change of any one of them changes the result.
+fn offsets_checksum(checksum: u64, header: &BatchHeader) -> u64 {
+    const FNV_PRIME: u64 = 0x100_0000_01b3;
+    let fields = [header.base_offset, i64::from(header.partition_leader_epoch)];
+    fields
+        .into_iter()
+        .fold(checksum, |sum, field| (sum ^ field.cast_unsigned()).wrapping_mul(FNV_PRIME).rotate_left(32))
+}
+
+fn declared_checksum(batch: &Batch, scratch: &mut Scratch) -> Option<u64> {
+    let record = batch.records(scratch).ok()?.next()?.ok()?;
+    u64::from_str_radix(std::str::from_utf8(record.header(b"offsets")??).ok()?, 16).ok()
+}
+
 fn corrupt(cause: impl ToString) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, cause.to_string())
 }
@@ -595,6 +630,18 @@ mod tests {
         assert_eq!((loaded.size, loaded.secrecy), (written.size, secrecy));
         let tree = builder.finish(loaded.last_zxid).unwrap();
         assert_eq!(["/", "/b", "/c"].map(|path| tree.get(path).unwrap().last_offset()), [1, 2, 3]);
+
+        // The base offset and the leader epoch are outside a batch's CRC.
+        let content = std::fs::read(&written.path).unwrap();
+        for (place, byte) in written.places.iter().flat_map(|place| [3, 7, 15].map(|byte| (place, byte))) {
+            let mut changed = content.clone();
+            changed[place.position as usize + byte] ^= 4;
+            std::fs::write(&written.path, changed).unwrap();
+            assert!(
+                SnapshotFile::load(&World::system(), &written.path, None).is_err(),
+                "{place:?}, byte {byte}"
+            );
+        }
     }
 
     #[test]
