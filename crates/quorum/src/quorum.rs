@@ -195,6 +195,11 @@ impl Quorum {
         self.vote.leader
     }
 
+    /// Whether this replica's fetches are rejected, because another directory has its node ID in the current epoch.
+    pub fn is_id_taken(&self) -> bool {
+        self.taken.is_some_and(|(epoch, _)| epoch == self.vote.epoch)
+    }
+
     /// What this replica is.
     pub fn role(&self) -> RoleName {
         match &self.role {

@@ -264,6 +264,11 @@ impl Replica {
         self.consensus.lock().node_address(&self.cluster, node)
     }
 
+    /// See [`quorum::Quorum::is_id_taken`].
+    pub(crate) fn is_id_taken(&self) -> bool {
+        self.consensus.lock().quorum.is_id_taken()
+    }
+
     /// Whether other nodes may look for this one at one of these ports: it tells them so, or their logs do.
     pub(crate) fn is_looked_for_at(&self, ports: &[u16]) -> bool {
         if self.cluster.advertised.as_ref().is_some_and(|told| ports.contains(&told.port)) {

@@ -81,7 +81,8 @@ pub(crate) async fn run(core: Arc<Core>) {
             () = tokio::time::sleep_until(pause_until), if is_paused => {}
             _ = heartbeat.tick() => {
                 reports.make_due();
-                let following = core.order.following();
+                // The leader could otherwise mistake the node that has the ID for the duplicate, and stop it.
+                let following = core.order.following().filter(|_| !core.replica.is_id_taken());
                 if let Some((_, leader_epoch)) = following.filter(|_| flights.len() < IN_FLIGHT_MAX) {
                     let nothing = Outgoing { leader_epoch, first: 0, asks: Vec::new() };
                     flights.extend(send(&core, &mut reports, nothing, 0));
