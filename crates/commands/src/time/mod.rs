@@ -71,8 +71,9 @@ fn parse_in(text: &str, now_ms: i64, local: &LocalZone) -> Result<(i64, bool), S
     let unix = text.strip_prefix('@').unwrap_or(text);
     let number = unix.strip_suffix("ms").unwrap_or(unix);
     if number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') && number.matches('.').count() < 2 {
-        let ms = parse_unix(unix)
-            .ok_or("expected Unix seconds or milliseconds, or a date with separators such as 2026-03-01")?;
+        let ms = parse_unix(unix).ok_or(
+            "expected Unix seconds (10 digits) or milliseconds, or a date with separators such as 2026-03-01",
+        )?;
         return Ok((ms, true));
     }
     calendar::parse(text, now_ms, local)
