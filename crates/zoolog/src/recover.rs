@@ -8,6 +8,11 @@ use node::{DataSummary, Recovery, StartError, Timeline, TimelineCause};
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write as _};
 use std::process::ExitCode;
+use std::time::Duration;
+
+/// A timeline's epoch advances by one per second, and a start uses several epochs at once. Waiting reserves them, so that an
+/// immediate second restore of the same copy gets higher ones.
+const FIRST_EPOCHS: Duration = Duration::from_secs(3);
 
 /// What else may be lost, and what must not happen meanwhile.
 const CONSEQUENCES: &str = "\
@@ -26,6 +31,7 @@ pub(crate) fn run(recover: &Recover) -> ExitCode {
     let node_id = config.node_id;
     match found_quorum(world, node_id, &wiring::settings(config), recover) {
         Ok(Outcome::Done(Timeline { zxid, epoch, .. })) => {
+            std::thread::sleep(FIRST_EPOCHS);
             println!("a new timeline begins at offset {zxid} of epoch {epoch}");
             println!("node {node_id} is the only voter now; start it, and then the others");
             ExitCode::SUCCESS
