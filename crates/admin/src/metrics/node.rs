@@ -11,7 +11,9 @@ pub(super) async fn put(out: &mut Exposition, ensemble: &Ensemble) {
         [([("version", env!("CARGO_PKG_VERSION")), ("node_id", &id)], 1)],
     );
     out.one(Kind::Gauge, "zoolog_quorum_has_leader", u8::from(crate::health::has_leader(ensemble)));
-    let problems = ensemble.world().problems.counts();
+    let mut problems = ensemble.world().problems.counts();
+    // A healthy node has a series too, so that a missing one is not mistaken for health.
+    problems.extend(problems.is_empty().then_some(("", 0)));
     out.family(
         Kind::Gauge,
         "zoolog_node_problems",
