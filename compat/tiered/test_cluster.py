@@ -36,7 +36,7 @@ def test_transactions_and_acls_apply_to_remote_records(bucket: Bucket) -> None:
         assert read(cluster.consumer(0, "app")) == [*range(30), *range(60, 90)]
 
         assert "up to 93 records" in cluster.zoolog.fails(2, "topic", "delete", TOPIC)
-        prefix = cluster.zoolog.json("topic", "show", TOPIC)["id"]
+        prefix = "topics/" + cluster.zoolog.json("topic", "show", TOPIC)["id"]
         assert any(prefix in key for key in bucket.objects())
         cluster.zoolog("topic", "delete", TOPIC, "--yes")
         wait_until(lambda: not any(prefix in key for key in bucket.objects()), WAIT, "the deletion of the objects", every=0.1)
