@@ -29,22 +29,12 @@ pub enum TakeoverError {
     /// A data folder is in use, or one of its small files makes no sense.
     #[error(transparent)]
     Folder(#[from] log::LogDirError),
-    /// A running cluster doesn't answer, or refuses.
-    #[error(transparent)]
-    Source(#[from] client::Error),
     /// A request to the bucket failed.
     #[error(transparent)]
     Bucket(#[from] remote::RemoteError),
     /// The bucket's content cannot be restored.
     #[error("cannot restore from the bucket: {0}")]
     Backup(String),
-}
-
-impl TakeoverError {
-    /// Whether the same may succeed later.
-    pub fn may_pass(&self) -> bool {
-        matches!(self, TakeoverError::Source(error) if error.may_pass())
-    }
 }
 
 impl From<log::LogError> for TakeoverError {
@@ -54,19 +44,19 @@ impl From<log::LogError> for TakeoverError {
 }
 
 /// What most functions of this crate return.
-pub(crate) type Result<T> = std::result::Result<T, TakeoverError>;
+pub type Result<T> = std::result::Result<T, TakeoverError>;
 
 /// Makes the error of a disk that fails at an action.
-pub(crate) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> TakeoverError {
+pub fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> TakeoverError {
     move |source| TakeoverError::Io { action, path: absolute(path), source }
 }
 
 /// The error of data that is refused.
-pub(crate) fn refused(path: &Path, what: impl ToString, advice: &str) -> TakeoverError {
+pub fn refused(path: &Path, what: impl ToString, advice: &str) -> TakeoverError {
     TakeoverError::Refused { path: absolute(path), what: what.to_string(), advice: advice.to_owned() }
 }
 
 /// A path from the root, without touching the disk; a path that has none stays as it is.
-pub(crate) fn absolute(path: &Path) -> PathBuf {
+pub fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 const BUFFER_BYTES: usize = 256 << 10;
 
 /// A file with a position.
-pub(crate) struct Cursor {
+pub struct Cursor {
     file: Arc<dyn File>,
     position: u64,
 }
@@ -35,13 +35,13 @@ impl Write for Cursor {
 }
 
 /// Opens a file to read it from its beginning.
-pub(crate) fn reader(disk: &dyn Disk, path: &Path) -> io::Result<BufReader<Cursor>> {
+pub fn reader(disk: &dyn Disk, path: &Path) -> io::Result<BufReader<Cursor>> {
     let file = disk.open(path, OpenMode::Read)?;
     Ok(BufReader::with_capacity(BUFFER_BYTES, Cursor { file, position: 0 }))
 }
 
 /// Makes a file of what `fill` writes, and flushes it; its name is durable once its folder is flushed.
-pub(crate) fn write(
+pub fn write(
     disk: &dyn Disk,
     path: &Path,
     fill: impl FnOnce(&mut BufWriter<Cursor>) -> io::Result<()>,
@@ -73,11 +73,7 @@ pub(crate) fn name_of(path: &Path) -> String {
 
 /// Makes a folder that appears whole or not at all: `fill` gets another one beside it, which is renamed then. What an earlier attempt left
 /// there is removed.
-pub(crate) fn make_folder(
-    disk: &dyn Disk,
-    folder: &Path,
-    fill: impl FnOnce(&Path) -> Result<()>,
-) -> Result<()> {
+pub fn make_folder(disk: &dyn Disk, folder: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
     let part = folder.with_file_name(format!("{}.part", name_of(folder)));
     if disk.exists(&part) {
         disk.remove_dir_all(&part).map_err(failed("removing", &part))?;

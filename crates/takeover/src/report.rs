@@ -13,12 +13,12 @@ pub struct Report {
 }
 
 /// `1 znode`, `2 znodes`.
-pub(crate) fn counted(count: usize, noun: &str) -> String {
+pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
 /// The first few of a list, and how many more there are.
-pub(crate) fn examples(all: impl IntoIterator<Item = impl ToString>) -> String {
+pub fn examples(all: impl IntoIterator<Item = impl ToString>) -> String {
     let mut all = all.into_iter();
     let first: Vec<String> = all.by_ref().take(EXAMPLES_MAX).map(|one| one.to_string()).collect();
     match all.count() {

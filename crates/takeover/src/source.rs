@@ -17,7 +17,7 @@ use log::LogDir;
 use std::path::{Path, PathBuf};
 
 /// The folder of a node's own log of znodes.
-pub(crate) const ZNODES_DIR: &str = "__znodes-0";
+pub const ZNODES_DIR: &str = "__znodes-0";
 
 /// Where a history ends, in our terms and in Apache's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -216,7 +216,7 @@ impl Directories {
     }
 
     /// Refuses folders that hold a tree already, ours or Apache's.
-    pub(crate) fn require_new(&self, disk: &dyn Disk, advice: &str) -> Result<()> {
+    pub fn require_new(&self, disk: &dyn Disk, advice: &str) -> Result<()> {
         let own = Some(self.znodes.join(ZNODES_DIR)).filter(|own| disk.exists(own));
         match own.or(Source::find(disk, &self.all())?.map(|source| source.path().to_owned())) {
             Some(used) => Err(refused(&used, "it contains data", advice)),

@@ -101,7 +101,7 @@ fn unknown_schemes(znodes: &Znodes) -> Option<String> {
 }
 
 /// Begins a log of znodes with these, in an empty folder.
-pub(crate) fn write_log(
+pub fn write_log(
     znodes: &Znodes,
     disk: &dyn base::Disk,
     folder: &Path,

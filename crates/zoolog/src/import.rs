@@ -9,6 +9,7 @@ use base::properties::{FILE_BYTES_MAX, Properties};
 use clap::{ArgGroup, Args};
 use client::kafka::{Kafka, PORT_DEFAULT};
 use client::{Access, parse_servers};
+use mirror::{Mirror, MirrorError, Observer, Progress};
 use std::error::Error;
 use std::io;
 use std::path::PathBuf;
@@ -16,7 +17,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use takeover::{Mirror, Observer, Progress, Report};
+use takeover::Report;
 
 const HELP: &str = "\
 Imports a running Kafka, ZooKeeper or ClickHouse Keeper cluster into a new node, restores a cluster from its bucket, or does a dry run of an in-place migration.
@@ -196,11 +197,7 @@ async fn from_kafka(
 }
 
 /// Copies for ever, or until both ends are equal and the import is finished.
-async fn follow(
-    world: &World,
-    mirror: &mut Mirror,
-    finishes: bool,
-) -> Result<Report, takeover::TakeoverError> {
+async fn follow(world: &World, mirror: &mut Mirror, finishes: bool) -> Result<Report, MirrorError> {
     let (mut told_ms, mut told) = (world.clock.monotonic_ms(), None);
     loop {
         let progress = match mirror.copy().await {

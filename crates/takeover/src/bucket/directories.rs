@@ -5,7 +5,7 @@
 use super::plan::{Plan, PlannedLog};
 use crate::error::{Result, TakeoverError, failed, refused};
 use crate::files;
-use crate::kafka::mirror::open_log;
+use crate::kafka::open_log;
 use crate::kafka::partitions::Partitions;
 use crate::source::{Directories, ZNODES_DIR};
 use base::World;

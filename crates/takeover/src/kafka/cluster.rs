@@ -22,42 +22,52 @@ pub(super) const IP: &str = "ip";
 
 /// A cluster.
 #[derive(Debug, Default)]
-pub(crate) struct Cluster {
-    pub(crate) topics: BTreeMap<String, Topic>,
+pub struct Cluster {
+    /// The topics by name.
+    pub topics: BTreeMap<String, Topic>,
     /// By the place below `/config`, such as `topics/orders`. Quotas and SCRAM's credentials are settings of users, as in ZooKeeper.
-    pub(crate) configs: BTreeMap<String, ConfigMap>,
-    pub(crate) acls: Vec<AclBinding>,
-    pub(crate) tokens: BTreeMap<String, DelegationToken>,
+    pub configs: BTreeMap<String, ConfigMap>,
+    /// All ACLs.
+    pub acls: Vec<AclBinding>,
+    /// The delegation tokens by ID.
+    pub tokens: BTreeMap<String, DelegationToken>,
     /// No producer has this id or a higher one.
-    pub(crate) next_producer_id: i64,
+    pub next_producer_id: i64,
 }
 
 /// A topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Topic {
+pub struct Topic {
     /// None before Kafka 2.8.
-    pub(crate) id: Option<Uuid>,
-    pub(crate) partitions: BTreeMap<i32, Partition>,
+    pub id: Option<Uuid>,
+    /// The partitions by index.
+    pub partitions: BTreeMap<i32, Partition>,
 }
 
 /// A partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Partition {
-    pub(crate) replicas: Vec<i32>,
-    pub(crate) adding: Vec<i32>,
-    pub(crate) removing: Vec<i32>,
+pub struct Partition {
+    /// The assigned brokers.
+    pub replicas: Vec<i32>,
+    /// The replicas that a reassignment adds.
+    pub adding: Vec<i32>,
+    /// The replicas that a reassignment removes.
+    pub removing: Vec<i32>,
     /// Who may lead without loss. None yet in a partition that never had a leader.
-    pub(crate) isr: Vec<i32>,
-    pub(crate) leader: i32,
-    pub(crate) leader_epoch: i32,
-    pub(crate) partition_epoch: i32,
+    pub isr: Vec<i32>,
+    /// The leader's node ID, or -1.
+    pub leader: i32,
+    /// The leader epoch.
+    pub leader_epoch: i32,
+    /// The version of the partition's state.
+    pub partition_epoch: i32,
     /// 1 while the leader recovers from an unclean election.
-    pub(crate) recovery: i8,
+    pub recovery: i8,
 }
 
 impl Cluster {
     /// Sets a key of an entity, or removes it.
-    pub(crate) fn set(&mut self, entity: String, key: String, value: Option<String>) {
+    pub fn set(&mut self, entity: String, key: String, value: Option<String>) {
         let config = self.configs.entry(entity.clone()).or_default();
         match value {
             Some(value) => config.insert(key, value),
@@ -80,7 +90,7 @@ impl Cluster {
 }
 
 /// Whom a quota is for, by its kinds and names; no name is the default.
-pub(super) fn quota_entity(mut parts: Vec<(String, Option<String>)>) -> Decoded<QuotaEntity> {
+pub fn quota_entity(mut parts: Vec<(String, Option<String>)>) -> Decoded<QuotaEntity> {
     parts.sort();
     let entity = |name: &Option<String>| name.clone().map_or(Entity::Default, Entity::Named);
     Ok(match &parts[..] {
@@ -95,7 +105,7 @@ pub(super) fn quota_entity(mut parts: Vec<(String, Option<String>)>) -> Decoded<
 }
 
 /// An ACL, by the numbers of its type of resource, its type of pattern, its operation and its permission.
-pub(super) fn acl_binding(name: &str, principal: &str, host: &str, codes: [i8; 4]) -> Decoded<AclBinding> {
+pub fn acl_binding(name: &str, principal: &str, host: &str, codes: [i8; 4]) -> Decoded<AclBinding> {
     let text = |unknown: UnknownCode| unknown.to_string();
     let pattern = ResourcePattern {
         resource_type: ResourceType::from_code(codes[0]).map_err(text)?,

@@ -111,7 +111,7 @@ impl Growing {
 
 impl Cluster {
     /// A new tree with this cluster at its root, made at this time.
-    pub(crate) fn to_znodes(&self, id: &str, time_ms: i64) -> Decoded<Znodes> {
+    pub fn to_znodes(&self, id: &str, time_ms: i64) -> Decoded<Znodes> {
         let mut tree = Growing { znodes: Znodes::new_tree(), last: Zxid(0), time_ms };
         tree.put_json(layout::CLUSTER_ID, &ClusterId { version: "1".to_owned(), id: id.to_owned() })?;
         tree.put(layout::TOPICS, None, 0)?;

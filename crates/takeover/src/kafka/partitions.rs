@@ -28,7 +28,7 @@ pub(super) struct Found {
 }
 
 /// The partitions of one broker.
-pub(crate) struct Partitions {
+pub struct Partitions {
     /// The folders that are a Kafka's.
     dirs: Vec<PathBuf>,
     cluster_id: Option<String>,
@@ -44,7 +44,7 @@ impl Partitions {
     }
 
     /// Lists the partitions, and refuses those with messages in a format from before Kafka 0.11.
-    pub(crate) fn read(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Partitions> {
+    pub fn read(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Partitions> {
         let mut all =
             Partitions { dirs: Vec::new(), cluster_id: None, node_id: None, found: BTreeMap::new() };
         for dir in dirs.iter().filter(|dir| disk.exists(dir)) {
@@ -99,7 +99,8 @@ impl Partitions {
         Ok(())
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
+    /// Whether the directories contain no partition.
+    pub fn is_empty(&self) -> bool {
         self.found.is_empty()
     }
 

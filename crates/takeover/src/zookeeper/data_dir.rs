@@ -21,9 +21,9 @@ use std::path::{Path, PathBuf};
 use tree::Zxid;
 
 /// The folder within `dataDir` and `dataLogDir`.
-pub(crate) const DIR: &str = "version-2";
+pub const DIR: &str = "version-2";
 /// The last epoch in which a member of an ensemble had all that its leader had.
-pub(super) const CURRENT_EPOCH: &str = "currentEpoch";
+pub const CURRENT_EPOCH: &str = "currentEpoch";
 /// Where zkServer.sh notes the server's process, in `dataDir`.
 const PID_FILE: &str = "zookeeper_server.pid";
 /// The most bytes of these two files.

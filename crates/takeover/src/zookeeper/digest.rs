@@ -15,7 +15,7 @@ pub(super) fn of(znodes: &Znodes) -> u64 {
 
 /// Whether a server with this tree could have this digest. It takes paths in the default encoding of its JVM, which before Java 18 is ASCII in
 /// a container without a locale.
-pub(super) fn matches(znodes: &Znodes, digest: u64) -> bool {
+pub fn matches(znodes: &Znodes, digest: u64) -> bool {
     fn ascii(path: &str) -> Cow<'_, str> {
         path.chars().map(|letter| if letter.is_ascii() { letter } else { '?' }).collect()
     }

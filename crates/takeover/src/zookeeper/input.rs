@@ -34,14 +34,16 @@ impl From<io::Error> for FormatError {
     }
 }
 
-pub(super) fn damaged(what: impl ToString) -> FormatError {
+/// The error for invalid content.
+pub fn damaged(what: impl ToString) -> FormatError {
     FormatError::Damaged(what.to_string())
 }
 
-pub(super) type Parsed<T> = Result<T, FormatError>;
+/// The result of decoding.
+pub type Parsed<T> = Result<T, FormatError>;
 
 /// A stream of values.
-pub(super) struct Input<R>(pub(super) R);
+pub struct Input<R>(pub R);
 
 impl<R: Read> Input<R> {
     pub(super) fn array<const N: usize>(&mut self) -> Parsed<[u8; N]> {
@@ -50,16 +52,18 @@ impl<R: Read> Input<R> {
         Ok(bytes)
     }
 
-    pub(super) fn int(&mut self) -> Parsed<i32> {
+    /// A 32-bit integer.
+    pub fn int(&mut self) -> Parsed<i32> {
         self.array().map(i32::from_be_bytes)
     }
 
-    pub(super) fn long(&mut self) -> Parsed<i64> {
+    /// A 64-bit integer.
+    pub fn long(&mut self) -> Parsed<i64> {
         self.array().map(i64::from_be_bytes)
     }
 
     /// The length of a list; null is an empty one.
-    pub(super) fn count(&mut self) -> Parsed<usize> {
+    pub fn count(&mut self) -> Parsed<usize> {
         Ok(self.length()?.unwrap_or(0))
     }
 
@@ -73,7 +77,8 @@ impl<R: Read> Input<R> {
         }
     }
 
-    pub(super) fn buffer(&mut self) -> Parsed<Option<Box<[u8]>>> {
+    /// A length-prefixed byte array, which may be null.
+    pub fn buffer(&mut self) -> Parsed<Option<Box<[u8]>>> {
         let Some(length) = self.length()? else { return Ok(None) };
         let mut bytes = Vec::with_capacity(length.min(STEP_BYTES));
         while bytes.len() < length {
@@ -85,7 +90,7 @@ impl<R: Read> Input<R> {
     }
 
     /// A text; null is an empty one.
-    pub(super) fn text(&mut self) -> Parsed<Box<str>> {
+    pub fn text(&mut self) -> Parsed<Box<str>> {
         let bytes = self.buffer()?.unwrap_or_default().into_vec();
         String::from_utf8(bytes).map(Box::from).map_err(|_| damaged("a path or an id in it is not UTF-8"))
     }

@@ -1,17 +1,19 @@
 //! Apache ZooKeeper's folder `version-2`: snapshots and transaction logs, from 3.3 on.
 //!
 //! `snapshot` and `txn_log` read single files, `replay` moves a tree along transactions, `digest` proves the result, and `data_dir` decides which
-//! files count and whether they are complete. `observer` and `client_import` get the tree from a running ensemble, and `export` is the way back.
-pub(crate) mod client_import;
+//! files count and whether they are complete. `export` writes such a directory.
 pub(crate) mod data_dir;
-mod digest;
+pub mod digest;
 pub(crate) mod export;
 mod input;
-pub(crate) mod observer;
 mod replay;
 mod snappy;
 pub(crate) mod snapshot;
 mod txn;
 mod txn_log;
 
-pub use input::FormatError;
+pub use data_dir::{CURRENT_EPOCH, DIR};
+pub use input::{FormatError, Input, Parsed, damaged};
+pub use replay::Replay;
+pub use snapshot::read_znodes;
+pub use txn::Txn;

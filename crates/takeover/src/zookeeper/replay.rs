@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, HashSet};
 use tree::{AclList, RawStat, Zxid};
 
 /// Znodes while transactions are applied.
-pub(super) struct Replay {
+pub struct Replay {
     znodes: Znodes,
     /// Sessions with the paths that they own.
     ephemerals: BTreeSet<(i64, Box<str>)>,
@@ -18,12 +18,14 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    pub(super) fn new(znodes: Znodes) -> Replay {
+    /// Starts from the znodes of a snapshot.
+    pub fn new(znodes: Znodes) -> Replay {
         let owned = znodes.nodes.iter().filter_map(|(path, node)| Some((node.session()?, path.clone())));
         Replay { ephemerals: owned.collect(), znodes, acls: HashSet::new() }
     }
 
-    pub(super) fn znodes(&self) -> &Znodes {
+    /// The current state.
+    pub fn znodes(&self) -> &Znodes {
         &self.znodes
     }
 
@@ -31,7 +33,8 @@ impl Replay {
         self.znodes
     }
 
-    pub(super) fn apply(&mut self, txn: Txn) {
+    /// Applies the next transaction.
+    pub fn apply(&mut self, txn: Txn) {
         let Txn { session, zxid, time_ms, changes, .. } = txn;
         for change in changes {
             match change {

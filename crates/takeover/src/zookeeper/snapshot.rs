@@ -71,7 +71,7 @@ pub fn read_snapshot(stream: impl Read) -> Result<ApacheSnapshot, FormatError> {
 }
 
 /// Sessions, ACLs and znodes: what a file has in common with the tree that a leader sends. `count` hears how many znodes have come.
-pub(super) fn read_znodes(input: &mut Input<impl Read>, count: &mut dyn FnMut(usize)) -> Parsed<Znodes> {
+pub fn read_znodes(input: &mut Input<impl Read>, count: &mut dyn FnMut(usize)) -> Parsed<Znodes> {
     let mut znodes = Znodes::default();
     for _ in 0..input.count()? {
         znodes.sessions.insert(input.long()?, input.int()?);

@@ -24,14 +24,15 @@ const DIGEST_BYTES: usize = 12;
 
 /// A transaction.
 #[derive(Debug)]
-pub(super) struct Txn {
+pub struct Txn {
     pub(super) session: i64,
-    pub(super) zxid: Zxid,
+    /// Its zxid.
+    pub zxid: Zxid,
     pub(super) time_ms: i64,
     /// None if the request failed.
     pub(super) changes: Vec<Change>,
     /// The digest of the tree behind it.
-    pub(super) digest: Option<u64>,
+    pub digest: Option<u64>,
 }
 
 /// What a transaction does.
@@ -77,14 +78,19 @@ pub(super) fn count_of(zxid: Zxid) -> i64 {
 }
 
 impl Txn {
+    /// Whether it changes nothing, as when its request failed.
+    pub fn is_empty(&self) -> bool {
+        self.changes.is_empty()
+    }
+
     /// Whether it is the next one in the epoch of another, or the first in a later epoch.
-    pub(super) fn follows(&self, last: Zxid) -> bool {
+    pub fn follows(&self, last: Zxid) -> bool {
         self.zxid.0.wrapping_sub(1) == last.0
             || (self.zxid.0 >> 32 > last.0 >> 32 && count_of(self.zxid) == 1)
     }
 
     /// Decodes an entry whose checksum holds.
-    pub(super) fn decode(bytes: &[u8]) -> Parsed<Txn> {
+    pub fn decode(bytes: &[u8]) -> Parsed<Txn> {
         Txn::read(&mut Input(bytes)).map_err(|error| match error {
             FormatError::Cut => damaged("a transaction is truncated"),
             other => other,

@@ -35,5 +35,7 @@ const CLEAR_ELR: usize = 28;
 /// What settings are of.
 const OF_TOPIC: i8 = 2;
 const OF_BROKER: i8 = 4;
-pub(super) const OF_CLIENT_METRICS: i8 = 16;
-pub(super) const OF_GROUP: i8 = 32;
+/// The configuration resource type of a client metrics subscription.
+pub const OF_CLIENT_METRICS: i8 = 16;
+/// The configuration resource type of a group.
+pub const OF_GROUP: i8 = 32;

@@ -1,17 +1,16 @@
 //! Asks the source for the settings of its topics, its ACLs and its quotas.
 //!
 //! Invariant: what the source doesn't tell, or what has no place here, is named; and no topic keeps its records for a shorter time than it did.
-use super::check;
 use super::resources::ResourceImport;
-use crate::error::{Result, TakeoverError};
-use crate::kafka::cluster::{Cluster, acl_binding, quota_entity};
-use crate::report::examples;
+use crate::error::{MirrorError, Result, check};
 use client::Error;
 use client::kafka::{Kafka, Resource, Setting, Source};
 use controller::config::{BrokerConfig, ConfigMap, validate_topic_config};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{DescribeAclsRequest, DescribeClientQuotasRequest};
 use std::collections::BTreeSet;
+use takeover::examples;
+use takeover::kafka::{Cluster, acl_binding, quota_entity};
 
 /// These are copied even where they are the source's defaults, which may be others than ours.
 const KEEPING: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
@@ -41,7 +40,7 @@ pub(super) async fn ask(
             if !OF_REPLICAS.contains(&&*key) && validate_topic_config(broker, &alone).is_ok() {
                 cluster.set(format!("topics/{topic}"), key, Some(value));
             } else if KEEPING.contains(&&*key) {
-                return Err(TakeoverError::from(Error::Settings(format!(
+                return Err(MirrorError::from(Error::Settings(format!(
                     "{key}={value} of the topic {topic} is not supported; change it"
                 ))));
             } else if (&*key, &*value) != ("min.insync.replicas", "1") {

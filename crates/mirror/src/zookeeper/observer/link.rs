@@ -2,15 +2,13 @@
 //!
 //! Invariant: it never votes and never raises an epoch.
 use super::followed::Followed;
-use crate::zookeeper::input::{FormatError, Input, Parsed, damaged};
-use crate::zookeeper::snapshot::read_znodes;
-use crate::zookeeper::txn::Txn;
 use history::znodes::Znodes;
 use net::Address;
 use std::collections::VecDeque;
 use std::io::{self, BufReader, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::time::Duration;
+use takeover::zookeeper::{FormatError, Input, Parsed, Txn, damaged, read_znodes};
 use tree::Zxid;
 
 /// The types of packets (`Leader`).

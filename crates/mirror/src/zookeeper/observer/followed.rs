@@ -1,15 +1,11 @@
 //! The tree of a leader as far as it was followed, and the file that keeps it from one run of the import to the next.
 //!
 //! Invariant: no node takes that file for a snapshot, so that an old tree can't pass for the last one.
-use crate::error::{Result, failed};
-use crate::files;
-use crate::zookeeper::input::{Parsed, damaged};
-use crate::zookeeper::replay::Replay;
-use crate::zookeeper::snapshot::{read_snapshot, write_snapshot};
-use crate::zookeeper::txn::Txn;
 use base::Disk;
 use history::znodes::Znodes;
 use std::path::Path;
+use takeover::zookeeper::{Parsed, Replay, Txn, damaged};
+use takeover::{Result, failed, files, read_snapshot, write_snapshot};
 use tree::Zxid;
 
 /// A leader's tree.
@@ -56,7 +52,7 @@ impl Followed {
                 self.last, txn.zxid
             )));
         }
-        self.digest = txn.digest.or(self.digest.filter(|_| txn.changes.is_empty()));
+        self.digest = txn.digest.or(self.digest.filter(|_| txn.is_empty()));
         self.last = txn.zxid;
         self.replay.apply(txn);
         Ok(())

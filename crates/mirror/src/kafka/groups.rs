@@ -1,8 +1,6 @@
 //! How far the source's groups have read, as records of a new `__consumer_offsets`. Offsets are the same on both sides, so nothing is translated.
-use super::copy::{Copy, open_log};
+use super::copy::Copy;
 use crate::error::{Result, refused};
-use crate::kafka::cluster::Cluster;
-use crate::report::examples;
 use base::World;
 use client::kafka::{Committed, Kafka};
 use controller::config::BrokerConfig;
@@ -10,6 +8,8 @@ use kafka_wire::messages::{OffsetCommitKey, OffsetCommitValue};
 use kafka_wire::{abs_java_hash, encode_prefixed};
 use log::{BatchBuilder, Log, LogDir, TopicPartition};
 use std::collections::BTreeMap;
+use takeover::examples;
+use takeover::kafka::{Cluster, open_log};
 use uuid::Uuid;
 
 const TOPIC: &str = "__consumer_offsets";
@@ -74,7 +74,8 @@ pub(super) fn write(
         cluster.set(format!("topics/{TOPIC}"), key.to_owned(), Some(value.to_owned()));
     }
     let open = |index| open_log(world, dir, &TopicPartition::new(TOPIC, index), id, &Default::default());
-    let logs = (0..broker.offsets.topic_partitions.max(1)).map(open).collect::<Result<Vec<Log>>>()?;
+    let logs =
+        (0..broker.offsets.topic_partitions.max(1)).map(open).collect::<takeover::Result<Vec<Log>>>()?;
     let now_ms = world.clock.wall_ms();
     for (group, offsets) in groups {
         let log = &logs[abs_java_hash(group).unsigned_abs() as usize % logs.len()];

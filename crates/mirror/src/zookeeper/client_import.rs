@@ -5,18 +5,15 @@
 //!
 //! Invariants: no znode of the source is written. The directory is created only if every znode was readable and
 //! none changed during the copy.
-use super::data_dir::DIR;
-use super::snapshot::write_snapshot;
-use crate::error::{Result, TakeoverError, absolute, refused};
-use crate::files;
-use crate::report::{Report, counted, examples};
-use crate::source::Directories;
+use crate::error::{MirrorError, Result, refused};
 use base::Disk;
 use client::zookeeper::{ZooKeeper, child_of};
 use controller::layout;
 use history::znodes::{ROOT, Znode, Znodes};
 use jute::ErrorCode;
 use std::path::Path;
+use takeover::zookeeper::DIR;
+use takeover::{Directories, KAFKA_CHROOT_ZNODE, Report, absolute, counted, examples, files, write_snapshot};
 use tree::{Acl, AclList, Perms, RawStat, Zxid};
 
 /// The subtree in which Keeper describes itself.
@@ -55,10 +52,10 @@ pub async fn import_tree(
         copy.verify().await
     };
     let last = copied.await.map_err(|error| match error {
-        TakeoverError::Source(client::Error::ZooKeeper { path, code: ErrorCode::NoNode }) => {
+        MirrorError::Source(client::Error::ZooKeeper { path, code: ErrorCode::NoNode }) => {
             changed(&target, &path)
         }
-        TakeoverError::Source(client::Error::ZooKeeper { path, code: ErrorCode::NoAuth }) => {
+        MirrorError::Source(client::Error::ZooKeeper { path, code: ErrorCode::NoAuth }) => {
             refused(&target, format!("the source denies access to {path} (NoAuth)"), AUTHENTICATE)
         }
         error => error,
@@ -81,7 +78,7 @@ pub async fn import_tree(
     Ok(Report { taken: vec![format!("{count} in {}, up to zxid {last}", absolute(&target).display())], left })
 }
 
-fn changed(target: &Path, path: &str) -> TakeoverError {
+fn changed(target: &Path, path: &str) -> MirrorError {
     refused(target, format!("the source's znode {path} changed during the copy"), STOP_CLIENTS)
 }
 
@@ -102,7 +99,7 @@ impl TreeCopy<'_> {
     async fn read(&mut self, mut progress: impl FnMut(usize)) -> Result<()> {
         self.source.synced_zxid().await?;
         if self.exists(&layout::topic_path(ensemble::ZNODES_TOPIC)).await?
-            || self.exists(crate::KAFKA_CHROOT_ZNODE).await?
+            || self.exists(KAFKA_CHROOT_ZNODE).await?
         {
             let advice = "Use `zoolog snapshot`, which leaves out Kafka's metadata.";
             return Err(refused(self.target, "the source is a Zoolog cluster with brokers", advice));

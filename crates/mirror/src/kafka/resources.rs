@@ -1,10 +1,7 @@
 //! The source's dynamic broker and group configuration, client metrics subscriptions, SCRAM users and delegation tokens.
 //!
 //! Invariant: each of them is copied or listed in the report, and so is each request for them that the source rejects.
-use super::check;
-use crate::kafka::cluster::Cluster;
-use crate::kafka::records::{OF_CLIENT_METRICS, OF_GROUP};
-use crate::report::counted;
+use crate::error::check;
 use client::Error;
 use client::kafka::{Kafka, Resource, Source};
 use controller::config::{AlteredResource, BrokerConfig, ConfigMap, replace_all};
@@ -15,6 +12,8 @@ use kafka_wire::messages::{
     DescribeUserScramCredentialsRequest, ListConfigResourcesRequest,
 };
 use kafka_wire::{ApiKey, ErrorCode};
+use takeover::counted;
+use takeover::kafka::{Cluster, OF_CLIENT_METRICS, OF_GROUP};
 
 /// DYNAMIC_CLIENT_METRICS_CONFIG and DYNAMIC_GROUP_CONFIG, as DescribeConfigs numbers the sources of values.
 const DYNAMIC_SOURCES: [i8; 2] = [7, 8];

@@ -6,29 +6,28 @@
 mod copy;
 mod groups;
 mod metadata;
+mod progress;
 mod resources;
 
-use super::cluster::{Cluster, Partition, Topic};
-use super::partitions::Partitions;
-use crate::error::{Result, absolute, failed, refused};
-use crate::files;
-use crate::report::{Report, counted, examples};
-use crate::source::{Directories, ZNODES_DIR};
+pub use progress::Progress;
+
+use crate::error::{Result, check, refused};
 use base::World;
 use client::kafka::Kafka;
 use controller::config::BrokerConfig;
 use copy::Copy;
-pub(crate) use copy::open_log;
 use ensemble::ZNODES_TOPIC;
 use futures_util::future::join_all;
+use kafka_wire::ApiKey;
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::{ApiVersionsRequest, FetchRequest, MetadataRequest, MetadataResponse};
-use kafka_wire::{ApiKey, ErrorCode};
 use log::id::random_id;
 use log::{Checkpoint, Log, LogDir, MetaProperties, TopicPartition};
 use net::Address;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use takeover::kafka::{Cluster, Partition, Partitions, Topic};
+use takeover::{Directories, Report, ZNODES_DIR, absolute, counted, examples, failed, files};
 use uuid::Uuid;
 
 /// The file that says that an import has begun in a log dir, and of which cluster.
@@ -47,28 +46,6 @@ const FETCH_WITH_EPOCHS: i16 = 12;
 const POLL_INTERVAL_MS: u64 = 5_000;
 /// How far new producer ids are above those in the records: the source has given out some that wrote nothing.
 const PRODUCER_IDS_AHEAD: i64 = 1 << 30;
-
-/// How far a copy is.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Progress {
-    /// How many partitions the source has.
-    pub partitions: usize,
-    /// Of how many the end is not known at the moment.
-    pub unknown: usize,
-    /// How many offsets the others lack.
-    pub behind: i64,
-    /// How many offsets this run has copied.
-    pub offsets: i64,
-    /// How many bytes those were.
-    pub bytes: u64,
-}
-
-impl Progress {
-    /// Whether both ends were equal at the last look.
-    pub fn is_equal(&self) -> bool {
-        self.behind == 0 && self.unknown == 0
-    }
-}
 
 /// An import under way.
 pub struct Mirror {
@@ -150,7 +127,7 @@ impl Mirror {
     /// Asks each leader once for what is new. It may be dropped halfway.
     ///
     /// # Errors
-    /// What the source refuses or the disk fails at. After one that [may pass](crate::TakeoverError::may_pass), call it again.
+    /// What the source refuses or the disk fails at. After one that [may pass](crate::MirrorError::may_pass), call it again.
     pub async fn copy(&mut self) -> Result<Progress> {
         self.round(WAIT_MS).await
     }
@@ -361,11 +338,11 @@ impl Mirror {
         })?;
         // By the time, so that two imports never pass for the same history.
         let write = |part: &std::path::Path| {
-            crate::znodes::write_log(&znodes, disk, part, now_ms, 1).map_err(failed("writing", part))
+            takeover::write_log(&znodes, disk, part, now_ms, 1).map_err(failed("writing", part))
         };
         files::make_folder(disk, &self.znodes.join(ZNODES_DIR), write)?;
         let mark = self.dir.path().join(MARK);
-        disk.remove_file(&mark).map_err(failed("removing", &mark))
+        Ok(disk.remove_file(&mark).map_err(failed("removing", &mark))?)
     }
 }
 
@@ -380,12 +357,4 @@ fn request(mut asked: Vec<(String, FetchPartition)>, round: usize, max_wait_ms: 
     };
     let topics = asked.chunk_by(|one, next| one.0 == next.0).map(of_topic).collect();
     FetchRequest { max_wait_ms, min_bytes: 1, max_bytes: FETCH_BYTES_MAX, topics, ..FetchRequest::default() }
-}
-
-/// A code of an answer as a result.
-fn check(code: ErrorCode, subject: impl ToString) -> std::result::Result<(), client::Error> {
-    match code.is_error() {
-        true => Err(client::Error::Kafka { subject: subject.to_string(), code, message: None }),
-        false => Ok(()),
-    }
 }

@@ -1,6 +1,6 @@
 //! The copy of one partition: a log that follows the source's as a consumer that sees every batch.
-use super::{Progress, check};
-use crate::error::{Result, refused};
+use super::progress::Progress;
+use crate::error::{MirrorError, Result, check, refused};
 use base::World;
 use client::kafka::{Isolation, Kafka, OffsetSpec};
 use kafka_wire::ErrorCode;
@@ -8,8 +8,9 @@ use kafka_wire::messages::fetch::{FetchPartition, PartitionData};
 use log::batch::ParseFault;
 use log::checkpoint::Offsets;
 use log::id::random_id;
-use log::{Batch, HeaderFault, Log, LogConfig, LogDir, LogOptions, TailBudget, TopicPartition};
+use log::{Batch, HeaderFault, Log, LogDir, TopicPartition};
 use net::Address;
+use takeover::kafka::open_log;
 use uuid::Uuid;
 
 const PARTITION_BYTES_MAX: i32 = 8 << 20;
@@ -23,30 +24,6 @@ pub(super) struct Copy {
     leader_epoch: i32,
     /// The source's high watermark and last stable offset, if the last fetch has told them.
     ends: Option<(i64, i64)>,
-}
-
-/// Opens a log in a folder that no node uses. `known` are the checkpoints of what is flushed, and of where logs begin.
-pub(crate) fn open_log(
-    world: &World,
-    dir: &LogDir,
-    partition: &TopicPartition,
-    id: Uuid,
-    known: &(Offsets, Offsets),
-) -> Result<Log> {
-    let log = Log::open(LogOptions {
-        world: world.clone(),
-        dir: dir.partition_dir(partition),
-        partition: partition.clone(),
-        config: LogConfig::default(),
-        clean_shutdown: false,
-        recovery_point: known.0.get(partition).copied().unwrap_or(0),
-        log_start_offset: known.1.get(partition).copied().unwrap_or(0),
-        high_watermark: 0,
-        tail: TailBudget::new(0, 0),
-    })?;
-    log.belongs_to(id);
-    log.mark_folder()?;
-    Ok(log)
 }
 
 impl Copy {
@@ -197,7 +174,7 @@ impl Copy {
         }
     }
 
-    fn diverged(&self) -> crate::TakeoverError {
+    fn diverged(&self) -> MirrorError {
         refused(
             self.log.dir(),
             format!(

@@ -5,14 +5,6 @@
 mod followed;
 mod link;
 
-use super::data_dir::{CURRENT_EPOCH, DIR};
-use super::digest;
-use super::input::Parsed;
-use super::snapshot::write_snapshot;
-use crate::error::{Result, absolute, failed, refused};
-use crate::files;
-use crate::report::{Report, counted};
-use crate::source::Directories;
 use base::World;
 use followed::Followed;
 use link::{Link, Sent};
@@ -21,6 +13,8 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use takeover::zookeeper::{CURRENT_EPOCH, DIR, Parsed, digest};
+use takeover::{Directories, Report, Result, absolute, counted, failed, files, refused, write_snapshot};
 
 /// The file in `dataDir` from which the next run goes on.
 const SAVED: &str = ".zoolog_import_tree";
