@@ -74,7 +74,6 @@ pub struct Broker {
     replica_sessions: ReplicaSessions,
     pub(crate) listener: OnceLock<Arc<dyn PartitionListener>>,
     pub(crate) fetchers: Option<Fetchers>,
-    pub(crate) backup: OnceLock<Arc<tiering::backup::Backup>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
     /// Held while partitions change and those who build on them hear of it.
     pub(crate) following: tokio::sync::Mutex<()>,
@@ -128,7 +127,6 @@ impl Broker {
             sessions: FetchSessions::new(slots),
             replica_sessions: ReplicaSessions::default(),
             listener: OnceLock::new(),
-            backup: OnceLock::new(),
             fetchers,
             tasks: Mutex::new(Vec::new()),
             following: tokio::sync::Mutex::default(),

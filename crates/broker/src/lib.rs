@@ -43,9 +43,9 @@ pub use requests::{
     ProduceRequest, ProducedPartition, Replica, ReplicaSize, TopicKey,
 };
 pub use source::Source;
-pub use tiering::backup::BackupMetrics;
 pub use tiering::{
-    BucketStatus, OperationMetrics, RemoteLogStatus, RemoteMetrics, TakeOver, TakeOverReport, Tiering,
+    BackupMetrics, BackupMonitor, BucketStatus, OperationMetrics, RemoteLogStatus, RemoteMetrics, TakeOver,
+    TakeOverReport, Tiering, leader_fence,
 };
 pub use traffic::{PartitionMetrics, TrafficMetrics};
 pub use waiters::{Waiter, Waiters};

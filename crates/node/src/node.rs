@@ -437,7 +437,7 @@ impl Node {
         if let Some(watchdog) = &self.watchdog {
             broker.contain_hanging_io(watchdog.calls());
         }
-        broker.start_backups(tiering, self.ensemble());
+        backup::start(&broker, tiering, self.ensemble());
         self.broker = Some(broker.clone());
         let peers = self.ways.as_ref().map(|ways| ways.to_brokers.clone());
         let mut tasks = crate::balancing::start(&controller, &broker, self.ensemble(), peers.clone());

@@ -29,12 +29,6 @@ pub enum TakeoverError {
     /// A data folder is in use, or one of its small files makes no sense.
     #[error(transparent)]
     Folder(#[from] log::LogDirError),
-    /// A request to the bucket failed.
-    #[error(transparent)]
-    Bucket(#[from] remote::RemoteError),
-    /// The bucket's content cannot be restored.
-    #[error("cannot restore from the bucket: {0}")]
-    Backup(String),
 }
 
 impl From<log::LogError> for TakeoverError {

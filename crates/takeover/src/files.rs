@@ -1,5 +1,5 @@
 //! Files of a [`Disk`] as streams, and folders as lists of names.
-use crate::error::{Result, failed, refused};
+use crate::error::{Result, TakeoverError, failed, refused};
 use base::{Disk, File, OpenMode};
 use std::io::{self, BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
@@ -73,7 +73,11 @@ pub(crate) fn name_of(path: &Path) -> String {
 
 /// Makes a folder that appears whole or not at all: `fill` gets another one beside it, which is renamed then. What an earlier attempt left
 /// there is removed.
-pub fn make_folder(disk: &dyn Disk, folder: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+pub fn make_folder<E: From<TakeoverError>>(
+    disk: &dyn Disk,
+    folder: &Path,
+    fill: impl FnOnce(&Path) -> std::result::Result<(), E>,
+) -> std::result::Result<(), E> {
     let part = folder.with_file_name(format!("{}.part", name_of(folder)));
     if disk.exists(&part) {
         disk.remove_dir_all(&part).map_err(failed("removing", &part))?;
@@ -83,7 +87,7 @@ pub fn make_folder(disk: &dyn Disk, folder: &Path, fill: impl FnOnce(&Path) -> R
     disk.sync_dir(&part).map_err(failed("flushing", &part))?;
     disk.rename(&part, folder).map_err(failed("renaming", &part))?;
     let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    disk.sync_dir(parent).map_err(failed("flushing", parent))
+    Ok(disk.sync_dir(parent).map_err(failed("flushing", parent))?)
 }
 
 /// Refuses to export into a folder that holds anything but what a file system puts there, or an export that was interrupted.

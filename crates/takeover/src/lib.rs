@@ -8,24 +8,24 @@
 //! - `zookeeper/` has snapshots and transaction logs.
 //! - `kafka/` has KRaft metadata and checks of the partitions, which are used in place.
 //! - `timeline.rs` advances Kafka's metadata when a cluster continues from an older state.
-//! - `bucket/` restores a Zoolog cluster from its backups and uploaded segments.
+//!
+//! The crates `mirror` and `backup` write a new node's directories with these modules.
 //!
 //! Invariants: Apache's files are never changed. A migration atomically creates one directory, `__znodes-0`.
 //! Servers with the same history create the same one, and a later history wins the election. The rest of the
 //! node does not know where its data came from.
-mod bucket;
 mod error;
 pub mod files;
 pub mod kafka;
 mod kafka_chroot;
 mod marker_file;
+mod remote_topics;
 mod report;
 mod source;
-mod timeline;
+pub mod timeline;
 mod znodes;
 pub mod zookeeper;
 
-pub use bucket::{BucketRestore, RestoreReport};
 pub use error::{Result, TakeoverError, absolute, failed, refused};
 pub use kafka::export::export_kafka;
 pub use kafka_chroot::{KAFKA_CHROOT_ZNODE, is_kafka_at_root, kafka_place};

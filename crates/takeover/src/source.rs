@@ -131,7 +131,7 @@ impl Directories {
         let partitions = Partitions::read(disk, &self.log_dirs)?;
         let Some(source) = Source::find(disk, &self.all())? else {
             // The tree comes from the others, and the broker starts only if it is that of these partitions.
-            files::make_folder(disk, &own, |_| Ok(()))?;
+            files::make_folder(disk, &own, |_| Result::Ok(()))?;
             return Ok(Report { taken: vec![partitions.to_string()], left: Vec::new() });
         };
         if let Source::ZooKeeper(folder) = &source {

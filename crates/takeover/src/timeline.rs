@@ -85,12 +85,12 @@ fn changes(znodes: &dyn ReadZnodes, timeline: &Timeline) -> Vec<(String, Bytes)>
 }
 
 /// When a tree was last changed, as far as its znodes tell.
-pub(crate) fn written_ms(znodes: &Znodes) -> i64 {
+pub fn written_ms(znodes: &Znodes) -> i64 {
     znodes.nodes.values().map(|node| node.stat.mtime_ms).max().unwrap_or_default()
 }
 
 /// Begins a timeline in a restored tree, as `ensemble` does in a node's log.
-pub(crate) fn begin(tree: &mut Growing, timeline: &Timeline) -> Result<(), String> {
+pub fn begin(tree: &mut Growing, timeline: &Timeline) -> Result<(), String> {
     let is_of_a_node = |id: i64| ensemble::is_of_a_node(SessionId(id));
     tree.znodes.sessions.retain(|id, _| !is_of_a_node(*id));
     tree.znodes.nodes.retain(|_, node| !node.session().is_some_and(is_of_a_node));

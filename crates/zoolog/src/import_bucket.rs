@@ -1,11 +1,11 @@
 //! `zoolog import --from-bucket`: restores a cluster into a new node, or reports what a restore would lose.
+use backup::BucketRestore;
 use base::World;
 use clap::Args;
 use controller::config::BrokerConfig;
 use std::error::Error;
 use std::process::ExitCode;
 use std::sync::Arc;
-use takeover::BucketRestore;
 
 const URL_KEY: &str = "remote.log.storage.url";
 

@@ -25,6 +25,7 @@ const ROWS: &[(&str, u8)] = &[
     ("coordinators", 5),
     ("registry", 5),
     ("takeover", 5),
+    ("backup", 6),
     ("kafka", 6),
     ("mirror", 6),
     ("zookeeper", 6),

@@ -137,7 +137,8 @@ impl Partition {
         self.index
     }
 
-    pub(crate) fn topic_id(&self) -> Uuid {
+    /// The ID of the topic.
+    pub fn topic_id(&self) -> Uuid {
         self.topic_id
     }
 

@@ -2,14 +2,14 @@
 //!
 //! A leader runs `upload` and `retention`. Every replica serves `reading` through `cache` and `loading`, and `bootstrap` restarts one
 //! that lacks uploaded records. `backfill` closes gaps between the tiers, and `producers` replaces a lost producer snapshot.
-//! The controller's node runs `deletion` and `sweep`. `partition/tiered.rs` joins the two tiers. `backup` copies the tree,
-//! groups and schemas to the same bucket. Every write needs the permission of `ownership`, which `take_over` regains.
+//! The controller's node runs `deletion` and `sweep`. `partition/tiered.rs` joins the two tiers. The crate `backup` writes
+//! to the same bucket and reports to `backup_monitor`. Every write needs the permission of `ownership`, which `take_over` regains.
 //! `health` reports the failures of all of them.
 //!
 //! Invariants: a segment leaves the disk only after the view shows that its offsets are uploaded or deleted. No lock is
 //! held while waiting for the bucket. A failing bucket never causes OFFSET_OUT_OF_RANGE.
 mod backfill;
-pub(crate) mod backup;
+mod backup_monitor;
 mod bootstrap;
 mod cache;
 mod deletion;
@@ -24,6 +24,7 @@ mod sweep;
 mod take_over;
 mod upload;
 
+pub use backup_monitor::{BackupMetrics, BackupMonitor};
 pub use health::BucketStatus;
 pub use metrics::{OperationMetrics, RemoteLogStatus, RemoteMetrics};
 pub(crate) use retention::delete_records;
@@ -78,6 +79,7 @@ pub struct Tiering {
     ownership: OwnershipState,
     next_warning_ms: Mutex<BTreeMap<&'static str, u64>>,
     deletions: Counters,
+    backups: Counters,
     health: Mutex<Health>,
 }
 
@@ -136,6 +138,7 @@ impl Tiering {
             ownership: OwnershipState::default(),
             next_warning_ms: Mutex::default(),
             deletions: Counters::default(),
+            backups: Counters::default(),
             health: Mutex::default(),
         })
     }
@@ -153,11 +156,28 @@ impl Tiering {
         );
     }
 
-    fn setting<T>(&self, field: impl FnOnce(&RemoteSettings) -> T) -> T {
+    /// The node's clock, disk and threads.
+    pub fn world(&self) -> &World {
+        &self.world
+    }
+
+    /// The bucket. A write also needs [`Tiering::permit`].
+    pub fn store(&self) -> &Store {
+        &self.store
+    }
+
+    /// This node's controller.
+    pub fn controller(&self) -> &Controller {
+        &self.controller
+    }
+
+    /// The current value of a setting.
+    pub fn setting<T>(&self, field: impl FnOnce(&RemoteSettings) -> T) -> T {
         field(&self.controller.view().broker_config.remote)
     }
 
-    fn now_ms(&self) -> u64 {
+    /// The monotonic time.
+    pub fn now_ms(&self) -> u64 {
         self.world.clock.monotonic_ms()
     }
 
@@ -166,7 +186,7 @@ impl Tiering {
     }
 
     /// Runs disk I/O of a partition on a blocking thread.
-    async fn with_log<T: Send + Unpin + 'static>(
+    pub async fn with_log<T: Send + Unpin + 'static>(
         &self,
         partition: &Partition,
         work: impl FnOnce(&log::Log) -> Result<T, log::LogError> + Send + 'static,
@@ -214,7 +234,7 @@ impl Tiering {
 }
 
 /// The fence for a write of this partition's leader.
-fn leader_fence(partition: &Partition) -> Result<LeaderFence, TieringError> {
+pub fn leader_fence(partition: &Partition) -> Result<LeaderFence, TieringError> {
     let leader_epoch = partition.check_leader(-1).map_err(|_| TieringError::Outdated)?;
     Ok(LeaderFence { partition: partition.id(), leader_epoch, is_follower: false })
 }

@@ -56,7 +56,8 @@ struct Observations {
 }
 
 impl Tiering {
-    pub(crate) fn is_read_only(&self) -> bool {
+    /// Whether this node is configured never to write to the bucket.
+    pub fn is_read_only(&self) -> bool {
         self.setting(|it| it.is_read_only)
     }
 
@@ -74,7 +75,7 @@ impl Tiering {
     }
 
     /// The ownership under which this node may write for the next few seconds.
-    pub(super) async fn permit(&self) -> Result<Arc<Ownership>, TieringError> {
+    pub async fn permit(&self) -> Result<Arc<Ownership>, TieringError> {
         let mut checked = self.ownership.checked.lock().await;
         let now_ms = self.now_ms();
         if let Some((_, ownership)) = checked.as_ref().filter(|(until_ms, _)| now_ms < *until_ms) {
@@ -87,7 +88,7 @@ impl Tiering {
     }
 
     /// Makes the next write check the ownership again.
-    pub(super) async fn forget_permit(&self) {
+    pub async fn forget_permit(&self) {
         *self.ownership.checked.lock().await = None;
     }
 
@@ -117,7 +118,7 @@ impl Tiering {
     }
 
     /// Deletes objects because of a state of the tree at or before `decided_zxid`, which is of `history`.
-    pub(super) async fn delete_objects(
+    pub async fn delete_objects(
         &self,
         keys: &[String],
         history: u16,

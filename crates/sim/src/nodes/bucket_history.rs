@@ -15,6 +15,7 @@ use super::plan::{Plan, Settings, TieringSettings};
 use super::process::{Process, Start};
 use super::random::SeededRandom;
 use super::run::Clean;
+use backup::BucketRestore;
 use base::{Mutex, World};
 use broker::{
     Broker, FetchPartition, Isolation, Partition, ReadOptions, Reader, TakeOver, TakeOverReport, TopicKey,
@@ -29,7 +30,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use takeover::{BucketRestore, Directories};
+use takeover::Directories;
 
 const TOPIC: &str = "t";
 const STEP_MS: u64 = 5;

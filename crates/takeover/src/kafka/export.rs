@@ -46,7 +46,7 @@ pub fn export_kafka(
     let id =
         cluster_id(&znodes, place).ok_or_else(|| senseless("the tree contains no cluster ID".to_owned()))?;
     let cluster = Cluster::from_znodes(&znodes, place).map_err(senseless)?;
-    let mut tiered = crate::bucket::topics_with_remote_records(&znodes, place);
+    let mut tiered = crate::remote_topics::topics_with_remote_records(&znodes, place);
     tiered.extend(cluster.tiered_topics().cloned());
     if !tiered.is_empty() {
         return Err(refused(

@@ -20,15 +20,18 @@ const PRODUCER_IDS_PER_BLOCK: i64 = 1_000;
 const ENTITY_KINDS: [&str; 7] = ["topics", "brokers", "users", "clients", "ips", "groups", "client-metrics"];
 
 /// A tree while znodes are created in it, each by a transaction of its own.
-pub(crate) struct Growing {
-    pub(crate) znodes: Znodes,
-    pub(crate) last: Zxid,
-    pub(crate) time_ms: i64,
+pub struct Growing {
+    /// The tree.
+    pub znodes: Znodes,
+    /// The zxid of the latest change.
+    pub last: Zxid,
+    /// The creation time of new znodes.
+    pub time_ms: i64,
 }
 
 impl Growing {
     /// Creates a znode and its missing parents, or gives data to such a parent.
-    pub(crate) fn put(&mut self, path: &str, data: Option<&[u8]>, version: i32) -> Decoded<()> {
+    pub fn put(&mut self, path: &str, data: Option<&[u8]>, version: i32) -> Decoded<()> {
         if !tree::is_valid_path(path) {
             return Err(format!("invalid znode path {path:?}"));
         }

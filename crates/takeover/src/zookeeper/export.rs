@@ -61,7 +61,7 @@ pub fn export_zookeeper(
             counted(own, "session")
         )
     });
-    let tiered = kafka.map(|place| crate::bucket::topics_with_remote_records(&znodes, place));
+    let tiered = kafka.map(|place| crate::remote_topics::topics_with_remote_records(&znodes, place));
     let tiered = tiered.filter(|topics| !topics.is_empty()).map(|topics| {
         format!("the records of {} in the bucket, which Apache Kafka cannot read", examples(topics))
     });

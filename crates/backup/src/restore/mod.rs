@@ -13,16 +13,15 @@ mod plan;
 mod segments;
 mod state_topics;
 
-use crate::error::{Result, TakeoverError};
-use crate::source::Directories;
+use crate::error::{RestoreError, Result};
 use base::World;
 use controller::config::BrokerConfig;
 use directories::Target;
-pub(crate) use metadata::topics_with_remote_records;
 use plan::Plan;
 use remote::{Owner, RemoteError, Store};
 use std::fmt;
 use std::time::Duration;
+use takeover::Directories;
 
 /// How many partitions are read from the bucket at a time.
 const READS_MAX: usize = 16;
@@ -86,7 +85,7 @@ impl BucketRestore<'_> {
         let Plan { owner, mark, .. } = Plan::read(self, None).await?.accept(allows_damage)?;
         self.store.replace_owner(&owner).await?;
         if !self.store.put_mark(&mark).await? {
-            return Err(TakeoverError::Backup("another cluster has taken it over meanwhile".to_owned()));
+            return Err(RestoreError::Backup("another cluster has taken it over meanwhile".to_owned()));
         }
         // Nodes of the old cluster may upload and delete until their next check, so the bucket is read again after it.
         let valid_ms = Owner::VALID_MS.min(self.broker.remote.task_interval_ms.unsigned_abs());

@@ -2,12 +2,14 @@
 //!
 //! Invariants: a chain's sequence number is chosen before the leadership is confirmed, so every successor's chain sorts
 //! after it. A leader deletes only chains that sort before its own, and only while a listing shows its own to be complete.
-use super::Backup;
 use super::source::Source;
+use broker::{BackupMonitor, Tiering};
 use controller::tiering::TieringError;
 use remote::RemoteError;
 use remote::backup::{BackupWriter, ChainId, expired_chains};
 
+/// Backups are logged at the level of the logger `broker`.
+const LOG_TARGET: &str = "broker::tiering::backup::chain";
 /// What an increment counts in addition to its size, because a restore needs a request for it.
 const REQUEST_BYTES: u64 = 64 << 10;
 /// The increments that may follow even the smallest full backup.
@@ -29,7 +31,13 @@ impl OpenChain {
     }
 }
 
-impl Backup {
+/// Uploads and prunes chains.
+pub(super) struct ChainWriter<'a> {
+    pub(super) tiering: &'a Tiering,
+    pub(super) monitor: &'a BackupMonitor,
+}
+
+impl ChainWriter<'_> {
     /// Brings the backup of a log up to date.
     pub(super) async fn back_up(
         &self,
@@ -52,15 +60,15 @@ impl Backup {
                     return if is_check_due { self.check_and_prune(source, chain).await } else { Ok(()) };
                 }
                 Err(TieringError::Runtime(error)) => {
-                    tracing::info!(log = %source.name, %error, "cannot read an increment; writing a full backup");
+                    tracing::info!(target: LOG_TARGET, log = %source.name, %error, "cannot read an increment; writing a full backup");
                 }
                 Err(error) => return Err(error),
             }
         }
         // An attempt that seems to fail may still create a newer chain, so the old one must not continue.
         *open = None;
-        let newest = self.tiering.store.backup_chains(&source.name).await?.pop();
-        source.confirm(&self.tiering).await?;
+        let newest = self.tiering.store().backup_chains(&source.name).await?.pop();
+        source.confirm(self.tiering).await?;
         let sequence = newest.as_ref().map_or(0, |chain| chain.id.sequence.saturating_add(1));
         let sequence = sequence.max(ChainId::first_sequence(history));
         let id = ChainId { sequence, epoch: source.epoch, topic_id: source.topic_id.clone() };
@@ -81,27 +89,27 @@ impl Backup {
         id: &ChainId,
         from: Option<i64>,
     ) -> Result<(i64, u64), TieringError> {
-        let time_ms = self.tiering.world.clock.wall_ms();
+        let time_ms = self.tiering.world().clock.wall_ms();
         let (mut batches, end_offset) = source.batches(from);
         if from == Some(end_offset) {
             return Ok((end_offset, 0));
         }
         let key = id.key(&source.name, from, end_offset, time_ms);
         let mut writer = BackupWriter::new(self.tiering.owned_store().await?, key)?;
-        while let Some(bytes) = batches.read(&self.tiering).await? {
+        while let Some(bytes) = batches.read(self.tiering).await? {
             writer.write(&bytes).await?;
         }
         if self.tiering.permit().await?.znode.history() != id.history() {
             return Err(TieringError::Outdated);
         }
         let bytes = writer.finish().await?;
-        self.counters.bytes.add(bytes);
+        self.monitor.record_upload(bytes);
         Ok((end_offset, bytes + REQUEST_BYTES))
     }
 
     /// Ends the chain if it has lost an object or is not the newest. Otherwise deletes the expired chains.
     async fn check_and_prune(&self, source: &Source, own: &mut OpenChain) -> Result<(), TieringError> {
-        let chains = self.tiering.store.backup_chains(&source.name).await?;
+        let chains = self.tiering.store().backup_chains(&source.name).await?;
         if chains.last().is_some_and(|newest| newest.id > own.id) {
             own.remaining_bytes = 0;
             return Err(TieringError::Outdated);
@@ -112,18 +120,14 @@ impl Backup {
             return Err(RemoteError::NotFound(format!("with a part of the backup of {}", source.name)).into());
         }
         let retention_ms = self.tiering.setting(|it| it.backup_retention_ms);
-        let cutoff_ms = self.tiering.world.clock.expiry_ms().saturating_sub(retention_ms);
+        let cutoff_ms = self.tiering.world().clock.expiry_ms().saturating_sub(retention_ms);
         // The last chain of an earlier history is set aside with it.
         let expired = expired_chains(&chains, &own.id, cutoff_ms).iter().zip(&chains[1..]);
         for (chain, _) in expired.filter(|(chain, next)| chain.id.history() == next.id.history()) {
             let keys: Vec<String> = chain.objects.iter().rev().map(|object| object.key.clone()).collect();
             // A bucket that denies deletions still has a complete backup.
             let deleted = self.tiering.delete_objects(&keys, own.id.history(), 0).await;
-            if self
-                .tiering
-                .record(&self.tiering.deletions, "delete old backups of", &source.name, deleted)
-                .is_none()
-            {
+            if !self.monitor.record_deletion(&source.name, deleted) {
                 break;
             }
         }

@@ -1,7 +1,6 @@
 //! A log that this broker backs up: the tree while it is the controller, or a partition while it is the leader.
-use crate::partition::Partition;
-use crate::tiering::{Tiering, leader_fence};
 use base::Mutex;
+use broker::{Partition, Tiering, leader_fence};
 use bytes::Bytes;
 use controller::tiering::TieringError;
 use ensemble::{Ensemble, TreeStream, ZNODES_TOPIC};
@@ -45,10 +44,10 @@ impl Source {
     /// Confirms with the quorum that this broker has the role, and that it can read all that its predecessors could.
     pub(super) async fn confirm(&self, tiering: &Tiering) -> Result<(), TieringError> {
         match &self.log {
-            SourceLog::Tree(_) => tiering.controller.confirm_controller(self.epoch).await,
+            SourceLog::Tree(_) => tiering.controller().confirm_controller(self.epoch).await,
             SourceLog::Partition(partition) => {
                 partition.check_caught_up().map_err(|_| TieringError::Outdated)?;
-                tiering.controller.confirm_leader(leader_fence(partition)?).await
+                tiering.controller().confirm_leader(leader_fence(partition)?).await
             }
         }
     }
@@ -92,7 +91,7 @@ impl Batches {
         match self {
             Batches::Tree(stream) => {
                 let stream = stream.clone();
-                Ok(tiering.world.workers.blocking(move || stream.lock().read(CHUNK_BYTES)).await??)
+                Ok(tiering.world().workers.blocking(move || stream.lock().read(CHUNK_BYTES)).await??)
             }
             Batches::Partition { offsets, .. } if offsets.is_empty() => Ok(None),
             Batches::Partition { partition, epoch, offsets } => {

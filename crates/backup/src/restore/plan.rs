@@ -6,9 +6,7 @@ use super::metadata::{Metadata, StoredPartition, history_of};
 use super::segments::{Uploaded, merged};
 use super::state_topics::{Ends, Lowered, Record, StateLog};
 use super::{BucketRestore, READS_MAX, RestoreReport, unless_damaged};
-use crate::error::{Result, TakeoverError};
-use crate::kafka::layout::Growing;
-use crate::report::{counted, examples};
+use crate::error::{RestoreError, Result};
 use controller::layout::{self, ClusterId};
 use controller::tiering::BACKED_UP_TOPICS;
 use controller::tiering::znodes::{self, OwnerZnode, TopicZnode};
@@ -22,6 +20,8 @@ use remote::backup::BrokerOffsets;
 use remote::{Mark, ObjectInfo, Owner, PartitionId, RestorePosition, SegmentId, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use takeover::kafka::Growing;
+use takeover::{counted, examples};
 use tree::SessionId;
 
 /// The content of the new node.
@@ -82,7 +82,7 @@ impl Plan {
         let previous = previous.map(|owner| owner.restore).unwrap_or_default();
         let epoch =
             partitions.iter().map(|it| it.leader_epoch).fold(used.epoch.max(previous.epoch), i32::max);
-        let written_ms = crate::timeline::written_ms(&metadata.tree.znodes);
+        let written_ms = takeover::timeline::written_ms(&metadata.tree.znodes);
         let used = Used { epoch, end: used.zxid.max(previous.zxid), written_ms };
         let timeline = Timeline::next(restore.world, used, TimelineCause::BucketImport).map_err(unusable)?;
         let Timeline { zxid, epoch, .. } = timeline;
@@ -119,7 +119,7 @@ impl Plan {
         planner.report.restored.push(format!("cluster {id}: {count}, each with one replica on node {node}"));
         let mut logs = planner.read_segments(&mut metadata, partitions).await?;
         planner.read_state_topics(&mut logs).await?;
-        planner.report.lost.extend(crate::settle(&mut metadata.tree.znodes).map_err(unusable)?);
+        planner.report.lost.extend(takeover::settle(&mut metadata.tree.znodes).map_err(unusable)?);
         planner
             .report
             .lost
@@ -173,7 +173,7 @@ impl Planner<'_> {
         if let Some(newest) = chains.last().map(|chain| chain.id.history()).filter(|it| *it > 0) {
             report.restored.push(format!("history {} of the bucket, whose newest is {newest}", self.history));
         }
-        let chroot = crate::kafka_place(tree).map_err(unusable)?;
+        let chroot = takeover::kafka_place(tree).map_err(unusable)?;
         let chroot = chroot
             .ok_or_else(|| unusable("its tree has no Kafka metadata; choose another time with --at"))?;
         let (mut znodes, last) = (Znodes::of(tree), tree.last_zxid());
@@ -481,6 +481,6 @@ fn describe_uploads(partition: PartitionId, uploads: &[SegmentId]) -> String {
     format!("its objects remain in {}, with {offsets}: {}", partition.prefix(), examples(uploads))
 }
 
-fn unusable(reason: impl ToString) -> TakeoverError {
-    TakeoverError::Backup(reason.to_string())
+fn unusable(reason: impl ToString) -> RestoreError {
+    RestoreError::Backup(reason.to_string())
 }

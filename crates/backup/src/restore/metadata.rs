@@ -2,7 +2,6 @@
 //!
 //! Invariant: an invalid znode does not prevent a restore. It stays as it is, as in a running cluster.
 use super::segments::Uploaded;
-use crate::kafka::layout::Growing;
 use base::Random;
 use controller::layout::{self, ConfigEntity, PartitionState, TopicAssignment};
 use controller::tiering::znodes::{
@@ -17,6 +16,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::ops::Range;
+use takeover::kafka::Growing;
 
 /// The znodes that describe the lost nodes, or request work of them.
 const OBSOLETE: [&str; 6] = [
@@ -62,20 +62,9 @@ fn read<T: DeserializeOwned>(tree: &Znodes, path: &str) -> Option<T> {
 
 /// The history of the bucket that a tree was writing.
 pub(super) fn history_of(tree: &tree::Tree) -> u16 {
-    let chroot = crate::kafka_place(tree).ok().flatten();
+    let chroot = takeover::kafka_place(tree).ok().flatten();
     let root = chroot.and_then(|chroot| read::<OwnerZnode>(&Znodes::of(tree), &chroot.full(znodes::ROOT)));
     root.map_or(0, |root| root.history())
-}
-
-/// The topics that have records in the bucket.
-pub(crate) fn topics_with_remote_records(tree: &Znodes, chroot: &Chroot) -> BTreeSet<String> {
-    let root = chroot.full(znodes::ROOT);
-    let topic = |path: &str| {
-        let offsets = read::<PartitionZnode>(tree, &format!("{root}/{path}"))?.offsets?;
-        let topic: TopicZnode = read(tree, &format!("{root}/{}", path.split_once('/')?.0))?;
-        (offsets.start < offsets.end && !topic.deleted).then_some(topic.name)
-    };
-    tree.below(&root).filter_map(|(path, _)| topic(path)).collect()
 }
 
 impl Metadata {
@@ -163,7 +152,7 @@ impl Metadata {
         self.tree.znodes.remove_all(ensemble::LEVELS_ZNODE);
         OBSOLETE.iter().for_each(|path| self.remove(path));
         let (zxid, epoch, parent_end) = (owner.restore.zxid, owner.restore.epoch, self.tree.last.0 + 1);
-        crate::timeline::begin(&mut self.tree, &Timeline { zxid, epoch, parent_end, ..timeline })?;
+        takeover::timeline::begin(&mut self.tree, &Timeline { zxid, epoch, parent_end, ..timeline })?;
         let Owner { owner_id, prefix_id, .. } = owner.clone();
         self.put(
             znodes::ROOT,

@@ -3,16 +3,14 @@
 //! Invariants: `__znodes-0` appears last, by a rename, and no node starts on partitions without it. Partitions are removed
 //! only if the report in its unfinished directory shows that an interrupted restore wrote them.
 use super::plan::{Plan, PlannedLog};
-use crate::error::{Result, TakeoverError, failed, refused};
-use crate::files;
-use crate::kafka::open_log;
-use crate::kafka::partitions::Partitions;
-use crate::source::{Directories, ZNODES_DIR};
+use crate::error::{RestoreError, Result};
 use base::World;
 use log::checkpoint::Offsets;
 use log::id::random_id;
 use log::{BatchBuilder, Checkpoint, LogDir, MetaProperties};
 use std::path::PathBuf;
+use takeover::kafka::{Partitions, open_log};
+use takeover::{Directories, ZNODES_DIR, failed, files, refused};
 
 /// The copy of the report in `__znodes-0`.
 const REPORT: &str = ".zoolog_restore";
@@ -30,13 +28,13 @@ impl<'a> Target<'a> {
     pub(super) fn open(world: &'a World, directories: &Directories) -> Result<Target<'a>> {
         let (disk, znodes) = (&*world.disk, directories.znodes.join(ZNODES_DIR));
         let Some((first, others)) = directories.log_dirs.split_first() else {
-            return Err(refused(&directories.znodes, "this node is not a broker", ADVICE));
+            return Err(refused(&directories.znodes, "this node is not a broker", ADVICE).into());
         };
         directories.require_new(disk, ADVICE)?;
         let logs = LogDir::open(world.clone(), first)?;
         let is_repeated = disk.exists(&znodes.with_extension("part").join(REPORT));
         if !Partitions::read(disk, if is_repeated { others } else { &directories.log_dirs })?.is_empty() {
-            return Err(refused(first, "log.dirs contains partitions", ADVICE));
+            return Err(refused(first, "log.dirs contains partitions", ADVICE).into());
         }
         Ok(Target { world, logs, znodes })
     }
@@ -67,8 +65,8 @@ impl<'a> Target<'a> {
                 ..MetaProperties::default()
             })?;
             let end = plan.tree.last.0 + 1;
-            crate::znodes::write_log(&plan.tree.znodes, disk, part, end, epoch)
-                .map_err(failed("writing", part))
+            Ok(takeover::write_log(&plan.tree.znodes, disk, part, end, epoch)
+                .map_err(failed("writing", part))?)
         })
     }
 
@@ -82,7 +80,7 @@ impl<'a> Target<'a> {
             log.append_marker(*marker, epoch)?;
         }
         let invalid =
-            |error| TakeoverError::Backup(format!("a record of {} is invalid: {error}", stored.name));
+            |error| RestoreError::Backup(format!("a record of {} is invalid: {error}", stored.name));
         let mut records = records.iter();
         while records.len() > 0 {
             let mut batch = BatchBuilder::new(log.log_end_offset()).leader_epoch(epoch);
