@@ -3,7 +3,9 @@
 A node leaves the ISR when it shuts down cleanly, so such a backup lists its own replicas as out of sync.
 """
 
+import json
 import shutil
+import socket
 
 import pytest
 
@@ -14,6 +16,12 @@ from harness.waiting import wait_until
 
 RECORDS = [f"{key}\t{key}" for key in "abcdef"]
 UNCLEAN = "unclean.leader.election.enable"
+
+
+def is_listening(address):
+    host, port = address.rsplit(":", 1)
+    with socket.socket() as probe:
+        return probe.connect_ex((host, int(port))) == 0
 
 
 def client_of(cluster, number):
@@ -50,10 +58,23 @@ def assert_restored(cluster):
 
 
 def test_the_backup_is_restored_to_every_node(lost):
-    cluster, _, backup = lost
+    cluster, owner, backup = lost
+    # Whether a follower's vote file names a leader depends on the order of events in the election.
+    vote_file = backup / "__znodes-0" / "quorum-state"
+    vote = json.loads(vote_file.read_text())
+    vote["leaderId"] = vote["copy"][1] = min(set(cluster.ids) - {owner})
+    vote_file.write_text(json.dumps(vote))
     for node in cluster.nodes.values():
         shutil.copytree(backup, node.data)
-    assert_restored(cluster.start())
+    # The others start while the owner still follows the leader that its vote file names.
+    cluster.launch(owner)
+    wait_until(lambda: is_listening(cluster.nodes[owner].kafka), what="the owner's listener")
+    for number in cluster.ids:
+        if number != owner:
+            cluster.launch(number)
+    for node in cluster.nodes.values():
+        node.wait_ready(30)
+    assert_restored(cluster)
 
 
 def test_the_backup_is_restored_to_one_node_and_the_others_start_empty(lost):

@@ -73,7 +73,8 @@ fn with_membership(ensemble: &Ensemble, node_ids: &[i32], report: NodeReport) ->
     };
     NodeReport {
         directory_id: meta.and_then(|meta| meta.directory_id).unwrap_or_default(),
-        has_leader: ensemble.leader().is_some(),
+        // Not `leader()`: after a restart that is the leader in the vote file, which may no longer exist.
+        has_leader: ensemble.is_serving(),
         voter_ids: ensemble.voter_ids(),
         broker_ids: node_ids.iter().copied().take(NODE_IDS_MAX).filter(is_broker).collect(),
         ..report
