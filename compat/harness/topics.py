@@ -2,7 +2,7 @@
 
 import os
 
-from confluent_kafka import Consumer, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness.waiting import wait_until
@@ -45,11 +45,22 @@ def produce(address, name, records, partition=0, **settings):
     return offsets
 
 
+def _watermarks(consumer, name, partition, timeout):
+    """The partition's first and next offset, or None if leadership has just moved: librdkafka does not retry this request."""
+    try:
+        return consumer.get_watermark_offsets(TopicPartition(name, partition), timeout=timeout)
+    except KafkaException as error:
+        if error.args[0].code() != KafkaError.NOT_LEADER_FOR_PARTITION:
+            raise
+        consumer.list_topics(name, timeout=timeout)
+        return None
+
+
 def read_all(address, name, partition=0, start=0, timeout=30.0):
     """Every message of a partition from `start` to its end as of now."""
     consumer = Consumer({"bootstrap.servers": address, "group.id": "reader", "enable.auto.commit": False})
     try:
-        _, end = consumer.get_watermark_offsets(TopicPartition(name, partition), timeout=timeout)
+        _, end = wait_until(lambda: _watermarks(consumer, name, partition, timeout), timeout, f"a leader of {name}-{partition}")
         consumer.assign([TopicPartition(name, partition, start)])
         messages = []
 

@@ -63,7 +63,6 @@ def test_a_clone_exits_and_the_cluster_does_not_notice_it(cluster, tmp_path, of_
         paths = [f"/brokers/ids/{number}", f"/brokers/topics/{TOPIC}/partitions/0/state", "/controller"]
         return cluster.leader(), [zk.get(path) for path in paths]
 
-    before = state()
     # It has the addresses of another machine.
     address = f"127.0.0.1:{ports.block(1)}"
     voters = original.settings["controller.quorum.voters"].replace(original.kafka, address)
@@ -73,6 +72,9 @@ def test_a_clone_exits_and_the_cluster_does_not_notice_it(cluster, tmp_path, of_
     original.pause()
     shutil.copytree(original.data, clone.data, ignore=shutil.ignore_patterns(".zoolog_ballast"))
     original.resume()
+    # A long pause can change the ISR by itself.
+    assert_healthy(cluster, VALUES)
+    before = state()
     try:
         assert_is_refused(clone.launch(), f"node {number} is already running")
         assert state() == before

@@ -44,7 +44,6 @@ def test_an_outage_is_reported_until_it_ends(bucket: Bucket) -> None:
 def test_a_drain_names_the_node_without_a_url_and_continues_when_it_has_one(bucket: Bucket) -> None:
     # The drain must not depend on how full the host's disk is.
     cluster = TieredCluster(bucket, settings={"balancer.disk.threshold.percent": 100})
-    cluster.nodes[3].settings["remote.log.storage.url"] = None
     with cluster:
         def stuck() -> list[str]:
             return [it["reason"] for it in cluster.zoolog.json("balance", "--status")["stuck"] if it["topic"] == TOPIC]
@@ -55,6 +54,10 @@ def test_a_drain_names_the_node_without_a_url_and_continues_when_it_has_one(buck
         cluster.create(replicas=[1, 2])
         cluster.produce(range(30))
         cluster.wait_tiered(20, 1, 2)
+        # Only now, because a node without the URL rejects the creation of a tiered topic.
+        cluster.terminate(3)
+        cluster.nodes[3].settings["remote.log.storage.url"] = None
+        cluster.start_node(3)
         wait_problem(cluster, "node 3: cannot use the bucket of the tiered topics: remote.log.storage.url is not set")
         cluster.zoolog("node", "drain", 2)
         reason = "cannot use the bucket; node 3: remote.log.storage.url is not set on this node"
