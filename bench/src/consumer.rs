@@ -3,7 +3,7 @@ use crate::connection::{Connection, header};
 use anyhow::{Context, Result, ensure};
 use kafka_wire::messages::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
 use kafka_wire::{ApiKey, Bytes, ErrorCode, encode_request};
-use log::Batch;
+use log::CheckedBatches;
 use std::net::SocketAddr;
 
 /// The last version that names topics and has no tagged fields.
@@ -56,9 +56,8 @@ impl Consumer {
     /// Reads the answer to [`Consumer::send`]; the records that came.
     pub(crate) fn receive(&mut self) -> Result<Bytes> {
         let (records, _) = self.answer()?;
-        // The last batch may be cut off.
-        for batch in Batch::iter(records.clone()).map_while(Result::ok) {
-            self.offset = batch.header().next_offset();
+        for batch in CheckedBatches::without_crc(records.clone()) {
+            self.offset = batch?.header().next_offset();
         }
         Ok(records)
     }

@@ -2,7 +2,7 @@
 use bytes::Bytes;
 use kafka_wire::decode_prefixed;
 use kafka_wire::messages::ControlRecordTypeSchema;
-use log::{Batch, Log, ReadLimits, Scratch};
+use log::{Log, ReadLimits, Scratch};
 
 /// What stands at an offset.
 pub(crate) enum Scanned<'a> {
@@ -26,10 +26,10 @@ pub(crate) fn scan(
     let mut scratch = Scratch::new();
     while offset < end {
         let limits = ReadLimits { max_bytes, at_least_one: true, until: end };
-        let data = log.read(offset, limits).map_err(|error| error.to_string())?;
+        let batches = log.read_batches(offset, limits).map_err(|error| error.to_string())?;
         let mut next = offset;
         // The last batch may be cut off; it is read again as the first of the next piece.
-        for batch in Batch::iter(data.into_bytes()).map_while(Result::ok) {
+        for batch in batches {
             let header = batch.header();
             next = header.next_offset();
             for record in batch.records(&mut scratch).map_err(|fault| fault.to_string())? {

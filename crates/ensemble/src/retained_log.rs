@@ -231,7 +231,8 @@ impl<'a> RetainedLog<'a> {
         let (mut declared, mut found) = (None, 0);
         while let Some(chunk) = chunks.next().map_err(|error| corrupt(&error))? {
             self.check()?;
-            for batch in Batch::iter(chunk).map_while(Result::ok) {
+            for batch in log::CheckedBatches::without_crc(chunk) {
+                let batch = batch.map_err(|error| corrupt(&error))?;
                 if !batch.crc_is_valid() {
                     return Err(corrupt(&"wrong CRC").into());
                 }
@@ -300,16 +301,13 @@ impl<'a> RetainedLog<'a> {
             (cursor.next, cursor.segment.take(), cursor.previous_end);
         while next < until && max_bytes > 0 {
             self.check()?;
-            let mut batches =
-                Batch::iter(self.read_chunk(next, &mut segment)?).map_while(Result::ok).peekable();
+            let mut batches = log::CheckedBatches::new(self.read_chunk(next, &mut segment)?).peekable();
             batches.peek().ok_or_else(|| corrupt(next))?;
             for batch in batches {
+                let batch = batch.map_err(|_| corrupt(next))?;
                 // The CRC does not cover the base offset.
                 let start = batch.header().base_offset;
-                if !(0..=next).contains(&start)
-                    || previous_end.is_some_and(|end| end != start)
-                    || !batch.crc_is_valid()
-                {
+                if !(0..=next).contains(&start) || previous_end.is_some_and(|end| end != start) {
                     return Err(corrupt(next).into());
                 }
                 if start == next {

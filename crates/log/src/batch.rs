@@ -172,9 +172,8 @@ impl Batch {
     }
 }
 
-/// Iterates over batches that lie one after another. Ends after the last whole batch or after an error; bytes of a
-/// batch that is cut off are an error, so that a caller that may get a partial last batch ignores `Incomplete` and
-/// `Truncated`.
+/// Iterates over a buffer that must consist of whole batches: a cut-off tail is an error, which ends the iteration.
+/// For the result of a read or a fetch, use [`CheckedBatches`](crate::CheckedBatches).
 #[derive(Clone, Debug)]
 pub struct BatchIter {
     rest: Bytes,

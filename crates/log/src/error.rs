@@ -117,6 +117,16 @@ pub enum LogError {
         /// What is wrong.
         reason: String,
     },
+    /// The result of a read does not consist of valid batches.
+    #[error("{} is corrupt at or after offset {offset}: {reason}", path.display())]
+    CorruptRead {
+        /// The partition's directory.
+        path: PathBuf,
+        /// The offset that was read.
+        offset: i64,
+        /// What is wrong.
+        reason: String,
+    },
     /// A file of the folder has a content that it can't have.
     #[error("{} can't be read: {reason}", path.display())]
     BadFile {

@@ -12,6 +12,7 @@
 mod aborted;
 pub mod batch;
 pub mod builder;
+mod checked;
 pub mod checkpoint;
 pub mod cleaner;
 mod comparison;
@@ -66,6 +67,7 @@ mod zstd_reader;
 pub use aborted::Aborted;
 pub use batch::{Batch, BatchIter};
 pub use builder::{BatchBuilder, EncodedHeaders};
+pub use checked::{CheckedBatches, CorruptBatch};
 pub use checkpoint::TopicPartition;
 pub use cleaner::{Cleanable, Cleaned};
 pub use comparison::{Conflict, SAMPLES_MAX, Sample};

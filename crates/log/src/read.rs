@@ -3,6 +3,8 @@
 //! What is found are whole batches of one segment. Finding them reads no bodies: at the tail nothing at all, elsewhere the indexes and
 //! the headers between two of their entries. Batches are then verified, unless they were just written or prefetched; a read ends
 //! before a corrupt batch, and fails if it starts with one.
+use crate::batch::Batch;
+use crate::checked::CheckedBatches;
 use crate::error::LogError;
 use crate::partition_log::Log;
 use crate::scan::Located;
@@ -127,7 +129,19 @@ impl Log {
         }
     }
 
-    /// The same without verification, for a caller that checks the CRC and base offset of each batch itself.
+    /// Like [`Log::read`], but parsed. A batch that a concurrent truncation has cut off is left out.
+    pub fn read_batches(&self, offset: i64, limits: ReadLimits) -> Result<Vec<Batch>, LogError> {
+        self.parse_read(offset, self.read(offset, limits)?.into_bytes())
+    }
+
+    /// The whole batches of a verified read at `offset`.
+    pub fn parse_read(&self, offset: i64, bytes: Bytes) -> Result<Vec<Batch>, LogError> {
+        CheckedBatches::without_crc(bytes).collect::<Result<Vec<_>, _>>().map_err(|error| {
+            LogError::CorruptRead { path: self.dir().to_owned(), offset, reason: error.to_string() }
+        })
+    }
+
+    /// [`Log::read`] without verification, for a caller that checks the CRC and base offset of each batch itself.
     pub fn read_unverified(&self, offset: i64, limits: ReadLimits) -> Result<FetchData, LogError> {
         self.find(offset, limits, usize::MAX, false)?.map_or(Ok(FetchData::default()), |(run, _)| run.read())
     }

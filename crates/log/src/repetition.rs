@@ -19,9 +19,11 @@ impl Log {
         if offset < self.log_start_offset() || self.epoch_at(offset) == Some(leader_epoch) {
             return Ok(());
         }
-        let data = self.read(offset, ReadLimits { max_bytes: 1, at_least_one: true, until: i64::MAX })?;
-        let stored = Batch::iter(data.into_bytes()).map_while(Result::ok).next();
-        if stored.is_none_or(|stored| stored.header().base_offset != offset || stored.body() == batch.body())
+        let stored =
+            self.read_batches(offset, ReadLimits { max_bytes: 1, at_least_one: true, until: i64::MAX })?;
+        if stored
+            .first()
+            .is_none_or(|stored| stored.header().base_offset != offset || stored.body() == batch.body())
         {
             return Ok(());
         }

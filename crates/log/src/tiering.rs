@@ -2,6 +2,7 @@
 //!
 //! A log knows only its own files. For a tiered partition, its log start offset is Kafka's local log start offset.
 use crate::batch::Batch;
+use crate::checked::{CheckedBatches, CorruptBatch};
 use crate::error::LogError;
 use crate::partition_log::Log;
 use crate::producer::{ProducerEntry, Producers};
@@ -30,15 +31,16 @@ impl ProducerSnapshot {
     }
 
     /// The producers after those of `batches` whose last offset is in `offsets`.
-    pub fn after(self, batches: Bytes, offsets: &Range<i64>) -> ProducerSnapshot {
+    pub fn after(self, batches: Bytes, offsets: &Range<i64>) -> Result<ProducerSnapshot, CorruptBatch> {
         let mut producers = Producers::default();
         self.0.into_iter().for_each(|(id, entry)| producers.restore(id, entry));
-        for batch in Batch::iter(batches).map_while(Result::ok) {
+        for batch in CheckedBatches::new(batches) {
+            let batch = batch?;
             if offsets.contains(&batch.header().last_offset()) {
                 producers.apply(&batch);
             }
         }
-        ProducerSnapshot(producers.entries().clone())
+        Ok(ProducerSnapshot(producers.entries().clone()))
     }
 }
 
@@ -120,7 +122,7 @@ impl Log {
         let differs = |batch: Batch| {
             epochs.epoch_at(batch.header().last_offset()) != Some(batch.header().partition_leader_epoch)
         };
-        if Batch::iter(bytes.clone()).map_while(Result::ok).any(differs) {
+        if self.parse_read(offset, bytes.clone())?.into_iter().any(differs) {
             // The scrub knows which differences are legitimate.
             self.scrub(offset, bytes.len() as u64)?;
         }

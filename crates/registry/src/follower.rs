@@ -7,7 +7,7 @@ use crate::service::RETRY_BACKOFF;
 use crate::state::{Position, State};
 use crate::{Error, Registry, Result, TOPIC};
 use bytes::Bytes;
-use log::{Batch, Scratch};
+use log::{CheckedBatches, Scratch};
 use std::sync::{Arc, Once};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -153,7 +153,9 @@ impl Registry {
 /// Parses the complete batches of `data`, and advances `position` past them.
 fn parse(data: Bytes, position: &mut Position) -> Result<Vec<Record>> {
     let (mut records, mut scratch, start) = (Vec::new(), Scratch::new(), position.offset);
-    for batch in Batch::iter(data).map_while(Result::ok).take_while(Batch::crc_is_valid) {
+    for batch in CheckedBatches::new(data) {
+        // The batches before a corrupt one are applied. The next read starts with it, and fails below.
+        let Ok(batch) = batch else { break };
         let header = batch.header();
         for record in
             batch.records(&mut scratch).map_err(Error::unavailable)?.filter(|_| !header.is_control())

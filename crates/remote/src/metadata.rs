@@ -41,17 +41,17 @@ impl Chunk {
         Ok(bytes)
     }
 
-    /// Describes whole batches that begin at `position`; none if there are none.
-    pub fn of(position: u64, batches: &Bytes) -> Option<Chunk> {
+    /// Describes `bytes`, which begin at `position` and consist of `batches`; none if there are no batches.
+    pub fn of(position: u64, bytes: &Bytes, batches: &[Batch]) -> Option<Chunk> {
         let (mut end_offset, mut max_timestamp) = (None, -1);
-        for batch in Batch::iter(batches.clone()).map_while(Result::ok) {
+        for batch in batches {
             end_offset = Some(batch.header().next_offset());
             max_timestamp = max_timestamp.max(batch.header().max_timestamp);
         }
-        let crc = crc_fast::crc32_iscsi(batches);
+        let crc = crc_fast::crc32_iscsi(bytes);
         Some(Chunk {
             position,
-            bytes: batches.len().try_into().ok()?,
+            bytes: bytes.len().try_into().ok()?,
             end_offset: end_offset?,
             max_timestamp,
             crc,

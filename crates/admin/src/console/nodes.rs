@@ -276,7 +276,10 @@ async fn past_elections(log: &ZnodeTopic, brokers: Brokers<'_>) -> Result<Vec<Va
     for _ in 0..ELECTIONS_MAX {
         let (before, begin) = log.end_offset_for_epoch(epoch - 1);
         let batches = scan::fetch(brokers, place, begin.max(log.log_start()), 1).await?;
-        elections.extend(election(batches, epoch));
+        let first = log::CheckedBatches::new(batches).next().transpose();
+        let first = first
+            .map_err(|error| Problem::unavailable(format!("{ZNODES_TOPIC} cannot be read: {error}.")))?;
+        elections.extend(first.and_then(|batch| election(&batch, epoch)));
         if before <= 0 || before >= epoch {
             break;
         }
@@ -285,8 +288,7 @@ async fn past_elections(log: &ZnodeTopic, brokers: Brokers<'_>) -> Result<Vec<Va
     Ok(elections)
 }
 
-fn election(batches: Bytes, epoch: i32) -> Option<Value> {
-    let batch = Batch::iter(batches).next()?.ok()?;
+fn election(batch: &Batch, epoch: i32) -> Option<Value> {
     if !batch.header().is_control() || batch.header().partition_leader_epoch != epoch {
         return None;
     }

@@ -9,7 +9,7 @@ use super::scan;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use bytes::Bytes;
 use hyper::StatusCode;
-use log::{Batch, RecordView, Scratch};
+use log::{CheckedBatches, RecordView, Scratch};
 use serde_json::{Value, json};
 
 const RECORD_BYTES_MAX: usize = 16 << 20;
@@ -37,7 +37,11 @@ fn unreadable(error: impl std::fmt::Display) -> Problem {
 
 fn find(batches: Bytes, position: &Position) -> Answer {
     let mut scratch = Scratch::new();
-    for batch in Batch::iter(batches).map_while(Result::ok).filter(|batch| !batch.header().is_control()) {
+    for batch in CheckedBatches::new(batches) {
+        let batch = batch.map_err(unreadable)?;
+        if batch.header().is_control() {
+            continue;
+        }
         for record in batch.records(&mut scratch).map_err(unreadable)? {
             let record = record.map_err(unreadable)?;
             if record.offset == position.offset {

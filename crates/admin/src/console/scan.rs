@@ -8,7 +8,7 @@ use super::paging::contains;
 use super::problem::{Problem, about};
 use bytes::Bytes;
 use client::registry::{Decoded, Decoder, Registry};
-use log::{Batch, RecordView, Scratch};
+use log::{CheckedBatches, RecordView, Scratch};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::VecDeque;
@@ -173,8 +173,9 @@ impl Scan {
 
     async fn load_schemas(&mut self, topic: &str, batches: Bytes) {
         let Some(registry) = &self.registry else { return };
-        let (mut decoder, batches) =
-            (self.decoder.clone(), Vec::from_iter(Batch::iter(batches).map_while(Result::ok)));
+        // `sift` reports a corrupt batch.
+        let Ok(batches) = CheckedBatches::without_crc(batches).collect::<Result<Vec<_>, _>>() else { return };
+        let mut decoder = self.decoder.clone();
         if let Ok((missing, decoder)) =
             tokio::task::spawn_blocking(move || (decoder.missing(&batches), decoder)).await
         {
@@ -187,8 +188,8 @@ impl Scan {
     fn sift(&self, batches: Bytes, partition: i32, range: &Range<i64>) -> Result<Piece, String> {
         let (mut scratch, mut unpacked) = (Scratch::new(), 0);
         let mut piece = Piece { found: VecDeque::new(), next: None, cost: batches.len().max(FETCH_COST_MIN) };
-        // The last batch of a fetch may be cut off.
-        for batch in Batch::iter(batches).map_while(Result::ok) {
+        for batch in CheckedBatches::new(batches) {
+            let batch = batch.map_err(|error| error.to_string())?;
             if unpacked > self.budget {
                 break;
             }

@@ -561,7 +561,7 @@ pub fn error_code(error: &LogError) -> ErrorCode {
         LogError::InvalidProducerEpoch { .. } => ErrorCode::INVALID_PRODUCER_EPOCH,
         LogError::NotInTransaction { .. } | LogError::InTransaction { .. } => ErrorCode::INVALID_TXN_STATE,
         LogError::CoordinatorFenced { .. } => ErrorCode::TRANSACTION_COORDINATOR_FENCED,
-        LogError::Corrupt { .. } => ErrorCode::CORRUPT_MESSAGE,
+        LogError::Corrupt { .. } | LogError::CorruptRead { .. } => ErrorCode::CORRUPT_MESSAGE,
         LogError::UnexpectedOffset { .. } | LogError::BadFile { .. } => ErrorCode::UNKNOWN_SERVER_ERROR,
     }
 }

@@ -295,9 +295,8 @@ impl Copy {
 /// Copies what follows the copy's end, as it lies there; how many bytes that was.
 fn copy_piece(source: &Log, copy: &Log) -> Result<usize, LogError> {
     let limits = ReadLimits { max_bytes: PIECE_BYTES, at_least_one: true, until: i64::MAX };
-    let data = source.read(copy.log_end_offset(), limits)?.into_bytes();
-    let size = data.len();
-    let batches: Vec<Batch> = Batch::iter(data).map_while(Result::ok).collect();
+    let batches = source.read_batches(copy.log_end_offset(), limits)?;
+    let size: usize = batches.iter().map(Batch::size).sum();
     let Some(first) = batches.first().map(|batch| batch.header().base_offset) else { return Ok(0) };
     if first < copy.log_end_offset() && copy.log_start_offset() == copy.log_end_offset() {
         // The log begins in the middle of a batch.

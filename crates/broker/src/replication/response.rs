@@ -4,9 +4,7 @@ use crate::ErrorCode;
 use crate::partition::{FetchedData, Partition};
 use crate::requests::History;
 use kafka_wire::messages::fetch::PartitionData;
-use log::Batch;
-use log::batch::ParseFault;
-use log::header::HeaderFault;
+use log::{Batch, CheckedBatches};
 
 /// Takes what came for one partition; why not, if it has to be asked for again after a pause.
 pub(super) fn take_data(
@@ -74,7 +72,8 @@ pub(super) fn take_data(
 /// The whole batches of an answer, whose last one may be cut off.
 fn whole_batches(bytes: bytes::Bytes, leader_epoch: i32) -> Result<Vec<Batch>, String> {
     let mut batches = Vec::new();
-    for batch in Batch::iter(bytes) {
+    let mut checked = CheckedBatches::without_crc(bytes);
+    for batch in &mut checked {
         match batch {
             Ok(batch) if batch.header().partition_leader_epoch > leader_epoch => {
                 // No CRC covers the epoch. The batches before it are appended, so that the next fetch shows the leader where it is.
@@ -87,13 +86,11 @@ fn whole_batches(bytes: bytes::Bytes, leader_epoch: i32) -> Result<Vec<Batch>, S
                 break;
             }
             Ok(batch) => batches.push(batch),
-            Err(ParseFault::Header(HeaderFault::Truncated(_)) | ParseFault::Incomplete { .. })
-                if !batches.is_empty() =>
-            {
-                break;
-            }
             Err(fault) => return Err(fault.to_string()),
         }
+    }
+    if batches.is_empty() && checked.remaining_bytes() > 0 {
+        return Err(format!("the first batch is cut off after {} bytes", checked.remaining_bytes()));
     }
     Ok(batches)
 }

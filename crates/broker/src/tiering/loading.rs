@@ -105,11 +105,12 @@ impl Tier {
         tokio::spawn(async move {
             let request = tier.service.store.chunks(id, segment, &run, |chunk, result| {
                 let result = result.inspect(|_| tier.fetches.bytes.add(chunk.bytes.into()));
-                tier.finish_load(
-                    |service| &service.chunks,
-                    key(&chunk),
-                    result.map(|it| (it.len(), LoadedChunk::new(it))),
-                );
+                let loaded = result.and_then(|bytes| {
+                    let size = bytes.len();
+                    let parsed = LoadedChunk::new(bytes).map(|loaded| (size, loaded));
+                    parsed.map_err(|error| RemoteError::corrupt(&id.log_key(segment), error))
+                });
+                tier.finish_load(|service| &service.chunks, key(&chunk), loaded);
             });
             request.await;
         });

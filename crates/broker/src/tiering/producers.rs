@@ -71,8 +71,9 @@ impl Tiering {
             None => ProducerSnapshot::default(),
         };
         for chunk in metadata.index.chunks {
-            producers =
-                producers.after(self.store.chunk(id, segment, chunk).await?, &(segment.base_offset..offset));
+            producers = producers
+                .after(self.store.chunk(id, segment, chunk).await?, &(segment.base_offset..offset))
+                .map_err(|error| RemoteError::corrupt(&id.log_key(segment), error))?;
             if chunk.end_offset >= offset {
                 break;
             }

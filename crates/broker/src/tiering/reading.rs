@@ -9,7 +9,7 @@ use crate::partition::Partition;
 use bytes::Bytes;
 use controller::tiering::TieringError;
 use log::timestamps::first_in_batch;
-use log::{Batch, ReadLimits, TimestampOffset};
+use log::{CheckedBatches, CorruptBatch, ReadLimits, TimestampOffset};
 use remote::{Chunk, PartitionId, RemoteError, SegmentId, SegmentIndex};
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,15 +27,16 @@ pub(super) struct LoadedChunk {
 }
 
 impl LoadedChunk {
-    pub(super) fn new(bytes: Bytes) -> LoadedChunk {
+    pub(super) fn new(bytes: Bytes) -> Result<LoadedChunk, CorruptBatch> {
         let (mut index, mut position) = (Vec::new(), 0);
-        for batch in Batch::iter(bytes.clone()).map_while(Result::ok) {
+        for batch in CheckedBatches::without_crc(bytes.clone()) {
+            let batch = batch?;
             if index.last().is_none_or(|(_, last)| position >= last + INDEX_INTERVAL_BYTES) {
                 index.push((batch.header().base_offset, position));
             }
             position += batch.size();
         }
-        LoadedChunk { bytes, index }
+        Ok(LoadedChunk { bytes, index })
     }
 
     /// Whole batches from the one with `offset` on, and the offset after them.
@@ -43,7 +44,8 @@ impl LoadedChunk {
         let earlier = &self.index[..self.index.partition_point(|(base_offset, _)| *base_offset <= offset)];
         let (mut start, mut size, mut next_offset) =
             (earlier.last().map_or(0, |(_, position)| *position), 0, None);
-        for batch in Batch::iter(self.bytes.slice(start..)).map_while(Result::ok) {
+        for batch in CheckedBatches::without_crc(self.bytes.slice(start..)) {
+            let batch = batch.expect("`new` has checked these batches");
             let fits = size + batch.size() <= limits.max_bytes || (size == 0 && limits.at_least_one);
             match batch.header().next_offset() {
                 next if next <= offset => start += batch.size(),
@@ -151,12 +153,15 @@ impl Tier {
             if chunk.max_timestamp < timestamp {
                 continue;
             }
-            let batches = Batch::iter(store.chunk(id, segment, *chunk).await?);
+            let mut batches = CheckedBatches::without_crc(store.chunk(id, segment, *chunk).await?);
             self.fetches.bytes.add(chunk.bytes.into());
             let search = move || {
-                batches
-                    .map_while(Result::ok)
-                    .find_map(|batch| first_in_batch(&batch, timestamp, start).transpose())
+                batches.find_map(|batch| match batch {
+                    Ok(batch) => {
+                        first_in_batch(&batch, timestamp, start).map_err(|it| it.to_string()).transpose()
+                    }
+                    Err(error) => Some(Err(error.to_string())),
+                })
             };
             if let Some(found) = world.workers.blocking(search).await? {
                 return Ok(Some(found.map_err(|fault| RemoteError::corrupt(&id.log_key(segment), fault))?));

@@ -7,7 +7,6 @@ use super::backfill::GapState;
 use super::{Tier, Tiering, check_fence, leader_fence, until_shown};
 use crate::partition::Partition;
 use crate::partitions::Partitions;
-use bytes::Bytes;
 use controller::ClusterLevel;
 use controller::tiering::{LeaderFence, TieringError};
 use futures_util::StreamExt;
@@ -34,9 +33,9 @@ struct Uploaded {
 }
 
 impl Uploaded {
-    fn add(&mut self, chunk: Chunk, batches: &Bytes, mut offset: i64) {
+    fn add(&mut self, chunk: Chunk, batches: &[Batch], mut offset: i64) {
         self.chunks.push(chunk);
-        for batch in Batch::iter(batches.clone()).map_while(Result::ok) {
+        for batch in batches {
             let epoch = batch.header().partition_leader_epoch;
             if epoch >= 0 && self.epochs.last().is_none_or(|(last, _)| *last != epoch) {
                 self.epochs.push((epoch, offset));
@@ -222,14 +221,15 @@ impl Tiering {
                 tokio::time::sleep(THROTTLE_PAUSE).await;
             }
             let read = move |log: &Log| {
-                let batches = log.read_for_upload(offset, id.end_offset, CHUNK_BYTES)?;
-                Ok(Chunk::of(position, &batches).map(|chunk| (chunk, batches)))
+                let bytes = log.read_for_upload(offset, id.end_offset, CHUNK_BYTES)?;
+                let batches = log.parse_read(offset, bytes.clone())?;
+                Ok(Chunk::of(position, &bytes, &batches).map(|chunk| (chunk, bytes, batches)))
             };
             // A segment that was once compacted can end with a gap.
-            let Some((chunk, batches)) = self.with_log(partition, read).await? else { break };
-            self.copy_throttle.record(batches.len());
+            let Some((chunk, bytes, batches)) = self.with_log(partition, read).await? else { break };
+            self.copy_throttle.record(bytes.len());
             uploaded.add(chunk, &batches, offset);
-            writer.write(batches).await?;
+            writer.write(bytes).await?;
             (offset, position) = (chunk.end_offset, position + u64::from(chunk.bytes));
         }
         writer.finish().await?;

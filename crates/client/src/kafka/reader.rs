@@ -10,8 +10,7 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use kafka_wire::messages::fetch::{AbortedTransaction, FetchPartition, FetchTopic, PartitionData};
 use kafka_wire::messages::{FetchRequest, FetchResponse};
 use kafka_wire::{Bytes, ErrorCode};
-use log::batch::ParseFault;
-use log::{Batch, HeaderFault};
+use log::Batch;
 use net::Address;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tokio::time::Instant;
@@ -242,15 +241,10 @@ impl Reader {
 /// The batches that reach into a span or lie behind it. A leader may cut the last one off.
 fn whole_batches(records: Bytes, span: Span) -> Result<Vec<Batch>, String> {
     let mut batches = Vec::new();
-    for batch in Batch::iter(records) {
-        match batch {
-            Ok(batch) if batch.header().next_offset() <= span.from => {}
-            Ok(batch) if batch.crc_is_valid() => batches.push(batch),
-            Ok(batch) => {
-                return Err(format!("the batch at offset {} is corrupt", batch.header().base_offset));
-            }
-            Err(ParseFault::Incomplete { .. } | ParseFault::Header(HeaderFault::Truncated(_))) => break,
-            Err(fault) => return Err(fault.to_string()),
+    for batch in log::CheckedBatches::new(records) {
+        let batch = batch.map_err(|error| error.to_string())?;
+        if batch.header().next_offset() > span.from {
+            batches.push(batch);
         }
     }
     Ok(batches)

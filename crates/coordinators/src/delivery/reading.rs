@@ -9,7 +9,7 @@ use broker::{PartitionRead, ReadOptions, Reader, Source};
 use controller::config::GroupConfig;
 use kafka_wire::ErrorCode;
 use kafka_wire::Records;
-use log::{Batch, BatchHeader};
+use log::{BatchHeader, CheckedBatches};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -79,7 +79,13 @@ impl LoadedPartition {
                 Err(error) if records.is_empty() => return Err(error),
                 read => read.unwrap_or_default(),
             };
-            goes_on = read.is_some_and(|read| self.share_out(share, read, (lot, room), &mut records, config));
+            let shared =
+                read.map_or(Ok(false), |read| self.share_out(share, read, (lot, room), &mut records, config));
+            goes_on = match shared {
+                Err(error) if records.is_empty() => return Err(error),
+                // The next fetch starts at the corrupt batch and reports it.
+                shared => shared.unwrap_or(false),
+            };
             if !goes_on {
                 break;
             }
@@ -165,11 +171,12 @@ impl LoadedPartition {
         (lot, room): (&mut Acquisition, &mut FetchBudget),
         records: &mut Records,
         config: &GroupConfig,
-    ) -> bool {
+    ) -> Result<bool, ErrorCode> {
         let (bytes, now_ms) = (read.records.to_bytes(), self.now_ms());
         let (mut aborted, mut position) = (Aborted::new(read.aborted), 0);
         // The last batch may be cut off; it is the first of the next read.
-        for batch in Batch::iter(bytes.clone()).map_while(Result::ok) {
+        for batch in CheckedBatches::without_crc(bytes.clone()) {
+            let batch = batch.map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
             let header = batch.header();
             let whole = bytes.slice(position..position + batch.size());
             position += batch.size();
@@ -180,7 +187,7 @@ impl LoadedPartition {
                 continue;
             }
             if !room.has(whole.len()) {
-                return false;
+                return Ok(false);
             }
             let before = lot.room;
             let goes_on = share.acquire((header.base_offset, header.last_offset()), lot, config, now_ms);
@@ -189,9 +196,9 @@ impl LoadedPartition {
                 records.push(whole);
             }
             if !goes_on || lot.room <= 0 {
-                return false;
+                return Ok(false);
             }
         }
-        position > 0
+        Ok(position > 0)
     }
 }

@@ -40,7 +40,9 @@ impl LastAcls {
             let Some(chunk) = log.read_unless_archived(self.end, end, CHUNK_BYTES)? else { break };
             let before = self.end;
             bytes += chunk.len();
-            for batch in Batch::iter(chunk).map_while(Result::ok).take_while(Batch::crc_is_valid) {
+            for batch in log::CheckedBatches::new(chunk) {
+                let batch =
+                    batch.map_err(|_| invalid(format!("the log is corrupt at offset {}", self.end)))?;
                 self.add(&batch, &mut scratch)?;
                 self.end = batch.header().next_offset();
             }

@@ -335,7 +335,8 @@ impl ZnodeLog {
             return Ok(None);
         }
         let last = self.read_whole(end - 1, end, 1).map_err(io::Error::other)?;
-        Ok(Batch::iter(last).map_while(Result::ok).last().map(|batch| batch.header().max_timestamp))
+        let last = log::CheckedBatches::without_crc(last).last().transpose().map_err(io::Error::other)?;
+        Ok(last.map(|batch| batch.header().max_timestamp))
     }
 
     /// Reads a piece of a snapshot; `None` if it is not kept any more.

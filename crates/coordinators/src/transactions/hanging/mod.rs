@@ -20,7 +20,7 @@ use base::{Counter, Mutex};
 use broker::{Marker, Partition};
 use evidence::{Evidence, OpenTransaction, Resolution, UNKNOWN_MARKER_MS};
 use kafka_wire::ErrorCode;
-use log::{Batch, Log, LogError, ProducerEntry, ReadLimits};
+use log::{Log, LogError, ProducerEntry, ReadLimits};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -313,9 +313,10 @@ pub(super) fn last_marker_before(
         let from = until.saturating_sub(range).max(log.log_start_offset());
         let (mut offset, mut found) = (from, None);
         while offset < until {
-            let data = log.read(offset, ReadLimits { max_bytes: READ_BYTES, at_least_one: true, until })?;
+            let batches =
+                log.read_batches(offset, ReadLimits { max_bytes: READ_BYTES, at_least_one: true, until })?;
             let before = offset;
-            for batch in Batch::iter(data.into_bytes()).map_while(Result::ok) {
+            for batch in batches {
                 let header = batch.header();
                 if header.is_control()
                     && header.producer_id == producer_id

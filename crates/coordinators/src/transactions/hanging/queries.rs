@@ -19,7 +19,7 @@ use kafka_wire::messages::{
     ListTransactionsRequest, describe_transactions,
 };
 use kafka_wire::{Request, Response, Str};
-use log::{Batch, ReadLimits, Scratch};
+use log::{CheckedBatches, ReadLimits, Scratch};
 use net::Lane;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -244,10 +244,8 @@ fn visit_records(
 ) -> Result<Option<i64>, ErrorCode> {
     let (mut scratch, mut next) = (Scratch::new(), None);
     // The last batch may be cut off; it is read again as the first of the next piece.
-    for batch in Batch::iter(bytes).map_while(Result::ok) {
-        if !batch.crc_is_valid() {
-            return Err(ErrorCode::CORRUPT_MESSAGE);
-        }
+    for batch in CheckedBatches::new(bytes) {
+        let batch = batch.map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
         next = Some(batch.header().next_offset());
         for record in batch.records(&mut scratch).map_err(|_| ErrorCode::CORRUPT_MESSAGE)? {
             let record = record.map_err(|_| ErrorCode::CORRUPT_MESSAGE)?;
