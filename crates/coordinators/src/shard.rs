@@ -8,12 +8,13 @@
 use super::effects::{Effects, OpenTransaction};
 use super::entities::Entities;
 use super::machine::{Context, Event, Machine, Now, Record, RecordPosition, StateTopic};
-use super::scan::{Scanned, scan};
+use super::scan::scan;
 use base::{Mutex, World};
 use broker::Waiter;
 use broker::{Appended, Marker, Partition};
 use kafka_wire::ErrorCode;
 use log::{BatchBuilder, ProducerEntry};
+use log::{LogEntry, RecordView};
 use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
@@ -269,18 +270,22 @@ impl<M: Machine> Shard<M> {
     fn load(self: &Arc<Self>) -> Result<(), String> {
         let begun = self.now();
         let mut entities = Entities::default();
-        scan(self.partition.log(), self.topic.load_bytes, |offset, scanned| match scanned {
-            Scanned::Marker { producer_id, commits } => entities.decide(producer_id, commits, offset),
-            Scanned::Record { key: None, .. } => {}
-            Scanned::Record { producer_id, key: Some(key), value } => match M::Record::decode(key, value) {
-                Ok(Some(record)) => {
-                    entities.apply(record, RecordPosition { offset, producer_id, now: begun })
+        scan(self.partition.log(), self.topic.load_bytes, |entry| match entry {
+            LogEntry::Marker { offset, producer_id, commits } => {
+                entities.decide(producer_id, commits, offset)
+            }
+            LogEntry::Record { record: RecordView { key: None, .. }, .. } => {}
+            LogEntry::Record { record: RecordView { offset, key: Some(key), value, .. }, producer_id } => {
+                match M::Record::decode(key, value) {
+                    Ok(Some(record)) => {
+                        entities.apply(record, RecordPosition { offset, producer_id, now: begun })
+                    }
+                    Ok(None) => {}
+                    Err(error) => {
+                        tracing::warn!(partition = %self.partition, offset, %error, "skipping an unreadable coordinator record");
+                    }
                 }
-                Ok(None) => {}
-                Err(error) => {
-                    tracing::warn!(partition = %self.partition, offset, %error, "skipping an unreadable coordinator record");
-                }
-            },
+            }
         })?;
         let mut state = self.state.lock();
         if *self.phase.borrow() != Phase::Loading {

@@ -61,6 +61,7 @@ mod trusted;
 pub mod validate;
 mod varint;
 mod verify;
+mod walk;
 mod writers;
 mod zstd_reader;
 
@@ -94,4 +95,5 @@ pub use tail::TailBudget;
 pub use tiering::{ProducerSnapshot, SegmentInfo};
 pub use timestamps::TimestampOffset;
 pub use validate::{BatchError, RecordError, Rules, validate};
+pub use walk::LogEntry;
 pub use writers::WriterSpan;

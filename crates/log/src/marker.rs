@@ -61,8 +61,13 @@ impl MarkerOutcome {
         }
         let mut scratch = Scratch::new();
         let record = batch.records(&mut scratch).ok()?.next()?.ok()?;
-        let kind = i16::from_be_bytes(*record.key?.get(2..)?.first_chunk()?);
         let coordinator_epoch = i32::from_be_bytes(*record.value?.get(2..)?.first_chunk()?);
-        matches!(kind, ABORT | COMMIT).then_some(MarkerOutcome { commits: kind == COMMIT, coordinator_epoch })
+        Some(MarkerOutcome { commits: commits(record.key?)?, coordinator_epoch })
     }
+}
+
+/// Whether the control record with this key commits or aborts; none if it is not a transaction marker.
+pub(crate) fn commits(key: &[u8]) -> Option<bool> {
+    let kind = i16::from_be_bytes(*key.get(2..)?.first_chunk()?);
+    matches!(kind, ABORT | COMMIT).then_some(kind == COMMIT)
 }
