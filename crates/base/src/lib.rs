@@ -19,6 +19,7 @@ pub mod properties;
 pub mod random;
 mod removal;
 pub mod reserve;
+pub mod test_disk;
 mod unflushed;
 mod whole_file;
 pub mod worker;

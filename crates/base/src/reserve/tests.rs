@@ -1,6 +1,6 @@
 //! The reserve on a disk whose used space the test controls.
 use super::*;
-use crate::disk::{Entry, File, OpenMode, SystemDisk};
+use crate::test_disk::{Call, Faults, TestDisk};
 
 const MIB: u64 = 1 << 20;
 const TOTAL: u64 = 64 * MIB;
@@ -15,43 +15,17 @@ struct SmallDisk {
     _root: tempfile::TempDir,
 }
 
-impl Disk for SmallDisk {
-    fn space(&self, _: &Path) -> io::Result<Space> {
+impl Faults for SmallDisk {
+    fn space(&self) -> io::Result<Space> {
         self.measurements.fetch_add(1, Ordering::Relaxed);
         let length = |dir: &PathBuf| std::fs::metadata(dir.join(BALLAST_FILE)).map_or(0, |found| found.len());
         let used = self.used.load(Ordering::Relaxed) + self.dirs.iter().map(length).sum::<u64>();
         let total = self.total.load(Ordering::Relaxed);
         Ok(Space { total, usable: total.saturating_sub(used) })
     }
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        SystemDisk.open(path, mode)
-    }
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.create_dir_all(path)
-    }
-    fn read_dir(&self, path: &Path) -> io::Result<Vec<Entry>> {
-        SystemDisk.read_dir(path)
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        SystemDisk.rename(from, to)
-    }
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.remove_file(path)
-    }
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.remove_dir_all(path)
-    }
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.sync_dir(path)
-    }
-    fn exists(&self, path: &Path) -> bool {
-        SystemDisk.exists(path)
-    }
-    fn modified_ms(&self, path: &Path) -> io::Result<i64> {
-        SystemDisk.modified_ms(path)
-    }
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        SystemDisk.lock(path)
+
+    fn intercept(&self, call: Call<'_>) -> io::Result<()> {
+        call.perform()
     }
 }
 
@@ -64,14 +38,14 @@ impl SmallDisk {
     }
 
     fn reserves(self: &Arc<Self>, sizes: ReserveSizes) -> Vec<Arc<Reserve>> {
-        let disk: Arc<dyn Disk> = self.clone();
+        let disk: Arc<dyn Disk> = Arc::new(TestDisk(self.clone()));
         let reserves = Reserve::for_directories(&disk, &self.dirs, sizes);
         reserves.iter().for_each(|reserve| reserve.refresh().unwrap());
         reserves
     }
 
     fn usable(&self) -> u64 {
-        self.space(Path::new("")).unwrap().usable
+        self.space().unwrap().usable
     }
 
     fn write(&self, reserve: &Reserve, priority: Priority, bytes: u64) -> bool {

@@ -1,11 +1,12 @@
 //! Several brokers in one process: views made by hand in place of the controller, a network of function calls that can be cut, and
 //! in-sync replicas kept by compare-and-set as the znodes keep them.
-use super::{TestClock, TestDisk, WALL_START_MS, topic_id};
+use super::{DiskFaults, TestClock, WALL_START_MS, topic_id};
 use crate::requests::{
     Acks, FetchPartition, FetchRequest, Isolation, ProducePartition, ProduceRequest, ProducedPartition,
     Replica, TopicKey,
 };
 use crate::{AlteredIsr, Broker, BrokerOptions, InSyncReplicas};
+use base::test_disk::TestDisk;
 use base::{Mutex, SystemRandom, Workers, World};
 use bytes::Bytes;
 use controller::config::{BrokerConfig, ConfigMap, TopicConfig};
@@ -147,11 +148,11 @@ impl TestCluster {
 
     /// Starts a node under the broker epoch that it has.
     pub async fn start_node_as_registered(&mut self, id: i32) {
-        let disk = TestDisk::new(&self.clock);
+        let disk = DiskFaults::new(&self.clock);
         self.shared.broken.lock().insert(id, disk.broken.clone());
         let world = World {
             clock: self.clock.clone(),
-            disk: Arc::new(disk),
+            disk: Arc::new(TestDisk(Arc::new(disk))),
             random: Arc::new(SystemRandom),
             workers: Workers::Tasks,
             problems: base::Problems::default(),

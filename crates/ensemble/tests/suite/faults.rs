@@ -1,8 +1,8 @@
 //! A disk that fails, and files that are damaged: the node stops loudly and never shows less than it acknowledged.
-use base::disk::Entry;
-use base::{Disk, File, OpenMode, World};
+use base::test_disk::{Call, Faults, Operation, TestDisk};
+use base::{OpenMode, World};
 use ensemble::{Coordinator, CoordinatorError, EmbeddedClient, EnsembleConfig, RunningEnsemble, Write};
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,76 +19,23 @@ struct FailingDisk {
     refused: Arc<AtomicUsize>,
 }
 
-struct FailingFile {
-    file: Arc<dyn File>,
-    disk: FailingDisk,
-    is_snapshot: bool,
-}
-
-impl File for FailingFile {
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.file.read_at(buffer, offset)
-    }
-    fn write_all_at(&self, buffer: &[u8], offset: u64) -> io::Result<()> {
-        self.file.write_all_at(buffer, offset)
-    }
-    fn write_all_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        if self.disk.no_snapshots && self.is_snapshot && offset > 0 {
-            self.disk.refused.fetch_add(1, Ordering::SeqCst);
-            return Err(io::ErrorKind::StorageFull.into());
+impl Faults for FailingDisk {
+    fn intercept(&self, call: Call<'_>) -> io::Result<()> {
+        let is_snapshot = call.path.extension().is_some_and(|ending| ending == "part");
+        match call.operation {
+            Operation::Write { offset: 1.., is_vectored: true, .. } if self.no_snapshots && is_snapshot => {
+                self.refused.fetch_add(1, Ordering::SeqCst);
+                Err(io::ErrorKind::StorageFull.into())
+            }
+            Operation::SyncData if self.fail_sync.load(Ordering::SeqCst) => {
+                Err(io::Error::other("planted: the flush failed"))
+            }
+            Operation::Open(mode) if mode != OpenMode::Read && self.no_files.load(Ordering::SeqCst) => {
+                self.refused.fetch_add(1, Ordering::SeqCst);
+                Err(io::Error::other("planted: too many open files"))
+            }
+            _ => call.perform(),
         }
-        self.file.write_all_vectored_at(slices, offset)
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        if self.disk.fail_sync.load(Ordering::SeqCst) {
-            return Err(io::Error::other("planted: the flush failed"));
-        }
-        self.file.sync_data()
-    }
-    fn set_len(&self, length: u64) -> io::Result<()> {
-        self.file.set_len(length)
-    }
-    fn length(&self) -> io::Result<u64> {
-        self.file.length()
-    }
-}
-
-impl Disk for FailingDisk {
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        if mode != OpenMode::Read && self.no_files.load(Ordering::SeqCst) {
-            self.refused.fetch_add(1, Ordering::SeqCst);
-            return Err(io::Error::other("planted: too many open files"));
-        }
-        let file = base::SystemDisk.open(path, mode)?;
-        let is_snapshot = path.extension().is_some_and(|ending| ending == "part");
-        Ok(Arc::new(FailingFile { file, disk: self.clone(), is_snapshot }))
-    }
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        base::SystemDisk.create_dir_all(path)
-    }
-    fn read_dir(&self, path: &Path) -> io::Result<Vec<Entry>> {
-        base::SystemDisk.read_dir(path)
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        base::SystemDisk.rename(from, to)
-    }
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        base::SystemDisk.remove_file(path)
-    }
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        base::SystemDisk.remove_dir_all(path)
-    }
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        base::SystemDisk.sync_dir(path)
-    }
-    fn exists(&self, path: &Path) -> bool {
-        base::SystemDisk.exists(path)
-    }
-    fn modified_ms(&self, path: &Path) -> io::Result<i64> {
-        base::SystemDisk.modified_ms(path)
-    }
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        base::SystemDisk.lock(path)
     }
 }
 
@@ -124,7 +71,7 @@ async fn a_failed_flush_stops_the_node_and_acknowledges_nothing_more() {
     let dir = tempfile::tempdir().unwrap();
     let fail_sync = Arc::new(AtomicBool::new(false));
     let disk = Arc::new(FailingDisk { fail_sync: fail_sync.clone(), ..FailingDisk::default() });
-    let world = World { disk, ..World::system() };
+    let world = World { disk: Arc::new(TestDisk(disk)), ..World::system() };
     let node = RunningEnsemble::start(world, config(dir.path()), None).unwrap();
     node.ensemble().serving().await.unwrap();
     let client = EmbeddedClient::connect(node.ensemble(), 10_000).await.unwrap();
@@ -148,7 +95,7 @@ async fn a_failed_flush_stops_the_node_and_acknowledges_nothing_more() {
 async fn a_snapshot_that_finds_no_room_gives_it_back() {
     let dir = tempfile::tempdir().unwrap();
     let disk = FailingDisk { no_snapshots: true, ..FailingDisk::default() };
-    let world = World { disk: Arc::new(disk.clone()), ..World::system() };
+    let world = World { disk: Arc::new(TestDisk(Arc::new(disk.clone()))), ..World::system() };
     let node = RunningEnsemble::start(world, config(dir.path()), None).unwrap();
     node.ensemble().serving().await.unwrap();
     let client = EmbeddedClient::connect(node.ensemble(), 10_000).await.unwrap();
@@ -246,7 +193,7 @@ async fn a_torn_tail_is_cut_and_the_rest_is_there() {
 async fn a_node_that_can_open_no_file_for_a_while_goes_on() {
     let dir = tempfile::tempdir().unwrap();
     let disk = FailingDisk::default();
-    let world = World { disk: Arc::new(disk.clone()), ..World::system() };
+    let world = World { disk: Arc::new(TestDisk(Arc::new(disk.clone()))), ..World::system() };
     let node = RunningEnsemble::start(world, config(dir.path()), None).unwrap();
     node.ensemble().serving().await.unwrap();
     let client = EmbeddedClient::connect(node.ensemble(), 60_000).await.unwrap();

@@ -1,105 +1,41 @@
 //! A new quorum out of one node's data: whenever the disk fails meanwhile, the old one or the new one is left, with all the data.
-use base::disk::Entry;
-use base::{Disk, File, OpenMode, SystemDisk, World};
+use base::test_disk::{Call, Faults, Operation, TestDisk};
+use base::{OpenMode, World};
 use ensemble::{
     Coordinator, EmbeddedClient, EnsembleConfig, ForcedQuorum, RunningEnsemble, TimelineCause, Write,
 };
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tree::CreateMode;
 
 /// A disk that dies after so many changes; the last one is carried out by half.
-#[derive(Clone)]
-struct DyingDisk(Arc<AtomicI64>);
-
-struct DyingFile(Arc<dyn File>, DyingDisk);
+struct DyingDisk(AtomicI64);
 
 impl DyingDisk {
-    fn new() -> DyingDisk {
-        DyingDisk(Arc::new(AtomicI64::new(i64::MAX)))
+    fn new() -> Arc<DyingDisk> {
+        Arc::new(DyingDisk(AtomicI64::new(i64::MAX)))
     }
 
     fn dies_after(&self, changes: i64) {
         self.0.store(changes, Ordering::SeqCst);
     }
-
-    /// How many changes are left with this one, which must be above 0 for a whole one.
-    fn change(&self) -> io::Result<()> {
-        match self.0.fetch_sub(1, Ordering::SeqCst) {
-            left if left > 0 => Ok(()),
-            _ => Err(io::Error::other("planted: the disk is dead")),
-        }
-    }
 }
 
-impl File for DyingFile {
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.0.read_at(buffer, offset)
-    }
-    fn write_all_at(&self, buffer: &[u8], offset: u64) -> io::Result<()> {
-        let is_last = self.1.0.load(Ordering::SeqCst) == 0;
-        match self.1.change() {
-            Err(error) if is_last => {
-                self.0.write_all_at(&buffer[..buffer.len() / 2], offset)?;
-                Err(error)
-            }
-            alive => alive.and_then(|()| self.0.write_all_at(buffer, offset)),
+impl Faults for DyingDisk {
+    fn intercept(&self, call: Call<'_>) -> io::Result<()> {
+        use Operation::{CreateDir, Forget, Open, Read, SyncData, SyncDir};
+        if matches!(call.operation, Open(OpenMode::Read) | Read | Forget(_) | CreateDir | SyncData | SyncDir)
+        {
+            return call.perform();
         }
-    }
-    fn write_all_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        let all: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
-        self.write_all_at(&all, offset)
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
-    }
-    fn set_len(&self, length: u64) -> io::Result<()> {
-        self.1.change()?;
-        self.0.set_len(length)
-    }
-    fn length(&self) -> io::Result<u64> {
-        self.0.length()
-    }
-}
-
-impl Disk for DyingDisk {
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        if mode != OpenMode::Read {
-            self.change()?;
+        let dead = io::Error::other("planted: the disk is dead");
+        match (self.0.fetch_sub(1, Ordering::SeqCst), call.operation) {
+            (1.., _) => call.perform(),
+            (0, Operation::Write { length, .. }) => call.tear(length / 2, dead),
+            _ => Err(dead),
         }
-        Ok(Arc::new(DyingFile(SystemDisk.open(path, mode)?, self.clone())))
-    }
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.create_dir_all(path)
-    }
-    fn read_dir(&self, path: &Path) -> io::Result<Vec<Entry>> {
-        SystemDisk.read_dir(path)
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.change()?;
-        SystemDisk.rename(from, to)
-    }
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.change()?;
-        SystemDisk.remove_file(path)
-    }
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.change()?;
-        SystemDisk.remove_dir_all(path)
-    }
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.sync_dir(path)
-    }
-    fn exists(&self, path: &Path) -> bool {
-        SystemDisk.exists(path)
-    }
-    fn modified_ms(&self, path: &Path) -> io::Result<i64> {
-        SystemDisk.modified_ms(path)
-    }
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        SystemDisk.lock(path)
     }
 }
 
@@ -141,7 +77,7 @@ async fn a_crash_leaves_the_old_quorum_or_the_new_one() {
         let dir = tempfile::tempdir().expect("a folder");
         copy(original.path(), dir.path());
         let disk = DyingDisk::new();
-        let world = World { disk: Arc::new(disk.clone()), ..World::system() };
+        let world = World { disk: Arc::new(TestDisk(disk.clone())), ..World::system() };
         let survivor = ForcedQuorum::open(world, config(dir.path(), 2)).expect("the log is whole");
         disk.dies_after(changes);
         let is_done = survivor.found_quorum(TimelineCause::Recover).is_ok();

@@ -1,8 +1,8 @@
 //! A disk on which the reads or writes of one partition's segments hang until the test releases them.
-use base::disk::Entry;
-use base::{Disk, File, Mutex, OpenMode, SystemDisk, World, page_cache};
-use std::io::{self, IoSlice};
-use std::path::{Path, PathBuf};
+use base::test_disk::{Call, Faults, Operation, TestDisk};
+use base::{Mutex, World, page_cache};
+use std::io;
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar};
 use std::time::Duration;
@@ -52,7 +52,7 @@ pub(crate) struct Stalls(Arc<Gate>);
 
 impl Stalls {
     pub(crate) fn world(&self) -> World {
-        World { disk: Arc::new(StallingDisk(self.0.clone())), ..World::system() }
+        World { disk: Arc::new(TestDisk(self.0.clone())), ..World::system() }
     }
 
     pub(crate) fn stall(&self, kind: Stall, partition: &'static str) {
@@ -76,85 +76,13 @@ impl Drop for Stalls {
     }
 }
 
-struct StallingDisk(Arc<Gate>);
-
-impl Disk for StallingDisk {
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(StallingFile {
-            file: SystemDisk.open(path, mode)?,
-            path: path.to_owned(),
-            gate: self.0.clone(),
-        }))
-    }
-
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.create_dir_all(path)
-    }
-
-    fn read_dir(&self, path: &Path) -> io::Result<Vec<Entry>> {
-        SystemDisk.read_dir(path)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        SystemDisk.rename(from, to)
-    }
-
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.remove_file(path)
-    }
-
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.remove_dir_all(path)
-    }
-
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.sync_dir(path)
-    }
-
-    fn exists(&self, path: &Path) -> bool {
-        SystemDisk.exists(path)
-    }
-
-    fn modified_ms(&self, path: &Path) -> io::Result<i64> {
-        SystemDisk.modified_ms(path)
-    }
-
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        SystemDisk.lock(path)
-    }
-}
-
-struct StallingFile {
-    file: Arc<dyn File>,
-    path: PathBuf,
-    gate: Arc<Gate>,
-}
-
-impl File for StallingFile {
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.gate.pass(Stall::Reads, &self.path)?;
-        self.file.read_at(buffer, offset)
-    }
-
-    fn write_all_at(&self, buffer: &[u8], offset: u64) -> io::Result<()> {
-        self.gate.pass(Stall::Writes, &self.path)?;
-        self.file.write_all_at(buffer, offset)
-    }
-
-    fn write_all_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        self.gate.pass(Stall::Writes, &self.path)?;
-        self.file.write_all_vectored_at(slices, offset)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
-    }
-
-    fn set_len(&self, length: u64) -> io::Result<()> {
-        self.file.set_len(length)
-    }
-
-    fn length(&self) -> io::Result<u64> {
-        self.file.length()
+impl Faults for Gate {
+    fn intercept(&self, call: Call<'_>) -> io::Result<()> {
+        match call.operation {
+            Operation::Read => self.pass(Stall::Reads, call.path)?,
+            Operation::Write { .. } => self.pass(Stall::Writes, call.path)?,
+            _ => {}
+        }
+        call.perform()
     }
 }

@@ -1,12 +1,12 @@
 //! What the tests of this crate share: a world with a clock by hand and a disk that can fail, and small batches.
 
-use base::disk::Entry;
 use base::reserve::Reserve;
-use base::{Clock, Disk, File, Mutex, OpenMode, Space, SystemDisk, World};
+use base::test_disk::{self, Call, Operation, TestDisk};
+use base::{Clock, Mutex, OpenMode, Space, World};
 use log::{
     Batch, BatchBuilder, Compression, Log, LogConfig, LogOptions, Scratch, TailBudget, TopicPartition,
 };
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -97,131 +97,75 @@ impl Faults {
     }
 }
 
-/// The machine's disk with faults on demand.
-pub(crate) struct FaultyDisk(pub(crate) Arc<Faults>);
-
-struct FaultyFile {
-    file: Arc<dyn File>,
-    faults: Arc<Faults>,
-}
-
 fn refused() -> io::Error {
     io::Error::other("injected fault")
 }
 
-impl File for FaultyFile {
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.faults.reading.pass();
-        self.faults.reads.fetch_add(1, Ordering::Relaxed);
-        self.file.read_at(buffer, offset)
-    }
-
-    fn write_all_at(&self, buffer: &[u8], offset: u64) -> io::Result<()> {
-        if self.faults.is_full.load(Ordering::Relaxed) {
-            return Err(io::ErrorKind::StorageFull.into());
+impl test_disk::Faults for Faults {
+    fn intercept(&self, call: Call<'_>) -> io::Result<()> {
+        let is_set = |flag: &AtomicBool| flag.load(Ordering::Relaxed);
+        let count = |counter: &AtomicU64, amount| counter.fetch_add(amount, Ordering::Relaxed);
+        let no_space = || io::Error::from(io::ErrorKind::StorageFull);
+        let fails_writes = is_set(&self.fail_writes);
+        match call.operation {
+            Operation::Read => {
+                self.reading.pass();
+                count(&self.reads, 1);
+            }
+            Operation::Write { is_vectored: true, .. } => {
+                count(&self.vectored_writes, 1);
+                let is_full = is_set(&self.appends_find_no_space);
+                if is_full || fails_writes {
+                    let bytes = self.torn_bytes.load(Ordering::Relaxed) as usize;
+                    return call.tear(bytes, if is_full { no_space() } else { refused() });
+                }
+            }
+            Operation::Write { .. } if is_set(&self.is_full) => return Err(no_space()),
+            Operation::Write { .. }
+            | Operation::Open(OpenMode::ReadWrite | OpenMode::Truncate)
+            | Operation::Rename
+                if fails_writes =>
+            {
+                return Err(refused());
+            }
+            Operation::SyncData => {
+                count(&self.syncs, 1);
+                if is_set(&self.syncs_find_no_space) {
+                    return Err(no_space());
+                }
+                if is_set(&self.fail_syncs) {
+                    return Err(refused());
+                }
+            }
+            Operation::Forget(length) => {
+                count(&self.forgotten, length);
+            }
+            Operation::Open(mode) => {
+                let is_time_index = call.path.extension().is_some_and(|extension| extension == "timeindex");
+                if mode == OpenMode::Truncate && is_time_index && is_set(&self.rolls_find_no_space) {
+                    return Err(no_space());
+                }
+                if call.path.to_string_lossy().ends_with(".log.cleaned") {
+                    self.compactions.pass();
+                }
+            }
+            Operation::SetLen | Operation::Rename => return self.change(|| call.perform()),
+            Operation::RemoveFile => {
+                self.removals.pass();
+                return self.change(|| call.perform());
+            }
+            Operation::SyncDir => self.synced_dirs.lock().push(call.path.to_owned()),
+            Operation::Write { .. } | Operation::CreateDir | Operation::RemoveDir => {}
         }
-        if self.faults.fail_writes.load(Ordering::Relaxed) {
-            return Err(refused());
-        }
-        self.file.write_all_at(buffer, offset)
+        call.perform()
     }
 
-    fn write_all_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        self.faults.vectored_writes.fetch_add(1, Ordering::Relaxed);
-        let is_full = self.faults.appends_find_no_space.load(Ordering::Relaxed);
-        if is_full || self.faults.fail_writes.load(Ordering::Relaxed) {
-            let all: Vec<u8> = slices.iter().flat_map(|slice| slice.iter().copied()).collect();
-            let torn = (self.faults.torn_bytes.load(Ordering::Relaxed) as usize).min(all.len());
-            self.file.write_all_at(&all[..torn], offset)?;
-            return Err(if is_full { io::ErrorKind::StorageFull.into() } else { refused() });
-        }
-        self.file.write_all_vectored_at(slices, offset)
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.faults.syncs.fetch_add(1, Ordering::Relaxed);
-        if self.faults.syncs_find_no_space.load(Ordering::Relaxed) {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        if self.faults.fail_syncs.load(Ordering::Relaxed) { Err(refused()) } else { self.file.sync_data() }
-    }
-
-    fn forget(&self, offset: u64, length: u64) {
-        self.faults.forgotten.fetch_add(length, Ordering::Relaxed);
-        self.file.forget(offset, length);
-    }
-
-    fn set_len(&self, length: u64) -> io::Result<()> {
-        self.faults.change(|| self.file.set_len(length))
-    }
-
-    fn length(&self) -> io::Result<u64> {
-        self.file.length()
-    }
-}
-
-impl Disk for FaultyDisk {
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        if mode != OpenMode::Read && self.0.fail_writes.load(Ordering::Relaxed) {
-            return Err(refused());
-        }
-        let is_time_index = path.extension().is_some_and(|extension| extension == "timeindex");
-        if mode == OpenMode::Truncate && is_time_index && self.0.rolls_find_no_space.load(Ordering::Relaxed) {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        if path.to_string_lossy().ends_with(".log.cleaned") {
-            self.0.compactions.pass();
-        }
-        Ok(Arc::new(FaultyFile { file: SystemDisk.open(path, mode)?, faults: self.0.clone() }))
-    }
-
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.create_dir_all(path)
-    }
-
-    fn read_dir(&self, path: &Path) -> io::Result<Vec<Entry>> {
-        SystemDisk.read_dir(path)
-    }
-
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        if self.0.fail_writes.load(Ordering::Relaxed) {
-            return Err(refused());
-        }
-        self.0.change(|| SystemDisk.rename(from, to))
-    }
-
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.0.removals.pass();
-        self.0.change(|| SystemDisk.remove_file(path))
-    }
-
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.remove_dir_all(path)
-    }
-
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.0.synced_dirs.lock().push(path.to_owned());
-        SystemDisk.sync_dir(path)
-    }
-
-    fn exists(&self, path: &Path) -> bool {
-        SystemDisk.exists(path)
-    }
-
-    fn modified_ms(&self, path: &Path) -> io::Result<i64> {
-        SystemDisk.modified_ms(path)
-    }
-
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        SystemDisk.lock(path)
-    }
-
-    fn space(&self, _: &Path) -> io::Result<Space> {
-        Ok(Space { total: 64 << 20, usable: self.0.usable_bytes.load(Ordering::Relaxed) })
+    fn space(&self) -> io::Result<Space> {
+        Ok(Space { total: 64 << 20, usable: self.usable_bytes.load(Ordering::Relaxed) })
     }
 
     fn reserves(&self) -> &[Arc<Reserve>] {
-        self.0.reserve.get().map_or(&[], std::slice::from_ref)
+        self.reserve.get().map_or(&[], std::slice::from_ref)
     }
 }
 
@@ -243,7 +187,7 @@ impl Bench {
         let clock = Arc::new(ManualClock(AtomicI64::new(NOW)));
         let faults = Arc::new(Faults::default());
         let world =
-            World { clock: clock.clone(), disk: Arc::new(FaultyDisk(faults.clone())), ..World::system() };
+            World { clock: clock.clone(), disk: Arc::new(TestDisk(faults.clone())), ..World::system() };
         let config =
             LogConfig { index_interval_bytes: 200, file_delete_delay_ms: 1000, ..LogConfig::default() };
         let dir = tempfile::tempdir().expect("a temporary folder");
