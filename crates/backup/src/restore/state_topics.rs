@@ -12,7 +12,7 @@ use kafka_wire::messages::share_group_state::{
 };
 use kafka_wire::messages::{OffsetCommitKey, OffsetCommitValue};
 use kafka_wire::{Message, decode_prefixed, encode_prefixed};
-use log::{Batch, MarkerOutcome, Scratch, TopicPartition};
+use log::{Batch, LogEntry, Scratch, TopicPartition};
 use remote::Store;
 use remote::backup::{BackupObject, Chain};
 use serde_json::Value;
@@ -80,21 +80,22 @@ impl Replay for StateLog {
             return Ok(ControlFlow::Break(()));
         }
         self.next_offset = header.next_offset();
-        if let Some(marker) = MarkerOutcome::of(batch) {
-            let records = self.uncommitted.remove(&header.producer_id).filter(|_| marker.commits);
-            records.into_iter().flatten().for_each(|record| self.add(record));
-        } else if !header.is_control() {
-            for record in batch.records(&mut Scratch::new()).map_err(io::Error::other)? {
-                let record = record.map_err(io::Error::other)?;
-                let Some(key) = record.key.map(Bytes::copy_from_slice) else { continue };
+        let walked = batch.walk(header.base_offset, &mut Scratch::new(), |entry| match entry {
+            LogEntry::Marker { producer_id, commits, .. } => {
+                let records = self.uncommitted.remove(&producer_id).filter(|_| commits);
+                records.into_iter().flatten().for_each(|record| self.add(record));
+            }
+            LogEntry::Record { record, producer_id } => {
+                let Some(key) = record.key.map(Bytes::copy_from_slice) else { return };
                 let value = record.value.map(Bytes::copy_from_slice);
                 let record = Record { offset: record.offset, timestamp: record.timestamp, key, value };
-                match header.is_transactional() {
-                    true => self.uncommitted.entry(header.producer_id).or_default().push(record),
-                    false => self.add(record),
+                match producer_id {
+                    Some(producer_id) => self.uncommitted.entry(producer_id).or_default().push(record),
+                    None => self.add(record),
                 }
             }
-        }
+        });
+        walked.map_err(io::Error::other)?;
         Ok(ControlFlow::Continue(()))
     }
 }

@@ -3,7 +3,7 @@ use super::Partitions;
 use crate::partition::Partition;
 use controller::timeline::EpochAhead;
 use controller::view::PartitionView;
-use log::{Batch, ReadLimits};
+use log::ReadLimits;
 
 impl Partitions {
     /// Whether a replica has records of a higher leader epoch than its partition's state. If so, it is queued.
@@ -36,7 +36,6 @@ impl Partitions {
 
 fn last_batch_epoch(partition: &Partition) -> Option<i32> {
     let end = partition.log().log_end_offset();
-    let last =
-        partition.log().read(end - 1, ReadLimits { max_bytes: 1, at_least_one: true, until: end }).ok()?;
-    Some(Batch::iter(last.into_bytes()).next()?.ok()?.header().partition_leader_epoch)
+    let limits = ReadLimits { max_bytes: 1, at_least_one: true, until: end };
+    Some(partition.log().read_batches(end - 1, limits).ok()?.first()?.header().partition_leader_epoch)
 }

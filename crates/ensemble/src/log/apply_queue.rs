@@ -6,7 +6,7 @@
 use crate::log::ZnodeLog;
 use crate::log::control;
 use crate::log::records::{DecodeMemory, Entry, decode_txn};
-use log::Batch;
+use log::{Batch, CheckedBatches};
 use quorum::VoterSet;
 
 /// How many bytes of the log are read at once; they and their entries should fit in the CPU cache.
@@ -77,11 +77,11 @@ impl ApplyQueue {
     pub(crate) fn read(&mut self, log: &ZnodeLog, from: i64, to: i64) -> Result<i64, String> {
         self.clear();
         let content = log.read_whole(from, to, READ_BYTES).map_err(|error| error.to_string())?;
-        let mut end = from;
-        for batch in Batch::iter(content) {
+        let (mut end, mut batches) = (from, CheckedBatches::without_crc(content));
+        for batch in &mut batches {
             let batch = match batch {
                 Ok(batch) => batch,
-                // A read ends anywhere in a batch; the next one begins with that batch.
+                // The entries before a corrupt batch are applied. The next read starts with it and fails.
                 Err(_) if end > from => break,
                 Err(error) => return Err(format!("__znodes at offset {end}: {error}")),
             };
@@ -99,6 +99,9 @@ impl ApplyQueue {
         }
         match end > from {
             true => Ok(end),
+            false if batches.remaining_bytes() > 0 => {
+                Err(format!("__znodes is corrupt at offset {from}: the batch is cut off"))
+            }
             false => Err(format!("__znodes ends at offset {from}, although it is committed up to {to}")),
         }
     }

@@ -3,7 +3,7 @@ use crate::log::abandoned::{self, Diverged};
 use crate::log::epoch_history::{Divergence, EpochHistory, LogIdentity};
 use crate::log::{ZnodeLog, control};
 use bytes::Bytes;
-use log::Batch;
+use log::{Batch, CheckedBatches};
 use quorum::{LogOffset, LogView};
 use std::io;
 use std::sync::atomic::Ordering;
@@ -45,7 +45,7 @@ impl ZnodeLog {
             return None;
         }
         let bytes = Bytes::from(self.read_tail(offset, self.end(), 1).ok()?.concat());
-        Batch::iter(bytes).next()?.ok().filter(Batch::crc_is_valid)
+        CheckedBatches::new(bytes).next()?.ok()
     }
 
     /// What a leader needs to compare this log with its own.

@@ -5,10 +5,9 @@ use base::World;
 use client::kafka::{Isolation, Kafka, OffsetSpec};
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::fetch::{FetchPartition, PartitionData};
-use log::batch::ParseFault;
 use log::checkpoint::Offsets;
 use log::id::random_id;
-use log::{Batch, HeaderFault, Log, LogDir, TopicPartition};
+use log::{Batch, CheckedBatches, Log, LogDir, TopicPartition};
 use net::Address;
 use takeover::kafka::open_log;
 use uuid::Uuid;
@@ -142,12 +141,11 @@ impl Copy {
     /// The last batch of an answer may be cut off.
     fn whole_batches(&self, data: &PartitionData) -> Result<Vec<Batch>> {
         let mut batches = Vec::new();
-        for batch in Batch::iter(data.records.as_ref().map(|records| records.to_bytes()).unwrap_or_default())
-        {
+        let bytes = data.records.as_ref().map(|records| records.to_bytes()).unwrap_or_default();
+        for batch in CheckedBatches::without_crc(bytes) {
             match batch {
                 Ok(batch) if batch.header().next_offset() <= self.log.log_end_offset() => {}
                 Ok(batch) => batches.push(batch),
-                Err(ParseFault::Incomplete { .. } | ParseFault::Header(HeaderFault::Truncated(_))) => break,
                 Err(fault) => {
                     let what = format!(
                         "the source returned invalid data after offset {}: {fault}",

@@ -24,7 +24,7 @@ use bytes::Bytes;
 use controller::admin::NewTopic;
 use controller::config::BrokerConfig;
 use controller::{ClusterLevel, Controller};
-use log::{Batch, BatchBuilder};
+use log::{BatchBuilder, CheckedBatches};
 use remote::{PartitionId, Store, topic_prefix};
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -463,8 +463,9 @@ impl Run {
             };
             let result = self.sites[site].process.look(|| leader.read(&request, &reader, options, true));
             for batch in
-                Batch::iter(result.clone().map(|it| it.records.to_bytes()).unwrap_or_default()).flatten()
+                CheckedBatches::new(result.clone().map(|it| it.records.to_bytes()).unwrap_or_default())
             {
+                let batch = batch.map_err(|error| format!("a consumer fails at offset {offset}: {error}"))?;
                 read.insert(batch.header().base_offset, batch.header().max_timestamp);
                 offset = batch.header().next_offset();
             }

@@ -3,7 +3,7 @@ use super::disk::Medium;
 use super::node::DATA;
 use super::random::SeededRandom;
 use bytes::Bytes;
-use log::Batch;
+use log::{Batch, CheckedBatches};
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
@@ -37,10 +37,8 @@ pub(super) fn files<'a>(medium: &'a Medium, folder: &str, ending: &str) -> Vec<(
 /// The whole batches of a file, and whether there is something else behind them than zeros that were written ahead.
 pub(super) fn batches(path: &Path, content: &[u8]) -> (Vec<Place>, bool) {
     let (mut places, mut at) = (Vec::new(), 0);
-    for batch in Batch::iter(Bytes::copy_from_slice(content)).map_while(Result::ok) {
-        if !batch.crc_is_valid() {
-            break;
-        }
+    for batch in CheckedBatches::new(Bytes::copy_from_slice(content)) {
+        let Ok(batch) = batch else { break };
         let end_offset = batch.header().next_offset();
         places.push(Place { path: path.to_owned(), at, size: batch.size(), end_offset });
         at += batch.size();
@@ -88,7 +86,7 @@ pub(super) fn flushed_batches(medium: &Medium, folder: &str) -> BTreeMap<i64, Ba
     let files = files(medium, folder, "log").into_iter();
     let batches = files.flat_map(|(path, _)| {
         let flushed = Bytes::copy_from_slice(medium.flushed(&path));
-        Batch::iter(flushed).map_while(Result::ok).take_while(Batch::crc_is_valid)
+        CheckedBatches::new(flushed).map_while(Result::ok)
     });
     batches.map(|batch| (batch.header().base_offset, batch)).collect()
 }

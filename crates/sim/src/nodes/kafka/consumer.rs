@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kafka_wire::messages::FetchRequest;
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use kafka_wire::{ErrorCode, Request, Response, Str};
-use log::{Batch, MarkerOutcome, Scratch};
+use log::{Batch, CheckedBatches, MarkerOutcome, Scratch};
 use std::collections::{BTreeMap, BTreeSet};
 
 const FETCH_VERSION: i16 = 12;
@@ -141,16 +141,14 @@ impl Consumer {
         let mut listed = fetched.aborted_transactions.unwrap_or_default();
         // The producers whose batches are aborted ones, up to their next marker of an abort.
         let mut aborting = BTreeSet::new();
-        // The last batch may be cut off.
-        for batch in Batch::iter(bytes).map_while(Result::ok) {
+        for batch in CheckedBatches::new(bytes) {
+            let batch = match batch {
+                Ok(batch) => batch,
+                // A real consumer reports the error, so the corruption is not silent.
+                Err(_) if tally.expects_corruption => break,
+                Err(error) => return Err(format!("the fetch at {partition}/{position} failed: {error}")),
+            };
             let header = batch.header();
-            if !batch.crc_is_valid() {
-                // A real consumer reports the error, so this is not a silent wrong answer.
-                if tally.expects_corruption {
-                    break;
-                }
-                return Err(format!("the batch at {partition}/{position} has a wrong CRC"));
-            }
             // DeleteRecords can put the log start offset inside a batch.
             let holds_start = position <= tally.log_start(partition)
                 && (header.base_offset..header.next_offset()).contains(&position);

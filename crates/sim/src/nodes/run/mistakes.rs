@@ -10,7 +10,7 @@ use super::super::process::{Process, Start};
 use super::{STEP_MS, Simulation, TIMEOUT_MS, segments};
 use base::{Disk, Mutex};
 use bytes::Bytes;
-use log::Batch;
+use log::CheckedBatches;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -217,7 +217,9 @@ fn rewrite_from(medium: &Arc<Mutex<Medium>>, dir: &Path, base: i64) -> std::io::
     let bases: Vec<i64> = segments(&medium.lock().list(dir), ".log").into_keys().collect();
     for path in bases.iter().filter(|other| **other >= base).map(|base| dir.join(format!("{base:020}.log"))) {
         let mut content = Vec::new();
-        for mut batch in Batch::iter(Bytes::from(disk.read_file(&path, u64::MAX)?)).map_while(Result::ok) {
+        for batch in CheckedBatches::without_crc(Bytes::from(disk.read_file(&path, u64::MAX)?)) {
+            // A crash can leave a torn batch at the end of the file.
+            let Ok(mut batch) = batch else { break };
             batch.set_create_time(batch.header().max_timestamp - 1);
             content.extend(batch.to_bytes());
         }

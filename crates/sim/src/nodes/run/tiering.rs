@@ -12,7 +12,7 @@ use broker::Broker;
 use bytes::Bytes;
 use controller::admin::{ConfigChanges, ConfigResource};
 use controller::{ClusterLevel, ClusterView};
-use log::Batch;
+use log::{Batch, CheckedBatches};
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
@@ -77,7 +77,7 @@ impl Machine {
         let medium = self.medium.lock();
         let segments = segments(&medium.list(&Path::new(DATA).join(format!("{TOPIC}-{partition}"))), ".log");
         let (base, content) = segments.last_key_value()?;
-        let last = Batch::iter(Bytes::copy_from_slice(content)).map_while(Result::ok).last();
+        let last = CheckedBatches::without_crc(Bytes::copy_from_slice(content)).map_while(Result::ok).last();
         Some(*segments.keys().next()?..last.map_or(*base, |batch| batch.header().next_offset()))
     }
 
@@ -89,7 +89,8 @@ impl Machine {
     }
 
     fn local_batches(&self, partition: i32) -> impl Iterator<Item = Batch> {
-        Batch::iter(log_of(&self.medium.lock(), partition).unwrap_or_default().into()).map_while(Result::ok)
+        CheckedBatches::without_crc(log_of(&self.medium.lock(), partition).unwrap_or_default().into())
+            .map_while(Result::ok)
     }
 }
 

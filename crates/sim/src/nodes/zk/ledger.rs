@@ -5,7 +5,7 @@ use bytes::Bytes;
 use controller::layout::{self, PartitionState, TopicAssignment};
 use kafka_wire::messages::control_records::VotersRecord;
 use kafka_wire::{Decoder, Message};
-use log::{Batch, BatchHeader, RecordView, Scratch};
+use log::{Batch, BatchHeader, CheckedBatches, RecordView, Scratch};
 use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
@@ -191,7 +191,7 @@ impl Ledger {
         now_ms: u64,
     ) -> Result<(), String> {
         for content in removed.values() {
-            for batch in Batch::iter(Bytes::copy_from_slice(content)).map_while(Result::ok) {
+            for batch in CheckedBatches::without_crc(Bytes::copy_from_slice(content)).map_while(Result::ok) {
                 if batch.header().base_offset == self.end && batch.header().next_offset() <= to {
                     self.compare(node, batch.to_bytes(), now_ms)?;
                 }
