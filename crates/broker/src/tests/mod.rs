@@ -33,13 +33,14 @@ use crate::requests::{
 };
 use crate::znodes::ZnodeFeed;
 use crate::{Broker, BrokerOptions};
-use base::{Clock, Disk, File, Mutex, OpenMode, SystemDisk, SystemRandom, Workers, World, disk::Entry};
+use base::test_disk::{Call, Faults, Operation, TestDisk};
+use base::{Clock, Mutex, OpenMode, SystemRandom, Workers, World};
 use bytes::Bytes;
 use controller::config::{BrokerConfig, ConfigMap, TopicConfig};
 use controller::view::OFFSETS_TOPIC;
 use controller::view::{ClusterView, PartitionView, TopicView};
 use log::{BatchBuilder, LogDir, TailBudget};
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -93,8 +94,8 @@ impl Clock for TestClock {
     }
 }
 
-/// The machine's disk, with a switch: writes below a path with the given part in its name fail.
-struct TestDisk {
+/// Fails the writes to paths that contain `broken`, and counts calls.
+struct DiskFaults {
     broken: Arc<Mutex<Option<String>>>,
     clock: Arc<TestClock>,
     counts: Arc<Counts>,
@@ -110,103 +111,42 @@ pub struct Counts {
     pub removing_most: AtomicU64,
 }
 
-struct TestFile {
-    file: Arc<dyn File>,
-    path: String,
-    broken: Arc<Mutex<Option<String>>>,
-    clock: Arc<TestClock>,
-}
-
-fn check(broken: &Mutex<Option<String>>, path: &str) -> io::Result<()> {
-    match &*broken.lock() {
-        Some(part) if path.contains(part.as_str()) => Err(io::Error::other("the test's disk is broken")),
-        _ => Ok(()),
+impl DiskFaults {
+    fn new(clock: &Arc<TestClock>) -> DiskFaults {
+        DiskFaults { broken: Arc::default(), clock: clock.clone(), counts: Arc::default() }
     }
 }
 
-impl TestDisk {
-    fn new(clock: &Arc<TestClock>) -> TestDisk {
-        TestDisk { broken: Arc::default(), clock: clock.clone(), counts: Arc::default() }
-    }
-
-    fn check(&self, path: &Path) -> io::Result<()> {
-        check(&self.broken, &path.to_string_lossy())
-    }
-}
-
-impl File for TestFile {
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        if self.path.contains(OFFSETS_TOPIC) {
-            self.clock.read_ms.fetch_add(self.clock.read_cost_ms.load(Ordering::Relaxed), Ordering::Relaxed);
+impl Faults for DiskFaults {
+    fn intercept(&self, call: Call<'_>) -> io::Result<()> {
+        let path = call.path.to_string_lossy();
+        match call.operation {
+            Operation::Read if path.contains(OFFSETS_TOPIC) => {
+                let cost_ms = self.clock.read_cost_ms.load(Ordering::Relaxed);
+                self.clock.read_ms.fetch_add(cost_ms, Ordering::Relaxed);
+            }
+            Operation::Read
+            | Operation::Open(OpenMode::Read)
+            | Operation::Forget(_)
+            | Operation::RemoveFile => {}
+            Operation::RemoveDir => {
+                let now = self.counts.removing.fetch_add(1, Ordering::SeqCst) + 1;
+                self.counts.removing_most.fetch_max(now, Ordering::SeqCst);
+                // Long enough for concurrent removals to overlap.
+                std::thread::sleep(Duration::from_millis(2));
+                let removed = call.perform();
+                self.counts.removing.fetch_sub(1, Ordering::SeqCst);
+                return removed;
+            }
+            _ if self.broken.lock().as_ref().is_some_and(|part| path.contains(part.as_str())) => {
+                return Err(io::Error::other("the test's disk is broken"));
+            }
+            Operation::SyncDir => {
+                self.counts.folder_syncs.fetch_add(1, Ordering::SeqCst);
+            }
+            _ => {}
         }
-        self.file.read_at(buffer, offset)
-    }
-    fn write_all_at(&self, buffer: &[u8], offset: u64) -> io::Result<()> {
-        check(&self.broken, &self.path)?;
-        self.file.write_all_at(buffer, offset)
-    }
-    fn write_all_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        check(&self.broken, &self.path)?;
-        self.file.write_all_vectored_at(slices, offset)
-    }
-    fn sync_data(&self) -> io::Result<()> {
-        check(&self.broken, &self.path)?;
-        self.file.sync_data()
-    }
-    fn set_len(&self, length: u64) -> io::Result<()> {
-        check(&self.broken, &self.path)?;
-        self.file.set_len(length)
-    }
-    fn length(&self) -> io::Result<u64> {
-        self.file.length()
-    }
-}
-
-impl Disk for TestDisk {
-    fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>> {
-        if mode != OpenMode::Read {
-            self.check(path)?;
-        }
-        let file = SystemDisk.open(path, mode)?;
-        let path = path.to_string_lossy().into_owned();
-        Ok(Arc::new(TestFile { file, path, broken: self.broken.clone(), clock: self.clock.clone() }))
-    }
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.check(path)?;
-        SystemDisk.create_dir_all(path)
-    }
-    fn read_dir(&self, path: &Path) -> io::Result<Vec<Entry>> {
-        SystemDisk.read_dir(path)
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.check(to)?;
-        SystemDisk.rename(from, to)
-    }
-    fn remove_file(&self, path: &Path) -> io::Result<()> {
-        SystemDisk.remove_file(path)
-    }
-    fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        let now = self.counts.removing.fetch_add(1, Ordering::SeqCst) + 1;
-        self.counts.removing_most.fetch_max(now, Ordering::SeqCst);
-        // Long enough for others to begin, if they may.
-        std::thread::sleep(Duration::from_millis(2));
-        let removed = SystemDisk.remove_dir_all(path);
-        self.counts.removing.fetch_sub(1, Ordering::SeqCst);
-        removed
-    }
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.check(path)?;
-        self.counts.folder_syncs.fetch_add(1, Ordering::SeqCst);
-        SystemDisk.sync_dir(path)
-    }
-    fn exists(&self, path: &Path) -> bool {
-        SystemDisk.exists(path)
-    }
-    fn modified_ms(&self, path: &Path) -> io::Result<i64> {
-        SystemDisk.modified_ms(path)
-    }
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Send + Sync>> {
-        SystemDisk.lock(path)
+        call.perform()
     }
 }
 
@@ -328,11 +268,11 @@ impl Setup {
 
     pub async fn start(&self) -> Node {
         let clock = TestClock::new();
-        let disk = TestDisk::new(&clock);
+        let disk = DiskFaults::new(&clock);
         let (broken, counts) = (disk.broken.clone(), disk.counts.clone());
         let world = World {
             clock: clock.clone(),
-            disk: Arc::new(disk),
+            disk: Arc::new(TestDisk(Arc::new(disk))),
             random: Arc::new(SystemRandom),
             workers: Workers::Threads,
             problems: base::Problems::default(),
