@@ -7,6 +7,7 @@
 mod adapters;
 mod broker;
 mod cold_reads;
+mod cursor;
 mod fetch;
 mod fsync_threads;
 mod hanging_io;
@@ -17,10 +18,12 @@ mod partitions;
 mod produce;
 mod replication;
 mod requests;
+mod runner;
 mod source;
 #[cfg(any(test, feature = "fixtures"))]
 #[doc(hidden)]
 pub mod tests;
+mod throttle;
 mod tiering;
 mod traffic;
 mod waiters;
@@ -28,6 +31,7 @@ pub mod znodes;
 
 pub use broker::{Broker, BrokerOptions, StartError};
 pub use cold_reads::{ColdReads, Prefetch};
+pub use cursor::{CommittedBatches, Cursor, CursorError, Fence};
 pub use kafka_wire::{ErrorCode, Records};
 pub use listener::PartitionListener;
 pub use log::{Guard, Marker, ProducerEntry};
@@ -42,6 +46,7 @@ pub use requests::{
     FetchedPartition, History, Isolation, ListOffset, ListedOffset, LogDirDescription, ProducePartition,
     ProduceRequest, ProducedPartition, Replica, ReplicaSize, TopicKey,
 };
+pub use runner::{Lag, PartitionTask, Step, TaskRunner};
 pub use source::Source;
 pub use tiering::{
     BackupMetrics, BackupMonitor, BucketStatus, OperationMetrics, RemoteLogStatus, RemoteMetrics, TakeOver,

@@ -6,13 +6,13 @@ use crate::changes::Change;
 use crate::error::require;
 use crate::peers::lost;
 use crate::{Code, Error, Registry, Request, Result, TOPIC};
-use broker::{Partition, Source, TopicKey};
+use broker::{Cursor, Fence, Partition, Source, TopicKey};
 use controller::ClusterLevel;
 use controller::admin::{AdminError, NewTopic};
 use controller::view::OFFSETS_TOPIC;
 use kafka_wire::messages::schema_registry::{RegistryCall, RegistryResult};
 use kafka_wire::{ErrorCode, Uuid};
-use log::{BatchBuilder, ReadLimits};
+use log::BatchBuilder;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,23 +38,16 @@ impl Registry {
 
     pub(crate) async fn read_log(self: &Arc<Self>, call: RegistryCall) -> Result<RegistryResult> {
         let partition = self.led_partition(&call)?;
-        let (log, is_current) = (partition.log().clone(), partition.check_caught_up().is_ok());
+        let (log, is_current) = (partition.log(), partition.check_caught_up().is_ok());
         let (offset, until) = (call.offset.max(log.log_start_offset()), partition.high_watermark());
         let mut result = RegistryResult { high_watermark: until, is_current, ..Default::default() };
         let (epoch, epoch_end) = log.end_offset_for_epoch(call.last_epoch);
         result.has_diverged = offset > log.log_end_offset()
             || (call.offset > 0 && epoch >= 0 && (epoch < call.last_epoch || epoch_end < call.offset));
         if offset < until && !result.has_diverged {
-            let limits = ReadLimits { max_bytes: FETCH_BYTES, at_least_one: true, until };
-            let read = self
-                .runtime
-                .spawn_blocking(move || log.read(offset, limits))
-                .await
-                .map_err(Error::unavailable)?;
-            result.data = read
-                .inspect_err(|error| partition.note_failure(error))
-                .map_err(Error::unavailable)?
-                .into_bytes();
+            let (fence, workers) = (Fence::Leader(call.leader_epoch), self.cluster.broker.world().workers);
+            let read = Cursor::new(&partition, offset..until, fence, workers).read(FETCH_BYTES).await;
+            result.data = read.map_err(Error::unavailable)?.map(|read| read.bytes).unwrap_or_default();
         }
         partition.check_leader(call.leader_epoch).map_err(Error::unavailable)?;
         Ok(result)

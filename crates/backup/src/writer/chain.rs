@@ -90,7 +90,7 @@ impl ChainWriter<'_> {
         from: Option<i64>,
     ) -> Result<(i64, u64), TieringError> {
         let time_ms = self.tiering.world().clock.wall_ms();
-        let (mut batches, end_offset) = source.batches(from);
+        let (mut batches, end_offset) = source.batches(from, self.tiering.world().workers);
         if from == Some(end_offset) {
             return Ok((end_offset, 0));
         }

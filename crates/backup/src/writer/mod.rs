@@ -8,12 +8,12 @@ mod chain;
 mod source;
 
 use base::Mutex;
-use broker::{BackupMonitor, Broker, Partitions, Tiering};
+use broker::{BackupMonitor, Broker, PartitionTask, Partitions, Step, TaskRunner, Tiering};
 use chain::{ChainWriter, OpenChain};
 use controller::ClusterLevel;
 use controller::tiering::{BACKED_UP_TOPICS, TieringError};
 use ensemble::Ensemble;
-use futures_util::future::join_all;
+use futures_util::future::BoxFuture;
 use log::TopicPartition;
 use log::id::format_id;
 use remote::RemoteError;
@@ -37,6 +37,29 @@ struct Backup {
     ensemble: Ensemble,
     interval_ms: u64,
     monitor: BackupMonitor,
+    runner: TaskRunner,
+}
+
+/// Brings the backup of one log up to date, in one step.
+struct BackupTask<'a> {
+    backup: &'a Backup,
+    source: Source,
+    chain: Option<OpenChain>,
+    is_check_due: bool,
+}
+
+impl PartitionTask for BackupTask<'_> {
+    fn step(&mut self) -> BoxFuture<'_, Step> {
+        Box::pin(async move {
+            let writer = ChainWriter { tiering: &self.backup.tiering, monitor: &self.backup.monitor };
+            let result = writer.back_up(&self.source, &mut self.chain, self.is_check_due).await;
+            if writer.monitor.record_step(&self.source.name.to_string(), result) {
+                Step::Idle
+            } else {
+                Step::Failed
+            }
+        })
+    }
 }
 
 /// What this process has written.
@@ -56,6 +79,7 @@ pub fn start(broker: &Broker, tiering: Arc<Tiering>, ensemble: &Ensemble) {
             partitions: broker.partitions().clone(),
             ensemble: ensemble.clone(),
             interval_ms,
+            runner: TaskRunner::new(UPLOADS_MAX),
         };
         broker.spawn(backup.run());
     }
@@ -81,19 +105,17 @@ impl Backup {
         if !self.monitor.record_step("the cluster", self.check_bucket().await) {
             return false;
         }
-        let (mut previous, mut is_complete) = (std::mem::take(&mut written.chains), true);
-        let writer = &ChainWriter { tiering: &self.tiering, monitor: &self.monitor };
-        for sources in self.sources().chunks(UPLOADS_MAX) {
-            let mut uploads = Vec::new();
-            for source in sources {
-                let mut chain = previous.remove(&source.name);
-                uploads.push(async move { (writer.back_up(source, &mut chain, is_check_due).await, chain) });
-            }
-            for (source, (result, chain)) in sources.iter().zip(join_all(uploads).await) {
-                is_complete &= self.monitor.record_step(&source.name.to_string(), result);
-                written.chains.extend(chain.map(|chain| (source.name.clone(), chain)));
-            }
+        let (mut previous, mut tasks) = (std::mem::take(&mut written.chains), Vec::new());
+        for source in self.sources() {
+            tasks.push(BackupTask {
+                backup: self,
+                chain: previous.remove(&source.name),
+                source,
+                is_check_due,
+            });
         }
+        let (tasks, is_complete) = self.runner.run_round(tasks).await;
+        written.chains.extend(tasks.into_iter().filter_map(|task| Some((task.source.name, task.chain?))));
         self.monitor.record_step("the partition offsets", self.put_offsets(written, is_check_due).await)
             && is_complete
     }

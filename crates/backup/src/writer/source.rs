@@ -1,13 +1,12 @@
 //! A log that this broker backs up: the tree while it is the controller, or a partition while it is the leader.
-use base::Mutex;
-use broker::{Partition, Tiering, leader_fence};
+use base::{Mutex, Workers};
+use broker::{Cursor, Fence, Partition, Tiering, leader_fence};
 use bytes::Bytes;
 use controller::tiering::TieringError;
 use ensemble::{Ensemble, TreeStream, ZNODES_TOPIC};
+use log::TopicPartition;
 use log::id::format_id;
-use log::{Batch, TopicPartition};
 use remote::CHUNK_BYTES;
-use std::ops::Range;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -25,9 +24,9 @@ enum SourceLog {
 }
 
 /// The committed batches that one object is to contain.
-pub(super) enum Batches {
+pub(super) enum Batches<'a> {
     Tree(Arc<Mutex<TreeStream>>),
-    Partition { partition: Arc<Partition>, epoch: i32, offsets: Range<i64> },
+    Partition(Cursor<'a>),
 }
 
 impl Source {
@@ -62,7 +61,7 @@ impl Source {
     }
 
     /// The batches from an offset, or all, and their end offset.
-    pub(super) fn batches(&self, from: Option<i64>) -> (Batches, i64) {
+    pub(super) fn batches(&self, from: Option<i64>, workers: Workers) -> (Batches<'_>, i64) {
         match &self.log {
             SourceLog::Tree(ensemble) => {
                 let stream = TreeStream::new(ensemble, from);
@@ -73,11 +72,12 @@ impl Source {
                 let (start, end) =
                     (from.unwrap_or(partition.log().log_start_offset()), partition.high_watermark());
                 (
-                    Batches::Partition {
-                        partition: partition.clone(),
-                        epoch: self.epoch,
-                        offsets: start..end,
-                    },
+                    Batches::Partition(Cursor::new(
+                        partition,
+                        start..end,
+                        Fence::LeaderSince(self.epoch),
+                        workers,
+                    )),
                     end,
                 )
             }
@@ -85,7 +85,7 @@ impl Source {
     }
 }
 
-impl Batches {
+impl Batches<'_> {
     /// The next verified batches; none at the end.
     pub(super) async fn read(&mut self, tiering: &Tiering) -> Result<Option<Bytes>, TieringError> {
         match self {
@@ -93,20 +93,7 @@ impl Batches {
                 let stream = stream.clone();
                 Ok(tiering.world().workers.blocking(move || stream.lock().read(CHUNK_BYTES)).await??)
             }
-            Batches::Partition { offsets, .. } if offsets.is_empty() => Ok(None),
-            Batches::Partition { partition, epoch, offsets } => {
-                let Range { start, end } = *offsets;
-                let bytes = tiering
-                    .with_log(partition, move |log| log.read_for_upload(start, end, CHUNK_BYTES))
-                    .await?;
-                // A follower's log may have been truncated.
-                if partition.check_leader(-1).is_err() || partition.leading_since() != *epoch {
-                    return Err(TieringError::Outdated);
-                }
-                let last = Batch::iter(bytes.clone()).map_while(Result::ok).last();
-                offsets.start = last.map_or(end, |batch| batch.header().next_offset());
-                Ok(Some(bytes))
-            }
+            Batches::Partition(cursor) => Ok(cursor.read(CHUNK_BYTES).await?.map(|read| read.bytes)),
         }
     }
 }

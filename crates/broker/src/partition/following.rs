@@ -3,7 +3,7 @@
 //! Everything here names the leader epoch that it comes from and is ignored in any other; the role's lock is held until it is done,
 //! so that a replica that begins to lead never changes under its own feet. Follows Kafka's `ReplicaFetcherThread`.
 use super::{Partition, blocking};
-use crate::replication::ThrottleKind;
+use crate::throttle::ThrottleKind;
 use base::reserve::Priority;
 use controller::view::is_coordinator_topic;
 use log::{Batch, LogError, WriterSpan};

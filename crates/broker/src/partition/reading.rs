@@ -3,8 +3,8 @@
 //! Consumers read what is committed, replicas up to the log's end. Nothing here changes the log.
 use super::{FollowerFetch, Partition};
 use crate::ErrorCode;
-use crate::replication::ThrottleKind;
 use crate::requests::{EpochEnd, FetchPartition, History, Isolation, ListedOffset, Replica};
+use crate::throttle::ThrottleKind;
 use base::page_cache;
 use kafka_wire::{BatchFile, FileRange, Records};
 use log::{FetchData, LogError, ReadLimits, ZeroCopyData, ZeroCopyFile, ZeroCopyRead};

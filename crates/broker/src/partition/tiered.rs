@@ -5,6 +5,8 @@ use super::{Leadership, Partition, PartitionRead, Reader};
 use crate::ErrorCode;
 use crate::requests::FetchPartition;
 use crate::tiering::{Tier, Tiering};
+use crate::waiters::Waiter;
+use bytes::Bytes;
 use controller::tiering::RemoteLog;
 use controller::{ClusterLevel, ClusterView};
 use kafka_wire::Records;
@@ -14,6 +16,13 @@ use remote::{PartitionId, SegmentId};
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::{Instant, timeout};
+
+/// How long a cursor waits for the bucket.
+const REMOTE_WAIT_MAX: Duration = Duration::from_secs(30);
+/// How often it retries meanwhile. A load that the cache or the quota has refused wakes no waiter.
+const REMOTE_RETRY: Duration = Duration::from_millis(100);
 
 /// A decision to replace a replica's log by an empty one at a later offset.
 #[derive(Clone, Copy, Debug)]
@@ -206,6 +215,31 @@ impl Partition {
             None => {}
         }
         Ok(read)
+    }
+
+    /// Reads whole batches from the bucket through the cache, and waits until they are loaded. None if the bucket does not
+    /// have `offset`, which advances over compaction gaps.
+    pub(crate) async fn wait_for_remote(
+        &self,
+        offset: &mut i64,
+        max_bytes: usize,
+    ) -> Result<Option<Bytes>, ErrorCode> {
+        let Some(tier) = self.tier() else { return Ok(None) };
+        let limits = ReadLimits { max_bytes, at_least_one: true, until: i64::MAX };
+        let (waiter, deadline) = (Waiter::new(), Instant::now() + REMOTE_WAIT_MAX);
+        while Instant::now() < deadline {
+            let (mark, local_start) = (self.waiters.mark(), self.log.log_start_offset());
+            if !(self.start_before(local_start)..local_start).contains(offset) {
+                return Ok(None);
+            }
+            if let Some(found) = tier.read(self, offset, local_start, limits)? {
+                return Ok(Some(found.batches));
+            }
+            self.waiters.register(&waiter, 0, mark);
+            let _woken = timeout(REMOTE_RETRY, waiter.woken()).await;
+            self.waiters.deregister(&waiter);
+        }
+        Err(ErrorCode::REQUEST_TIMED_OUT)
     }
 
     /// Whether a consumer at `offset` needs the bucket.

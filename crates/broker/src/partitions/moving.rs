@@ -8,7 +8,7 @@ use super::log_dirs::LogDirectory;
 use super::{Absence, Hosted, Partitions, Replica};
 use crate::ErrorCode;
 use crate::partition::Partition;
-use crate::replication::Throttle;
+use crate::throttle::Throttle;
 use base::Mutex;
 use log::{Batch, Log, LogError, ReadLimits, TopicPartition};
 use std::collections::BTreeMap;

@@ -10,7 +10,7 @@
 //! Throttled replicas have a second fetch loop with its own session and connections, so that their large responses do not delay
 //! the in-sync replicas. Invariant: a partition is in one loop. Within a leader epoch it changes loops only between two requests,
 //! so the leader receives its fetch offsets in order.
-use super::ThrottleKind;
+use super::endpoint::{FetchOptions, LeaderEndpoint, LeaderEvent};
 use super::fetch_timeout::FetchTimeout;
 use super::history_fields::{decode_histories, encode_samples};
 use super::peer_brokers::PeerBrokers;
@@ -20,21 +20,20 @@ use super::write_behind::WriteBehind;
 use crate::ErrorCode;
 use crate::fsync_threads;
 use crate::partition::{Partition, blocking};
+use crate::throttle::ThrottleKind;
 use base::Mutex;
 use controller::view::ClusterView;
 use kafka_wire::messages::FetchRequest;
 use kafka_wire::messages::FetchResponse;
-use kafka_wire::messages::fetch::{FetchTopic, PartitionData, PartitionSamples, ReplicaState};
-use kafka_wire::{Records, Request, Response, Str};
-use net::{Address, CallError, Lane, Peers, PendingCall};
+use kafka_wire::messages::fetch::{FetchTopic, PartitionData, PartitionSamples};
+use kafka_wire::{Records, Response};
+use net::{CallError, PendingCall};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-/// The version of Fetch that brokers speak with each other.
-const FETCH_VERSION: i16 = 17;
 /// The first pause after a failure.
 const PAUSE_MIN_MS: u64 = 20;
 /// The same if the leader has not applied its new epoch yet. That takes about a millisecond for a few partitions, and producers wait meanwhile.
@@ -54,8 +53,6 @@ const MOVE_FETCH_BYTES_MIN: i32 = 16 << 10;
 const BLOCKING_BYTES_MIN: usize = 64 << 10;
 /// How much a partition fetches while the disk is full: enough for transaction markers and the log start offset.
 const FULL_DISK_BYTES: i32 = 4096;
-/// How long the request that closes a session may occupy its connection.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running fetcher; dropping it ends the conversation.
 pub(crate) struct Fetcher {
@@ -188,23 +185,23 @@ fn move_fetch_bytes(view: &ClusterView) -> i32 {
 }
 
 impl Fetcher {
-    /// Starts a conversation with a leader; there is nothing to say yet.
-    pub(crate) fn start(leader: i32, number: u16, peer_brokers: Arc<PeerBrokers>, peers: Peers) -> Fetcher {
+    /// Starts a fetcher without partitions. `connect` creates the endpoint of the throttled or the unthrottled loop.
+    pub(crate) fn start(
+        leader: i32,
+        peer_brokers: &Arc<PeerBrokers>,
+        connect: &dyn Fn(bool) -> Box<dyn LeaderEndpoint>,
+    ) -> Fetcher {
         let loops = Arc::new(Loops::default());
         let tasks = [false, true].map(|is_throttled| {
             let fetch_loop = FetchLoop {
                 leader,
-                first_lane: 4 * number + 2 * u16::from(is_throttled),
+                endpoint: connect(is_throttled),
                 peer_brokers: peer_brokers.clone(),
-                peers: peers.clone(),
                 loops: loops.clone(),
                 is_throttled,
                 session: FollowerSession::default(),
                 under_way: VecDeque::new(),
-                in_second_lane: false,
                 failures: 0,
-                place: 0,
-                last_address: None,
                 refusals: 0,
                 time_limit: FetchTimeout::default(),
                 write_behind: WriteBehind::new(),
@@ -307,21 +304,14 @@ struct UnderWay {
 /// What the fetcher's task owns.
 struct FetchLoop {
     leader: i32,
-    first_lane: u16,
+    endpoint: Box<dyn LeaderEndpoint>,
     peer_brokers: Arc<PeerBrokers>,
-    peers: Peers,
     loops: Arc<Loops>,
     is_throttled: bool,
     session: FollowerSession,
     under_way: VecDeque<UnderWay>,
-    /// Whether the last request went through the second lane.
-    in_second_lane: bool,
     /// Failures of the whole conversation in a row.
     failures: u32,
-    /// How many places were called in vain: the next one is the leader's in this turn.
-    place: usize,
-    /// Where the present session was opened. The view has no address for a leader whose registration has ended.
-    last_address: Option<Address>,
     /// Answers in a row of a node that leads nothing that it was asked for.
     refusals: u32,
     time_limit: FetchTimeout,
@@ -357,8 +347,13 @@ impl FetchLoop {
             if self.under_way.is_empty() || (may_interrupt && self.is_urgent()) {
                 self.say();
             }
-            if let Some(answer) = self.next_answer().await {
+            if let Some(mut answer) = self.next_answer().await {
                 self.note_time(answer.as_ref().err());
+                if let Ok(Response::Fetch(response)) = &mut answer
+                    && response.responses.iter().any(|topic| topic.partitions.iter().any(is_out_of_range))
+                {
+                    Box::pin(look_up_ranges(&*self.endpoint, response)).await;
+                }
                 if let Err(failure) = self.take_answer(answer) {
                     self.recover(&failure).await;
                 }
@@ -411,17 +406,14 @@ impl FetchLoop {
         let (delta, replaced) = self.session.next(wanted);
         if self.session.is_empty() {
             // Otherwise the partitions only pause, and still follow this leader.
-            if self.shared().state.lock().followed.is_empty() {
-                self.close_session(delta.session_id, &view);
+            if self.session.is_established() && self.shared().state.lock().followed.is_empty() {
+                self.endpoint.close_session(delta.session_id, &view);
             }
             self.session.restart();
             return;
         }
         let settings = &view.broker_config.replication;
-        let own_epoch = view.brokers.get(&self.peer_brokers.node_id()).map_or(-1, |broker| broker.epoch);
         let request = FetchRequest {
-            cluster_id: Some(Str::from(&*view.cluster_id)),
-            replica_state: ReplicaState { replica_id: self.peer_brokers.node_id(), replica_epoch: own_epoch },
             max_wait_ms: settings.fetch_wait_max_ms,
             min_bytes: settings.fetch_min_bytes,
             max_bytes: settings.fetch_response_max_bytes,
@@ -434,51 +426,10 @@ impl FetchLoop {
         };
         let wait_ms = u64::from(settings.fetch_wait_max_ms.max(0).unsigned_abs());
         let timeout = Duration::from_millis(self.time_limit.limit_ms(wait_ms, socket_timeout_ms(&view)));
-        let places = self.peer_brokers.places_of(self.leader);
-        let calling = match places.get(self.place % places.len().max(1)) {
-            Some(address) => {
-                if !self.session.is_established() {
-                    self.last_address = Some(address.clone());
-                }
-                self.in_second_lane = !self.under_way.is_empty() && !self.in_second_lane;
-                let lane = Lane::ReplicaFetch(self.first_lane + u16::from(self.in_second_lane));
-                self.peers.call(address, lane, FETCH_VERSION, Request::Fetch(request), timeout)
-            }
-            None => {
-                self.close_session(delta.session_id, &view);
-                let nowhere = Address { host: format!("broker {}", self.leader), port: 0 };
-                Box::pin(std::future::ready(Err(CallError::Refused(nowhere))))
-            }
-        };
+        let (interrupts, has_session) = (!self.under_way.is_empty(), self.session.is_established());
+        let calling = self.endpoint.fetch(request, FetchOptions { timeout, interrupts, has_session }, &view);
         let sent_ms = self.peer_brokers.now_ms();
         self.under_way.push_back(UnderWay { calling, replaced, sent_ms, wait_ms });
-    }
-
-    /// Ends the session at a leader that this broker no longer follows, so that the session stops confirming that leader. The
-    /// response does not matter: if the request is lost, the session stops counting when its last request is too old.
-    fn close_session(&self, session_id: i32, view: &ClusterView) {
-        let Some(address) = self.last_address.as_ref().filter(|_| self.session.is_established()) else {
-            return;
-        };
-        let node_id = self.peer_brokers.node_id();
-        let replica_epoch = view.brokers.get(&node_id).map_or(-1, |broker| broker.epoch);
-        let request = FetchRequest {
-            cluster_id: Some(Str::from(&*view.cluster_id)),
-            replica_state: ReplicaState { replica_id: node_id, replica_epoch },
-            max_wait_ms: 0,
-            // This replaces the session with an empty one, which the leader does not keep.
-            session_id,
-            session_epoch: 0,
-            ..FetchRequest::default()
-        };
-        let lane = Lane::ReplicaFetch(self.first_lane + 1);
-        drop(tokio::spawn(self.peers.call(
-            address,
-            lane,
-            FETCH_VERSION,
-            Request::Fetch(request),
-            CLOSE_TIMEOUT,
-        )));
     }
 
     /// Samples of the partitions in a request that the leader has not compared yet.
@@ -502,7 +453,7 @@ impl FetchLoop {
             None => {
                 let took_ms = self.peer_brokers.now_ms().saturating_sub(ended.sent_ms);
                 self.time_limit.answered(took_ms, ended.wait_ms);
-                self.peer_brokers.note_contact(ended.sent_ms);
+                self.endpoint.observe(LeaderEvent::Responded { sent_ms: ended.sent_ms });
             }
             Some(CallError::Lost { .. }) => {
                 self.time_limit.missed(socket_timeout_ms(&self.peer_brokers.view()));
@@ -568,7 +519,7 @@ impl FetchLoop {
         }
         if self.failures > 0 {
             self.failures = 0;
-            self.peer_brokers.note_back(self.leader);
+            self.endpoint.observe(LeaderEvent::Recovered);
         }
         if self.is_throttled && record_bytes(&response) >= BLOCKING_BYTES_MIN {
             blocking(|| self.take_partitions(&response));
@@ -576,7 +527,7 @@ impl FetchLoop {
             self.take_partitions(&response);
         }
         if self.is_of_another_node(&response) {
-            self.place += 1;
+            self.endpoint.try_next_address();
             self.begin_anew();
             return Ok(());
         }
@@ -601,7 +552,7 @@ impl FetchLoop {
         let mut answered = response.responses.iter().flat_map(|topic| &topic.partitions).peekable();
         let leads_nothing = answered.peek().is_some() && answered.all(is_foreign);
         self.refusals = if leads_nothing { self.refusals + 1 } else { 0 };
-        if self.refusals < REFUSALS_MAX || self.peer_brokers.places_of(self.leader).len() < 2 {
+        if self.refusals < REFUSALS_MAX || !self.endpoint.has_other_address() {
             return false;
         }
         self.refusals = 0;
@@ -725,7 +676,7 @@ impl FetchLoop {
                 .for_each(|followed| followed.is_compared = false);
         }
         if reason.is_of_a_place() {
-            self.place += 1;
+            self.endpoint.try_next_address();
         }
         let backoff = self.peer_brokers.view().broker_config.replication.fetch_backoff_ms;
         let pause = pause_ms(PAUSE_MIN_MS, self.failures, backoff);
@@ -734,13 +685,31 @@ impl FetchLoop {
             _ => tracing::debug!(leader = self.leader, %reason, "replication is still interrupted"),
         }
         if self.failures == 0 && reason.is_of_a_process_that_ends() {
-            self.peer_brokers.note_gone(self.leader);
+            self.endpoint.observe(LeaderEvent::Disconnected);
         }
         self.failures = self.failures.saturating_add(1);
         tokio::time::sleep(Duration::from_millis(PAUSE_MIN_MS)).await;
         // A partition that is given to this fetcher meanwhile may mean that the leader is back.
         let rest = Duration::from_millis(pause.saturating_sub(PAUSE_MIN_MS));
         let _early = tokio::time::timeout(rest, self.shared().urgent.notified()).await;
+    }
+}
+
+fn is_out_of_range(data: &PartitionData) -> bool {
+    data.error_code == ErrorCode::OFFSET_OUT_OF_RANGE
+}
+
+/// Adds the leader's range to the partitions that are out of range. If a lookup fails, the partition backs off.
+async fn look_up_ranges(endpoint: &dyn LeaderEndpoint, response: &mut FetchResponse) {
+    for topic in &mut response.responses {
+        for data in &mut topic.partitions {
+            if is_out_of_range(data) {
+                let key = (topic.topic_id, data.partition_index);
+                let start = endpoint.earliest_offset(key, data).await.unwrap_or(-1);
+                let end = endpoint.epoch_end(key, data).await.unwrap_or_default();
+                (data.log_start_offset, data.diverging_epoch) = (start, end);
+            }
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 //! Invariant: a partition is with at most one fetcher, the one of its present leader; it is given away before another gets it.
 use super::fetcher::Fetcher;
 use super::peer_brokers::PeerBrokers;
+use super::peer_endpoint::PeerEndpoint;
 use super::session::Key;
 use crate::partition::Partition;
 use base::Mutex;
@@ -52,9 +53,7 @@ impl Fetchers {
         }
         if let (Some(upstream), Some(place)) = (upstream, place) {
             inner.places.insert(key, place);
-            let fetcher = inner.fetchers.entry(place).or_insert_with(|| {
-                Fetcher::start(place.0, place.1, self.peer_brokers.clone(), self.peers.clone())
-            });
+            let fetcher = inner.fetchers.entry(place).or_insert_with(|| self.start(place));
             fetcher.put(key, partition.clone(), upstream.leader_epoch);
         }
     }
@@ -64,13 +63,20 @@ impl Fetchers {
         let mut inner = self.inner.lock();
         let Some(place) = inner.places.remove(&(partition.topic_id(), partition.index())) else { return };
         let Some(blocked) = inner.fetchers.remove(&place) else { return };
-        let fetcher = Fetcher::start(place.0, place.1, self.peer_brokers.clone(), self.peers.clone());
+        let fetcher = self.start(place);
         for (key, other, leader_epoch) in blocked.into_partitions() {
             if inner.places.contains_key(&key) {
                 fetcher.put(key, other, leader_epoch);
             }
         }
         inner.fetchers.insert(place, fetcher);
+    }
+
+    fn start(&self, (leader, number): Place) -> Fetcher {
+        Fetcher::start(leader, &self.peer_brokers, &|is_throttled| {
+            let first_lane = 4 * number + 2 * u16::from(is_throttled);
+            Box::new(PeerEndpoint::new(leader, first_lane, self.peer_brokers.clone(), self.peers.clone()))
+        })
     }
 
     /// Spreads partitions over a leader's fetchers.

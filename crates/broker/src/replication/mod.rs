@@ -2,21 +2,26 @@
 //!
 //! `peer_brokers` is what a leader must know of the other brokers; `isr` carries proposed in-sync replicas to whoever keeps them;
 //! `fetchers` decides who fetches what from whom; `fetcher` is one conversation with one leader, `session` the follower's half of its
-//! fetch session; `fetch_timeout` how long a leader may take to answer; `throttle` limits both sides.
+//! fetch session; `fetch_timeout` how long a leader may take to answer.
+//! A fetcher reaches its leader through the trait in `endpoint`, which `peer_endpoint` implements for this cluster.
+mod endpoint;
 mod fetch_timeout;
 mod fetcher;
 mod fetchers;
 mod history_fields;
 mod isr;
 mod peer_brokers;
+mod peer_endpoint;
 mod response;
 mod session;
-mod throttle;
 mod write_behind;
 
+#[cfg(test)]
+pub(crate) use endpoint::{FetchOptions, LeaderEndpoint, LeaderEvent};
+#[cfg(test)]
+pub(crate) use fetcher::Fetcher;
 pub(crate) use fetchers::Fetchers;
 pub use history_fields::{attach_samples, take_histories};
 pub use isr::{AlteredIsr, InSyncReplicas, UnreportedLogs};
 pub(crate) use isr::{carry_proposals, watch_lag};
 pub use peer_brokers::PeerBrokers;
-pub(crate) use throttle::{Throttle, ThrottleKind};

@@ -2,12 +2,12 @@
 //! replica lag.
 //!
 //! Invariant: the view is the newest one that the broker has started to apply. Partitions never wait for it.
-use super::throttle::{BURST_MS, MOVE_BURST_MS, Throttle, ThrottleKind};
 use crate::ErrorCode;
 use crate::lease::BrokerLease;
 use crate::partition::FollowerState;
 use crate::partitions::Queue;
 use crate::requests::Replica;
+use crate::throttle::{BURST_MS, MOVE_BURST_MS, Throttle, ThrottleKind};
 use arc_swap::ArcSwap;
 use base::{Clock, Mutex, World};
 use controller::config::ConfigValue;

@@ -4,6 +4,10 @@ pub mod cluster;
 #[cfg(test)]
 mod corruption;
 #[cfg(test)]
+mod cursor;
+#[cfg(test)]
+mod endpoint;
+#[cfg(test)]
 mod evidence;
 #[cfg(test)]
 mod fetching;

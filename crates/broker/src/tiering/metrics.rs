@@ -28,17 +28,6 @@ impl Counters {
     }
 }
 
-/// The closed segments that a leader has yet to upload.
-#[derive(Clone, Copy, Default)]
-pub(super) struct UploadLag {
-    pub(super) segments: u64,
-    pub(super) bytes: u64,
-    /// Since when some have waited without any upload succeeding.
-    pub(super) since_ms: Option<u64>,
-    /// Whether the latest attempt failed.
-    pub(super) has_failed: bool,
-}
-
 /// The totals of one kind of operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct OperationMetrics {

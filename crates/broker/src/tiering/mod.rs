@@ -30,9 +30,11 @@ pub use metrics::{OperationMetrics, RemoteLogStatus, RemoteMetrics};
 pub(crate) use retention::delete_records;
 pub use take_over::{TakeOver, TakeOverReport};
 
+use crate::cursor::Fence;
 use crate::partition::Partition;
 use crate::partitions::{Partitions, millis};
-use crate::replication::Throttle;
+use crate::runner::{Lag, TaskRunner};
+use crate::throttle::Throttle;
 use arc_swap::ArcSwap;
 use base::{Mutex, World};
 use cache::Cache;
@@ -43,7 +45,7 @@ use controller::tiering::{LeaderFence, RemoteLog, TieringError};
 use controller::{ClusterView, Controller};
 use ensemble::Ensemble;
 use health::{Failure, Health};
-use metrics::{Counters, UploadLag};
+use metrics::Counters;
 use ownership::OwnershipState;
 use reading::LoadedChunk;
 use remote::{SegmentIndex, Store};
@@ -58,6 +60,8 @@ use tokio::sync::Semaphore;
 const WARNING_INTERVAL_MS: u64 = 30_000;
 /// How long the partitions may take to apply this node's own write.
 const APPLY_TIMEOUT_MS: u64 = 10_000;
+/// Concurrent uploads of a node.
+const UPLOADS_MAX: usize = 4;
 /// Concurrent searches by timestamp, and concurrent bootstraps. Both bypass the cache.
 const UNCACHED_READS_MAX: usize = 8;
 /// Indexes get an eighth of `remote.log.reader.cache.bytes`, but at least this.
@@ -74,7 +78,7 @@ pub struct Tiering {
     chunks: Cache<LoadedChunk>,
     searches: Semaphore,
     bootstraps: Semaphore,
-    copy_throttle: Throttle,
+    uploads: TaskRunner,
     fetch_throttle: Throttle,
     ownership: OwnershipState,
     next_warning_ms: Mutex<BTreeMap<&'static str, u64>>,
@@ -94,7 +98,8 @@ pub(crate) struct Tier {
     copies: Counters,
     fetches: Counters,
     bootstraps: Counters,
-    lag: Mutex<UploadLag>,
+    /// The closed segments that a leader has yet to upload.
+    lag: Mutex<Lag>,
     /// The last leader epoch in which this replica tried to upload, and a zxid at which the tree had that epoch.
     upload_epoch: Mutex<Option<(i32, i64)>>,
     /// For the current gap, the offset below which each follower has declined to upload.
@@ -133,7 +138,7 @@ impl Tiering {
             chunks: Cache::new(cache_bytes - cache_bytes / 8),
             searches: Semaphore::new(UNCACHED_READS_MAX),
             bootstraps: Semaphore::new(UNCACHED_READS_MAX),
-            copy_throttle: Throttle::default(),
+            uploads: TaskRunner::new(UPLOADS_MAX),
             fetch_throttle: Throttle::default(),
             ownership: OwnershipState::default(),
             next_warning_ms: Mutex::default(),
@@ -186,7 +191,7 @@ impl Tiering {
     }
 
     /// Runs disk I/O of a partition on a blocking thread.
-    pub async fn with_log<T: Send + Unpin + 'static>(
+    async fn with_log<T: Send + Unpin + 'static>(
         &self,
         partition: &Partition,
         work: impl FnOnce(&log::Log) -> Result<T, log::LogError> + Send + 'static,
@@ -241,11 +246,7 @@ pub fn leader_fence(partition: &Partition) -> Result<LeaderFence, TieringError> 
 
 /// Fails if the replica no longer has the role of `fence`.
 fn check_fence(partition: &Partition, fence: LeaderFence) -> Result<(), TieringError> {
-    let holds = match fence.is_follower {
-        true => partition.upstream().is_some_and(|it| it.leader_epoch == fence.leader_epoch),
-        false => partition.check_leader(fence.leader_epoch).is_ok(),
-    };
-    holds.then_some(()).ok_or(TieringError::Outdated)
+    Fence::from(fence).check(partition).map_err(|_| TieringError::Outdated)
 }
 
 /// Waits until the partition has applied `written` or a later state.

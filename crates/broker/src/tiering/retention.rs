@@ -1,11 +1,11 @@
 //! `retention.*` and DeleteRecords over both tiers. The leader raises the log start offset in the tree, and every
 //! replica follows it. Nothing here uses the bucket, so retention also limits the disk while uploads fail.
-use super::metrics::UploadLag;
 use super::upload::uploads;
 use super::{Tier, Tiering, leader_fence, until_applied};
 use crate::ErrorCode;
 use crate::partition::Partition;
 use crate::partitions::Partitions;
+use crate::runner::Lag;
 use controller::tiering::TieringError;
 use futures_util::future::join_all;
 use log::{Retention, SegmentInfo};
@@ -42,7 +42,7 @@ impl Tiering {
     ) -> Result<(), TieringError> {
         let uploads = uploads(partition) && !self.is_read_only();
         if !uploads {
-            *tier.lag.lock() = UploadLag::default();
+            *tier.lag.lock() = Lag::default();
         }
         let (fence, remote) = (leader_fence(partition)?, tier.log.load_full());
         let config =
@@ -94,7 +94,7 @@ impl Tiering {
     fn note_lag(&self, partition: &Partition, tier: &Tier, local: &[SegmentInfo]) {
         let (closed, now) = (&local[..local.partition_point(|segment| segment.is_closed)], self.now_ms());
         let mut lag = tier.lag.lock();
-        *lag = UploadLag {
+        *lag = Lag {
             segments: closed.len() as u64,
             bytes: closed.iter().map(|segment| segment.bytes).sum(),
             since_ms: closed.first().map(|_| lag.since_ms.unwrap_or(now)),

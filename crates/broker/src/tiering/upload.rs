@@ -5,23 +5,18 @@
 //! Invariant: only offsets below the last stable offset are uploaded, so the outcome of each transaction is known.
 use super::backfill::GapState;
 use super::{Tier, Tiering, check_fence, leader_fence, until_shown};
+use crate::cursor::{CommittedBatches, Cursor};
 use crate::partition::Partition;
-use crate::partitions::Partitions;
+use crate::partitions::{Partitions, millis};
+use crate::runner::{Lag, PartitionTask, Step};
+use base::Mutex;
 use controller::ClusterLevel;
 use controller::tiering::{LeaderFence, TieringError};
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
+use futures_util::future::BoxFuture;
 use log::{Batch, Log};
 use remote::{CHUNK_BYTES, Chunk, RemoteSegment, SegmentId, SegmentIndex, SegmentMetadata};
-use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// Concurrent uploads of a node.
-const UPLOADS_MAX: usize = 4;
-/// How long an upload pauses while `remote.log.manager.copy.max.bytes.per.second` is exceeded.
-const THROTTLE_PAUSE: Duration = Duration::from_millis(50);
 
 /// What the batches of a `.log` object show.
 #[derive(Default)]
@@ -47,50 +42,45 @@ impl Uploaded {
     }
 }
 
-impl Tiering {
-    /// Each interval queues the partitions. One that has uploaded a segment goes to the back of the queue again.
-    pub(super) async fn run_uploads(&self, partitions: &Partitions) {
-        let (mut queue, mut busy, mut running) = (VecDeque::new(), BTreeSet::new(), FuturesUnordered::new());
-        let mut interval = Box::pin(self.pause());
-        loop {
-            while running.len() < UPLOADS_MAX
-                && let Some((partition, tier)) = queue.pop_front()
-            {
-                running.push(self.upload_next(partitions, partition, tier));
-            }
-            tokio::select! {
-                biased;
-                () = &mut interval => {
-                    interval.set(self.pause());
-                    let due = partitions.tiered().into_iter().filter(|(it, tier)| has_work(it, tier) && busy.insert(it.id()));
-                    queue.extend(due);
-                    self.report_gaps(partitions);
-                }
-                Some((partition, again)) = running.next() => match again {
-                    Some(tier) => queue.push_back((partition, tier)),
-                    None => drop(busy.remove(&partition.id())),
-                },
-            }
-        }
+/// The uploads of one replica. Each step uploads one segment.
+struct UploadTask<'a> {
+    partitions: &'a Partitions,
+    partition: Arc<Partition>,
+    tier: Arc<Tier>,
+}
+
+impl PartitionTask for UploadTask<'_> {
+    fn step(&mut self) -> BoxFuture<'_, Step> {
+        Box::pin(self.tier.service.upload_next(self.partitions, &self.partition, &self.tier))
     }
 
-    /// Returns the tier if a segment was committed.
-    async fn upload_next(
-        &self,
-        partitions: &Partitions,
-        partition: Arc<Partition>,
-        tier: Arc<Tier>,
-    ) -> (Arc<Partition>, Option<Arc<Tier>>) {
-        let attempt = self.try_upload(partitions, &partition, &tier).await.transpose();
-        tier.lag.lock().has_failed = !matches!(attempt, None | Some(Ok(_) | Err(TieringError::Outdated)));
-        // Waiting for a mark is no request.
-        let attempt = attempt.filter(|result| !matches!(result, Err(TieringError::Outdated)));
-        let uploaded = attempt.and_then(|result| self.record(&tier.copies, "upload", &partition, result));
-        if let Some(bytes) = uploaded {
-            tier.copies.bytes.add(bytes);
-            tier.lag.lock().since_ms = None;
-        }
-        (partition, uploaded.map(|_| tier))
+    fn lag(&self) -> Option<&Mutex<Lag>> {
+        Some(&self.tier.lag)
+    }
+}
+
+impl Tiering {
+    pub(super) async fn run_uploads(&self, partitions: &Partitions) {
+        let due = || {
+            let due = partitions.tiered().into_iter().filter(|(partition, tier)| has_work(partition, tier));
+            let tasks: Vec<_> = due
+                .map(|(partition, tier)| (partition.id(), UploadTask { partitions, partition, tier }))
+                .collect();
+            self.report_gaps(partitions);
+            tasks
+        };
+        self.uploads.run(|| millis(self.setting(|it| it.task_interval_ms)), due).await;
+    }
+
+    async fn upload_next(&self, partitions: &Partitions, partition: &Partition, tier: &Tier) -> Step {
+        let result = match self.try_upload(partitions, partition, tier).await.transpose() {
+            // Waiting for a mark does not count as a request.
+            None | Some(Err(TieringError::Outdated)) => return Step::Idle,
+            Some(result) => result,
+        };
+        let Some(bytes) = self.record(&tier.copies, "upload", partition, result) else { return Step::Failed };
+        tier.copies.bytes.add(bytes);
+        Step::Progressed
     }
 
     /// The size of the committed segment; none if no segment is ready.
@@ -213,24 +203,21 @@ impl Tiering {
             self.with_log(partition, Log::flush_rolled).await?;
         }
         let mut writer = self.owned_store().await?.writer(&partition.id().log_key(id))?;
-        let (mut uploaded, mut offset, mut position) = (Uploaded::default(), id.base_offset, 0);
-        while offset < id.end_offset {
+        let (mut uploaded, mut position) = (Uploaded::default(), 0);
+        let offsets = id.base_offset..id.end_offset;
+        let mut cursor = Cursor::new(partition, offsets, fence.into(), self.world.workers).local_only();
+        while !cursor.is_at_end() {
             check_fence(partition, fence)?;
-            while self.copy_throttle.is_exhausted(self.setting(|it| it.copy_bytes_per_second), self.now_ms())
-            {
-                tokio::time::sleep(THROTTLE_PAUSE).await;
-            }
-            let read = move |log: &Log| {
-                let bytes = log.read_for_upload(offset, id.end_offset, CHUNK_BYTES)?;
-                let batches = log.parse_read(offset, bytes.clone())?;
-                Ok(Chunk::of(position, &bytes, &batches).map(|chunk| (chunk, bytes, batches)))
-            };
-            // A segment that was once compacted can end with a gap.
-            let Some((chunk, bytes, batches)) = self.with_log(partition, read).await? else { break };
-            self.copy_throttle.record(bytes.len());
+            self.uploads.throttle(&*self.world.clock, || self.setting(|it| it.copy_bytes_per_second)).await;
+            let offset = cursor.position();
+            let Some(CommittedBatches { bytes, batches }) = cursor.read(CHUNK_BYTES).await? else { break };
+            // The checksum of a large chunk takes too long for a thread that serves requests.
+            let describe = move || Chunk::of(position, &bytes, &batches).map(|chunk| (chunk, bytes, batches));
+            let Some((chunk, bytes, batches)) = self.world.workers.blocking(describe).await? else { break };
+            self.uploads.record_transfer(bytes.len());
             uploaded.add(chunk, &batches, offset);
             writer.write(bytes).await?;
-            (offset, position) = (chunk.end_offset, position + u64::from(chunk.bytes));
+            position += u64::from(chunk.bytes);
         }
         writer.finish().await?;
         Ok(uploaded)

@@ -4,7 +4,7 @@ use crate::configs::alter;
 use crate::fetching::{base_offsets, fetch};
 use crate::live_settings::{eventually, set};
 use crate::transactions::Writer;
-use broker::{Partition, RemoteMetrics};
+use broker::{Cursor, CursorError, Fence, Partition, RemoteMetrics};
 use controller::layout;
 use controller::tiering::{RemoteLog, znodes};
 use ensemble::{Coordinator, Write};
@@ -199,6 +199,33 @@ async fn records_and_offsets_span_both_tiers_after_a_restart() {
     set(&node, "log.local.retention.ms", "1").await;
     wait_until(|| partition(&node).log().log_start_offset() == 5).await;
     node.stop().await;
+}
+
+/// The base offsets of the batches that a cursor returns.
+async fn read_with_cursor(node: &Node, offsets: Range<i64>) -> Result<Vec<i64>, CursorError> {
+    let partition = partition(node);
+    let fence = Fence::Leader(partition.check_leader(-1).unwrap());
+    let mut cursor = Cursor::new(&partition, offsets, fence, node.broker.world().workers);
+    let mut found = Vec::new();
+    while let Some(read) = cursor.read(1 << 20).await? {
+        assert_eq!(read.bytes.len(), read.batches.iter().map(log::Batch::size).sum::<usize>());
+        found.extend(read.batches.iter().map(|batch| batch.header().base_offset));
+    }
+    Ok(found)
+}
+
+#[tokio::test]
+async fn a_cursor_reads_across_both_tiers_and_reports_a_missing_object() {
+    let bucket = Bucket::new();
+    let node = bucket.node().await;
+    segments(&node, 3).await;
+    let log = offload(&node).await;
+    segments(&node, 1).await;
+    fs::remove_file(bucket.path(&log.partition.log_key(log.segments[0].id))).unwrap();
+    assert_eq!(read_with_cursor(&node, 3..8).await.unwrap(), [3, 4, 5, 6, 7]);
+    assert_eq!(read_with_cursor(&node, 2..5).await.unwrap(), [2, 3, 4]);
+    let missing = read_with_cursor(&node, 0..8).await;
+    assert!(matches!(missing, Err(CursorError::Remote(ErrorCode::KAFKA_STORAGE_ERROR))), "{missing:?}");
 }
 
 #[tokio::test]

@@ -5,9 +5,9 @@
 use base::Mutex;
 
 /// How many milliseconds' worth of bytes may be saved up.
-pub(super) const BURST_MS: u64 = 1_000;
+pub(crate) const BURST_MS: u64 = 1_000;
 /// The same for the receiver of the balancer's moves. It only covers late timers, because a burst delays the in-sync replicas.
-pub(super) const MOVE_BURST_MS: u64 = 4;
+pub(crate) const MOVE_BURST_MS: u64 = 4;
 
 /// Which limit applies to a replica outside the ISR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,116 @@
+//! A broker of this cluster as the source of a replica fetcher.
+use super::endpoint::{FetchOptions, LeaderEndpoint, LeaderEvent};
+use super::peer_brokers::PeerBrokers;
+use super::session::Key;
+use controller::view::ClusterView;
+use futures_util::future::BoxFuture;
+use kafka_wire::messages::FetchRequest;
+use kafka_wire::messages::fetch::{EpochEndOffset, PartitionData, ReplicaState};
+use kafka_wire::{Request, Str};
+use net::{Address, CallError, Lane, Peers, PendingCall};
+use std::future::ready;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The version of Fetch between brokers.
+const FETCH_VERSION: i16 = 17;
+/// How long the request that closes a session may occupy its connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Two connections to a leader, so that a fetch can interrupt a long poll.
+pub(super) struct PeerEndpoint {
+    leader: i32,
+    first_lane: u16,
+    peer_brokers: Arc<PeerBrokers>,
+    peers: Peers,
+    /// Whether the last request used the second lane.
+    in_second_lane: bool,
+    /// How many addresses have failed. It selects the next one.
+    failed_addresses: usize,
+    /// Where the current session was opened. The view has no address for a leader whose registration has ended.
+    last_address: Option<Address>,
+}
+
+impl PeerEndpoint {
+    /// Uses the lanes `first_lane` and `first_lane + 1`.
+    pub(super) fn new(
+        leader: i32,
+        first_lane: u16,
+        peer_brokers: Arc<PeerBrokers>,
+        peers: Peers,
+    ) -> PeerEndpoint {
+        PeerEndpoint {
+            leader,
+            first_lane,
+            peer_brokers,
+            peers,
+            in_second_lane: false,
+            failed_addresses: 0,
+            last_address: None,
+        }
+    }
+
+    #[inline]
+    fn as_replica(&self, mut request: FetchRequest, view: &ClusterView) -> Request {
+        let replica_id = self.peer_brokers.node_id();
+        let replica_epoch = view.brokers.get(&replica_id).map_or(-1, |broker| broker.epoch);
+        request.cluster_id = Some(Str::from(&*view.cluster_id));
+        request.replica_state = ReplicaState { replica_id, replica_epoch };
+        Request::Fetch(request)
+    }
+}
+
+impl LeaderEndpoint for PeerEndpoint {
+    fn fetch(&mut self, request: FetchRequest, options: FetchOptions, view: &ClusterView) -> PendingCall {
+        let addresses = self.peer_brokers.places_of(self.leader);
+        let Some(address) = addresses.get(self.failed_addresses % addresses.len().max(1)) else {
+            if options.has_session {
+                self.close_session(request.session_id, view);
+            }
+            let unknown = Address { host: format!("broker {}", self.leader), port: 0 };
+            return Box::pin(ready(Err(CallError::Refused(unknown))));
+        };
+        if !options.has_session {
+            self.last_address = Some(address.clone());
+        }
+        self.in_second_lane = options.interrupts && !self.in_second_lane;
+        let lane = Lane::ReplicaFetch(self.first_lane + u16::from(self.in_second_lane));
+        self.peers.call(address, lane, FETCH_VERSION, self.as_replica(request, view), options.timeout)
+    }
+
+    /// A broker of this cluster includes its range in the error response to a replica.
+    fn epoch_end(&self, _: Key, response: &PartitionData) -> BoxFuture<'_, Option<EpochEndOffset>> {
+        Box::pin(ready(Some(response.diverging_epoch.clone())))
+    }
+
+    fn earliest_offset(&self, _: Key, response: &PartitionData) -> BoxFuture<'_, Option<i64>> {
+        Box::pin(ready(Some(response.log_start_offset)))
+    }
+
+    /// Closing the session stops it from confirming a leader that this broker no longer follows. If the request is lost,
+    /// the session stops counting when its last request is too old.
+    fn close_session(&self, session_id: i32, view: &ClusterView) {
+        let Some(address) = &self.last_address else { return };
+        // This replaces the session with an empty one, which the leader does not keep.
+        let request =
+            FetchRequest { max_wait_ms: 0, session_id, session_epoch: 0, ..FetchRequest::default() };
+        let (lane, request) = (Lane::ReplicaFetch(self.first_lane + 1), self.as_replica(request, view));
+        drop(tokio::spawn(self.peers.call(address, lane, FETCH_VERSION, request, CLOSE_TIMEOUT)));
+    }
+
+    fn has_other_address(&self) -> bool {
+        self.peer_brokers.places_of(self.leader).len() > 1
+    }
+
+    fn try_next_address(&mut self) {
+        self.failed_addresses += 1;
+    }
+
+    fn observe(&self, event: LeaderEvent) {
+        match event {
+            LeaderEvent::Responded { sent_ms } => self.peer_brokers.note_contact(sent_ms),
+            LeaderEvent::Disconnected => self.peer_brokers.note_gone(self.leader),
+            LeaderEvent::Recovered => self.peer_brokers.note_back(self.leader),
+        }
+    }
+}
