@@ -1,5 +1,6 @@
 //! The reserve on a disk whose used space the test controls.
 use super::*;
+use crate::disk::SystemDisk;
 use crate::test_disk::{Call, Faults, TestDisk};
 
 const MIB: u64 = 1 << 20;

@@ -7,7 +7,7 @@ use log::{
     Batch, BatchBuilder, Compression, Log, LogConfig, LogOptions, Scratch, TailBudget, TopicPartition,
 };
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
