@@ -51,6 +51,21 @@
       </dependencies>
     </profile>
     <profile>
+      <id>curator-5.9.0</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.curator</groupId>
+          <artifactId>curator-recipes</artifactId>
+          <version>5.9.0</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.zookeeper</groupId>
+          <artifactId>zookeeper</artifactId>
+          <version>3.9.5</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>kafka-4.3.1</id>
       <dependencies>
         <dependency>

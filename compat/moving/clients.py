@@ -98,7 +98,7 @@ class Worker:
         """Waits until so many more were acknowledged."""
         due = len(self.acknowledged) + count
         wait_until(lambda: self.errors or len(self.acknowledged) >= due, PATIENCE, f"{count} more of {type(self).__name__}")
-        assert not self.errors
+        assert not self.errors, self.errors
 
     def end(self) -> None:
         """Takes no more steps."""

@@ -22,7 +22,8 @@ pub(crate) fn target(root: &Path) -> PathBuf {
 }
 
 /// The jar sets that the suites use; each is a profile of compat/apache/pom.xml and a folder of `jars/`.
-pub(crate) const JAR_SETS: [&str; 4] = ["zookeeper-3.9.5", "kafka-4.3.1", "kafka-3.9.1", "streams-4.3.1"];
+pub(crate) const JAR_SETS: [&str; 5] =
+    ["zookeeper-3.9.5", "curator-5.9.0", "kafka-4.3.1", "kafka-3.9.1", "streams-4.3.1"];
 
 /// A Python virtual environment with the packages of compat/requirements.txt; returns its folder.
 pub(crate) fn python(root: &Path) -> Result<PathBuf> {

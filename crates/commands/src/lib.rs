@@ -23,6 +23,7 @@ mod kafka_znodes;
 mod lines;
 mod lock;
 mod members;
+mod migration;
 mod node;
 mod node_problems;
 mod node_state;

@@ -1,6 +1,7 @@
 //! `status`: whether both protocols are served, every voter is present, and every partition has a leader and a full ISR.
 use crate::failure::{Failure, explained};
 use crate::members::look_at_members;
+use crate::migration::Guidance;
 use crate::node_problems::NodeProblems;
 use crate::output::{Output, counted, listed, note};
 use crate::partition::{self, Health};
@@ -91,9 +92,12 @@ pub(crate) async fn look(context: &mut Context) -> Result<Findings, Failure> {
         let (ensemble, access) = context.ensemble(TIMEOUT)?;
         let mut servers = Vec::new();
         let responses = join_all(ensemble.servers.iter().map(|server| look_at_server(server, &access))).await;
-        for (server, response) in ensemble.servers.iter().zip(responses) {
-            match response {
-                Ok((facts, response)) => {
+        if let Some(guidance) = Guidance::of(responses.iter().map(|(_, response)| response)) {
+            guidance.add_to(&mut findings.facts);
+        }
+        for (server, (row, response)) in ensemble.servers.iter().zip(responses) {
+            match row {
+                Ok(facts) => {
                     reported.add_kinds(&response);
                     if facts["mode"] == "leader" && findings.facts["nodes"].is_null() {
                         findings.problems.extend(missing_followers(server, &access).await);
@@ -224,28 +228,31 @@ async fn missing_followers(leader: &Address, access: &Access<ZooKeeperLogin>) ->
         .then(|| format!("voters are missing: only {present} of {voters} are in sync with {leader}"))
 }
 
-/// A ZooKeeper server's row and its response to `srvr`, or why it is unhealthy.
+/// A ZooKeeper server's row or why it is unhealthy, and its response to `srvr`.
 async fn look_at_server(
     server: &Address,
     access: &Access<ZooKeeperLogin>,
-) -> Result<(Value, String), String> {
-    let said = four_letters(server, access, "srvr").await.map_err(|error| explained(&error))?;
+) -> (Result<Value, String>, String) {
+    match four_letters(server, access, "srvr").await {
+        Ok(response) => (server_row(server, access, &response).await, response),
+        Err(error) => (Err(explained(&error)), String::new()),
+    }
+}
+
+async fn server_row(server: &Address, access: &Access<ZooKeeperLogin>, said: &str) -> Result<Value, String> {
     let fact = |name: &str| said.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     let number = |name| fact(name).and_then(|text| text.trim().parse::<u64>().ok());
     match fact("Mode") {
         Some("read-only") => Err(format!("{server} has lost contact with the quorum and is read-only")),
-        Some(mode) => Ok((
-            json!({
-                "server": server.to_string(),
-                "mode": mode,
-                "znodes": number("Node count"),
-                "connections": number("Connections"),
-                "zxid": fact("Zxid"),
-                "version": fact("Zookeeper version").and_then(|text| text.split([',', ' ']).next()),
-                "history_since": crate::history::oldest_time(server, access, fact("Zookeeper version")).await,
-            }),
-            said.clone(),
-        )),
+        Some(mode) => Ok(json!({
+            "server": server.to_string(),
+            "mode": mode,
+            "znodes": number("Node count"),
+            "connections": number("Connections"),
+            "zxid": fact("Zxid"),
+            "version": fact("Zookeeper version").and_then(|text| text.split([',', ' ']).next()),
+            "history_since": crate::history::oldest_time(server, access, fact("Zookeeper version")).await,
+        })),
         None if said.contains("not currently serving") => {
             Err(format!("{server} is not serving requests: it has no leader"))
         }

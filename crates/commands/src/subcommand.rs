@@ -82,6 +82,8 @@ pub(crate) enum Known {
     Snapshot(WithTarget<snapshot::Snapshots>),
     /// Takes over the bucket of tiered storage and backups
     Bucket(WithTarget<crate::bucket::Bucket>),
+    /// Completes a migration from Apache ZooKeeper
+    Migration(WithTarget<crate::migration::Migration>),
     /// Collects the state of a cluster for a bug report
     Debug(WithTarget<debug::Diagnostics>),
     /// Saves connection flags under a name
@@ -147,6 +149,7 @@ impl ClientCommand {
             Known::Lock(it) => it.common(),
             Known::Snapshot(it) => it.common(),
             Known::Bucket(it) => it.common(),
+            Known::Migration(it) => it.common(),
             Known::Debug(it) => it.common(),
             Known::Profile(it) => (None, it.output, it.template.as_ref()),
             Known::Shell(target) => (Some(target), Format::Table, None),
@@ -209,6 +212,7 @@ impl ClientCommand {
             Known::Quota(it) => it.what.run(context, out).await,
             Known::Snapshot(it) => it.what.run(context, out).await,
             Known::Bucket(it) => it.what.run(context, out).await,
+            Known::Migration(it) => it.what.run(context, out).await,
             Known::Debug(it) => it.what.run(context, out).await,
             Known::Lock(it) => it.what.run(context).await,
             Known::Profile(it) => it.what.run(it.target, out),

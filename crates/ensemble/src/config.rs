@@ -60,6 +60,8 @@ pub struct EnsembleConfig {
     pub supported_level: ClusterLevel,
     /// Advances Kafka's metadata when a timeline begins on this node.
     pub timeline_changes: Option<TimelineChanges>,
+    /// Set if this node has replaced a server in a rolling migration from Apache ZooKeeper.
+    pub conversion: Option<quorum::Conversion>,
 }
 
 /// The limits of the znode history.
@@ -184,6 +186,7 @@ impl EnsembleConfig {
             membership: None,
             supported_level: ClusterLevel::LATEST,
             timeline_changes: None,
+            conversion: None,
         }
     }
 

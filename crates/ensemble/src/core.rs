@@ -42,6 +42,7 @@ pub(crate) struct Core {
     /// Who changes the members of the ensemble.
     pub(crate) changing: ReconfigState,
     pub(crate) history_status: Mutex<Option<crate::HistoryStatus>>,
+    pub(crate) migration_status: Mutex<Option<crate::MigrationStatus>>,
     /// Held while history is deleted.
     pub(crate) enforcing_retention: Mutex<()>,
     pub(crate) levels: MemberLevels,
@@ -77,6 +78,7 @@ impl Core {
             wakes,
             changing: ReconfigState::default(),
             history_status: Mutex::default(),
+            migration_status: Mutex::default(),
             enforcing_retention: Mutex::default(),
             levels: MemberLevels::new(),
             duplicates: crate::duplicates::Duplicates::default(),

@@ -216,7 +216,7 @@ impl Ensemble {
             self.ids.skip();
             id = self.next_id();
         }
-        let password = self.core.world.random.bytes16();
+        let password = self.core.new_password(id);
         let watcher = self.core.state.open_here(id, timeout_ms, Sha256::digest(password).into(), subscriber);
         let session = Session { id, watcher: watcher.ok_or(ConnectError::Expired)?, core: self.core.clone() };
         Ok(Connected { session, password, timeout_ms })
@@ -253,7 +253,7 @@ impl Ensemble {
         timeout_ms: i32,
         subscriber: Arc<dyn Subscriber>,
     ) -> Result<Connected, Refusal> {
-        let password = self.core.world.random.bytes16();
+        let password = self.core.new_password(id);
         let password_sha256 = Sha256::digest(password).into();
         let request = Request::OpenSession { id, timeout_ms, password_sha256 };
         self.write(None, &[], request).await?;

@@ -38,6 +38,7 @@ mod log;
 mod member_levels;
 mod members;
 mod metrics;
+mod migration;
 mod offline;
 mod order;
 mod read_only;
@@ -68,7 +69,11 @@ pub use level::ClusterLevel;
 pub use member_levels::LEVELS_ZNODE;
 pub use members::{Member, MemberList, Members, Membership, MembershipWatch, ReconfigError, Role};
 pub use metrics::Metrics;
+pub use migration::{
+    MIGRATION_ZNODE, MigrationStatus, StoppedReplica, WayBack, apache_password, migrated_voters,
+};
 pub use offline::{Head, stored_tree};
+pub use quorum::Conversion;
 pub use replica::{OtherVoter, Presence};
 pub use retained_log::{HistoryStatus, RetainedLog, TxnInfo};
 pub use serve::NodeQueryHandler;

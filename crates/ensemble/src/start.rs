@@ -291,6 +291,7 @@ fn quorum_config(config: &EnsembleConfig, jitter: u64) -> Config {
         follows_files: cluster.follows_files,
         by_request: cluster.by_request,
         allows_majority_bootstrap: cluster.allows_majority_bootstrap,
+        conversion: config.conversion,
         jitter,
         ..defaults
     }

@@ -29,6 +29,7 @@ mod ports;
 mod protected_znodes;
 mod recovery;
 mod reverted_tree;
+mod rolling;
 mod runtime;
 mod scheduling;
 mod schema_registry;

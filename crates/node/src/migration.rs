@@ -27,13 +27,20 @@ pub fn folders_of(settings: &Settings) -> Directories {
 /// Takes over what Apache's servers have left in the node's folders, unless the node has znodes of its own.
 pub(crate) async fn move_in(world: &World, network: &Network, settings: &Settings) -> Result<(), StartError> {
     let folders = folders_of(settings);
-    if !folders.is_takeover_due(&*world.disk)? {
+    let needs_preparation = folders.needs_preparation(&*world.disk)?;
+    if !needs_preparation && !folders.is_takeover_due(&*world.disk)? {
         return Ok(folders.require_one_history(&*world.disk)?);
     }
     let _held = match network {
         Network::Sockets => Some(open_ports(world, settings).await?),
         Network::Opened(_) | Network::Carried(_) => None,
     };
+    if needs_preparation {
+        folders.prepare_start(world)?;
+        if !folders.is_takeover_due(&*world.disk)? {
+            return Ok(());
+        }
+    }
     let Report { taken, left } = folders.take_over(world)?;
     world.workers.give_memory_back();
     for (index, line) in taken.iter().enumerate() {

@@ -19,7 +19,7 @@ use crate::runtime::{DedicatedRuntime, within};
 use crate::settings::{Network, Settings};
 use crate::{
     clone_check, cluster_id_check, controlled_shutdown, directory_owner, disk_space, kafka_chroot, migration,
-    node_query, schema_registry, startup_warnings,
+    node_query, rolling, schema_registry, startup_warnings,
 };
 use admin::{RunningAdmin, Sources};
 use base::World;
@@ -160,8 +160,8 @@ pub struct Node {
     folders: DataDirectories,
     /// The directories of `log.dirs` that had failed at startup.
     failed_dirs: Vec<std::path::PathBuf>,
-    /// Watch free space and the clocks.
-    _monitors: tokio::task::JoinSet<()>,
+    /// Watch free space, the clocks and a rolling migration.
+    monitors: tokio::task::JoinSet<()>,
     clock: Arc<ClusterClock>,
     listeners: Vec<(String, SocketAddr)>,
     ways: Option<PeerTransports>,
@@ -255,6 +255,8 @@ impl Node {
         if let Some((peers, (owner, directory_id))) = peers.as_ref().zip(folders.identity.other_owner()) {
             directory_owner::check(&settings, peers, owner, directory_id).await?;
         }
+        settings.ensemble.conversion =
+            rolling::conversion(&world, &settings, peers.as_ref().filter(|_| !is_carried)).await?;
         let mut monitors = disk_space::monitor(&world);
         let listeners = ports.listeners()?;
         settings.for_clients = settings.for_clients.iter().map(|told| fill_in(told, &listeners)).collect();
@@ -280,6 +282,9 @@ impl Node {
         let ensemble = RunningEnsemble::start(world.clone(), settings.ensemble.clone(), peers.clone())?;
         node_query::serve(ensemble.ensemble(), clock.clone());
         if let Some(peers) = peers.clone() {
+            if settings.ensemble.conversion.is_some() {
+                monitors.spawn(rolling::monitor(ensemble.ensemble(), &settings, &peers));
+            }
             monitors.spawn(clock.clone().synchronize(ensemble.ensemble().clone(), peers));
         }
         if settings.is_broker {
@@ -327,7 +332,7 @@ impl Node {
             new_cluster_id,
             folders,
             failed_dirs,
-            _monitors: monitors,
+            monitors,
             clock,
             listeners,
             ways,
@@ -366,16 +371,30 @@ impl Node {
         {
             return Err(StartError::OtherCluster { own: own.unwrap_or_default(), theirs });
         }
+        let is_migrating = self.ensemble().is_migrating();
+        if is_migrating {
+            self.serve_during_migration().await?;
+        }
         match self.settings.is_broker {
             true => within(self.broker_runtime.handle().clone(), self.start_broker()).await?,
             // Clients who take the port of the other nodes for a broker's needn't wait.
             false => self.kafka.serve_without_broker(),
         }
         self.until_failure(self.ensemble().until_membership_applied()).await?;
-        if let Some(frontend) = &self.zookeeper {
+        if let Some(frontend) = self.zookeeper.as_ref().filter(|_| !is_migrating) {
             self.ensemble().until_levels_recorded().await;
             frontend.serve();
         }
+        Ok(())
+    }
+
+    /// Admits ZooKeeper clients at once. Their sessions are running out, and a server that still runs Apache ZooKeeper reports no level.
+    async fn serve_during_migration(&mut self) -> Result<(), StartError> {
+        if let (None, Some(ways)) = (self.settings.ensemble.conversion, &self.ways) {
+            self.monitors.spawn(rolling::monitor(self.ensemble.ensemble(), &self.settings, &ways.to_quorum));
+        }
+        self.until_failure(self.ensemble().until_membership_applied()).await?;
+        self.zookeeper.iter().for_each(zookeeper::RunningFrontend::serve);
         Ok(())
     }
 
@@ -629,11 +648,14 @@ impl Node {
         loop {
             match tokio::time::timeout(WAITING_REPORT, &mut serving).await {
                 Ok(outcome) => return outcome.map_err(StartError::Failed),
-                Err(_) => match ensemble.leader() {
-                    Some(leader) => {
+                Err(_) => match (ensemble.leader(), ensemble.migration_status()) {
+                    (Some(leader), _) => {
                         tracing::warn!("the node is catching up with leader {leader}");
                     }
-                    None => {
+                    (None, Some(status)) => {
+                        tracing::info!(next_step = status.next_step, "migration stage {}", status.stage);
+                    }
+                    (None, None) => {
                         tracing::warn!(
                             "{}",
                             startup_warnings::for_whom(

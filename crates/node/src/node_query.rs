@@ -56,6 +56,8 @@ pub(crate) fn serve(ensemble: &Ensemble, clock: Arc<ClusterClock>) {
             node_id: ensemble.config().node_id,
             system_time_ms,
             cluster_time_ms: cluster_time_ms.unwrap_or(-1),
+            is_migrating: ensemble.is_migrating(),
+            is_serving: ensemble.is_serving(),
             ..NodeReport::default()
         };
         if query.node_ids.is_empty() { report } else { with_membership(ensemble, &query.node_ids, report) }

@@ -39,6 +39,7 @@ fn is_candidate(name: &str) -> bool {
             | "latest_producer_id_block"
             | "levels"
             | "log_dir_event_notification"
+            | "migration"
             | "timeline"
             | "users"
             | QUOTA_LIMITS
@@ -49,7 +50,7 @@ fn is_candidate(name: &str) -> bool {
 #[cold]
 #[inline(never)]
 fn is_protected_path(tree: &Tree, path: &str) -> bool {
-    if path == ensemble::LEVELS_ZNODE || path == ensemble::TIMELINE_ZNODE {
+    if [ensemble::LEVELS_ZNODE, ensemble::TIMELINE_ZNODE, ensemble::MIGRATION_ZNODE].contains(&path) {
         return true;
     }
     let Ok(Some(chroot)) = kafka_place(tree) else { return false };

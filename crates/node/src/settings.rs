@@ -52,6 +52,8 @@ pub struct Settings {
     pub jaas: Option<JaasFile>,
     /// The library of Kerberos, if this build has it.
     pub kerberos: Option<OpenService>,
+    /// Why a majority of the voters may not be a quorum of the Apache ZooKeeper ensemble that this configuration describes.
+    pub rolling_obstacle: Option<&'static str>,
     /// How many nodes the configuration names, this one included.
     pub cluster_size: usize,
     /// [`ClusterLevel::LATEST`], unless a test or the simulator lets the node stand in for an older version. No setting changes it.
@@ -86,6 +88,7 @@ impl Settings {
             unifies_own_line: false,
             jaas: None,
             kerberos: None,
+            rolling_obstacle: None,
             cluster_size: 1,
             supported_level: ClusterLevel::LATEST,
             broker_runtime: None,

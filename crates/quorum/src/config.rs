@@ -1,5 +1,6 @@
 //! The core's configuration. Invariant: a [`Config`] that passed `validate` has timeouts that can't starve each other.
 
+use crate::conversion::Conversion;
 use crate::voters::{Endpoint, ReplicaId, VoterSet};
 
 /// What a replica is told at start. Durations are milliseconds; the names are those of `controller.quorum.*`.
@@ -39,6 +40,8 @@ pub struct Config {
     pub by_request: bool,
     /// A majority of `voters` may bootstrap the cluster, if every voter that responds allows this and has an empty log.
     pub allows_majority_bootstrap: bool,
+    /// Set during a rolling migration from Apache ZooKeeper.
+    pub conversion: Option<Conversion>,
     /// Spreads the timeouts of replicas that start together; anything that differs between them.
     pub jitter: u64,
 }
@@ -63,6 +66,7 @@ impl Config {
             follows_files: false,
             by_request: false,
             allows_majority_bootstrap: false,
+            conversion: None,
             jitter: 0,
         }
     }

@@ -23,7 +23,9 @@ impl Quorum {
         };
         let leader = self.current_leader();
         let allows_majority_bootstrap = self.allows_majority_bootstrap(step.log);
-        let response = VoteResponse { error, leader, vote_granted, allows_majority_bootstrap };
+        let converted_ensemble = self.converted_ensemble(step.log);
+        let response =
+            VoteResponse { error, leader, vote_granted, allows_majority_bootstrap, converted_ensemble };
         step.reply(correlation, Response::Vote(response));
     }
 
@@ -87,6 +89,9 @@ impl Quorum {
     }
 
     fn give_vote(&mut self, request: &VoteRequest, step: &mut Step<'_>) -> bool {
+        if self.is_converted_epoch(request.epoch) {
+            return false;
+        }
         if let Some(voted_for) = self.vote.voted_for {
             return voted_for == request.candidate;
         }
@@ -113,6 +118,9 @@ impl Quorum {
         }
         if response.vote_granted && (is_newcomer || response.error == ErrorCode::None) {
             election.rejected.remove(&id);
+            let is_converted =
+                election.converted_ensemble.is_some_and(|it| response.converted_ensemble == Some(it));
+            election.converted.extend((is_converted && !is_newcomer).then_some(id));
             if is_newcomer { &mut election.newcomers } else { &mut election.granted }.insert(id);
             return;
         }
@@ -166,14 +174,18 @@ impl Quorum {
 
     fn new_election(&self, step: &Step<'_>) -> Election {
         let timeout = self.config.election_timeout_ms;
+        let own = self.is_voter().then_some(self.config.local.id);
+        let converted_ensemble = self.converted_ensemble(step.log).filter(|_| self.voters.is_configured());
         Election {
             deadline: step.now.plus(timeout + self.jitter(timeout)),
             last: step.log.end(),
-            granted: self.is_voter().then_some(self.config.local.id).into_iter().collect(),
+            granted: own.into_iter().collect(),
             newcomers: BTreeSet::new(),
             rejected: BTreeSet::new(),
             needs_all: self.voters.is_configured(),
             allows_majority_bootstrap: self.allows_majority_bootstrap(step.log),
+            converted_ensemble,
+            converted: own.filter(|_| converted_ensemble.is_some()).into_iter().collect(),
         }
     }
 

@@ -113,6 +113,8 @@ pub struct VoteResponse {
     pub vote_granted: bool,
     /// Whether the voter has no data and agrees that a majority bootstraps the cluster.
     pub allows_majority_bootstrap: bool,
+    /// The voter's [`crate::Conversion::ensemble`], if it can be part of a converted majority.
+    pub converted_ensemble: Option<u64>,
 }
 
 /// BeginQuorumEpoch (53): a new leader makes itself known.

@@ -114,7 +114,7 @@ impl Quorum {
     ) -> Result<(Self, Vec<Action>), ConfigError> {
         config.validate()?;
         let durable = start.vote.unwrap_or_default();
-        let log_epoch = log.end().epoch;
+        let log_epoch = log.end().epoch.max(config.conversion.map_or(0, |conversion| conversion.epoch));
         let mut vote = if durable.epoch < log_epoch { VoteState::unknown(log_epoch) } else { durable };
         if vote.leader == Some(config.local.id) {
             // Entries of that epoch may have been lost with the page cache, so it must not be led on.

@@ -59,6 +59,10 @@ pub(crate) struct Election {
     pub(crate) needs_all: bool,
     /// Whether the candidate and every voter that has responded waive `needs_all`.
     pub(crate) allows_majority_bootstrap: bool,
+    /// The ensemble that the candidate was converted from, if a converted majority can waive `needs_all`.
+    pub(crate) converted_ensemble: Option<u64>,
+    /// The voters in `granted` that were converted from that ensemble.
+    pub(crate) converted: BTreeSet<i32>,
 }
 
 impl Election {
@@ -69,7 +73,9 @@ impl Election {
         let is_counted = |id: &i32| agrees(id) || self.rejected.contains(id);
         let is_complete = || self.deadline <= now || voters.iter().all(|voter| is_counted(&voter.replica.id));
         let majority_suffices = !self.needs_all || (self.allows_majority_bootstrap && is_complete());
-        (majority_suffices && voters.has_majority(&self.granted)) || is_unanimous()
+        (majority_suffices && voters.has_majority(&self.granted))
+            || voters.has_majority(&self.converted)
+            || is_unanimous()
     }
 
     /// Whether those that haven't refused are too few. A leader that fell silent isn't waited for.
@@ -78,7 +84,8 @@ impl Election {
             |id: &i32| self.rejected.contains(id) || (silent == Some(*id) && !self.granted.contains(id));
         let left: Vec<i32> = voters.iter().map(|voter| voter.replica.id).filter(|id| !hopeless(id)).collect();
         let known = left.iter().filter(|id| !self.newcomers.contains(id)).count();
-        let needs_all = self.needs_all && !self.allows_majority_bootstrap;
+        let needs_all =
+            self.needs_all && !self.allows_majority_bootstrap && self.converted_ensemble.is_none();
         left.len() < voters.len() && (needs_all || known < voters.majority())
     }
 }

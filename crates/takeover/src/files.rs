@@ -66,6 +66,16 @@ pub(crate) fn named(disk: &dyn Disk, folder: &Path) -> Result<Vec<(String, PathB
     Ok(files.map(|entry| (name_of(&entry.path), entry.path)).collect())
 }
 
+/// When the newest of these files was changed.
+pub(crate) fn newest_change_ms<'a>(
+    disk: &dyn Disk,
+    mut files: impl Iterator<Item = &'a Path>,
+) -> Result<i64> {
+    files.try_fold(0, |newest, file| {
+        Ok(disk.modified_ms(file).map_err(failed("inspecting", file))?.max(newest))
+    })
+}
+
 /// The last part of a path.
 pub(crate) fn name_of(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()

@@ -5,13 +5,13 @@
 //!   again.
 //! - `znodes.rs` validates the tree and writes the first znode log. `kafka_chroot.rs` finds Kafka's metadata
 //!   in it.
-//! - `zookeeper/` has snapshots and transaction logs.
+//! - `zookeeper/` has snapshots, transaction logs, and the steps of a rolling migration.
 //! - `kafka/` has KRaft metadata and checks of the partitions, which are used in place.
 //! - `timeline.rs` advances Kafka's metadata when a cluster continues from an older state.
 //!
 //! The crates `mirror` and `backup` write a new node's directories with these modules.
 //!
-//! Invariants: Apache's files are never changed. A migration atomically creates one directory, `__znodes-0`.
+//! Invariants: a conversion never changes Apache's files. It atomically creates one directory, `__znodes-0`.
 //! Servers with the same history create the same one, and a later history wins the election. The rest of the
 //! node does not know where its data came from.
 mod error;
@@ -34,4 +34,5 @@ pub use source::{Directories, ZNODES_DIR, foreign_folders, rehearse};
 pub use timeline::timeline_changes;
 pub use znodes::{Incomplete, settle, write_log};
 pub use zookeeper::export::export_zookeeper;
+pub use zookeeper::rolling::Enrollment;
 pub use zookeeper::snapshot::{ApacheSnapshot, read_snapshot, write_snapshot};

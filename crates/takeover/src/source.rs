@@ -67,12 +67,10 @@ impl Source {
 
     /// When the newest file was changed.
     fn changed_ms(&self, disk: &dyn Disk) -> Result<i64> {
-        let files: Vec<&Path> = match self {
-            Source::ZooKeeper(folder) => folder.files().collect(),
-            Source::KRaft(log) => log.files().collect(),
-        };
-        let changed = |file| disk.modified_ms(file).map_err(failed("inspecting", file));
-        files.into_iter().try_fold(0, |newest, file| Ok(changed(file)?.max(newest)))
+        match self {
+            Source::ZooKeeper(directory) => directory.changed_ms(disk),
+            Source::KRaft(log) => files::newest_change_ms(disk, log.files()),
+        }
     }
 
     fn convert(&self, disk: &dyn Disk) -> Result<Converted> {
@@ -180,6 +178,9 @@ impl Directories {
     /// # Errors
     /// It has, so that there are two histories; or a disk that fails.
     pub fn require_one_history(&self, disk: &dyn Disk) -> Result<()> {
+        if self.is_fenced(disk) {
+            return Ok(());
+        }
         let own = self.znodes.join(ZNODES_DIR);
         let Some(source) = Source::find(disk, &self.all()).ok().flatten() else { return Ok(()) };
         let (old, new) = (source.path().display(), absolute(&own));
@@ -224,7 +225,7 @@ impl Directories {
         }
     }
 
-    fn all(&self) -> Vec<PathBuf> {
+    pub(crate) fn all(&self) -> Vec<PathBuf> {
         distinct(self.data_dir.iter().chain([&self.znodes]).chain(&self.log_dirs))
     }
 }

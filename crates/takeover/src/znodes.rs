@@ -1,6 +1,6 @@
 //! Turns the znodes of Apache ZooKeeper into a valid tree, and writes it as the start of a znode log.
 use crate::report::{counted, examples};
-use ensemble::{Head, TIMELINE_ZNODE, Timeline};
+use ensemble::{Head, TIMELINE_ZNODE, Timeline, apache_password};
 use history::znodes::{QUOTA, QUOTA_STATS, ROOT, Znode, Znodes, parent_of};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -148,19 +148,4 @@ fn in_order(znodes: &Znodes, others: usize) -> Vec<(i64, &str, &Znode)> {
 fn view<'a>(last_offset: i64, path: &'a str, node: &'a Znode, unknown_acl: &'a AclList) -> View<'a> {
     let (data, acl) = (node.data.as_deref(), node.acl.as_ref().unwrap_or(unknown_acl));
     View::Node(NodeView { path, data, acl, owner: Owner::from_raw(node.owner), stat: node.stat, last_offset })
-}
-
-/// The password of a session at Apache's server, which stores none: 16 bytes of `java.util.Random`, seeded by the id
-/// (`ZooKeeperServer.generatePasswd`).
-pub(crate) fn apache_password(session: i64) -> [u8; 16] {
-    const SECRET: u64 = 0xB341_5C00;
-    const MULTIPLIER: u64 = 0x5_DEEC_E66D;
-    const MASK: u64 = (1 << 48) - 1;
-    let mut seed = (session as u64 ^ SECRET ^ MULTIPLIER) & MASK;
-    let mut password = [0; 16];
-    for four in password.chunks_exact_mut(4) {
-        seed = seed.wrapping_mul(MULTIPLIER).wrapping_add(0xB) & MASK;
-        four.copy_from_slice(&((seed >> 16) as u32).to_le_bytes());
-    }
-    password
 }

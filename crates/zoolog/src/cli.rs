@@ -120,6 +120,8 @@ enum Command {
     Import(crate::import::Import),
     /// Exports a stopped node's data for Apache ZooKeeper or Apache Kafka
     Export(crate::export::Export),
+    /// Returns a stopped node to Apache ZooKeeper during a rolling migration
+    Revert(crate::revert::Revert),
 }
 
 /// What to do.
@@ -139,6 +141,8 @@ pub(crate) enum Task {
     Import(crate::import::Import),
     /// Move out.
     Export(crate::export::Export),
+    /// Return to Apache ZooKeeper in place.
+    Revert(crate::revert::Revert),
 }
 
 /// The arguments of `serve`.
@@ -242,6 +246,7 @@ impl Cli {
             Some(Command::Recover(recover)) => Task::Recover(recover),
             Some(Command::Import(import)) => Task::Import(import),
             Some(Command::Export(export)) => Task::Export(export),
+            Some(Command::Revert(revert)) => Task::Revert(revert),
             None => Task::Serve(Serve::default()),
         }
     }

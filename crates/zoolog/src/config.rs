@@ -103,6 +103,15 @@ impl NodeConfig {
         self.zoo.quorum.unifies_port()
     }
 
+    /// Why a majority of the voters may not be a quorum of Apache ZooKeeper with this configuration.
+    pub(crate) fn rolling_obstacle(&self) -> Option<&'static str> {
+        let pending = self.member_files.pending.as_ref();
+        if pending.is_some_and(|pending| pending.members.voters() != self.cluster.members.voters()) {
+            return Some("a reconfig is pending");
+        }
+        self.zoo.has_custom_quorums.then_some("the ensemble uses group.N or oraclePath")
+    }
+
     /// The folders that the node writes to.
     pub(crate) fn folders(&self) -> impl Iterator<Item = &PathBuf> {
         [&self.znodes_dir].into_iter().chain(&self.zoo.data_dir).chain(&self.log_dirs)

@@ -23,6 +23,7 @@ mod membership;
 mod no_arguments;
 mod recover;
 mod restart;
+mod revert;
 mod signals;
 mod sql;
 mod systemd;
@@ -106,6 +107,7 @@ async fn carry_out(task: Task, log_level: Option<&str>) -> io::Result<ExitCode> 
         Task::Recover(recover) => recover::run(&recover),
         Task::Import(import) => import::run(&import).await?,
         Task::Export(export) => export::run(&export),
+        Task::Revert(revert) => revert::run(&revert),
     })
 }
 

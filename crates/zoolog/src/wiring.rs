@@ -34,6 +34,7 @@ pub(crate) fn settings(mut config: NodeConfig) -> Settings {
         ensemble,
         data_dir: config.data_dir(),
         unifies_own_line: config.unifies_own_line(),
+        rolling_obstacle: config.rolling_obstacle(),
         bind_attempts: config.bind_attempts(),
         permissions: config.permissions,
         zookeeper: (config.frontends.zookeeper != PortSetting::Closed).then_some(config.zookeeper),

@@ -38,6 +38,9 @@ pub(crate) struct Diverged {
     pub(crate) leader: Option<String>,
     /// Whether the files have been moved.
     pub(super) is_set_aside: bool,
+    /// Whether the log is an unconfirmed conversion of Apache's files. Nothing is lost with it, and those files remain.
+    #[serde(default)]
+    pub(super) is_conversion: bool,
 }
 
 impl Diverged {
@@ -79,12 +82,16 @@ pub(super) fn remove_mark(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     }
 }
 
-/// Sets the log aside if the last run found that it diverges. Returns whether it did.
+/// Sets the log aside if the last run found that it diverges. Returns whether committed entries were set aside.
 pub(super) fn set_aside_if_diverged(world: &World, dir: &Path) -> io::Result<bool> {
     let disk = &*world.disk;
     let Some(diverged) = Diverged::read(disk, dir)?.filter(|it| !it.is_set_aside) else { return Ok(false) };
     let target = dir.join(format!("{}{SET_ASIDE_SUFFIX}", diverged.time_ms));
     move_log(disk, dir, &target, |_| true)?;
+    if diverged.is_conversion {
+        disk.remove_dir_all(&target)?;
+        return Diverged { is_set_aside: true, ..diverged }.write(disk, dir).map(|()| false);
+    }
     let Diverged { offset, end, .. } = diverged;
     let text = format!(
         "__znodes had committed entries between offsets {offset} and {end} that the quorum's leader lacks, so a disk was \

@@ -72,14 +72,20 @@ impl ZnodeLog {
     }
 
     /// Durably records that the entries from `offset` on lose against the leader's. The next start sets the log aside.
-    pub(crate) fn abandon(&self, offset: i64, leader: Option<String>) -> io::Result<()> {
+    pub(crate) fn abandon(&self, offset: i64, leader: Option<String>, is_conversion: bool) -> io::Result<()> {
         let disk = &*self.world.disk;
         let epoch = self.epochs.lock().position_at(offset).epoch;
         let time_ms = self.world.clock.wall_ms();
-        Diverged { time_ms, offset, epoch, end: self.end(), leader, is_set_aside: false }
+        Diverged { time_ms, offset, epoch, end: self.end(), leader, is_set_aside: false, is_conversion }
             .write(disk, self.dir())?;
         self.is_abandoned.store(true, Ordering::Release);
         Ok(())
+    }
+
+    /// Whether the newest snapshot was converted from Apache's files, and nothing after it is known to be committed.
+    pub(crate) fn has_only_committed_a_conversion(&self) -> bool {
+        let snapshot = self.newest_snapshot_file();
+        snapshot.is_some_and(|snapshot| snapshot.voters.is_none() && self.committed() <= snapshot.end.offset)
     }
 
     /// Whether [`ZnodeLog::abandon`] has succeeded.

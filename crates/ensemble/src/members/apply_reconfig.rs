@@ -73,6 +73,10 @@ pub(crate) async fn change(
     if membership.standalone && votes(core, Millis(0))?.is_alone() {
         return refuse(ErrorCode::Unimplemented);
     }
+    if auth != [AuthId::superuser()] && core.is_migrating() {
+        tracing::warn!("reconfig rejected: run `zoolog migration finalize` first");
+        return refuse(ErrorCode::ReconfigInProgress);
+    }
     let Ok(_only) = core.changing.reconfig.try_lock() else { return refuse(ErrorCode::ReconfigInProgress) };
     let _writing = core.changing.list.lock().await;
     if !tell_alone(core, epoch).await {

@@ -109,9 +109,17 @@ impl QuorumDriver<'_> {
     pub(super) fn abandon_log(&mut self, offset: i64) -> String {
         let leader = self.quorum().leader();
         let address = leader.and_then(|id| self.consensus.node_address(&self.replica.cluster, id));
-        let what =
-            format!("the committed entries of __znodes differ from the leader's from offset {offset} on");
-        match self.log.abandon(offset, address.map(|address| address.to_string())) {
+        // Apache's files do not say which transactions were committed, so a converted log can end with some that were not.
+        let is_conversion = self.replica.is_converted && self.log.has_only_committed_a_conversion();
+        let what = match is_conversion {
+            true => {
+                "the converted data ends with transactions that Apache ZooKeeper never committed".to_owned()
+            }
+            false => {
+                format!("the committed entries of __znodes differ from the leader's from offset {offset} on")
+            }
+        };
+        match self.log.abandon(offset, address.map(|address| address.to_string()), is_conversion) {
             Ok(()) => format!("{what}; the node restarts, sets its log aside and fetches the leader's"),
             Err(error) => format!("{what}, and the log cannot be set aside: {error}"),
         }

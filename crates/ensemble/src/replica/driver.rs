@@ -123,8 +123,16 @@ impl<'a> QuorumDriver<'a> {
         let consensus = &mut *self.consensus;
         match action {
             Action::PersistVote(vote) => {
-                let path = &consensus.vote_path;
-                vote_file::store(&*self.replica.world.disk, path, &vote)
+                let (disk, path) = (&*self.replica.world.disk, &consensus.vote_path);
+                // The vote file forgets a vote in the next epoch, but the way back must know of it.
+                if self.replica.is_converted && vote.voted_for.is_some() {
+                    let mark = path.with_file_name(crate::migration::VOTED_MARK);
+                    if !disk.exists(&mark) {
+                        disk.write_file_atomic(&mark, b"")
+                            .map_err(|error| format!("writing {}: {error}", mark.display()))?;
+                    }
+                }
+                vote_file::store(disk, path, &vote)
                     .map_err(|error| format!("storing the vote in {}: {error}", path.display()))?;
             }
             Action::AppendControl { epoch, records } => {

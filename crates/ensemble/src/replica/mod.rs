@@ -52,6 +52,8 @@ pub(crate) struct Replica {
     cluster: ClusterConfig,
     /// How many entries the others must be ahead for this node to make way for them.
     far_behind: u64,
+    /// Whether the node has replaced a server in a rolling migration.
+    is_converted: bool,
     local: ReplicaId,
     /// The way to other nodes; `None` on a node that is alone.
     peers: Option<Peers>,
@@ -150,6 +152,7 @@ impl Replica {
             cluster_id: RwLock::new(config.cluster.cluster_id.clone()),
             cluster: config.cluster.clone(),
             far_behind: config.far_behind,
+            is_converted: config.conversion.is_some(),
             local,
             peers,
             pace: Mutex::new(CatchUpThrottle::default()),

@@ -72,6 +72,7 @@ impl Replica {
                 leader,
                 vote_granted: false,
                 allows_majority_bootstrap: false,
+                converted_ensemble: None,
             }),
             _ => message::Response::Fetch(message::FetchResponse {
                 error,

@@ -391,6 +391,7 @@ pub(crate) fn response(
                     leader_epoch: vote.leader.epoch,
                     vote_granted: vote.vote_granted,
                     allows_majority_bootstrap: vote.allows_majority_bootstrap,
+                    converted_ensemble: vote.converted_ensemble.unwrap_or(0).cast_signed(),
                 }],
             }],
             ..Default::default()
@@ -591,6 +592,7 @@ pub(crate) fn parse_response(response: Response) -> Result<QuorumResponse, Error
                 leader: current_leader(it.leader_id, it.leader_epoch),
                 vote_granted: it.vote_granted,
                 allows_majority_bootstrap: it.allows_majority_bootstrap,
+                converted_ensemble: Some(it.converted_ensemble.cast_unsigned()).filter(|it| *it != 0),
             });
             let endpoints = message.node_endpoints.into_iter();
             let endpoints = endpoints
@@ -777,6 +779,7 @@ mod tests {
             leader: current_leader(3, 9),
             vote_granted: false,
             allows_majority_bootstrap: false,
+            converted_ensemble: None,
         };
         let voters = VoterSet::new([leader]);
         let sent = response(VOTE_VERSION, core::Response::Vote(refusal), Records::EMPTY, &voters, |_| 0);

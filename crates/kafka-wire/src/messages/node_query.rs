@@ -22,5 +22,7 @@ messages! {
         has_leader: bool [0+];
         voter_ids: Vec<i32> [0+];
         broker_ids: Vec<i32> [0+];
+        is_migrating: bool [0+] tag 0 [0+];
+        is_serving: bool [0+] tag 1 [0+];
     }
 }

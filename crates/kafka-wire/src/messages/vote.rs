@@ -1,5 +1,6 @@
 //! Vote, key 52: the tables of its request and its response. Kafka lacks `allows_majority_bootstrap`, with which a voter without data
-//! agrees that a majority may bootstrap a new cluster.
+//! agrees that a majority may bootstrap a new cluster. It also lacks `converted_ensemble`, which identifies the Apache ZooKeeper ensemble
+//! that the voter was converted from, or is 0.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str, Uuid};
@@ -51,5 +52,6 @@ messages! {
         leader_epoch: i32 [0+];
         vote_granted: bool [0+];
         allows_majority_bootstrap: bool [0+] tag 10000 [0+];
+        converted_ensemble: i64 [0+] tag 10001 [0+];
     }
 }

@@ -115,6 +115,7 @@ fn grant_withheld(shell: &mut Shell<'_, NodeStep<'_>>) -> Result<(), Stop> {
             leader,
             vote_granted: true,
             allows_majority_bootstrap: false,
+            converted_ensemble: None,
         };
         shell.step_and_go_on(Event::Response { from, correlation, response: Response::Vote(answer) })?;
     }

@@ -170,6 +170,7 @@ impl Newcomer {
                         leader,
                         vote_granted: false,
                         allows_majority_bootstrap: false,
+                        converted_ensemble: None,
                     }),
                     _ => Response::Fetch(FetchResponse {
                         error,

@@ -120,6 +120,7 @@ fn response(random: &mut Random, log: &VirtualLog, epoch: i32) -> Response {
             leader,
             vote_granted: random.one_in(2),
             allows_majority_bootstrap: random.one_in(2),
+            converted_ensemble: None,
         }),
         2 => Response::BeginQuorumEpoch(QuorumEpochResponse { error, leader }),
         3 => Response::EndQuorumEpoch(QuorumEpochResponse { error, leader }),

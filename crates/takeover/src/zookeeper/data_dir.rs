@@ -31,7 +31,7 @@ const NUMBER_BYTES_MAX: u64 = 64;
 /// How much of a process's command line is looked at.
 const COMMAND_BYTES_MAX: u64 = 1 << 20;
 /// Twice an epoch must stay an epoch.
-const EPOCH_MAX: i64 = 1 << 29;
+pub(super) const EPOCH_MAX: i64 = 1 << 29;
 
 const DAMAGED: &str = "If other servers in the ensemble have the data, start this one with empty \
                        directories. Otherwise restore the file from a backup, or start and stop Apache \
@@ -43,7 +43,7 @@ const INCOMPLETE: &str = "Check that dataDir and dataLogDir match the Apache ser
                           snapshot of the readable data.";
 
 /// Whether a name is that of a snapshot or a log.
-fn is_data(name: &str) -> bool {
+pub(super) fn is_data(name: &str) -> bool {
     name.starts_with("snapshot.") || name.starts_with("log.")
 }
 
@@ -88,6 +88,7 @@ impl Directory {
         for dir in dirs {
             all.extend(files::named(disk, &dir.join(DIR))?);
         }
+        all.retain(|(name, _)| name != super::fence::FENCE);
         let Some(path) = all.iter().find(|(name, _)| is_data(name)).and_then(|(_, path)| path.parent())
         else {
             return Ok(None);
@@ -124,6 +125,11 @@ impl Directory {
     /// The snapshots and logs.
     pub(crate) fn files(&self) -> impl Iterator<Item = &Path> {
         self.snapshots.iter().chain(&self.logs).map(|(_, path)| path.as_path())
+    }
+
+    /// When the newest of them was changed.
+    pub(crate) fn changed_ms(&self, disk: &dyn Disk) -> Result<i64> {
+        files::newest_change_ms(disk, self.files())
     }
 
     /// Whether it has snapshots, but nothing else that a server writes.
@@ -258,7 +264,7 @@ impl Directory {
 
     /// Servers are ranked as ZAB does it: by the last epoch that they were in step with, then by their last transaction. Clients may have seen
     /// the first zxid of that epoch, even if nothing was written in it, and refuse a server that is behind what they saw.
-    fn position(&self, disk: &dyn Disk, last: Zxid) -> Result<Position> {
+    pub(super) fn position(&self, disk: &dyn Disk, last: Zxid) -> Result<Position> {
         let written = last.0 >> 32;
         let current = match &self.epoch_file {
             Some(file) => {
@@ -368,6 +374,6 @@ fn unreadable(path: &Path, error: FormatError) -> TakeoverError {
     }
 }
 
-fn number_in(disk: &dyn Disk, file: &Path) -> Option<i64> {
+pub(super) fn number_in(disk: &dyn Disk, file: &Path) -> Option<i64> {
     String::from_utf8(disk.read_file(file, NUMBER_BYTES_MAX).ok()?).ok()?.trim().parse().ok()
 }

@@ -4,10 +4,9 @@ use super::snapshot::write_snapshot;
 use crate::error::{Result, absolute, failed};
 use crate::files;
 use crate::report::{Report, counted, examples};
-use crate::znodes::apache_password;
 use base::Disk;
 use controller::layout;
-use ensemble::{Chroot, ZNODES_TOPIC};
+use ensemble::{Chroot, ZNODES_TOPIC, apache_password};
 use history::Znodes;
 use sha2::{Digest, Sha256};
 use std::path::Path;
@@ -26,12 +25,7 @@ pub fn export_zookeeper(
     target: &Path,
 ) -> Result<Report> {
     files::require_empty(disk, target)?;
-    let mut znodes = Znodes::of(tree);
-    let is_of_a_node = |id: i64| ensemble::is_of_a_node(SessionId(id));
-    znodes.sessions.retain(|id, _| !is_of_a_node(*id));
-    znodes.nodes.retain(|_, node| !node.session().is_some_and(is_of_a_node));
-    znodes.remove_all(ensemble::LEVELS_ZNODE);
-    znodes.remove_all(ensemble::TIMELINE_ZNODE);
+    let mut znodes = client_znodes(tree);
     if let Some(place) = kafka {
         znodes.remove_all(crate::KAFKA_CHROOT_ZNODE);
         znodes.remove_all(&place.full(&layout::topic_path(ZNODES_TOPIC)));
@@ -51,19 +45,36 @@ pub fn export_zookeeper(
         "a dataDir for Apache ZooKeeper in {}: {nodes}, {sessions}, up to zxid {last}",
         absolute(target).display()
     );
-    let has_own_password = |(id, session): &(SessionId, &tree::Session)| {
-        !is_of_a_node(id.0) && session.password_sha256[..] != Sha256::digest(apache_password(id.0))[..]
-    };
-    let own = tree.sessions().filter(has_own_password).count();
-    let left = (own > 0).then(|| {
-        format!(
-            "the passwords of {} that Zoolog opened: their clients get new sessions, and their ephemeral znodes are deleted after the session timeout",
-            counted(own, "session")
-        )
-    });
     let tiered = kafka.map(|place| crate::remote_topics::topics_with_remote_records(&znodes, place));
     let tiered = tiered.filter(|topics| !topics.is_empty()).map(|topics| {
         format!("the records of {} in the bucket, which Apache Kafka cannot read", examples(topics))
     });
-    Ok(Report { taken: vec![what], left: left.into_iter().chain(tiered).collect() })
+    Ok(Report { taken: vec![what], left: lost_passwords(tree).into_iter().chain(tiered).collect() })
+}
+
+/// A tree without the sessions and znodes that only nodes use.
+pub(super) fn client_znodes(tree: &Tree) -> Znodes {
+    let mut znodes = Znodes::of(tree);
+    let is_of_a_node = |id: i64| ensemble::is_of_a_node(SessionId(id));
+    znodes.sessions.retain(|id, _| !is_of_a_node(*id));
+    znodes.nodes.retain(|_, node| !node.session().is_some_and(is_of_a_node));
+    znodes.remove_all(ensemble::LEVELS_ZNODE);
+    znodes.remove_all(ensemble::TIMELINE_ZNODE);
+    znodes.remove_all(ensemble::MIGRATION_ZNODE);
+    znodes
+}
+
+/// Describes the sessions that cannot continue on Apache ZooKeeper, if there are any.
+pub(super) fn lost_passwords(tree: &Tree) -> Option<String> {
+    let has_own_password = |(id, session): &(SessionId, &tree::Session)| {
+        !ensemble::is_of_a_node(*id)
+            && session.password_sha256[..] != Sha256::digest(apache_password(id.0))[..]
+    };
+    let own = tree.sessions().filter(has_own_password).count();
+    (own > 0).then(|| {
+        format!(
+            "the passwords of {} that Zoolog opened: their clients get new sessions, and their ephemeral znodes are deleted after the session timeout",
+            counted(own, "session")
+        )
+    })
 }

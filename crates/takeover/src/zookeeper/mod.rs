@@ -2,11 +2,16 @@
 //!
 //! `snapshot` and `txn_log` read single files, `replay` moves a tree along transactions, `digest` proves the result, and `data_dir` decides which
 //! files count and whether they are complete. `export` writes such a directory.
+//!
+//! In a rolling migration, `rolling` records the node's stage, `fence` stops Apache's server from starting, and `revert` is the way back.
 pub(crate) mod data_dir;
 pub mod digest;
 pub(crate) mod export;
+mod fence;
 mod input;
 mod replay;
+mod revert;
+pub(crate) mod rolling;
 mod snappy;
 pub(crate) mod snapshot;
 mod txn;

@@ -155,7 +155,11 @@ pub(crate) async fn answer(frontend: &Arc<Frontend>, word: Word, mask: u64) -> S
     }
     let is_read_only = frontend.read_only.is_on();
     if let Some(text) = without_service(word).filter(|_| !is_read_only && !frontend.is_serving()) {
-        return text.to_owned();
+        return if word == Word::Srvr {
+            text.to_owned() + &server::migration(frontend)
+        } else {
+            text.to_owned()
+        };
     }
     match word {
         Word::Conf => environment::configuration(frontend).await,

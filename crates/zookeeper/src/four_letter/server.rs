@@ -12,8 +12,14 @@ const INTEREST_WRITE: u8 = 4;
 pub(super) async fn server(frontend: &Frontend) -> String {
     let mut text = version_line();
     put_numbers(&mut text, frontend, frontend.role().await);
+    text.push_str(&migration(frontend));
     put_problems(&mut text, frontend);
     text
+}
+
+/// The guidance during a migration, for `zoolog status`.
+pub(super) fn migration(frontend: &Frontend) -> String {
+    frontend.ensemble.migration_status().map(|status| status.lines()).unwrap_or_default()
 }
 
 /// Adds a last line for `zoolog status` if the node has problems. It omits their subjects, because `srvr` needs no authentication.

@@ -56,6 +56,8 @@ pub(crate) struct ZooSettings {
     read_only_mode: bool,
     /// `server.N`
     pub(crate) members: BTreeMap<i32, Member>,
+    /// `group.N` or `oraclePath`
+    pub(crate) has_custom_quorums: bool,
     /// `standaloneEnabled`
     pub(crate) may_be_standalone: bool,
     /// `reconfigEnabled`
@@ -136,6 +138,7 @@ impl AuthenticationSettings {
 pub(crate) struct Reading {
     cfg: ZooCfg,
     members: BTreeMap<i32, Member>,
+    has_custom_quorums: bool,
     /// Users by the key that names them.
     super_users: BTreeMap<String, String>,
     /// The classes of `authProvider.N`.
@@ -156,6 +159,8 @@ impl Reading {
         };
         self.super_users.extend(value_of("superUser"));
         self.providers.extend(value_of("authProvider"));
+        self.has_custom_quorums |=
+            value_of("group").or(value_of("oraclePath")).is_some_and(|(_, value)| !value.is_empty());
         if let Some(id) = member_number(key).filter(|_| !value.trim().is_empty()) {
             let invalid = |allowed| ConfigError::InvalidValue {
                 key: key.to_owned(),
@@ -219,6 +224,7 @@ impl Reading {
             },
             read_only_mode: said.read_only_mode,
             members: self.members,
+            has_custom_quorums: self.has_custom_quorums,
             may_be_standalone: said.standalone,
             by_reconfig: said.by_reconfig,
             bootstraps_with_majority: said.bootstraps_with_majority,

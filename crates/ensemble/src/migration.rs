@@ -1,0 +1,185 @@
+//! The state of a rolling migration from Apache ZooKeeper: whether the way back is open, and the guidance for the operator.
+//!
+//! Invariant: while the way back is open, every client session gets the password that Apache ZooKeeper derives from its ID, and
+//! `reconfig` is rejected.
+use crate::core::Core;
+use crate::ensemble::Ensemble;
+use crate::log::{DIR, Diverged};
+use crate::replica::Replica;
+use crate::start::StartError;
+use crate::state::is_of_a_node;
+use crate::{EnsembleConfig, offline};
+use base::World;
+use quorum::{LogOffset, LogView};
+use std::collections::BTreeSet;
+use tree::{Acl, AclList, AuthId, Create, CreateMode, Id, Op, Perms, Request, SessionId, Tree};
+
+/// Records a rolling migration. Its data lists the IDs of the old ensemble's voters.
+pub const MIGRATION_ZNODE: &str = "/zookeeper/migration";
+/// Exists until the operator finalizes the migration. Only nodes can create it.
+const OPEN_ZNODE: &str = "/zookeeper/migration/open";
+/// The file next to the log that a converted node creates before its first vote.
+pub(crate) const VOTED_MARK: &str = ".zoolog_voted";
+
+/// What a tree says about the way back to Apache ZooKeeper.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WayBack {
+    /// The tree records no rolling migration.
+    Unrecorded,
+    /// The migration is not finalized.
+    Open,
+    /// The migration is finalized.
+    Closed,
+}
+
+impl WayBack {
+    /// Reads the state from a tree.
+    pub fn of(tree: &Tree) -> WayBack {
+        match tree.get(MIGRATION_ZNODE) {
+            None => WayBack::Unrecorded,
+            Some(_) if tree.get(OPEN_ZNODE).is_some() => WayBack::Open,
+            Some(_) => WayBack::Closed,
+        }
+    }
+}
+
+/// The voters of the old ensemble, if the tree records a rolling migration.
+pub fn migrated_voters(tree: &Tree) -> Option<BTreeSet<i32>> {
+    let text = std::str::from_utf8(tree.get(MIGRATION_ZNODE)?.data()?).ok()?;
+    text.split(',').map(|id| id.parse().ok()).collect()
+}
+
+/// Guidance for the operator, which `srvr` and `zoolog status` show.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MigrationStatus {
+    /// One word that names the stage, a colon, and a description.
+    pub stage: String,
+    /// Whether the next server can be stopped.
+    pub is_safe: bool,
+    /// What the operator should do.
+    pub next_step: String,
+    /// How to return to Apache ZooKeeper, and what it costs to keep that possible.
+    pub way_back: String,
+}
+
+impl MigrationStatus {
+    /// The lines at the end of `srvr`.
+    pub fn lines(&self) -> String {
+        let MigrationStatus { stage, is_safe, next_step, way_back } = self;
+        let is_safe = if *is_safe { "yes" } else { "no" };
+        format!(
+            "Migration stage: {stage}\nMigration safe to continue: {is_safe}\nMigration next step: {next_step}\n\
+             Migration way back: {way_back}\n"
+        )
+    }
+}
+
+impl Core {
+    /// Takes the tree's read lock.
+    pub(crate) fn is_migrating(&self) -> bool {
+        match WayBack::of(&self.state.read().tree) {
+            WayBack::Unrecorded => self.config.conversion.is_some(),
+            WayBack::Open => true,
+            WayBack::Closed => false,
+        }
+    }
+
+    /// The password for a new session. Takes the tree's read lock.
+    pub(crate) fn new_password(&self, id: SessionId) -> [u8; 16] {
+        match !is_of_a_node(id) && self.is_migrating() {
+            true => apache_password(id.0),
+            false => self.world.random.bytes16(),
+        }
+    }
+}
+
+impl Ensemble {
+    /// Whether this node is part of a rolling migration that is not finalized. Takes the tree's read lock.
+    pub fn is_migrating(&self) -> bool {
+        self.core.is_migrating()
+    }
+
+    /// The current guidance; `None` outside a migration.
+    pub fn migration_status(&self) -> Option<MigrationStatus> {
+        self.core.migration_status.lock().clone()
+    }
+
+    /// Replaces the guidance.
+    pub fn set_migration_status(&self, status: Option<MigrationStatus>) {
+        *self.core.migration_status.lock() = status;
+    }
+
+    /// Records that the way back is open, unless the tree already records a migration. Returns whether this call did it.
+    ///
+    /// The identities that may administer the root znode may finalize the migration.
+    pub async fn record_migration(&self, voters: &BTreeSet<i32>) -> bool {
+        let root = self.read(|view| view.tree().get("/").map(|root| root.acl().clone()));
+        let admins = root.iter().flat_map(AclList::entries).filter(|acl| acl.perms.intersects(Perms::ADMIN));
+        let mut acl = vec![Acl { perms: Perms::READ, id: Id::anyone() }];
+        acl.extend(admins.map(|admin| Acl { perms: Perms::DELETE, id: admin.id.clone() }));
+        let voters: Vec<String> = voters.iter().map(i32::to_string).collect();
+        let create = |path: &str, data: String, acl| {
+            let data = Some(data.into_bytes().into());
+            Op::Create(Create { path: path.into(), data, acl, mode: CreateMode::Persistent, ttl_ms: None })
+        };
+        let ops = vec![
+            create(MIGRATION_ZNODE, voters.join(","), acl.into()),
+            create(OPEN_ZNODE, String::new(), AclList::read_only()),
+        ];
+        self.write(None, &[AuthId::superuser()], Request::Multi(ops)).await.is_ok()
+    }
+}
+
+/// The log of a stopped node, as far as Apache ZooKeeper needs it to rank the node.
+pub struct StoppedReplica {
+    /// The tree after every entry, committed or not.
+    pub tree: Tree,
+    /// The newest voters. Empty if the node has no entry of any leader.
+    pub voters: BTreeSet<i32>,
+    /// Where the log ends.
+    pub end: LogOffset,
+    /// Where the last epoch starts, if the log knows that.
+    pub epoch_start: Option<i64>,
+    /// The node's current epoch, if it has ever voted or followed a leader.
+    pub promised_epoch: Option<i32>,
+}
+
+impl StoppedReplica {
+    /// Reads the log. `None` if it may lack entries that the node has acknowledged.
+    ///
+    /// # Errors
+    /// The log or the vote cannot be read.
+    pub fn read(world: &World, config: &EnsembleConfig) -> Result<Option<StoppedReplica>, StartError> {
+        let (disk, dir) = (&*world.disk, config.dir.join(DIR));
+        let failed = |source| StartError::Log { dir: config.dir.display().to_string(), source };
+        if Diverged::read(disk, &dir).map_err(failed)?.is_some() {
+            return Ok(None);
+        }
+        let vote = Replica::recall_vote(disk, &dir).map_err(failed)?.unwrap_or_default();
+        let (log, tree) = offline::open_with_tree(world.clone(), config)?;
+        let voters: BTreeSet<i32> =
+            log.newest_voters().map_err(failed)?.iter().map(|voter| voter.replica.id).collect();
+        let (end, is_damaged) = (LogView::end(&log), log.is_damaged());
+        let epoch_start = log.epoch_history().start_of(end.epoch);
+        log.close().map_err(|error| failed(std::io::Error::other(error)))?;
+        let has_promised = !voters.is_empty() || disk.exists(&dir.join(VOTED_MARK));
+        let promised_epoch = has_promised.then_some(vote.epoch.max(end.epoch));
+        let replica = StoppedReplica { tree, voters, end, epoch_start, promised_epoch };
+        Ok(Some(replica).filter(|_| !is_damaged && end.offset > 0))
+    }
+}
+
+/// The password of a session in Apache ZooKeeper, which stores none: 16 bytes of `java.util.Random`, seeded with the ID
+/// (`ZooKeeperServer.generatePasswd`).
+pub fn apache_password(session: i64) -> [u8; 16] {
+    const SECRET: u64 = 0xB341_5C00;
+    const MULTIPLIER: u64 = 0x5_DEEC_E66D;
+    const MASK: u64 = (1 << 48) - 1;
+    let mut seed = (session as u64 ^ SECRET ^ MULTIPLIER) & MASK;
+    let mut password = [0; 16];
+    for four in password.chunks_exact_mut(4) {
+        seed = seed.wrapping_mul(MULTIPLIER).wrapping_add(0xB) & MASK;
+        four.copy_from_slice(&((seed >> 16) as u32).to_le_bytes());
+    }
+    password
+}

@@ -1,0 +1,90 @@
+//! The fence that stops Apache ZooKeeper from starting on a converted directory, and the epoch files next to it.
+//!
+//! The fence is a transaction log with the highest possible name and an invalid header. Apache's server reads it while it loads its
+//! database and exits, before it votes or serves. A missing directory would not do: the server would start with an empty tree.
+use super::data_dir::{CURRENT_EPOCH, DIR, number_in};
+use crate::error::{Result, failed};
+use crate::source::Directories;
+use base::Disk;
+use std::path::PathBuf;
+
+/// The name of the fence in `version-2`.
+pub(crate) const FENCE: &str = "log.7fffffffffffffff";
+/// The highest epoch that a server has promised to follow.
+pub(super) const ACCEPTED_EPOCH: &str = "acceptedEpoch";
+
+const FENCE_TEXT: &str = "Zoolog has replaced this server. This file stops Apache ZooKeeper from starting on outdated data.\n\
+                          Do not delete it. To return to Apache ZooKeeper, stop the node and run `zoolog revert`.\n";
+
+/// The `version-2` directories of one server.
+pub(super) struct ServerFiles<'a> {
+    pub(super) disk: &'a dyn Disk,
+    /// The one in `dataDir`, with the snapshots and epochs.
+    pub(super) snapshots: PathBuf,
+    /// The one in `dataLogDir`, which may be the same.
+    pub(super) logs: PathBuf,
+}
+
+impl<'a> ServerFiles<'a> {
+    pub(super) fn of(disk: &'a dyn Disk, directories: &Directories) -> ServerFiles<'a> {
+        let data_dir = directories.data_dir.as_ref().unwrap_or(&directories.znodes);
+        ServerFiles { disk, snapshots: data_dir.join(DIR), logs: directories.znodes.join(DIR) }
+    }
+
+    /// Those that exist. A directory can appear twice.
+    pub(super) fn existing(&self) -> impl Iterator<Item = &PathBuf> {
+        [&self.logs, &self.snapshots].into_iter().filter(|dir| self.disk.exists(dir))
+    }
+
+    pub(super) fn is_fenced(&self) -> bool {
+        self.existing().any(|dir| self.disk.exists(&dir.join(FENCE)))
+    }
+
+    /// Durably writes the fence. Apache's server also exits if it finds a log among its snapshots.
+    pub(super) fn fence(&self) -> Result<()> {
+        let disk = self.disk;
+        if !disk.exists(&self.snapshots) {
+            let created =
+                disk.create_dir_all(&self.snapshots).and_then(|()| disk.sync_ancestors(&self.snapshots));
+            created.map_err(failed("creating", &self.snapshots))?;
+        }
+        for dir in self.existing().filter(|dir| !disk.exists(&dir.join(FENCE))) {
+            // Apache's server skips an empty log, and would take a temporary `log.*` for data.
+            let part = dir.join("fence");
+            let written = disk.write_file_atomic(&part, FENCE_TEXT.as_bytes());
+            let renamed = written.and_then(|()| disk.rename(&part, &dir.join(FENCE)));
+            renamed.and_then(|()| disk.sync_dir(dir)).map_err(failed("fencing", dir))?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn remove_fence(&self) -> Result<()> {
+        for dir in self.existing().filter(|dir| self.disk.exists(&dir.join(FENCE))) {
+            let removed = self.disk.remove_file(&dir.join(FENCE)).and_then(|()| self.disk.sync_dir(dir));
+            removed.map_err(failed("removing the fence in", dir))?;
+        }
+        Ok(())
+    }
+
+    /// The content of an epoch file; 0 without one.
+    pub(super) fn epoch(&self, name: &str) -> i64 {
+        number_in(self.disk, &self.snapshots.join(name)).unwrap_or(0)
+    }
+
+    /// Whether the server has been synchronized with a leader of an ensemble.
+    pub(super) fn is_of_member(&self) -> bool {
+        (1..=self.epoch(ACCEPTED_EPOCH)).contains(&self.epoch(CURRENT_EPOCH))
+    }
+
+    /// Durably raises an epoch file to at least `epoch`.
+    pub(super) fn raise_epoch(&self, name: &str, epoch: i32) -> Result<()> {
+        let path = self.snapshots.join(name);
+        match self.epoch(name) < i64::from(epoch) {
+            true => self
+                .disk
+                .write_file_atomic(&path, epoch.to_string().as_bytes())
+                .map_err(failed("writing", &path)),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! The rolling way back: makes the directories of one stopped node usable for Apache ZooKeeper again, in place.
+//!
+//! A node that has no entry of any leader gets its old files back. Otherwise its log becomes a snapshot. Apache ranks servers by
+//! `currentEpoch` and last zxid, so the snapshot's zxid consists of the log's last epoch and the position within that epoch.
+//!
+//! Invariants: Apache ZooKeeper ranks two exports as the quorum ranks their logs, and different logs get different zxids. Its next epoch
+//! exceeds every epoch in which the node voted. The fence is removed only when the files are complete, so every step can be repeated.
+use super::data_dir::{CURRENT_EPOCH, Directory, is_data};
+use super::export::{client_znodes, lost_passwords};
+use super::fence::{ACCEPTED_EPOCH, FENCE, ServerFiles};
+use super::rolling::{Enrollment, Stage, move_directory};
+use super::snapshot::write_snapshot;
+use crate::error::{Result, absolute, failed, refused};
+use crate::files;
+use crate::report::{Report, counted};
+use crate::source::{Directories, ZNODES_DIR};
+use base::{Disk, World};
+use ensemble::{EnsembleConfig, StoppedReplica, WayBack};
+use history::Znodes;
+use log::LogDir;
+use tree::Zxid;
+
+/// The directory in `version-2` that receives the outdated snapshots and logs.
+const REPLACED_DIR: &str = "replaced";
+const STOP_ALL: &str = "Stop all nodes and use `zoolog export --to-zookeeper` instead.";
+const CATCH_UP: &str = "Start the node, and revert it after it has caught up. If Apache ZooKeeper already has a majority \
+                        without it, start this server with empty directories instead.";
+
+impl Directories {
+    /// Makes the directories usable for Apache ZooKeeper.
+    ///
+    /// # Errors
+    /// The node is running, its log is incomplete, the way back is closed, or the disk fails.
+    pub fn revert(&self, world: &World, config: &EnsembleConfig) -> Result<Report> {
+        let disk = &*world.disk;
+        if !disk.exists(&self.znodes) {
+            return Err(refused(
+                &self.znodes,
+                "no such directory",
+                "Pass the configuration that the node runs with.",
+            ));
+        }
+        let _lock = LogDir::open(world.clone(), &self.znodes)?;
+        let (server, own, stage) =
+            (ServerFiles::of(disk, self), self.znodes.join(ZNODES_DIR), self.stage(disk)?);
+        let done = |what: &str| {
+            let line = format!("{} {what}", absolute(&server.snapshots).display());
+            Ok(Report { taken: vec![line], left: Vec::new() })
+        };
+        let has_source = Directory::find(disk, &self.all())?.is_some();
+        match (&stage, disk.exists(&own)) {
+            (Some(Stage::Restored), _) => self.finish_restore(disk)?,
+            (Some(Stage::Exported { .. }), false) => server.remove_fence()?,
+            (None, false) if has_source && !server.is_fenced() => {}
+            (_, false) => return Err(refused(&self.znodes, "it contains no znode log", CATCH_UP)),
+            (_, true) => {
+                let replica = StoppedReplica::read(world, config)
+                    .map_err(|error| refused(&own, error, CATCH_UP))?
+                    .ok_or_else(|| {
+                        refused(&own, "the log may lack entries that the node acknowledged", CATCH_UP)
+                    })?;
+                if !replica.voters.is_empty() {
+                    return self.export_in_place(&server, config.node_id, &replica);
+                }
+                // A fence without an enrollment means that the node has lost its log once.
+                if !has_source || (stage.is_none() && server.is_fenced()) {
+                    return Err(refused(
+                        &own,
+                        "the node has neither a leader's entries nor current files of Apache ZooKeeper",
+                        CATCH_UP,
+                    ));
+                }
+                if let Some(epoch) = replica.promised_epoch {
+                    server.raise_epoch(ACCEPTED_EPOCH, epoch)?;
+                }
+                self.set_stage(disk, &Stage::Restored)?;
+                self.finish_restore(disk)?;
+                return done("is in effect again; the node had not received any writes");
+            }
+        }
+        done("already belongs to Apache ZooKeeper")
+    }
+
+    fn export_in_place(
+        &self,
+        server: &ServerFiles<'_>,
+        node_id: i32,
+        replica: &StoppedReplica,
+    ) -> Result<Report> {
+        let (disk, own) = (server.disk, self.znodes.join(ZNODES_DIR));
+        let enrollment = self.reversible_enrollment(disk, node_id, replica)?;
+        let zxid = apache_zxid(replica).ok_or_else(|| {
+            let advice =
+                "Start the node and restart the leader, which begins a new epoch. Then repeat this command.";
+            refused(
+                &own,
+                "the position in the current epoch does not fit into a zxid of Apache ZooKeeper",
+                advice,
+            )
+        })?;
+        let current_epoch = replica.end.epoch;
+        let accepted_epoch = replica.promised_epoch.unwrap_or(current_epoch);
+        if disk.exists(&self.saved_log()) {
+            // It is left over from an earlier migration.
+            disk.remove_dir_all(&self.saved_log()).map_err(failed("removing", &self.saved_log()))?;
+        }
+        server.fence()?;
+        self.set_stage(disk, &Stage::Exported { enrollment, current_epoch, accepted_epoch })?;
+        // Kafka's metadata stays complete, so that a later migration continues the same cluster.
+        let znodes = client_znodes(&replica.tree);
+        replace_data(server, &znodes, zxid)?;
+        server.raise_epoch(ACCEPTED_EPOCH, accepted_epoch)?;
+        server.raise_epoch(CURRENT_EPOCH, current_epoch)?;
+        move_directory(disk, &own, &self.saved_log())?;
+        server.remove_fence()?;
+        let what = format!(
+            "{} contains {} and {} for Apache ZooKeeper, at zxid {zxid}",
+            absolute(&server.snapshots).display(),
+            counted(znodes.node_count(), "znode"),
+            counted(znodes.sessions.len(), "session"),
+        );
+        Ok(Report { taken: vec![what], left: lost_passwords(&replica.tree).into_iter().collect() })
+    }
+
+    /// The enrollment with which the node can continue later. A node that joined with empty directories gets one here.
+    fn reversible_enrollment(
+        &self,
+        disk: &dyn Disk,
+        node_id: i32,
+        replica: &StoppedReplica,
+    ) -> Result<Enrollment> {
+        let own = self.znodes.join(ZNODES_DIR);
+        let recorded =
+            ensemble::migrated_voters(&replica.tree).map(|voters| Enrollment { node_id, voters, epoch: 0 });
+        let enrollment = match (WayBack::of(&replica.tree), self.enrollment(disk)?.or(recorded)) {
+            (WayBack::Closed, _) => return Err(refused(&own, "the migration was finalized", STOP_ALL)),
+            (_, None) => return Err(refused(&own, "the node is not part of a rolling migration", STOP_ALL)),
+            (_, Some(enrollment)) => enrollment,
+        };
+        if enrollment.voters != replica.voters {
+            let what =
+                format!("the voters have changed from {:?} to {:?}", enrollment.voters, replica.voters);
+            return Err(refused(&own, what, STOP_ALL));
+        }
+        Ok(enrollment)
+    }
+}
+
+/// The zxid of an export. It exceeds the offsets of the log, so clients that have seen those accept the server.
+fn apache_zxid(replica: &StoppedReplica) -> Option<Zxid> {
+    let count = u32::try_from(replica.end.offset.checked_sub(replica.epoch_start?)?).ok()?;
+    let zxid = (i64::from(replica.end.epoch) << 32) | i64::from(count);
+    (zxid >= replica.end.offset).then_some(Zxid(zxid))
+}
+
+/// Makes one snapshot the only data of a fenced server. The old logs must go, or a leader would synchronize followers from them.
+fn replace_data(server: &ServerFiles<'_>, znodes: &Znodes, zxid: Zxid) -> Result<()> {
+    let (disk, name) = (server.disk, format!("snapshot.{:x}", zxid.0));
+    let part = server.snapshots.join("export.part");
+    files::write(disk, &part, |out| write_snapshot(out, znodes, zxid))?;
+    let renamed = disk.rename(&part, &server.snapshots.join(&name));
+    renamed.and_then(|()| disk.sync_dir(&server.snapshots)).map_err(failed("renaming", &part))?;
+    for dir in server.existing() {
+        let replaced = dir.join(REPLACED_DIR);
+        disk.create_dir_all(&replaced).map_err(failed("creating", &replaced))?;
+        for (old, path) in files::named(disk, dir)? {
+            if is_data(&old) && old != name && old != FENCE {
+                disk.rename(&path, &replaced.join(old)).map_err(failed("renaming", &path))?;
+            }
+        }
+        disk.sync_dir(&replaced).and_then(|()| disk.sync_dir(dir)).map_err(failed("flushing", dir))?;
+    }
+    Ok(())
+}

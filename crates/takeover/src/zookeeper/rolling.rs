@@ -1,0 +1,243 @@
+//! One server's part in a rolling migration, which `.zoolog_migration/state` records next to `__znodes-0`.
+//!
+//! ```text
+//! Apache's directory --enroll--> Enrolled --revert--> Exported or Restored --start of a node--> Enrolled, or converted again
+//! ```
+//!
+//! Invariants: an enrolled node starts only behind the fence. A conversion is enrolled only if Apache's files have not changed since. An
+//! export on which Apache ZooKeeper began no epoch is never converted, because it would outrank the nodes that kept running.
+use super::data_dir::{CURRENT_EPOCH, Directory, EPOCH_MAX};
+use super::fence::{ACCEPTED_EPOCH, ServerFiles};
+use crate::error::{Result, failed, refused};
+use crate::files;
+use crate::marker_file::MigrationMarker;
+use crate::source::{Directories, ZNODES_DIR};
+use base::{Disk, World};
+use log::LogDir;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+const DIR: &str = ".zoolog_migration";
+const STATE_FILE: &str = "state";
+const STATE_BYTES_MAX: u64 = 64 << 10;
+
+/// Identifies a node as the successor of one server of an ensemble.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Enrollment {
+    /// The ID of that server.
+    pub node_id: i32,
+    /// The voters of the ensemble.
+    pub voters: BTreeSet<i32>,
+    /// The highest epoch that a converted log can have, given the epoch that this server had accepted.
+    pub epoch: i32,
+}
+
+/// The content of the state file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Stage {
+    /// The directories belong to the node.
+    Enrolled(Enrollment),
+    /// The log is being exported, or has been, with these epochs.
+    Exported { enrollment: Enrollment, current_epoch: i32, accepted_epoch: i32 },
+    /// Apache's own files are in effect again, and the conversion is being deleted.
+    Restored,
+}
+
+impl Directories {
+    /// Whether [`Directories::prepare_start`] may change something, so that Apache's server must not be running.
+    ///
+    /// # Errors
+    /// The state file is corrupt.
+    pub fn needs_preparation(&self, disk: &dyn Disk) -> Result<bool> {
+        let has_log = disk.exists(&self.znodes.join(ZNODES_DIR));
+        Ok(match self.stage(disk)? {
+            Some(Stage::Enrolled(_)) => !has_log || !self.is_fenced(disk),
+            Some(Stage::Exported { .. } | Stage::Restored) => true,
+            None => has_log && self.can_enroll(disk),
+        })
+    }
+
+    /// Completes an interrupted step, undoes a revert that Apache ZooKeeper has not used, and deletes an outdated conversion.
+    ///
+    /// # Errors
+    /// The directories are in use, or the disk fails.
+    pub fn prepare_start(&self, world: &World) -> Result<()> {
+        let (disk, _lock) = (&*world.disk, LogDir::open(world.clone(), &self.znodes)?);
+        let source = self.stopped_source(disk)?;
+        let (server, own) = (ServerFiles::of(disk, self), self.znodes.join(ZNODES_DIR));
+        match self.stage(disk)? {
+            Some(Stage::Restored) => self.finish_restore(disk),
+            Some(Stage::Exported { current_epoch, .. })
+                if server.epoch(CURRENT_EPOCH) > i64::from(current_epoch) =>
+            {
+                self.end_migration(disk)
+            }
+            Some(Stage::Exported { mut enrollment, accepted_epoch, .. }) => {
+                if server.epoch(ACCEPTED_EPOCH) > i64::from(accepted_epoch) {
+                    enrollment.epoch = highest_converted_epoch(&server)?;
+                }
+                server.fence()?;
+                if !disk.exists(&own) {
+                    move_directory(disk, &self.saved_log(), &own)?;
+                }
+                tracing::info!(
+                    "Apache ZooKeeper has not used the reverted data; continuing with this node's own log"
+                );
+                self.set_stage(disk, &Stage::Enrolled(enrollment))
+            }
+            // The node may have acknowledged entries that Apache's files lack. The fence stays, and prevents another enrollment.
+            Some(Stage::Enrolled(_)) if !disk.exists(&own) => self.end_migration(disk),
+            _ if self.can_enroll(disk) => {
+                self.end_migration(disk)?;
+                match source {
+                    Some(source) if !is_current(disk, &source, &own)? => self.delete_log(disk),
+                    _ => Ok(()),
+                }
+            }
+            Some(Stage::Enrolled(_)) => {
+                // The operator may have deleted the fence.
+                self.require_one_history(disk)?;
+                server.fence()
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Whether `__znodes-0` is the conversion of an ensemble member's directory, and no node has opened it yet.
+    pub fn can_enroll(&self, disk: &dyn Disk) -> bool {
+        let (server, own) = (ServerFiles::of(disk, self), self.znodes.join(ZNODES_DIR));
+        let is_unopened = || {
+            // The marker, the snapshot and an empty segment.
+            let files = files::named(disk, &own).unwrap_or_default();
+            let is_empty = |path: &Path| disk.read_file(path, 1).is_ok_and(|content| content.is_empty());
+            files.len() == 3 && files.iter().any(|(name, path)| name.ends_with(".log") && is_empty(path))
+        };
+        !self.is_alone
+            && server.is_of_member()
+            && !server.is_fenced()
+            && MigrationMarker::read(disk, &own).is_some()
+            && is_unopened()
+    }
+
+    /// Makes a converted node the successor of its server, and fences that server.
+    ///
+    /// # Errors
+    /// The disk fails, or the server's epoch is too high.
+    pub fn enroll(&self, disk: &dyn Disk, node_id: i32, voters: BTreeSet<i32>) -> Result<Enrollment> {
+        let server = ServerFiles::of(disk, self);
+        let enrollment = Enrollment { node_id, voters, epoch: highest_converted_epoch(&server)? };
+        self.set_stage(disk, &Stage::Enrolled(enrollment.clone()))?;
+        server.fence()?;
+        Ok(enrollment)
+    }
+
+    /// The node's enrollment, if it has one.
+    ///
+    /// # Errors
+    /// The state file is corrupt.
+    pub fn enrollment(&self, disk: &dyn Disk) -> Result<Option<Enrollment>> {
+        Ok(match self.stage(disk)? {
+            Some(Stage::Enrolled(enrollment) | Stage::Exported { enrollment, .. }) => Some(enrollment),
+            Some(Stage::Restored) | None => None,
+        })
+    }
+
+    /// Whether Apache ZooKeeper cannot start on these directories.
+    pub fn is_fenced(&self, disk: &dyn Disk) -> bool {
+        ServerFiles::of(disk, self).is_fenced()
+    }
+
+    /// Deletes the state of the migration. The fence stays.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn end_migration(&self, disk: &dyn Disk) -> Result<()> {
+        let dir = self.znodes.join(DIR);
+        if !disk.exists(&dir) {
+            return Ok(());
+        }
+        disk.remove_dir_all(&dir).and_then(|()| disk.sync_dir(&self.znodes)).map_err(failed("removing", &dir))
+    }
+
+    /// Apache's files, unless its server is running.
+    pub(super) fn stopped_source(&self, disk: &dyn Disk) -> Result<Option<Directory>> {
+        let source = Directory::find(disk, &self.all())?;
+        source.iter().try_for_each(|source| source.require_stopped(disk))?;
+        Ok(source)
+    }
+
+    pub(super) fn stage(&self, disk: &dyn Disk) -> Result<Option<Stage>> {
+        let path = self.znodes.join(DIR).join(STATE_FILE);
+        if !disk.exists(&path) {
+            return Ok(None);
+        }
+        let content = disk.read_file(&path, STATE_BYTES_MAX).map_err(failed("reading", &path))?;
+        let advice = "If the other nodes have a leader, start this one with empty directories.";
+        serde_json::from_slice(&content)
+            .map_err(|error| refused(&path, format!("it is corrupt ({error})"), advice))
+    }
+
+    pub(super) fn set_stage(&self, disk: &dyn Disk, stage: &Stage) -> Result<()> {
+        let dir = self.znodes.join(DIR);
+        let write = || {
+            disk.create_dir_all(&dir)?;
+            disk.sync_dir(&self.znodes)?;
+            disk.write_file_atomic(&dir.join(STATE_FILE), &serde_json::to_vec(stage)?)
+        };
+        write().map_err(failed("writing to", &dir))
+    }
+
+    /// Where a reverted node keeps its log.
+    pub(super) fn saved_log(&self) -> PathBuf {
+        self.znodes.join(DIR).join(ZNODES_DIR)
+    }
+
+    /// The steps that follow [`Stage::Restored`].
+    pub(super) fn finish_restore(&self, disk: &dyn Disk) -> Result<()> {
+        self.delete_log(disk)?;
+        ServerFiles::of(disk, self).remove_fence()?;
+        self.end_migration(disk)
+    }
+
+    /// Atomically deletes `__znodes-0`.
+    fn delete_log(&self, disk: &dyn Disk) -> Result<()> {
+        let (own, part) = (self.znodes.join(ZNODES_DIR), self.znodes.join(format!("{ZNODES_DIR}.part")));
+        let remove_part = || match disk.exists(&part) {
+            true => disk.remove_dir_all(&part).map_err(failed("removing", &part)),
+            false => Ok(()),
+        };
+        remove_part()?;
+        if disk.exists(&own) {
+            move_directory(disk, &own, &part)?;
+        }
+        remove_part()
+    }
+}
+
+/// Durably renames a directory.
+pub(super) fn move_directory(disk: &dyn Disk, from: &Path, to: &Path) -> Result<()> {
+    let sync_parents =
+        |()| [to, from].into_iter().filter_map(Path::parent).try_for_each(|dir| disk.sync_dir(dir));
+    disk.rename(from, to).and_then(sync_parents).map_err(failed("renaming", from))
+}
+
+/// A server enters an epoch only after a majority has accepted it. Among any majority, the highest result therefore bounds all servers.
+fn highest_converted_epoch(server: &ServerFiles<'_>) -> Result<i32> {
+    match server.epoch(ACCEPTED_EPOCH) {
+        accepted @ 0..=EPOCH_MAX => Ok((2 * accepted + 2) as i32),
+        _ => Err(refused(
+            &server.snapshots,
+            format!("its epoch is beyond {EPOCH_MAX}"),
+            "If the other nodes have a leader, start this one with empty directories.",
+        )),
+    }
+}
+
+/// Whether converting Apache's files again would give the same log.
+fn is_current(disk: &dyn Disk, source: &Directory, own: &Path) -> Result<bool> {
+    let Some(marker) = MigrationMarker::read(disk, own) else { return Ok(false) };
+    let end = source.position(disk, tree::Zxid(marker.last))?.end;
+    Ok(source.changed_ms(disk)? == marker.changed_ms && disk.exists(&own.join(format!("{end:020}.log"))))
+}
