@@ -3,6 +3,9 @@
 A fenced block `sh` holds commands, and a block `text` behind it what they print. A block of another language whose first
 line is `# NAME` is the file of that name. "Press Ctrl-C" in the text between blocks ends what runs. Everything else is for
 the reader alone.
+
+A `text` block shows the output of a real run. Timestamps, ages, zxids and session IDs in it match any value of the same form.
+Other values that differ between runs are listed in backticks, in a comment `<!-- varies: ... -->` directly before the block.
 """
 
 import re
@@ -10,9 +13,13 @@ import shlex
 from dataclasses import dataclass
 from pathlib import Path
 
-FENCE = re.compile(r"^```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+FENCE = re.compile(r"^(?:<!-- varies: ([^\n]*) -->\n)?```(\w*)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 FILE = re.compile(r"# ([\w.-]+)\n")
 STOP = re.compile(r"\bPress\s+Ctrl-C\b")
+# The forms of the values that differ in every run: timestamps, ages, and zxids or session IDs.
+ALWAYS_VARYING = (r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z", r"\(\d+s ago\)", r"\b0x[0-9a-f]+\b")
+# The space between two columns of a table. Its width depends on the values.
+PADDING = r"(?<=\S) {2,}"
 
 # What builds the program and tests it is not done again by a test of the built program.
 BUILDS = (["cargo", "build", "--release"], ["cargo", "xtask", "test"], ["pip", "install"])
@@ -56,15 +63,33 @@ class Command:
 
 @dataclass(frozen=True)
 class Output:
-    """What the commands before it print: these lines in this order, perhaps with others between. `...` stands for anything."""
+    """What the commands before it print: these lines in this order, possibly with others between them."""
 
     lines: list[str]
+    # The values in `lines` that the page marks as varying, or None if the block has no such comment.
+    varying: list[str] | None = None
+
+    def pattern(self, line: str) -> re.Pattern[str]:
+        """Matches the line as any run prints it. A varying number matches a number, and any other varying value a word."""
+        forms = {form: form for form in ALWAYS_VARYING}
+        for value in self.varying or ():
+            is_number = re.fullmatch(r"\d+(\.\d+)?", value)
+            forms[rf"(?<!\w){re.escape(value)}(?!\w)"] = r"\d+(?:\.\d+)?" if is_number else r"\S+"
+        if self.varying is not None:
+            forms[PADDING] = " {2,}"
+        replacements = list(forms.values())
+        pattern, end = "", 0
+        for found in re.finditer("|".join(f"({form})" for form in forms), line):
+            assert found.lastindex
+            pattern += re.escape(line[end:found.start()]) + replacements[found.lastindex - 1]
+            end = found.end()
+        return re.compile(pattern + re.escape(line[end:]))
 
     def missing_in(self, printed: str) -> str | None:
         """The first line that was not printed in its turn."""
         rest = iter(printed.splitlines())
         for line in self.lines:
-            pattern = re.compile(".*".join(map(re.escape, line.split("..."))))
+            pattern = self.pattern(line)
             if not any(pattern.fullmatch(candidate.rstrip()) for candidate in rest):
                 return line
         return None
@@ -99,11 +124,14 @@ def steps(text: str) -> list[Step]:
     for fence in FENCE.finditer(text):
         found += [Stop() for _ in STOP.findall(text[end:fence.start()])]
         end = fence.end()
-        language, body = fence.groups()
+        varies, language, body = fence.groups()
         if language == "sh":
             found += commands(body)
         elif language == "text":
-            found.append(Output([line.rstrip() for line in body.splitlines() if line.strip()]))
+            varying = None if varies is None else re.findall(r"`([^`]+)`", varies)
+            if unused := [value for value in varying or () if value not in body]:
+                raise ValueError(f"{unused} are marked as varying, but the block does not contain them")
+            found.append(Output([line.rstrip() for line in body.splitlines() if line.strip()], varying))
         elif named := FILE.match(body):
             found.append(File(named[1], body))
     return found + [Stop() for _ in STOP.findall(text[end:])]

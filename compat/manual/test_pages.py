@@ -80,7 +80,29 @@ def test_what_builds_the_program_is_not_done_again(line: str, server: str | None
 
 
 @pytest.mark.parametrize(("shown", "missing"), [
-    (["one", "three"], None), (["t...e"], None), (["three", "one"], "one"), (["thre"], "thre"),
+    (["one", "three"], None), (["t...e"], "t...e"), (["three", "one"], "one"), (["thre"], "thre"),
 ])
 def test_what_a_page_shows_is_compared(shown: list[str], missing: str | None) -> None:
     assert pages.Output(shown).missing_in("one\ntwo\nthree  \n") == missing
+
+@pytest.mark.parametrize(("comment", "shown", "printed", "matches"), [
+    ("", "2026-03-01T08:30:00.000Z (4s ago), zxid 0x3b", "2027-01-02T03:04:05.678Z (10s ago), zxid 0x100", True),
+    ("", "zxid 0x3b", "zxid 59", False),
+    ("", "offset 71", "offset 72", False),
+    ("", "a  b", "a   b", False),
+    ("<!-- varies: `71` -->\n", "offset 71 of 710", "offset 105 of 710", True),
+    ("<!-- varies: `71` -->\n", "offset 71 of 710", "offset 71 of 720", False),
+    ("<!-- varies: `71` -->\n", "offset 71", "offset none", False),
+    ("<!-- varies: `/srv/zoolog` -->\n", "data in /srv/zoolog/data", "data in /tmp/x-1/data", True),
+    ("<!-- varies: `voter` -->\n", "1  voter   yes", "1  observer  yes", True),
+    ("<!-- varies: `voter` -->\n", "1  voter   yes", "1  voter  extra  yes", False),
+])
+def test_only_varying_values_may_differ(comment: str, shown: str, printed: str, matches: bool) -> None:
+    (output,) = pages.steps(f"{comment}```text\n{shown}\n```\n")
+    assert isinstance(output, pages.Output)
+    assert (output.missing_in(printed) is None) == matches
+
+
+def test_a_varying_value_must_be_in_its_block() -> None:
+    with pytest.raises(ValueError, match="marked as varying"):
+        pages.steps("<!-- varies: `71` -->\n```text\noffset 72\n```\n")
