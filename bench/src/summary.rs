@@ -96,7 +96,7 @@ pub(crate) const SECTIONS: [Section; 2] = [
         page: "README.md",
         begin: "## Performance\n",
         end: "These figures ",
-        text: |store| table(store, &HEADLINE),
+        text: |store| table(store, &HEADLINE, two_digits),
     },
 ];
 
@@ -134,7 +134,7 @@ fn details(store: &Store) -> String {
         .map(|it| format!("Measured with {} on {}.\n", it.setup.version, it.setup.machine));
     format!(
         "{}\n{}\n{}\n![How many times better than the peer](../../{}/{})\n",
-        table(store, &[&HEADLINE[..], &DETAILS].concat()),
+        table(store, &[&HEADLINE[..], &DETAILS].concat(), number),
         distinct(setups).concat(),
         peers_ahead(store),
         plots::DIRECTORY,
@@ -142,13 +142,14 @@ fn details(store: &Store) -> String {
     )
 }
 
-fn table(store: &Store, rows: &[Row]) -> String {
+fn table(store: &Store, rows: &[Row], digits: fn(f64) -> String) -> String {
     let line = |(what, workload, figure): &Row| {
         let found = store.get(workload)?.comparison(figure)?;
-        let [ours, theirs] = [found.ours, found.theirs?].map(|value| with_unit(figure, value));
+        let [ours, theirs] = [found.ours, found.theirs?].map(|value| with_unit(figure, value, digits));
         let advantage = found.better.advantage(found.quotient()?);
         let note = if advantage < 1.0 { " (Apache is ahead)" } else { "" };
-        Some(format!("| {what} | {ours} | {theirs} | {advantage:.1}{note} |\n"))
+        let times = if advantage < 10.0 { format!("{advantage:.1}") } else { digits(advantage) };
+        Some(format!("| {what} | {ours} | {theirs} | {times}{note} |\n"))
     };
     head("| Workload | Zoolog | Apache Kafka or ZooKeeper | Times better |")
         + &rows.iter().filter_map(line).collect::<String>()
@@ -178,14 +179,26 @@ fn peers_ahead(store: &Store) -> String {
 }
 
 /// A value as people say it.
-fn with_unit(figure: &str, value: f64) -> String {
+fn with_unit(figure: &str, value: f64, digits: fn(f64) -> String) -> String {
     match figure {
-        _ if figure.ends_with(" us") && value < 1_000.0 => format!("{} µs", number(value)),
-        _ if figure.ends_with(" us") => format!("{} ms", number(value / 1_000.0)),
-        RSS_MIB => format!("{} MiB", number(value)),
-        PER_SECOND => format!("{} per second", number(value)),
-        PER_CPU_SECOND => format!("{} per CPU-second", number(value)),
-        _ => format!("{} ms", number(value)),
+        _ if figure.ends_with(" us") && value < 1_000.0 => format!("{} µs", digits(value)),
+        _ if figure.ends_with(" us") => format!("{} ms", digits(value / 1_000.0)),
+        RSS_MIB => format!("{} MiB", digits(value)),
+        PER_SECOND => format!("{} per second", digits(value)),
+        PER_CPU_SECOND => format!("{} per CPU-second", digits(value)),
+        _ => format!("{} ms", digits(value)),
+    }
+}
+
+/// Rounds a value of at least 1 to two significant digits.
+fn two_digits(value: f64) -> String {
+    let rounded: f64 = format!("{value:.1e}").parse().unwrap_or(value);
+    if rounded < 10.0 {
+        format!("{rounded:.1}")
+    } else if rounded < 100.0 {
+        format!("{rounded:.0}")
+    } else {
+        number(rounded)
     }
 }
 
@@ -211,6 +224,12 @@ mod tests {
             assert_eq!(section.renewed("no markers", &store), None);
         }
         assert!(peers_ahead(&store).contains(&format!("`{name}`: 2.00 times")));
+    }
+
+    #[test]
+    fn the_readme_has_two_digits() {
+        let values = [2.17, 9.96, 26.4, 163.0, 1_189.0, 874_617.0];
+        assert_eq!(values.map(two_digits), ["2.2", "10", "26", "160", "1,200", "870,000"]);
     }
 
     #[test]
