@@ -2,7 +2,7 @@
 //!
 //! Invariant: the result is a prefix of the log. A damaged increment ends the replay, and a damaged full backup selects the
 //! chain before it. Both are reported.
-use super::unless_damaged;
+use super::report::unless_damaged;
 use crate::error::Result;
 use ensemble::TreeReplay;
 use log::{Batch, TopicPartition};

@@ -1,7 +1,6 @@
 //! Reads Kafka's metadata from a restored tree, and rewrites it for a cluster of one node.
 //!
 //! Invariant: an invalid znode does not prevent a restore. It stays as it is, as in a running cluster.
-use super::segments::Uploaded;
 use base::Random;
 use controller::layout::{self, ConfigEntity, PartitionState, TopicAssignment};
 use controller::tiering::znodes::{
@@ -194,13 +193,13 @@ impl Metadata {
     pub(super) fn set_segments(
         &mut self,
         stored: &StoredPartition,
-        uploaded: &Uploaded,
+        segments: &[RemoteSegment],
+        offsets: Range<i64>,
     ) -> Result<(), String> {
-        if stored.segments == uploaded.segments && stored.remote_offsets() == uploaded.offsets {
+        if stored.segments == segments && stored.remote_offsets() == offsets {
             return Ok(());
         }
-        let (id, generation, Range { start, end }) =
-            (stored.id, stored.remote.generation, uploaded.offsets.clone());
+        let (id, generation, Range { start, end }) = (stored.id, stored.remote.generation, offsets);
         self.put(
             &znodes::topic_path(id.topic_id),
             &TopicZnode { name: stored.name.topic.clone(), deleted: false },
@@ -215,7 +214,7 @@ impl Metadata {
             },
         )?;
         stored.segments.iter().for_each(|segment| self.remove(&znodes::segment_path(id, segment.id)));
-        for segment in uploaded.segments.iter().cloned() {
+        for segment in segments.iter().cloned() {
             self.put(&znodes::segment_path(id, segment.id), &SegmentZnode { generation, segment })?;
         }
         Ok(())

@@ -10,62 +10,19 @@ mod chains;
 mod directories;
 mod metadata;
 mod plan;
+mod report;
 mod segments;
 mod state_topics;
 
+pub use plan::BucketRestore;
+pub use report::RestoreReport;
+
 use crate::error::{RestoreError, Result};
-use base::World;
-use controller::config::BrokerConfig;
 use directories::Target;
 use plan::Plan;
-use remote::{Owner, RemoteError, Store};
-use std::fmt;
+use remote::Owner;
 use std::time::Duration;
 use takeover::Directories;
-
-/// How many partitions are read from the bucket at a time.
-const READS_MAX: usize = 16;
-
-/// A restore of a cluster into one node.
-pub struct BucketRestore<'a> {
-    /// Clock, disk and randomness.
-    pub world: &'a World,
-    /// The bucket.
-    pub store: &'a Store,
-    /// The new node's settings.
-    pub broker: &'a BrokerConfig,
-    /// The time as of which the tree, groups and schemas are restored, in milliseconds since 1970; none for the newest backup.
-    pub until_ms: Option<i64>,
-}
-
-/// The outcome of a restore, as lines for the operator.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RestoreReport {
-    /// What the new node has.
-    pub restored: Vec<String>,
-    /// What it lacks.
-    pub lost: Vec<String>,
-    /// Objects that should be readable and are not.
-    pub damage: Vec<String>,
-    /// The commands that restore the replication factors.
-    pub commands: Vec<String>,
-}
-
-impl fmt::Display for RestoreReport {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (heading, lines) in [
-            ("restored", &self.restored),
-            ("lost", &self.lost),
-            ("missing or corrupt objects", &self.damage),
-            ("after the other nodes have joined, restore the replication factors", &self.commands),
-        ] {
-            if !lines.is_empty() {
-                writeln!(f, "{heading}\n  {}", lines.join("\n  "))?;
-            }
-        }
-        Ok(())
-    }
-}
 
 impl BucketRestore<'_> {
     /// Reports what a restore would do. It writes nothing.
@@ -93,16 +50,5 @@ impl BucketRestore<'_> {
         let plan = Plan::read(self, Some((owner, mark))).await?.accept(allows_damage)?;
         target.write(&plan, self.broker.node_id)?;
         Ok(plan.report)
-    }
-}
-
-/// Adds a missing or corrupt object to `damage`. An unavailable bucket or a missing key remains an error.
-fn unless_damaged<T>(
-    result: std::result::Result<T, RemoteError>,
-    damage: &mut Vec<String>,
-) -> Result<Option<T>> {
-    match result {
-        Err(error @ (RemoteError::Unavailable(_) | RemoteError::Encryption(_))) => Err(error.into()),
-        result => Ok(result.inspect_err(|error| damage.push(error.to_string())).ok()),
     }
 }

@@ -3,10 +3,12 @@
 //! Invariant: nothing is written.
 use super::chains::{BackupEnd, replay};
 use super::metadata::{Metadata, StoredPartition, history_of};
+use super::report::{RestoreReport, unless_damaged};
 use super::segments::{Uploaded, merged};
 use super::state_topics::{Ends, Lowered, Record, StateLog};
-use super::{BucketRestore, READS_MAX, RestoreReport, unless_damaged};
 use crate::error::{RestoreError, Result};
+use base::World;
+use controller::config::BrokerConfig;
 use controller::layout::{self, ClusterId};
 use controller::tiering::BACKED_UP_TOPICS;
 use controller::tiering::znodes::{self, OwnerZnode, TopicZnode};
@@ -23,6 +25,21 @@ use std::ops::Range;
 use takeover::kafka::Growing;
 use takeover::{counted, examples};
 use tree::SessionId;
+
+/// How many partitions are read from the bucket at a time.
+const READS_MAX: usize = 16;
+
+/// A restore of a cluster into one node.
+pub struct BucketRestore<'a> {
+    /// Clock, disk and randomness.
+    pub world: &'a World,
+    /// The bucket.
+    pub store: &'a Store,
+    /// The new node's settings.
+    pub broker: &'a BrokerConfig,
+    /// The time as of which the tree, groups and schemas are restored, in milliseconds since 1970; none for the newest backup.
+    pub until_ms: Option<i64>,
+}
 
 /// The content of the new node.
 pub(super) struct Plan {
@@ -256,7 +273,7 @@ impl Planner<'_> {
         let mut logs: Vec<PlannedLog> =
             stream::iter(partitions).map(read).buffered(READS_MAX).try_collect().await?;
         for PlannedLog { stored, uploaded, .. } in &mut logs {
-            metadata.set_segments(stored, uploaded).map_err(unusable)?;
+            metadata.set_segments(stored, &uploaded.segments, uploaded.offsets.clone()).map_err(unusable)?;
             self.report.damage.append(&mut uploaded.damage);
             match &*stored.name.topic {
                 TRANSACTIONS_TOPIC if stored.id.index == 0 => self

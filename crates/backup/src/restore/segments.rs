@@ -3,7 +3,7 @@
 //! Uploads of the same history that are newer than the tree are adopted, and all others are listed as omitted. Absent segments at the start count as deleted, and later ones as
 //! missing. The size of every `.log` object is checked here; its CRCs are checked when a consumer reads it.
 use super::metadata::StoredPartition;
-use super::unless_damaged;
+use super::report::unless_damaged;
 use crate::error::Result;
 use log::{Marker, ProducerSnapshot};
 use remote::{ObjectInfo, RemoteError, RemoteSegment, SegmentId, SegmentMetadata, Store, newest_run};
