@@ -21,6 +21,7 @@ mod frames;
 mod hash;
 mod header;
 pub mod messages;
+mod offsets_topic;
 mod piece;
 mod records;
 mod table;
@@ -45,6 +46,7 @@ pub use frame::{
 pub use frames::{BadSize, Frames};
 pub use hash::abs_java_hash;
 pub use header::RequestHeader;
+pub use offsets_topic::OffsetsTopicKey;
 pub use piece::{BatchFile, FileRange, Piece};
 pub use records::Records;
 pub use table::Message;

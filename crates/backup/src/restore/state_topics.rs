@@ -7,11 +7,11 @@ use super::chains::{BackupEnd, Replay, replay};
 use crate::error::Result;
 use bytes::Bytes;
 use controller::view::{OFFSETS_TOPIC, SHARE_STATE_TOPIC};
+use kafka_wire::messages::OffsetCommitValue;
 use kafka_wire::messages::share_group_state::{
     ShareSnapshotKey, ShareSnapshotValue, ShareUpdateKey, ShareUpdateValue, StateBatch,
 };
-use kafka_wire::messages::{OffsetCommitKey, OffsetCommitValue};
-use kafka_wire::{Message, decode_prefixed, encode_prefixed};
+use kafka_wire::{Message, OffsetsTopicKey, decode_prefixed, encode_prefixed};
 use log::{Batch, LogEntry, Scratch, TopicPartition};
 use remote::Store;
 use remote::backup::{BackupObject, Chain};
@@ -22,7 +22,6 @@ use std::ops::ControlFlow;
 use uuid::Uuid;
 
 /// The versions at the start of keys.
-const OFFSET_COMMITS: [[u8; 2]; 2] = [[0, 0], [0, 1]];
 const SHARE_SNAPSHOT: [u8; 2] = [0, 0];
 const SHARE_UPDATE: [u8; 2] = [0, 1];
 
@@ -167,9 +166,7 @@ impl StateLog {
         for record in &mut records {
             // A record that cannot be decoded is kept, and its coordinator reports it.
             let _decoded = match (&*self.topic, record.key.first_chunk().copied()) {
-                (OFFSETS_TOPIC, Some(version)) if OFFSET_COMMITS.contains(&version) => {
-                    lower_commit(record, ends, lowered)
-                }
+                (OFFSETS_TOPIC, _) => lower_commit(record, ends, lowered),
                 (SHARE_STATE_TOPIC, Some(SHARE_SNAPSHOT | SHARE_UPDATE)) => {
                     lower_share(record, ends, lowered)
                 }
@@ -207,7 +204,9 @@ fn lower(group: &str, partition: TopicPartition, offset: &mut i64, end: i64, low
 }
 
 fn lower_commit(record: &mut Record, ends: &Ends, lowered: &mut Lowered) -> Option<()> {
-    let (_, key) = decode_prefixed::<OffsetCommitKey>(record.key.clone()).ok()?;
+    let Ok(Some(OffsetsTopicKey::Offset(key))) = OffsetsTopicKey::decode(record.key.clone()) else {
+        return None;
+    };
     let partition = TopicPartition::new(&*key.topic, key.partition);
     let end = ends.offsets.get(&partition).copied().unwrap_or(0);
     edit(record, |value: &mut OffsetCommitValue| {

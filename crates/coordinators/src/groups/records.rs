@@ -1,7 +1,6 @@
 //! Records of `__consumer_offsets`: keys and values in Kafka's own schemas, so that Apache's tools can read them.
 //!
-//! Written as Kafka 4.3 writes them: group metadata with key version 2 and value version 3, offset commits with key
-//! version 1 and value version 3 (1 where the client set a retention of its own). All older versions can be read.
+//! `kafka-wire` chooses the versions of offset commits and classic groups. This file converts them to the coordinator's types.
 use super::consumer::ConsumerRecord;
 use super::share::ShareRecord;
 use super::streams::StreamsRecord;
@@ -9,17 +8,8 @@ use crate::machine::{Encoded, Record};
 use bytes::Bytes;
 use kafka_wire::messages::consumer_offsets::MemberMetadata;
 use kafka_wire::messages::{GroupMetadataKey, GroupMetadataValue, OffsetCommitKey, OffsetCommitValue};
-use kafka_wire::{EncodeError, Str, decode_prefixed, encode_prefixed};
+use kafka_wire::{EncodeError, OffsetsTopicKey, Str, decode_prefixed};
 use std::sync::Arc;
-
-/// The last key version that names a committed offset; the next one names a group.
-const OFFSET_KEY_VERSION: i16 = 1;
-const GROUP_KEY_VERSION: i16 = 2;
-/// The last value versions that are not flexible, which is what Kafka writes (KIP-915).
-const GROUP_VALUE_VERSION: i16 = 3;
-const OFFSET_VALUE_VERSION: i16 = 3;
-/// The only offset value version with an expiry time.
-const OFFSET_VALUE_VERSION_WITH_EXPIRY: i16 = 1;
 
 /// A group as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,15 +81,14 @@ impl Record for GroupRecord {
             GroupRecord::Streams(group_id, record) => record.encode(group_id),
             GroupRecord::Group { group_id, value } => {
                 let key = GroupMetadataKey { group: text(group_id) };
-                let value =
-                    value.as_ref().map(|value| encode_prefixed(&value.to_wire(), GROUP_VALUE_VERSION));
-                Ok(Encoded { key: encode_prefixed(&key, GROUP_KEY_VERSION)?, value: value.transpose()? })
+                let value = value.as_ref().map(|value| value.to_wire().to_record_value());
+                Ok(Encoded { key: OffsetsTopicKey::Group(key).encode()?, value: value.transpose()? })
             }
             GroupRecord::Offset { group_id, topic, partition, value } => {
                 let key =
                     OffsetCommitKey { group: text(group_id), topic: text(topic), partition: *partition };
                 let value = value.as_ref().map(OffsetValue::encode).transpose()?;
-                Ok(Encoded { key: encode_prefixed(&key, OFFSET_KEY_VERSION)?, value })
+                Ok(Encoded { key: OffsetsTopicKey::Offset(key).encode()?, value })
             }
         }
     }
@@ -120,24 +109,18 @@ impl Record for GroupRecord {
         }
         let key = Bytes::copy_from_slice(key);
         let value = value.map(Bytes::copy_from_slice);
-        match version {
-            0..=OFFSET_KEY_VERSION => {
-                let (_, key) = decode_prefixed::<OffsetCommitKey>(key).map_err(|error| error.to_string())?;
-                Ok(Some(GroupRecord::Offset {
-                    group_id: shared(&key.group),
-                    topic: shared(&key.topic),
-                    partition: key.partition,
-                    value: value.map(OffsetValue::decode).transpose()?,
-                }))
-            }
-            GROUP_KEY_VERSION => {
-                let (_, key) = decode_prefixed::<GroupMetadataKey>(key).map_err(|error| error.to_string())?;
-                Ok(Some(GroupRecord::Group {
-                    group_id: shared(&key.group),
-                    value: value.map(GroupValue::decode).transpose()?,
-                }))
-            }
-            _ => {
+        match OffsetsTopicKey::decode(key.clone()).map_err(|error| error.to_string())? {
+            Some(OffsetsTopicKey::Offset(key)) => Ok(Some(GroupRecord::Offset {
+                group_id: shared(&key.group),
+                topic: shared(&key.topic),
+                partition: key.partition,
+                value: value.map(OffsetValue::decode).transpose()?,
+            })),
+            Some(OffsetsTopicKey::Group(key)) => Ok(Some(GroupRecord::Group {
+                group_id: shared(&key.group),
+                value: value.map(GroupValue::decode).transpose()?,
+            })),
+            None => {
                 Ok(ShareRecord::decode(version, key, value)?
                     .map(|(id, record)| GroupRecord::Share(id, record)))
             }
@@ -208,10 +191,7 @@ impl OffsetValue {
             expire_timestamp: self.expires_at.unwrap_or(-1),
             ..Default::default()
         };
-        match self.expires_at {
-            Some(_) => encode_prefixed(&wire, OFFSET_VALUE_VERSION_WITH_EXPIRY),
-            None => encode_prefixed(&wire, OFFSET_VALUE_VERSION),
-        }
+        wire.to_record_value()
     }
 
     fn decode(bytes: Bytes) -> Result<OffsetValue, String> {

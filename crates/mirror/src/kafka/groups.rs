@@ -4,18 +4,14 @@ use crate::error::{Result, refused};
 use base::World;
 use client::kafka::{Committed, Kafka};
 use controller::config::BrokerConfig;
+use controller::view::OFFSETS_TOPIC;
 use kafka_wire::messages::{OffsetCommitKey, OffsetCommitValue};
-use kafka_wire::{abs_java_hash, encode_prefixed};
+use kafka_wire::{OffsetsTopicKey, abs_java_hash};
 use log::{BatchBuilder, Log, LogDir, TopicPartition};
 use std::collections::BTreeMap;
 use takeover::examples;
 use takeover::kafka::{Cluster, open_log};
 use uuid::Uuid;
-
-const TOPIC: &str = "__consumer_offsets";
-/// The versions of the records, which every Kafka reads.
-const KEY_VERSION: i16 = 1;
-const VALUE_VERSION: i16 = 3;
 
 /// The offsets of each group.
 pub(super) type Groups = BTreeMap<String, Vec<(TopicPartition, Committed)>>;
@@ -61,7 +57,7 @@ pub(super) fn write(
     groups: &Groups,
     cluster: &mut Cluster,
 ) -> Result<Vec<Log>> {
-    for earlier in dir.logs()?.iter().filter(|found| found.partition.topic == TOPIC) {
+    for earlier in dir.logs()?.iter().filter(|found| found.partition.topic == OFFSETS_TOPIC) {
         dir.remove_folder(&earlier.dir)?;
     }
     if groups.is_empty() {
@@ -71,9 +67,10 @@ pub(super) fn write(
     for (key, value) in
         [("cleanup.policy", "compact"), ("compression.type", "producer"), ("segment.bytes", &segment_bytes)]
     {
-        cluster.set(format!("topics/{TOPIC}"), key.to_owned(), Some(value.to_owned()));
+        cluster.set(format!("topics/{OFFSETS_TOPIC}"), key.to_owned(), Some(value.to_owned()));
     }
-    let open = |index| open_log(world, dir, &TopicPartition::new(TOPIC, index), id, &Default::default());
+    let open =
+        |index| open_log(world, dir, &TopicPartition::new(OFFSETS_TOPIC, index), id, &Default::default());
     let logs =
         (0..broker.offsets.topic_partitions.max(1)).map(open).collect::<takeover::Result<Vec<Log>>>()?;
     let now_ms = world.clock.wall_ms();
@@ -91,8 +88,8 @@ pub(super) fn write(
                 refused(dir.path(), format!("an offset of the group {group}: {error}"), "Delete that group.")
             };
             let (key, value) = (
-                encode_prefixed(&key, KEY_VERSION).map_err(unfit)?,
-                encode_prefixed(&value, VALUE_VERSION).map_err(unfit)?,
+                OffsetsTopicKey::Offset(key).encode().map_err(unfit)?,
+                value.to_record_value().map_err(unfit)?,
             );
             let mut builder = BatchBuilder::new(log.log_end_offset()).leader_epoch(0);
             let batch = builder.append(now_ms, Some(&key), Some(&value), &[]).and_then(|()| builder.build());
