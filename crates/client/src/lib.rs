@@ -1,7 +1,7 @@
 //! Small Kafka and ZooKeeper clients that work with any server of these protocols.
 //!
 //! [`Access`] holds the connection settings: TLS, credentials and the timeout. [`kafka::Kafka`] and
-//! [`zookeeper::ZooKeeper`] are the clients.
+//! [`zookeeper::ZooKeeper`] are the clients. [`http`] sends single requests to schema registries and OAuth services.
 //!
 //! Invariants: nothing runs in the background, every wait has a timeout, every call can be cancelled, and an
 //! [`Error`] is a readable sentence.
@@ -9,6 +9,7 @@ mod access;
 pub mod admin_server;
 mod error;
 mod failover;
+pub mod http;
 pub mod kafka;
 mod link;
 pub mod properties;

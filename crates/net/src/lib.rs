@@ -1,7 +1,7 @@
 //! Networking: listening sockets, plaintext and TLS connections, and Kafka protocol requests to other nodes.
 //!
 //! This crate does not interpret requests. [`Stream`] is a connection and `tls` secures it. `calls` sends
-//! requests between nodes, and `web` downloads a configured URL.
+//! requests between nodes.
 mod address;
 mod calls;
 mod listening;
@@ -9,12 +9,11 @@ mod memory;
 mod stream;
 mod tls;
 mod tls_mode;
-mod web;
 
 pub use address::{Address, LOCAL_HOST, is_loopback, is_unspecified, parse_address, parse_host};
 pub use calls::{
     BYTES_MAX, CALLS_MAX, CallError, IDLE_MAX, Lane, NodeLogin, Peers, PendingCall, RESPONSE_BYTES_MAX,
-    TIMEOUT_MAX, Tcp, TcpOptions, Transport,
+    TIMEOUT_MAX, Tcp, TcpOptions, Transport, connect,
 };
 pub use listening::Sockets;
 pub use memory::MemoryStream;
@@ -24,4 +23,3 @@ pub use tls::{
     TlsServer, TlsStream, certificate_expiries, trial_handshake,
 };
 pub use tls_mode::TlsMode;
-pub use web::{WebAddress, WebError};

@@ -1,10 +1,11 @@
 //! The HTTP servers of a registry: their configuration, their discovery through a cluster, and failover between them.
 use super::RegistryError;
+use crate::http::{WebAddress, WebError};
 use crate::kafka::{Kafka, Resource};
 use crate::{Access, Error, access};
 use base::properties::Properties;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use net::{Address, TlsClient, WebAddress, WebError};
+use net::{Address, TlsClient};
 use security::Secret;
 use security::sasl::Mechanism;
 use std::sync::Arc;
@@ -101,20 +102,17 @@ impl Servers {
         body: &str,
         timeout: Duration,
     ) -> Result<Vec<u8>, RegistryError> {
-        let mut headers = "Content-Type: application/vnd.schemaregistry.v1+json\r\n".to_owned();
-        headers.extend(
-            self.credentials
-                .iter()
-                .map(|it| format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(it.expose()))),
-        );
+        let authorization =
+            self.credentials.as_ref().map(|it| format!("Basic {}", BASE64_STANDARD.encode(it.expose())));
+        let mut headers = vec![("Content-Type", "application/vnd.schemaregistry.v1+json")];
+        headers.extend(authorization.as_deref().map(|value| ("Authorization", value)));
         let (first, count, mut failures) = (self.preferred.load(Relaxed), self.urls.len(), Vec::new());
         for index in (first..count).chain(0..first) {
             let url = &self.urls[index].0;
             let address = WebAddress::parse(&format!("{url}{path}")).filter(|_| path.starts_with('/'));
             let address =
                 address.ok_or_else(|| RegistryError::Unavailable(format!("invalid path {path}")))?;
-            let request =
-                address.request(method, &headers, body.as_bytes(), self.tls.as_deref(), RESPONSE_BYTES_MAX);
+            let request = address.request(method, &headers, body, self.tls.as_deref(), RESPONSE_BYTES_MAX);
             self.preferred.store(index, Relaxed);
             let reason = match tokio::time::timeout(timeout / count as u32, request).await {
                 Ok(Ok(body)) => return Ok(body),

@@ -4,7 +4,8 @@
 //! told; a service that is away holds up no start, because the node is more than this listener.
 use super::{PREFIX, Said};
 use base::{Disk, World};
-use net::{Password, Store, StoreSource, TlsClient, TlsOptions, WebAddress};
+use client::http::WebAddress;
+use net::{Password, Store, StoreSource, TlsClient, TlsOptions};
 use security::jaas::LoginModule;
 use security::jwt::{BadToken, Bearer, KeySet};
 use std::fmt;

@@ -17,7 +17,10 @@ const CONNECT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 
 /// Opens a connection, however long that takes: the caller knows when it is of no use any more.
-pub(crate) async fn connect(to: &Address) -> io::Result<TcpStream> {
+///
+/// # Errors
+/// The name does not resolve, or no address accepts the connection.
+pub async fn connect(to: &Address) -> io::Result<TcpStream> {
     let addresses: Vec<SocketAddr> = tokio::net::lookup_host((to.host.as_str(), to.port)).await?.collect();
     let stream = dial(&addresses, TcpStream::connect).await?;
     // Nobody listens on a port that the system has just given to this very socket: it is connected with itself.

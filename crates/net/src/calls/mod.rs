@@ -17,7 +17,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use dial::connect;
+pub use dial::connect;
 pub use login::NodeLogin;
 pub use tcp::{BYTES_MAX, CALLS_MAX, IDLE_MAX, RESPONSE_BYTES_MAX, TIMEOUT_MAX, Tcp, TcpOptions};
 

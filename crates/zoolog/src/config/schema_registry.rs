@@ -28,7 +28,7 @@ impl Loading {
     ) -> Vec<AdminConfig> {
         let settings = &broker.schema_registry;
         let mut urls = settings.url.iter().filter(|it| !it.is_empty()).flat_map(|it| it.split(','));
-        if urls.any(|url| net::WebAddress::parse(url.trim()).is_none()) {
+        if urls.any(|url| client::http::WebAddress::parse(url.trim()).is_none()) {
             self.refuse("schema.registry.url must list HTTP or HTTPS URLs without credentials".to_owned());
         }
         let mut listeners = Vec::new();
