@@ -31,11 +31,13 @@ pub struct Levels {
 }
 
 /// Logger names that also apply to a module with another name: those of released versions whose code has moved, and Kafka's.
-pub const ALIASES: [(&str, &str); 9] = [
+pub const ALIASES: [(&str, &str); 11] = [
     ("broker", "coordinators"),
     ("broker::coordinators", "coordinators"),
     ("broker::telemetry", "kafka::telemetry"),
     ("peers", "net::calls"),
+    ("zoolog", "config"),
+    ("zoolog::config", "config"),
     ("kafka.controller", "controller"),
     ("kafka.coordinator.group", "coordinators::groups"),
     ("kafka.coordinator.transaction", "coordinators::transactions"),

@@ -1,9 +1,9 @@
 //! The validation of a start without the start, for `config check` and `import --check`.
 //!
 //! Invariant: it opens no port, contacts no server and writes nothing, so another server can be running on the same configuration.
-use crate::{config, wiring};
 use base::{Mutex, SystemDisk};
 use commands::ConfigReport;
+use config::wiring;
 use rustix::fs::Access;
 use std::fmt::{self, Write as _};
 use std::path::PathBuf;

@@ -1,11 +1,11 @@
 //! The command line: what can be asked for, and the texts of `--help`.
 //!
 //! Invariant: nothing here reads a file or knows a key; a wrong use ends with exit code 2 before anything is touched.
-use crate::config::parse_address;
 use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use commands::ClientCommand;
 pub(crate) use commands::parse_setting as parse_override;
 use net::Address;
+use net::parse_address;
 use std::path::PathBuf;
 
 const ABOUT: &str = "A ZooKeeper server and a Kafka broker in one process, each built on the other";

@@ -378,8 +378,7 @@ mod tests {
         let members = prepare(&dev(folder.path())).expect("files");
         assert_eq!(members.len(), 3);
         for member in &members {
-            let config =
-                crate::config::load(&base::SystemDisk, std::slice::from_ref(&member.config), &[], &[]);
+            let config = config::load(&base::SystemDisk, std::slice::from_ref(&member.config), &[], &[]);
             let config = config.unwrap_or_else(|errors| panic!("{errors:?}"));
             assert_eq!((config.node_id, config.cluster.voters.len()), (i32::from(member.id), 3));
             assert_eq!(config.zookeeper.client_port, 2180 + member.id);
@@ -396,8 +395,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let members = prepare(&Dev { overrides: Vec::new(), ..dev(folder.path()) }).expect("files");
         for member in &members {
-            let config =
-                crate::config::load(&base::SystemDisk, std::slice::from_ref(&member.config), &[], &[]);
+            let config = config::load(&base::SystemDisk, std::slice::from_ref(&member.config), &[], &[]);
             let config = config.unwrap_or_else(|errors| panic!("{errors:?}"));
             assert_eq!(config.broker.listeners[0].host.as_deref(), Some("localhost"));
             assert_eq!(config.zookeeper.client_port_address.as_deref(), Some("localhost"));

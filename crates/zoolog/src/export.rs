@@ -2,12 +2,12 @@
 //!
 //! Invariant: the node can be started again afterwards, with all that it had.
 use crate::cli::parse_override;
-use crate::config::NodeConfig;
 use crate::import::print;
 use crate::membership::LocalMembership;
-use crate::{configured, fail, wiring};
+use crate::{configured, fail};
 use base::World;
 use clap::{ArgGroup, Args};
+use config::{NodeConfig, wiring};
 use ensemble::{MemberList, Members};
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -3,12 +3,13 @@
 //! Invariants: `--check` writes nothing and locks nothing, and ends with 1 if a start would refuse the data or the configuration. Nothing is ever written to a source.
 use crate::cli::parse_override;
 use crate::signals::Signals;
-use crate::{configured, fail, wiring};
+use crate::{configured, fail};
 use base::World;
 use base::properties::{FILE_BYTES_MAX, Properties};
 use clap::{ArgGroup, Args};
 use client::kafka::{Kafka, PORT_DEFAULT};
 use client::{Access, parse_servers};
+use config::wiring;
 use mirror::{Mirror, MirrorError, Observer, Progress};
 use std::error::Error;
 use std::io;

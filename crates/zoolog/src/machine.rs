@@ -1,64 +1,8 @@
-//! What the process asks of the machine itself: its name and addresses, more open files, which signals it was started to ignore.
-#![allow(unsafe_code, reason = "getaddrinfo, sigaction and pre_exec have no safe form")]
+//! What the process asks of the machine itself: more open files, which signals it was started to ignore.
+#![allow(unsafe_code, reason = "sigaction and pre_exec have no safe form")]
 use base::{Descriptors, FdCacheDisk, World};
-use std::ffi::CStr;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::ptr;
 use std::sync::Arc;
-use std::{io, ptr};
-
-/// A port to name where none is used.
-const ANY_PORT: u16 = 9;
-
-/// The name under which other machines know this one: what its host name resolves to, in full (as Java's canonical host name).
-///
-/// # Errors
-/// The machine's own name does not resolve.
-pub(crate) fn canonical_host_name() -> io::Result<String> {
-    let name = rustix::system::uname().nodename().to_owned();
-    // SAFETY: an all-zero addrinfo is what hints begin with: every pointer null, every number 0.
-    let mut hints: libc::addrinfo = unsafe { std::mem::zeroed() };
-    hints.ai_flags = libc::AI_CANONNAME;
-    hints.ai_socktype = libc::SOCK_STREAM;
-    let mut found: *mut libc::addrinfo = ptr::null_mut();
-    // SAFETY: the name ends with a NUL, the hints and the result pointer live through the call.
-    let code = unsafe { libc::getaddrinfo(name.as_ptr(), ptr::null(), &raw const hints, &raw mut found) };
-    if code != 0 {
-        let shown = name.to_string_lossy();
-        return Err(io::Error::new(
-            io::ErrorKind::NotFound,
-            format!("the host name {shown} does not resolve"),
-        ));
-    }
-    // SAFETY: after a success the list has at least one entry, and its canonical name is null or ends with a NUL.
-    let canonical = unsafe {
-        let first = (*found).ai_canonname;
-        if first.is_null() { None } else { Some(CStr::from_ptr(first).to_string_lossy().into_owned()) }
-    };
-    // SAFETY: the list is from getaddrinfo and nothing points into it any more.
-    unsafe { libc::freeaddrinfo(found) };
-    Ok(canonical.unwrap_or_else(|| name.to_string_lossy().into_owned()))
-}
-
-/// Whether a name is this machine's own, in its short or its full form.
-pub(crate) fn is_own_name(name: &str) -> bool {
-    let short = rustix::system::uname().nodename().to_str().ok().map(str::to_owned);
-    let is_same = |own: &str| own.eq_ignore_ascii_case(name);
-    short.is_some_and(|own| is_same(&own)) || canonical_host_name().is_ok_and(|own| is_same(&own))
-}
-
-/// Whether an IP address is this machine's. Nothing is sent: the system only chooses the address to send from.
-pub(crate) fn has_address(host: &str) -> bool {
-    let Ok(address) = host.parse::<IpAddr>() else { return false };
-    let any: IpAddr = match address {
-        IpAddr::V4(_) => Ipv4Addr::UNSPECIFIED.into(),
-        IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
-    };
-    let chosen = UdpSocket::bind((any, 0)).and_then(|socket| {
-        socket.connect((address, ANY_PORT))?;
-        socket.local_addr()
-    });
-    chosen.is_ok_and(|chosen| chosen.ip() == address)
-}
 
 /// The machine, for a process that may have any number of partitions.
 pub(crate) fn world() -> World {
@@ -99,20 +43,6 @@ pub(crate) fn end_with_parent(command: &mut tokio::process::Command) {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_canonical_name_is_text_or_an_error_with_the_name() {
-        match canonical_host_name() {
-            Ok(name) => assert!(!name.is_empty()),
-            Err(error) => assert!(error.to_string().contains("does not resolve"), "{error}"),
-        }
-    }
-
-    #[test]
-    fn the_machine_knows_its_addresses() {
-        assert!(has_address("127.0.0.1"));
-        assert!(!has_address("192.0.2.7") && !has_address("localhost"));
-    }
 
     #[test]
     fn open_files_are_raised_to_the_hard_limit() {

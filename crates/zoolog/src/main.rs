@@ -4,34 +4,29 @@
 //! same speed.
 //!
 //! Invariants: exit code 0 means a clean stop; every failure is one line on the standard error that says what to do.
-mod advertised;
 mod banner;
 mod check;
 mod cli;
-mod config;
 mod dev;
 mod diagnostics;
 mod export;
-mod image;
 mod import;
 mod import_bucket;
 mod import_keeper;
-#[cfg(feature = "gssapi")]
-mod kerberos;
 mod machine;
 mod membership;
 mod no_arguments;
 mod recover;
 mod restart;
 mod revert;
+mod run_as;
 mod signals;
 mod sql;
 mod systemd;
-mod wiring;
 
 use base::World;
 use cli::{Cli, Serve, Task};
-use config::NodeConfig;
+use config::{NodeConfig, image, wiring};
 use net::Address;
 use node::{Network, Node};
 use signals::Signals;
@@ -138,7 +133,8 @@ fn told(loaded: Result<NodeConfig, Vec<config::Diagnostic>>) -> Result<NodeConfi
 /// What the node is to be, once the process is the user that it is to run as.
 async fn prepared(world: &World, serve: &Serve) -> Result<NodeConfig, ExitCode> {
     let config = if serve.env {
-        let reading = image::read(serve).await.map_err(|reason| fail(&reason))?;
+        let reading =
+            image::read(&serve.files, &serve.overrides, &serve.join).await.map_err(|reason| fail(&reason))?;
         let mut config = told(config::load_given(&*world.disk, &reading.given))?;
         config.new_cluster_id = reading.cluster_id;
         config
@@ -146,7 +142,7 @@ async fn prepared(world: &World, serve: &Serve) -> Result<NodeConfig, ExitCode> 
         configured(world, &serve.files, &serve.overrides, &serve.join)?
     };
     if let Some(user) = serve.run_as {
-        image::run_as(user, &config).map_err(|reason| fail(&reason))?;
+        run_as::run_as(user, &config).map_err(|reason| fail(&reason))?;
     }
     config.check_empty_start(&*world.disk).map_err(|reason| fail(&reason))?;
     match &check::texts(&config.check_tls())[..] {

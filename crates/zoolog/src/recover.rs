@@ -2,8 +2,9 @@
 //!
 //! Invariants: nothing is changed before somebody has agreed; without a terminal only `--yes` agrees.
 use crate::cli::Recover;
-use crate::{configured, fail, wiring};
+use crate::{configured, fail};
 use base::World;
+use config::wiring;
 use node::{DataSummary, Recovery, StartError, Timeline, TimelineCause};
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal, Write as _};

@@ -3,8 +3,9 @@
 //! Invariant: the command can be interrupted and repeated, and `zoolog serve` undoes it.
 use crate::cli::parse_override;
 use crate::import::print;
-use crate::{configured, fail, wiring};
+use crate::{configured, fail};
 use clap::Args;
+use config::wiring;
 use std::path::PathBuf;
 use std::process::ExitCode;
 

@@ -31,11 +31,12 @@ const ROWS: &[(&str, u8)] = &[
     ("zookeeper", 6),
     ("admin", 7),
     ("node", 8),
-    ("zoolog", 9),
-    ("guard", 10),
-    ("quorum-sim", 10),
-    ("sim", 10),
-    ("testkit", 10),
+    ("config", 9),
+    ("zoolog", 10),
+    ("guard", 11),
+    ("quorum-sim", 11),
+    ("sim", 11),
+    ("testkit", 11),
 ];
 
 /// Crates that the tests of any row may use, because they run against a whole node.

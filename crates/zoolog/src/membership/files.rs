@@ -3,8 +3,8 @@
 //! Invariants: the dynamic file is durable before the static file names it, and each is replaced atomically, so a crash leaves a valid
 //! configuration. Unrelated settings and comments stay. The static file may hold passwords, so every file gets its mode and owner.
 use super::entries::{ClientAddress, Entries};
-use crate::config::{MemberFiles, with_suffix};
 use base::properties::{Properties, Property};
+use config::{MemberFiles, with_suffix};
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};

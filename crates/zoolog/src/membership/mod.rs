@@ -7,7 +7,7 @@ mod entries;
 mod files;
 mod quorum_port;
 
-use crate::config::{MemberFiles, NodeConfig, PortSetting};
+use config::{MemberFiles, NodeConfig, PortSetting};
 use ensemble::{Ensemble, MemberList, MembershipWatch};
 use entries::{ClientAddress, Entries, Resolver};
 use node::Node;

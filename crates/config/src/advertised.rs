@@ -1,0 +1,240 @@
+//! What clients and other nodes are told to connect to.
+//!
+//! An address that the configuration gives is told as it is. Without one it is the host that the listener has, and its port; port 0 stands
+//! for the one that the listener will get. A listener on every address has no host: then it is the host of the node's own line (`server.N`,
+//! `controller.quorum.voters`), or this machine's name, as in Kafka. It is `localhost` for a node without configuration files that has no others
+//! elsewhere, because that one is for trying out on the same machine.
+use crate::node_config::NodeConfig;
+use controller::config::{Listener, SecurityProtocol};
+use net::{Address, is_loopback, is_unspecified, parse_address};
+
+/// The host of a node that nobody configured, or whose machine has no usable name.
+const LOCAL_HOST: &str = "localhost";
+
+/// Knows the names of a node.
+pub(crate) struct Naming<'a, F> {
+    config: &'a NodeConfig,
+    /// Gives this machine's name.
+    host_name: F,
+}
+
+impl<'a, F: Fn() -> std::io::Result<String>> Naming<'a, F> {
+    /// The names that the configuration and the machine give.
+    pub(crate) fn new(config: &'a NodeConfig, host_name: F) -> Naming<'a, F> {
+        Naming { config, host_name }
+    }
+
+    /// The addresses of all listeners for brokers and clients.
+    pub(crate) fn for_clients(&self) -> Vec<Listener> {
+        let fill_in = |listener: &Listener| {
+            let mut listener = listener.clone();
+            listener.host = Some(listener.host.take().unwrap_or_else(|| self.host_for_clients()));
+            listener
+        };
+        self.config.broker.advertised_listeners.iter().map(fill_in).collect()
+    }
+
+    /// Where the other nodes reach this one: as its own line says, or at its listener for them, or where brokers reach it.
+    pub(crate) fn for_peers(&self, for_clients: &[Listener]) -> Listener {
+        let plaintext = |name: &str, host: String, port| Listener {
+            name: name.to_owned(),
+            protocol: SecurityProtocol::Plaintext,
+            host: Some(host),
+            port,
+        };
+        let NodeConfig { broker, cluster, .. } = self.config;
+        if let Some(own) = &cluster.own {
+            let host = cluster.host().map_or_else(|| self.machine(), str::to_owned);
+            return plaintext("", host, own.port);
+        }
+        let controllers = &broker.controller_listener_names;
+        let apart = broker.listeners.iter().find(|listener| controllers.contains(&listener.name));
+        if let Some(told) = apart.and_then(|listener| self.advertised_apart(&listener.name)) {
+            return plaintext("", told.host, told.port);
+        }
+        let inter_broker = &broker.inter_broker_listener_name;
+        let shared = for_clients.iter().find(|listener| listener.name == *inter_broker);
+        // The configuration has a listener under the inter-broker name in any case.
+        let listener = apart.or(shared).or(for_clients.first());
+        let (name, port) = listener.map_or(("", 0), |listener| (&listener.name, listener.port));
+        let given = broker.listeners.iter().chain(&broker.advertised_listeners);
+        let mut given = given.filter(|given| listener.is_some_and(|listener| given.name == listener.name));
+        let is_named = given.any(|given| given.host.as_deref().is_some_and(|host| !is_unspecified(host)));
+        let host = listener.and_then(|listener| listener.host.clone()).filter(|_| is_named);
+        plaintext(name, host.unwrap_or_else(|| self.host_for_peers()), port)
+    }
+
+    /// What `advertised.listeners` says of a listener for nodes only. The loopback, which Kafka's own file names, is of no use to nodes elsewhere.
+    fn advertised_apart(&self, name: &str) -> Option<Address> {
+        let mut all = self.config.broker.file_value("advertised.listeners")?.split(',');
+        let address = all.find_map(|one| {
+            let (given, address) = one.trim().split_once("://")?;
+            given.eq_ignore_ascii_case(name).then_some(address)
+        })?;
+        parse_address(address).filter(|told| !is_unspecified(&told.host) && !is_loopback(&told.host))
+    }
+
+    /// The host for other nodes where nothing names one. Those that join a node that was alone can be on any machine.
+    fn host_for_peers(&self) -> String {
+        let cluster = &self.config.cluster;
+        match cluster.host() {
+            _ if cluster.is_alone() => (self.host_name)().unwrap_or_else(|_| LOCAL_HOST.to_owned()),
+            Some(host) => host.to_owned(),
+            None => self.machine(),
+        }
+    }
+
+    /// The host for clients where nothing names one. Who writes files may have clients elsewhere, also if all nodes are on one machine.
+    fn host_for_clients(&self) -> String {
+        let NodeConfig { broker, cluster, has_files, .. } = self.config;
+        match cluster.host().filter(|host| !(*has_files && is_loopback(host))) {
+            Some(host) => host.to_owned(),
+            None if *has_files || broker.file_value("listeners").is_some() || !cluster.is_alone() => {
+                self.machine()
+            }
+            None => LOCAL_HOST.to_owned(),
+        }
+    }
+
+    fn machine(&self) -> String {
+        (self.host_name)().unwrap_or_else(|error| {
+            tracing::warn!(
+                %error,
+                "advertising {LOCAL_HOST}; set advertised.listeners for remote clients"
+            );
+            LOCAL_HOST.to_owned()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::load::load;
+    use std::io;
+
+    /// What clients are told, then what the other nodes are told.
+    fn all_told(pairs: &[(&str, &str)], host_name: io::Result<&str>) -> (Vec<String>, String) {
+        let pairs: Vec<_> =
+            pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+        of(&load(&base::SystemDisk, &[], &pairs, &[]).expect("a configuration"), host_name)
+    }
+
+    fn of(config: &NodeConfig, host_name: io::Result<&str>) -> (Vec<String>, String) {
+        let name = || match &host_name {
+            Ok(name) => Ok((*name).to_owned()),
+            Err(error) => Err(io::Error::from(error.kind())),
+        };
+        let naming = Naming::new(config, name);
+        let clients = naming.for_clients();
+        let Listener { host, port, .. } = naming.for_peers(&clients);
+        let peers = Address { host: host.unwrap_or_default(), port };
+        (clients.iter().map(ToString::to_string).collect(), peers.to_string())
+    }
+
+    fn told(pairs: &[(&str, &str)], host_name: io::Result<&str>) -> Vec<String> {
+        all_told(pairs, host_name).0
+    }
+
+    #[test]
+    fn a_node_of_a_cluster_has_the_name_of_its_line() {
+        let pairs = [("server.1", "zk1:2888:3888"), ("server.2", "zk2:2888:3888"), ("node.id", "2")];
+        assert_eq!(
+            all_told(&pairs, Ok("n")),
+            (vec!["PLAINTEXT://zk2:9092".to_owned()], "zk2:2888".to_owned())
+        );
+        let pairs = [("server.1", "zk1:2888:3888"), ("server.2", "0.0.0.0:2888:3888"), ("node.id", "2")];
+        assert_eq!(all_told(&pairs, Ok("n")), (vec!["PLAINTEXT://n:9092".to_owned()], "n:2888".to_owned()));
+    }
+
+    #[test]
+    fn other_nodes_are_told_the_listener_for_them() {
+        let pairs = [
+            ("node.id", "4"),
+            ("controller.quorum.bootstrap.servers", "a:9093"),
+            ("listeners", "PLAINTEXT://:9092,OTHER://:0"),
+            ("controller.listener.names", "OTHER"),
+        ];
+        assert_eq!(all_told(&pairs, Ok("n")), (vec!["PLAINTEXT://n:9092".to_owned()], "n:0".to_owned()));
+        let apart = [
+            ("node.id", "1"),
+            ("controller.quorum.bootstrap.servers", "kafka1.example:9093"),
+            ("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093"),
+            ("advertised.listeners", "PLAINTEXT://kafka1.example:9092,CONTROLLER://kafka1.example:9093"),
+            ("controller.listener.names", "CONTROLLER"),
+        ];
+        assert_eq!(all_told(&apart, Ok("3f2a1b")).1, "kafka1.example:9093");
+        let pairs = &pairs[..2];
+        assert_eq!(all_told(pairs, Ok("n")), (vec!["PLAINTEXT://n:9092".to_owned()], "n:9092".to_owned()));
+        let alone = [("num.partitions", "3")];
+        assert_eq!(all_told(&alone, Ok("n")).1, "n:9092");
+        let nameless = Err(io::Error::from(io::ErrorKind::NotFound));
+        assert_eq!(all_told(&alone, nameless).1, "localhost:9092");
+        let named =
+            [("listeners", "PLAINTEXT://:9092"), ("advertised.listeners", "PLAINTEXT://outside:19092")];
+        assert_eq!(all_told(&named, Ok("n")).1, "outside:19092");
+        assert_eq!(all_told(&[("listeners", "PLAINTEXT://127.0.0.1:0")], Ok("n")).1, "127.0.0.1:0");
+    }
+
+    #[test]
+    fn a_node_without_configuration_is_for_this_machine() {
+        let here = ["PLAINTEXT://localhost:9092"];
+        assert_eq!(
+            all_told(&[], Ok("node.example")),
+            (here.map(str::to_owned).into(), "localhost:9092".into())
+        );
+        assert_eq!(told(&[("num.partitions", "3")], Ok("node.example")), here);
+    }
+
+    #[test]
+    fn a_file_without_an_address_means_the_name_of_the_machine() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let told_by = |content: &str| {
+            let file = folder.path().join("file");
+            std::fs::write(&file, content).expect("a file");
+            let config = load(&base::SystemDisk, &[file], &[], &[]).expect("a configuration");
+            of(&config, Ok("kafka1.shop.example"))
+        };
+        let three =
+            "server.1=localhost:2888:3888\nserver.2=localhost:2889:3889\nserver.3=localhost:2890:3890\n";
+        for (content, for_peers) in [
+            // What Kafka 0.10 to 3.9 come with, and ZooKeeper's zoo_sample.cfg.
+            (
+                "broker.id=0\nlog.dirs=/nowhere/d\nzookeeper.connect=localhost:2181\n",
+                "kafka1.shop.example:9092",
+            ),
+            ("tickTime=2000\ndataDir=/nowhere/d\nclientPort=2181\n", "kafka1.shop.example:9092"),
+            (&format!("{three}node.id=2\n"), "localhost:2889"),
+            ("node.id=4\ncontroller.quorum.bootstrap.servers=localhost:9093\n", "localhost:9092"),
+        ] {
+            let (clients, peers) = told_by(content);
+            assert_eq!(clients, ["PLAINTEXT://kafka1.shop.example:9092"], "{content}");
+            assert_eq!(peers, for_peers, "{content}");
+        }
+        assert_eq!(told_by("listeners=PLAINTEXT://localhost:9092\n").0, ["PLAINTEXT://localhost:9092"]);
+    }
+
+    #[test]
+    fn a_configured_listener_on_every_address_has_the_name_of_the_machine() {
+        for every in ["PLAINTEXT://:9092", "PLAINTEXT://0.0.0.0:9092", "PLAINTEXT://[::]:9092"] {
+            assert_eq!(told(&[("listeners", every)], Ok("node.example")), ["PLAINTEXT://node.example:9092"]);
+        }
+        let nameless = Err(io::Error::from(io::ErrorKind::NotFound));
+        assert_eq!(told(&[("listeners", "PLAINTEXT://:9092")], nameless), ["PLAINTEXT://localhost:9092"]);
+    }
+
+    #[test]
+    fn port_0_stays_until_the_listener_has_one() {
+        let listeners = "PLAINTEXT://127.0.0.1:0,OTHER://127.0.0.1:0";
+        let map = "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT";
+        let pairs = [("listeners", listeners), ("listener.security.protocol.map", map)];
+        assert_eq!(told(&pairs, Ok("n")), ["PLAINTEXT://127.0.0.1:0", "OTHER://127.0.0.1:0"]);
+    }
+
+    #[test]
+    fn what_is_configured_is_told_as_it_is() {
+        let pairs =
+            [("listeners", "PLAINTEXT://:9092"), ("advertised.listeners", "PLAINTEXT://outside:19092")];
+        assert_eq!(told(&pairs, Ok("n")), ["PLAINTEXT://outside:19092"]);
+    }
+}

@@ -1,0 +1,443 @@
+//! This node's place among others: what `server.N`, `controller.quorum.voters`, `controller.quorum.bootstrap.servers` and `--join` say
+//! together.
+//!
+//! Invariants: the ways of saying it agree or are refused; a node that has a line of its own listens where that line says; a node
+//! without others is alone, whatever its own line says.
+use super::directories::MYID_FILE;
+use super::quorum::Secured;
+use super::zoo::ZooSettings;
+use ensemble::{ConfiguredVoter, Member, Members, Role};
+use net::{Address, LOCAL_HOST, is_loopback, is_unspecified, parse_address};
+use settings::{BrokerConfig, ConfigValue, Listener, SecurityProtocol};
+use std::collections::BTreeMap;
+
+/// The names of a listener that is opened for the other nodes only; the second one if the first is in use.
+const PEER_LISTENERS: [&str; 2] = ["CONTROLLER", "PEERS"];
+/// Whether observers become voters by themselves. Whoever sets it sees to the voters, and files don't.
+const AUTO_JOIN: &str = "controller.quorum.auto.join.enable";
+
+/// Who the others are.
+#[derive(Clone, Debug, Default)]
+pub struct Cluster {
+    /// The voters that a new cluster begins with, this node among them if it votes. Empty on a node that is alone or joins a
+    /// cluster.
+    pub voters: Vec<ConfiguredVoter>,
+    /// Everybody else whom lines name.
+    pub others: Vec<ConfiguredVoter>,
+    /// Whom to ask for the cluster.
+    pub bootstrap: Vec<Address>,
+    /// Where the others reach this node, if a line says so. The host may stand for every address of the machine.
+    pub own: Option<Address>,
+    /// Whether this node becomes a voter by itself once it has caught up.
+    pub auto_join: bool,
+    /// Whether the lines say who votes also later: who is named there joins, who isn't any more leaves.
+    pub follows_files: bool,
+    /// The nodes that lines name, in ZooKeeper's form; none on a node that is alone.
+    pub members: Members,
+    /// How many nodes the configuration names, this one included.
+    pub size: usize,
+    is_alone: bool,
+}
+
+impl Cluster {
+    /// Whether there are no others.
+    pub fn is_alone(&self) -> bool {
+        self.is_alone
+    }
+
+    /// The host under which this node is known to clients that are not told one: its own line's, or this machine's loopback if the
+    /// others are there, too.
+    pub fn host(&self) -> Option<&str> {
+        if let Some(own) = &self.own {
+            return Some(own.host.as_str()).filter(|host| !is_unspecified(host));
+        }
+        let others = || self.bootstrap.iter().chain(self.voters.iter().map(|voter| &voter.address));
+        (!self.is_alone && others().all(|address| is_loopback(&address.host))).then_some(LOCAL_HOST)
+    }
+}
+
+/// What a configuration says, as far as it is about other nodes.
+pub(super) struct ClusterSettings<'a> {
+    pub(super) zoo: &'a ZooSettings,
+    pub(super) broker: &'a BrokerConfig,
+    /// This node's number, if something gives it.
+    pub(super) id: Option<i32>,
+    /// `--join`
+    pub(super) join: &'a [Address],
+    /// The port for ZooKeeper clients.
+    pub(super) client_port: u16,
+    /// What `sslQuorum` asks of the port of the lines.
+    pub(super) secured: Option<&'a Secured>,
+    /// Whether the node does without partitions, as its roles say.
+    pub(super) is_no_broker: bool,
+    /// Whether the entries are the result of reconfigs, so that other keys may be outdated.
+    pub(super) is_reconfigured: bool,
+}
+
+/// What follows from it.
+#[derive(Debug, Default)]
+pub(super) struct Resolved {
+    pub(super) cluster: Cluster,
+    /// Kafka's settings that have to change, because this node listens where its line says.
+    pub(super) listener: Vec<(String, String)>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// A node that a line names.
+#[derive(Clone, Debug)]
+struct Named {
+    address: Address,
+    votes: bool,
+}
+
+impl ClusterSettings<'_> {
+    /// Works out the node's place, or says everything that is wrong.
+    pub(super) fn resolve(&self) -> Result<Resolved, Vec<String>> {
+        let mut errors = Vec::new();
+        let named = self.named(&mut errors);
+        if !self.is_reconfigured {
+            self.check_addresses(&named, &mut errors);
+        }
+        self.check_number(&named, &mut errors);
+        if !errors.is_empty() {
+            return Err(errors);
+        }
+        let own = self.id.and_then(|id| named.get(&id).cloned());
+        let is_named_voter = own.as_ref().is_some_and(|own| own.votes);
+        let configured = |id: &i32, node: &Named| ConfiguredVoter { id: *id, address: node.address.clone() };
+        let voting = named.iter().filter(|(_, node)| node.votes);
+        let all_voters: Vec<ConfiguredVoter> = voting.map(|(id, node)| configured(id, node)).collect();
+        let bootstrap = self.bootstrap(&all_voters, is_named_voter);
+        let has_others = named.keys().any(|id| Some(*id) != self.id);
+        if !self.join.is_empty() && bootstrap.is_empty() {
+            return Err(vec![
+                "--join refers to this node itself; specify another node in the cluster".to_owned(),
+            ]);
+        }
+        // Where `standaloneEnabled` is false, a server with a line of its own is an ensemble that others can join.
+        let leads_alone = !self.zoo.may_be_standalone && self.zoo.members.len() == 1 && is_named_voter;
+        let is_alone = !has_others && bootstrap.is_empty() && !leads_alone;
+        let voters = if is_alone || !self.join.is_empty() { Vec::new() } else { all_voters };
+        let is_other = |id: &i32| Some(*id) != self.id && voters.iter().all(|voter| voter.id != *id);
+        let others =
+            named.iter().filter(|(id, _)| is_other(id)).map(|(id, node)| configured(id, node)).collect();
+        let own = own.map(|own| own.address).filter(|_| !is_alone);
+        let mut resolved = Resolved {
+            cluster: Cluster {
+                voters,
+                others,
+                bootstrap,
+                own,
+                auto_join: self.auto_join(is_named_voter),
+                follows_files: !named.is_empty()
+                    && self.join.is_empty()
+                    && !self.zoo.by_reconfig
+                    && self.broker.file_value(AUTO_JOIN).is_none(),
+                members: if is_alone { Members::default() } else { self.members(&named) },
+                size: named.keys().filter(|id| Some(**id) != self.id).count() + 1,
+                is_alone,
+            },
+            listener: Vec::new(),
+            warnings: [
+                self.peer_type_warning(is_named_voter),
+                self.role_warning(),
+                self.standalone_warning(is_alone),
+            ]
+            .concat(),
+        };
+        self.add_listener(&mut resolved).map_err(|error| vec![error])?;
+        Ok(resolved)
+    }
+
+    /// The nodes that lines name, by number.
+    fn named(&self, errors: &mut Vec<String>) -> BTreeMap<i32, Named> {
+        let mut voters = BTreeMap::new();
+        for voter in &self.broker.quorum_voters {
+            let address = Address { host: voter.host.clone(), port: voter.port };
+            if voters.insert(voter.id, Named { address, votes: true }).is_some() {
+                errors.push(format!("controller.quorum.voters lists node {} twice", voter.id));
+            }
+        }
+        if self.zoo.members.is_empty() {
+            return voters;
+        }
+        let members: BTreeMap<i32, Named> = self
+            .zoo
+            .members
+            .iter()
+            .map(|(id, member)| {
+                let votes = member.role == Role::Participant;
+                (*id, Named { address: member.address.clone(), votes })
+            })
+            .collect();
+        if !members.values().any(|member| member.votes) {
+            errors.push(format!("{} are all observers; at least one voter is required", self.all_members()));
+        }
+        let voting = |nodes: &BTreeMap<i32, Named>| -> Vec<(i32, Address)> {
+            nodes
+                .iter()
+                .filter(|(_, node)| node.votes)
+                .map(|(id, node)| (*id, node.address.clone()))
+                .collect()
+        };
+        if !self.is_reconfigured && !voters.is_empty() && voting(&voters) != voting(&members) {
+            errors.push(format!(
+                "controller.quorum.voters and {} list different voters; make them match, or remove one of the two",
+                self.all_members()
+            ));
+        }
+        members
+    }
+
+    fn check_addresses(&self, named: &BTreeMap<i32, Named>, errors: &mut Vec<String>) {
+        let mut known: BTreeMap<&Address, i32> = BTreeMap::new();
+        for (id, node) in named.iter().filter(|(_, node)| !is_unspecified(&node.address.host)) {
+            if let Some(other) = known.insert(&node.address, *id) {
+                errors.push(format!("the nodes {other} and {id} have the same address, {}", node.address));
+            }
+        }
+    }
+
+    /// This node must have a number, and its line if lines name everyone.
+    fn check_number(&self, named: &BTreeMap<i32, Named>, errors: &mut Vec<String>) {
+        let Some(id) = self.id else {
+            if named.len() > 1 {
+                let file = match &self.zoo.data_dir {
+                    Some(dir) => format!("write its ID to {}", dir.join(MYID_FILE).display()),
+                    None => "set dataDir and write its ID to the myid file there".to_owned(),
+                };
+                errors.push(format!(
+                    "{} are configured, but this node has no ID; {file}, or set node.id",
+                    self.all_named()
+                ));
+            } else if !self.join.is_empty() {
+                errors.push("a node that joins a cluster needs a unique ID; set node.id".to_owned());
+            }
+            return;
+        };
+        let own = named.get(&id);
+        let roles = self.broker.file_value("process.roles").unwrap_or_default();
+        let has_role = |role: &str| roles.split(',').any(|given| given.trim() == role);
+        if !self.is_reconfigured
+            && own.is_some_and(|own| own.votes)
+            && !roles.is_empty()
+            && !has_role("controller")
+        {
+            errors.push(format!(
+                "node {id} is a voter, but process.roles is {roles}; add controller to it, or remove the node from the voters"
+            ));
+        }
+        if own.is_some() || named.is_empty() || !self.join.is_empty() {
+            return;
+        }
+        // A broker of Kafka that is no voter isn't named anywhere; a server of ZooKeeper has its line.
+        if has_role("controller") && !self.broker.quorum_voters.is_empty() {
+            errors.push(format!(
+                "process.roles contains controller, but node {id} is not among \
+                 controller.quorum.voters, {}; add it there, or remove the controller role",
+                self.broker.file_value("controller.quorum.voters").unwrap_or_default()
+            ));
+        } else if !self.zoo.members.is_empty() && !self.zoo.is_observer {
+            errors.push(format!(
+                "this node has ID {id}, but only {} are configured; add server.{id}, correct the ID, or \
+                 set peerType=observer to join as an observer",
+                self.all_members()
+            ));
+        }
+    }
+
+    /// Whom to ask for the cluster, without this node.
+    fn bootstrap(&self, voters: &[ConfiguredVoter], is_named_voter: bool) -> Vec<Address> {
+        let servers = match self.broker.value("controller.quorum.bootstrap.servers") {
+            Some(ConfigValue::List(servers)) => servers,
+            _ => Vec::new(),
+        };
+        let mut all: Vec<Address> = self.join.to_vec();
+        all.extend(servers.iter().filter_map(|server| parse_address(server)));
+        if !self.join.is_empty() || !is_named_voter {
+            all.extend(
+                voters.iter().filter(|voter| Some(voter.id) != self.id).map(|voter| voter.address.clone()),
+            );
+        }
+        let mut bootstrap: Vec<Address> = Vec::new();
+        for address in all {
+            if !bootstrap.contains(&address) && !self.is_own(&address) {
+                bootstrap.push(address);
+            }
+        }
+        bootstrap
+    }
+
+    /// Whether this node listens at an address, as far as the configuration and the machine tell.
+    fn is_own(&self, address: &Address) -> bool {
+        let broker = self.broker;
+        let matches = |listener: &Listener| {
+            let host = listener.host.as_deref().filter(|host| !is_unspecified(host));
+            listener.port == address.port
+                && match host {
+                    Some(host) => host == address.host || (is_loopback(host) && is_loopback(&address.host)),
+                    None => {
+                        is_loopback(&address.host)
+                            || crate::host::has_address(&address.host)
+                            || crate::host::is_own_name(&address.host)
+                    }
+                }
+        };
+        // `advertised_listeners` lacks those for controllers, but they say where this node is, too.
+        let advertised = broker.file_value("advertised.listeners").unwrap_or_default();
+        let mut advertised = advertised.split(',').filter_map(|one| parse_address(one.split_once("://")?.1));
+        broker.listeners.iter().chain(&broker.advertised_listeners).any(matches)
+            || advertised.any(|own| own == *address)
+    }
+
+    fn auto_join(&self, is_named_voter: bool) -> bool {
+        match (self.broker.file_value(AUTO_JOIN), self.broker.value(AUTO_JOIN)) {
+            (Some(_), Some(ConfigValue::Boolean(enabled))) => enabled,
+            // A voter that lost its disk comes back as one. Where the operation reconfig gives votes, the quorum sees to that.
+            _ => is_named_voter && !self.zoo.by_reconfig,
+        }
+    }
+
+    fn peer_type_warning(&self, is_named_voter: bool) -> Vec<String> {
+        let contradicts = self.zoo.is_observer && is_named_voter;
+        let warning = "peerType is observer, but this node's server entry specifies participant; the entry takes precedence";
+        contradicts.then(|| warning.to_owned()).into_iter().collect()
+    }
+
+    fn standalone_warning(&self, is_alone: bool) -> Vec<String> {
+        let is_idle = is_alone && !self.zoo.may_be_standalone;
+        let warning = "standaloneEnabled=false has no effect without a server.N entry for this server; running standalone";
+        is_idle.then(|| warning.to_owned()).into_iter().collect()
+    }
+
+    fn role_warning(&self) -> Vec<String> {
+        let roles = self.broker.file_value("process.roles").filter(|roles| !roles.trim().is_empty());
+        let Some(roles) = roles else { return Vec::new() };
+        let lacks = |role: &str| !roles.split(',').any(|given| given.trim() == role);
+        let mut warnings = Vec::new();
+        if lacks("broker") && !self.is_no_broker {
+            warnings.push(format!(
+                "process.roles is {roles}, but every node is also a broker and is assigned partitions"
+            ));
+        }
+        if lacks("controller") {
+            warnings.push(format!("process.roles is {roles}, but every node can become the controller"));
+        }
+        warnings
+    }
+
+    /// Lets the node listen where its line says, unless it does, and speak to the others as `sslQuorum` says.
+    fn add_listener(&self, resolved: &mut Resolved) -> Result<(), String> {
+        let Some(own) = resolved.cluster.own.clone() else {
+            match (self.secured, resolved.cluster.is_alone) {
+                (None, _) => {}
+                (Some(secured), true) if secured.protocol == SecurityProtocol::SaslPlaintext => resolved
+                    .warnings
+                    .push("quorum.auth.enableSasl has no effect on a standalone server".to_owned()),
+                (Some(_), true) => {
+                    resolved.warnings.push("sslQuorum has no effect on a standalone server".to_owned())
+                }
+                (Some(_), false) => resolved.listener = self.peer_listener(None),
+            }
+            return Ok(());
+        };
+        if own.port == self.client_port {
+            return Err(format!(
+                "the quorum address {own} uses the same port as clientPort; change one of the two"
+            ));
+        }
+        let broker = self.broker;
+        let at_line = broker.listeners.iter().find(|listener| listener.port == own.port);
+        let for_peers = |listener: &&Listener| broker.controller_listener_names.contains(&listener.name);
+        // The port of a server.N is ZooKeeper's, and Kafka's listener for controllers doesn't stand for it.
+        let forwarded = broker.listeners.iter().find(for_peers).filter(|_| self.zoo.members.is_empty());
+        match at_line.or(forwarded) {
+            Some(listener) if self.secured.is_some_and(|secured| !secured.is_optional) => {
+                return Err(format!(
+                    "sslQuorum, quorum.auth.* and portUnification apply only to a dedicated quorum port, but peers \
+                     connect to the listener {listener}; use another port in server.N, or remove these \
+                     keys and secure the listener with Kafka's settings"
+                ));
+            }
+            Some(listener) if at_line.is_none() => resolved.warnings.push(format!(
+                "peers connect to this node at {own}, but it listens for them on {listener}; make sure \
+                 that the port is forwarded"
+            )),
+            Some(_) => {}
+            None => resolved.listener = self.peer_listener(Some(&own)),
+        }
+        Ok(())
+    }
+
+    /// The settings of a listener for the other nodes. Without a line of its own the node only calls theirs.
+    fn peer_listener(&self, own: Option<&Address>) -> Vec<(String, String)> {
+        let broker = self.broker;
+        let is_free = |name: &&str| !broker.listeners.iter().any(|listener| listener.name == **name);
+        let given = broker.controller_listener_names.first().map(String::as_str);
+        let Some(name) = given.into_iter().chain(PEER_LISTENERS).find(is_free) else { return Vec::new() };
+        // Unless zoo.cfg says more, it is encrypted if that of brokers is.
+        let of_brokers = broker.listener_protocol(&broker.inter_broker_listener_name);
+        let asked = self.secured.map_or(SecurityProtocol::Plaintext, |secured| secured.protocol);
+        let mut settings = Vec::new();
+        let protocol = match (asked, of_brokers.is_some_and(SecurityProtocol::is_encrypted)) {
+            (SecurityProtocol::Plaintext, true) => SecurityProtocol::Ssl,
+            (SecurityProtocol::SaslPlaintext, true) => {
+                // A SASL_SSL listener ignores the key without its prefix.
+                let key = format!("listener.name.{}.ssl.client.auth", name.to_lowercase());
+                settings.extend(
+                    broker.of_listener(name, "ssl.client.auth").map(|value| (key, value.to_string())),
+                );
+                SecurityProtocol::SaslSsl
+            }
+            _ => asked,
+        };
+        settings.extend(self.secured.iter().flat_map(|secured| secured.settings(name)));
+        let mut set = |key: &str, value: String| settings.push((key.to_owned(), value));
+        if let Some(own) = own {
+            // As ZooKeeper does it, only the named address is listened on (quorumListenOnAllIPs).
+            let host =
+                Some(own.host.clone()).filter(|host| !self.zoo.listens_on_all && !is_unspecified(host));
+            let added = Listener { name: name.to_owned(), protocol, host, port: own.port };
+            let listeners: Vec<String> =
+                broker.listeners.iter().chain([&added]).map(ToString::to_string).collect();
+            set("listeners", listeners.join(","));
+        }
+        if given != Some(name) {
+            let names = broker.controller_listener_names.iter().map(String::as_str).chain([name]);
+            set("controller.listener.names", names.collect::<Vec<_>>().join(","));
+        }
+        const MAP: &str = "listener.security.protocol.map";
+        let is_said = protocol.is_encrypted() || broker.file_value(MAP).is_some();
+        let is_missing = is_said && broker.listener_protocol(name).is_none();
+        if let Some(map) = broker.value(MAP).filter(|_| is_missing || self.secured.is_some()) {
+            set(MAP, format!("{map},{name}:{protocol}"));
+        }
+        settings
+    }
+
+    /// The named nodes in ZooKeeper's form.
+    fn members(&self, named: &BTreeMap<i32, Named>) -> Members {
+        let line = |id: &i32, node: &Named| {
+            self.zoo.members.get(id).cloned().unwrap_or_else(|| Member::at(node.address.clone()))
+        };
+        named.iter().map(|(id, node)| (*id, line(id, node))).collect()
+    }
+
+    fn all_members(&self) -> String {
+        let all: Vec<String> = self.zoo.members.keys().map(|id| format!("server.{id}")).collect();
+        all.join(", ")
+    }
+
+    fn all_named(&self) -> String {
+        if !self.zoo.members.is_empty() {
+            return self.all_members();
+        }
+        let voters = self.broker.quorum_voters.iter();
+        let all: Vec<String> =
+            voters.map(|voter| format!("{}@{}:{}", voter.id, voter.host, voter.port)).collect();
+        format!("the voters {}", all.join(", "))
+    }
+}
+
+#[cfg(test)]
+mod tests;

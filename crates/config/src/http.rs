@@ -1,0 +1,86 @@
+//! Where HTTP is answered, in the words of ZooKeeper's AdminServer and of its Prometheus provider.
+//!
+//! Invariant: a node that is to speak HTTPS does, or doesn't start.
+use super::loading::Loading;
+use super::tls::store;
+use admin::{AdminConfig, Https};
+use net::{ClientAuth, TlsOptions, is_unspecified};
+use settings::ServerSettings;
+use std::time::Duration;
+
+/// The ports; `has_port` if somebody has set `admin.serverPort`.
+pub(super) fn ports(said: &ServerSettings, has_port: bool) -> Vec<AdminConfig> {
+    let usual = AdminConfig::default();
+    // Connections that may be silent for ever would keep everybody else out.
+    let time_limit = u64::try_from(said.admin_idle_ms).ok().filter(|ms| *ms > 0);
+    let at = |host: &str, number: i32| AdminConfig {
+        host: Some(host.trim().to_owned()).filter(|host| !host.is_empty() && !is_unspecified(host)),
+        port: u16::try_from(number).unwrap_or_default(),
+        console_hosts: said.console_hosts.clone().unwrap_or_default(),
+        commands_path: said.admin_commands.clone(),
+        time_limit: time_limit.map_or(usual.time_limit, Duration::from_millis),
+        ..usual.clone()
+    };
+    let own = said.admin_enabled.then(|| AdminConfig {
+        is_default: !has_port,
+        https: https(said),
+        has_snapshot: said.admin_snapshots,
+        has_restore: said.admin_restores,
+        backup_interval_ms: u64::try_from(said.admin_interval_ms).unwrap_or(0),
+        has_console: said.console_enabled,
+        ..at(&said.admin_address, said.admin_port)
+    });
+    let for_metrics = said.metrics_provider.ends_with("PrometheusMetricsProvider").then(|| AdminConfig {
+        is_default: false,
+        has_console: false,
+        has_snapshot: false,
+        has_restore: false,
+        is_for_metrics: true,
+        ..at(&said.metrics_address, said.metrics_port)
+    });
+    own.into_iter().chain(for_metrics).collect()
+}
+
+/// The AdminServer has the keys of the quorum (`JettyAdminServer`).
+fn https(said: &ServerSettings) -> Option<Https> {
+    let options = TlsOptions {
+        key_store: store(
+            "ssl.quorum.keyStore.location",
+            said.quorum_key_store.as_ref(),
+            said.quorum_key_store_password.as_ref(),
+            said.quorum_key_store_password_file.as_ref(),
+        ),
+        trust_store: store(
+            "ssl.quorum.trustStore.location",
+            said.quorum_trust_store.as_ref(),
+            said.quorum_trust_store_password.as_ref(),
+            said.quorum_trust_store_password_file.as_ref(),
+        ),
+        client_auth: if said.admin_needs_certificates { ClientAuth::Required } else { ClientAuth::None },
+        protocols: said.quorum_protocols.clone().unwrap_or_default(),
+        cipher_suites: said.quorum_cipher_suites.clone().unwrap_or_default(),
+        ..TlsOptions::default()
+    };
+    let is_forced = said.admin_forces_https;
+    (is_forced || said.admin_unifies_ports).then_some(Https { options, is_forced })
+}
+
+impl Loading {
+    /// Refuses HTTPS that lacks a file.
+    pub(super) fn https(&mut self, ports: &[AdminConfig]) {
+        for Https { options, .. } in ports.iter().filter_map(|port| port.https.as_ref()) {
+            if options.key_store.is_none() {
+                self.refuse(
+                    "admin.forceHttps and admin.portUnification require a key store; set ssl.quorum.keyStore.location"
+                        .to_owned(),
+                );
+            }
+            if options.client_auth == ClientAuth::Required && options.trust_store.is_none() {
+                self.refuse(
+                    "admin.needClientAuth requires a trust store; set ssl.quorum.trustStore.location"
+                        .to_owned(),
+                );
+            }
+        }
+    }
+}

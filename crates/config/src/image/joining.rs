@@ -1,0 +1,172 @@
+//! `KAFKA_ZOOKEEPER_CONNECT`: a broker whose ZooKeeper is a container of Zoolog becomes a node of that one's cluster.
+//!
+//! Invariants: a broker never runs by itself in place of joining, since several would then be clusters apart; its number is its own unless a
+//! server there has the same.
+use crate::sources::{ConfigSources, LONE_PEER_PORT, Variable};
+use client::Access;
+use client::zookeeper::{Ensemble, ZooKeeper, four_letters};
+use net::{Address, is_unspecified};
+use std::time::Duration;
+use tokio::time::Instant;
+
+const VARIABLE: &str = "KAFKA_ZOOKEEPER_CONNECT";
+const KEY: &str = "zookeeper.connect";
+const CONFIG: &str = "/zookeeper/config";
+/// How long the other containers may take to serve.
+const TIMEOUT: Duration = Duration::from_secs(120);
+const PAUSE: Duration = Duration::from_millis(250);
+/// How long the leader of a new ensemble gets to write down its servers.
+const LINES_TIMEOUT: Duration = Duration::from_secs(1);
+/// What is added to a number that is taken. Kafka makes numbers up from 1001 on, too.
+const NUMBER_SHIFT: i32 = 1000;
+
+/// The servers of an ensemble.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Servers {
+    numbers: Vec<i32>,
+    /// Where nodes reach them.
+    addresses: Vec<Address>,
+}
+
+/// Takes the connect string out of the variables. Its path stays.
+pub(super) fn take_connect(given: &mut ConfigSources) -> Option<String> {
+    let place = given.variables.iter().position(|variable| variable.key == KEY)?;
+    let ensemble = Ensemble::parse(&given.variables[place].value).ok()?;
+    // It was a broker alone, and may share its network with the ZooKeeper.
+    given.defaults.push(("clientPort".to_owned(), String::new()));
+    let connect = given.variables.remove(place).value;
+    if !ensemble.chroot.is_empty() {
+        given.variables.push(Variable::new(VARIABLE, KEY, &format!("localhost:2181{}", ensemble.chroot)));
+    }
+    Some(connect)
+}
+
+/// Waits for the servers, and has this node join them.
+pub(super) async fn join(connect: &str, given: &mut ConfigSources) -> Result<(), String> {
+    let ensemble = Ensemble::parse(connect).map_err(|error| format!("{VARIABLE}: {error}"))?;
+    let deadline = Instant::now() + TIMEOUT;
+    tracing::info!("{VARIABLE} is {connect}; this node will join that cluster when it is ready");
+    let servers = loop {
+        let mut trouble = String::new();
+        let mut found = None;
+        for server in &ensemble.servers {
+            match ask(server).await {
+                Err(error) if error.may_pass() => trouble = error.to_string(),
+                answer => found = found.or(Some(answer)),
+            }
+        }
+        match found {
+            Some(answer) => break answer.map_err(|error| format!("{VARIABLE}: {error}"))?,
+            None if Instant::now() >= deadline => {
+                return Err(format!("{VARIABLE}: after {TIMEOUT:?}, {trouble}"));
+            }
+            None => tokio::time::sleep(PAUSE).await,
+        }
+    };
+    choose_number(&servers.numbers, given);
+    given.join = servers.addresses;
+    Ok(())
+}
+
+async fn ask(server: &Address) -> Result<Servers, client::Error> {
+    let access = Access { timeout: Duration::from_secs(5), ..Access::default() };
+    let said = four_letters(server, &access, "srvr").await?;
+    let not_yet =
+        || client::Error::Lost { to: server.clone(), reason: "it is not serving requests yet".to_owned() };
+    let version = said.lines().find(|line| line.starts_with("Zookeeper version")).ok_or_else(not_yet)?;
+    if !version.contains("zoolog") {
+        let reason = "the server is Apache ZooKeeper, which a node cannot join; use the Zoolog image for that container too";
+        return Err(client::Error::Unfit { to: server.clone(), reason: reason.to_owned() });
+    }
+    let is = |mode: &str| said.lines().any(|line| line.strip_prefix("Mode: ") == Some(mode));
+    let alone = Ensemble { servers: vec![server.clone()], chroot: String::new() };
+    let mut session = ZooKeeper::connect(&alone, &access).await?;
+    // A standalone server has no lines, and need not let anybody look for them.
+    let lines = if is("standalone") { Ok(String::new()) } else { members(&mut session, is("leader")).await };
+    let number = session.server_number();
+    session.close().await;
+    let lines = lines?;
+    if is("standalone") || lines.is_empty() && is("leader") {
+        let address = Address { host: server.host.clone(), port: LONE_PEER_PORT };
+        return Ok(Servers { numbers: vec![number], addresses: vec![address] });
+    }
+    let servers = servers_of(&lines, number, &server.host);
+    if servers.addresses.is_empty() { Err(not_yet()) } else { Ok(servers) }
+}
+
+/// What a server shows in `/zookeeper/config`.
+async fn members(session: &mut ZooKeeper, leads: bool) -> Result<String, client::Error> {
+    let mut lines = session.get(CONFIG).await?.0.unwrap_or_default();
+    if lines.is_empty() && leads {
+        // A new ensemble writes its lines a moment after it has begun to serve. A lone server never does, and leads once a broker has joined.
+        tokio::time::sleep(LINES_TIMEOUT).await;
+        lines = session.get(CONFIG).await?.0.unwrap_or_default();
+    }
+    Ok(String::from_utf8_lossy(&lines).into_owned())
+}
+
+/// What the lines of `/zookeeper/config` say, which a server with this number and host has shown.
+fn servers_of(lines: &str, own: i32, host: &str) -> Servers {
+    let mut servers = Servers::default();
+    for (number, line) in lines.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('=')) {
+        // What is left without the client port, the role and the election port.
+        let address = line.split(';').next().and_then(|it| net::parse_address(it.rsplitn(3, ':').nth(2)?));
+        if let (Ok(number), Some(mut address)) = (number.parse(), address) {
+            servers.numbers.push(number);
+            if number == own {
+                host.clone_into(&mut address.host);
+            }
+            servers.addresses.extend(Some(address).filter(|address| !is_unspecified(&address.host)));
+        }
+    }
+    servers
+}
+
+/// Brokers and ZooKeeper servers count apart, but nodes don't.
+fn choose_number(taken: &[i32], given: &mut ConfigSources) {
+    let is_number = |variable: &Variable| variable.key == "broker.id" || variable.key == "node.id";
+    let wished =
+        given.variables.iter().filter(|it| is_number(it)).find_map(|it| it.value.parse::<i32>().ok());
+    let number = match wished.filter(|number| *number >= 0) {
+        Some(number) if !taken.contains(&number) => return,
+        Some(number) => {
+            let other = number.saturating_add(NUMBER_SHIFT);
+            tracing::warn!("a server in {VARIABLE} already has ID {number}, so this broker is node {other}");
+            other
+        }
+        None => NUMBER_SHIFT + 1,
+    };
+    given.variables.retain(|variable| !is_number(variable));
+    given.variables.push(Variable::new("KAFKA_BROKER_ID", "node.id", &number.to_string()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_servers_are_reached_where_their_lines_say() {
+        let lines = "server.1=0.0.0.0:2888:3888:participant;0.0.0.0:2181\nserver.2=[::2]:2889:3888:observer\n\
+                     server.3=0.0.0.0:2890:3888:participant\nversion=0";
+        let told = |servers: Servers| {
+            (servers.numbers, servers.addresses.iter().map(ToString::to_string).collect::<Vec<_>>())
+        };
+        assert_eq!(
+            told(servers_of(lines, 1, "zoo1")),
+            (vec![1, 2, 3], vec!["zoo1:2888".into(), "[::2]:2889".into()])
+        );
+        assert_eq!(told(servers_of("", 0, "zoo")), (vec![], vec![]));
+    }
+
+    #[test]
+    fn a_broker_keeps_its_number_unless_it_is_taken() {
+        for (wished, number) in [("4", "4"), ("2", "1002"), ("-1", "1001")] {
+            let mut given = ConfigSources {
+                variables: vec![Variable::new("KAFKA_BROKER_ID", "broker.id", wished)],
+                ..ConfigSources::default()
+            };
+            choose_number(&[1, 2, 3], &mut given);
+            assert_eq!(given.variables.iter().map(|it| &*it.value).collect::<Vec<_>>(), [number]);
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! `serve --env`: a node that is configured as the images apache/kafka, confluentinc/cp-kafka, zookeeper and confluentinc/cp-zookeeper are.
+//!
+//! Which of them it stands in for follows from the variables and from what is mounted. Invariants: a file counts less than a variable, and
+//! that less than `--override`; data lies where the other image has it if that folder is mounted, and else in this image's volume; a container that
+//! was a ZooKeeper or a controller gets no partitions.
+mod container;
+mod joining;
+mod kafka;
+mod zookeeper;
+
+use crate::sources::{ConfigSources, Variable};
+use container::{Container, VOLUME, unescape};
+use net::Address;
+use std::path::{Path, PathBuf};
+
+/// What a container says.
+#[derive(Debug, Default)]
+pub struct Reading {
+    /// The sources of the configuration.
+    pub given: ConfigSources,
+    /// The id of a cluster that is new.
+    pub cluster_id: Option<String>,
+    /// `KAFKA_ZOOKEEPER_CONNECT`.
+    outside: Option<String>,
+}
+
+/// Reads the variables of this process, and finds the cluster that they name. The arguments are those of the command line.
+pub async fn read(
+    files: &[PathBuf],
+    overrides: &[(String, String)],
+    join: &[Address],
+) -> Result<Reading, String> {
+    let variables =
+        std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+    let mut reading = Container::new(variables, Path::new("/")).read()?;
+    if let Some(connect) = reading.outside.take() {
+        joining::join(&connect, &mut reading.given).await?;
+    }
+    reading.given.files.extend_from_slice(files);
+    reading.given.overrides = overrides.to_vec();
+    reading.given.join.extend_from_slice(join);
+    Ok(reading)
+}
+
+impl Container<'_> {
+    fn read(&self) -> Result<Reading, String> {
+        let mut reading =
+            Reading { cluster_id: self.get("CLUSTER_ID").map(str::to_owned), ..Reading::default() };
+        let given = &mut reading.given;
+        let is_zookeeper = zookeeper::read(self, given)?;
+        let is_kafka = kafka::read(self, given)?;
+        for Variable { name, value, .. } in &mut given.variables {
+            *value = unescape(value).map_err(|error| format!("{name} {error}"))?;
+        }
+        self.read_java_options(given);
+        if !is_zookeeper || is_kafka {
+            given.defaults.push(("log.dir".to_owned(), self.path(VOLUME)));
+        }
+        match (is_zookeeper, is_kafka) {
+            (true, false) => given.is_no_broker = true,
+            (false, true) => {
+                reading.outside = joining::take_connect(given);
+                if kafka::may_be_secured(self) {
+                    // Whoever has closed a broker doesn't know that there is a second door, to its ACLs among others.
+                    given.defaults.push(("clientPortAddress".to_owned(), net::LOCAL_HOST.to_owned()));
+                }
+            }
+            // As apache/kafka without any variable: for clients on the machine that has published the port.
+            (false, false) => given
+                .defaults
+                .push(("advertised.listeners".to_owned(), "PLAINTEXT://localhost:9092".to_owned())),
+            (true, true) => {}
+        }
+        Ok(reading)
+    }
+
+    /// The system properties among the options for Java that are keys here, and all of them for the JAAS file.
+    fn read_java_options(&self, given: &mut ConfigSources) {
+        for name in ["KAFKA_OPTS", "JVMFLAGS", "SERVER_JVMFLAGS"] {
+            let options = self.get(name).unwrap_or_default().split_whitespace();
+            let properties = options
+                .filter_map(|option| option.trim_matches(['"', '\'']).strip_prefix("-D")?.split_once('='));
+            for (key, value) in properties {
+                given.java_properties.insert(key.to_owned(), value.into());
+                if settings::zookeeper_config(key).is_some() {
+                    given.variables.push(Variable::new(name, key, value));
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,191 @@
+//! Compose files of the other images, as nodes read them.
+use super::*;
+use crate::client_ports::PortSetting;
+use crate::load::load_given;
+use crate::node_config::NodeConfig;
+use tempfile::TempDir;
+
+/// A container with these files, and variables as words `NAME=value`, in which `~` is a space.
+fn reading(files: &[(&str, &str)], variables: &str) -> (TempDir, Result<Reading, String>) {
+    let root = tempfile::tempdir().expect("a folder");
+    for (name, content) in files {
+        let path = root.path().join(name);
+        std::fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+        std::fs::write(path, content).expect("a file");
+    }
+    let pairs = variables.split_whitespace().filter_map(|word| word.split_once('='));
+    let read =
+        Container::new(pairs.map(|(name, value)| (name.to_owned(), value.replace('~', " "))), root.path())
+            .read();
+    (root, read)
+}
+
+fn node(files: &[(&str, &str)], variables: &str) -> (TempDir, NodeConfig) {
+    let (root, read) = reading(files, variables);
+    let config = load_given(&base::SystemDisk, &read.expect("it is read").given);
+    (root, config.unwrap_or_else(|errors| panic!("{errors:?}")))
+}
+
+fn listeners(config: &NodeConfig) -> String {
+    config.broker.listeners.iter().map(ToString::to_string).collect::<Vec<_>>().join(",")
+}
+
+#[test]
+fn names_become_keys_and_what_is_about_java_or_kubernetes_does_not() {
+    let variables = "KAFKA_A_B__C___D=1 KAFKA_HEAP_OPTS=-Xmx1g KAFKA_JMX_PORT=1 KAFKA_PORT=tcp://10.0.0.1:9092 \
+        KAFKA_SERVICE_HOST=h KAFKA_SERVICE_PORT_CLIENTS=1 KAFKA_PORT_9092_TCP_ADDR=h ZOOKEEPER_PORT_2181_TCP_PORT=1 \
+        KAFKA_OPTS=-Xss1m~-Dcom.example=1~-Djava.security.auth.login.config=/j KAFKA_SSL_KEY_CREDENTIALS=pw";
+    let read = reading(&[("etc/kafka/secrets/pw", "secret\n")], variables).1.expect("it is read");
+    let pairs: Vec<_> = read.given.variables.iter().map(|it| (&*it.key, &*it.value)).collect();
+    assert_eq!(
+        pairs,
+        [("a.b_c-d", "1"), ("ssl.key.password", "secret"), ("java.security.auth.login.config", "/j")]
+    );
+    assert!(reading(&[], "KAFKA_SSL_KEY_CREDENTIALS=pw").1.expect_err("no file").contains("secrets/pw"));
+}
+
+#[test]
+fn a_variable_counts_more_than_the_file_and_a_default_less() {
+    let file = (
+        "mnt/shared/config/server.properties",
+        "num.partitions=2\nlog.dirs=/elsewhere\nlisteners=PLAINTEXT://:1",
+    );
+    let (_root, config) = node(&[file], "KAFKA_NUM_PARTITIONS=3 KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://k:2");
+    assert_eq!((config.broker.topics.partitions, &*listeners(&config)), (3, "PLAINTEXT://:1"));
+    assert_eq!(config.log_dirs, [Path::new("/elsewhere")]);
+}
+
+#[test]
+fn a_broker_listens_where_it_says_that_it_is() {
+    let (root, config) = node(&[("data/x", "")], "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:29092");
+    assert_eq!(config.broker.listeners.iter().map(|it| it.port).collect::<Vec<_>>(), [29092]);
+    assert_eq!(
+        (&config.znodes_dir, config.frontends.kafka),
+        (&root.path().join("var/lib/kafka/data"), PortSetting::Configured)
+    );
+}
+
+#[test]
+fn a_mistake_names_its_variable() {
+    let given = reading(&[], "KAFKA_NUM_PARTITIONS=many").1.expect("it is read").given;
+    let errors = load_given(&base::SystemDisk, &given).expect_err("no number");
+    assert!(errors[0].to_string().starts_with("KAFKA_NUM_PARTITIONS: "), "{errors:?}");
+}
+
+#[test]
+fn a_zookeeper_is_no_broker_and_keeps_its_data_in_its_volumes() {
+    let variables = "ZOO_MY_ID=2 ZOO_MAX_CLIENT_CNXNS=7 ZOO_ADMINSERVER_ENABLED=false ZOO_4LW_COMMANDS_WHITELIST=ruok \
+        ZOO_AUTOPURGE_SNAPRETAINCOUNT=5 ZOO_SERVERS=server.1=a:2888:3888;2181~server.2=b:2888:3888;2182";
+    let (root, config) = node(&[("data/x", ""), ("datalog/x", "")], variables);
+    assert_eq!(
+        (config.node_id, config.frontends.kafka, config.zookeeper.client_port),
+        (2, PortSetting::Closed, 2182)
+    );
+    assert_eq!((config.cluster.voters.len(), &config.znodes_dir), (2, &root.path().join("datalog")));
+    assert!(config.admin.is_empty() && config.warnings.is_empty(), "{:?}", config.warnings);
+    assert_eq!(node(&[("data/myid", "1")], variables).1.node_id, 1, "the file counts more");
+}
+
+#[test]
+fn with_a_zoo_cfg_only_the_number_counts() {
+    let file = ("conf/zoo.cfg", "clientPort=1\nserver.1=a:2888:3888\nserver.2=b:2888:3888");
+    let (_root, config) = node(&[file], "ZOO_MY_ID=2 ZOO_CFG_EXTRA=clientPort=2");
+    assert_eq!((config.node_id, config.zookeeper.client_port), (2, 1));
+}
+
+#[test]
+fn confluents_zookeeper_can_be_joined() {
+    let (_root, config) = node(
+        &[],
+        "ZOOKEEPER_CLIENT_PORT=32181 ZOOKEEPER_TICK_TIME=2000 ZOOKEEPER_SERVER_ID=1 KAFKA_JMX_PORT=1",
+    );
+    assert_eq!(
+        (config.node_id, config.frontends.kafka, config.zookeeper.client_port),
+        (0, PortSetting::Closed, 32181)
+    );
+    assert!(listeners(&config).ends_with("CONTROLLER://:2888"), "{}", listeners(&config));
+    let (_root, config) = node(&[], "ZOOKEEPER_SERVER_ID=2 ZOOKEEPER_SERVERS=a:2888:3888;b:2888:3888");
+    assert_eq!((config.node_id, config.cluster.host()), (2, Some("b")));
+}
+
+#[test]
+fn a_controller_is_no_broker() {
+    let variables = "KAFKA_NODE_ID=1 KAFKA_PROCESS_ROLES=controller KAFKA_LISTENERS=CONTROLLER://:9093 \
+        KAFKA_CONTROLLER_LISTENER_NAMES=CONTROLLER KAFKA_CONTROLLER_QUORUM_VOTERS=1@a:9093,2@b:9093";
+    for more in [
+        "",
+        "KAFKA_INTER_BROKER_LISTENER_NAME=PLAINTEXT",
+        "KAFKA_INTER_BROKER_LISTENER_NAME=INSIDE",
+        "KAFKA_ADVERTISED_LISTENERS=CONTROLLER://a:9093 KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:PLAINTEXT",
+    ] {
+        let (_root, config) = node(&[], &format!("{variables} {more}"));
+        assert!(config.warnings.is_empty(), "{more}: {:?}", config.warnings);
+        let settings = crate::wiring::settings(config);
+        assert!(!settings.is_broker && settings.broker.listeners.len() == 1, "{more}");
+    }
+}
+
+#[test]
+fn a_zookeeper_elsewhere_is_joined_and_its_path_stays() {
+    let read = reading(&[], "KAFKA_ZOOKEEPER_CONNECT=a:2181,b/kafka").1.expect("it is read");
+    assert_eq!(read.outside.as_deref(), Some("a:2181,b/kafka"));
+    assert_eq!(read.given.variables[0].value, "localhost:2181/kafka");
+    let config = load_given(&base::SystemDisk, &read.given).expect("a configuration");
+    assert_eq!((config.frontends.zookeeper, &*config.chroot.full("/a")), (PortSetting::Closed, "/kafka/a"));
+}
+
+#[test]
+fn a_secured_broker_keeps_its_tree_to_itself() {
+    let address = |variables| node(&[], variables).1.zookeeper.client_port_address;
+    assert_eq!(address("KAFKA_NODE_ID=1"), None);
+    assert_eq!(
+        address("KAFKA_NODE_ID=1 KAFKA_SASL_ENABLED_MECHANISMS=SCRAM-SHA-256").as_deref(),
+        Some("localhost")
+    );
+}
+
+#[test]
+fn values_have_the_escapes_of_a_properties_file() {
+    for (value, expected) in [
+        ("a \\\n  b \\\r\n c;", "a b c;"),
+        (r#"a=\"b\" \ c"#, r#"a="b"  c"#),
+        (r"\\d\n\u00e4ö", "\\d\näö"),
+        ("a\\\\\n#b", "a\\\n#b"),
+    ] {
+        assert_eq!(unescape(value).expect("it is valid"), expected);
+    }
+    assert_eq!(node(&[], r"KAFKA_BROKER_RACK=a\:b").1.broker.rack.as_deref(), Some("a:b"));
+    assert!(
+        reading(&[], r"KAFKA_BROKER_RACK=\u1").1.expect_err("it is invalid").contains("KAFKA_BROKER_RACK")
+    );
+}
+
+#[test]
+fn an_unknown_security_variable_stops_the_start() {
+    let refused = "ZOO_ENABLE_AUTH=yes ZOO_SERVER_USERS=ann ZOO_SERVER_PASSWORDS=hidden ZOO_TLS_CLIENT_ENABLE=true \
+        KAFKA_CFG_AUTHORIZER_CLASS_NAME=x KAFKA_CFG_LISTENERS=SASL_SSL://:1 KAFKA_SSL_CLIENTAUTH=required";
+    for files in [&[][..], &[("conf/zoo.cfg", "clientPort=1")]] {
+        let (_root, read) = reading(files, refused);
+        let errors =
+            load_given(&base::SystemDisk, &read.expect("it is read").given).expect_err("it is refused");
+        assert_eq!(errors.len(), refused.split_whitespace().count(), "{errors:?}");
+        assert!(!format!("{errors:?}").contains("hidden"));
+    }
+    let harmless = "ZOO_ENABLE_AUTH=no ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME=sasl KAFKA_CONFLUENT_METRICS_REPORTER_SASL_MECHANISM=PLAIN";
+    assert_eq!(node(&[], harmless).1.warnings.len(), 3);
+    assert!(
+        node(&[], "KAFKA_MY_PASSWORD=a KAFKA_SSL_KEY_PASSWORD=${env:KAFKA_MY_PASSWORD}")
+            .1
+            .warnings
+            .is_empty()
+    );
+    assert!(reading(&[], "ZOO_SERVERS=a:2888:3888::1").1.expect_err("it is refused").contains("Bitnami"));
+}
+
+#[test]
+fn the_jaas_file_can_refer_to_java_options() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    std::fs::write(&file, r#"Server { m.X required user_ann="${pw}"; };"#).expect("it is written");
+    let options = format!("JVMFLAGS=-Dpw=a~-Djava.security.auth.login.config={}", file.path().display());
+    assert!(node(&[], &options).1.zookeeper.logins.expect("users").fit("ann", "a"));
+}

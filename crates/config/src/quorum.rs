@@ -1,0 +1,394 @@
+//! TLS and logins between nodes in ZooKeeper's words (`sslQuorum`, `ssl.quorum.*`, `quorum.auth.*`), as the settings of the listener at which the
+//! lines `server.N` meet.
+//!
+//! Invariants: what is asked for holds, or the node doesn't start; without TLS, nodes authenticate with SCRAM, which sends no password.
+//! With TLS they use PLAIN, which older nodes understand.
+use super::diagnostic::Diagnostic;
+use super::jaas::JaasSource;
+use super::loading::Loading;
+use super::tls::store;
+use base::Disk;
+use base::properties::{FILE_BYTES_MAX, text_of};
+use ensemble::Member;
+use net::{ClientAuth, Password, Store, StoreSource, TlsOptions, is_unspecified};
+use security::Secret;
+use security::jaas::{JaasFile, LoginModule, LoginModuleKind};
+use settings::{SecurityProtocol, ServerSettings};
+use std::collections::BTreeMap;
+
+/// What zoo.cfg says.
+#[derive(Clone, Debug)]
+pub(crate) struct QuorumSecurity {
+    has_tls: bool,
+    /// `portUnification`
+    takes_both: bool,
+    /// The key store and the trust store.
+    stores: [Option<Store>; 2],
+    client_auth: String,
+    checks_names: bool,
+    fips_mode: bool,
+    protocols: Option<Vec<String>>,
+    cipher_suites: Option<Vec<String>>,
+    has_logins: bool,
+    requires_login: bool,
+    /// `quorum.auth.learnerRequireSasl`, which `serverRequireSasl` implies.
+    sends_login: bool,
+    /// The sections of the JAAS file for those who are called and for those who call.
+    sections: [String; 2],
+}
+
+/// The listener that follows from it.
+#[derive(Debug)]
+pub(super) struct Secured {
+    /// How the others are called. Without TLS the keys are there for those who call with it.
+    pub(super) protocol: SecurityProtocol,
+    /// Whether it only prepares for SASL and demands nothing of the others.
+    pub(super) is_optional: bool,
+    /// Kafka's keys without the listener's prefix.
+    keys: Vec<(String, Secret)>,
+}
+
+impl Secured {
+    /// The settings of a listener of this name.
+    pub(super) fn settings(&self, listener: &str) -> impl Iterator<Item = (String, String)> {
+        let prefix = format!("listener.name.{}.", listener.to_lowercase());
+        let own =
+            self.keys.iter().map(move |(key, value)| (format!("{prefix}{key}"), value.expose().to_owned()));
+        let mechanism = if self.protocol.is_encrypted() { "PLAIN" } else { "SCRAM-SHA-256" };
+        let mechanism = ("sasl.mechanism.controller.protocol".to_owned(), mechanism.to_owned());
+        own.chain(self.protocol.has_logins().then_some(mechanism))
+    }
+}
+
+impl QuorumSecurity {
+    /// Whether the quorum port accepts or makes TLS connections.
+    pub(super) fn uses_tls(&self) -> bool {
+        self.has_tls || self.takes_both
+    }
+
+    pub(super) fn of(said: &ServerSettings) -> QuorumSecurity {
+        let key_store = store(
+            "ssl.quorum.keyStore.location",
+            said.quorum_key_store.as_ref(),
+            said.quorum_key_store_password.as_ref(),
+            said.quorum_key_store_password_file.as_ref(),
+        );
+        let trust_store = store(
+            "ssl.quorum.trustStore.location",
+            said.quorum_trust_store.as_ref(),
+            said.quorum_trust_store_password.as_ref(),
+            said.quorum_trust_store_password_file.as_ref(),
+        );
+        QuorumSecurity {
+            has_tls: said.quorum_tls,
+            takes_both: said.quorum_unifies_port,
+            stores: [key_store, trust_store],
+            client_auth: said.quorum_client_auth.clone(),
+            checks_names: said.quorum_checks_names,
+            fips_mode: said.fips_mode,
+            protocols: said.quorum_protocols.clone(),
+            cipher_suites: said.quorum_cipher_suites.clone(),
+            has_logins: said.quorum_logins,
+            requires_login: said.quorum_requires_login,
+            sends_login: said.quorum_requires_login || said.quorum_learner_requires_login,
+            sections: [said.quorum_server_section.clone(), said.quorum_learner_section.clone()],
+        }
+    }
+
+    /// Whether the port of the own line takes connections with and without TLS.
+    pub(super) fn unifies_port(&self) -> bool {
+        self.takes_both && self.stores.iter().all(Option::is_some)
+    }
+
+    /// The TLS options of the quorum port under ZooKeeper's keys, if it accepts TLS.
+    pub(super) fn tls_options(&self) -> Option<TlsOptions> {
+        let [key_store, trust_store] = self.stores.clone();
+        (self.has_tls || self.unifies_port()).then(|| TlsOptions {
+            key_store,
+            trust_store,
+            client_auth: ClientAuth::from_name(&self.client_auth).unwrap_or_default(),
+            protocols: self.protocols.clone().unwrap_or_default(),
+            cipher_suites: self.cipher_suites.clone().unwrap_or_default(),
+            checks_names: self.checks_names,
+        })
+    }
+
+    /// What the user should know.
+    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
+        let idle_logins =
+            "the quorum port accepts unauthenticated servers until quorum.auth.serverRequireSasl=true is set";
+        let keyless = "portUnification has no effect without ssl.quorum.keyStore.location and ssl.quorum.trustStore.location";
+        let open = "portUnification allows plaintext connections to the quorum port; remove it once all servers have sslQuorum=true";
+        let all = [
+            (self.has_logins && !self.requires_login, idle_logins),
+            (self.takes_both && !self.unifies_port(), keyless),
+            (self.has_tls && self.unifies_port(), open),
+        ];
+        all.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned())
+    }
+
+    /// The listener that is asked for, if any is. `jaas` is the JAAS file.
+    pub(super) fn resolve(
+        &self,
+        disk: &dyn Disk,
+        jaas: Option<&JaasSource>,
+    ) -> Result<Option<Secured>, String> {
+        if self.sends_login && !self.has_logins {
+            return Err(
+                "quorum.auth.serverRequireSasl and learnerRequireSasl require quorum.auth.enableSasl=true"
+                    .to_owned(),
+            );
+        }
+        let has_stores = self.has_tls || self.unifies_port();
+        let mut keys = if has_stores { self.tls_keys(disk)? } else { Vec::new() };
+        let sasl = match self.has_logins.then(|| self.sasl_keys(jaas)).transpose() {
+            // Nothing depends on SASL yet, and a warning says that the port is open.
+            Err(_) if !self.sends_login => None,
+            sasl => sasl?,
+        };
+        let protocol = match (self.has_tls, sasl.is_some()) {
+            (true, true) => SecurityProtocol::SaslSsl,
+            (true, false) => SecurityProtocol::Ssl,
+            (false, true) => SecurityProtocol::SaslPlaintext,
+            (false, false) if has_stores => SecurityProtocol::Plaintext,
+            (false, false) => return Ok(None),
+        };
+        keys.extend(sasl.into_iter().flatten());
+        Ok(Some(Secured { protocol, is_optional: !has_stores && !self.sends_login, keys }))
+    }
+
+    /// While an ensemble changes to TLS, its servers use both mechanisms.
+    fn sasl_keys(&self, jaas: Option<&JaasSource>) -> Result<Vec<(String, Secret)>, String> {
+        let source =
+            jaas.ok_or("quorum.auth.enableSasl requires a JAAS file; set java.security.auth.login.config")?;
+        let file = source.sections(&|name| self.sections.iter().any(|it| it == name))?;
+        let options = self.jaas_options(&file)?;
+        let entry = |class: &str| {
+            Secret::from(
+                format!("org.apache.kafka.common.security.{class} required {};", options.expose()).as_str(),
+            )
+        };
+        let mechanisms =
+            if self.has_tls || self.unifies_port() { "SCRAM-SHA-256,PLAIN" } else { "SCRAM-SHA-256" };
+        Ok(vec![
+            ("sasl.enabled.mechanisms".to_owned(), mechanisms.into()),
+            ("plain.sasl.jaas.config".to_owned(), entry("plain.PlainLoginModule")),
+            ("scram-sha-256.sasl.jaas.config".to_owned(), entry("scram.ScramLoginModule")),
+        ])
+    }
+
+    /// What isn't said is set to nothing, so that no key or password of Kafka's listeners counts here.
+    fn tls_keys(&self, disk: &dyn Disk) -> Result<Vec<(String, Secret)>, String> {
+        let client_auth = match ClientAuth::from_name(&self.client_auth) {
+            Some(ClientAuth::Required) => "required",
+            Some(ClientAuth::Requested) => "requested",
+            Some(ClientAuth::None) => "none",
+            None => {
+                return Err(format!("ssl.quorum.clientAuth is {}; use need, want or none", self.client_auth));
+            }
+        };
+        let names = if self.checks_names { "https" } else { "" };
+        let fixed = [
+            ("client.auth", client_auth),
+            ("endpoint.identification.algorithm", names),
+            ("key.password", ""),
+        ];
+        let mut keys: Vec<_> =
+            fixed.iter().map(|(key, value)| (format!("ssl.{key}"), Secret::from(*value))).collect();
+        for (name, store) in ["keystore", "truststore"].into_iter().zip(&self.stores) {
+            let Some(Store { source: StoreSource::File(path), password, .. }) = store else {
+                return Err(
+                    "sslQuorum needs ssl.quorum.keyStore.location and ssl.quorum.trustStore.location"
+                        .to_owned(),
+                );
+            };
+            keys.push((format!("ssl.{name}.location"), path.to_string_lossy().as_ref().into()));
+            keys.push((format!("ssl.{name}.password"), read_password(disk, password.as_ref())?));
+        }
+        for (key, list) in
+            [("ssl.enabled.protocols", &self.protocols), ("ssl.cipher.suites", &self.cipher_suites)]
+        {
+            keys.extend(list.as_ref().map(|list| (key.to_owned(), list.join(",").as_str().into())));
+        }
+        Ok(keys)
+    }
+
+    /// The accounts of the servers, as options of a Kafka login module.
+    fn jaas_options(&self, file: &JaasFile) -> Result<Secret, String> {
+        let module = |section: &String| {
+            let is_digest = |module: &&LoginModule| module.kind() == LoginModuleKind::Digest;
+            file.section(section).unwrap_or_default().iter().find(is_digest).ok_or_else(|| {
+                format!("the JAAS file has no section {section} with a DigestLoginModule; Kerberos is not supported between servers")
+            })
+        };
+        let [server, learner] = &self.sections;
+        let users = module(server)?.users();
+        let known = module(learner)?.login().filter(|(name, password)| users.fit(name, password.expose()));
+        let (name, password) = known.ok_or_else(|| {
+            format!("the JAAS file's section {learner} needs the username and password of a user of its section {server}")
+        })?;
+        let quoted = |text: &str| {
+            text.replace('\\', r"\\").replace('"', r#"\""#).replace('\n', r"\n").replace('\r', r"\r")
+        };
+        let mut options = vec![
+            format!(r#"username="{}" password="{}""#, quoted(name), quoted(password.expose())),
+            format!("serverRequireSasl={} learnerRequireSasl={}", self.requires_login, self.sends_login),
+        ];
+        let user = |name| Some(format!(r#""user_{}"="{}""#, quoted(name), quoted(users.get(name)?.expose())));
+        options.extend(users.users().filter_map(user));
+        Ok(options.join(" ").as_str().into())
+    }
+}
+
+impl Loading {
+    /// Handles a certificate that does not match this node's `server.N` entry, with which no peer that verifies host names would connect.
+    ///
+    /// ZooKeeper's default `fips-mode=true` skips that verification (`X509Util`), so such ensembles exist. They keep that behavior, with a
+    /// warning, unless the configuration asks for verification.
+    pub(super) fn check_quorum_host_name(
+        &mut self,
+        quorum: &mut QuorumSecurity,
+        members: &BTreeMap<i32, Member>,
+        id: Option<i32>,
+    ) {
+        const KEY: &str = "ssl.quorum.hostnameVerification";
+        let own = id
+            .and_then(|id| members.get(&id))
+            .filter(|_| members.len() > 1 && quorum.has_tls && quorum.checks_names);
+        let host = own.map(|own| &own.address.host).filter(|host| !is_unspecified(host));
+        let Some(error) = host.and_then(|host| quorum.tls_options()?.own_name_error(host)) else { return };
+        let advice = format!(
+            "Use a name from the certificate in server.N, reissue the certificate, or set {KEY}=false on all nodes"
+        );
+        if quorum.fips_mode && !self.entries.iter().any(|entry| entry.key.ends_with(KEY)) {
+            quorum.checks_names = false;
+            let text = format!(
+                "{error}. Like ZooKeeper with fips-mode=true, this node does not verify the host names of its peers. {advice}"
+            );
+            self.warnings.push(Diagnostic { origin: None, text });
+        } else {
+            self.refuse(format!("{error}, so the other nodes would reject this node. {advice}"));
+        }
+    }
+}
+
+fn read_password(disk: &dyn Disk, password: Option<&Password>) -> Result<Secret, String> {
+    match password {
+        None => Ok(Secret::default()),
+        Some(Password::Text(text)) => Ok(text.clone()),
+        Some(Password::File(path)) => match disk.read_file(path, FILE_BYTES_MAX) {
+            Ok(content) => Ok(text_of(&content).lines().next().unwrap_or_default().into()),
+            Err(error) => {
+                Err(format!("cannot read an ssl.quorum store password from {}: {error}", path.display()))
+            }
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::load::load;
+    use crate::node_config::NodeConfig;
+    use base::SystemDisk;
+    use settings::SecurityProtocol;
+
+    const LINES: [(&str, &str); 3] =
+        [("server.1", "a:2888:3888"), ("server.2", "b:2888:3888"), ("node.id", "1")];
+    const TLS: [(&str, &str); 3] = [
+        ("sslQuorum", "true"),
+        ("ssl.quorum.keyStore.location", "/key"),
+        ("ssl.quorum.trustStore.location", "/ca"),
+    ];
+    const LOGINS: [(&str, &str); 2] =
+        [("quorum.auth.enableSasl", "true"), ("quorum.auth.serverRequireSasl", "true")];
+
+    fn configured(parts: &[&[(&str, &str)]]) -> Result<NodeConfig, String> {
+        let pairs: Vec<_> =
+            parts.concat().into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        load(&SystemDisk, &[], &pairs, &[])
+            .map_err(|errors| errors.iter().map(|it| format!("{it}; ")).collect())
+    }
+
+    fn warnings(config: &NodeConfig) -> String {
+        config.warnings.iter().map(|it| format!("{it}; ")).collect()
+    }
+
+    #[test]
+    fn the_port_of_the_own_line_gets_the_keys_of_the_quorum_and_no_others() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("password").display().to_string();
+        std::fs::write(&file, "of-file\n").expect("a file");
+        let more = [
+            ("ssl.quorum.keyStore.passwordPath", file.as_str()),
+            ("ssl.quorum.hostnameVerification", "false"),
+            ("ssl.key.password", "of-kafka"),
+        ];
+        let config = configured(&[&LINES, &TLS, &more]).expect("good");
+        let listeners: Vec<_> = config.broker.listeners.iter().map(|it| (it.port, it.protocol)).collect();
+        assert_eq!(listeners, [(9092, SecurityProtocol::Plaintext), (2888, SecurityProtocol::Ssl)]);
+        for (key, value) in [
+            ("keystore.location", "/key"),
+            ("keystore.password", "of-file"),
+            ("key.password", ""),
+            ("client.auth", "required"),
+            ("endpoint.identification.algorithm", ""),
+        ] {
+            assert_eq!(config.broker.file_value(&format!("listener.name.controller.ssl.{key}")), Some(value));
+        }
+        assert_eq!(warnings(&config), "");
+        // An observer without a line has no such port, and calls the others all the same.
+        let observer =
+            configured(&[&LINES, &TLS, &[("node.id", "3"), ("peerType", "observer")]]).expect("good").broker;
+        assert_eq!(observer.listeners.len(), 1);
+        assert_eq!(
+            observer.listener_protocol(&observer.controller_listener_names[0]),
+            Some(SecurityProtocol::Ssl)
+        );
+    }
+
+    #[test]
+    fn what_would_not_hold_is_refused_or_told() {
+        let refusal = |parts: &[&[(&str, &str)]]| configured(parts).expect_err("it is refused");
+        assert!(refusal(&[&LINES, &TLS[..2]]).contains("ssl.quorum.trustStore.location"));
+        assert!(refusal(&[&LINES, &TLS, &[("ssl.quorum.clientAuth", "x")]]).contains("need, want or none"));
+        assert!(
+            refusal(&[&LINES, &TLS, &[("listeners", "PLAINTEXT://:2888")]]).contains("PLAINTEXT://:2888")
+        );
+        assert!(refusal(&[&LINES, &LOGINS]).contains("JAAS file"));
+        assert!(refusal(&[&LINES, &TLS, &LOGINS[1..]]).contains("enableSasl=true"));
+        assert!(refusal(&[&LINES, &TLS, &LOGINS]).contains("JAAS file"));
+        let both = [("portUnification", "true")];
+        assert!(
+            warnings(&configured(&[&LINES, &both]).expect("good")).contains("portUnification has no effect")
+        );
+        assert!(
+            warnings(&configured(&[&LINES, &TLS, &both]).expect("good"))
+                .contains("allows plaintext connections")
+        );
+        assert!(warnings(&configured(&[&TLS]).expect("it is alone")).contains("sslQuorum has no effect"));
+        assert!(
+            warnings(&configured(&[&LINES, &LOGINS[..1]]).expect("good")).contains("unauthenticated servers")
+        );
+    }
+
+    #[test]
+    fn servers_authenticate_with_the_accounts_of_the_jaas_file() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let path = folder.path().join("jaas.conf").display().to_string();
+        let with = |users: &str| {
+            let class = "org.apache.zookeeper.server.auth.DigestLoginModule required";
+            let jaas = format!(
+                r#"QuorumServer {{ {class} {users}; }}; QuorumLearner {{ {class} username=zk password="a\"\\b"; }};"#
+            );
+            std::fs::write(&path, jaas).expect("a file");
+            configured(&[&LINES, &TLS, &LOGINS, &[("java.security.auth.login.config", &path)]])
+        };
+        let config = with(r#"user_zk="a\"\\b""#).expect("good");
+        assert_eq!(config.broker.listeners[1].protocol, SecurityProtocol::SaslSsl);
+        let login =
+            kafka::node_login(&config.broker, None, "CONTROLLER").expect("good").expect("they log in");
+        assert_eq!((login.name.as_str(), login.password.expose()), ("zk", r#"a"\b"#));
+        assert!(with("user_zk=other").expect_err("it is refused").contains("section QuorumLearner needs"));
+        with(r#"user_zk="a\"\\b" user_two=x"#).expect("a second account, for a change of the account");
+    }
+}

@@ -1,0 +1,37 @@
+//! The sources of a node's configuration, in ascending order of precedence.
+use net::Address;
+use security::Secret;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+/// Where other nodes reach a lone node that is no broker, if it may be joined: the port that ZooKeeper's servers have for each other.
+pub(crate) const LONE_PEER_PORT: u16 = 2888;
+
+/// What a node is told.
+#[derive(Clone, Debug, Default)]
+pub struct ConfigSources {
+    /// What a container's image has in place of the usual defaults.
+    pub(crate) defaults: Vec<(String, String)>,
+    pub(crate) files: Vec<PathBuf>,
+    pub(crate) variables: Vec<Variable>,
+    /// The `-D` options of a container, which the JAAS file can refer to.
+    pub(crate) java_properties: BTreeMap<String, Secret>,
+    pub(crate) overrides: Vec<(String, String)>,
+    pub(crate) join: Vec<Address>,
+    /// Whether the node serves no Kafka clients, whatever listeners it has for other nodes.
+    pub(crate) is_no_broker: bool,
+}
+
+/// A setting that a variable of the environment makes.
+#[derive(Clone, Debug)]
+pub(crate) struct Variable {
+    pub(crate) name: String,
+    pub(crate) key: String,
+    pub(crate) value: String,
+}
+
+impl Variable {
+    pub(crate) fn new(name: &str, key: &str, value: &str) -> Variable {
+        Variable { name: name.to_owned(), key: key.to_owned(), value: value.to_owned() }
+    }
+}

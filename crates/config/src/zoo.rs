@@ -1,0 +1,560 @@
+//! What zoo.cfg and the system properties of a ZooKeeper server say, in the shape in which the parts of a node take it. The keys themselves
+//! are rows of the crate `settings`.
+use super::http;
+use super::jaas::JaasSource;
+use super::quorum::QuorumSecurity;
+use super::tls::Tls;
+use admin::AdminConfig;
+use ensemble::Member;
+use net::is_unspecified;
+use settings::{ConfigError, ConfigWarning, ServerSettings, ZooCfg, zookeeper_config};
+use std::collections::{BTreeMap, HashSet};
+use std::path::PathBuf;
+use zookeeper::{ConnectionThrottle, Weights, Whitelist, ZooKeeperConfig};
+
+/// What zoo.cfg and the system properties say. `None` is a default that depends on other settings.
+#[derive(Clone, Debug)]
+pub(crate) struct ZooSettings {
+    /// The door's settings.
+    pub(crate) frontend: ZooKeeperConfig,
+    /// `admin.*` and `metricsProvider.*`
+    pub(crate) admin: Vec<AdminConfig>,
+    /// `clientPort`
+    pub(crate) client_port: Option<u16>,
+    /// `dataDir`
+    pub(crate) data_dir: Option<PathBuf>,
+    /// `dataLogDir`
+    pub(crate) data_log_dir: Option<PathBuf>,
+    /// `datadir.autocreate`
+    pub(crate) makes_folders: bool,
+    /// `db.autocreate`
+    pub(crate) makes_trees: bool,
+    /// `fsync.warningthresholdms`
+    pub(crate) fsync_warning_ms: u64,
+    /// `tickTime`
+    pub(crate) tick_ms: u32,
+    /// `minSessionTimeout`
+    pub(crate) session_timeout_min_ms: Option<i32>,
+    /// `maxSessionTimeout`
+    pub(crate) session_timeout_max_ms: Option<i32>,
+    /// `localSessionsEnabled`
+    pub(crate) local_sessions: bool,
+    /// `localSessionsUpgradingEnabled`
+    pub(crate) upgrades_local_sessions: bool,
+    /// `snapCount`
+    pub(crate) snapshot_every: u64,
+    /// `snapSizeLimitInKb`, in bytes.
+    pub(crate) snapshot_every_bytes: u64,
+    /// `autopurge.snapRetainCount`
+    pub(crate) snapshots_kept: usize,
+    /// `znode.container.checkIntervalMs`
+    pub(crate) container_check_ms: u64,
+    /// `znode.container.maxPerMinute`
+    pub(crate) containers_per_minute: usize,
+    /// What decides about requests: extended types, skipACL, enforceQuota.
+    pub(crate) tree: tree::Options,
+    /// `readonlymode.enabled`
+    read_only_mode: bool,
+    /// `server.N`
+    pub(crate) members: BTreeMap<i32, Member>,
+    /// `group.N` or `oraclePath`
+    pub(crate) has_custom_quorums: bool,
+    /// `standaloneEnabled`
+    pub(crate) may_be_standalone: bool,
+    /// `reconfigEnabled`
+    pub(crate) by_reconfig: bool,
+    /// `bootstrapWithMajority`
+    pub(crate) bootstraps_with_majority: bool,
+    /// `electionPortBindRetry`
+    pub(crate) bind_attempts: u32,
+    /// `peerType=observer`
+    pub(crate) is_observer: bool,
+    /// `quorumListenOnAllIPs`
+    pub(crate) listens_on_all: bool,
+    /// `initLimit`
+    pub(crate) init_limit: Option<u32>,
+    /// `syncLimit`
+    pub(crate) sync_limit: Option<u32>,
+    /// What clients can and must prove.
+    pub(crate) proofs: AuthenticationSettings,
+    /// `secureClientPort`, `client.portUnification` and the keys of TLS.
+    pub(crate) tls: Tls,
+    /// `sslQuorum`, `ssl.quorum.*` and `quorum.auth.*`
+    pub(crate) quorum: QuorumSecurity,
+}
+
+/// What the settings say about how clients prove who they are.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AuthenticationSettings {
+    /// `java.security.auth.login.config`
+    pub(crate) jaas_file: Option<JaasSource>,
+    /// `SASLAuthenticationProvider.superPassword`
+    pub(crate) super_password: Option<security::Secret>,
+    /// `sasl.serverconfig`
+    pub(crate) jaas_section: String,
+    /// Whether `authProvider.N` asks for logins by SASL.
+    pub(crate) wants_sasl: bool,
+    /// `enforce.auth.schemes`, or what `sessionRequireClientSASLAuth` makes of it; none if nothing is enforced.
+    pub(crate) required: Option<Vec<String>>,
+    /// `superUser` and `superUser.N`
+    pub(crate) sasl_super_users: HashSet<String>,
+    /// `X509AuthenticationProvider.superUser`
+    pub(crate) x509_super_user: Option<String>,
+    /// `security.auth_to_local`
+    pub(crate) kerberos_rules: String,
+    /// Unless `kerberos.removeHostFromPrincipal`.
+    pub(crate) keeps_host: bool,
+    /// Unless `kerberos.removeRealmFromPrincipal`.
+    pub(crate) keeps_realm: bool,
+}
+
+impl AuthenticationSettings {
+    fn of(
+        said: &ServerSettings,
+        sasl_super_users: HashSet<String>,
+        wants_sasl: bool,
+    ) -> AuthenticationSettings {
+        let required = match (said.requires_sasl, said.enforces_schemes) {
+            (true, _) => Some(vec!["sasl".to_owned()]),
+            (false, true) => Some(said.enforced_schemes.clone().unwrap_or_default()),
+            (false, false) => None,
+        };
+        AuthenticationSettings {
+            jaas_file: None,
+            super_password: said.sasl_super_password.clone(),
+            jaas_section: said.jaas_section.clone(),
+            wants_sasl,
+            required,
+            sasl_super_users,
+            x509_super_user: said.x509_super_user.clone(),
+            kerberos_rules: said.kerberos_rules.clone(),
+            keeps_host: !said.kerberos_removes_host,
+            keeps_realm: !said.kerberos_removes_realm,
+        }
+    }
+}
+
+/// The settings while they are read.
+#[derive(Debug, Default)]
+pub(crate) struct Reading {
+    cfg: ZooCfg,
+    members: BTreeMap<i32, Member>,
+    has_custom_quorums: bool,
+    /// Users by the key that names them.
+    super_users: BTreeMap<String, String>,
+    /// The classes of `authProvider.N`.
+    providers: BTreeMap<String, String>,
+}
+
+impl Reading {
+    /// Takes a setting over, if ZooKeeper has the key.
+    pub(crate) fn set(&mut self, key: &str, value: &str) -> Result<Vec<ConfigWarning>, ConfigError> {
+        let mut warnings = self.cfg.set(key, value)?;
+        let mut warn = |text| warnings.push(ConfigWarning::new(key, text));
+        if key.ends_with("superDigest") && !value.trim().is_empty() && !value.contains(':') {
+            warn(format!("{key} has no effect: expected user:base64(sha1(user:password))"));
+        }
+        let value_of = |family: &str| {
+            let name = key.strip_prefix("zookeeper.").unwrap_or(key).strip_prefix(family)?;
+            (name.is_empty() || name.starts_with('.')).then(|| (name.to_owned(), value.trim().to_owned()))
+        };
+        self.super_users.extend(value_of("superUser"));
+        self.providers.extend(value_of("authProvider"));
+        self.has_custom_quorums |=
+            value_of("group").or(value_of("oraclePath")).is_some_and(|(_, value)| !value.is_empty());
+        if let Some(id) = member_number(key).filter(|_| !value.trim().is_empty()) {
+            let invalid = |allowed| ConfigError::InvalidValue {
+                key: key.to_owned(),
+                value: value.trim().to_owned(),
+                allowed,
+            };
+            let id = i32::try_from(id).ok().filter(|id| *id >= 0);
+            let id = id.ok_or_else(|| invalid(format!("a key server.N where N is 0 to {}", i32::MAX)))?;
+            let member = Member::parse(value.trim()).map_err(invalid)?;
+            if member.has_alternatives {
+                warn(format!("{key}={}: only the first host is used", value.trim()));
+            }
+            self.members.insert(id, member);
+        }
+        Ok(warnings)
+    }
+
+    /// Everything that was said, with the defaults filled in.
+    pub(crate) fn finish(self) -> ZooSettings {
+        let said = self.cfg.settings();
+        let timeout = |ms: i32| Some(ms).filter(|ms| *ms > 0);
+        let has_provider = |name: &str| self.providers.values().any(|class| class.ends_with(name));
+        let wants_sasl = has_provider(".SASLAuthenticationProvider");
+        let ensemble_names = said
+            .ensemble_names
+            .clone()
+            .or_else(|| has_provider(".EnsembleAuthenticationProvider").then(Vec::new));
+        let super_users = self.super_users.into_values().filter(|user| !user.is_empty()).collect();
+        ZooSettings {
+            admin: http::ports(&said, self.cfg.is_set("admin.serverPort")),
+            client_port: self.cfg.is_set("clientPort").then(|| port(said.client_port)),
+            data_dir: said.data_dir.as_ref().map(PathBuf::from),
+            data_log_dir: said.data_log_dir.as_ref().map(PathBuf::from),
+            makes_folders: said.makes_folders,
+            makes_trees: said.makes_trees,
+            fsync_warning_ms: u64::try_from(said.fsync_warning_ms).unwrap_or(0),
+            tick_ms: said.tick_ms.unsigned_abs(),
+            session_timeout_min_ms: timeout(said.session_timeout_min_ms),
+            session_timeout_max_ms: timeout(said.session_timeout_max_ms),
+            local_sessions: said.local_sessions,
+            upgrades_local_sessions: said.upgrades_local_sessions,
+            snapshot_every: u64::from(said.snapshot_every.unsigned_abs()),
+            snapshot_every_bytes: match said.snapshot_size_limit_kb {
+                ..=0 => u64::MAX,
+                kilobytes => kilobytes.unsigned_abs().saturating_mul(1024),
+            },
+            snapshots_kept: said.snapshots_kept.unsigned_abs() as usize,
+            container_check_ms: u64::from(said.container_check_ms.unsigned_abs()),
+            containers_per_minute: said.containers_per_minute.unsigned_abs() as usize,
+            tree: tree::Options {
+                protection: None,
+                extended_types: said.extended_types,
+                // Only exactly this word, as in `ZooKeeperServer`: anything else must not open what the ACLs close.
+                skip_acl: said.skip_acl == "yes",
+                enforce_quota: said.enforce_quota,
+                unused_container_ms: said.unused_container_ms,
+                sasl: wants_sasl || said.jaas_file.is_some(),
+                x509: has_provider(".X509AuthenticationProvider")
+                    || said.unifies_ports
+                    || said.secure_client_port.is_some(),
+            },
+            read_only_mode: said.read_only_mode,
+            members: self.members,
+            has_custom_quorums: self.has_custom_quorums,
+            may_be_standalone: said.standalone,
+            by_reconfig: said.by_reconfig,
+            bootstraps_with_majority: said.bootstraps_with_majority,
+            bind_attempts: said.peer_bind_attempts.unsigned_abs(),
+            is_observer: said.peer_type.eq_ignore_ascii_case("observer"),
+            listens_on_all: said.listens_on_all,
+            init_limit: said.init_limit.map(i32::unsigned_abs),
+            sync_limit: said.sync_limit.map(i32::unsigned_abs),
+            tls: Tls::of(&said),
+            quorum: QuorumSecurity::of(&said),
+            proofs: AuthenticationSettings::of(&said, super_users, wants_sasl),
+            frontend: ZooKeeperConfig { ensemble_names, ..frontend(&said) },
+        }
+    }
+}
+
+/// The door's own settings; the ports may still follow from the line of this server.
+fn frontend(said: &ServerSettings) -> ZooKeeperConfig {
+    // A number below 0 is none.
+    let count = |number: i32| u32::try_from(number).unwrap_or(0);
+    let weights = Weights {
+        new: count(said.new_session_weight),
+        local: count(said.local_session_weight),
+        renewed: count(said.renewed_session_weight),
+    };
+    ZooKeeperConfig {
+        read_only_mode: said.read_only_mode,
+        connection_throttle: ConnectionThrottle {
+            tokens: count(said.connection_tokens),
+            fill_ms: count(said.connection_fill_ms),
+            fill_count: count(said.connection_fill_count),
+            freeze_ms: u32::try_from(said.connection_freeze_ms).ok(),
+            drop_increase: said.connection_drop_increase,
+            drop_decrease: said.connection_drop_decrease,
+            decrease_ratio: said.connection_decrease_ratio,
+            weights: said.connection_weights.then_some(weights),
+        },
+        request_throttle_max: count(said.request_throttle_max),
+        request_throttle_stall_ms: count(said.request_throttle_stall_ms),
+        throttled_op_wait_ms: count(said.throttled_op_wait_ms),
+        client_port_address: said.client_port_address.clone(),
+        client_port_listen_backlog: u32::try_from(said.client_port_listen_backlog).ok(),
+        max_client_cnxns: said.max_client_cnxns.unsigned_abs(),
+        max_cnxns: said.max_cnxns.unsigned_abs(),
+        jute_max_buffer: said.jute_max_buffer.unsigned_abs(),
+        global_outstanding_limit: said.global_outstanding_limit.unsigned_abs(),
+        sessionless_timeout_ms: said.sessionless_timeout_ms.unsigned_abs(),
+        four_letter_words: Whitelist::parse(&said.four_letter_words),
+        super_digest: said.super_digest.clone(),
+        digest_enabled: said.digest_enabled,
+        keeps_failed_logins: said.keeps_failed_logins,
+        audits: said.audits,
+        namespace_metrics: said.namespace_metrics,
+        ..ZooKeeperConfig::default()
+    }
+}
+
+/// A port that its row allows.
+fn port(number: i32) -> u16 {
+    u16::try_from(number).unwrap_or(zookeeper::DEFAULT_CLIENT_PORT)
+}
+
+/// The number of a key `server.N`.
+pub(super) fn member_number(key: &str) -> Option<i64> {
+    key.strip_prefix("zookeeper.").unwrap_or(key).strip_prefix("server.")?.parse().ok()
+}
+
+/// Whether ZooKeeper knows the key, with or without the prefix of its system properties.
+pub(crate) fn knows(key: &str) -> bool {
+    zookeeper_config(key).is_some()
+}
+
+impl ZooSettings {
+    /// Whether the node has the port to which a key applies. A key of TLS applies only to a port that uses TLS.
+    pub(super) fn has_port_for(&self, key: &str) -> bool {
+        match settings::zookeeper_config(key).map_or(key, |def| def.name) {
+            // The AdminServer uses the quorum's keys.
+            name if name.starts_with("ssl.quorum.") => {
+                self.quorum.uses_tls() || self.admin.iter().any(|port| port.https.is_some())
+            }
+            name if name.starts_with("ssl.") => self.tls.is_on(),
+            "IPAuthenticationProvider.usexforwardedfor" => !self.admin.is_empty(),
+            _ => true,
+        }
+    }
+
+    /// The shortest session timeout: as given, or two ticks.
+    pub(crate) fn session_timeout_min_ms(&self) -> i32 {
+        self.session_timeout_min_ms.unwrap_or_else(|| ticks(self.tick_ms, 2))
+    }
+
+    /// The longest session timeout: as given, or twenty ticks.
+    pub(crate) fn session_timeout_max_ms(&self) -> i32 {
+        self.session_timeout_max_ms.unwrap_or_else(|| ticks(self.tick_ms, 20))
+    }
+
+    /// Whether something says where the clients of the node with this number connect.
+    pub(crate) fn has_client_port(&self, id: Option<i32>) -> bool {
+        let own = id.and_then(|id| self.members.get(&id));
+        self.tls.secure_port.is_some() || self.client_port.or_else(|| own?.client_port).is_some()
+    }
+
+    /// Where the line of the node with this number says something else of clients than `clientPort` and `clientPortAddress` do. ZooKeeper
+    /// refuses to start then (`setupClientPort`); this server has always gone by the two keys.
+    pub(crate) fn contradictions(&self, id: Option<i32>) -> Vec<String> {
+        let Some((id, own)) = id.and_then(|id| Some((id, self.members.get(&id)?))) else { return Vec::new() };
+        let mut found = Vec::new();
+        if let (Some(port), Some(in_line)) = (self.client_port, own.client_port)
+            && port != in_line
+        {
+            found.push(format!(
+                "clientPort is {port}, but server.{id} specifies the client port {in_line}; clientPort takes precedence"
+            ));
+        }
+        if let (Some(address), Some(in_line)) = (&self.frontend.client_port_address, &own.client_host)
+            && address != in_line
+            && !is_unspecified(address)
+        {
+            found.push(format!(
+                "clientPortAddress is {address}, but server.{id} specifies the client address {in_line}; clientPortAddress takes precedence"
+            ));
+        }
+        found
+    }
+
+    /// The door's settings for the node with this number, with those that depend on others filled in.
+    pub(crate) fn frontend(&self, id: Option<i32>) -> ZooKeeperConfig {
+        let mut frontend = self.frontend.clone();
+        let own = id.and_then(|id| self.members.get(&id));
+        let port = self.client_port.or_else(|| own?.client_port);
+        frontend.client_port = port.unwrap_or(zookeeper::DEFAULT_CLIENT_PORT);
+        // Who asks for a port with TLS doesn't want one without that nobody asked for.
+        frontend.has_client_port = port.is_some() || self.tls.secure_port.is_none();
+        frontend.secure_port.clone_from(&self.tls.secure_port);
+        frontend.unifies_ports = self.tls.unifies_ports;
+        frontend.client_port_address = frontend
+            .client_port_address
+            .or_else(|| own?.client_host.clone())
+            .filter(|host| host != "0.0.0.0");
+        if self.read_only_mode {
+            frontend.four_letter_words.allow("isro");
+        }
+        frontend
+    }
+}
+
+fn ticks(tick_ms: u32, count: u32) -> i32 {
+    i32::try_from(tick_ms.saturating_mul(count)).unwrap_or(i32::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(pairs: &[(&str, &str)]) -> ZooSettings {
+        let mut reading = Reading::default();
+        for (key, value) in pairs {
+            reading.set(key, value).unwrap_or_else(|refused| panic!("{refused}"));
+        }
+        reading.finish()
+    }
+
+    fn refusal(key: &str, value: &str) -> String {
+        Reading::default().set(key, value).expect_err("it is refused").to_string()
+    }
+
+    fn told(key: &str, value: &str) -> String {
+        let warnings = Reading::default().set(key, value).unwrap_or_else(|refused| panic!("{refused}"));
+        warnings.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+    }
+
+    #[test]
+    fn defaults_are_zookeepers() {
+        let settings = read(&[]);
+        assert_eq!((settings.session_timeout_min_ms(), settings.session_timeout_max_ms()), (6_000, 60_000));
+        assert_eq!((settings.snapshot_every, settings.snapshots_kept), (100_000, 3));
+        assert_eq!((settings.container_check_ms, settings.containers_per_minute), (60_000, 10_000));
+        let (frontend, default) = (settings.frontend(None), ZooKeeperConfig::default());
+        assert_eq!(format!("{frontend:?}"), format!("{default:?}"));
+    }
+
+    #[test]
+    fn zk_3_42_system_properties_are_keys_with_and_without_their_prefix() {
+        for key in ["extendedTypesEnabled", "zookeeper.extendedTypesEnabled"] {
+            assert!(read(&[(key, "true")]).tree.extended_types);
+        }
+        assert!(read(&[("skipACL", "yes")]).tree.skip_acl);
+        assert!(read(&[("zookeeper.enforceQuota", "TRUE")]).tree.enforce_quota);
+        assert_eq!(read(&[("snapCount", "20")]).snapshot_every, 20);
+        assert_eq!(read(&[("jute.maxbuffer", "0x400000")]).frontend.jute_max_buffer, 4 << 20);
+        assert_eq!(read(&[("znode.container.checkIntervalMs", "50")]).container_check_ms, 50);
+        assert!(knows("authProvider.1") && knows("zookeeper.ssl.keyStore.location"));
+        assert!(!knows("num.partitions") && !knows("group.id") && !knows("group.max.size"));
+    }
+
+    #[test]
+    fn session_timeouts_follow_the_tick_unless_they_are_given() {
+        let settings = read(&[("tickTime", "1000"), ("minSessionTimeout", "-1")]);
+        assert_eq!((settings.session_timeout_min_ms(), settings.session_timeout_max_ms()), (2_000, 20_000));
+        let settings = read(&[("minSessionTimeout", "100"), ("maxSessionTimeout", "200")]);
+        assert_eq!((settings.session_timeout_min_ms(), settings.session_timeout_max_ms()), (100, 200));
+    }
+
+    #[test]
+    fn what_zookeeper_refuses_is_refused_with_what_is_allowed() {
+        assert!(refusal("clientPort", "65536").ends_with("Value must be no more than 65535"));
+        assert!(refusal("tickTime", "0").ends_with("Value must be at least 1"));
+        assert!(refusal("tickTime", "soon").starts_with("Invalid value soon for configuration tickTime"));
+        assert!(refusal("peerType", "voter").contains("participant, observer"));
+        assert!(refusal("server.1", "localhost").contains("electionPort"));
+        assert!(read(&[("server.2147483647", "h:1:2")]).members.contains_key(&i32::MAX));
+        assert!(refusal("server.2147483648", "h:1:2").contains("0 to 2147483647"));
+    }
+
+    #[test]
+    fn what_zookeeper_takes_or_corrects_never_stops_a_start() {
+        assert!(!read(&[("skipACL", "true")]).tree.skip_acl && !read(&[("skipACL", "YES")]).tree.skip_acl);
+        assert!(told("forceSync", "no").contains("every write is flushed"));
+        assert_eq!(told("forceSync", "yes"), "");
+        assert_eq!(read(&[("maxClientCnxns", "-1")]).frontend.max_client_cnxns, 0);
+        assert_eq!(read(&[("maxCnxns", "-1")]).frontend.max_cnxns, 0);
+        assert_eq!(read(&[("snapCount", "1")]).snapshot_every, 2);
+        assert!(told("snapCount", "1").contains("snapCount=1 is treated as 2"));
+        for few in ["0", "1", "2"] {
+            assert_eq!(read(&[("autopurge.snapRetainCount", few)]).snapshots_kept, 3);
+        }
+        assert!(!read(&[("enforceQuota", "1")]).tree.enforce_quota);
+        assert!(told("enforceQuota", "1").contains("is treated as false"));
+        assert_eq!(read(&[("globalOutstandingLimit", "many")]).frontend.global_outstanding_limit, 1_000);
+        assert!(told("group.1", "1:2").contains("one vote"));
+        assert!(told("superDigest", "nocolon").contains("base64"));
+        assert!(told("server.1", "a:1:2|b:1:2").contains("only the first"));
+    }
+
+    #[test]
+    fn an_unsupported_key_that_decides_who_may_connect_is_refused() {
+        for (key, refused, accepted) in [
+            ("ssl.crl", "true", "false"),
+            ("ssl.quorum.ocsp", "true", "false"),
+            ("ssl.clientHostnameVerification", "true", "false"),
+            ("ssl.context.supplier.class", "our.Supplier", ""),
+            ("ssl.authProvider", "ours", "x509"),
+            (
+                "authProvider.1",
+                "our.Provider",
+                "org.apache.zookeeper.server.auth.EnsembleAuthenticationProvider",
+            ),
+            ("DigestAuthenticationProvider.digestAlg", "SHA3-256", "SHA1"),
+            ("IPAuthenticationProvider.usexforwardedfor", "true", "false"),
+        ] {
+            assert!(refusal(key, refused).contains(key));
+            assert_eq!(told(key, accepted), "");
+        }
+    }
+
+    #[test]
+    fn an_empty_value_is_no_value() {
+        assert_eq!(told("secureClientPort", ""), "");
+        assert_eq!(read(&[("tickTime", "5"), ("tickTime", " ")]).tick_ms, 3_000);
+    }
+
+    #[test]
+    fn what_has_no_effect_is_said() {
+        assert!(told("jvm.pause.monitor", "true").starts_with("jvm.pause.monitor has no effect: "));
+        assert!(told("preAllocSize", "64").contains("__znodes"));
+        let provider =
+            |name: &str| told("authProvider.1", &format!("org.apache.zookeeper.server.auth.{name}"));
+        assert_eq!(provider("SASLAuthenticationProvider"), "");
+        assert_eq!(
+            (told("admin.enableServer", "false"), told("initLimit", "10")),
+            (String::new(), String::new())
+        );
+    }
+
+    #[test]
+    fn the_own_server_line_may_name_the_client_port() {
+        let settings = read(&[
+            ("server.1", "localhost:2888:3888:participant;127.0.0.1:2191"),
+            ("server.2", "h:1:2;2192"),
+        ]);
+        let frontend = settings.frontend(Some(1));
+        assert_eq!(
+            (frontend.client_port, frontend.client_port_address.as_deref()),
+            (2191, Some("127.0.0.1"))
+        );
+        let frontend = settings.frontend(Some(2));
+        assert_eq!((frontend.client_port, frontend.client_port_address), (2192, None));
+        assert_eq!(settings.frontend(Some(3)).client_port, zookeeper::DEFAULT_CLIENT_PORT);
+        assert!(settings.contradictions(Some(1)).is_empty());
+    }
+
+    #[test]
+    fn a_server_line_that_contradicts_the_client_port_is_told_of() {
+        let other =
+            read(&[("server.1", "h:1:2;h:2191"), ("clientPort", "5"), ("clientPortAddress", "127.0.0.1")]);
+        assert_eq!(other.frontend(Some(1)).client_port, 5);
+        let told = other.contradictions(Some(1)).join("; ");
+        assert!(told.contains("clientPort is 5, but server.1") && told.contains("2191"), "{told}");
+        assert!(told.contains("clientPortAddress is 127.0.0.1"), "{told}");
+        assert!(other.contradictions(Some(2)).is_empty() && other.contradictions(None).is_empty());
+        let same = read(&[("server.1", "h:1:2;h:5"), ("clientPort", "5"), ("clientPortAddress", "0.0.0.0")]);
+        assert!(same.contradictions(Some(1)).is_empty());
+    }
+
+    #[test]
+    fn settings_of_an_ensemble() {
+        let settings =
+            read(&[("peerType", "OBSERVER"), ("quorumListenOnAllIPs", "true"), ("initLimit", "10")]);
+        assert!(settings.is_observer && settings.listens_on_all);
+        assert_eq!((settings.init_limit, settings.sync_limit), (Some(10), None));
+    }
+
+    #[test]
+    fn http_is_answered_where_both_of_zookeepers_servers_would() {
+        let of = |pairs: &[(&str, &str)]| -> Vec<(Option<String>, u16, bool)> {
+            let admin = read(pairs).admin.into_iter();
+            admin.map(|it| (it.host, it.port, it.is_default)).collect()
+        };
+        assert_eq!(of(&[]), [(None, 8080, true)]);
+        assert_eq!(of(&[("admin.enableServer", "false")]), []);
+        let moved = [("admin.serverAddress", "127.0.0.1"), ("zookeeper.admin.serverPort", "9")];
+        assert_eq!(of(&moved), [(Some("127.0.0.1".to_owned()), 9, false)]);
+        let class = "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider";
+        assert_eq!(of(&[("metricsProvider.className", class)]), [(None, 8080, true), (None, 7000, false)]);
+    }
+
+    #[test]
+    fn read_only_mode_allows_isro() {
+        let with = read(&[("readonlymode.enabled", "true")]).frontend(None).four_letter_words;
+        assert_ne!(with, read(&[]).frontend(None).four_letter_words);
+    }
+}
