@@ -31,23 +31,23 @@ use tokio::sync::{Semaphore, watch};
 /// How many connections may wait to be closed.
 const REJECTED_CONNECTIONS_MAX: usize = 1_000;
 
-/// Whom the entrance lets through.
+/// The shutdown stage, which determines the connections that are served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
-    /// Everyone.
+    /// All connections are served.
     Open,
-    /// The other nodes' requests to the ensemble. Clients leave once the request that they are at is answered.
+    /// Only other nodes' requests to the ensemble are served. Client connections close after their current request.
     PeersOnly,
-    /// Nobody. Everyone leaves once the request that they are at is answered.
+    /// All connections close after their current request.
     Closing,
-    /// Nobody, and who has not left is cut off.
+    /// The remaining connections are closed immediately.
     Cut,
 }
 
 /// Why a request to the ensemble is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// The listener is not the quorum's. A node that looks for its cluster there is told the leader's address.
+    /// The listener does not carry quorum traffic. A node that bootstraps through it receives the leader's address.
     WrongListener,
     /// The principal may not send it.
     Unauthorized,
@@ -61,12 +61,12 @@ pub(crate) struct Counters {
     pub(crate) faults: AtomicU64,
 }
 
-/// Everything that connections share.
+/// State shared by all connections.
 pub(crate) struct Acceptor {
     pub(crate) world: World,
-    /// Who answers the other nodes.
+    /// Handles requests from other nodes.
     pub(crate) ensemble: Ensemble,
-    /// How other nodes are asked; none in a cluster of one.
+    /// Sends requests to other nodes; `None` in a single-node cluster.
     pub(crate) peers: Option<Peers>,
     /// None if one runtime serves all connections.
     pub(crate) runtimes: Option<Runtimes>,
@@ -75,23 +75,23 @@ pub(crate) struct Acceptor {
     pub(crate) counters: Counters,
     pub(crate) meters: Arc<Meters>,
     pub(crate) register: Arc<Register>,
-    /// Places for connections that are refused and not closed yet.
+    /// Permits for rejected connections that are not closed yet.
     pub(crate) turned_away: Arc<Semaphore>,
-    /// Where other nodes come in.
+    /// The listeners, and which of them other nodes use.
     pub(crate) listeners: Listeners,
-    /// Where clients log in, and how.
+    /// The SASL configuration of each listener.
     pub(crate) logins: Arc<DynamicSasl>,
     pub(crate) tls: Arc<DynamicTls>,
     pub(crate) inter_node: Arc<InterNode>,
     pub(crate) rejections: Arc<Rejections>,
-    /// What delegation tokens are signed with, if there are any.
+    /// The secret that signs delegation tokens, if they are enabled.
     pub(crate) token_secret: Option<TokenSecret>,
-    /// Who somebody is that has proven something.
+    /// The rules that map an authenticated identity to a subject.
     pub(crate) subjects: SubjectRules,
-    /// The settings of the file, for as long as there are no others.
+    /// The static configuration, used until the dynamic configuration is available.
     pub(crate) file_config: Arc<BrokerConfig>,
     limits: RwLock<Arc<Limits>>,
-    /// How quickly connections come through all listeners for clients.
+    /// The connection creation rate across all client listeners.
     pub(crate) pace: Mutex<ConnectionRate>,
     /// Set once it is known that no [`Frontend`] will come.
     pub(crate) has_no_broker: AtomicBool,
@@ -103,7 +103,7 @@ impl Acceptor {
     pub(crate) async fn new(config: &BrokerConfig, bound: &[BoundListener], gate: PeerGate) -> Acceptor {
         let PeerGate { world, ensemble, peers, logins, inter_node, broker_runtime } = gate;
         let network = &config.network;
-        // Nodes do everything that super users do.
+        // Nodes are super users.
         let super_users =
             config.access.super_users.iter().cloned().chain(inter_node.broker_principals(config)).collect();
         let subjects = SubjectRules { super_users, ..config.access.subject_rules() };
@@ -183,8 +183,8 @@ impl Acceptor {
         Some(Refusal::Unauthorized)
     }
 
-    /// Whether `peer` may not ask the ensemble this: only nodes do, and it came where clients come, or Kafka's ACLs forbid it. Before there are any,
-    /// nobody has rights but super users.
+    /// Whether to reject this ensemble request from `peer`, either because the API is reserved for nodes and `peer` is not one,
+    /// or because Kafka ACLs deny it. Until the ACLs are loaded, only super users are authorized.
     fn refuses(&self, peer: &Peer, api: ApiKey) -> bool {
         let is_node = || {
             self.takes_for_node(peer) && !(self.is_standalone_client(peer) && self.fails_client_policy(peer))
@@ -200,8 +200,8 @@ impl Acceptor {
         }
     }
 
-    /// Whether `peer` is on a client listener of a standalone node, where it could pose as a joining node. In a
-    /// cluster, such a client cannot be told from the other nodes.
+    /// Whether `peer` is on a client listener of a standalone node, where it could pose as a joining node. In a cluster, such a
+    /// client is indistinguishable from the other nodes.
     fn is_standalone_client(&self, peer: &Peer) -> bool {
         let cluster = &self.ensemble.config().cluster;
         cluster.voters.is_empty()
@@ -216,18 +216,18 @@ impl Acceptor {
             && ensemble::ZnodeTopic::new(&self.ensemble).check_access(&peer.identities).is_err()
     }
 
-    /// Lets clients in.
+    /// Starts serving clients.
     pub(crate) fn serve(&self, frontend: Arc<Frontend>) {
         self.logins.follow_views(frontend.node.controller.subscribe());
         self.frontend.send_replace(Some(frontend));
     }
 
-    /// Lets go of what clients were served with.
+    /// Releases the state used to serve clients.
     pub(crate) fn close(&self) {
         self.frontend.send_replace(None);
     }
 
-    /// What clients are served with, if they are already.
+    /// The state used to serve clients; `None` until they are served.
     pub(crate) fn frontend(&self) -> Option<Arc<Frontend>> {
         self.frontend.borrow().clone()
     }
@@ -239,12 +239,12 @@ impl Acceptor {
             if let Some(frontend) = frontends.borrow_and_update().clone() {
                 return frontend;
             }
-            // The sender lives in the entrance, so waiting can't fail.
+            // `self` owns the sender, so waiting cannot fail.
             let _changed = frontends.changed().await;
         }
     }
 
-    /// The settings of the moment.
+    /// The current configuration.
     pub(crate) fn config(&self) -> Arc<BrokerConfig> {
         match &*self.frontend.borrow() {
             Some(frontend) => frontend.view().broker_config.clone(),
@@ -252,12 +252,12 @@ impl Acceptor {
         }
     }
 
-    /// Changes with the stages of the end.
+    /// Subscribes to changes of the shutdown stage.
     pub(crate) fn stages(&self) -> watch::Receiver<Stage> {
         self.stage.subscribe()
     }
 
-    /// Goes on to a stage; there is no way back.
+    /// Advances to `stage`. The stage never moves backwards.
     pub(crate) fn go_on_to(&self, stage: Stage) {
         self.stage.send_modify(|current| *current = stage.max(*current));
     }
@@ -272,7 +272,7 @@ impl Acceptor {
         self.tls.follow(&controller).await;
     }
 
-    /// Keeps the quotas of clients as the tree says, from when clients are served.
+    /// Applies changes to the client quotas in the metadata, once clients are served.
     pub(crate) async fn follow_quotas(self: Arc<Self>) {
         let controller = self.served().await.node.controller.clone();
         let mut views = controller.subscribe();
@@ -285,7 +285,7 @@ impl Acceptor {
         }
     }
 
-    /// Keeps the limits of connections as the settings say, from when clients are served.
+    /// Applies changes to the configured connection limits, once clients are served.
     pub(crate) async fn follow_limits(self: Arc<Self>) {
         let mut views = self.served().await.views();
         let mut config = self.file_config.clone();

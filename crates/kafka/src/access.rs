@@ -1,8 +1,8 @@
-//! What a client may do with topics, groups and the cluster: Kafka's ACLs as handlers ask them, and the lines that Kafka's authorizer writes about
-//! the answers.
+//! Authorization of operations on topics, groups and the cluster: the Kafka ACL checks that handlers use, and the authorizer log
+//! in Kafka's format.
 //!
-//! Invariants: without an authorizer everybody may do everything, and nothing is looked up. What counts are the ACLs of the moment, also while
-//! this node's partitions still follow an older picture of the cluster.
+//! Invariants: without an authorizer every operation is allowed and nothing is looked up. Checks use the latest ACLs, even while
+//! this node's partitions still follow an older cluster view.
 use crate::exchange::Peer;
 use crate::rejections::Rejections;
 use controller::access::AccessView;
@@ -11,10 +11,10 @@ use security::authorizer::{AclOperation, CLUSTER_NAME, ResourceType};
 use std::fmt::{self, Write as _};
 use std::sync::Arc;
 
-/// What one client may do with one request.
+/// A client's permissions for one request.
 #[derive(Clone)]
 pub(crate) struct Permissions<'a> {
-    /// None if no ACL binds anybody.
+    /// `None` if ACLs are not enforced.
     access: Option<Arc<AccessView>>,
     peer: &'a Peer,
     api: ApiKey,
@@ -25,7 +25,7 @@ pub(crate) struct Permissions<'a> {
 }
 
 impl<'a> Permissions<'a> {
-    /// The rights of `peer` by these ACLs; everything without any.
+    /// The permissions of `peer` under these ACLs; unrestricted without ACLs.
     pub(crate) fn new(
         access: Option<Arc<AccessView>>,
         peer: &'a Peer,
@@ -57,17 +57,18 @@ impl<'a> Permissions<'a> {
         self.claims_broker && is_between_brokers && self.on_cluster(AclOperation::ClusterAction)
     }
 
-    /// Whether there is anything that somebody may not do.
+    /// Whether ACLs are enforced.
     pub(crate) fn are_limited(&self) -> bool {
         self.access.is_some()
     }
 
-    /// Whether both are by the same ACLs.
+    /// Whether both are based on the same ACLs.
     pub(crate) fn are_as(&self, other: &Permissions<'_>) -> bool {
         self.access.as_ref().map(Arc::as_ptr) == other.access.as_ref().map(Arc::as_ptr)
     }
 
-    /// The same, but a refusal gets no line in the log: the client didn't ask for this by name, or has another way to the right.
+    /// A copy that does not log denials. Used when the client did not name the resource, or another ACL may still allow the
+    /// operation.
     pub(crate) fn quietly(&self) -> Permissions<'a> {
         Permissions { rejections: None, ..self.clone() }
     }
@@ -87,8 +88,8 @@ impl<'a> Permissions<'a> {
         self.may(operation, ResourceType::TransactionalId, id)
     }
 
-    /// Whether an ACL lets the client do this with the delegation tokens of a user, or with one token. Without ACLs that is for super users, unlike in
-    /// Kafka: whoever gets a token is its owner to everybody.
+    /// Whether an ACL allows this operation on a user's delegation tokens, or on one token. Unlike in Kafka, only super users are
+    /// allowed when there is no authorizer, because the holder of a token can impersonate its owner.
     pub(crate) fn on_tokens(&self, operation: AclOperation, resource_type: ResourceType, name: &str) -> bool {
         self.peer.subject.is_super() || (self.are_limited() && self.may(operation, resource_type, name))
     }
@@ -98,19 +99,19 @@ impl<'a> Permissions<'a> {
         self.may(operation, ResourceType::Cluster, CLUSTER_NAME)
     }
 
-    /// Whether the client may do this with a topic, because it may do so with all or with this one.
+    /// Whether the operation is allowed on the cluster or on this topic.
     pub(crate) fn on_cluster_or_topic(&self, operation: AclOperation, name: &str) -> bool {
         self.quietly().on_cluster(operation) || self.on_topic(operation, name)
     }
 
-    /// Whether the client may do this with any topic, be it one that doesn't exist yet.
+    /// Whether the operation is allowed on at least one topic, which need not exist yet.
     pub(crate) fn on_any_topic(&self, operation: AclOperation) -> bool {
         let Some(access) = &self.access else { return true };
         let Peer { subject, remote, .. } = self.peer;
         access.authorizer.is_allowed_on_any(subject, remote.ip(), operation, ResourceType::Topic)
     }
 
-    /// The operations that the client may do with a resource, as the bits that responses show.
+    /// The authorized operations on a resource, as the bit field used in responses.
     pub(crate) fn operations(&self, resource_type: ResourceType, name: &str) -> i32 {
         match &self.access {
             Some(access) => {
@@ -121,7 +122,7 @@ impl<'a> Permissions<'a> {
         }
     }
 
-    /// Takes out the items that are not allowed.
+    /// Removes and returns the items that are not allowed.
     pub(crate) fn take_refused<T>(
         &self,
         items: &mut Vec<T>,
@@ -162,7 +163,7 @@ impl<'a> Permissions<'a> {
     }
 }
 
-/// An answer in the words of Kafka's authorizer, which people search for and programs read.
+/// An authorization decision in the log format of Kafka's authorizer, which operators search for and tools parse.
 struct Decision<'a> {
     rights: &'a Permissions<'a>,
     request: &'a str,
@@ -185,7 +186,7 @@ impl fmt::Display for Decision<'_> {
     }
 }
 
-/// Writes what somebody chose so that it can't end the line.
+/// Writes untrusted text with control characters escaped, so that it cannot end the log line.
 fn write_line_part(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     text.chars().try_for_each(|c| match c.is_control() {
         true => write!(f, "{}", c.escape_default()),
@@ -210,7 +211,7 @@ mod tests {
     use controller::config::BrokerConfig;
 
     #[test]
-    fn a_decision_is_one_line_in_the_words_of_kafka() {
+    fn a_decision_is_one_line_in_kafkas_format() {
         let listeners = Listeners::new(&BrokerConfig::default(), &[]);
         let peer = Peer::anonymous(([10, 0, 0, 7], 5).into(), "PLAINTEXT".into(), &listeners);
         let rights = Permissions {

@@ -1,26 +1,25 @@
-//! Memory that requests and responses of all connections may take together.
+//! The memory budget for the requests and responses of all connections.
 //!
-//! Invariants: a request of more than [`FREE_BYTES`] is read only after its share was granted, in the order of asking; what is
-//! granted comes back when the share is dropped, and a connection that hardly sends what it has a share for is closed once others wait
-//! for it. Clients and nodes don't wait for each other's shares: a produce request that waits
-//! for its replicas holds its own for as long as the replicas' fetches don't get on. Responses are counted, not refused: the more
-//! of them wait for slow readers, the less the next fetch may bring.
+//! Invariants: a request larger than [`FREE_BYTES`] is read only after its share is granted, in FIFO order. Dropping the share
+//! releases it. A connection that holds a share but sends too slowly is closed when others are waiting. Clients and nodes use
+//! separate pools, because a produce request holds its share until the replica fetches that it waits for have made progress.
+//! Responses are counted but never rejected: the more bytes are queued for slow readers, the less the next fetch may return.
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A request up to this size needs no share.
 const FREE_BYTES: usize = 16 << 10;
-/// What requests may take together if `queued.max.request.bytes` sets no limit.
+/// The total request memory if `queued.max.request.bytes` sets no limit.
 const REQUEST_BYTES_DEFAULT: usize = 256 << 20;
-/// Bytes of responses on their way to clients from which on fetches get no more than [`FETCH_BYTES_MIN`].
+/// With this many response bytes queued, fetches are limited to [`FETCH_BYTES_MIN`].
 const RESPONSE_BYTES_MAX: usize = 256 << 20;
-/// One fetch gets this part of what is left, so that a few slow readers don't take it all.
+/// One fetch gets this fraction of the remaining budget, so that a few slow readers cannot exhaust it.
 const FETCH_SHARE: usize = 4;
-/// What every fetch may bring, so that everyone gets on.
+/// The size that every fetch may return, so that all consumers make progress.
 const FETCH_BYTES_MIN: usize = 64 << 10;
 
-/// Whose requests take from the same memory.
+/// The pool from which a request takes its memory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MemoryPool {
     /// Requests that only clients send.
@@ -29,7 +28,7 @@ pub(crate) enum MemoryPool {
     Nodes,
 }
 
-/// The memory of one door.
+/// The memory budget of one front end.
 #[derive(Debug)]
 pub(crate) struct Budget {
     clients: Arc<Semaphore>,
@@ -38,13 +37,13 @@ pub(crate) struct Budget {
     responses: AtomicUsize,
 }
 
-/// A request's share; given back when dropped.
+/// A request's share of the budget, released on drop.
 #[derive(Debug)]
 pub(crate) struct RequestShare {
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-/// A response that is counted; no longer when dropped.
+/// A response that counts against the budget until it is dropped.
 #[derive(Debug)]
 pub(crate) struct ResponseShare<'a> {
     budget: &'a Budget,
@@ -52,8 +51,8 @@ pub(crate) struct ResponseShare<'a> {
 }
 
 impl Budget {
-    /// A budget with `queued.max.request.bytes` for each purse (not positive: the default); one request may always be as large as
-    /// `socket.request.max.bytes`.
+    /// Creates a budget with `queued.max.request.bytes` for each pool, or the default if that is not positive. A single request
+    /// may always be as large as `socket.request.max.bytes`.
     pub(crate) fn new(queued_max_request_bytes: i64, socket_request_max_bytes: usize) -> Budget {
         let configured = usize::try_from(queued_max_request_bytes).ok().filter(|bytes| *bytes > 0);
         let total = configured.unwrap_or(REQUEST_BYTES_DEFAULT).max(socket_request_max_bytes);
@@ -69,17 +68,18 @@ impl Budget {
 
     /// Waits for a request's share.
     pub(crate) async fn request(&self, purse: MemoryPool, size: usize) -> RequestShare {
-        // The semaphore is never closed, so the answer is always a permit.
+        // The semaphore is never closed, so this always yields a permit.
         RequestShare { _permit: self.purse(purse).clone().acquire_many_owned(self.charge(size)).await.ok() }
     }
 
-    /// A request's share, if it is there and nobody waits for it.
+    /// Acquires a request's share if it is available and no other request is waiting.
     pub(crate) fn request_at_once(&self, purse: MemoryPool, size: usize) -> Option<RequestShare> {
         let permit = self.purse(purse).clone().try_acquire_many_owned(self.charge(size)).ok()?;
         Some(RequestShare { _permit: Some(permit) })
     }
 
-    /// Whether somebody waits for a share, or nothing is left for the next one. Who waits has taken all that was left.
+    /// Whether the pool is exhausted. This includes the case that a request is waiting, because a waiter takes all remaining
+    /// permits.
     pub(crate) fn is_short(&self, purse: MemoryPool) -> bool {
         self.purse(purse).available_permits() == 0
     }
@@ -91,18 +91,18 @@ impl Budget {
         }
     }
 
-    /// What a request of this size takes.
+    /// The number of permits for a request of this size.
     fn charge(&self, size: usize) -> u32 {
         u32::try_from(size).unwrap_or(u32::MAX).min(self.request_bytes)
     }
 
-    /// Counts a response of so many bytes.
+    /// Counts a response of this size against the budget.
     pub(crate) fn response(&self, bytes: usize) -> ResponseShare<'_> {
         self.responses.fetch_add(bytes, Relaxed);
         ResponseShare { budget: self, bytes }
     }
 
-    /// How many bytes a fetch may bring now.
+    /// The maximum number of bytes that a fetch may currently return.
     pub(crate) fn fetch_bytes(&self) -> usize {
         let left = RESPONSE_BYTES_MAX.saturating_sub(self.responses.load(Relaxed));
         (left / FETCH_SHARE).max(FETCH_BYTES_MIN)
@@ -110,7 +110,7 @@ impl Budget {
 }
 
 impl ResponseShare<'_> {
-    /// Notes that this many bytes are gone.
+    /// Records that this many bytes were sent.
     pub(crate) fn sent(&mut self, bytes: usize) {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn requests_wait_for_their_turn_and_give_back() {
+    async fn requests_wait_in_order_and_release_their_memory() {
         let budget = Budget::new(100_000, 60_000);
         let first = budget.request(MemoryPool::Clients, 60_000).await;
         let waiting = budget.request(MemoryPool::Clients, 60_000);
@@ -137,12 +137,12 @@ mod tests {
         assert!(!budget.is_short(MemoryPool::Clients));
         assert!(futures_poll(waiting.as_mut()).await.is_none(), "only 40000 are left");
         assert!(budget.is_short(MemoryPool::Clients) && !budget.is_short(MemoryPool::Nodes));
-        assert!(budget.request_at_once(MemoryPool::Clients, 20_000).is_none(), "somebody waits for those");
+        assert!(budget.request_at_once(MemoryPool::Clients, 20_000).is_none(), "another request is waiting");
         assert!(budget.request_at_once(MemoryPool::Nodes, 40_000).is_some());
         let _other_purse = budget.request(MemoryPool::Nodes, 60_000).await;
         drop(first);
         assert!(futures_poll(waiting.as_mut()).await.is_some());
-        // One that is larger than everything is let in alone.
+        // A request larger than the whole budget is admitted alone.
         let _all = budget.request(MemoryPool::Clients, usize::MAX).await;
     }
 
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn slow_readers_make_fetches_smaller_but_never_nothing() {
+    fn slow_readers_shrink_fetches_but_never_to_zero() {
         let budget = Budget::new(-1, 100 << 20);
         assert_eq!(budget.fetch_bytes(), RESPONSE_BYTES_MAX / FETCH_SHARE);
         let mut slow = budget.response(RESPONSE_BYTES_MAX);

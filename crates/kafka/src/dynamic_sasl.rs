@@ -23,7 +23,7 @@ pub(crate) struct DynamicSasl {
     inter_node: Arc<InterNode>,
     state: Mutex<State>,
     has_views: Notify,
-    /// Changes under the lock of `state`.
+    /// Updated only while `state` is locked.
     current: watch::Sender<Logins>,
 }
 
@@ -83,7 +83,7 @@ impl DynamicSasl {
                     logins.follow_keys(self.world.clone()).then(|()| std::future::pending::<()>());
                 tokio::select! {
                     biased;
-                    // The sender lives in `self`, so waiting can't fail.
+                    // `self` owns the sender, so waiting cannot fail.
                     _changed = changes.changed() => {}
                     () = following => {}
                 }
@@ -92,10 +92,10 @@ impl DynamicSasl {
         tokio::join!(follow_views, follow_keys);
     }
 
-    /// Refuses a change of this broker's configuration that leaves a listener without a usable SASL configuration.
+    /// Rejects a change of this broker's configuration that leaves a listener without a usable SASL configuration.
     ///
     /// # Errors
-    /// The reason to refuse it.
+    /// The reason for the rejection.
     pub(crate) fn validate(&self, stored: &BrokerConfig, wanted: &BrokerConfig) -> Result<(), String> {
         let login =
             self.inter_node.listener(&stored.inter_broker_listener_name).and_then(|it| it.login.as_ref());

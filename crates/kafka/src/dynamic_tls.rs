@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 /// How often dynamic values that failed to load are tried again; their files may appear later.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// Parts of the keys that decide which clients are accepted, and as whom.
+/// Substrings of the keys that determine which clients are accepted, and with which principal.
 const ACCESS_KEYS: [&str; 3] = ["ssl.truststore.", "ssl.client.auth", "ssl.principal.mapping.rules"];
 
 /// The TLS configuration of all listeners.
@@ -115,7 +115,7 @@ impl DynamicTls {
     /// Checks a change of this broker's configuration.
     ///
     /// # Errors
-    /// The reason to refuse it.
+    /// The reason for rejecting it.
     pub(crate) async fn validate(
         &self,
         stored: &BrokerConfig,
@@ -196,7 +196,7 @@ impl ListenerTls {
 
     /// Waits until the node has read its dynamic configuration.
     pub(crate) async fn loaded(&self) {
-        // The sender lives in `self`, so waiting can't fail.
+        // `self` owns the sender, so waiting cannot fail.
         let _loaded = self.startup.subscribe().wait_for(|startup| *startup != Startup::Pending).await.is_ok();
     }
 

@@ -1,12 +1,12 @@
-//! Where errors of the domain become Kafka's codes, and codes become what an old version of an API can carry.
+//! Maps domain errors to Kafka error codes, and codes to those that older API versions support.
 use controller::admin::AdminError;
 use kafka_wire::{ApiKey, ErrorCode, Str};
 
-/// A code as clients of this version know it: each of three codes has an older one that stands in for it.
+/// Downgrades an error code for clients of this version. Three codes have an older equivalent.
 pub(crate) fn for_version(error: ErrorCode, api: ApiKey, version: i16) -> ErrorCode {
     use ApiKey::*;
     match (error, api, version) {
-        // Their clients look for another leader instead.
+        // These clients look for another leader instead.
         (ErrorCode::KAFKA_STORAGE_ERROR, Fetch, ..=5) | (ErrorCode::KAFKA_STORAGE_ERROR, Produce, ..=3) => {
             ErrorCode::NOT_LEADER_OR_FOLLOWER
         }
@@ -20,7 +20,7 @@ pub(crate) fn for_version(error: ErrorCode, api: ApiKey, version: i16) -> ErrorC
     }
 }
 
-/// A failure as responses carry it: code and text.
+/// An error code and message for a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Failure {
     pub(crate) code: ErrorCode,
@@ -28,7 +28,7 @@ pub(crate) struct Failure {
 }
 
 impl Failure {
-    /// A failure with a text of its own.
+    /// A failure with a custom message.
     pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Failure {
         Failure { code, message: Some(text(message.into())) }
     }
@@ -52,15 +52,15 @@ impl From<coordinators::groups::Refusal> for Failure {
     }
 }
 
-/// Kafka's code for a refusal of the controller.
+/// The Kafka error code for a controller error.
 pub(crate) fn code(error: &AdminError) -> ErrorCode {
     ErrorCode(error.code())
 }
 
-/// The longest text that a response carries, in bytes; the protocol allows 32767.
+/// The maximum length of an error message in bytes. The protocol allows 32767.
 const TEXT_BYTES_MAX: usize = 4096;
 
-/// A text short enough for a response.
+/// Truncates a message to fit in a response.
 pub(crate) fn text(mut text: String) -> Str {
     if text.len() > TEXT_BYTES_MAX {
         let mut end = TEXT_BYTES_MAX;
@@ -87,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_cut_between_characters() {
+    fn messages_are_truncated_at_character_boundaries() {
         let long = text("ü".repeat(5000));
         assert!(long.len() <= TEXT_BYTES_MAX && long.chars().all(|c| c == 'ü'));
     }

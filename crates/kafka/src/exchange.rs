@@ -1,6 +1,6 @@
-//! From a request to its response, whichever way it came: over a socket or within the process.
+//! Turns a request into its response, for both socket and in-process connections.
 //!
-//! Invariant: the same bytes get the same answer on both ways.
+//! Invariant: the same request bytes get the same response on both.
 use crate::acceptor::{Acceptor, Refusal};
 use crate::api::{self, Call, HandlerResult, Inbound};
 use crate::budget::RequestShare;
@@ -21,39 +21,39 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// Who is at the other end.
+/// The remote end of a connection.
 pub(crate) struct Peer {
     pub(crate) remote: SocketAddr,
     /// The address as Kafka writes it: `/127.0.0.1`.
     pub(crate) host: Arc<str>,
-    /// The name of the listener that the client came to.
+    /// The name of the listener that the client connected to.
     pub(crate) listener: Arc<str>,
     /// Whether the configuration assigns the quorum to that listener.
     pub(crate) is_on_quorum_listener: bool,
-    /// Whether it may be a node to the quorum: it has proven that, or nobody proves anything there.
+    /// Whether the quorum may treat it as a node: it authenticated as one, or the listener has no authentication.
     pub(crate) can_be_node: bool,
-    /// Who it has proven to be.
+    /// The authenticated subject.
     pub(crate) subject: Arc<Subject>,
-    /// The same in the words of the tree, with its address.
+    /// The subject and address as ZooKeeper identities.
     pub(crate) identities: Identities,
-    /// Whether records may go to it as ranges of files.
+    /// Whether records may be sent to it as file ranges.
     pub(crate) takes_files: bool,
-    /// What software it says it is.
+    /// The client software that it reported.
     pub(crate) software: Software,
-    /// Its share sessions, which end with it.
+    /// Its share sessions, which close with the connection.
     pub(crate) share_connection: OnceLock<Box<ShareConnection>>,
-    /// Since when its Metadata requests have found a broker that serves no partition, or `u64::MAX`. None for a client within this
-    /// process, which cannot ask another broker.
+    /// Since when its Metadata requests have found a broker that serves no partition, or `u64::MAX`. `None` for an in-process
+    /// client, which cannot switch to another broker.
     pub(crate) unserved_since_ms: Option<std::sync::atomic::AtomicU64>,
 }
 
 impl Peer {
-    /// Someone whom nobody has asked for a name, and who takes bytes.
+    /// An unauthenticated peer that receives records from memory.
     pub(crate) fn anonymous(remote: SocketAddr, listener: Arc<str>, listeners: &Listeners) -> Peer {
         Peer::proven(remote, listener, listeners, listeners.nobody())
     }
 
-    /// Someone who has proven to be this, and who takes bytes.
+    /// An authenticated peer that receives records from memory.
     pub(crate) fn proven(
         remote: SocketAddr,
         listener: Arc<str>,
@@ -79,7 +79,8 @@ impl Peer {
         }
     }
 
-    /// Notes who it has proven to be. Nodes are super users, by the files alone: they vote before there is a tree.
+    /// Records the authenticated subject. Nodes are super users by static configuration only, because they vote before the tree
+    /// is loaded.
     pub(crate) fn become_known(&mut self, subject: Subject) {
         self.can_be_node = subject.is_super();
         let is_encrypted = ensemble::is_encrypted(&self.identities);
@@ -88,16 +89,16 @@ impl Peer {
     }
 }
 
-/// A handler under way.
+/// A running handler.
 pub(crate) type HandlerFuture<'a> = Pin<Box<dyn Future<Output = HandlerResult> + Send + 'a>>;
 
-/// What becomes of a request.
+/// The outcome of a request.
 pub(crate) enum Outcome {
-    /// This is to be written, in these pieces.
+    /// Write these pieces.
     Respond(Vec<Piece>),
-    /// Nothing is to be written.
+    /// Write nothing.
     Silence,
-    /// The connection is to end.
+    /// Close the connection.
     End,
 }
 
@@ -117,7 +118,7 @@ impl Outcome {
     }
 }
 
-/// Answers a request of a client. Afterwards the client is not to be listened to for a while, if it exceeds a quota.
+/// Handles a client request. Also returns how long to mute the connection if the client exceeded a quota.
 pub(crate) async fn with_client(
     frontend: &Frontend,
     peer: &Peer,
@@ -146,13 +147,14 @@ pub(crate) async fn with_client(
     Ok((Outcome::of(answer, peer, &header)?, pause))
 }
 
-/// Whether a request can be answered by [`with_producer`]. Who is under a quota is judged after each request.
+/// Whether a request can be handled by [`with_producer`]. A client with a quota is excluded, because the quota is checked after
+/// each request.
 pub(crate) fn can_join(frontend: &Frontend, peer: &Peer, Inbound { header, request }: &Inbound) -> bool {
     matches!(request, Request::Produce(request) if api::produce::can_join(&Call::new(frontend, peer, header), request))
         && !frontend.quotas.limit_producer(Client::of(peer, header))
 }
 
-/// Appends the batches of requests that [`can_join`]; what becomes of each, to be waited for in their order.
+/// Appends the batches of requests that satisfy [`can_join`]. Returns their outcomes, which must be awaited in order.
 pub(crate) fn with_producer<'a>(
     frontend: &'a Frontend,
     peer: &'a Peer,
@@ -175,8 +177,7 @@ pub(crate) fn with_producer<'a>(
     })
 }
 
-/// Answers a request to the ensemble, or refuses it. The share of the memory
-/// is given back as soon as there is a response.
+/// Handles or rejects a request to the ensemble. Its memory share is released as soon as the response is ready.
 pub(crate) async fn with_ensemble(
     acceptor: Arc<Acceptor>,
     Inbound { header, request }: Inbound,

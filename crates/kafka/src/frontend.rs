@@ -32,22 +32,22 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// How long a request that is under way may still take when the door closes. It is shorter than what the stop of a node may take
-/// altogether; what waits for something that may never come is ended at once.
+/// The grace period for in-flight requests on shutdown. It is shorter than the time allowed for stopping the whole node. Requests
+/// that could wait indefinitely are cancelled immediately.
 const STOP_TIMEOUT: Duration = Duration::from_millis(80);
-/// How long connections that were cut off may take to be gone. They need a turn of the runtime each.
+/// How long to wait for forcibly closed connections to finish. Each needs to be polled once more.
 const CUT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the other nodes are answered with, before there is anything for clients.
+/// The components that serve other nodes before clients are served.
 #[derive(Clone)]
 pub struct PeerGate {
     /// Clock and randomness.
     pub world: World,
-    /// Answers the requests of the quorum.
+    /// Handles quorum requests.
     pub ensemble: Ensemble,
-    /// Asks the quorum's leader what a client asks this node; none for a node that has no others.
+    /// Forwards client requests to the quorum leader; `None` in a single-node cluster.
     pub peers: Option<Peers>,
-    /// Where clients log in, and how.
+    /// The SASL configuration of each listener.
     pub logins: Logins,
     /// The listeners between nodes.
     pub inter_node: InterNode,
@@ -55,12 +55,12 @@ pub struct PeerGate {
     pub broker_runtime: Option<tokio::runtime::Handle>,
 }
 
-/// What clients are served with.
+/// The components that serve clients.
 #[derive(Clone)]
 pub struct Node {
     /// Clock and randomness.
     pub world: World,
-    /// Who changes the cluster's metadata.
+    /// Changes the cluster metadata.
     pub controller: Controller,
     /// The partitions.
     pub broker: Arc<Broker>,
@@ -72,44 +72,44 @@ pub struct Node {
     pub telemetry: Arc<crate::telemetry::Telemetry>,
 }
 
-/// Numbers since the door was opened.
+/// Counters since the front end was opened.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FrontendStats {
-    /// Connections that there are.
+    /// Open connections.
     pub connections: usize,
     /// Connections that were accepted.
     pub accepted: u64,
-    /// Connections that were refused because their address has too many, or opens them too quickly.
+    /// Connections rejected by the per-address connection limit or rate.
     pub refused: u64,
-    /// Requests that were answered, or needed no answer.
+    /// Completed requests, including those without a response.
     pub requests: u64,
-    /// Connections that the door closed for what came over them.
+    /// Connections closed because of invalid input.
     pub faults: u64,
 }
 
-/// The door's numbers for whoever shows them, for as long as he likes.
+/// A handle for reading the front end's metrics. It may outlive the front end.
 #[derive(Clone)]
 pub struct FrontendMetrics {
     acceptor: Arc<Acceptor>,
 }
 
 impl FrontendMetrics {
-    /// How many connections there are through each listener.
+    /// The number of connections per listener.
     pub fn connections(&self) -> BTreeMap<Arc<str>, usize> {
         self.acceptor.register.by_listener()
     }
 
-    /// The numbers of the APIs that clients have asked, by the names that Kafka gives them.
+    /// The metrics of each API that clients have used, by Kafka's API name.
     pub fn requests(&self) -> BTreeMap<String, RequestMetrics> {
         self.acceptor.meters.numbers()
     }
 }
 
-/// What requests of clients are served with.
+/// The state used to serve client requests.
 pub(crate) struct Frontend {
     pub(crate) node: Node,
     pub(crate) ensemble: Ensemble,
-    /// How other nodes are asked; none in a cluster of one.
+    /// Sends requests to other nodes; `None` in a single-node cluster.
     pub(crate) peers: Option<Peers>,
     pub(crate) budget: Arc<Budget>,
     pub(crate) meters: Arc<Meters>,
@@ -117,10 +117,10 @@ pub(crate) struct Frontend {
     pub(crate) logins: Arc<DynamicSasl>,
     pub(crate) tls: Arc<DynamicTls>,
     rejections: Arc<Rejections>,
-    /// Topics that a Metadata request is creating at the moment.
+    /// Topics that a Metadata request is currently creating.
     pub(crate) auto_creating: Mutex<HashSet<Arc<str>>>,
     views: watch::Receiver<Arc<ClusterView>>,
-    /// Whether Kafka's ACLs bind anybody.
+    /// Whether Kafka ACLs are enforced.
     has_authorizer: bool,
 }
 
@@ -142,35 +142,36 @@ impl Frontend {
         }
     }
 
-    /// The cluster as the partitions of this node follow it: what it shows can be used here.
+    /// The cluster view that this node's partitions follow. Everything in it is ready for use on this node.
     pub(crate) fn view(&self) -> Arc<ClusterView> {
         self.views.borrow().clone()
     }
 
-    /// What a client may do at the moment with a request of this API.
+    /// A client's current permissions for a request of this API.
     pub(crate) fn rights<'a>(&'a self, peer: &'a Peer, api: ApiKey) -> Permissions<'a> {
         let access = self.has_authorizer.then(|| self.node.controller.view().access.clone());
         Permissions::new(access, peer, api, &self.rejections)
     }
 
-    /// Changes with every view.
+    /// Subscribes to view changes.
     pub(crate) fn views(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.views.clone()
     }
 
-    /// Waits until the partitions of this node follow a view of which `shows` holds, no longer than `patience`.
+    /// Waits up to `time_limit` until this node's partitions follow a view that satisfies `shows`.
     pub(crate) async fn wait_for_view(
         &self,
         time_limit: Duration,
         shows: impl FnMut(&Arc<ClusterView>) -> bool,
     ) {
         let mut views = self.views();
-        // Whoever asked gets an answer in any case; later views may still show it.
+        // The client gets a response even after a timeout. A later view may still contain the change.
         let _in_time = tokio::time::timeout(time_limit, views.wait_for(shows)).await;
     }
 }
 
-/// A running front end. It answers the other nodes, and clients from [`RunningFrontend::serve`] on. Dropping it doesn't stop it; [`RunningFrontend::stop`] does.
+/// A running front end. It serves other nodes, and also clients after [`RunningFrontend::serve`]. Dropping it does not stop it;
+/// call [`RunningFrontend::stop`].
 pub struct RunningFrontend {
     acceptor: Arc<Acceptor>,
     accepting: Vec<JoinHandle<()>>,
@@ -178,7 +179,7 @@ pub struct RunningFrontend {
     following: JoinHandle<((), (), (), ())>,
 }
 
-/// Begins to answer the other nodes on `listeners`, with the limits of `config`; clients who come wait.
+/// Starts serving other nodes on `listeners`, with the limits of `config`. Clients that connect have to wait.
 pub async fn open(listeners: Vec<BoundListener>, config: &BrokerConfig, gate: PeerGate) -> RunningFrontend {
     let acceptor = Arc::new(Acceptor::new(config, &listeners, gate).await);
     let (limits, quotas) = (acceptor.clone().follow_limits(), acceptor.clone().follow_quotas());
@@ -198,7 +199,7 @@ impl RunningFrontend {
         self.acceptor.tls.refresh(controller).await;
     }
 
-    /// Begins to serve clients, those that wait included. The node must be ready.
+    /// Starts serving clients, including those that are waiting. The node must be ready.
     pub fn serve(&self, node: Node) {
         self.acceptor.serve(Arc::new(Frontend::new(node, &self.acceptor)));
     }
@@ -214,22 +215,22 @@ impl RunningFrontend {
         self.extra_ports.clone()
     }
 
-    /// Another way through this door, without a socket.
+    /// A connector for in-process connections, which use no socket.
     pub fn in_process(&self) -> InProcess {
         InProcess::new(self.acceptor.clone())
     }
 
-    /// The way in for guests of the listeners that have these names and addresses.
+    /// A connector for internal clients, given the names and addresses of the client listeners.
     pub fn internal_connector(&self, listeners: &[(String, SocketAddr)]) -> InternalConnector {
         InternalConnector::new(self.acceptor.clone(), listeners)
     }
 
-    /// The numbers that monitoring shows.
+    /// The metrics for monitoring.
     pub fn numbers(&self) -> FrontendMetrics {
         FrontendMetrics { acceptor: self.acceptor.clone() }
     }
 
-    /// The door's numbers.
+    /// The front end's counters.
     pub fn stats(&self) -> FrontendStats {
         let counters = &self.acceptor.counters;
         FrontendStats {
@@ -241,26 +242,26 @@ impl RunningFrontend {
         }
     }
 
-    /// Serves no more clients: those that wait for something are let go at once, the others once the request that they are at is
-    /// answered. The other nodes are answered on, so that the ensemble can hand over. Returns at once.
+    /// Stops serving clients and returns immediately. Connections with a delayed request close at once, and the others after
+    /// their current request. Other nodes are still served, so that the ensemble can transfer leadership.
     pub fn dismiss_clients(&self) {
         self.acceptor.go_on_to(Stage::PeersOnly);
     }
 
-    /// Closes the ports, lets every connection answer the request that it is at if that takes no more than a moment, and returns when
-    /// they are gone: how many are left all the same. The broker is to be shut down afterwards.
+    /// Closes the ports, gives in-flight requests a short grace period, and waits for the connections to close. Returns the
+    /// number of connections that remain. Shut down the broker afterwards.
     pub async fn stop(self) -> usize {
         self.acceptor.go_on_to(Stage::Closing);
         self.following.abort();
         for accepting in self.accepting {
-            // A panic of the loop has been reported by the runtime; the connections are waited for in any case.
+            // The runtime has already reported any panic of the accept loop. Wait for the connections regardless.
             let _ended = accepting.await;
         }
         let register = &self.acceptor.register;
         if tokio::time::timeout(STOP_TIMEOUT, register.below(1)).await.is_err() {
             tracing::debug!(connections = register.count(), "closing the remaining connections");
             self.acceptor.go_on_to(Stage::Cut);
-            // Those that don't go in time are counted below.
+            // Connections that do not close in time are counted below.
             let _in_time = tokio::time::timeout(CUT_TIMEOUT, register.below(1)).await;
         }
         let connections = register.count();
@@ -271,7 +272,7 @@ impl RunningFrontend {
         connections
     }
 
-    /// Closes ports and connections at once, whatever is under way, as a crash would; for simulators.
+    /// Closes all ports and connections immediately, as a crash would. For simulators.
     pub fn abandon(self) {
         self.acceptor.go_on_to(Stage::Cut);
         self.following.abort();

@@ -1,4 +1,4 @@
-//! A way through the door without a socket, for a simulator: frames in, frames out, the same code in between.
+//! In-process connections for the simulator. They exchange frames without a socket and run the same code.
 use crate::acceptor::{Acceptor, Stage};
 use crate::api::{self, Inbound};
 use crate::exchange::{self, Outcome, Peer};
@@ -12,14 +12,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The way in. It leads to the same node as the door's ports do, and is open and closed with them.
+/// Creates in-process connections. They reach the same node as the listeners, and open and close with them.
 #[derive(Clone)]
 pub struct InProcess {
     acceptor: Arc<Acceptor>,
 }
 
-/// A connection without a socket. Whoever has it keeps the rules of one: a client sends a request once the one before it is answered and the time is
-/// over that quotas let it wait, and a node hands in its requests in their order and takes the responses in that order.
+/// A connection without a socket. The caller must follow the rules of a real connection: a client sends a request only after the
+/// previous response and its throttle time, and a node submits requests and consumes responses in order.
 pub struct InProcessConnection {
     pub(crate) acceptor: Arc<Acceptor>,
     pub(crate) peer: Peer,
@@ -30,13 +30,13 @@ impl InProcess {
         InProcess { acceptor }
     }
 
-    /// Connects somebody at `remote` to the listener of this name.
+    /// Connects an anonymous client at `remote` to the named listener.
     pub fn connect(&self, remote: SocketAddr, listener: &str) -> InProcessConnection {
         let peer = Peer::anonymous(remote, Arc::from(listener), &self.acceptor.listeners);
         InProcessConnection { acceptor: self.acceptor.clone(), peer }
     }
 
-    /// The same for somebody who has proven who he is.
+    /// Like `connect`, for an authenticated client.
     pub fn connect_as(&self, subject: Subject, remote: SocketAddr, listener: &str) -> InProcessConnection {
         let mut connection = self.connect(remote, listener);
         connection.peer.identities = identities_of(remote.ip(), &subject);
@@ -46,8 +46,8 @@ impl InProcess {
 }
 
 impl InProcessConnection {
-    /// Has a request frame (without its size) answered: with the pieces of a response frame (its size in front), which are none if the
-    /// request wants no response; `None` if the connection ends in place of an answer, as a socket would be closed.
+    /// Handles a request frame without its size prefix. Returns the pieces of the size-prefixed response frame, which are empty
+    /// if the request has no response, or `None` if a socket connection would be closed.
     pub async fn call(&self, frame: Bytes) -> Option<Vec<Bytes>> {
         if self.acceptor.logins.at(&self.peer.listener).is_some() {
             tracing::info!(listener = %self.peer.listener, "SASL is not supported on in-process connections");
@@ -56,7 +56,7 @@ impl InProcessConnection {
         self.pass(frame).await
     }
 
-    /// The same for somebody who has logged in already, if he had to.
+    /// Like `call`, for a client that has already authenticated if that is required.
     pub(crate) async fn pass(&self, frame: Bytes) -> Option<Vec<Bytes>> {
         let inbound = match api::decode(frame) {
             Ok(Ok(inbound)) => inbound,
@@ -78,14 +78,14 @@ impl InProcessConnection {
         outcome
     }
 
-    /// The same for a request that is not for the ensemble, whatever it looks like.
+    /// Like `pass`, but always treats the frame as a client request, never as one for the ensemble.
     pub(crate) async fn pass_as_client(&self, frame: Bytes) -> Option<Vec<Bytes>> {
         let inbound = api::decode(frame).ok()?.ok()?;
         let frontend = self.acceptor.frontend()?;
         self.answer_client(&frontend, inbound).await.ok()?
     }
 
-    /// The pieces of the response, which lie in memory, as for everybody who takes no files.
+    /// Returns the pieces of the response. All are in memory, because this peer does not accept file ranges.
     async fn answer_client(
         &self,
         frontend: &Frontend,

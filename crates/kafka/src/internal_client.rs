@@ -20,13 +20,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The name that guests have as clients, in quotas for instance.
+/// The client ID of internal clients, for example in quotas.
 const CLIENT_ID: &str = "zoolog-console";
-/// How long another node may take to answer.
+/// The timeout for a request to another node.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The size in front of a frame.
+/// The length of a frame's size prefix.
 const SIZE_BYTES: usize = 4;
-/// What a guest asks of another node: what only the leader of a partition, the coordinator of a group or a broker itself can answer.
+/// The APIs that are forwarded to other nodes: those that only a partition leader, a group coordinator or a specific broker can
+/// serve.
 const CARRIED: [ApiKey; 13] = [
     ApiKey::Produce,
     ApiKey::Fetch,
@@ -43,46 +44,46 @@ const CARRIED: [ApiKey; 13] = [
     ApiKey::ListPartitionReassignments,
 ];
 
-/// Where guests come in.
+/// Authenticates and connects internal clients.
 #[derive(Clone)]
 pub struct InternalConnector {
     acceptor: Arc<Acceptor>,
-    /// The listeners for clients, with the addresses that they have.
+    /// The names and addresses of the client listeners.
     listeners: Arc<[(String, SocketAddr)]>,
 }
 
-/// Who has logged in, and where.
+/// An authenticated subject and its listener.
 #[derive(Clone, Debug)]
 pub struct Credentials {
     subject: Arc<Subject>,
     listener: Arc<str>,
-    /// How long the login lasts, in milliseconds, if it doesn't for ever.
+    /// The session lifetime in milliseconds; `None` if unlimited.
     pub lifetime_ms: Option<u64>,
     /// The user name and the credential that the password matched, if there was a password.
     account: Option<(String, StoredCredential)>,
 }
 
-/// Somebody who was let in.
+/// An admitted internal client.
 pub struct InternalClient {
     acceptor: Arc<Acceptor>,
     connection: InProcessConnection,
 }
 
-/// Why a guest has no answer.
+/// Why an internal client got no response.
 #[derive(Debug, thiserror::Error)]
 pub enum InternalClientError {
-    /// This node doesn't answer.
+    /// This node is not serving clients.
     #[error("this node is not currently serving Kafka clients")]
     NotServed,
-    /// Another one doesn't.
+    /// Another node did not respond.
     #[error("the request to node {node} failed: {reason}")]
     Unreachable {
-        /// Which one.
+        /// Its node ID.
         node: i32,
-        /// Why not.
+        /// The reason.
         reason: String,
     },
-    /// The request or its answer makes no sense.
+    /// The request or its response is malformed.
     #[error("cannot forward a {0} request: {1}")]
     Unreadable(ApiKey, String),
 }
@@ -94,7 +95,7 @@ impl InternalConnector {
         InternalConnector { listeners: for_clients.cloned().collect(), acceptor }
     }
 
-    /// Whether there is a listener where clients must prove who they are.
+    /// Whether any listener requires authentication.
     pub fn demands_proof(&self) -> bool {
         self.listeners.iter().any(|(name, _)| !self.is_open(name))
     }
@@ -107,12 +108,12 @@ impl InternalConnector {
         tls::demands_certificates(&self.acceptor.config(), listener)
     }
 
-    /// The listeners at addresses that somebody `reaches`.
+    /// The listeners whose address satisfies `reaches`.
     fn within(&self, reaches: impl Fn(IpAddr) -> bool) -> impl Iterator<Item = &str> {
         self.listeners.iter().filter(move |(_, address)| reaches(address.ip())).map(|(name, _)| name.as_str())
     }
 
-    /// The pass of somebody who proves nothing, if he `reaches` the address of a listener that asks for nothing.
+    /// Anonymous credentials, if the address of a listener without authentication satisfies `reaches`.
     pub fn without_login(&self, reaches: impl Fn(IpAddr) -> bool) -> Option<Credentials> {
         let listener = self.within(reaches).find(|name| self.is_open(name))?;
         Some(Credentials {
@@ -123,7 +124,8 @@ impl InternalConnector {
         })
     }
 
-    /// Logs in at the first listener that somebody `reaches` and that knows the password. SCRAM keeps the processor busy for milliseconds.
+    /// Authenticates on the first listener that satisfies `reaches` and accepts the password. SCRAM takes milliseconds of CPU
+    /// time.
     pub fn log_in(
         &self,
         name: &str,
@@ -151,7 +153,7 @@ impl InternalConnector {
         !self.demands_certificates(listener) && registry.credentials(&at, name).any(|it| it == *credential)
     }
 
-    /// Lets in the holder of a pass, who is at `remote`.
+    /// Creates a client with these credentials and the address `remote`.
     pub fn admit(&self, pass: &Credentials, remote: SocketAddr) -> InternalClient {
         let (listener, subject) = (pass.listener.clone(), pass.subject.clone());
         InternalClient {
@@ -162,7 +164,7 @@ impl InternalConnector {
 }
 
 impl Credentials {
-    /// Who it is.
+    /// The authenticated subject.
     pub fn subject(&self) -> &Subject {
         &self.subject
     }
@@ -189,7 +191,7 @@ impl InternalClient {
         self
     }
 
-    /// Whether he may see what is about the cluster as a whole. Nobody is told of a refusal.
+    /// Whether the client may describe the cluster. A denial is not logged.
     pub fn may_describe_cluster(&self) -> bool {
         self.acceptor.frontend().is_some_and(|frontend| {
             let rights = frontend.rights(&self.connection.peer, ApiKey::DescribeCluster);
@@ -218,10 +220,10 @@ impl InternalClient {
         (subject.principal().to_string(), remote.ip())
     }
 
-    /// Has a node answer a request.
+    /// Sends a request to a node.
     ///
     /// # Errors
-    /// Why there is no answer; what the node refuses stands in the answer.
+    /// Why there is no response. Errors that the node reports are in the response.
     pub async fn ask(
         &self,
         node: i32,
@@ -254,7 +256,7 @@ impl InternalClient {
         Ok(response)
     }
 
-    /// Asks at one place after the other, as long as it is sure that the request was not carried out.
+    /// Tries each address in turn, as long as the request was certainly not executed.
     async fn carry(&self, places: &[net::Address], frame: Bytes) -> Result<Bytes, String> {
         let peers = self.acceptor.peers.as_ref().ok_or("this node has no peers")?;
         let Peer { subject, remote, .. } = &self.connection.peer;
@@ -287,12 +289,12 @@ fn without_size(pieces: &[Bytes]) -> Bytes {
     whole.slice(SIZE_BYTES.min(whole.len())..)
 }
 
-/// Whether an envelope holds a guest's request; those for the ensemble name nobody.
+/// Whether an envelope contains an internal client's request. Envelopes for the ensemble have no principal.
 pub(crate) fn is_of_internal_client(envelope: &EnvelopeRequest) -> bool {
     envelope.request_principal.as_ref().is_some_and(|principal| !principal.is_empty())
 }
 
-/// Answers what another node asks for its guest.
+/// Handles a request that another node forwarded for its internal client.
 pub(crate) async fn answer(acceptor: &Arc<Acceptor>, envelope: EnvelopeRequest) -> EnvelopeResponse {
     let refused = |error_code| EnvelopeResponse { error_code, ..Default::default() };
     if registry::is_for_registry(&envelope) {
@@ -305,7 +307,7 @@ pub(crate) async fn answer(acceptor: &Arc<Acceptor>, envelope: EnvelopeRequest) 
     else {
         return refused(ErrorCode::INVALID_REQUEST);
     };
-    // Every node has `__znodes` itself, so that no envelope needs a right to znodes.
+    // Every node has its own replica of `__znodes`, so a forwarded request never needs znode permissions.
     connection.peer.identities = Arc::default();
     if acceptor.frontend().is_none() {
         return refused(ErrorCode::BROKER_NOT_AVAILABLE);
@@ -318,7 +320,7 @@ pub(crate) async fn answer(acceptor: &Arc<Acceptor>, envelope: EnvelopeRequest) 
     }
 }
 
-/// The guest that an envelope names, as this node's settings see him.
+/// A connection for the envelope's principal, resolved with this node's configuration.
 fn sender(acceptor: &Arc<Acceptor>, envelope: &EnvelopeRequest) -> Option<InProcessConnection> {
     let owner: Principal = std::str::from_utf8(envelope.request_principal.as_ref()?).ok()?.parse().ok()?;
     let subject = match owner == Principal::anonymous() {

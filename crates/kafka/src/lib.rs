@@ -11,8 +11,7 @@
 //! A node starts in two phases: [`open`] serves other nodes, and [`RunningFrontend::serve`] admits clients.
 //! It stops in reverse order.
 //!
-//! This crate knows nothing of znode paths or ZooKeeper sessions. A comment such as `(reference 2.15)` refers
-//! to docs/compatibility/kafka.md.
+//! This crate knows nothing of znode paths or ZooKeeper sessions.
 //!
 //! `inter_node` holds the accounts of nodes. `dynamic_sasl` and `dynamic_tls` apply dynamic broker settings to the listeners.
 mod acceptor;

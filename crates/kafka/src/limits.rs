@@ -1,7 +1,8 @@
-//! How many connections there may be: in all, through one listener, from one address, and per second.
+//! Connection limits: in total, per listener, per address, and per second.
 //!
-//! Invariants: a connection counts from before its first byte is read until its [`Entry`] is dropped. Beyond the limit of its address it
-//! is refused; beyond that of its listener or of the door it waits, and with it everybody behind it in the kernel's queue, as in Kafka.
+//! Invariants: a connection counts from before its first byte is read until its [`Entry`] is dropped. A connection over the
+//! per-address limit is rejected. One over the listener or broker limit waits, as do all later connections in the kernel's accept
+//! queue, as in Kafka.
 use base::Mutex;
 use controller::config::{BrokerConfig, ConfigValue};
 use std::collections::{BTreeMap, HashMap};
@@ -24,9 +25,10 @@ pub(crate) struct Limits {
     overrides: HashMap<IpAddr, usize>,
     /// `max.connection.creation.rate`
     per_second: u32,
-    /// The listeners for other nodes, where the limits of the whole door don't hold: clients must not keep nodes from each other.
+    /// The inter-node listeners. They are exempt from the broker-wide limits, so that clients cannot prevent nodes from
+    /// connecting.
     of_nodes: Vec<String>,
-    /// The limits that single listeners have besides (`listener.name.X.`), by name.
+    /// Additional per-listener limits (`listener.name.X.`), by listener name.
     by_listener: HashMap<String, ListenerLimits>,
 }
 
@@ -58,7 +60,7 @@ impl ListenerLimits {
 }
 
 impl Limits {
-    /// The limits that a configuration sets. Host names among the overrides are looked up.
+    /// Reads the limits from a configuration, and resolves host names in the overrides.
     pub(crate) async fn resolve(config: &BrokerConfig) -> Limits {
         let count = |limit: i32| usize::try_from(limit).unwrap_or(0);
         let mut overrides = HashMap::new();
@@ -70,7 +72,7 @@ impl Limits {
                 }
             }
         }
-        // A listener that clients use, too, has no room of its own (ConnectionQuotas.protectedListener).
+        // A listener that clients also use is not exempt (Kafka's `ConnectionQuotas.protectedListener`).
         let mut of_nodes = config.controller_listener_names.clone();
         if config.advertised_listeners.len() > 1 {
             of_nodes.push(config.inter_broker_listener_name.clone());
@@ -89,12 +91,12 @@ impl Limits {
         }
     }
 
-    /// How many connections there may be in all when one comes through this listener.
+    /// The broker-wide connection limit that applies to this listener.
     fn total_for(&self, listener: &str) -> usize {
         if self.is_for_nodes(listener) { usize::MAX } else { self.total }
     }
 
-    /// Whether a listener has room of its own, because nodes come through it.
+    /// Whether this is an inter-node listener, which is exempt from the broker-wide limits.
     pub(crate) fn is_for_nodes(&self, listener: &str) -> bool {
         self.of_nodes.iter().any(|name| name == listener)
     }
@@ -111,13 +113,13 @@ impl Limits {
 /// Why a connection cannot be served now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Full {
-    /// The address has as many as it may have.
+    /// The per-address limit is reached.
     Address,
-    /// The door, or the listener, has as many as it may have.
+    /// The broker-wide or per-listener limit is reached.
     Door,
 }
 
-/// The connections that there are.
+/// Counts the open connections.
 #[derive(Debug, Default)]
 pub(crate) struct Register {
     counts: Mutex<Counts>,
@@ -138,7 +140,7 @@ impl Counts {
     }
 }
 
-/// One connection in the register; dropping it takes it out.
+/// A registered connection. Dropping it unregisters the connection.
 #[derive(Debug)]
 pub(crate) struct Entry {
     register: Arc<Register>,
@@ -147,17 +149,17 @@ pub(crate) struct Entry {
 }
 
 impl Register {
-    /// How many connections there are.
+    /// The number of open connections.
     pub(crate) fn count(&self) -> usize {
         self.counts.lock().total
     }
 
-    /// How many connections there are through each listener that had any.
+    /// The number of open connections on each listener that has had any.
     pub(crate) fn by_listener(&self) -> BTreeMap<Arc<str>, usize> {
         self.counts.lock().per_listener.iter().map(|(name, count)| (name.clone(), *count)).collect()
     }
 
-    /// Enters a connection if the limits allow it.
+    /// Registers a connection if the limits allow it.
     pub(crate) fn enter(
         self: &Arc<Self>,
         address: IpAddr,
@@ -183,7 +185,7 @@ impl Register {
         self.until(|counts| counts.total < count).await;
     }
 
-    /// Waits until there is room for one more through a listener, under the limits of the moment.
+    /// Waits until `limits` allow another connection on the listener.
     pub(crate) async fn room(&self, listener: &str, limits: &Limits) {
         self.until(|counts| counts.has_room(listener, limits)).await;
     }
@@ -192,7 +194,7 @@ impl Register {
         loop {
             let left = self.left.notified();
             tokio::pin!(left);
-            // Registered before looking, so that nobody leaves unseen in between.
+            // Register before checking, so that no wakeup is missed.
             left.as_mut().enable();
             if holds(&self.counts.lock()) {
                 return;
@@ -220,8 +222,7 @@ impl Drop for Entry {
     }
 }
 
-/// How long a connection that has just come through a listener is to wait for the sake of both rates: the listener's, and that of all those that
-/// are for clients.
+/// How long a new connection must wait to satisfy both rate limits: the listener's, and the one for all client listeners.
 pub(crate) fn delay(
     limits: &Limits,
     listener: &str,
@@ -244,7 +245,7 @@ pub(crate) struct ConnectionRate {
 }
 
 impl ConnectionRate {
-    /// Counts one connection; how long to wait before it is served.
+    /// Counts a connection and returns how long to delay it.
     fn count(&mut self, per_second: u32, now_ms: u64) -> Duration {
         let elapsed = Duration::from_millis(now_ms.saturating_sub(self.window_start_ms));
         if elapsed >= RATE_WINDOW {
@@ -279,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn limits_of_door_and_address() {
+    fn broker_and_address_limits_are_enforced() {
         let register = Arc::new(Register::default());
         let first = enter(&register, 1, "ALL", &limits(2, 1)).expect("room");
         assert_eq!(enter(&register, 1, "ALL", &limits(2, 1)).err(), Some(Full::Address));
@@ -291,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn overrides_win_over_the_limit_of_all_addresses() {
+    fn overrides_take_precedence_over_the_default_address_limit() {
         let register = Arc::new(Register::default());
         let mut limits = limits(10, 0);
         assert_eq!(enter(&register, 1, "ALL", &limits).err(), Some(Full::Address));
@@ -301,7 +302,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_waits_for_room_hears_of_a_leaver() {
+    async fn a_waiting_connection_is_woken_when_another_closes() {
         let register = Arc::new(Register::default());
         let only = enter(&register, 1, "ALL", &limits(1, 1)).expect("room");
         let waiting = register.clone();
@@ -331,7 +332,7 @@ mod tests {
         assert_eq!(enter(&register, 1, "OUTSIDE", &limits).err(), Some(Full::Door));
         let _inside: Vec<Entry> =
             (0..2).map(|_| enter(&register, 1, "INSIDE", &limits).expect("room")).collect();
-        assert_eq!(enter(&register, 1, "INSIDE", &limits).err(), Some(Full::Door), "the door is full");
+        assert_eq!(enter(&register, 1, "INSIDE", &limits).err(), Some(Full::Door), "the broker-wide limit is reached");
         let _node = enter(&register, 1, "NODES", &limits).expect("nodes have room of their own");
         drop(only);
         assert!(enter(&register, 1, "OUTSIDE", &limits).is_err(), "the node counts, too");
@@ -347,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn the_rate_of_the_door_is_that_of_all_listeners_for_clients() {
+    fn the_broker_rate_covers_all_client_listeners() {
         let mut limits = limits(10, 10);
         limits.per_second = 2;
         limits.by_listener.insert("SLOW".to_owned(), ListenerLimits { total: 10, per_second: 1 });

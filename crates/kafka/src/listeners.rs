@@ -1,7 +1,7 @@
-//! Which listeners other nodes come through. Where they have one of their own, requests of the quorum are refused at the others.
+//! Determines which listeners other nodes use. If they have a dedicated listener, quorum requests are rejected on the others.
 //!
-//! Where people log in, or show certificates, only who has proven to be a super user is a node. Elsewhere the way that a
-//! request came is all that tells: where clients and nodes share a listener, whoever reaches it is taken for a node if he says so.
+//! On a listener with SASL or client certificates, only an authenticated super user is treated as a node. Otherwise the listener
+//! is the only evidence: if clients and nodes share it, any peer that claims to be a node is treated as one.
 use crate::ports::BoundListener;
 use controller::config::{BrokerConfig, SecurityProtocol};
 use security::{Proof, Subject};
@@ -12,16 +12,16 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub(crate) struct Listeners {
     by_name: HashMap<String, Listener>,
-    /// Who somebody is who has proven nothing.
+    /// The subject of unauthenticated clients.
     nobody: Arc<Subject>,
 }
 
 #[derive(Debug, Default)]
 struct Listener {
     is_for_quorum: bool,
-    /// Whether those who come there prove who they are: then only who has proven to be a node is one.
+    /// Whether the listener authenticates all clients, so that a node must authenticate as one.
     knows_everybody: bool,
-    /// Where others may know it: the port that it has, and the one that is advertised.
+    /// The ports under which other nodes may know it: the bound port and the advertised port.
     ports: Vec<u16>,
 }
 
@@ -29,7 +29,7 @@ impl Listeners {
     /// The listeners that were opened for these settings.
     pub(crate) fn new(config: &BrokerConfig, bound: &[BoundListener]) -> Listeners {
         let for_controllers = |name: &str| config.controller_listener_names.iter().any(|it| it == name);
-        // An observer may have no listener for the quorum. If that is secured, an open one must not stand in for it.
+        // An observer may have no quorum listener. If the quorum listener is secured, an unsecured one must not replace it.
         let protocol = |name: &String| config.listener_protocol(name).unwrap_or(SecurityProtocol::Plaintext);
         let is_open = |name: &String| protocol(name) == SecurityProtocol::Plaintext;
         let have_their_own = config.listeners.iter().any(|listener| for_controllers(&listener.name))
@@ -46,13 +46,14 @@ impl Listeners {
             }
         };
         let by_name = config.listeners.iter().map(|listener| (listener.name.clone(), of(&listener.name)));
-        // Only the name in a certificate may fit no rule.
+        // Only a certificate's name can fail to match a rule.
         let nobody =
             config.access.subject_rules().subject(&Proof::Nothing).unwrap_or_else(|_| Subject::anonymous());
         Listeners { by_name: by_name.collect(), nobody: Arc::new(nobody) }
     }
 
-    /// Who somebody is who has proven nothing. `super.users=User:ANONYMOUS` gives him every right with topics, but not with znodes.
+    /// The subject of unauthenticated clients. `super.users=User:ANONYMOUS` grants it all Kafka permissions, but no znode
+    /// permissions.
     pub(crate) fn nobody(&self) -> Arc<Subject> {
         self.nobody.clone()
     }
@@ -62,12 +63,12 @@ impl Listeners {
         self.by_name.get(name).is_some_and(|listener| listener.is_for_quorum)
     }
 
-    /// Whether those who come there prove who they are.
+    /// Whether the listener authenticates all clients.
     pub(crate) fn knows_everybody(&self, name: &str) -> bool {
         self.by_name.get(name).is_some_and(|listener| listener.knows_everybody)
     }
 
-    /// Where others may know it.
+    /// The ports under which other nodes may know the listener.
     pub(crate) fn ports(&self, name: &str) -> &[u16] {
         self.by_name.get(name).map_or(&[], |listener| &listener.ports)
     }
@@ -86,12 +87,12 @@ mod tests {
     }
 
     #[test]
-    fn a_single_listener_takes_everything() {
+    fn a_single_listener_serves_clients_and_nodes() {
         assert_eq!(of(&[("listeners", "PLAINTEXT://:9092")]), ["PLAINTEXT"]);
     }
 
     #[test]
-    fn nodes_come_where_the_settings_send_them() {
+    fn nodes_use_the_configured_listeners() {
         let map = ("listener.security.protocol.map", "IN:PLAINTEXT,OUT:PLAINTEXT,CONTROLLER:PLAINTEXT");
         let apart = [("listeners", "OUT://:9092,IN://:9094"), ("inter.broker.listener.name", "IN"), map];
         assert_eq!(of(&apart), ["IN"]);

@@ -1,32 +1,32 @@
-//! How much the parts of this process tell about what they do, and changing that while it runs.
+//! The log levels of this process's components, which can be changed at run time.
 //!
-//! The process installs what carries levels out; whoever serves operators asks and changes them here. Invariant: a change is carried out as a whole
-//! before anybody sees it. Without an installation there are no loggers, as in a test.
+//! The binary installs a function that applies the levels, and the admin APIs read and change them here. Invariant: a change is
+//! applied completely before it becomes visible. If nothing is installed, as in tests, there are no loggers.
 use base::Mutex;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-/// How much is told, the least first.
+/// A log level, from least to most verbose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
-    /// What an operator must mend.
+    /// Problems that an operator must fix.
     Error,
-    /// What may need looking after.
+    /// Conditions that may need attention.
     Warn,
-    /// What happens at times.
+    /// Occasional events.
     Info,
-    /// What helps to find a fault.
+    /// Details for troubleshooting.
     Debug,
     /// Everything.
     Trace,
 }
 
-/// The levels of all parts.
+/// The levels of all components.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Levels {
-    /// That of every part without one of its own; none if nothing is to be told.
+    /// The default level; `None` disables logging.
     pub root: Option<Level>,
-    /// The parts of the program, with their own levels if they have any.
+    /// The components, each with its own level if it has one.
     pub parts: BTreeMap<String, Option<Level>>,
 }
 
@@ -76,23 +76,23 @@ impl Levels {
     }
 }
 
-/// Carries levels out.
+/// Applies levels.
 type Apply = Box<dyn Fn(&Levels) + Send + Sync>;
 
 static LOGGERS: OnceLock<(Mutex<Levels>, Apply)> = OnceLock::new();
 
-/// Takes over the levels of the process, once: what they are, and how others are carried out.
+/// Installs the initial levels and the function that applies changes. Only the first call has an effect.
 pub fn install(levels: Levels, apply: impl Fn(&Levels) + Send + Sync + 'static) {
-    // Whoever comes second finds the process's diagnostics taken care of.
+    // A second call finds logging already set up.
     let _taken = LOGGERS.set((Mutex::new(levels), Box::new(apply)));
 }
 
-/// The levels of the moment.
+/// The current levels.
 pub fn levels() -> Option<Levels> {
     LOGGERS.get().map(|(levels, _)| levels.lock().clone())
 }
 
-/// Changes levels and carries them out.
+/// Changes the levels and applies them.
 pub fn change(change: impl FnOnce(&mut Levels)) {
     if let Some((levels, apply)) = LOGGERS.get() {
         let mut levels = levels.lock();

@@ -1,11 +1,11 @@
-//! The login of one connection: what may come when, and what is answered to it (Kafka's `SaslServerAuthenticator`).
+//! The SASL authentication state machine of one connection (Kafka's `SaslServerAuthenticator`).
 //!
-//! A client asks for the versions if it likes to, names a mechanism (SaslHandshake), and proves who it is: in requests of their own
-//! (SaslAuthenticate), or after version 0 of the handshake in bare tokens. Where logins end after a time, it does that again on the same
-//! connection (KIP-368).
+//! A client optionally sends ApiVersions, selects a mechanism with SaslHandshake, and authenticates: with SaslAuthenticate
+//! requests, or with raw tokens after version 0 of the handshake. If sessions have a limited lifetime, it re-authenticates on the
+//! same connection (KIP-368).
 //!
-//! Invariants: before the login is through, nothing but these three APIs is even decoded; a failure ends the connection; nobody becomes
-//! somebody else by logging in again.
+//! Invariants: until authentication completes, only these three APIs are decoded. A failure closes the connection.
+//! Re-authentication cannot change the principal.
 use crate::acceptor::Acceptor;
 use crate::api::{self, BadRequest, Inbound};
 use crate::errors::text;
@@ -28,10 +28,10 @@ use security::sasl::{
 use security::{NoRuleFits, Principal, Secret, Subject, SubjectRules};
 use std::sync::Arc;
 
-/// A client logs in again at most so often, as in Kafka.
+/// The minimum interval between re-authentications, as in Kafka.
 const RENEWAL_PAUSE_MS: u64 = 1_000;
 
-/// Why a login ends its connection.
+/// Why authentication closes the connection.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LoginFault {
     #[error("unexpected {0} request before authentication")]
@@ -68,14 +68,14 @@ impl From<EncodeError> for LoginFault {
     }
 }
 
-/// The login of a connection, which lasts as long as that.
+/// The authentication state of a connection, kept for the connection's lifetime.
 #[derive(Debug)]
 pub(crate) struct Login {
     at: Arc<ListenerLogins>,
     state: State,
-    /// Who it is, once that is proven.
+    /// The client's identity, once authenticated.
     known: Option<Known>,
-    /// What software the client has said it is before the login.
+    /// The client software reported before authentication.
     pub(crate) software: Software,
     /// Whether `at` was chosen before the node had read its dynamic configuration, which may replace it.
     pub(crate) is_provisional: bool,
@@ -87,11 +87,11 @@ pub(crate) struct Login {
 
 #[derive(Debug)]
 enum State {
-    /// The client is to name a mechanism.
+    /// Waiting for the client to select a mechanism.
     Greeting,
-    /// It proves who it is.
+    /// The token exchange is in progress.
     Proving { mechanism: Method, server: Server, form: Form },
-    /// It has, or the connection ends.
+    /// Authentication has succeeded, or the connection is closing.
     Over,
 }
 
@@ -103,12 +103,12 @@ enum Server {
     Gssapi(GssapiServer),
 }
 
-/// How tokens come.
+/// How tokens are framed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
-    /// As they are, with their size in front.
+    /// Raw, with a size prefix.
     Bare,
-    /// As SaslAuthenticate.
+    /// In SaslAuthenticate requests.
     Requests,
 }
 
@@ -116,13 +116,13 @@ enum Form {
 struct Known {
     mechanism: Method,
     principal: Principal,
-    /// By the monotonic clock.
+    /// On the monotonic clock.
     since_ms: u64,
-    /// By the monotonic clock; none if the login lasts as long as the connection.
+    /// On the monotonic clock; `None` if the session lasts as long as the connection.
     expires_ms: Option<u64>,
 }
 
-/// What a login is checked against.
+/// The credentials that authentication is checked against.
 pub(crate) struct Registry<'a> {
     pub(crate) acceptor: &'a Acceptor,
     pub(crate) access: &'a AccessView,
@@ -171,36 +171,36 @@ pub(crate) enum StoredCredential {
     Scram(ScramCredential),
 }
 
-/// The answer to a frame.
+/// The result of handling a frame.
 pub(crate) struct SaslStep {
-    /// What the client is sent; nothing if there are no pieces.
+    /// The response; empty if there is none.
     pub(crate) response: Vec<Bytes>,
     pub(crate) then: SaslNext,
 }
 
-/// How a login goes on after an answer.
+/// The next step after a response.
 pub(crate) enum SaslNext {
-    /// The client's next frame belongs to it.
+    /// The client's next frame continues the exchange.
     Continue,
-    /// The client is this.
+    /// The client has authenticated as this subject.
     Through(Subject),
-    /// The connection ends behind the answer.
+    /// The connection closes after the response.
     Failed(LoginFault),
 }
 
-/// What becomes of a request of somebody who has logged in.
+/// How to handle a request on an authenticated connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// It is served.
+    /// Serve it.
     Served,
-    /// It begins another login.
+    /// It starts a re-authentication.
     Renewal,
-    /// The connection ends.
+    /// The session has expired; close the connection.
     Expired,
 }
 
 impl Login {
-    /// The login of somebody who has just connected.
+    /// The initial state of a new connection.
     pub(crate) fn new(at: Arc<ListenerLogins>) -> Login {
         Login {
             at,
@@ -230,12 +230,12 @@ impl Login {
             && acceptor.logins.at(listener).is_some_and(|current| !Arc::ptr_eq(&current, &self.at))
     }
 
-    /// Whether the next frame can only be judged by what the tree says.
+    /// Whether validating the next frame requires credentials from the tree.
     pub(crate) fn looks_into_the_tree(&self) -> bool {
         matches!(self.state, State::Proving { mechanism: Method::Password(Mechanism::Scram(_)), .. })
     }
 
-    /// Who needs the keys of an OAuth service to judge the next frame, if anybody does.
+    /// The OAuth validator, if the next frame requires its keys.
     pub(crate) fn oauth(&self) -> Option<&OAuth> {
         match &self.state {
             State::Proving { server: Server::OAuthBearer(_, oauth), .. } => Some(oauth),
@@ -243,7 +243,7 @@ impl Login {
         }
     }
 
-    /// What becomes of a request behind the login.
+    /// Decides how to handle a request after authentication.
     pub(crate) fn admit(&self, api: ApiKey, now_ms: u64) -> Admission {
         let Some(Known { since_ms, expires_ms: Some(expires_ms), .. }) = self.known else {
             // Only a listener with optional SASL gets here before the first authentication.
@@ -259,7 +259,7 @@ impl Login {
         }
     }
 
-    /// Begins another login with the request that asks for it.
+    /// Starts a re-authentication with the request that initiates it.
     pub(crate) fn renew(
         &mut self,
         inbound: Inbound,
@@ -269,12 +269,12 @@ impl Login {
         self.take_request(inbound, registry)
     }
 
-    /// Takes the client's next frame.
+    /// Handles the client's next frame.
     pub(crate) fn take(&mut self, frame: Bytes, registry: &Registry<'_>) -> Result<SaslStep, LoginFault> {
         if let State::Proving { form: Form::Bare, .. } = self.state {
             return Ok(match self.prove(&frame, registry) {
                 Ok(Proven { token, then, .. }) => SaslStep { response: bare(token), then },
-                // There is no way to say it in a token.
+                // A raw token cannot carry an error.
                 Err(fault) => SaslStep { response: Vec::new(), then: SaslNext::Failed(fault) },
             });
         }
@@ -313,7 +313,7 @@ impl Login {
         Ok(SaslStep { response: response.to_frame(version, correlation_id)?, then })
     }
 
-    /// Agrees on a mechanism.
+    /// Negotiates the mechanism.
     fn agree(
         &mut self,
         version: i16,
@@ -372,7 +372,7 @@ impl Login {
         }
     }
 
-    /// Takes a token of the mechanism.
+    /// Handles a token of the mechanism.
     fn prove(&mut self, token: &[u8], registry: &Registry<'_>) -> Result<Proven, LoginFault> {
         let State::Proving { mechanism, server, .. } = &mut self.state else {
             return Err(SaslError::Over.into());
@@ -429,7 +429,7 @@ impl Login {
         Ok(Proven { token: login.answer, lifetime_ms, then: SaslNext::Through(subject) })
     }
 
-    /// Notes who it is; how long that holds, in milliseconds.
+    /// Records the authenticated identity and returns the session lifetime in milliseconds.
     fn settle(
         &mut self,
         mechanism: Method,
@@ -444,10 +444,11 @@ impl Login {
         let clock = &acceptor.world.clock;
         let left_ms = |end: i64| u64::try_from(end.saturating_sub(clock.wall_ms())).unwrap_or(0);
         let ends = [self.at.lifetime_ms(mechanism), login.expires_ms.map(left_ms)];
-        // Nodes log in once: their account is in the files, and what they forward must not be cut off.
+        // Nodes authenticate only once: their account is in the static configuration, and forwarded requests must not be
+        // interrupted.
         let is_node = self.is_node;
         self.is_provisional &= !is_node;
-        // To clients 0 means for ever.
+        // Clients interpret 0 as unlimited.
         let lifetime_ms = ends.into_iter().flatten().min().map(|ms| ms.max(1)).filter(|_| !is_node);
         let since_ms = clock.monotonic_ms();
         let expires_ms = lifetime_ms.map(|ms| since_ms.saturating_add(ms));
@@ -485,20 +486,20 @@ pub(crate) fn by_password(
     })
 }
 
-/// What a token led to.
+/// The result of handling a token.
 struct Proven {
     token: Vec<u8>,
     lifetime_ms: Option<u64>,
     then: SaslNext,
 }
 
-/// A token with its size in front.
+/// A token with a size prefix.
 fn bare(token: Vec<u8>) -> Vec<Bytes> {
     let size = i32::try_from(token.len()).unwrap_or(i32::MAX);
     vec![Bytes::copy_from_slice(&size.to_be_bytes()), Bytes::from(token)]
 }
 
-/// The answer to one of the three requests that was not its turn.
+/// The response to one of the three requests when it is illegal in the current state.
 fn out_of_turn(request: &Request) -> Response {
     let error_code = ErrorCode::ILLEGAL_SASL_STATE;
     match request {

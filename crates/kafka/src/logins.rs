@@ -1,10 +1,10 @@
-//! What the settings say about logins: at which listeners clients log in, by which mechanisms, and by what they are recognized.
+//! The SASL configuration: which listeners require authentication, with which mechanisms and credentials.
 //!
-//! The passwords are in a JAAS configuration, as Kafka has it: `listener.name.LISTENER.MECHANISM.sasl.jaas.config`, the same without the
-//! mechanism, `sasl.jaas.config`, or the section `KafkaServer` of the file that `java.security.auth.login.config` names. The first that has a
-//! login module of the mechanism counts.
+//! As in Kafka, passwords are in a JAAS configuration: `listener.name.LISTENER.MECHANISM.sasl.jaas.config`, the same key without
+//! the mechanism, `sasl.jaas.config`, or the `KafkaServer` section of the file in `java.security.auth.login.config`. The first
+//! one with a login module for the mechanism is used.
 //!
-//! Invariant: a listener that asks for logins can check them. What it couldn't check stops the start.
+//! Invariant: a listener that requires authentication can validate credentials. Otherwise startup fails.
 use crate::oauth::{self, OAuth};
 use base::{Disk, World};
 use controller::config::{BrokerConfig, ConfigValue};
@@ -25,16 +25,16 @@ const HANDLER_KEY: &str = "sasl.server.callback.handler.class";
 const RULES_KEY: &str = "sasl.kerberos.principal.to.local.rules";
 const PLAIN: Method = Method::Password(Mechanism::Plain);
 
-/// What logins are set up from.
+/// The inputs of the SASL configuration.
 #[derive(Clone, Copy)]
 pub struct Sources<'a> {
     /// The settings.
     pub config: &'a BrokerConfig,
     /// The JAAS file, if there is one.
     pub file: Option<&'a JaasFile>,
-    /// Where the files are that they name.
+    /// The disk from which referenced files are read.
     pub disk: &'a dyn Disk,
-    /// The library of Kerberos, if this build has it.
+    /// The Kerberos library, if this build includes it.
     pub kerberos: Option<OpenService>,
 }
 
@@ -68,7 +68,7 @@ impl Method {
         }
     }
 
-    /// Kafka's own classes that check it.
+    /// Kafka's built-in callback handler classes for the mechanism.
     fn handlers(self) -> &'static [&'static str] {
         match self {
             Method::Password(Mechanism::Plain) => {
@@ -83,7 +83,7 @@ impl Method {
     }
 }
 
-/// The logins of a node.
+/// The SASL configuration of a node.
 #[derive(Clone, Debug, Default)]
 pub struct Logins {
     by_listener: HashMap<String, Arc<ListenerLogins>>,
@@ -92,11 +92,11 @@ pub struct Logins {
     pub(crate) kerberos: Option<OpenService>,
 }
 
-/// The logins at one listener.
+/// The SASL configuration of one listener.
 #[derive(Debug)]
 pub(crate) struct ListenerLogins {
     pub(crate) listener: String,
-    /// With how long each login lasts, in milliseconds, if it doesn't for ever.
+    /// Each mechanism with its session lifetime in milliseconds, if limited.
     mechanisms: Vec<(Method, Option<u64>)>,
     /// For PLAIN.
     pub(crate) passwords: Passwords,
@@ -104,30 +104,30 @@ pub(crate) struct ListenerLogins {
     pub(crate) oauth: Option<Arc<OAuth>>,
     /// For GSSAPI.
     pub(crate) kerberos: Option<Kerberos>,
-    /// The largest frame before the login is through.
+    /// The maximum frame size before authentication completes.
     pub(crate) frame_bytes_max: usize,
 }
 
-/// Why clients could not log in at a listener.
+/// Why a listener's SASL configuration is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum LoginsError {
-    /// A mechanism that there isn't, or that lacks something.
+    /// A mechanism is unknown or incompletely configured.
     #[error("cannot enable {mechanism} on the listener {listener} (sasl.enabled.mechanisms): {reason}")]
     Mechanism {
         /// The listener.
         listener: String,
-        /// Which mechanism.
+        /// The mechanism.
         mechanism: String,
-        /// Why not, and what to do.
+        /// The reason, and how to fix it.
         reason: String,
     },
-    /// No mechanism at all.
+    /// No mechanism is enabled.
     #[error("the listener {0} uses SASL, but sasl.enabled.mechanisms is empty")]
     NoMechanism(String),
-    /// A JAAS configuration that can't be read.
+    /// A JAAS configuration cannot be parsed.
     #[error("{key}: {error}")]
     Jaas {
-        /// Where it stands.
+        /// The key that contains it.
         key: String,
         /// What is wrong with it.
         #[source]
@@ -139,17 +139,17 @@ pub enum LoginsError {
          add username=\"NAME\" password=\"PASSWORD\" to {jaas_key} (for PLAIN also user_NAME=\"PASSWORD\")"
     )]
     Nodes {
-        /// Where nodes come.
+        /// The inter-node listener.
         listener: String,
-        /// The key of their mechanism.
+        /// The key that sets the inter-node mechanism.
         mechanism_key: &'static str,
-        /// The key of their account.
+        /// The key that sets the node's account.
         jaas_key: String,
     },
     /// The stores for outgoing connections.
     #[error("cannot set up TLS for connections to other nodes: {0}")]
     Tls(#[from] TlsError),
-    /// Nobody has a password.
+    /// No user has a password.
     #[error(
         "cannot enable PLAIN on the listener {listener}: no user has a password; set {key} to \
          org.apache.kafka.common.security.plain.PlainLoginModule required user_NAME=\"PASSWORD\";"
@@ -172,7 +172,7 @@ impl Logins {
     /// Reads the settings.
     ///
     /// # Errors
-    /// The first listener whose clients could not log in.
+    /// The error of the first listener with an unusable configuration.
     pub fn new(sources: &Sources<'_>) -> Result<Logins, LoginsError> {
         let with_logins = sources.config.listeners.iter().filter(|listener| listener.protocol.has_logins());
         let by_listener = with_logins.map(|listener| {
@@ -191,13 +191,13 @@ impl Logins {
         self.by_listener.insert(listener.to_owned(), Arc::new(logins));
     }
 
-    /// Keeps the keys of OAuth services as these have them.
+    /// Keeps the signing keys of the OAuth providers up to date.
     pub(crate) async fn follow_keys(self, world: World) {
         let with_tokens = self.by_listener.values().filter_map(|logins| logins.oauth.as_ref());
         join_all(with_tokens.map(|oauth| oauth.follow(&world)).collect::<Vec<_>>()).await;
     }
 
-    /// The logins at a listener; none where nobody logs in.
+    /// A listener's SASL configuration; `None` if it does not use SASL.
     pub(crate) fn at(&self, listener: &str) -> Option<&Arc<ListenerLogins>> {
         self.by_listener.get(listener)
     }
@@ -280,12 +280,12 @@ impl ListenerLogins {
         Ok(())
     }
 
-    /// The mechanisms that clients may log in with.
+    /// The enabled mechanisms.
     pub(crate) fn mechanisms(&self) -> impl Iterator<Item = Method> {
         self.mechanisms.iter().map(|(mechanism, _)| *mechanism)
     }
 
-    /// How long a login lasts, in milliseconds; none if it does for ever.
+    /// The session lifetime in milliseconds; `None` if unlimited.
     pub(crate) fn lifetime_ms(&self, mechanism: Method) -> Option<u64> {
         self.mechanisms.iter().find(|(known, _)| *known == mechanism).and_then(|(_, lifetime)| *lifetime)
     }
@@ -306,7 +306,7 @@ fn enabled(config: &BrokerConfig, listener: &str) -> Result<Vec<Method>, LoginsE
     }
 }
 
-/// The value of a key for one mechanism at a listener, else that for the listener, else that for all.
+/// The value of a key for a mechanism on a listener, falling back to the listener's value and then the global one.
 pub(crate) fn of_mechanism(
     config: &BrokerConfig,
     listener: &str,
@@ -317,7 +317,7 @@ pub(crate) fn of_mechanism(
     config.value(&own).or_else(|| config.of_listener(listener, key))
 }
 
-/// The keys that may have the login modules of a mechanism, in the order in which they count.
+/// The keys that may contain a mechanism's login modules, in order of precedence.
 pub(crate) fn jaas_keys(listener: &str, mechanism: Method) -> [String; 3] {
     let (listener, mechanism) = (listener.to_lowercase(), mechanism.name().to_lowercase());
     [
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn the_nearest_jaas_configuration_counts() {
+    fn the_most_specific_jaas_configuration_takes_precedence() {
         let [own, of_listener, all, in_file] = ["own", "listener", "all", "file"].map(module);
         let own = ("listener.name.sasl_plaintext.plain.sasl.jaas.config", own.as_str());
         let of_listener = ("listener.name.sasl_plaintext.sasl.jaas.config", of_listener.as_str());
@@ -377,7 +377,7 @@ mod tests {
         let plain = ("sasl.enabled.mechanisms", "PLAIN");
         let users = |pairs: &[(&str, &str)], listener: &str| {
             let logins = logins(&[&[plain], pairs].concat(), &file).expect("there are passwords");
-            let passwords = logins.at(listener).expect("it asks for logins").passwords.clone();
+            let passwords = logins.at(listener).expect("the listener uses SASL").passwords.clone();
             passwords.users().map(str::to_owned).collect::<Vec<_>>()
         };
         let name = "SASL_PLAINTEXT";
@@ -389,7 +389,7 @@ mod tests {
     }
 
     #[test]
-    fn a_listener_that_nobody_could_log_in_at_is_an_error() {
+    fn a_listener_without_usable_credentials_is_an_error() {
         let broken = ("sasl.jaas.config", "PlainLoginModule required user_ann=\"secret-1\"");
         for (pairs, text) in [
             (&[][..], "--features gssapi"),
@@ -416,11 +416,11 @@ mod tests {
 
     const OAUTH: (&str, &str) = ("sasl.enabled.mechanisms", "OAUTHBEARER");
     const URL: &str = "listener.name.sasl_plaintext.oauthbearer.sasl.oauthbearer.jwks.endpoint.url";
-    /// The other listener is in order.
+    /// Gives the other listener a valid configuration.
     const OUT_BY_SCRAM: (&str, &str) = ("listener.name.out.sasl.enabled.mechanisms", "SCRAM-SHA-512");
 
     #[test]
-    fn a_login_lasts_as_long_as_its_mechanism_at_its_listener() {
+    fn session_lifetime_is_configured_per_mechanism_and_listener() {
         let logins = logins(
             &[
                 ("sasl.enabled.mechanisms", "SCRAM-SHA-256,SCRAM-SHA-512"),
@@ -432,7 +432,7 @@ mod tests {
         );
         let logins = logins.expect("good settings");
         let lifetimes = |listener: &str| {
-            let logins = logins.at(listener).expect("it asks for logins");
+            let logins = logins.at(listener).expect("the listener uses SASL");
             logins.mechanisms().map(|mechanism| logins.lifetime_ms(mechanism)).collect::<Vec<_>>()
         };
         assert_eq!(lifetimes("SASL_PLAINTEXT"), [Some(1000), Some(1000)]);

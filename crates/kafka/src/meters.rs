@@ -6,7 +6,7 @@ use kafka_wire::{ApiKey, Request};
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
-/// More than there are APIs.
+/// An upper bound on the number of APIs.
 const APIS_MAX: usize = 128;
 
 /// The reported quantiles, in thousandths.

@@ -1,7 +1,7 @@
-//! A response on its way to a socket: pieces in memory by vectored writes, pieces in files by sendfile, in their order.
+//! Writes a response to a socket, in order: memory pieces with vectored writes, and file pieces with sendfile.
 //!
-//! Invariants: what is gone is no longer held, neither memory nor files; only memory is counted in the budget; nothing of a file is sent
-//! that was cut meanwhile, for what lies there then may be something else.
+//! Invariants: memory and files are released as soon as they are sent. Only memory counts against the budget. Nothing is sent
+//! from a file that was truncated in the meantime, because the range may then contain other data.
 use crate::budget::{Budget, ResponseShare};
 use bytes::Buf;
 use kafka_wire::{FileRange, Piece};
@@ -15,12 +15,12 @@ use std::os::fd::BorrowedFd;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-/// How many pieces one system call takes.
+/// The maximum number of pieces per system call.
 pub(crate) const WRITE_SLICES: usize = 64;
-/// Whether this machine sends from files.
+/// Whether this platform supports sendfile.
 pub(crate) const SENDS_FILES: bool = cfg!(target_os = "linux");
 
-/// Why a response cannot be sent on.
+/// Why the rest of a response cannot be sent.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SendError {
     #[error("the log was truncated while {left} bytes of a response were still unsent")]
@@ -29,11 +29,11 @@ pub(crate) enum SendError {
     Io(#[from] io::Error),
 }
 
-/// What is left of a response.
+/// The unsent part of a response.
 pub(crate) struct Outgoing<'a> {
     share: ResponseShare<'a>,
     pieces: Vec<Piece>,
-    /// The first piece that is not gone.
+    /// The index of the first unsent piece.
     next: usize,
 }
 
@@ -48,7 +48,7 @@ impl<'a> Outgoing<'a> {
         self.next >= self.pieces.len()
     }
 
-    /// Sends what the socket takes at once of the next pieces; `WouldBlock` if it takes no more.
+    /// Sends the next pieces without blocking; `WouldBlock` if the socket is full.
     pub(crate) fn send_to(&mut self, stream: &Stream) -> Result<(), SendError> {
         match self.pieces.get_mut(self.next) {
             None => return Ok(()),
@@ -57,7 +57,7 @@ impl<'a> Outgoing<'a> {
                 self.advance(sent);
             }
             Some(Piece::File(range)) => {
-                // Nobody gets a file who can't take it as it is.
+                // File ranges are only given to plaintext connections.
                 send_range(stream.plain().ok_or(io::Error::from(io::ErrorKind::Unsupported))?, range)?;
                 if range.len == 0 {
                     self.drop_first();
@@ -67,7 +67,7 @@ impl<'a> Outgoing<'a> {
         Ok(())
     }
 
-    /// Sends from the pieces of memory up to the next one of a file; how many bytes that was.
+    /// Sends memory pieces up to the next file piece, and returns the number of bytes sent.
     fn send_memory(&self, stream: &Stream) -> io::Result<usize> {
         let pending = self.pieces.get(self.next..).unwrap_or_default();
         let mut slices = [IoSlice::new(&[]); WRITE_SLICES];
@@ -80,13 +80,13 @@ impl<'a> Outgoing<'a> {
         let slices = slices.get(..count).unwrap_or_default();
         let sent = match stream.plain().filter(|_| pending.len() > count) {
             None => stream.try_write_vectored(slices)?,
-            // What follows shares the last packet.
+            // Let the following data share the last packet.
             Some(socket) => socket.try_io(Interest::WRITABLE, || send_with_more(socket, slices))?,
         };
         if sent == 0 { Err(io::ErrorKind::WriteZero.into()) } else { Ok(sent) }
     }
 
-    /// Notes that so many bytes of memory are gone.
+    /// Records that `sent` bytes of memory were sent.
     fn advance(&mut self, sent: usize) {
         self.share.sent(sent);
         let mut left = sent;
@@ -100,7 +100,7 @@ impl<'a> Outgoing<'a> {
         }
     }
 
-    /// Lets go of the piece that is gone.
+    /// Releases the piece that has been sent.
     fn drop_first(&mut self) {
         if let Some(piece) = self.pieces.get_mut(self.next) {
             *piece = Piece::Memory(bytes::Bytes::new());
@@ -109,7 +109,7 @@ impl<'a> Outgoing<'a> {
     }
 }
 
-/// Sends what the socket takes at once, and takes it off the range; `WouldBlock` if something is left.
+/// Sends as much as the socket accepts and advances the range; `WouldBlock` if part of it remains.
 fn send_range(stream: &TcpStream, range: &mut FileRange) -> Result<(), SendError> {
     if !range.file.is_intact() {
         return Err(SendError::Cut { left: range.len });
@@ -117,7 +117,7 @@ fn send_range(stream: &TcpStream, range: &mut FileRange) -> Result<(), SendError
     let (mut position, mut sent) = (range.position, 0);
     let outcome = stream.try_io(Interest::WRITABLE, || {
         sent = send_file(stream, range.file.as_fd(), &mut position, range.len)?;
-        // One more try would look up the next pages of the file before it finds the socket full.
+        // Another attempt would look up the file's next pages before it finds the socket full.
         if (1..range.len).contains(&sent) && is_full(stream)? {
             return Err(io::ErrorKind::WouldBlock.into());
         }
@@ -148,7 +148,7 @@ fn send_file(
     Ok(rustix::fs::sendfile(stream, file, Some(position), count)?)
 }
 
-/// Whether the socket takes nothing at the moment. A file can end early, too.
+/// Whether the socket is full. A short write can also mean that the file ended early.
 #[cfg(target_os = "linux")]
 fn is_full(stream: &TcpStream) -> io::Result<bool> {
     let mut asked = [PollFd::new(stream, PollFlags::OUT)];
@@ -223,7 +223,7 @@ mod tests {
         (sender.into(), reader.expect("a connection"))
     }
 
-    /// Sends until it ends; how often the socket was full.
+    /// Sends the whole response and returns how often the socket was full.
     async fn send_all(outgoing: &mut Outgoing<'_>, stream: &Stream) -> Result<usize, SendError> {
         let mut full = 0;
         while !outgoing.is_done() {
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_range_that_is_cut_under_way_ends_the_response() {
+    async fn a_range_truncated_while_sending_aborts_the_response() {
         let bytes = pattern(4_000_000, 9);
         let (shortened, replaced) = (stored(&bytes), stored(&bytes));
         for file in [&shortened, &replaced] {

@@ -1,6 +1,7 @@
-//! The ports of a node: how they are opened, and how connections come in through them.
+//! Binds a node's ports and accepts connections on them.
 //!
-//! Invariants: a port is open before anything is served, so that errors surface at start; a connection beyond a limit is not read.
+//! Invariants: ports are bound before anything is served, so that errors surface at startup. A connection that exceeds a limit is
+//! not read.
 use crate::acceptor::{Acceptor, Stage};
 use crate::connection::{self, Side};
 use crate::dynamic_tls::ListenerTls;
@@ -16,23 +17,24 @@ use std::time::Duration;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::runtime::Handle;
 
-/// How long accepting rests after the kernel refused to give a connection, for instance for want of file descriptors, or while the door is full.
+/// How long accepting pauses after `accept` fails, for example for lack of file descriptors, or while the connection limit is
+/// reached.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How long somebody may take to begin, a TLS handshake included.
+/// The timeout for setting up a connection, including the TLS handshake.
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A port could not be opened.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen for Kafka clients on {listener}: {error}{}", advice(.error))]
 pub struct BindError {
-    /// What was asked for.
+    /// The configured listener.
     pub listener: String,
-    /// Why not.
+    /// The cause.
     #[source]
     pub error: io::Error,
 }
 
-/// What to do about an error that doesn't say it itself.
+/// A hint for errors that do not include their own.
 fn advice(error: &io::Error) -> &'static str {
     match error.get_ref().is_some_and(|error| error.is::<TlsError>()) {
         true => "",
@@ -40,7 +42,7 @@ fn advice(error: &io::Error) -> &'static str {
     }
 }
 
-/// A listener whose port is open and not served yet.
+/// A listener whose port is bound but not served yet.
 #[derive(Debug)]
 pub struct BoundListener {
     name: Arc<str>,
@@ -62,18 +64,18 @@ impl BoundListener {
         }
     }
 
-    /// The address with the port that was given, should 0 have been asked for.
+    /// The bound address, with the assigned port if port 0 was configured.
     ///
     /// # Errors
-    /// If the system does not know its own socket.
+    /// The kernel cannot report the socket's address.
     pub fn local_addr(&self) -> io::Result<SocketAddr> {
         self.sockets.first().local_addr()
     }
 
-    /// Takes connections with and without TLS from now on, whatever its protocol is.
+    /// Makes the listener accept both TLS and plaintext connections, regardless of its protocol.
     ///
     /// # Errors
-    /// The keys and certificates that the settings name for it can't be used.
+    /// Its configured keys and certificates are unusable.
     pub fn unify(&mut self, config: &BrokerConfig) -> Result<(), TlsError> {
         self.greeting = TlsMode::Either(tls::server(config, &self.name)?);
         Ok(())
@@ -116,10 +118,10 @@ impl ExtraPorts {
     }
 }
 
-/// Opens the ports of all `listeners`, in their order, without serving them yet.
+/// Binds the ports of all `listeners`, in order, without serving them yet.
 ///
 /// # Errors
-/// The first listener whose port cannot be had, or whose keys and certificates can't be used.
+/// The error of the first listener whose port cannot be bound or whose keys and certificates are unusable.
 pub async fn bind(config: &BrokerConfig) -> Result<Vec<BoundListener>, BindError> {
     let mut bound = Vec::with_capacity(config.listeners.len());
     for listener in &config.listeners {
@@ -139,7 +141,7 @@ fn listen(address: SocketAddr, config: &BrokerConfig) -> io::Result<TcpListener>
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
     socket.set_keepalive(true)?;
-    // Accepted sockets inherit the sizes; -1 leaves them to the system.
+    // Accepted sockets inherit the sizes. -1 keeps the kernel's default.
     if let Ok(bytes) = u32::try_from(config.network.socket_receive_buffer_bytes) {
         socket.set_recv_buffer_size(bytes)?;
     }
@@ -174,11 +176,11 @@ impl Acceptor {
         tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, handshake).await?
     }
 
-    /// Lets connections in until the door closes.
+    /// Accepts connections until the front end closes.
     pub(crate) async fn accept_until_closed(self: Arc<Self>, listener: BoundListener) {
         let mut stages = self.stages();
         tokio::select! {
-            // The sender lives in the entrance, so this ends when it is told to close.
+            // `self` owns the sender, so this completes only on shutdown.
             _ = stages.wait_for(|stage| *stage >= Stage::Closing) => {}
             () = self.clone().accept(listener) => {}
         }
@@ -212,21 +214,21 @@ impl Acceptor {
         }
     }
 
-    /// Closes a connection after a while, so that a client that opens too many doesn't come again at once.
+    /// Closes a connection after a delay, so that a client over the rate limit does not reconnect immediately.
     fn turn_away(self: &Arc<Self>, socket: TcpStream, remote: SocketAddr, pause: Duration) {
         self.counters.refused.fetch_add(1, Relaxed);
         tracing::debug!(%remote, "too many new connections from this address (connection_creation_rate)");
-        // Beyond that they are closed at once.
+        // If too many are already waiting, close it immediately.
         let Ok(place) = self.turned_away.clone().try_acquire_owned() else { return };
         let mut stages = self.stages();
         tokio::spawn(async move {
-            // Either way its time is over.
+            // Close it after either the delay or the start of shutdown.
             let _ended = tokio::time::timeout(pause, stages.wait_for(|stage| *stage >= Stage::Closing)).await;
             drop((socket, place));
         });
     }
 
-    /// Enters a new connection once there is room for it; none if its address has too many.
+    /// Registers a new connection once the limits allow it; `None` if its address has too many.
     async fn admit(&self, remote: SocketAddr, listener: &Arc<str>) -> Option<Entry> {
         loop {
             let limits = self.limits();
@@ -238,7 +240,7 @@ impl Acceptor {
                     return None;
                 }
                 Err(Full::Door) => {
-                    // Not for longer at a time: the limit may have been raised.
+                    // Wait only briefly, because the limit may be raised in the meantime.
                     let _room =
                         tokio::time::timeout(ACCEPT_PAUSE, self.register.room(listener, &limits)).await;
                 }
@@ -254,7 +256,7 @@ impl Acceptor {
         entry: Entry,
     ) {
         self.counters.accepted.fetch_add(1, Relaxed);
-        // Responses are whole when they are written, so there is nothing that delaying could join.
+        // Responses are written whole, so Nagle's algorithm would have nothing to coalesce.
         if let Err(error) = socket.set_nodelay(true) {
             tracing::debug!(%remote, %error, "cannot set TCP_NODELAY");
         }

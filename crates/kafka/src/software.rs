@@ -1,16 +1,16 @@
-//! The software that a client says it is (KIP-511). Subscriptions to clients' metrics tell clients apart by it.
+//! The software name and version that a client reports (KIP-511). Client metrics subscriptions can match on them.
 use kafka_wire::messages::ApiVersionsRequest;
 use std::sync::OnceLock;
 
-/// How much of a name and of a version is kept.
+/// The maximum stored length of the name and of the version.
 const CHARS_MAX: usize = 64;
 
-/// What a connection has said first: name and version with a space between them.
+/// The first name and version reported on a connection, separated by a space.
 #[derive(Debug, Default)]
 pub(crate) struct Software(OnceLock<Box<str>>);
 
 impl Software {
-    /// Takes note of what a request says. Versions before 3 say nothing.
+    /// Records the name and version from a request. Versions before 3 have neither.
     pub(crate) fn note(&self, request: &ApiVersionsRequest) {
         if !request.client_software_name.is_empty() {
             let short = |text: &str| text.chars().take(CHARS_MAX).collect::<String>();
@@ -19,14 +19,14 @@ impl Software {
         }
     }
 
-    /// Takes over what was said before a login.
+    /// Adopts the values reported before authentication.
     pub(crate) fn adopt(&self, earlier: &mut Software) {
         if let Some(said) = earlier.0.take() {
             self.0.get_or_init(|| said);
         }
     }
 
-    /// Both are `unknown` if the client has not said them, as in Kafka.
+    /// As in Kafka, both are `unknown` if the client has not reported them.
     pub(crate) fn name_and_version(&self) -> (&str, &str) {
         self.0.get().and_then(|both| both.split_once(' ')).unwrap_or(("unknown", "unknown"))
     }

@@ -1,12 +1,12 @@
-//! What the settings say of TLS, for each listener (`listener.name.L.ssl.*`, `ssl.*`) and for the calls to other nodes.
+//! The TLS configuration of each listener (`listener.name.L.ssl.*`, `ssl.*`) and of connections to other nodes.
 use controller::config::{BrokerConfig, ConfigValue, SecurityProtocol};
 use net::{ClientAuth, Password, Store, StoreSource, TlsClient, TlsError, TlsMode, TlsOptions, TlsServer};
 use std::sync::Arc;
 
-/// How connections begin at a listener, by its protocol.
+/// A listener's TLS mode, determined by its protocol.
 ///
 /// # Errors
-/// The keys and certificates that the settings name can't be used.
+/// The configured keys and certificates are unusable.
 pub(crate) fn greeting(config: &BrokerConfig, listener: &str) -> Result<TlsMode, TlsError> {
     match is_encrypted(config, listener) {
         true => server(config, listener).map(TlsMode::Tls),
@@ -14,16 +14,16 @@ pub(crate) fn greeting(config: &BrokerConfig, listener: &str) -> Result<TlsMode,
     }
 }
 
-/// The TLS of a listener's own keys and certificates.
+/// A TLS server with the listener's keys and certificates.
 pub(crate) fn server(config: &BrokerConfig, listener: &str) -> Result<Arc<TlsServer>, TlsError> {
     TlsServer::open(&options(config, listener)).map(Arc::new)
 }
 
-/// What other nodes are greeted with at a listener; none where it is plain. Without a trust store they have to show a certificate that this node's
-/// own key store vouches for.
+/// The TLS client for connections to other nodes on a listener; `None` for plaintext. Without a trust store, their certificates
+/// are verified against this node's key store.
 ///
 /// # Errors
-/// The keys and certificates that the settings name can't be used.
+/// The configured keys and certificates are unusable.
 pub(crate) fn between_nodes(
     config: &BrokerConfig,
     listener: &str,
@@ -47,20 +47,20 @@ fn is_encrypted(config: &BrokerConfig, listener: &str) -> bool {
     config.listener_protocol(listener).is_some_and(SecurityProtocol::is_encrypted)
 }
 
-/// Whether nobody comes through a listener without a certificate.
+/// Whether a listener requires client certificates.
 pub(crate) fn demands_certificates(config: &BrokerConfig, listener: &str) -> bool {
     is_encrypted(config, listener) && client_auth(config, listener) == ClientAuth::Required
 }
 
-/// Whether the clients of a listener are asked for certificates.
+/// Whether a listener requests or requires client certificates.
 pub(crate) fn client_auth(config: &BrokerConfig, listener: &str) -> ClientAuth {
     let own = own_key(listener, "ssl.client.auth");
     let text = match config.listener_protocol(listener) {
-        // Who logs in needs no certificate, unless the listener itself asks for one.
+        // With SASL, no certificate is needed unless the listener's own setting requires one.
         Some(SecurityProtocol::SaslSsl) => text(config, &own),
         _ => find(config, listener, "ssl.client.auth").map(|(_, text)| text),
     };
-    // The table of settings allows no other words.
+    // The settings table allows no other values.
     text.and_then(|text| ClientAuth::from_name(&text)).unwrap_or_default()
 }
 
@@ -95,7 +95,7 @@ pub fn options(config: &BrokerConfig, listener: &str) -> TlsOptions {
     }
 }
 
-/// The text of a setting and the key that says it: the listener's own, or the one for all. An empty text says nothing.
+/// The key and value of a setting: the listener's own, or else the global one. An empty value counts as unset.
 fn find(config: &BrokerConfig, listener: &str, key: &str) -> Option<(String, String)> {
     let own = own_key(listener, key);
     let key = if config.value(&own).is_some() { own } else { key.to_owned() };

@@ -1,4 +1,4 @@
-//! What the four APIs of delegation tokens share: whether there are tokens, and who may ask for them.
+//! Code shared by the four delegation token APIs: whether tokens are enabled, and which clients may request them.
 use crate::api::Call;
 use controller::access::AccessView;
 use controller::config::{BrokerConfig, ConfigValue};
@@ -7,16 +7,16 @@ use kafka_wire::ErrorCode;
 use security::{Principal, Subject, TokenSecret};
 use std::sync::Arc;
 
-/// The settings of tokens.
+/// The delegation token settings.
 pub(crate) struct TokenSettings {
     pub(crate) secret: TokenSecret,
-    /// How long a token is good before it has to be renewed.
+    /// How long a token is valid before it must be renewed.
     pub(crate) renewal_ms: i64,
-    /// How long it can be renewed.
+    /// The maximum lifetime, including renewals.
     pub(crate) lifetime_ms: i64,
 }
 
-/// What tokens are signed with; none if there are no tokens.
+/// The secret that signs tokens; `None` if tokens are disabled.
 pub(crate) fn token_secret(config: &BrokerConfig) -> Option<TokenSecret> {
     match config.value("delegation.token.secret.key")? {
         ConfigValue::Password(secret) => TokenSecret::new(secret.as_str().into()),
@@ -24,10 +24,10 @@ pub(crate) fn token_secret(config: &BrokerConfig) -> Option<TokenSecret> {
     }
 }
 
-/// The settings of tokens for somebody who asks for one.
+/// The token settings, if the client may make token requests.
 ///
 /// # Errors
-/// There are none, or he has proven too little: nothing, or only that he has a token.
+/// Tokens are disabled, or the client is anonymous or authenticated with a token.
 pub(crate) fn settings_for(call: &Call<'_>) -> Result<TokenSettings, ErrorCode> {
     let subject = &call.peer.subject;
     if *subject.principal() == Principal::anonymous() || subject.is_token_authenticated() {
@@ -44,7 +44,7 @@ pub(crate) fn settings_for(call: &Call<'_>) -> Result<TokenSettings, ErrorCode> 
     Ok(TokenSettings { secret, renewal_ms, lifetime_ms })
 }
 
-/// The token that somebody shows.
+/// Looks up the token with this signature.
 pub(crate) fn shown<'a>(
     access: &'a AccessView,
     secret: &TokenSecret,
@@ -53,7 +53,7 @@ pub(crate) fn shown<'a>(
     access.tokens().find(|token| secret.has_signed(&token.id, signature))
 }
 
-/// Whether somebody may renew and expire a token.
+/// Whether `subject` may renew and expire a token.
 pub(crate) fn may_change(subject: &Subject, token: &DelegationToken) -> bool {
     subject.is_super() || token.is_of(subject.principal())
 }

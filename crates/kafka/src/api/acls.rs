@@ -1,4 +1,4 @@
-//! Kafka ACLs as requests write them: numbers and texts that may mean nothing.
+//! Converts Kafka ACLs from their wire form, whose codes and strings may be invalid.
 use crate::errors::Failure;
 use kafka_wire::messages::create_acls::AclCreation;
 use kafka_wire::{ErrorCode, Str};
@@ -7,10 +7,10 @@ use security::authorizer::{
     PatternType, ResourcePattern, ResourceType,
 };
 
-/// What is answered to whoever asks for Kafka ACLs, or brings some, where nobody would keep to them.
+/// The error for ACL requests when no authorizer is configured.
 pub(super) const NO_AUTHORIZER: ErrorCode = ErrorCode::SECURITY_DISABLED;
 
-/// The Kafka ACL that a client wants to exist.
+/// The ACL binding that a client wants to create.
 pub(super) fn binding(wanted: &AclCreation) -> Result<AclBinding, Failure> {
     let pattern = ResourcePattern {
         resource_type: ResourceType::from_code(wanted.resource_type).map_err(invalid)?,
@@ -27,7 +27,8 @@ pub(super) fn binding(wanted: &AclCreation) -> Result<AclBinding, Failure> {
     Ok(AclBinding { pattern, entry })
 }
 
-/// The Kafka ACLs that a client means: of which resources (type, name, pattern), for whom (principal, host), and what they say (operation, permission).
+/// Builds an ACL filter from its wire fields: resource (type, name, pattern), grantee (principal, host) and access (operation,
+/// permission).
 pub(super) fn filter(
     (resource_type, name, pattern): (i8, Option<&str>, i8),
     (principal, host): (Option<&str>, Option<&str>),
@@ -48,7 +49,7 @@ fn invalid(error: impl std::error::Error) -> Failure {
     Failure::new(ErrorCode::INVALID_REQUEST, error.to_string())
 }
 
-/// A failure as both fields of a result.
+/// The error code and error message of a result.
 pub(super) fn fields(failure: Option<Failure>) -> (ErrorCode, Option<Str>) {
     failure.map_or((ErrorCode::NONE, None), |failure| (failure.code, failure.message))
 }

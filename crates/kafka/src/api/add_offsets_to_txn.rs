@@ -1,4 +1,4 @@
-//! AddOffsetsToTxn: the partition of `__consumer_offsets` that holds a group joins a transaction.
+//! AddOffsetsToTxn: adds the group's partition of `__consumer_offsets` to a transaction.
 use super::Call;
 use crate::errors::for_version;
 use coordinators::groups::OFFSETS_TOPIC;
@@ -21,7 +21,7 @@ async fn add(call: &Call<'_>, request: &AddOffsetsToTxnRequest) -> ErrorCode {
     if !rights.on_group(AclOperation::Read, &request.group_id) {
         return ErrorCode::GROUP_AUTHORIZATION_FAILED;
     }
-    // Clients look for the group's coordinator only afterwards, so the topic may be still to be made.
+    // Clients look up the group coordinator only afterwards, so the topic may not exist yet.
     if call.view().topic(OFFSETS_TOPIC).is_none()
         && let Err(error) = coordinators.groups().find(&request.group_id).await
     {

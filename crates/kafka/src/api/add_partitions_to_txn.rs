@@ -1,4 +1,4 @@
-//! AddPartitionsToTxn: partitions join a transaction. Clients announce them up to version 3; from 4 on the partitions' leaders ask.
+//! AddPartitionsToTxn: adds partitions to a transaction. Clients send versions up to 3, and partition leaders send 4 and later.
 use super::Call;
 use crate::errors::for_version;
 use controller::view::is_internal_topic;
@@ -45,7 +45,7 @@ pub(super) async fn handle(
     AddPartitionsToTxnResponse { results_by_transaction: results, ..Default::default() }
 }
 
-/// A client's request: a result for each partition, in order. If one is refused, none joins.
+/// Handles a client's request and returns one result per partition, in order. If one partition is rejected, none is added.
 async fn announce(call: &Call<'_>, request: &AddPartitionsToTxnRequest) -> Vec<ErrorCode> {
     let (rights, topics) = (call.rights(), &request.v3_and_below_topics);
     let names = names(topics);

@@ -1,4 +1,4 @@
-//! AlterClientQuotas: what users, client ids and addresses may do (KIP-546).
+//! AlterClientQuotas: changes the quotas of users, client IDs and IP addresses (KIP-546).
 use super::Call;
 use super::alter_configs::TIMEOUT_MS;
 use super::describe_client_quotas::{CLIENT_ID, IP, USER};
@@ -35,7 +35,7 @@ pub(super) async fn handle(call: &Call<'_>, request: AlterClientQuotasRequest) -
             entity: entry.entity,
         });
     }
-    // They count from the answer on.
+    // The new quotas take effect before the response is sent.
     call.frontend.quotas.refresh(&call.frontend.node.controller).await;
     AlterClientQuotasResponse { entries, ..Default::default() }
 }
@@ -79,14 +79,14 @@ async fn alter(
     Ok(altered?)
 }
 
-/// Whether a text is an address, or the name of a host that has one.
+/// Whether `text` is an IP address or a resolvable host name.
 async fn is_address(text: &str) -> bool {
-    // What has other characters is no name of a host, and maybe none that a znode can have.
+    // Other characters are invalid in host names and may be invalid in znode names.
     let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:".contains(&byte));
     text.parse::<IpAddr>().is_ok() || (is_plain && tokio::net::lookup_host((text, 0)).await.is_ok())
 }
 
-/// The entity that these names make up.
+/// Builds the quota entity from its components.
 fn entity(parts: &[EntityData]) -> Result<QuotaEntity, Failure> {
     let (mut user, mut client_id, mut ip) = (None, None, None);
     for EntityData { entity_type, entity_name } in parts {

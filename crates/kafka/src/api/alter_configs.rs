@@ -1,4 +1,4 @@
-//! AlterConfigs: all settings of a resource are replaced (reference 2.38).
+//! AlterConfigs: replaces the entire configuration of a resource (docs/compatibility/kafka.md, 2.38).
 use super::{Call, config_resources};
 use crate::errors::Failure;
 use controller::admin::{ConfigChanges, ConfigResource};
@@ -10,7 +10,7 @@ use security::authorizer::AclOperation;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// How long a change may take to show; these requests have no timeout of their own.
+/// How long to wait for a change to become visible. These requests have no timeout field.
 pub(super) const TIMEOUT_MS: u64 = 30_000;
 
 pub(super) async fn handle(call: &Call<'_>, request: AlterConfigsRequest) -> AlterConfigsResponse {
@@ -87,7 +87,7 @@ pub(super) fn repeated(resources: impl Iterator<Item = (i8, Str)>) -> HashSet<(i
     resources.filter(|resource| !seen.insert(resource.clone())).collect()
 }
 
-/// The refusal of such a resource.
+/// The error for a duplicate resource.
 pub(super) fn named_twice() -> Failure {
     Failure::new(ErrorCode::INVALID_REQUEST, "Each resource must appear at most once.")
 }

@@ -1,4 +1,4 @@
-//! AlterPartitionReassignments: starts and cancels the move of replicas (KIP-455, KIP-860).
+//! AlterPartitionReassignments: starts and cancels partition reassignments (KIP-455, KIP-860).
 use super::Call;
 use super::create_topics::time_limit_ms;
 use super::topics;
@@ -78,7 +78,7 @@ pub(super) async fn handle(
     AlterPartitionReassignmentsResponse { responses: responses.collect(), ..answer }
 }
 
-/// Says so of the whole, and of each partition as Kafka does.
+/// Reports the failure at the top level and for each partition, as Kafka does.
 pub(super) fn refused(
     _: &Call<'_>,
     request: AlterPartitionReassignmentsRequest,

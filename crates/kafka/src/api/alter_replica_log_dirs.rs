@@ -1,5 +1,5 @@
-//! AlterReplicaLogDirs: replicas of this broker move to other folders of `log.dirs` (KIP-113). Answers before they are there; DescribeLogDirs shows
-//! how far they are.
+//! AlterReplicaLogDirs: moves replicas of this broker to other directories of `log.dirs` (KIP-113). Responds before the move is
+//! complete; DescribeLogDirs shows its progress.
 use super::{Call, topics};
 use crate::errors::Failure;
 use kafka_wire::messages::alter_replica_log_dirs::{
@@ -30,7 +30,7 @@ pub(super) fn refused(
     answer(request, |_, _, _| failure.code)
 }
 
-/// What became of each replica by topic, partition and folder.
+/// Builds the response from the outcome for each topic, partition and directory.
 fn answer(
     request: AlterReplicaLogDirsRequest,
     outcome: impl Fn(&Arc<str>, i32, &Str) -> ErrorCode,
@@ -46,7 +46,7 @@ fn answer(
             }
         }
     }
-    // A topic may be named in several folders.
+    // A topic may be listed under several directories.
     results.sort_by(|(left, _), (right, _)| left.cmp(right));
     let results = topics::group(results, |name, partitions| AlterReplicaLogDirTopicResult {
         topic_name: Str::from(&*name),

@@ -1,4 +1,4 @@
-//! AlterShareGroupOffsets: a share group without members starts anew in partitions (KIP-932).
+//! AlterShareGroupOffsets: resets the start offsets of an empty share group (KIP-932).
 use super::{Call, share};
 use crate::errors::Failure;
 use kafka_wire::messages::alter_share_group_offsets::{

@@ -1,6 +1,7 @@
-//! AlterUserScramCredentials: who can log in with SCRAM (KIP-554). A client sends salted passwords; the keys are made here.
+//! AlterUserScramCredentials: changes SCRAM credentials (KIP-554). The client sends salted passwords, and the broker derives the
+//! keys.
 //!
-//! Of one user all changes are made, or none.
+//! The changes for one user are atomic.
 use super::{Call, keep_first};
 use crate::errors::Failure;
 use controller::admin::CredentialChange;
@@ -14,12 +15,12 @@ use security::sasl::ScramMechanism;
 use security::sasl::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential};
 use std::collections::HashMap;
 
-/// How long to wait until a change is shown here.
+/// How long to wait for a change to become visible on this node.
 const TIMEOUT_MS: u64 = 30_000;
-/// The credentials of how many users are written at once.
+/// The maximum number of users whose credentials are written concurrently.
 const UNDER_WAY_MAX: usize = 16;
 
-/// What a request asks for one user.
+/// The requested changes for one user.
 #[derive(Default)]
 struct Wanted {
     changes: Vec<CredentialChange>,

@@ -1,4 +1,4 @@
-//! ApiVersions: what this broker can do (KIP-35, KIP-511), and its features (KIP-584).
+//! ApiVersions: the API versions (KIP-35, KIP-511) and features (KIP-584) that this broker supports.
 use super::{Call, INTERNAL, SERVED};
 use crate::quorum;
 use controller::features::{Features, METADATA_VERSION, SUPPORTED};
@@ -14,7 +14,8 @@ pub(super) async fn handle(call: &Call<'_>, request: ApiVersionsRequest) -> ApiV
     answer(call.version, &request, Some(call.frontend.node.controller.view().features))
 }
 
-/// The answer, which is the same for everybody, also before a login. The levels of features aren't known before the node serves.
+/// Builds the response, which is the same for all clients, authenticated or not. Feature levels are unknown until the node serves
+/// clients.
 pub(crate) fn answer(
     version: i16,
     request: &ApiVersionsRequest,
@@ -50,8 +51,8 @@ pub(crate) fn answer(
     }
 }
 
-/// The answer to a version that there is not, to be encoded as version 0: it names the versions of this API, so that the client can
-/// ask again.
+/// The response to an unsupported version, to be encoded as version 0. It lists the supported versions of this API, so that the
+/// client can retry.
 pub(super) fn unsupported() -> ApiVersionsResponse {
     ApiVersionsResponse {
         error_code: ErrorCode::UNSUPPORTED_VERSION,
@@ -60,8 +61,8 @@ pub(super) fn unsupported() -> ApiVersionsResponse {
     }
 }
 
-/// The APIs that clients are told of, in the order of their keys: those with a handler, and of the quorum's those that Kafka's brokers
-/// serve. APIs between nodes are not among them, as on a listener of Kafka's that is not its controllers'.
+/// The advertised APIs in key order: those with a handler, and the quorum APIs that Kafka brokers serve. Inter-node APIs are
+/// omitted, as on a Kafka listener that is not a controller listener.
 pub fn advertised() -> impl Iterator<Item = ApiKey> {
     let is_advertised =
         |api: &ApiKey| SERVED.contains(api) && !INTERNAL.contains(api) || quorum::CLIENT_APIS.contains(api);
@@ -73,7 +74,7 @@ fn range(api: ApiKey) -> ApiVersion {
     ApiVersion { api_key: api.key(), min_version: versions.min, max_version: versions.max }
 }
 
-/// Whether a client's name or version is one that logs and metrics can carry: letters, digits, and in between `.` and `-`.
+/// Whether a client software name or version is safe for logs and metrics: letters and digits, with `.` and `-` in between.
 fn is_plain(text: &str) -> bool {
     let is_edge = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
     let bytes = text.as_bytes();
@@ -87,7 +88,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn kafka_2_1_an_unknown_version_is_told_the_known_ones() {
+    fn kafka_2_1_an_unknown_version_gets_the_supported_versions() {
         let answer = unsupported();
         assert_eq!(answer.error_code, ErrorCode::UNSUPPORTED_VERSION);
         let ranges: Vec<_> =

@@ -1,15 +1,16 @@
-//! The levels of this broker's log as settings of the resource BROKER_LOGGER (KIP-412): Kafka's names, and the parts of this program for loggers.
+//! This broker's log levels as the configuration of the resource BROKER_LOGGER (KIP-412). Levels have Kafka's names, and the
+//! loggers are Zoolog's components.
 //!
-//! A part without a level of its own has that of `root`. What is changed holds until the process ends.
+//! A logger without its own level inherits that of `root`. Changes last until the process exits.
 use super::Call;
 use crate::errors::Failure;
 use crate::loggers::{self, Level, Levels};
 use controller::config::{AlterOperation, Alteration, ConfigEntry, ConfigSource};
 use kafka_wire::ErrorCode;
 
-/// Kafka's name of the logger that the others follow.
+/// Kafka's name for the root logger.
 const ROOT: &str = "root";
-/// The levels that can be set, by Kafka's names. What is fatal is an error here.
+/// The levels that can be set, by Kafka's names. FATAL maps to the error level.
 const LEVELS: [(&str, Level); 6] = [
     ("ERROR", Level::Error),
     ("FATAL", Level::Error),
@@ -22,7 +23,7 @@ const LEVELS: [(&str, Level); 6] = [
 /// The loggers named by `keys`, or all.
 ///
 /// # Errors
-/// `INVALID_REQUEST` for another broker's.
+/// `INVALID_REQUEST` for another broker's loggers.
 pub(super) fn describe(
     call: &Call<'_>,
     broker: &str,
@@ -45,11 +46,10 @@ pub(super) fn describe(
     Ok(names.map(entry).collect())
 }
 
-/// Changes levels, all or none.
+/// Changes levels atomically.
 ///
 /// # Errors
-/// `INVALID_CONFIG` for a logger or a level that there isn't, `INVALID_REQUEST` for what can't be done with
-/// one.
+/// `INVALID_CONFIG` for an unknown logger or level, `INVALID_REQUEST` for an unsupported operation.
 pub(super) fn alter(
     call: &Call<'_>,
     broker: &str,
@@ -67,7 +67,7 @@ pub(super) fn alter(
     Ok(())
 }
 
-/// What a change comes to: a logger and its new level.
+/// Resolves a change to a logger and its new level.
 fn step<'a>(known: &Levels, change: &Alteration<'a>) -> Result<(&'a str, Option<Level>), Failure> {
     let name = change.key;
     let refuse = |code, reason: String| Err(Failure::new(code, reason));

@@ -1,4 +1,4 @@
-//! Resources with settings, as the wire names them: a type's number and a name.
+//! Config resources in their wire form: a type code and a name.
 use crate::access::Permissions;
 use crate::errors::Failure;
 use controller::admin::ConfigResource;
@@ -11,7 +11,7 @@ pub(super) const BROKER_LOGGER: i8 = 8;
 pub(super) const CLIENT_METRICS: i8 = 16;
 pub(super) const GROUP: i8 = 32;
 
-/// The resource behind a type and a name. The empty name is that of the defaults of all brokers.
+/// Parses a resource type and name. An empty name denotes the cluster-wide broker defaults.
 pub(super) fn from_wire(resource_type: i8, name: &str) -> Result<ConfigResource, Failure> {
     match resource_type {
         TOPIC => Ok(ConfigResource::Topic(name.to_owned())),
@@ -29,8 +29,8 @@ pub(super) fn from_wire(resource_type: i8, name: &str) -> Result<ConfigResource,
     }
 }
 
-/// Refuses what the client may not do with the settings of a resource. Those of brokers and clients are the cluster's; a type that there isn't is
-/// refused elsewhere.
+/// Authorizes an operation on a resource's configuration. Broker and client configurations require a permission on the cluster.
+/// Unknown resource types are rejected elsewhere.
 pub(super) fn check(
     rights: &Permissions<'_>,
     operation: AclOperation,
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn resources_survive_the_wire() {
+    fn resources_round_trip_through_the_wire_form() {
         for resource in [
             ConfigResource::Topic("t".to_owned()),
             ConfigResource::Group("g".to_owned()),

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: consumer groups with their members and what those have and are to have (KIP-848).
+//! ConsumerGroupDescribe: consumer groups with their members' current and target assignments (KIP-848).
 use super::{Call, keep_first, operations};
 use crate::errors::Failure;
 use kafka_wire::messages::consumer_group_describe::DescribedGroup;

@@ -1,4 +1,4 @@
-//! ConsumerGroupHeartbeat: a member of a consumer group joins, stays or leaves, and learns its partitions (KIP-848).
+//! ConsumerGroupHeartbeat: a member joins, stays in or leaves a consumer group, and receives its assignment (KIP-848).
 use super::Call;
 use crate::errors::Failure;
 use coordinators::groups::Client;

@@ -1,4 +1,5 @@
-//! ControlledShutdown: a broker that is about to stop has its leaderships moved. Only brokers ask for it, and only the controller can do it.
+//! ControlledShutdown: moves partition leadership away from a stopping broker. Only brokers send it, and only the controller
+//! handles it.
 use super::Call;
 use crate::errors::{Failure, code};
 use kafka_wire::messages::controlled_shutdown::RemainingPartition;

@@ -1,4 +1,4 @@
-//! CreateAcls: Kafka ACLs are added, each for itself.
+//! CreateAcls: adds Kafka ACLs, each independently of the others.
 use super::Call;
 use super::acls::{NO_AUTHORIZER, binding, fields};
 use super::alter_configs::TIMEOUT_MS;

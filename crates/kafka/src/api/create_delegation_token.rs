@@ -1,4 +1,5 @@
-//! CreateDelegationToken: somebody who has logged in gets a token, with which others can act for him (KIP-48, KIP-373).
+//! CreateDelegationToken: issues a token to an authenticated user, with which others can act on that user's behalf (KIP-48,
+//! KIP-373).
 use super::{Call, levels};
 use crate::errors::code;
 use crate::tokens::{TokenSettings, settings_for};
@@ -8,7 +9,7 @@ use kafka_wire::{Bytes, ErrorCode, Str};
 use security::Principal;
 use security::authorizer::{AclOperation, ResourceType};
 
-/// How long to wait until a token is shown here.
+/// How long to wait for a token to become visible on this node.
 pub(super) const TIMEOUT_MS: u64 = 30_000;
 
 pub(super) async fn handle(

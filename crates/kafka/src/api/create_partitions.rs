@@ -1,4 +1,4 @@
-//! CreatePartitions: topics grow (KIP-195).
+//! CreatePartitions: adds partitions to topics (KIP-195).
 use super::Call;
 use super::create_topics::time_limit_ms;
 use crate::errors::Failure;
@@ -12,7 +12,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The first version that knows THROTTLING_QUOTA_EXCEEDED.
+/// The first version that supports THROTTLING_QUOTA_EXCEEDED.
 const STRICT_SINCE: i16 = 3;
 
 pub(super) async fn handle(call: &Call<'_>, request: CreatePartitionsRequest) -> CreatePartitionsResponse {
@@ -63,7 +63,7 @@ async fn grow(
     let (name, count) = (&*topic.name, topic.count);
     if !validate_only && mutations.are_limited() {
         let present = controller.view().topic(name).map_or(0, |topic| topic.partitions.len() as i32);
-        // What is refused anyway costs nothing.
+        // Validate first, so that an invalid request does not consume quota.
         controller.create_partitions(name, count, assignments.as_deref(), true, timeout_ms).await?;
         mutations.take(count.saturating_sub(present))?;
     }

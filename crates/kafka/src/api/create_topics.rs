@@ -1,4 +1,5 @@
-//! CreateTopics: answered once every node-local view, that of the partitions included, shows the topic (reference 2.35).
+//! CreateTopics: responds once the topic is in every view on this node, including the one that its partitions follow
+//! (docs/compatibility/kafka.md, 2.35).
 use super::Call;
 use crate::errors::Failure;
 use crate::quotas::Mutations;
@@ -12,19 +13,20 @@ use security::authorizer::AclOperation;
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// How long a change may take to show, for clients that set no time of their own.
+/// How long to wait for a change to become visible if the request has no timeout.
 const TIMEOUT_MS: u64 = 5_000;
 
-/// How many topics of a request are created or deleted side by side. Each new view of the cluster costs as much as it has topics, and these share theirs.
+/// How many topics of a request are created or deleted concurrently. Building a cluster view is linear in the number of topics,
+/// and concurrent changes share one view.
 pub(super) const AT_A_TIME: usize = 200;
 
-/// How many settings one answer shows; topics behind that are answered without theirs.
+/// The maximum number of config entries in one response. Further topics are returned without their configuration.
 const ENTRIES_MAX: usize = 500_000;
 
-/// The first version that knows THROTTLING_QUOTA_EXCEEDED.
+/// The first version that supports THROTTLING_QUOTA_EXCEEDED.
 const STRICT_SINCE: i16 = 6;
 
-/// How long a change may take to show, given a request's timeout.
+/// How long to wait for a change to become visible, given the request's timeout.
 pub(super) fn time_limit_ms(timeout_ms: i32) -> u64 {
     u64::try_from(timeout_ms).ok().filter(|ms| *ms > 0).unwrap_or(TIMEOUT_MS)
 }
@@ -42,7 +44,7 @@ pub(super) async fn handle(call: &Call<'_>, request: CreateTopicsRequest) -> Cre
     let mut wanted = request.topics.into_iter().peekable();
     while wanted.peek().is_some() {
         let mut admitted: Vec<(Str, Result<NewTopic, Failure>)> = Vec::new();
-        // A name that collides with an earlier one waits until that one is there, to be refused for it.
+        // A name that collides with an earlier one waits until that topic exists, and is then rejected.
         while admitted.len() < AT_A_TIME
             && let Some(topic) =
                 wanted.next_if(|next| !admitted.iter().any(|(name, _)| collide(name, &next.name)))
@@ -74,7 +76,7 @@ pub(super) async fn handle(call: &Call<'_>, request: CreateTopicsRequest) -> Cre
     CreateTopicsResponse { topics, throttle_time_ms: mutations.wait_ms() }
 }
 
-/// The topic, unless the client's quota is used up.
+/// Returns the topic to create, unless the client's quota is exhausted.
 async fn admit(
     call: &Call<'_>,
     topic: CreatableTopic,
@@ -97,7 +99,7 @@ async fn admit(
             .collect(),
     };
     if !validate_only && mutations.are_limited() {
-        // What is refused anyway costs nothing.
+        // An invalid request does not consume quota.
         mutations
             .take(call.frontend.node.controller.create_topic(&topic, true, TIMEOUT_MS).await?.partitions)?;
     }
@@ -122,7 +124,8 @@ async fn create(
     Ok(created)
 }
 
-/// The answer to who may create a topic and not see its settings, of which the numbers are some.
+/// The result for a client that may create the topic but not describe its configuration, which includes the partition count and
+/// replication factor.
 fn without_settings(name: Str, created: &CreatedTopic) -> CreatableTopicResult {
     CreatableTopicResult {
         name,

@@ -1,4 +1,5 @@
-//! DeleteAcls: all Kafka ACLs go that a filter means, and the answer names them. What several filters mean is named with the first.
+//! DeleteAcls: deletes and returns all Kafka ACLs that match a filter. An ACL that matches several filters is reported under the
+//! first.
 use super::Call;
 use super::acls::{NO_AUTHORIZER, fields, filter};
 use super::alter_configs::TIMEOUT_MS;

@@ -1,4 +1,4 @@
-//! DeleteGroups: groups without members are forgotten (KIP-229).
+//! DeleteGroups: deletes empty groups (KIP-229).
 use super::Call;
 use kafka_wire::messages::delete_groups::DeletableGroupResult;
 use kafka_wire::messages::{DeleteGroupsRequest, DeleteGroupsResponse};

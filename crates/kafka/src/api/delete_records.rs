@@ -1,4 +1,4 @@
-//! DeleteRecords: moves the start of partitions forward (KIP-107).
+//! DeleteRecords: advances the log start offset of partitions (KIP-107).
 use super::{Call, topics};
 use broker::DeleteRecords;
 use kafka_wire::messages::delete_records::{DeleteRecordsPartitionResult, DeleteRecordsTopicResult};

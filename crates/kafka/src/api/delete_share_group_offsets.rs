@@ -1,4 +1,4 @@
-//! DeleteShareGroupOffsets: a share group without members forgets what it has done in topics (KIP-932).
+//! DeleteShareGroupOffsets: deletes the state of an empty share group for some topics (KIP-932).
 use super::{Call, keep_first, share};
 use crate::errors::Failure;
 use kafka_wire::messages::delete_share_group_offsets::DeleteShareGroupOffsetsResponseTopic as Topic;

@@ -16,10 +16,10 @@ use std::time::Duration;
 
 /// The first version that names topics by id, too.
 const BY_ID_SINCE: i16 = 6;
-/// The first version that knows TOPIC_DELETION_DISABLED.
+/// The first version that supports TOPIC_DELETION_DISABLED.
 const DELETION_DISABLED_SINCE: i16 = 3;
 
-/// The first version that knows THROTTLING_QUOTA_EXCEEDED.
+/// The first version that supports THROTTLING_QUOTA_EXCEEDED.
 const STRICT_SINCE: i16 = 5;
 
 pub(super) async fn handle(call: &Call<'_>, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
@@ -31,7 +31,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DeleteTopicsRequest) -> Del
         }
     };
     let (view, rights) = (call.view(), call.rights());
-    // Of a topic that is named twice nobody knows what is meant, and what is done can't be undone.
+    // A topic that is listed twice is rejected: the request is ambiguous, and deletion cannot be undone.
     let mut counts: HashMap<(Option<Str>, Uuid), usize> = HashMap::new();
     for DeleteTopicState { name, topic_id } in &wanted {
         *counts.entry((name.clone(), *topic_id)).or_default() += 1;
@@ -72,7 +72,8 @@ pub(super) async fn handle(call: &Call<'_>, request: DeleteTopicsRequest) -> Del
     DeleteTopicsResponse { responses, throttle_time_ms: mutations.wait_ms() }
 }
 
-/// The name of a topic that is to be deleted, and the id if the request has one. Who may not delete it gets no name that he didn't give.
+/// Resolves the name of a topic to delete, and its ID if the request has one. An unauthorized client never learns a name that it
+/// did not supply.
 fn resolve(
     view: &ClusterView,
     rights: &Permissions<'_>,

@@ -1,4 +1,4 @@
-//! DescribeAcls: which Kafka ACLs there are. Without an authorizer there are none to show, which tools and mirrors know how to take.
+//! DescribeAcls: lists Kafka ACLs. Without an authorizer it returns no ACLs, a case that tools and mirrors handle.
 use super::Call;
 use super::acls::{NO_AUTHORIZER, filter};
 use crate::errors::Failure;

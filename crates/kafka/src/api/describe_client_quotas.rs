@@ -1,4 +1,4 @@
-//! DescribeClientQuotas: what is set for users, client ids and addresses (KIP-546).
+//! DescribeClientQuotas: lists the quotas of users, client IDs and IP addresses (KIP-546).
 use super::Call;
 use crate::errors::Failure;
 use controller::quotas::QuotaEntity;
@@ -21,7 +21,7 @@ pub(super) async fn handle(
         Ok(filter) => filter,
         Err(failure) => return refused(call, request, failure),
     };
-    // The node's own picture is ahead of that of its partitions: it shows each change that was answered.
+    // The controller's view is ahead of the view that the partitions follow, and contains every acknowledged change.
     let quotas = call.frontend.node.controller.view().quotas.clone();
     let mut entries: Vec<_> = quotas.entries().filter(|(entity, _)| filter.fits(entity)).collect();
     entries.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -47,7 +47,7 @@ pub(super) fn refused(
     }
 }
 
-/// The names that make up an entity, by type.
+/// The components of an entity, by type.
 fn parts(entity: &QuotaEntity) -> Vec<(&'static str, &Entity)> {
     match entity {
         QuotaEntity::User(user) => vec![(USER, user)],
@@ -65,14 +65,14 @@ fn to_wire((entity_type, name): (&'static str, &Entity)) -> EntityData {
     EntityData { entity_type: Str::from_static(entity_type), entity_name }
 }
 
-/// Which name of a type is wanted: one, the default, or with `None` any of them.
+/// The name to match for an entity type: a specific one, the default, or any if `None`.
 type Wanted = Option<Entity>;
 
-/// What a request asks for.
+/// The filter of a request.
 #[derive(Debug)]
 struct Filter {
     wanted: BTreeMap<&'static str, Wanted>,
-    /// Whether an entity may have no other types.
+    /// Whether to exclude entities that have other component types.
     is_strict: bool,
 }
 
@@ -115,7 +115,7 @@ impl Filter {
 }
 
 fn wanted_name(component: &ComponentData) -> Result<Wanted, String> {
-    /// Kinds of matches.
+    /// Match types.
     const EXACT: i8 = 0;
     const DEFAULT: i8 = 1;
     const ANY: i8 = 2;

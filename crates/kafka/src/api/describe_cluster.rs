@@ -84,7 +84,7 @@ async fn fenced_brokers(call: &Call<'_>, view: &ClusterView) -> Vec<DescribeClus
     fenced
 }
 
-/// A response with only the fields that `include_levels` asks for. They need DESCRIBE on the cluster.
+/// A response with only the fields requested by `include_levels`. They require DESCRIBE on the cluster.
 fn levels(call: &Call<'_>) -> DescribeClusterResponse {
     if !call.rights().quietly().on_cluster(AclOperation::Describe) {
         return DescribeClusterResponse::default();

@@ -1,4 +1,4 @@
-//! DescribeConfigs: every setting of a resource, with where its value comes from.
+//! DescribeConfigs: every setting of a resource, with the source of its value.
 use super::config_resources::{self, BROKER_LOGGER};
 use super::{Call, broker_loggers, keep_first};
 use crate::errors::Failure;
@@ -10,7 +10,7 @@ use kafka_wire::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_wire::{ErrorCode, Str};
 use security::authorizer::AclOperation;
 
-/// How many settings one answer shows; those of ten thousand topics and more.
+/// The maximum number of entries in one response, enough for more than ten thousand topics.
 const ENTRIES_MAX: usize = 500_000;
 
 pub(super) async fn handle(call: &Call<'_>, mut request: DescribeConfigsRequest) -> DescribeConfigsResponse {
@@ -35,14 +35,14 @@ pub(super) async fn handle(call: &Call<'_>, mut request: DescribeConfigsRequest)
     DescribeConfigsResponse { results: results.collect(), ..Default::default() }
 }
 
-/// What the client wants to see besides the values.
+/// What to include besides the values.
 #[derive(Clone, Copy)]
 struct Shown {
     synonyms: bool,
     documentation: bool,
 }
 
-/// The settings of a resource, of which `left` more fit into the answer.
+/// The config entries of a resource. `left` is the number of entries that still fit in the response.
 fn entries(
     call: &Call<'_>,
     wanted: &DescribeConfigsResource,

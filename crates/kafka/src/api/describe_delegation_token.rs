@@ -1,4 +1,4 @@
-//! DescribeDelegationToken: the tokens that somebody owns, has asked for or may renew, and those that ACLs show him.
+//! DescribeDelegationToken: the tokens that the client owns, requested or may renew, and those that ACLs allow it to describe.
 use super::Call;
 use crate::tokens::{may_change, settings_for};
 use controller::tokens::DelegationToken;
@@ -18,7 +18,7 @@ pub(super) async fn handle(
         Ok(settings) => settings,
         Err(error_code) => return DescribeDelegationTokenResponse { error_code, ..Default::default() },
     };
-    // Kafka's tool names nobody if it is to show the tokens of whoever asks.
+    // Kafka's tool sends an empty list of owners to describe the caller's own tokens.
     let owners = request.owners.filter(|owners| !owners.is_empty());
     let is_asked_for = |token: &DelegationToken| {
         owners.as_ref().is_none_or(|owners| {

@@ -7,7 +7,8 @@ use kafka_wire::{ErrorCode, Str};
 use security::authorizer::AclOperation;
 use std::sync::Arc;
 
-/// The first version that says GROUP_ID_NOT_FOUND; before, an unknown group is `Dead` without an error (KIP-1043).
+/// The first version that returns GROUP_ID_NOT_FOUND. Earlier versions report an unknown group as `Dead`, without an error
+/// (KIP-1043).
 const NOT_FOUND_SINCE: i16 = 6;
 
 pub(super) async fn handle(call: &Call<'_>, mut request: DescribeGroupsRequest) -> DescribeGroupsResponse {

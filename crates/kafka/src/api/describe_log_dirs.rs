@@ -1,4 +1,4 @@
-//! DescribeLogDirs: the folders of this broker and the replicas in them (KIP-113).
+//! DescribeLogDirs: this broker's log directories and the replicas in them (KIP-113).
 use super::{Call, topics};
 use crate::errors::Failure;
 use base::Problem;
@@ -72,7 +72,7 @@ fn data_directory(reserve: &Reserve) -> Option<DataDirectory> {
     })
 }
 
-/// The first versions have no error of their own; their clients know what an answer without folders means.
+/// Early versions have no top-level error code. Their clients interpret an empty result as an authorization failure.
 pub(super) fn refused(_: &Call<'_>, _: DescribeLogDirsRequest, failure: Failure) -> DescribeLogDirsResponse {
     DescribeLogDirsResponse { error_code: failure.code, ..Default::default() }
 }

@@ -1,4 +1,4 @@
-//! DescribeProducers: what a replica knows of its producers, by which tools find transactions that hang (KIP-664).
+//! DescribeProducers: a replica's producer state, which tools use to find hanging transactions (KIP-664).
 use super::{Call, keep_first};
 use crate::errors::Failure;
 use broker::ProducerEntry;
@@ -12,7 +12,7 @@ pub(super) async fn handle(
     mut request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
     let rights = call.rights();
-    // A partition takes four bytes of the request and all its producers of the answer, so it is answered once.
+    // A partition takes four bytes in the request but lists all its producers in the response, so duplicates are dropped.
     keep_first(&mut request.topics, |topic| topic.name.clone());
     let topics = request.topics.into_iter().map(|mut topic| {
         keep_first(&mut topic.partition_indexes, |index| *index);

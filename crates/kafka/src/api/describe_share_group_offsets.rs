@@ -1,4 +1,4 @@
-//! DescribeShareGroupOffsets: where share groups start in partitions, and how many records they still have to work on (KIP-932, KIP-1226).
+//! DescribeShareGroupOffsets: the start offsets and lag of share groups (KIP-932, KIP-1226).
 use super::{Call, keep_first, share};
 use crate::errors::Failure;
 use coordinators::share::{PartitionId, ShareOffset};
@@ -10,7 +10,7 @@ use kafka_wire::messages::{DescribeShareGroupOffsetsRequest, DescribeShareGroupO
 use kafka_wire::{ErrorCode, Str};
 use security::authorizer::AclOperation;
 
-/// What is shown of a partition that the group has not read, or that there isn't.
+/// The result for a partition that the group has not read or that does not exist.
 const UNREAD: ShareOffset = ShareOffset { start: -1, leader_epoch: 0, lag: -1 };
 
 pub(super) async fn handle(

@@ -1,4 +1,4 @@
-//! DescribeTopicPartitions: topics with their partitions, page by page (KIP-966).
+//! DescribeTopicPartitions: topics and their partitions, with pagination (KIP-966).
 use super::metadata::{NO_LEADER, leader_error, leaders, offline};
 use super::{Call, operations};
 use crate::errors::code;
@@ -60,16 +60,16 @@ pub(super) async fn handle(
     DescribeTopicPartitionsResponse { topics: page.topics, next_cursor: page.next, ..Default::default() }
 }
 
-/// A cursor names a partition, and of the topics that were asked for.
+/// A cursor must have a non-negative partition index and refer to a requested topic.
 fn is_valid(cursor: &DescribeTopicPartitionsRequestCursor, wants_all: bool, wanted: &BTreeSet<&str>) -> bool {
     cursor.partition_index >= 0 && (wants_all || wanted.contains(&*cursor.topic_name))
 }
 
-/// One answer, being filled.
+/// A response under construction.
 struct Page<'a> {
     call: &'a Call<'a>,
     view: &'a ClusterView,
-    /// Whether no topic was named.
+    /// Whether the request lists no topics, which means all topics.
     wants_all: bool,
     /// How many partitions still fit.
     left: usize,

@@ -1,4 +1,4 @@
-//! DescribeTransactions: where transactional ids stand, with the partitions that the client may know of.
+//! DescribeTransactions: the state of transactional IDs, with the partitions that the client may describe.
 use super::{Call, keep_first};
 use kafka_wire::messages::describe_transactions::{TopicData, TransactionState};
 use kafka_wire::messages::{DescribeTransactionsRequest, DescribeTransactionsResponse};

@@ -1,4 +1,5 @@
-//! DescribeUserScramCredentials: who can log in with SCRAM, and with how many iterations (KIP-554). Keys and salts are not shown.
+//! DescribeUserScramCredentials: the users with SCRAM credentials, and their iteration counts (KIP-554). Keys and salts are not
+//! returned.
 use super::{Call, keep_first};
 use crate::errors::Failure;
 use controller::access::AccessView;

@@ -9,9 +9,9 @@ use kafka_wire::messages::{ElectLeadersRequest, ElectLeadersResponse};
 use kafka_wire::{ErrorCode, Str};
 use std::sync::Arc;
 
-/// The first version whose answer has an error of its own.
+/// The first version with a top-level error code.
 const OWN_ERROR_SINCE: i16 = 1;
-/// Kinds of elections.
+/// Election types.
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
@@ -60,7 +60,7 @@ fn partition_result(partition_id: i32, failure: Option<&Failure>) -> PartitionRe
     }
 }
 
-/// The whole request failed; the first version says so of each partition.
+/// The response when the whole request fails. Version 0 reports the error for each partition.
 pub(super) fn refused(
     call: &Call<'_>,
     request: ElectLeadersRequest,

@@ -7,7 +7,7 @@ use kafka_wire::messages::{EndTxnRequest, EndTxnResponse};
 use security::authorizer::AclOperation;
 use std::sync::Arc;
 
-/// The first version that raises the producer's epoch (KIP-890).
+/// The first version that bumps the producer epoch (KIP-890).
 const TRANSACTIONS_V2_SINCE: i16 = 5;
 
 pub(super) async fn handle(call: &Call<'_>, request: EndTxnRequest) -> EndTxnResponse {

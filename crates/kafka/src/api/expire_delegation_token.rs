@@ -1,4 +1,4 @@
-//! ExpireDelegationToken: a token ends earlier, or at once.
+//! ExpireDelegationToken: expires a token earlier, or immediately.
 use super::Call;
 use super::create_delegation_token::TIMEOUT_MS;
 use crate::errors::code;

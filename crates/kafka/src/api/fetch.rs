@@ -1,4 +1,4 @@
-//! Fetch: records go out as the log hands them over, without a copy: slices of its memory, or ranges of its files.
+//! Fetch: sends records as the log returns them, without copying: as slices of memory or as file ranges.
 use super::{Call, nodes, topics};
 use crate::access::Permissions;
 use crate::errors::for_version;
@@ -16,17 +16,17 @@ use security::authorizer::AclOperation;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// The first version that knows zstd.
+/// The first version that supports zstd.
 const ZSTD_SINCE: i16 = 10;
-/// The first version that a follower may answer, because the leader can send the consumer to it.
+/// The first version that a follower may serve, because the leader can redirect the consumer to it.
 const FOLLOWER_SINCE: i16 = 11;
-/// The first version that says in a structure of its own which broker replicates.
+/// The first version that identifies the fetching replica in a separate `ReplicaState` structure.
 const REPLICA_STATE_SINCE: i16 = 15;
 /// The first version that names topics by id.
 const BY_ID_SINCE: i16 = 13;
-/// The first version whose answer names the leader that the client should go to.
+/// The first version whose response includes the current leader.
 const LEADER_SINCE: i16 = 16;
-/// The isolation level of consumers that read committed records only.
+/// The isolation level `read_committed`.
 const READ_COMMITTED: i8 = 1;
 
 pub(super) async fn handle(call: &Call<'_>, request: FetchRequest) -> FetchResponse {
@@ -64,7 +64,7 @@ pub(super) async fn handle(call: &Call<'_>, request: FetchRequest) -> FetchRespo
         // In a box, so that other fetches don't carry its state around.
         Box::pin(confirm_out_of_range(call, &view, &mut reply.partitions)).await;
     }
-    // What is taken away while a fetch waits is taken away.
+    // Permissions that were revoked while the fetch was waiting apply to its response.
     let now = call.rights();
     if !now.are_as(&rights) {
         let is_replica = is_replica && now.on_cluster(AclOperation::ClusterAction);
@@ -121,7 +121,7 @@ async fn confirm_out_of_range(call: &Call<'_>, view: &ClusterView, fetched: &mut
     }
 }
 
-/// The answer to a replica that is none: no session, and nothing of what it names.
+/// The response to an unauthorized replica fetch: no session, and an error for every partition.
 fn refuse(request: FetchRequest) -> FetchResponse {
     let responses = request.topics.into_iter().map(|topic| FetchableTopicResponse {
         partitions: topic
@@ -139,7 +139,7 @@ fn refuse(request: FetchRequest) -> FetchResponse {
         topic_id: topic.topic_id,
     });
     let responses: Vec<_> = responses.collect();
-    // One that goes on with its session names nothing. It has to begin anew, and then hears why.
+    // An incremental fetch may list no partitions. It must start a new session, and then gets the authorization error.
     let error_code = match responses.is_empty() {
         true => ErrorCode::FETCH_SESSION_ID_NOT_FOUND,
         false => ErrorCode::NONE,
@@ -147,7 +147,8 @@ fn refuse(request: FetchRequest) -> FetchResponse {
     FetchResponse { error_code, responses, ..Default::default() }
 }
 
-/// The topics that one request may read. Each is looked up once, however many partitions it has, and none where nothing is forbidden.
+/// The topics that a request may read. Each topic is checked once, regardless of its partition count, and not at all if ACLs are
+/// not enforced.
 struct Readable<'a> {
     rights: &'a Permissions<'a>,
     looked_up: Option<LookedUp>,
@@ -165,7 +166,7 @@ impl<'a> Readable<'a> {
         Readable { rights, looked_up }
     }
 
-    /// Whether a topic is among them, or an id that no topic has: the broker says so.
+    /// Whether the topic may be read. Unknown topic IDs pass, because the broker reports the error for them.
     fn has(&self, key: &TopicKey) -> bool {
         let Some(LookedUp { view, known }) = &self.looked_up else { return true };
         let name = match key {
@@ -180,7 +181,7 @@ impl<'a> Readable<'a> {
     }
 }
 
-/// Whether a replica says that it belongs to another cluster than this broker.
+/// Whether a replica's fetch carries a cluster ID that differs from this broker's.
 fn is_of_another_cluster(call: &Call<'_>, request: &FetchRequest) -> bool {
     let named = request.cluster_id.as_deref().filter(|_| replica(call.version, request).is_some());
     named.is_some_and(|named| *named != *call.view().cluster_id)
@@ -234,7 +235,7 @@ fn to_domain(call: &Call<'_>, view: &ClusterView, request: FetchRequest) -> brok
     }
 }
 
-/// The broker that replicates with a fetch.
+/// The replica that sent the fetch; `None` for a consumer.
 fn replica(version: i16, request: &FetchRequest) -> Option<Replica> {
     let (id, epoch) = match version >= REPLICA_STATE_SINCE {
         true => (request.replica_state.replica_id, request.replica_state.replica_epoch),
@@ -278,7 +279,7 @@ fn to_wire(call: &Call<'_>, mut reply: FetchReply) -> FetchResponse {
     }
 }
 
-/// Takes what the partition holds; moving all of it would cost more than the rest of this.
+/// Takes the fields out of `partition`. Moving the whole struct would cost more than the rest of this function.
 fn partition_data(call: &Call<'_>, partition: &mut FetchedPartition) -> PartitionData {
     let leader = |(leader_id, leader_epoch)| LeaderIdAndEpoch { leader_id, leader_epoch };
     let diverging = |(epoch, end_offset)| EpochEndOffset { epoch, end_offset };

@@ -8,10 +8,10 @@ use kafka_wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
 use kafka_wire::{ErrorCode, Str};
 use security::authorizer::AclOperation;
 
-/// The first version that asks for many at once.
+/// The first version that supports several keys per request.
 const BATCHED_SINCE: i16 = 4;
 
-/// Kinds of coordinators.
+/// Coordinator types.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;

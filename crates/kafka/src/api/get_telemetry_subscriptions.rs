@@ -1,4 +1,4 @@
-//! GetTelemetrySubscriptions: a client asks which of its metrics it is to push (KIP-714).
+//! GetTelemetrySubscriptions: returns the metrics that a client should push (KIP-714).
 use super::Call;
 use crate::telemetry::{CODECS, TelemetryClient};
 use kafka_wire::messages::{GetTelemetrySubscriptionsRequest, GetTelemetrySubscriptionsResponse};
@@ -16,7 +16,7 @@ pub(super) async fn handle(
             accepted_compression_types: CODECS.to_vec(),
             push_interval_ms: wanted.interval_ms,
             telemetry_max_bytes: view.broker_config.network.telemetry_max_bytes,
-            // Totals, so that a push that is lost takes nothing away from a counter.
+            // Cumulative values, so that a lost push does not make a counter too low.
             delta_temporality: false,
             requested_metrics: wanted.prefixes.into_iter().map(Str::from).collect(),
             ..Default::default()
@@ -25,7 +25,7 @@ pub(super) async fn handle(
     }
 }
 
-/// Who sends a request.
+/// The client that sent the request.
 pub(super) fn client<'a>(call: &'a Call<'_>, instance_id: Uuid) -> TelemetryClient<'a> {
     TelemetryClient {
         instance_id,

@@ -1,4 +1,4 @@
-//! Heartbeat: a member is alive.
+//! Heartbeat: keeps the session of a classic group member alive.
 use super::Call;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::{HeartbeatRequest, HeartbeatResponse};

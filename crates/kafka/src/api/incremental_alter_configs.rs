@@ -1,4 +1,4 @@
-//! IncrementalAlterConfigs: settings are changed one by one (KIP-339).
+//! IncrementalAlterConfigs: changes individual settings (KIP-339).
 use super::alter_configs::{apply, repeated};
 use super::config_resources::{self, BROKER_LOGGER};
 use super::{Call, broker_loggers};

@@ -32,7 +32,7 @@ pub(super) async fn handle(call: &Call<'_>, request: InitProducerIdRequest) -> I
     }
 }
 
-/// Whoever may write to any topic may do so with idempotence (KIP-679).
+/// Authorizes the request. Write access to any topic is sufficient for an idempotent producer (KIP-679).
 fn check(rights: &Permissions<'_>, transactional_id: Option<&str>) -> Result<(), ErrorCode> {
     let (is_allowed, error) = match transactional_id {
         Some(id) => (

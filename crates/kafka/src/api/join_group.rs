@@ -1,4 +1,4 @@
-//! JoinGroup: a member takes part in its group's next generation.
+//! JoinGroup: a member joins its group's next generation.
 use super::Call;
 use coordinators::groups::Protocol;
 use coordinators::groups::api::{JoinReply, JoinRequest};
@@ -10,11 +10,11 @@ use std::sync::Arc;
 
 /// The first version with a rebalance timeout.
 const REBALANCE_TIMEOUT_SINCE: i16 = 1;
-/// The first version in which a new member comes back with the id that it is given (KIP-394).
+/// The first version in which a new member must rejoin with its assigned member ID (KIP-394).
 const KNOWN_MEMBER_ID_SINCE: i16 = 4;
 /// The first version in which the chosen protocol can be null.
 const NULL_PROTOCOL_SINCE: i16 = 7;
-/// The first version that can tell a leader to keep the assignment (KIP-814).
+/// The first version in which the group leader can be instructed to skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
 pub(super) async fn handle(call: &Call<'_>, request: JoinGroupRequest) -> JoinGroupResponse {
@@ -54,7 +54,7 @@ fn to_domain(call: &Call<'_>, request: &JoinGroupRequest) -> JoinRequest {
     }
 }
 
-/// How a version says that there is no protocol.
+/// How this version encodes the absence of a protocol.
 fn no_protocol(version: i16) -> Option<Str> {
     (version < NULL_PROTOCOL_SINCE).then(Str::default)
 }

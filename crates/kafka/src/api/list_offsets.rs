@@ -1,4 +1,4 @@
-//! ListOffsets: offsets by time.
+//! ListOffsets: looks up offsets by timestamp.
 use super::{Call, topics};
 use broker::{Isolation, ListOffset, ListedOffset};
 use kafka_wire::messages::list_offsets::{ListOffsetsPartitionResponse, ListOffsetsTopicResponse};
@@ -6,14 +6,14 @@ use kafka_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use kafka_wire::{ErrorCode, Uuid};
 use security::authorizer::AclOperation;
 
-/// The first version whose answer has a leader epoch.
+/// The first version whose response has a leader epoch.
 const LEADER_EPOCH_SINCE: i16 = 4;
-/// The first version whose clients know [`ErrorCode::OFFSET_NOT_AVAILABLE`]; others are told something else that they ask again after.
+/// The first version that supports [`ErrorCode::OFFSET_NOT_AVAILABLE`]. Older clients get another retriable error.
 const OFFSET_NOT_AVAILABLE_SINCE: i16 = 5;
-/// The isolation level of consumers that read committed records only.
+/// The isolation level `read_committed`.
 const READ_COMMITTED: i8 = 1;
 
-/// The version that a special timestamp came with; none if there is no such timestamp.
+/// The version that introduced a special timestamp; `None` if the timestamp is unknown.
 fn known_since(timestamp: i64) -> Option<i16> {
     match timestamp {
         0.. | -1 | -2 => Some(1),
@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn old_clients_are_told_to_ask_again_after_an_election() {
+    fn old_clients_get_a_retriable_error_after_an_election() {
         let error = ErrorCode::OFFSET_NOT_AVAILABLE;
         let listed = ListedOffset { error, timestamp: -1, offset: -1, leader_epoch: -1 };
         let wanted = ListOffset { topic: "t".into(), partition: 0, current_leader_epoch: -1, timestamp: -1 };

@@ -1,4 +1,4 @@
-//! ListPartitionReassignments: whose replicas are being moved (KIP-455).
+//! ListPartitionReassignments: the reassignments in progress (KIP-455).
 use super::{Call, topics};
 use crate::errors::Failure;
 use controller::admin::OngoingReassignment;

@@ -1,4 +1,4 @@
-//! ListTransactions: the transactional ids that this node coordinates, as far as they pass the filters and the client may know of them.
+//! ListTransactions: the transactional IDs that this node coordinates, that match the filters, and that the client may describe.
 use super::Call;
 use coordinators::transactions::api::{Status, TransactionState as State};
 use kafka_wire::messages::list_transactions::TransactionState;

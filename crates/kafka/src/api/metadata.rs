@@ -1,7 +1,7 @@
-//! Metadata: brokers, and topics with their partitions' leaders; creates topics that clients ask for, if that is allowed.
+//! Metadata: brokers, topics and partition leaders. Auto-creates requested topics if that is allowed.
 //!
-//! As in Kafka 4, the response that auto-creates a topic has UNKNOWN_TOPIC_OR_PARTITION (reference 2.25); the client
-//! asks again, and by then it is there.
+//! As in Kafka 4, the response that auto-creates a topic has UNKNOWN_TOPIC_OR_PARTITION (docs/compatibility/kafka.md, 2.25). The
+//! topic exists by the time the client retries.
 use super::nodes;
 use super::operations;
 use super::topics;
@@ -22,20 +22,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// The first version in which topics can be asked for by id.
+/// The first version in which topics can be requested by ID.
 const BY_ID_SINCE: i16 = 12;
-/// The first version that knows LISTENER_NOT_FOUND.
+/// The first version that supports LISTENER_NOT_FOUND.
 const LISTENER_NOT_FOUND_SINCE: i16 = 6;
 /// The leader of a partition that has none, or none that clients can reach.
 pub(super) const NO_LEADER: i32 = -1;
-/// How long a creation may keep the client waiting.
+/// How long topic auto-creation may delay the response.
 const CREATION_TIMEOUT_MS: u64 = 5_000;
-/// How long an answer that names other brokers waits before it looks who is there. When a broker dies, its clients see their connections
-/// break at the same moment as this node does, and librdkafka asks at once, only once; told of the dead broker it would wait for a second.
+/// How long a response that lists other brokers waits before it checks which are alive. When a broker dies, its clients and this
+/// node see their connections break at the same moment. librdkafka then requests metadata immediately and only once, and would
+/// wait for a second if the response still listed the dead broker.
 const FAILURE_DETECTION_WAIT_MS: u64 = 2;
-/// How long an answer waits for the successors of a leader that has just gone; usually they are there after a tenth of a second.
+/// How long a response waits for new leaders after a broker has failed. They are usually elected within 100 ms.
 const SUCCESSOR_MS: u64 = 500;
-/// How long a broker that serves no partition keeps answering on one connection.
+/// How long a broker that serves no partition keeps responding on one connection.
 const UNSERVED_MS: u64 = 1_000;
 
 pub(super) async fn handle(call: &Call<'_>, request: MetadataRequest) -> HandlerResult {
@@ -45,7 +46,7 @@ pub(super) async fn handle(call: &Call<'_>, request: MetadataRequest) -> Handler
     }
 }
 
-/// Whether a client keeps asking a broker that serves no partition. Clients prefer an open connection, so it must be closed.
+/// Whether a client keeps querying a broker that serves no partition. Clients prefer an open connection, so it must be closed.
 ///
 /// Leaving this broker out of the response would also send the client elsewhere. But librdkafka then forgets the broker, and if all listed
 /// ones are down, it may wait for `metadata.recovery.rebootstrap.trigger.ms` (five minutes) before it uses its bootstrap servers.
@@ -109,7 +110,8 @@ async fn respond(call: &Call<'_>, request: MetadataRequest) -> MetadataResponse 
     }
 }
 
-/// Waits until what a broker led that has just gone has other leaders, but not for long: the client would only ask again and again.
+/// Waits briefly until the partitions of a broker that has just failed have new leaders. Otherwise the client would only keep
+/// retrying.
 async fn await_successors(call: &Call<'_>, wanted: Option<&[MetadataRequestTopic]>) {
     let broker = &call.frontend.node.broker;
     let is_led =
@@ -128,8 +130,8 @@ async fn await_successors(call: &Call<'_>, wanted: Option<&[MetadataRequestTopic
     call.frontend.wait_for_view(Duration::from_millis(SUCCESSOR_MS), all_led).await;
 }
 
-/// The topics that a request names, each once. One that the client may not describe looks the same whether it exists or not; ids are no secret, but
-/// what they stand for is.
+/// The requested topics, without duplicates. A topic that the client may not describe looks the same whether or not it exists.
+/// Topic IDs are not secret, but the names that they map to are.
 async fn named(
     call: &Call<'_>,
     view: &ClusterView,
@@ -163,7 +165,7 @@ async fn named(
                 }
                 None => refused(ErrorCode::UNKNOWN_TOPIC_ID, None, topic_id),
             },
-            // Versions 10 and 11 have the fields but not the meaning.
+            // Versions 10 and 11 have the topic ID field but do not support lookup by ID.
             (_, name) => {
                 let name = name.or((call.version < BY_ID_SINCE).then(Str::default));
                 refused(ErrorCode::INVALID_REQUEST, name, topic_id)
@@ -173,7 +175,7 @@ async fn named(
     answer
 }
 
-/// A topic that does not exist: created if it may be.
+/// The result for a topic that does not exist. Auto-creates it if that is allowed.
 async fn missing(call: &Call<'_>, view: &ClusterView, name: Str, may_create: bool) -> MetadataResponseTopic {
     let error = match validate_topic_name(&name) {
         Err(error) => code(&error),
@@ -189,21 +191,21 @@ async fn missing(call: &Call<'_>, view: &ClusterView, name: Str, may_create: boo
     MetadataResponseTopic { is_internal, ..refused(error, Some(name), Uuid::nil()) }
 }
 
-/// Creates a topic with the defaults; the error that the client is to get.
+/// Creates a topic with the default settings and returns the error code for the client.
 async fn create(call: &Call<'_>, name: Arc<str>) -> ErrorCode {
     let _creating = match Creating::begin(call, &name) {
         Some(creating) => creating,
         None => return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
     };
     if &*name == coordinators::groups::OFFSETS_TOPIC {
-        // Its settings are the coordinator's affair.
+        // The coordinator creates this topic with its own settings.
         let _found = call.frontend.node.coordinators.groups().find("").await;
     }
     if is_internal_topic(&name) {
         return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
     }
     if call.mutations(0).take(call.view().broker_config.topics.partitions).is_err() {
-        // The client asks again, as below.
+        // The client retries, as below.
         return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
     }
     let topic =
@@ -216,14 +218,15 @@ async fn create(call: &Call<'_>, name: Arc<str>) -> ErrorCode {
             tracing::info!(topic = &*name, %error, "automatic topic creation failed");
             match error {
                 AdminError::InvalidTopicName(_) => code(&error),
-                // The next try may succeed. Any other code of a topic is final for librdkafka, which fails all records for it, and for Sarama.
+                // A retry may succeed. Any other topic error is fatal for Sarama, and for librdkafka, which fails all records for
+                // the topic.
                 _ => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             }
         }
     }
 }
 
-/// One creation under way; others that want the same topic meanwhile need not create it again.
+/// An auto-creation in progress. Concurrent requests for the same topic do not create it again.
 struct Creating<'a> {
     call: &'a Call<'a>,
     name: Arc<str>,
@@ -288,13 +291,13 @@ pub(super) fn leaders<'a>(
         let key = || TopicKey::Name(topic.name.clone());
         let owned = is_znode_log.then(|| call.frontend.node.broker.current_leader(&key(), index)).flatten();
         let epoch = owned.map_or(partition.leader_epoch, |(_, epoch)| epoch);
-        // Who has just lost its disk leads no more, though nobody else may do so yet.
+        // A leader whose disk has just failed is reported as no leader, even before a new one is elected.
         let leader = if partition.offline.contains(&partition.leader) { NO_LEADER } else { partition.leader };
         (index, partition, (leader, epoch))
     })
 }
 
-/// What is wrong with a partition's leader from the client's point of view.
+/// The error code for a partition's leader, from the client's point of view.
 pub(super) fn leader_error(
     call: &Call<'_>,
     view: &ClusterView,
@@ -305,7 +308,7 @@ pub(super) fn leader_error(
     let broker = view.brokers.get(&leader).filter(|_| partitions.may_name_leader(topic, index, leader));
     match broker {
         None => ErrorCode::LEADER_NOT_AVAILABLE,
-        // Sent back to the broker that is gone, a client would ask again only after a while; told that there is no leader, it asks soon.
+        // A client directed to the failed broker would refresh its metadata only after a delay. With no leader, it retries soon.
         Some(_) if call.frontend.node.broker.has_just_gone(leader) => ErrorCode::LEADER_NOT_AVAILABLE,
         Some(broker) if broker.endpoint(&call.peer.listener).is_some() => ErrorCode::NONE,
         Some(_) if call.version < LISTENER_NOT_FOUND_SINCE => ErrorCode::LEADER_NOT_AVAILABLE,
@@ -313,7 +316,7 @@ pub(super) fn leader_error(
     }
 }
 
-/// The replicas that clients can't reach: their brokers are not alive, don't have the listener, or can't get at the records.
+/// The replicas that clients cannot reach, because the broker is down, lacks the listener, or cannot access the log.
 pub(super) fn offline(call: &Call<'_>, view: &ClusterView, partition: &PartitionView) -> Vec<i32> {
     let is_reached =
         |id: &i32| view.brokers.get(id).is_some_and(|broker| broker.endpoint(&call.peer.listener).is_some());

@@ -1,9 +1,10 @@
-//! Which APIs are served, and the way of a request to its handler: one file per API, each translating between the wire and the domain
-//! and doing nothing else.
+//! The list of served APIs, and the dispatch of requests to handlers. There is one file per API, and it only translates between
+//! wire and domain types.
 //!
-//! Invariants: what is not in the list of [`served!`] is neither advertised nor answered; an unknown API or version closes the connection
-//! (reference 2.3), but for ApiVersions, whose answer tells the client which versions there are (reference 2.1). No API is without the right
-//! that it needs: one on the cluster is looked at before its handler runs, others by the handler, for each thing that a request names.
+//! Invariants: an API that is not listed in [`served!`] is neither advertised nor served. An unknown API or version closes the
+//! connection, except for ApiVersions, whose response lists the supported versions (docs/compatibility/kafka.md, 2.3 and 2.1).
+//! Every API checks the permission that it requires: cluster permissions are checked before the handler runs, and all others by
+//! the handler, for each resource in the request.
 mod acls;
 mod add_offsets_to_txn;
 mod add_partitions_to_txn;
@@ -106,7 +107,7 @@ use std::collections::HashSet;
 use std::hash::Hash;
 use std::sync::Arc;
 
-/// What a handler knows besides the request itself.
+/// The context of a request, passed to its handler.
 pub(crate) struct Call<'a> {
     pub(crate) frontend: &'a Frontend,
     pub(crate) peer: &'a Peer,
@@ -116,27 +117,28 @@ pub(crate) struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    /// The surroundings of a request with this header.
+    /// Creates the context for a request with this header.
     pub(crate) fn new(frontend: &'a Frontend, peer: &'a Peer, header: &RequestHeader) -> Call<'a> {
         Call { frontend, peer, version: header.version, api: header.api, client_id: header.client_id.clone() }
     }
 
-    /// The name that the client gives itself, or nothing.
+    /// The client ID, or an empty string.
     fn client_id(&self) -> &str {
         self.client_id.as_deref().unwrap_or_default()
     }
 
-    /// Who asks, as quotas know him.
+    /// The client's identity for quotas.
     fn client(&self) -> Client<'_> {
         Client { user: self.peer.subject.principal().name(), id: self.client_id() }
     }
 
-    /// The changes of topics that the request makes. From version `strict_since` on clients know that they can be refused for a while.
+    /// Tracks the request's controller mutation quota. From version `strict_since` on, clients understand
+    /// THROTTLING_QUOTA_EXCEEDED.
     fn mutations(&self, strict_since: i16) -> Mutations<'_> {
         self.frontend.quotas.mutations(self.client(), self.version >= strict_since)
     }
 
-    /// The cluster as the partitions of this node follow it.
+    /// The cluster view that this node's partitions follow.
     fn view(&self) -> Arc<ClusterView> {
         self.frontend.view()
     }
@@ -146,13 +148,13 @@ impl<'a> Call<'a> {
         view.listed_znodes_partition(&self.frontend.ensemble.voter_ids())
     }
 
-    /// What the client may do at the moment.
+    /// The client's current permissions.
     fn rights(&self) -> Permissions<'a> {
         self.frontend.rights(self.peer, self.api).with_client_id(&self.client_id)
     }
 
-    /// Takes out the topics with which the client may not do this. `named` gives a topic's name and its id, of which a request has one; what no
-    /// topic has stays, because it tells nobody anything.
+    /// Removes and returns the topics on which `operation` is denied. `named` returns a topic's name and ID, of which a request
+    /// sets one. Unknown IDs are kept, because they reveal nothing.
     fn take_refused_topics<T>(
         &self,
         operation: AclOperation,
@@ -171,14 +173,14 @@ impl<'a> Call<'a> {
     }
 }
 
-/// What a handler decides.
+/// The result of a handler.
 #[expect(clippy::large_enum_variant, reason = "a box would cost every response an allocation")]
 pub(crate) enum HandlerResult {
-    /// The client gets this.
+    /// Send this response.
     Response(Response),
-    /// The client wants no answer (reference 2.6). For so many milliseconds it is not to be listened to.
+    /// Send no response (acks=0), and mute the connection for this many milliseconds.
     Silence(i32),
-    /// The connection ends: it is the only way to tell the client.
+    /// Close the connection, because there is no other way to report the error.
     Close(&'static str),
 }
 
@@ -188,7 +190,7 @@ pub(crate) struct Inbound {
     pub(crate) request: Request,
 }
 
-/// Why a frame is no request that can be answered.
+/// Why a frame is not a request that can be served.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum BadRequest {
     #[error("the request cannot be read: {0}")]
@@ -203,11 +205,11 @@ pub(crate) enum BadRequest {
     Unwritable(#[from] EncodeError),
 }
 
-/// How many groups, resources or keys one request may ask about: each takes a byte or two of the request and a lot more of the
-/// answer. What a request asks twice is answered once.
+/// The maximum number of groups, resources or keys in one request. Each takes a byte or two in the request but far more in the
+/// response. Duplicates get a single result.
 const BATCH_MAX: usize = 100_000;
 
-/// Of requests whose answers can be much larger than they are, how many things they ask about.
+/// The number of items in a request whose response can be much larger than the request.
 fn batch(request: &Request) -> usize {
     match request {
         Request::FindCoordinator(request) => request.coordinator_keys.len(),
@@ -230,7 +232,7 @@ fn batch(request: &Request) -> usize {
     }
 }
 
-/// Reads a request. An ApiVersions request of an unknown version is answered at once: with the frame in `Err`.
+/// Decodes a request. For an ApiVersions request of an unknown version, the inner `Err` holds the response frame.
 pub(crate) fn decode(frame: Bytes) -> Result<Result<Inbound, Vec<Bytes>>, BadRequest> {
     let (header, mut decoder) = kafka_wire::read_request(frame)?;
     let RequestHeader { api, version, .. } = header;
@@ -244,7 +246,7 @@ pub(crate) fn decode(frame: Bytes) -> Result<Result<Inbound, Vec<Bytes>>, BadReq
     if !api.versions().contains(version) {
         return Err(BadRequest::Version { api, version });
     }
-    // Bytes behind the request are left alone, as by Kafka.
+    // Trailing bytes are ignored, as in Kafka.
     let request = Request::decode(api, version, &mut decoder)?;
     let count = batch(&request);
     if count > BATCH_MAX {
@@ -259,16 +261,17 @@ fn keep_first<T, K: Hash + Eq>(items: &mut Vec<T>, key: impl Fn(&T) -> K) {
     items.retain(|item| seen.insert(key(item)));
 }
 
-/// Whether a handler does nothing but wait for others, so that it can be stopped halfway because the client has gone.
+/// Whether the API's handler only waits, so that it can be cancelled when the client disconnects.
 pub(crate) fn can_be_abandoned(api: ApiKey) -> bool {
     matches!(api, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
 }
 
-/// Lists the APIs that are served: `Name: Right => module` for handlers that always respond, `Name: Right => module, answers` for those that
-/// decide.
+/// Lists the served APIs: `Name: Right => module` for handlers that always respond, and `Name: Right => module, answers` for
+/// those that return a `HandlerResult`.
 ///
-/// The right is the operation that a client must be allowed on the cluster; its module says with `refused` what others get. `Items` are APIs whose
-/// handlers ask for each topic, group or other thing that a request names, and `Everybody` those that need no right.
+/// `Right` is the operation that must be allowed on the cluster. The module's `refused` function builds the response for
+/// unauthorized clients. `Items` marks handlers that authorize each topic, group or other resource in the request, and
+/// `Everybody` marks APIs that require no permission.
 macro_rules! served {
     (@check Items, $name:ident, $module:ident, $call:ident, $request:ident) => {};
     (@check Everybody, $name:ident, $module:ident, $call:ident, $request:ident) => {};
@@ -291,7 +294,7 @@ macro_rules! served {
         /// The APIs that have a handler, in the order of their keys.
         const SERVED: &[ApiKey] = &[$( ApiKey::$name, )+];
 
-        /// Has a request answered by the handler of its API.
+        /// Dispatches a request to the handler of its API.
         pub(crate) fn serve<'a>(call: Call<'a>, request: Request) -> HandlerFuture<'a> {
             match request {
                 $(
@@ -306,7 +309,7 @@ macro_rules! served {
     };
 }
 
-/// Those of the list that only nodes use; clients are not told of them.
+/// The served APIs that only nodes use. They are not advertised.
 const INTERNAL: &[ApiKey] = &[ApiKey::ControlledShutdown];
 
 served! {

@@ -1,4 +1,4 @@
-//! Brokers as the client sees them: under the address of the listener that it came to.
+//! Broker addresses as a client sees them: those of the listener that it connected to.
 use super::Call;
 use broker::TopicKey;
 use controller::view::{BrokerView, ClusterView};
@@ -19,7 +19,7 @@ pub(super) fn all(view: &ClusterView, listener: &str) -> Vec<NodeAddress> {
     view.brokers.values().filter_map(|broker| address(broker, listener)).collect()
 }
 
-/// The same, and those that were there until a moment ago, unless they are there again.
+/// Like `all`, but also includes brokers that have just left and not returned.
 pub(super) fn all_of_late(
     view: &ClusterView,
     departed: &[Arc<BrokerView>],
@@ -46,8 +46,8 @@ pub(super) fn one(view: &ClusterView, listener: &str, id: i32) -> Option<NodeAdd
     address(view.brokers.get(&id)?, listener)
 }
 
-/// Who leads a partition and in which epoch, for clients that came to the wrong broker (KIP-951): what the partition itself knows, else
-/// what the cluster shows. A broker without a lease names no leader, so that the client asks another broker.
+/// A partition's leader and leader epoch, for clients that contacted the wrong broker (KIP-951). Uses the local partition state,
+/// and falls back to the cluster view. A broker without a lease returns no leader, so that the client queries another broker.
 pub(super) fn leader(
     call: &Call<'_>,
     view: &ClusterView,

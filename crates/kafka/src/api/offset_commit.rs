@@ -1,4 +1,4 @@
-//! OffsetCommit: a group's progress is kept.
+//! OffsetCommit: stores a group's offsets.
 use super::{Call, topics};
 use coordinators::groups::api::{CommitRequest, OffsetToCommit};
 use kafka_wire::ErrorCode;
@@ -10,9 +10,9 @@ use kafka_wire::messages::{OffsetCommitRequest, OffsetCommitResponse};
 use security::authorizer::AclOperation;
 use std::sync::Arc;
 
-/// The last version in which clients say how long offsets are to be kept.
+/// The last version in which clients specify the offset retention time.
 const RETENTION_UNTIL: i16 = 4;
-/// The first version that knows GROUP_ID_NOT_FOUND.
+/// The first version that supports GROUP_ID_NOT_FOUND.
 const GROUP_ID_NOT_FOUND_SINCE: i16 = 9;
 /// The first version that names topics by id.
 const BY_ID_SINCE: i16 = 10;
@@ -26,7 +26,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetCommitRequest) ->
         .take_refused_topics(AclOperation::Read, &mut request.topics, |topic| (&topic.name, topic.topic_id));
     let view = call.view();
     let mut offsets = Vec::new();
-    // For each partition its error, or none yet if it goes to the coordinator.
+    // Each partition's error, or `None` if it is passed to the coordinator.
     let mut refused: Vec<Option<ErrorCode>> = Vec::new();
     for topic in &request.topics {
         let name = topics::resolve(&view, call.version >= BY_ID_SINCE, &topic.name, topic.topic_id);
@@ -63,7 +63,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetCommitRequest) ->
     OffsetCommitResponse { topics: topics.chain(closed).collect(), ..Default::default() }
 }
 
-/// The answer about topics of which nothing is committed.
+/// The results for topics whose offsets are all rejected.
 fn refuse(
     topics: Vec<OffsetCommitRequestTopic>,
     error_code: ErrorCode,

@@ -1,4 +1,4 @@
-//! OffsetDelete: a group forgets offsets (KIP-496).
+//! OffsetDelete: deletes a group's committed offsets (KIP-496).
 use super::{Call, topics};
 use kafka_wire::messages::offset_delete::{OffsetDeleteResponsePartition, OffsetDeleteResponseTopic};
 use kafka_wire::messages::{OffsetDeleteRequest, OffsetDeleteResponse};

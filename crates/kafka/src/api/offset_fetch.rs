@@ -1,4 +1,4 @@
-//! OffsetFetch: a group's progress is looked up, from version 8 on that of many groups at once.
+//! OffsetFetch: returns a group's committed offsets. From version 8 on, a request can list several groups.
 use super::{Call, topics};
 use controller::view::ClusterView;
 use coordinators::groups::api::{FetchedOffset, OffsetFetchRequest as GroupRequest};
@@ -13,9 +13,9 @@ use security::authorizer::AclOperation;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// The first version with an error for the whole answer.
+/// The first version with a top-level error code.
 const TOP_LEVEL_ERROR_SINCE: i16 = 2;
-/// The first version that asks for many groups.
+/// The first version that supports several groups per request.
 const BATCHED_SINCE: i16 = 8;
 /// The first version that names topics by id.
 const BY_ID_SINCE: i16 = 10;
@@ -24,7 +24,8 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetFetchRequest) -> 
     if call.version < BATCHED_SINCE {
         return one_group(call, request).await;
     }
-    // Of each group all offsets are shown once; lists of partitions take room in the request, too.
+    // Requests for all offsets of a group are deduplicated. Explicit partition lists are not, because they also take space in the
+    // request.
     let mut whole = HashSet::new();
     request.groups.retain(|group| group.topics.is_some() || whole.insert(group.group_id.clone()));
     let view = call.view();
@@ -91,7 +92,7 @@ fn old_refused(topic: OffsetFetchRequestTopic, error_code: ErrorCode) -> OffsetF
     OffsetFetchResponseTopic { name: topic.name, partitions: partitions.collect() }
 }
 
-/// The offsets of a group, those of all its topics without the ones that the client may not know.
+/// The offsets of a group. A request for all topics omits those that the client may not describe.
 async fn fetch(
     call: &Call<'_>,
     group_id: &str,
@@ -148,7 +149,7 @@ async fn one_of_many(
             return OffsetFetchResponseGroup { group_id: group.group_id, error_code, ..Default::default() };
         }
     };
-    // Without an id of its own, a topic that is gone cannot be told to a client that knows ids only.
+    // A deleted topic has no ID, so it cannot be returned to a client that uses topic IDs.
     let named = offsets.into_iter().filter_map(|offset| {
         let id = view.topic(&offset.topic).map(|topic| topic.id);
         let key = if by_id { (Str::default(), id?) } else { (Str::from(&*offset.topic), Uuid::nil()) };

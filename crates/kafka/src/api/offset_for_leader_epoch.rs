@@ -1,4 +1,4 @@
-//! OffsetForLeaderEpoch: where leader epochs end (KIP-320).
+//! OffsetForLeaderEpoch: the end offsets of leader epochs (KIP-320).
 use super::{Call, topics};
 use broker::EpochEndRequest;
 use kafka_wire::ErrorCode;
@@ -11,7 +11,7 @@ pub(super) async fn handle(
     mut request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
     let rights = call.rights();
-    // Brokers ask this, too, of whatever they copy.
+    // Brokers also send this request, for any partition that they replicate.
     let closed = match rights.are_limited() && !rights.quietly().on_cluster(AclOperation::ClusterAction) {
         true => rights.take_refused(&mut request.topics, |rights, topic| {
             rights.on_topic(AclOperation::Describe, &topic.topic)

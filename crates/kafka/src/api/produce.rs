@@ -1,4 +1,4 @@
-//! Produce: batches go to the broker as they came, without a copy.
+//! Produce: passes batches to the broker unchanged, without copying.
 use super::{Call, HandlerResult, nodes, topics};
 use crate::errors::{for_version, text};
 use crate::frontend::Frontend;
@@ -13,24 +13,24 @@ use kafka_wire::{ApiKey, Bytes, ErrorCode, Response, Str};
 use security::authorizer::AclOperation;
 use std::sync::Arc;
 
-/// The first version that knows zstd.
+/// The first version that supports zstd.
 const ZSTD_SINCE: i16 = 7;
-/// The first version whose partitions join a transaction by their first batch (KIP-890).
+/// The first version in which a partition's first batch implicitly adds it to the transaction (KIP-890).
 const TRANSACTIONS_V2_SINCE: i16 = 12;
 /// The first version that names topics by id.
 const BY_ID_SINCE: i16 = 13;
-/// The first version whose answer names the leader that the client should go to.
+/// The first version whose response includes the current leader.
 const LEADER_SINCE: i16 = 10;
-/// Where a batch has its attributes, and the bit that marks a transactional one.
+/// The position of the attributes in a batch, and the bit that marks a transactional batch.
 const ATTRIBUTES_AT: usize = 21;
 const TRANSACTIONAL: u16 = 1 << 4;
 
-/// A request of which is known what the broker gets.
+/// A request after authorization and validation.
 struct Admitted {
     request: ProduceRequest,
-    /// The topics that the client may not write to; they are taken out of the request.
+    /// The topics that the client may not write to. They are removed from the request.
     closed: Vec<TopicProduceData>,
-    /// The error is for all that is left.
+    /// An error applies to all remaining partitions.
     acks: Result<Acks, ErrorCode>,
 }
 
@@ -106,7 +106,7 @@ async fn append_validated(
     results
 }
 
-/// Whether a request can be handled together with others: nobody has to be asked before its appends.
+/// Whether a request can be appended together with others, because its appends need no prior remote call.
 pub(crate) fn can_join(call: &Call<'_>, request: &ProduceRequest) -> bool {
     let is_open = || call.frontend.node.coordinators.transactions().are_within_open(&batches(call, request));
     !lacks_records(request)
@@ -114,7 +114,7 @@ pub(crate) fn can_join(call: &Call<'_>, request: &ProduceRequest) -> bool {
         && (request.transactional_id.is_none() || is_open())
 }
 
-/// Appends the batches of requests that [`can_join`]; their answers, which are to be waited for in their order.
+/// Appends the batches of requests that satisfy [`can_join`]. Returns their responses, which must be awaited in order.
 pub(crate) fn handle_together<'a>(
     frontend: &'a Frontend,
     requests: impl Iterator<Item = (Call<'a>, ProduceRequest)>,
@@ -156,7 +156,7 @@ impl Admitted {
         Admitted { request, closed, acks }
     }
 
-    /// The answer, with a result for each partition that is left in the request.
+    /// Builds the response, given one result for each partition that remains in the request.
     fn answer(self, call: &Call<'_>, results: Vec<ProducedPartition>) -> HandlerResult {
         let Admitted { request, closed, .. } = self;
         let bytes =
@@ -164,7 +164,7 @@ impl Admitted {
         let wait_ms = call.frontend.quotas.produced(call.client(), bytes);
         if request.acks == 0 {
             return match !closed.is_empty() || results.iter().any(|result| result.error.is_error()) {
-                // The client hears of the failure only in this way (reference 2.6).
+                // With acks=0, closing the connection is the only way to report the failure.
                 true => HandlerResult::Close("a Produce request with acks=0 failed"),
                 false => HandlerResult::Silence(wait_ms),
             };
@@ -184,7 +184,7 @@ fn lacks_records(request: &ProduceRequest) -> bool {
     partitions(request).any(|partition| partition.records.is_none())
 }
 
-/// The answer about a topic that the client may not write to.
+/// The result for a topic that the client may not write to.
 fn refuse(call: &Call<'_>, topic: TopicProduceData) -> TopicProduceResponse {
     let refused = || ProducedPartition::refused(ErrorCode::TOPIC_AUTHORIZATION_FAILED, None);
     let partitions = topic.partition_data.iter();
@@ -230,7 +230,7 @@ fn to_domain(call: &Call<'_>, request: &ProduceRequest, acks: Acks) -> broker::P
     }
 }
 
-/// The response: results come in the order of the request.
+/// Builds the response. `results` are in request order.
 fn to_wire(call: &Call<'_>, request: ProduceRequest, results: Vec<ProducedPartition>) -> ProduceResponse {
     let view = call.view();
     let mut results = results.into_iter();

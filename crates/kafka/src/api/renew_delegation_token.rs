@@ -1,4 +1,4 @@
-//! RenewDelegationToken: a token stays good for longer, but never beyond the age that it may reach.
+//! RenewDelegationToken: extends a token's expiry time, up to its maximum lifetime.
 use super::Call;
 use super::create_delegation_token::TIMEOUT_MS;
 use crate::errors::code;

@@ -1,4 +1,5 @@
-//! SaslAuthenticate of somebody who has logged in, or where nobody does: it is never its turn. Logins themselves are in `login.rs`.
+//! SaslAuthenticate on an authenticated connection or a listener without SASL, where it is always illegal. `login.rs` handles
+//! authentication.
 use super::Call;
 use kafka_wire::messages::{SaslAuthenticateRequest, SaslAuthenticateResponse};
 use kafka_wire::{ErrorCode, Str};

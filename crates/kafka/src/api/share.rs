@@ -1,4 +1,4 @@
-//! What the requests of share groups have in common.
+//! Code shared by the share group APIs.
 use super::{Call, nodes};
 use crate::errors::Failure;
 use broker::TopicKey;
@@ -10,10 +10,10 @@ use security::authorizer::AclOperation;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How long a member's id may be: a UUID as text.
+/// The maximum length of a member ID: a UUID in text form.
 const MEMBER_ID_BYTES_MAX: usize = 36;
 
-/// The group of a request, if share groups are offered and the client may do this with it.
+/// The request's group ID, if share groups are enabled and the operation is authorized.
 pub(super) fn group(call: &Call<'_>, operation: AclOperation, id: &str) -> Result<Arc<str>, Failure> {
     if !call.rights().on_group(operation, id) {
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
@@ -37,7 +37,7 @@ pub(super) fn group(call: &Call<'_>, operation: AclOperation, id: &str) -> Resul
     Ok(Arc::from(id))
 }
 
-/// The member of a request.
+/// Validates the request's member ID.
 pub(super) fn member(id: &str) -> Result<Arc<str>, Failure> {
     if !(1..=MEMBER_ID_BYTES_MAX).contains(&id.len()) {
         let reason = format!("MemberId must have 1 to {MEMBER_ID_BYTES_MAX} bytes.");
@@ -46,7 +46,7 @@ pub(super) fn member(id: &str) -> Result<Arc<str>, Failure> {
     Ok(Arc::from(id))
 }
 
-/// An error of the coordinator about a group.
+/// Converts a coordinator error for a group.
 pub(super) fn failure(error: ErrorCode, group: &str) -> Failure {
     match error {
         ErrorCode::GROUP_ID_NOT_FOUND => {
@@ -56,19 +56,19 @@ pub(super) fn failure(error: ErrorCode, group: &str) -> Failure {
     }
 }
 
-/// The text that goes with a code.
+/// The error message for a code.
 pub(super) fn message(error: ErrorCode) -> Option<Str> {
     error.is_error().then(|| Str::from_static(error.message()))
 }
 
-/// Whether the client may read a topic at the moment, or it is an id that no topic has: the broker says so.
+/// Whether the client may currently read a topic. Unknown topic IDs pass, because the broker reports the error for them.
 pub(super) fn may_read(call: &Call<'_>, topic: Uuid) -> bool {
     let rights = call.rights();
     !rights.are_limited()
         || call.view().topic_by_id(topic).is_none_or(|topic| rights.on_topic(AclOperation::Read, &topic.name))
 }
 
-/// The leaders that a response sends its client to (KIP-951).
+/// The leaders to which a response redirects the client (KIP-951).
 pub(super) struct Leaders<'a> {
     call: &'a Call<'a>,
     view: &'a ClusterView,
@@ -80,7 +80,7 @@ impl<'a> Leaders<'a> {
         Leaders { call, view, named: BTreeSet::new() }
     }
 
-    /// Who leads a partition, and in which epoch, if the client came to the wrong node; else -1 for both.
+    /// A partition's leader and leader epoch if the client contacted the wrong node, otherwise -1 for both.
     pub(super) fn of(&mut self, (topic, index): PartitionId, answered: &SharedRecords) -> (i32, i32) {
         let leader = |error| nodes::leader(self.call, self.view, error, None, &TopicKey::Id(topic), index);
         let found = leader(answered.error).or_else(|| leader(answered.acknowledge_error));
@@ -88,20 +88,20 @@ impl<'a> Leaders<'a> {
         found.unwrap_or((-1, -1))
     }
 
-    /// Where those are that were named.
+    /// The addresses of the leaders returned so far.
     pub(super) fn addresses(&self, listener: &str) -> impl Iterator<Item = nodes::NodeAddress> {
         self.named.iter().filter_map(move |id| nodes::one(self.view, listener, *id))
     }
 }
 
-/// Items by the ids of their topics.
+/// Groups items by topic ID.
 pub(super) fn by_topic<T>(items: impl Iterator<Item = (Uuid, T)>) -> impl Iterator<Item = (Uuid, Vec<T>)> {
     let mut topics: BTreeMap<Uuid, Vec<T>> = BTreeMap::new();
     items.for_each(|(topic, item)| topics.entry(topic).or_default().push(item));
     topics.into_iter()
 }
 
-/// What a ShareFetch or a ShareAcknowledge says in the terms of the broker; the two have the same fields under the same names.
+/// Converts a ShareFetch or ShareAcknowledge request to the broker's type. Both have the same field names.
 macro_rules! share_request {
     ($call:ident, $request:ident) => {{
         let group = $request.group_id.as_deref().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! ShareAcknowledge: a member of a share group says what became of its records, and may close its session (KIP-932).
+//! ShareAcknowledge: a share group member acknowledges records, and may close its session (KIP-932).
 use super::Call;
 use super::share::{self, Leaders, share_request};
 use crate::errors::Failure;

@@ -11,7 +11,7 @@ use kafka_wire::messages::share_fetch::{
 use kafka_wire::messages::{ShareFetchRequest, ShareFetchResponse};
 use std::time::Duration;
 
-/// The acquire mode that keeps to MaxRecords; the other one hands out whole batches.
+/// The acquire mode that enforces MaxRecords. The other mode acquires whole batches.
 const RECORD_LIMIT: i8 = 1;
 
 pub(super) async fn handle(call: &Call<'_>, request: ShareFetchRequest) -> ShareFetchResponse {
@@ -28,7 +28,7 @@ async fn fetch(call: &Call<'_>, request: ShareFetchRequest) -> Result<ShareFetch
     let (shares, group) = (call.frontend.node.coordinators.shares(), request.group.clone());
     let connection = call.peer.share_connection.get_or_init(|| Box::new(shares.connect()));
     let reply = shares.fetch(connection, request, wanted?, |topic| share::may_read(call, topic)).await?;
-    // The records are locked for the member by now, so he gets them in any case, and waits afterwards.
+    // The member already holds the locks on these records, so it receives them and is throttled afterwards.
     let bytes = || reply.values().map(|partition| partition.records.len()).sum();
     let throttle_time_ms = call.frontend.quotas.acquired(call.client(), bytes);
     let view = call.view();

@@ -1,4 +1,4 @@
-//! ShareGroupHeartbeat: a member joins a share group, stays in it or leaves, and learns its partitions (KIP-932).
+//! ShareGroupHeartbeat: a member joins, stays in or leaves a share group, and receives its assignment (KIP-932).
 use super::{Call, share};
 use crate::errors::Failure;
 use coordinators::groups::share::ShareHeartbeat;
@@ -57,7 +57,7 @@ async fn beat(
     })
 }
 
-/// What is wrong with a request, whatever its group is like.
+/// Why the request is invalid regardless of the group's state, if it is.
 fn flaw(request: &ShareGroupHeartbeatRequest) -> Option<&'static str> {
     let names = request.subscribed_topic_names.as_deref().unwrap_or_default();
     match request.member_epoch {

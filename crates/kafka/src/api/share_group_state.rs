@@ -1,5 +1,5 @@
-//! InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState and ReadShareGroupStateSummary: what nodes ask the
-//! coordinator of a share partition's state (KIP-932). The broker sends these itself, so it also reads and answers them.
+//! InitializeShareGroupState, ReadShareGroupState, WriteShareGroupState, DeleteShareGroupState and ReadShareGroupStateSummary:
+//! requests from nodes to the share coordinator (KIP-932). The `broker` crate sends them, so it also decodes and handles them.
 use super::Call;
 use crate::errors::Failure;
 use coordinators::share::StateRequest;

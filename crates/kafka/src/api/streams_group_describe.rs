@@ -1,4 +1,4 @@
-//! StreamsGroupDescribe: streams groups with their topology, their members and the tasks of those (KIP-1071).
+//! StreamsGroupDescribe: streams groups with their topology, members and tasks (KIP-1071).
 use super::{Call, keep_first, operations};
 use crate::errors::Failure;
 use kafka_wire::messages::streams_group_describe::DescribedGroup;

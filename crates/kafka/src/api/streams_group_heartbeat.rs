@@ -1,5 +1,5 @@
-//! StreamsGroupHeartbeat: a thread of a Kafka Streams application joins, stays or leaves, and learns its tasks (KIP-1071). Internal topics that
-//! the application lacks are created on the way, with the member's rights.
+//! StreamsGroupHeartbeat: a Kafka Streams thread joins, stays in or leaves a group, and receives its tasks (KIP-1071). Missing
+//! internal topics are created with the member's permissions.
 use super::Call;
 use crate::errors::{Failure, text};
 use controller::admin::{AdminError, NewTopic};
@@ -9,11 +9,12 @@ use kafka_wire::messages::streams_group_heartbeat::{KeyValue, TopicInfo};
 use kafka_wire::messages::{StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse};
 use security::authorizer::AclOperation;
 
-/// How many topics one heartbeat creates. The next one goes on, and comes after [`SHORT_HEARTBEAT_MS`].
+/// The maximum number of topics that one heartbeat creates. The next heartbeat follows after [`SHORT_HEARTBEAT_MS`] and
+/// continues.
 const CREATIONS_MAX: usize = 16;
 const SHORT_HEARTBEAT_MS: i32 = 250;
 
-/// How long a heartbeat waits until a topic shows.
+/// How long a heartbeat waits for a topic to become visible.
 const CREATION_TIMEOUT_MS: u64 = 1_000;
 
 pub(super) async fn handle(
@@ -57,7 +58,7 @@ async fn beat(
     Ok(response)
 }
 
-/// Creates an internal topic, or says why not.
+/// Creates an internal topic, or returns the reason for the failure.
 async fn create(call: &Call<'_>, wanted: &TopicInfo) -> Result<(), String> {
     if !call.rights().on_cluster_or_topic(AclOperation::Create, &wanted.name) {
         return Err("Unauthorized to CREATE on the topic".to_owned());
@@ -74,7 +75,7 @@ async fn create(call: &Call<'_>, wanted: &TopicInfo) -> Result<(), String> {
         return Err("the controller mutation quota is exceeded".to_owned());
     }
     match call.frontend.node.controller.create_topic(&topic, false, CREATION_TIMEOUT_MS).await {
-        // Another member was quicker, or the topic is on its way.
+        // Another member created the topic first, or its creation is still in progress.
         Ok(_) | Err(AdminError::TopicExists(_) | AdminError::RequestTimedOut(_)) => Ok(()),
         Err(error) => Err(error.to_string()),
     }

@@ -1,4 +1,4 @@
-//! SyncGroup: the leader hands in the assignment, every member gets its part.
+//! SyncGroup: the group leader submits the assignment, and each member receives its part.
 use super::Call;
 use coordinators::groups::api::SyncRequest;
 use kafka_wire::messages::{SyncGroupRequest, SyncGroupResponse};
@@ -6,7 +6,7 @@ use kafka_wire::{ErrorCode, Str};
 use security::authorizer::AclOperation;
 use std::sync::Arc;
 
-/// The first version in which the member must say what it believes the protocol to be (KIP-559).
+/// The first version in which the member must send the protocol type and name (KIP-559).
 const PROTOCOL_SINCE: i16 = 5;
 
 pub(super) async fn handle(call: &Call<'_>, request: SyncGroupRequest) -> SyncGroupResponse {

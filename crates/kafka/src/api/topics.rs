@@ -1,20 +1,20 @@
-//! How requests name topics, and lists of partitions as responses group them.
+//! Helpers for topic names and IDs in requests, and for grouping partitions by topic in responses.
 use broker::TopicKey;
 use controller::view::ClusterView;
 use kafka_wire::{ErrorCode, Str, Uuid};
 use std::sync::Arc;
 
-/// A topic's name for the domain. The memory of a known topic's name is shared.
+/// Converts a topic name to the domain type. A known topic shares the view's allocation.
 pub(super) fn name(view: &ClusterView, name: &str) -> Arc<str> {
     view.topics.get_key_value(name).map_or_else(|| Arc::from(name), |(known, _)| known.clone())
 }
 
-/// A topic as a request names it: by id in the newer versions, else by name.
+/// A topic's key: its ID in newer versions, otherwise its name.
 pub(super) fn key(view: &ClusterView, by_id: bool, given: &str, id: Uuid) -> TopicKey {
     if by_id { TopicKey::Id(id) } else { TopicKey::Name(name(view, given)) }
 }
 
-/// The wire's two fields for a topic: name and id.
+/// A topic's two wire fields: name and ID.
 pub(super) fn fields(key: &TopicKey) -> (Str, Uuid) {
     match key {
         TopicKey::Name(name) => (Str::from(&**name), Uuid::nil()),
@@ -22,7 +22,7 @@ pub(super) fn fields(key: &TopicKey) -> (Str, Uuid) {
     }
 }
 
-/// The name behind a topic as a request names it.
+/// Resolves a topic in a request to its name.
 ///
 /// # Errors
 /// UNKNOWN_TOPIC_ID for an id that no topic has.
@@ -33,7 +33,7 @@ pub(super) fn resolve(view: &ClusterView, by_id: bool, given: &str, id: Uuid) ->
     }
 }
 
-/// Puts `items` into groups of neighbours with the same key.
+/// Groups adjacent `items` that have the same key.
 pub(super) fn group<T, K: PartialEq, G>(
     items: impl IntoIterator<Item = (K, T)>,
     mut make: impl FnMut(K, Vec<T>) -> G,
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn neighbours_with_the_same_key_make_a_group() {
+    fn adjacent_items_with_the_same_key_are_grouped() {
         let groups = group([("a", 1), ("a", 2), ("b", 3), ("a", 4)], |key, members| (key, members));
         assert_eq!(groups, [("a", vec![1, 2]), ("b", vec![3]), ("a", vec![4])]);
         assert!(group(Vec::<((), ())>::new(), |_, _| ()).is_empty());

@@ -1,4 +1,4 @@
-//! TxnOffsetCommit: a group's progress is kept if the producer's transaction commits.
+//! TxnOffsetCommit: stores a group's offsets, which take effect if the producer's transaction commits.
 use super::{Call, topics};
 use crate::errors::for_version;
 use coordinators::groups::api::{CommitRequest, OffsetToCommit};
@@ -11,9 +11,9 @@ use kafka_wire::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use security::authorizer::AclOperation;
 use std::sync::Arc;
 
-/// The first version whose clients try again while the coordinator loads (KAFKA-7296).
+/// The first version whose clients retry while the coordinator is loading (KAFKA-7296).
 const LOAD_IN_PROGRESS_SINCE: i16 = 2;
-/// The first version that joins the transaction by itself (KIP-890).
+/// The first version that implicitly adds the offsets partition to the transaction (KIP-890).
 const TRANSACTIONS_V2_SINCE: i16 = 5;
 
 pub(super) async fn handle(call: &Call<'_>, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
@@ -35,7 +35,7 @@ pub(super) async fn handle(call: &Call<'_>, request: TxnOffsetCommitRequest) -> 
     TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
 }
 
-/// For each partition its error, or none if it goes to the coordinator; and those that do.
+/// Returns each partition's error (`None` if it is passed to the coordinator), and the offsets to pass on.
 fn sort_out(
     call: &Call<'_>,
     request: &TxnOffsetCommitRequest,

@@ -1,13 +1,13 @@
-//! UnregisterBroker: a broker that won't come back is forgotten (KIP-500).
+//! UnregisterBroker: removes a broker that will not return (KIP-500).
 use super::Call;
 use crate::errors::Failure;
 use crate::quorum;
 use kafka_wire::messages::{UnregisterBrokerRequest, UnregisterBrokerResponse};
 
-/// How long the change may take to show.
+/// How long to wait for the change to become visible.
 const TIMEOUT_MS: u64 = 10_000;
 
-/// The vote goes first: a broker that is still registered can be unregistered again.
+/// Removes the voter first, so that the request can be retried while the broker is still registered.
 async fn unregister(call: &Call<'_>, id: i32) -> Result<(), Failure> {
     let controller = &call.frontend.node.controller;
     controller.check_gone(id)?;

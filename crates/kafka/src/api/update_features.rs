@@ -1,4 +1,4 @@
-//! UpdateFeatures: raises or lowers the levels of features, all or none (KIP-584, KIP-1022).
+//! UpdateFeatures: atomically upgrades or downgrades feature levels (KIP-584, KIP-1022).
 use super::Call;
 use crate::errors::Failure;
 use controller::admin::FeatureUpdate;
@@ -7,7 +7,7 @@ use kafka_wire::messages::update_features::{FeatureUpdateKey, UpdatableFeatureRe
 use kafka_wire::messages::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 
 const UPGRADE: i8 = 1;
-/// No level here loses anything when it is lowered, so both kinds of downgrades are the same.
+/// No downgrade loses data, so safe and unsafe downgrades are equivalent.
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 

@@ -1,4 +1,5 @@
-//! WriteTxnMarkers: a coordinator ends transactions in partitions that this node leads; or an administrator aborts one that hangs.
+//! WriteTxnMarkers: a coordinator completes transactions in partitions that this node leads, or an administrator aborts a hanging
+//! one.
 use super::Call;
 use broker::Marker;
 use coordinators::transactions::api::PartitionName;

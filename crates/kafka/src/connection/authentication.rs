@@ -14,7 +14,7 @@ use kafka_wire::ApiKey;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a login may take. Clients themselves give up after 30 seconds.
+/// The authentication timeout. Clients also give up after 30 seconds.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Connection {
@@ -51,8 +51,8 @@ impl Connection {
         login.admit(api, self.acceptor.world.clock.monotonic_ms())
     }
 
-    /// Answers nothing but a login until that is through, beginning with the request that asks for another one, if there is one; false if the client
-    /// has gone or has to.
+    /// Serves only authentication requests until authentication completes. `renewal` is the request that started a
+    /// re-authentication, if any. Returns false if the connection was closed or must close.
     pub(super) async fn log_in(&mut self, renewal: Option<Inbound>) -> Result<bool, Fault> {
         let time_limit = LOGIN_TIMEOUT.min(self.idle_time_limit());
         let talked = tokio::time::timeout(time_limit, self.talk(renewal)).await;
@@ -63,7 +63,7 @@ impl Connection {
             if Box::pin(self.may_succeed_later()).await {
                 return Ok(false);
             }
-            // Whoever guesses passwords is to wait for each answer; he keeps nobody else waiting.
+            // Delay the response to slow down password guessing. This blocks no other connection.
             let delay = self.acceptor.config().network.failed_authentication_delay_ms;
             let delay = Duration::from_millis(u64::try_from(delay).unwrap_or(0));
             let leaving = self.stages.wait_for(|stage| *stage >= Stage::Closing);
@@ -87,7 +87,7 @@ impl Connection {
         served.is_err() || login.is_superseded(&acceptor, &self.peer.listener)
     }
 
-    /// Answers the frames of a login up to the last, whose answer is given back; `None` if the client goes or has to before that.
+    /// Runs the SASL exchange and returns its last step unsent; `None` if the connection was closed or must close before that.
     async fn talk(&mut self, renewal: Option<Inbound>) -> Result<Option<SaslStep>, Fault> {
         let Some(mut login) = self.login.take() else { return Ok(None) };
         login.refresh(&self.acceptor, &self.peer.listener);
@@ -121,7 +121,7 @@ impl Connection {
         }
     }
 
-    /// The answer to the next frame of a login; `None` if the client has gone or has to.
+    /// Reads and handles the next authentication frame; `None` if the connection was closed or must close.
     async fn next_turn(&mut self, login: &mut Login) -> Result<Option<SaslStep>, Fault> {
         let Some(frame) = self.next_frame().await? else { return Ok(None) };
         let acceptor = self.acceptor.clone();
@@ -147,7 +147,7 @@ impl Connection {
         Ok(Some(login.take(frame, &Registry { acceptor: &acceptor, access: &access })?))
     }
 
-    /// Reads until a whole frame of a login is there; `None` if the client has gone or has to.
+    /// Reads a complete authentication frame; `None` if the connection was closed or must close.
     async fn next_frame(&mut self) -> Result<Option<Bytes>, Fault> {
         loop {
             if let Some(frame) = self.frames.next_frame()? {

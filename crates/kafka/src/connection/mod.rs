@@ -1,11 +1,11 @@
-//! One connection: reads a request, has it answered, writes the response, and only then looks at the next request; of requests to the
-//! ensemble it looks at the next one while others are under way, and produce requests that have arrived together are a `run`.
+//! A connection: reads a request, handles it, writes the response, and only then reads the next request. There are two
+//! exceptions: requests to the ensemble are pipelined, and produce requests that arrive together are handled as a `run`.
 //!
-//! Small responses are held while more requests are there to be read, and go out together before anything is waited for.
+//! Small responses are buffered while more requests are readable, and are flushed together before the connection waits.
 //!
-//! Invariants: responses go out in the order of the requests; nothing is held while the connection waits, be it for bytes, for memory or for
-//! an answer; of clients one request or one run is in processing at a time (reference 2.4); whatever a
-//! client sends or leaves unsent ends this connection and harms no other; an idle connection is a task and a socket without buffers.
+//! Invariants: responses are sent in request order. No response stays buffered while the connection waits for input, memory or a
+//! handler. A client has one request or one run in progress at a time (docs/compatibility/kafka.md, 2.4). Invalid or incomplete
+//! input affects only its own connection. An idle connection is a task and a socket, without buffers.
 mod authentication;
 mod placement;
 mod run;
@@ -38,27 +38,30 @@ use tokio::sync::watch;
 
 /// How long a request may take to arrive after its first byte. Clients themselves give up after 30 (Java) or 60 seconds (librdkafka).
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(120);
-/// While others wait for the memory that a request was granted, it must come as fast as would bring it within this time, after which Java's
-/// clients give it up.
+/// While other requests wait for memory, a request that holds a share must arrive at a rate that completes it within this time,
+/// which is the Java client's request timeout.
 const ARRIVAL_MS_WAITED_FOR: u64 = 30_000;
-/// No request need come faster than so many bytes within that time.
+/// The required rate is at most this many bytes within that time.
 const ARRIVAL_BYTES_WAITED_FOR: u64 = 2 << 20;
-/// How often that is looked at. Many may stand in line with requests that never come, and each gets so long; a lost packet takes less.
+/// The interval between rate checks. Many stalled requests may be queued, and each gets this much time. Retransmitting a lost
+/// packet takes less.
 const ARRIVAL_CHECK_INTERVAL: Duration = Duration::from_millis(400);
-/// Up to this size a frame of a login gets its whole memory at once: nobody knows yet who it is that asks for it.
+/// An authentication frame up to this size is allocated in full up front. It is small because the client is not authenticated
+/// yet.
 const LOGIN_UPFRONT_BYTES: usize = 4 << 10;
-/// Up to this size a request gets its whole memory at once, so that its bytes are never moved. Producers' batches are rarely larger.
+/// A request up to this size is allocated in full up front, so that its bytes are never moved. Producer batches are rarely
+/// larger.
 const UPFRONT_BYTES: usize = 2 << 20;
-/// How many requests to the ensemble one connection may have under way; a group of forwarded writes is no larger than that.
+/// The maximum number of in-flight ensemble requests per connection. A group of forwarded writes is never larger.
 const UNDER_WAY_MAX: usize = 1024;
 
-/// A response up to this size is held while there is more to do.
+/// A response up to this size is buffered while more requests are pending.
 const HELD_BYTES_EACH: usize = 4 << 10;
-/// How many pieces of responses are held at most, a few of each: about as many responses as clients have requests under way, which is 5 by
-/// default. More would make those in front wait for long.
+/// The maximum number of buffered pieces. A response has a few, so this is about the number of in-flight requests per client (5
+/// by default). More would delay the first responses too much.
 const HELD_PIECES_MAX: usize = 8;
 
-/// Why the door closes a connection.
+/// Why the front end closes a connection.
 #[derive(Debug, thiserror::Error)]
 enum Fault {
     #[error("{}", crate::wrong_protocol::explain(.0))]
@@ -85,7 +88,7 @@ enum Fault {
 
 impl From<LoginFault> for Fault {
     fn from(fault: LoginFault) -> Fault {
-        // Boxed, so that no connection keeps room for it.
+        // Boxed to keep the connection's future small.
         Fault::Login(Box::new(fault))
     }
 }
@@ -94,29 +97,29 @@ struct Connection {
     acceptor: Arc<Acceptor>,
     stream: Stream,
     peer: Peer,
-    /// None where nobody logs in.
+    /// `None` on a listener without SASL.
     login: Option<Box<Login>>,
     /// Set if the TLS handshake preceded the loading of the dynamic configuration.
     provisional_tls: Option<Arc<ListenerTls>>,
     frames: Frames,
     arriving: Arriving,
     held: Held,
-    /// Whether it has brought a request that is not for the ensemble.
+    /// Whether it has received a request that is not for the ensemble.
     is_client: bool,
-    /// Whether requests to the ensemble are under way; it is not idle then.
+    /// Whether ensemble requests are in flight, in which case the connection is not idle.
     is_waited_for: bool,
-    /// Whether it has brought a request of nodes through a listener for clients.
+    /// Whether it has received an inter-node request on a client listener.
     is_turned_away: bool,
     stages: watch::Receiver<Stage>,
     /// The runtime that serves it; none if the node has only one.
     side: Option<Side>,
-    /// The request that has to be answered on the other runtime.
+    /// The request that must be handled on the other runtime.
     moving: Option<Box<Arrived>>,
     /// Counts the connection against the limits until it is dropped.
     _entry: Entry,
 }
 
-/// What is known of a request that has not arrived in full.
+/// The state of a partially received request.
 #[derive(Default)]
 struct Arriving {
     share: Option<RequestShare>,
@@ -124,7 +127,7 @@ struct Arriving {
     begun_ms: Option<u64>,
 }
 
-/// Responses that are not on their way yet, in their order.
+/// Buffered responses, in order.
 #[derive(Default)]
 struct Held {
     pieces: Vec<Piece>,
@@ -135,7 +138,7 @@ impl Held {
         self.pieces.is_empty()
     }
 
-    /// Puts a response behind the others; whether they have to go now.
+    /// Appends a response and returns whether the buffer must be flushed.
     fn push(&mut self, response: Vec<Piece>) -> bool {
         let is_small = response.iter().all(|piece| matches!(piece, Piece::Memory(_)))
             && response.iter().map(Piece::memory).sum::<usize>() <= HELD_BYTES_EACH;
@@ -147,13 +150,13 @@ impl Held {
     }
 }
 
-/// What is left to be done for responses that the socket did not take at once.
+/// Sends the responses that the socket did not accept immediately.
 type Sending<'a> = Pin<Box<dyn Future<Output = Result<(), Fault>> + Send + 'a>>;
 
-/// Requests of a client that are being answered; false ends the connection.
+/// Handles client requests. A result of false closes the connection.
 type Serving<'a> = Pin<Box<dyn Future<Output = Result<bool, Fault>> + Send + 'a>>;
 
-/// A request that has arrived, with its share of the memory.
+/// A fully received request, with its share of the memory budget.
 struct Arrived {
     inbound: Inbound,
     share: Option<RequestShare>,
@@ -165,14 +168,14 @@ impl Arrived {
     }
 }
 
-/// What comes next while requests to the ensemble are under way.
+/// The next event while ensemble requests are in flight.
 enum Step {
     Answered(Option<Result<Vec<Bytes>, EncodeError>>),
     Arrived(Option<Box<Arrived>>),
 }
 
 impl Connection {
-    /// A connection that has brought nothing yet; none if nobody knows whose certificate its client has shown.
+    /// Creates a connection; `None` if the client certificate maps to no principal.
     fn new(
         acceptor: Arc<Acceptor>,
         stream: Stream,
@@ -184,7 +187,7 @@ impl Connection {
     ) -> Option<Connection> {
         let logins = acceptor.logins.at(&listener);
         let requires_sasl = logins.is_some() && !acceptor.inter_node.sasl_is_optional(&listener);
-        // SASL determines the principal, whatever the certificate says.
+        // SASL determines the principal, regardless of the certificate.
         let identity = if requires_sasl {
             Ok((acceptor.listeners.nobody(), false))
         } else {
@@ -234,10 +237,10 @@ impl Connection {
         if self.moving.is_some() {
             return;
         }
-        // What was answered before the end goes out, unless the client doesn't even take that.
+        // Send the buffered responses, as far as the socket accepts them.
         let _rest = write(&self.acceptor, &self.stream, &mut self.held);
         if self.stream.tls().is_some() {
-            // Whoever has gone doesn't hear it, and a door that closes doesn't wait for who won't.
+            // Send the TLS close notification, but do not let an unresponsive client delay shutdown.
             tokio::select! {
                 _said = Box::pin(self.stream.finish()) => {}
                 _ = cut.wait_for(|stage| *stage == Stage::Cut) => {}
@@ -258,7 +261,7 @@ impl Connection {
             }
             self.frames.allow(request_bytes_max(&self.acceptor), UPFRONT_BYTES);
         }
-        // Everything is boxed, so that an idle connection keeps room neither for the largest request nor for the largest handler.
+        // The futures are boxed, so that an idle connection reserves no space for the largest request or the largest handler.
         let mut next = self.moving.take();
         loop {
             let answering = {
@@ -292,7 +295,7 @@ impl Connection {
         }
     }
 
-    /// Answers a client's request; false if that ends the connection.
+    /// Handles a client request. Returns false if the connection must close.
     async fn answer_client(&mut self, arrived: Arrived) -> Result<bool, Fault> {
         match self.admit(arrived.inbound.header.api) {
             Admission::Served => {}
@@ -330,10 +333,12 @@ impl Connection {
                 Some(outcome) => outcome?,
                 None => {
                     let sending = flush(&self.acceptor, &self.stream, &mut self.held);
-                    // Both go on together: the request has begun and may hold what other clients wait for, while this one may not read.
+                    // Poll both together: the handler has started and may hold resources that other clients wait for, while this
+                    // client may not be reading.
                     let both = join(sending, answering);
                     let (sent, outcome) = if can_be_abandoned {
-                        // Nobody is to wait for a client that has gone, nor at the door's end for a group's other members.
+                        // Cancel the request if the client disconnects, or on shutdown, which must not wait for a group's other
+                        // members.
                         let gone = watch_peer(&self.stream, &mut self.frames);
                         let leaving = self.stages.wait_for(|stage| *stage >= Stage::PeersOnly);
                         tokio::select! {
@@ -369,9 +374,9 @@ impl Connection {
         Ok(true)
     }
 
-    /// Doesn't listen to the client for a while, because it exceeds a quota; false if the connection has to end.
+    /// Mutes the connection because the client exceeded a quota. Returns false if the connection must close.
     async fn rest(&mut self, pause: Duration) -> bool {
-        // A client that has gone is waited for if it has left something to do, such as records that it wants no answer to.
+        // If the client disconnected but left requests behind, such as produces with acks=0, the pause runs to its end.
         let gone = watch_while(&self.stream, &mut self.frames, Frames::is_empty);
         tokio::select! {
             () = tokio::time::sleep(pause) => true,
@@ -380,7 +385,7 @@ impl Connection {
         }
     }
 
-    /// What the future gives; `None` if the client goes, or has to, before that.
+    /// Awaits `future`; `None` if the connection is closed or must close first.
     async fn unless_left<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             output = future => Some(output),
@@ -389,8 +394,8 @@ impl Connection {
         }
     }
 
-    /// Answers requests to the ensemble for as long as one is under way, in their order; a client's request that comes in between is
-    /// handed back.
+    /// Serves pipelined ensemble requests, responding in order, until none is in flight. If a client request arrives in between,
+    /// it is returned.
     async fn converse_with_ensemble(&mut self, first: Arrived) -> Result<Option<Box<Arrived>>, Fault> {
         self.flush().await?;
         if self.admit_to_ensemble(first.inbound.header.api) == Admission::Expired {
@@ -416,7 +421,7 @@ impl Connection {
                 Step::Answered(Some(response)) => {
                     let mut chunks = response?;
                     let mut count = 1;
-                    // Those that are ready too go out with it.
+                    // Send other completed responses in the same write.
                     while chunks.len() < WRITE_SLICES
                         && let Some(Some(response)) = under_way.next().now_or_never()
                     {
@@ -436,13 +441,13 @@ impl Connection {
                     under_way.push_back(start(self, *arrived));
                 }
                 Step::Arrived(Some(arrived)) => next = Some(arrived),
-                // Nobody is there for the answers, or nobody is to wait for them.
+                // The peer disconnected or the node is stopping, so pending responses are dropped.
                 Step::Arrived(None) => return Ok(None),
             }
         }
     }
 
-    /// Why the peer may not ask the ensemble this, if it may not.
+    /// Why this ensemble request from the peer is rejected, if it is.
     fn turns_away(&mut self, header: &RequestHeader) -> Option<Refusal> {
         let (api, refusal) = (header.api, self.acceptor.refusal_of(&self.peer, header));
         if refusal == Some(Refusal::WrongListener) && !std::mem::replace(&mut self.is_turned_away, true) {
@@ -452,12 +457,12 @@ impl Connection {
         refusal
     }
 
-    /// Reads until a whole request is there; `None` if the client has gone or has to. Can be dropped halfway.
+    /// Reads a complete request; `None` if the connection was closed or must close. Cancellation safe.
     async fn next_request(&mut self) -> Result<Option<Arrived>, Fault> {
         loop {
             if !self.takes_share_at_once() {
                 self.flush().await?;
-                // Boxed, as the answers: most requests need not wait.
+                // Boxed like the handlers, because most requests do not need to wait.
                 let Some(share) = Box::pin(self.share()).await else { return Ok(None) };
                 self.arriving = Arriving { share: Some(share), begun_ms: None };
             }
@@ -512,7 +517,7 @@ impl Connection {
         }
     }
 
-    /// Whether the request that is arriving may be read on: it needs no share, has one, or nobody can tell whose it is.
+    /// Whether reading of the partial request may continue: it needs no share, has one, or its API key has not arrived yet.
     fn has_share(&self) -> bool {
         let size = self.frames.partial_size().unwrap_or(0);
         self.arriving.share.is_some()
@@ -520,7 +525,7 @@ impl Connection {
             || self.frames.partial_start().len() < size_of::<i16>()
     }
 
-    /// The same once it has got its share, if nothing has to be waited for.
+    /// Like `has_share`, but first acquires the share if that is possible without waiting.
     fn takes_share_at_once(&mut self) -> bool {
         if self.has_share() {
             return true;
@@ -535,14 +540,14 @@ impl Connection {
         true
     }
 
-    /// Waits for the share of the request that is arriving; `None` if the connection has to end before that.
+    /// Waits for the partial request's share; `None` if the connection must close first.
     async fn share(&mut self) -> Option<RequestShare> {
         let (acceptor, purse) = (self.acceptor.clone(), self.purse());
         let size = self.frames.partial_size().unwrap_or(0);
         let api = self.arriving_api();
         let grant = async {
             if purse == MemoryPool::Clients {
-                // What nobody can answer yet is not read either.
+                // Do not read a request that cannot be served yet.
                 acceptor.served().await;
             }
             let begun_ms = acceptor.world.clock.monotonic_ms();
@@ -569,7 +574,7 @@ impl Connection {
         ApiKey::from_key(i16::from_be_bytes(*self.frames.partial_start().first_chunk()?))
     }
 
-    /// Whose memory the request that is arriving takes.
+    /// The memory pool for the partial request.
     fn purse(&self) -> MemoryPool {
         match self.arriving_api() {
             Some(api) if quorum::is_between_nodes(api) && self.acceptor.takes_for_node(&self.peer) => {
@@ -579,7 +584,7 @@ impl Connection {
         }
     }
 
-    /// How long the client may take to send something.
+    /// The timeout for the next read.
     fn time_limit(&mut self) -> Duration {
         if self.frames.is_empty() {
             self.arriving.begun_ms = None;
@@ -590,7 +595,7 @@ impl Connection {
         ARRIVAL_TIMEOUT.saturating_sub(Duration::from_millis(now_ms.saturating_sub(since)))
     }
 
-    /// Whether others wait for the memory of a request that hardly arrives.
+    /// Whether other requests are waiting for memory while this one arrives too slowly.
     fn is_in_the_way(&self) -> bool {
         let Some(begun_ms) = self.arriving.begun_ms.filter(|_| self.arriving.share.is_some()) else {
             return false;
@@ -603,7 +608,7 @@ impl Connection {
             && self.acceptor.budget.is_short(self.purse())
     }
 
-    /// Takes what has arrived; none if nothing has.
+    /// Reads the available bytes; `None` if there are none.
     fn read(&mut self) -> Result<Option<usize>, Fault> {
         match self.frames.fill(|room| self.stream.try_read_buf(room)) {
             Ok(count) => Ok(Some(count)),
@@ -612,7 +617,7 @@ impl Connection {
         }
     }
 
-    /// Writes the responses that are held.
+    /// Writes the buffered responses.
     fn flush(&mut self) -> impl Future<Output = Result<(), Fault>> {
         flush(&self.acceptor, &self.stream, &mut self.held)
     }
@@ -621,7 +626,7 @@ impl Connection {
         idle_time_limit(&self.acceptor)
     }
 
-    /// Notes why the door closes the connection. Clients that just go are nobody's fault.
+    /// Reports why the connection is being closed. A client that simply disconnects is not an error.
     fn report(&self, fault: &Fault) {
         let remote = self.peer.remote;
         if let Fault::Login(reason) = fault
@@ -645,8 +650,8 @@ impl Connection {
     }
 }
 
-/// Writes what is held from where its pieces lie; the future does the rest, if the socket doesn't take everything at once. Only then there is
-/// one, so that a connection does not keep room for what is rarely needed.
+/// Writes the buffered responses in place. Returns a future for the remainder only if the socket does not accept everything, so
+/// that connections reserve no space for this rare case.
 fn write<'a>(
     acceptor: &'a Acceptor,
     stream: &'a Stream,
@@ -660,7 +665,7 @@ fn write<'a>(
     Ok((!is_sent).then(|| Box::pin(send_on(acceptor, stream, outgoing)) as Sending<'a>))
 }
 
-/// [`Connection::flush`] for who has lent other parts of the connection.
+/// [`Connection::flush`] for callers that have borrowed other fields of the connection.
 async fn flush(acceptor: &Acceptor, stream: &Stream, held: &mut Held) -> Result<(), Fault> {
     match write(acceptor, stream, held)? {
         None => Ok(()),
@@ -668,7 +673,7 @@ async fn flush(acceptor: &Acceptor, stream: &Stream, held: &mut Held) -> Result<
     }
 }
 
-/// Writes as far as the socket takes it; whether that was everything.
+/// Writes as much as the socket accepts, and returns whether that was everything.
 fn send_at_once(outgoing: &mut Outgoing<'_>, stream: &Stream) -> Result<bool, SendError> {
     while !outgoing.is_done() {
         match outgoing.send_to(stream) {
@@ -681,7 +686,7 @@ fn send_at_once(outgoing: &mut Outgoing<'_>, stream: &Stream) -> Result<bool, Se
     Ok(true)
 }
 
-/// Writes the rest whenever the socket takes something.
+/// Writes the remainder as the socket becomes writable.
 async fn send_on(acceptor: &Acceptor, stream: &Stream, mut outgoing: Outgoing<'_>) -> Result<(), Fault> {
     loop {
         let writable = tokio::time::timeout(idle_time_limit(acceptor), stream.writable());
@@ -697,28 +702,28 @@ fn request_bytes_max(acceptor: &Acceptor) -> usize {
     usize::try_from(acceptor.config().network.socket_request_max_bytes).unwrap_or(0)
 }
 
-/// `connections.max.idle.ms`; not positive means for ever.
+/// `connections.max.idle.ms`. A non-positive value means no limit.
 fn idle_time_limit(acceptor: &Acceptor) -> Duration {
     let ms = acceptor.config().network.connections_max_idle_ms;
     u64::try_from(ms).ok().filter(|ms| *ms > 0).map_or(Duration::MAX, Duration::from_millis)
 }
 
-/// A frame that is all memory.
+/// A frame whose pieces are all in memory.
 fn in_memory(chunks: Vec<Bytes>) -> Vec<Piece> {
     chunks.into_iter().map(Piece::Memory).collect()
 }
 
-/// The stage in which a connection ends. One that has brought nothing may be another node's.
+/// The shutdown stage at which a connection closes. One that has sent nothing yet may belong to another node.
 fn last_stage(is_client: bool) -> Stage {
     if is_client { Stage::PeersOnly } else { Stage::Closing }
 }
 
-/// Waits until the client has gone, reading ahead as far as the buffer allows; beyond that nobody can tell.
+/// Waits until the client disconnects, reading ahead until the buffer is full. After that, a disconnect cannot be detected.
 async fn watch_peer(stream: &Stream, frames: &mut Frames) {
     watch_while(stream, frames, |frames| !frames.is_full()).await;
 }
 
-/// Waits until the client has gone, reading ahead for as long as `may_read`.
+/// Waits until the client disconnects, reading ahead while `may_read` holds.
 async fn watch_while(stream: &Stream, frames: &mut Frames, may_read: impl Fn(&Frames) -> bool) {
     while may_read(frames) {
         if stream.readable().await.is_err() {

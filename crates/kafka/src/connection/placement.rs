@@ -55,7 +55,7 @@ pub(crate) fn run(
     entry: Entry,
     provisional_tls: Option<Arc<ListenerTls>>,
 ) -> impl Future<Output = ()> + Send {
-    // Made here and not in the future, which would keep room for what it is made of.
+    // Constructed outside the future, which would otherwise reserve space for the arguments.
     drive(Connection::new(acceptor, stream, remote, listener, side, entry, provisional_tls))
 }
 
@@ -76,7 +76,7 @@ impl Connection {
     pub(super) fn is_misplaced(&self, arrived: &Arrived) -> bool {
         let Some(side) = self.side else { return false };
         let is_for_broker = match &arrived.inbound.request {
-            // Sent before any other request, so they say nothing about the connection.
+            // These precede any other request, so they do not indicate the kind of connection.
             Request::ApiVersions(_) | Request::SaslHandshake(_) => return false,
             Request::Envelope(envelope) => internal_client::is_of_internal_client(envelope),
             _ => !arrived.is_for_ensemble(),

@@ -1,8 +1,8 @@
-//! A run: produce requests that have arrived one behind the other. Their batches are appended together, a partition's with one write, and wait
-//! for their replicas at the same time. Nothing is waited for to make a run longer.
+//! A run is a group of pipelined produce requests. Their batches are appended together, with one write per partition, and wait
+//! for replication concurrently. The connection never waits for more requests to extend a run.
 //!
-//! Invariants: each request gets the response that it would get alone, as soon as it and those before it have theirs; what is wrong behind a
-//! run ends the connection only when the run is answered.
+//! Invariants: each request gets the same response as it would alone, as soon as it and all earlier requests are complete.
+//! Invalid input after a run closes the connection only after the run's responses are sent.
 use super::{Arrived, Connection, Fault, flush};
 use crate::api;
 use crate::exchange::{self, Outcome};
@@ -14,9 +14,9 @@ use kafka_wire::ApiKey;
 use std::pin::pin;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// How many requests a run has at most. Java's producer has 5 under way, librdkafka as many for each partition.
+/// The maximum number of requests in a run. The Java producer has 5 in flight, and librdkafka has 5 per partition.
 const REQUESTS_MAX: usize = 64;
-/// How many bytes of requests are read behind the first: what one request has at most by Java's default.
+/// The maximum number of bytes read after the first request: the Java producer's default maximum request size.
 const BYTES_MAX: usize = 1 << 20;
 
 impl Connection {
@@ -27,7 +27,7 @@ impl Connection {
             && self.admit(ApiKey::Produce) == Admission::Served
     }
 
-    /// Answers a produce request and those that have arrived behind it; false if that ends the connection.
+    /// Handles a produce request and those pipelined after it. Returns false if the connection must close.
     pub(super) async fn answer_run(&mut self, first: Arrived) -> Result<bool, Fault> {
         let Some(frontend) = self
             .acceptor
@@ -47,7 +47,7 @@ impl Connection {
         }
     }
 
-    /// Adds what has arrived in full, up to a request that can't join, which is given back.
+    /// Adds the fully received requests to the run. Returns the first request that cannot join it.
     fn gather(&mut self, frontend: &Frontend, run: &mut Vec<Arrived>) -> Result<Option<Box<Arrived>>, Fault> {
         let mut room = BYTES_MAX;
         while run.len() < REQUESTS_MAX
@@ -63,13 +63,13 @@ impl Connection {
         Ok(None)
     }
 
-    /// The size of the next request, if enough of it is read to tell that it is a produce request.
+    /// The size of the next request, if enough of it has been read to identify it as a produce request.
     fn upcoming_produce_bytes(&self) -> Option<usize> {
         let (size, start) = self.frames.upcoming()?;
         start.starts_with(&(ApiKey::Produce as i16).to_be_bytes()).then_some(size)
     }
 
-    /// That request, unless its bytes or its memory would have to be waited for.
+    /// The next produce request, unless that requires waiting for input or memory.
     fn produce_at_once(&mut self) -> Result<Option<Arrived>, Fault> {
         loop {
             if !self.takes_share_at_once() {
@@ -77,7 +77,7 @@ impl Connection {
             }
             if let Some(frame) = self.frames.next_frame()? {
                 let share = std::mem::take(&mut self.arriving).share;
-                // Only ApiVersions is answered where it is decoded.
+                // Only ApiVersions gets its response during decoding.
                 return Ok(api::decode(frame)?.ok().map(|inbound| Arrived { inbound, share }));
             }
             if self.has_share() && matches!(self.read()?, None | Some(0)) {

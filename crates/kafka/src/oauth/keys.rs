@@ -1,7 +1,8 @@
-//! The keys of an OAuth service, kept as new as the file or the web address that has them (`sasl.oauthbearer.jwks.endpoint.url`).
+//! The signing keys of an OAuth provider, refreshed from a file or an HTTP endpoint (`sasl.oauthbearer.jwks.endpoint.url`).
 //!
-//! Invariants: one reading at a time, and clients can't ask for more of them than the settings allow; what can't be read changes nothing and is
-//! told; a service that is away holds up no start, because the node is more than this listener.
+//! Invariants: one refresh runs at a time, and clients cannot trigger refreshes more often than configured. A failed refresh is
+//! logged and keeps the current keys. An unavailable provider does not delay startup, because the node serves more than this
+//! listener.
 use super::{PREFIX, Said};
 use base::{Disk, World};
 use net::{Password, Store, StoreSource, TlsClient, TlsOptions, WebAddress};
@@ -13,11 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-/// The largest set of keys. Those of large services take a tenth of it.
+/// The maximum size of a key set. Those of large providers are a tenth of this.
 const KEYS_BYTES_MAX: usize = 512 << 10;
-/// The shortest time between two readings, whatever the settings say.
+/// The minimum interval between refreshes, regardless of the configuration.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// Where Debian, Red Hat, SUSE and Alpine keep the authorities that the machine trusts.
+/// The system CA bundles of Debian, Red Hat, SUSE and Alpine.
 const SYSTEM_AUTHORITIES: [&str; 4] = [
     "/etc/ssl/certs/ca-certificates.crt",
     "/etc/pki/tls/certs/ca-bundle.crt",
@@ -25,11 +26,11 @@ const SYSTEM_AUTHORITIES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
-/// The keys, and where they come from.
+/// The keys and their source.
 #[derive(Debug)]
 pub(super) struct Keys {
     source: Source,
-    /// None until they were asked for once.
+    /// `None` until the first load has been attempted.
     known: watch::Sender<Option<Arc<KeySet>>>,
     /// Notified when a token names a key that isn't known.
     missed: Notify,
@@ -45,7 +46,7 @@ enum Source {
 }
 
 impl Keys {
-    /// The keys at `url`. A file is read at once; the options `ssl.*` of the login module say whom to trust on the web.
+    /// The keys at `url`. A file is read immediately. For HTTPS, the login module's `ssl.*` options specify the trusted CAs.
     pub(super) fn new(
         url: &str,
         said: &Said<'_>,
@@ -72,7 +73,7 @@ impl Keys {
         })
     }
 
-    /// Has a token judged by the keys of the moment. If it names another one, they are read again soon.
+    /// Validates a token with the current keys. An unknown key ID triggers an early refresh.
     pub(super) fn with(
         &self,
         judge: impl FnOnce(&KeySet) -> Result<Bearer, BadToken>,
@@ -85,24 +86,24 @@ impl Keys {
         judged
     }
 
-    /// Waits until they were asked for once.
+    /// Waits until the first load has been attempted.
     pub(super) async fn ready(&self) {
         let mut known = self.known.subscribe();
-        // The sender is here, so waiting can't fail.
+        // `self` owns the sender, so waiting cannot fail.
         let _asked = known.wait_for(Option::is_some).await;
     }
 
-    /// Reads them again and again.
+    /// Refreshes the keys periodically.
     pub(super) async fn follow(&self, world: &World) {
         loop {
             self.renew(world).await;
             let missed = async { tokio::join!(self.missed.notified(), tokio::time::sleep(self.backoff_max)) };
-            // Either way it is time.
+            // Refresh after either a timeout or a notification.
             let _missed = tokio::time::timeout(self.refresh, missed).await;
         }
     }
 
-    /// Reads them until that works.
+    /// Loads the keys, retrying until it succeeds.
     async fn renew(&self, world: &World) {
         let (mut pause, mut told) = (self.backoff, None);
         loop {
@@ -176,7 +177,7 @@ fn of_file(disk: &dyn Disk, path: &Path) -> Result<KeySet, String> {
     KeySet::parse(&json).map_err(|error| error.to_string())
 }
 
-/// What the service is greeted with: as the options of the login module say, else with the authorities of the machine.
+/// The TLS options for the provider: from the login module's options, with the system CAs as the default.
 fn tls_options(module: Option<&LoginModule>, disk: &dyn Disk) -> TlsOptions {
     let option = |name: &str| module.and_then(|module| module.option(name));
     let store = |name: &str, path: Option<&str>| {

@@ -1,6 +1,6 @@
-//! Logins with tokens of OAuth at one listener: what the settings ask of a token, and whose signature it needs.
+//! OAUTHBEARER authentication on one listener: the required claims and the signing keys.
 //!
-//! Invariant: tokens without a signature are taken only where no keys are named, and a warning says so.
+//! Invariant: unsigned tokens are accepted only if no keys are configured, and this logs a warning.
 mod keys;
 
 use crate::logins::{LoginsError, Method, Sources, of_mechanism};
@@ -16,16 +16,16 @@ const SIGNED_HANDLERS: [&str; 2] = [
     "org.apache.kafka.common.security.oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
 ];
 const UNSECURED_HANDLER: &str = "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
-/// What `sasl.server.callback.handler.class` may say.
+/// The accepted values of `sasl.server.callback.handler.class`.
 pub(crate) const HANDLERS: [&str; 3] = [SIGNED_HANDLERS[0], SIGNED_HANDLERS[1], UNSECURED_HANDLER];
-/// What `sasl.oauthbearer.jwt.validator.class` may say.
+/// The accepted values of `sasl.oauthbearer.jwt.validator.class`.
 const VALIDATORS: [&str; 2] = [
     "org.apache.kafka.common.security.oauthbearer.DefaultJwtValidator",
     "org.apache.kafka.common.security.oauthbearer.BrokerJwtValidator",
 ];
 const PREFIX: &str = "sasl.oauthbearer.";
 
-/// How tokens are judged at a listener.
+/// A listener's token validator.
 #[derive(Debug)]
 pub(crate) struct OAuth {
     rules: TokenRules,
@@ -33,7 +33,7 @@ pub(crate) struct OAuth {
     keys: Option<Keys>,
 }
 
-/// The keys `sasl.oauthbearer.*` at a listener.
+/// A listener's `sasl.oauthbearer.*` settings.
 struct Said<'a> {
     config: &'a BrokerConfig,
     listener: &'a str,
@@ -48,14 +48,14 @@ impl Said<'_> {
         self.value(key).map(|value| value.to_string()).filter(|text| !text.is_empty())
     }
 
-    /// Less than nothing counts as nothing.
+    /// Negative values are treated as 0.
     fn number(&self, key: &str) -> u64 {
         self.text(key).and_then(|text| text.parse().ok()).unwrap_or(0)
     }
 }
 
 impl OAuth {
-    /// Reads the settings of a listener that has this login module and this class of handlers.
+    /// Reads the settings of a listener with this login module and callback handler class.
     pub(crate) fn new(
         sources: &Sources<'_>,
         listener: &str,
@@ -104,7 +104,7 @@ impl OAuth {
         }
     }
 
-    /// Whom a token is for at this moment.
+    /// Validates a token at `now_ms` and returns its bearer.
     pub(crate) fn judge(&self, token: &str, now_ms: i64) -> Result<Bearer, BadToken> {
         match &self.keys {
             Some(keys) => keys.with(|known| self.rules.judge(token, Signer::Keys(known), now_ms)),
@@ -112,14 +112,14 @@ impl OAuth {
         }
     }
 
-    /// Waits until the keys were asked for once, with whatever result.
+    /// Waits until the first load of the keys has succeeded or failed.
     pub(crate) async fn ready(&self) {
         if let Some(keys) = &self.keys {
             keys.ready().await;
         }
     }
 
-    /// Keeps the keys as the service has them.
+    /// Keeps the keys up to date.
     pub(crate) async fn follow(&self, world: &World) {
         if let Some(keys) = &self.keys {
             keys.follow(world).await;
@@ -141,7 +141,7 @@ fn signed_rules(said: &Said<'_>) -> TokenRules {
     }
 }
 
-/// What the options `unsecuredValidator*` of the login module say.
+/// The rules from the login module's `unsecuredValidator*` options.
 fn unsecured_rules(module: Option<&LoginModule>) -> Result<TokenRules, String> {
     let option = |name: &str, default: &str| {
         let given = module.and_then(|module| module.option(&format!("unsecuredValidator{name}")));

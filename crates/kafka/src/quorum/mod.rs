@@ -1,7 +1,7 @@
-//! The APIs that the ensemble answers, not a handler of this crate: those of the quorum (KIP-595, 630, 853) and what nodes forward.
+//! The APIs that the ensemble handles instead of this crate: the quorum APIs (KIP-595, 630, 853) and requests forwarded by nodes.
 //!
-//! They are served before the node is, and several of one connection at a time, answered in order: a write that is forwarded takes a
-//! flush of the log, and the next one is not to wait for that before it is even looked at.
+//! They are served before the node is ready, and are pipelined with responses in order. A forwarded write needs a log flush, and
+//! the next request must not wait for that before it is processed.
 pub(crate) mod bootstrap;
 mod tools;
 
@@ -13,7 +13,7 @@ use kafka_wire::{ApiKey, Request, RequestHeader, Response, Uuid};
 use net::Peers;
 use security::authorizer::AclOperation;
 
-/// The APIs that the ensemble answers, whoever asks. Fetch is the only one that it shares.
+/// The APIs that the ensemble always handles. Only Fetch is shared with the broker.
 pub(crate) const APIS: &[ApiKey] = &[
     ApiKey::Vote,
     ApiKey::BeginQuorumEpoch,
@@ -25,15 +25,15 @@ pub(crate) const APIS: &[ApiKey] = &[
     ApiKey::RemoveRaftVoter,
     ApiKey::UpdateRaftVoter,
 ];
-/// Those among them that clients are told of, as by Kafka 4.3's brokers (the `listeners` of its message definitions).
+/// The subset that is advertised to clients, as by Kafka 4.3 brokers (see `listeners` in Kafka's message definitions).
 pub(crate) const CLIENT_APIS: &[ApiKey] =
     &[ApiKey::DescribeQuorum, ApiKey::AddRaftVoter, ApiKey::RemoveRaftVoter];
 /// The id of the quorum's log, which Kafka reserves for its metadata topic.
 const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
-/// The first version in which the quorum fetches: directory ids (KIP-853).
+/// The first Fetch version that the quorum uses, because it has directory IDs (KIP-853).
 const QUORUM_FETCH_SINCE: i16 = 17;
 
-/// Whether the ensemble answers a request of this version.
+/// Whether the ensemble handles this request.
 pub(crate) fn answers(request: &Request, version: i16) -> bool {
     match request {
         Request::Fetch(request) => version >= QUORUM_FETCH_SINCE && is_of_quorum(request),
@@ -41,12 +41,12 @@ pub(crate) fn answers(request: &Request, version: i16) -> bool {
     }
 }
 
-/// Whether only nodes ask this of the ensemble, if [`answers`] holds.
+/// Whether only nodes may send this API, given that [`answers`] holds.
 pub(crate) fn is_for_nodes(api: ApiKey) -> bool {
     !CLIENT_APIS.contains(&api)
 }
 
-/// What somebody must be allowed to do with the cluster who asks the ensemble this; none if only nodes ask it.
+/// The cluster operation that this API requires; `None` if only nodes may send it.
 pub(crate) fn right(api: ApiKey) -> Option<AclOperation> {
     match api {
         ApiKey::DescribeQuorum => Some(AclOperation::Describe),
@@ -55,7 +55,7 @@ pub(crate) fn right(api: ApiKey) -> Option<AclOperation> {
     }
 }
 
-/// Answers a request for which [`answers`] holds.
+/// Handles a request for which [`answers`] holds.
 pub(crate) async fn answer(
     ensemble: &Ensemble,
     peers: Option<&Peers>,
@@ -68,7 +68,7 @@ pub(crate) async fn answer(
     }
 }
 
-/// Whether the fetch is a replica's of the quorum's log, and of nothing else.
+/// Whether this is a replica fetch of only the quorum's log.
 fn is_of_quorum(request: &FetchRequest) -> bool {
     let only = request.topics.first().filter(|_| request.topics.len() == 1);
     request.replica_state.replica_id >= 0 && only.is_some_and(|topic| topic.topic_id == METADATA_TOPIC_ID)
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn only_replicas_fetches_of_the_quorums_log_alone_are_the_ensembles() {
+    fn only_replica_fetches_of_just_the_quorum_log_go_to_the_ensemble() {
         assert!(answers(&fetch(2, &[1]), 17));
         assert!(!answers(&fetch(2, &[1]), 16));
         assert!(!answers(&fetch(-1, &[1]), 17));

@@ -1,7 +1,8 @@
-//! What tools ask about the quorum and want of it: DescribeQuorum (KIP-595), AddRaftVoter and RemoveRaftVoter (KIP-853).
+//! The quorum APIs for admin tools: DescribeQuorum (KIP-595), AddRaftVoter and RemoveRaftVoter (KIP-853).
 //!
-//! Any node can be asked. One that doesn't lead the quorum asks the leader, as Kafka's brokers ask their controller; what a node asks is
-//! never passed on, so that nodes that take each other for the leader don't play ball with it. The log goes by Kafka's name for it.
+//! Any node accepts them. A node that is not the quorum leader forwards them, as Kafka brokers do to their controller. Requests
+//! from nodes are never forwarded, so that two nodes that each consider the other the leader cannot form a loop. The log is
+//! reported under Kafka's name for it.
 use crate::errors::Failure;
 use ensemble::{Ensemble, ZNODES_TOPIC};
 use kafka_wire::messages::describe_quorum::{
@@ -13,17 +14,17 @@ use kafka_wire::{ErrorCode, Request, RequestHeader, Response, Str, Uuid};
 use net::{Address, Lane, Peers};
 use std::time::Duration;
 
-/// Kafka's name for the quorum's log; its clients know no other.
+/// Kafka's name for the quorum's log, the only one that its clients know.
 const METADATA_TOPIC: &str = "__cluster_metadata";
-/// The version in which nodes describe the quorum to each other.
+/// The DescribeQuorum version used between nodes.
 const DESCRIBE_VERSION: i16 = 2;
 /// The first version with directory ids and the voters' addresses.
 const NODES_SINCE: i16 = 2;
-/// How the names begin that nodes give themselves.
+/// The prefix of the client IDs that nodes use.
 const NODE_CLIENT_ID: &str = "broker-";
 /// How long the leader may take to describe the quorum.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long the leader may take to change the voters: `request.timeout.ms` of Kafka's clients is not shorter.
+/// How long the leader may take to change the voters. The `request.timeout.ms` of Kafka clients is at least as long.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether a request claims to come from a node. The client ID proves nothing.
@@ -31,7 +32,7 @@ pub(crate) fn has_node_client_id(header: &RequestHeader) -> bool {
     header.client_id.as_ref().is_some_and(|name| name.starts_with(NODE_CLIENT_ID))
 }
 
-/// Answers a request of a tool.
+/// Handles a request from an admin tool.
 pub(super) async fn answer(
     ensemble: &Ensemble,
     peers: Option<&Peers>,
@@ -40,7 +41,7 @@ pub(super) async fn answer(
 ) -> Response {
     let is_of_node = has_node_client_id(header);
     match request {
-        // A forwarded request names no topic and is not forwarded again. A starting node asks like a tool.
+        // A forwarded request lists no topic and is not forwarded again. A starting node sends the same request as a tool.
         Request::DescribeQuorum(request) if !is_of_node || !request.topics.is_empty() => {
             Response::from(describe(ensemble, peers, request, header.version).await)
         }
@@ -48,7 +49,7 @@ pub(super) async fn answer(
     }
 }
 
-/// Describes the quorum in a version that the client reads.
+/// Describes the quorum in the client's version.
 async fn describe(
     ensemble: &Ensemble,
     peers: Option<&Peers>,
@@ -72,7 +73,7 @@ async fn describe(
     response
 }
 
-/// The name under which a request asks for the quorum's log and nothing else.
+/// The topic name in the request, if it lists only the quorum's log.
 fn only_partition(request: &DescribeQuorumRequest) -> Option<Str> {
     let [topic] = request.topics.as_slice() else { return None };
     let [partition] = topic.partitions.as_slice() else { return None };
@@ -80,7 +81,7 @@ fn only_partition(request: &DescribeQuorumRequest) -> Option<Str> {
     (is_known && partition.partition_index == 0).then(|| topic.topic_name.clone())
 }
 
-/// Every partition that was asked for is unknown.
+/// A response that reports every requested partition as unknown.
 fn unknown(request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     let topics = request.topics.into_iter().map(|topic| DescribeQuorumResponseTopicData {
         partitions: topic
@@ -97,7 +98,7 @@ fn unknown(request: DescribeQuorumRequest) -> DescribeQuorumResponse {
     DescribeQuorumResponse { topics: topics.collect(), ..Default::default() }
 }
 
-/// What this node knows of the quorum.
+/// This node's local view of the quorum.
 async fn describe_here(ensemble: &Ensemble) -> DescribeQuorumResponse {
     let question = Request::from(DescribeQuorumRequest::default());
     match ensemble.serve_peer(question, DESCRIBE_VERSION).await {
@@ -106,7 +107,7 @@ async fn describe_here(ensemble: &Ensemble) -> DescribeQuorumResponse {
     }
 }
 
-/// What is wrong with the answer.
+/// The response's top-level or partition error.
 fn error_of(response: &DescribeQuorumResponse) -> ErrorCode {
     let partition = response.topics.first().and_then(|topic| topic.partitions.first());
     match response.error_code {
@@ -115,12 +116,12 @@ fn error_of(response: &DescribeQuorumResponse) -> ErrorCode {
     }
 }
 
-/// Where the quorum's leader can be reached.
+/// The address of the quorum leader.
 fn leader_of(ensemble: &Ensemble) -> Option<Address> {
     ensemble.address_of(ensemble.leader()?)
 }
 
-/// Makes the answer what a client that asked for this topic reads in its version.
+/// Adapts the response to the topic name and version of the client's request.
 fn fit(response: &mut DescribeQuorumResponse, name: &Str, version: i16) {
     let has_nodes = version >= NODES_SINCE;
     if !has_nodes {
@@ -137,9 +138,9 @@ fn fit(response: &mut DescribeQuorumResponse, name: &Str, version: i16) {
     }
 }
 
-/// Takes the vote away from a node that won't come back, if it has one, and its place in ZooKeeper's list of members.
+/// Removes a node that will not return from the voters, if it is one, and from ZooKeeper's member list.
 pub(crate) async fn dismiss(ensemble: &Ensemble, peers: Option<&Peers>, id: i32) -> Result<(), Failure> {
-    // Where files name the members, the list follows from the votes.
+    // With static membership, the member list is derived from the voters.
     let _listed = ensemble.dismiss(id).await;
     let request = DescribeQuorumRequest { topics: vec![znode_log()] };
     let described = describe(ensemble, peers, request, DESCRIBE_VERSION).await;
@@ -174,7 +175,7 @@ fn znode_log() -> DescribeQuorumRequestTopicData {
     DescribeQuorumRequestTopicData { topic_name: Str::from_static(ZNODES_TOPIC), partitions: vec![partition] }
 }
 
-/// Changes the voters, here or through the leader; also answers what nodes ask.
+/// Changes the voters, locally or through the leader. Also handles requests from nodes.
 async fn change(ensemble: &Ensemble, peers: Option<&Peers>, request: Request, version: i16) -> Response {
     let Some(peers) = peers else { return ensemble.serve_peer(request, version).await };
     let response = ensemble.serve_peer(request.clone(), version).await;

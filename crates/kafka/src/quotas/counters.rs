@@ -1,33 +1,35 @@
-//! What clients have done lately, each for himself or together with others.
+//! Recent usage per client, or per group of clients that share a quota.
 //!
-//! Invariant: who is silent is forgotten as soon as that makes no difference, and more than [`COUNTERS_MAX`] are never kept.
+//! Invariant: an inactive client's counter is dropped once it has no effect, and there are never more than [`COUNTERS_MAX`]
+//! counters.
 use base::Mutex;
 use security::quota::{Rate, TokenBucket, Windows};
 use std::collections::HashMap;
 use std::hash::{BuildHasher, Hash, RandomState};
 
-/// From so many counters on they are looked through for those that nobody needs.
+/// The number of counters at which expired ones are removed.
 const CLEANUP_THRESHOLD: usize = 1_000;
-/// Beyond that nothing more is counted. It takes a client with a new client id for each request, whom a quota for client ids can't hold anyway.
+/// Further clients are not counted. Reaching this takes a client that uses a new client ID for each request, which a client ID
+/// quota cannot limit anyway.
 const COUNTERS_MAX: usize = 100_000;
 
 /// Counters of one kind.
 pub(super) struct Counters<C> {
     windows: Windows,
     create: fn(Windows) -> C,
-    /// Whether a new one would say the same, given the limit and the moment.
+    /// Whether a counter is equivalent to a new one, given the limit and the time.
     is_over: fn(&C, f64, u64) -> bool,
-    /// Names become numbers, so that long ones take no memory. Nobody can know whose fall together.
+    /// Names are hashed, so that long ones take no extra memory. The random key makes collisions unpredictable.
     hasher: RandomState,
     kept: Mutex<Kept<C>>,
 }
 
 struct Kept<C> {
-    /// With the limit that each was last held against.
+    /// Each counter with the limit that it was last checked against.
     counters: HashMap<u64, (C, f64)>,
-    /// How many there may be before they are looked through.
+    /// The size that triggers the next cleanup.
     enough: usize,
-    /// When that may happen again: it takes a while if they are many.
+    /// The earliest time of the next cleanup, which is slow when there are many counters.
     looked_through_again_ms: u64,
 }
 
@@ -53,7 +55,7 @@ impl<C> Counters<C> {
         self.windows
     }
 
-    /// Lets `count` use the counter of `who`; `None` if there are too many.
+    /// Calls `count` with the counter for `who`; `None` if there are too many counters.
     pub(super) fn with<T>(
         &self,
         who: impl Hash,
@@ -85,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_silent_is_forgotten() {
+    fn inactive_counters_are_dropped() {
         let rates = Counters::of_rates(Windows::default());
         let mut most = 0;
         for index in 0..50_000_u64 {
@@ -94,9 +96,9 @@ mod tests {
             assert_eq!(counted, Some(()));
             most = most.max(rates.kept.lock().counters.len());
         }
-        // 1,100 come within the time that counts.
+        // 1,100 clients arrive within the quota window.
         assert!(most <= 4_400, "{most}");
-        // Somebody who goes on is remembered all the while.
+        // A client that stays active keeps its counter.
         let buckets = Counters::of_buckets(Windows::default());
         for index in 0..20_000_u64 {
             buckets.with("busy", 1.0, index, |bucket| bucket.take(1.0, 1.0, index));
@@ -107,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_an_end_to_names() {
+    fn the_number_of_counters_is_bounded() {
         let rates = Counters::of_rates(Windows::default());
         let count = |who: usize| rates.with(who, 1.0, 0, |rate| rate.record(1.0, 0));
         assert!((0..COUNTERS_MAX).all(|who| count(who).is_some()));

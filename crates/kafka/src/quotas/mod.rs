@@ -1,10 +1,11 @@
-//! Quotas of clients: who does more than is set for him is answered at once, and then not listened to for a while (KIP-219).
+//! Client quotas. A client that exceeds its quota gets its response immediately, and its connection is then muted for the
+//! throttle time (KIP-219).
 //!
-//! `counters` remembers what clients have done, `mutations` is about requests that change topics. What is set comes with the cluster's picture,
-//! and the arithmetic from the crate `security`.
+//! `counters` tracks usage, and `mutations` handles requests that change topics. The configured quotas come from the cluster
+//! view, and the arithmetic from the `security` crate.
 //!
-//! Invariants: while no quota is set, a request costs a look at one byte, and neither a lock nor a look at the clock; a change that was answered
-//! counts for the next request; nodes are not clients.
+//! Invariants: while no quota is set, a request reads one byte, and neither takes a lock nor reads the clock. An acknowledged
+//! quota change applies to the next request. Nodes are not subject to quotas.
 mod counters;
 mod mutations;
 
@@ -27,18 +28,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 use std::time::Duration;
 
-/// The bit for addresses; kinds of [`ClientQuotaType`] have the lower ones.
+/// The bit for IP quotas. The lower bits belong to the [`ClientQuotaType`] variants.
 const OF_ADDRESSES: u8 = 1 << ClientQuotaType::ALL.len();
-/// What of a microsecond counts for `request_percentage`, of which a second is 100.
+/// Converts microseconds to the unit of `request_percentage`, in which one second is 100.
 const PERCENT_PER_US: f64 = 100.0 / 1_000_000.0;
 
 /// The quotas of a node.
 pub(crate) struct Quotas {
     clock: Arc<dyn Clock>,
-    /// Which kinds are set for anybody, a bit for each.
+    /// One bit for each quota type that is set for any entity.
     kinds: AtomicU8,
     rules: RwLock<Rules>,
-    /// What the rules were made from. Whoever makes new ones has it.
+    /// The view that the rules were built from. Locked while they are rebuilt.
     source: tokio::sync::Mutex<Arc<QuotaView>>,
     rates: Counters<Rate>,
     buckets: Counters<TokenBucket>,
@@ -47,36 +48,36 @@ pub(crate) struct Quotas {
 #[derive(Default)]
 struct Rules {
     view: Arc<QuotaView>,
-    /// With the addresses of hosts that are given by name.
+    /// IP quotas, with host names resolved.
     ips: IpQuotas,
 }
 
-/// Who asks.
+/// The identity of a client for quotas.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Client<'a> {
-    /// Who he has proven to be.
+    /// The authenticated user.
     pub(crate) user: &'a str,
-    /// What he calls himself.
+    /// The client ID.
     pub(crate) id: &'a str,
 }
 
-/// A limit, and who counts together under it.
+/// A limit, and the key of the clients that share it.
 struct Rule<'a> {
     limit: f64,
     who: (ClientQuotaType, Option<&'a str>, Option<&'a str>),
 }
 
-/// What becomes of records that were read for a client.
+/// The quota decision for fetched records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fetched {
-    /// He gets them, and then waits for so many milliseconds.
+    /// The client gets the records and is then throttled for this many milliseconds.
     Given(i32),
-    /// He has to ask again after so many milliseconds.
+    /// The client gets no records and must retry after this many milliseconds.
     Withheld(i32),
 }
 
 impl<'a> Client<'a> {
-    /// Who has sent a request with this header.
+    /// The client that sent a request with this header.
     pub(crate) fn of(peer: &'a Peer, header: &'a RequestHeader) -> Client<'a> {
         Client { user: peer.subject.principal().name(), id: header.client_id.as_deref().unwrap_or_default() }
     }
@@ -101,7 +102,7 @@ impl Quotas {
         }
     }
 
-    /// Takes over what the controller's newest picture says.
+    /// Loads the quotas from the controller's latest view.
     pub(crate) async fn refresh(&self, controller: &Controller) {
         let mut source = self.source.lock().await;
         let view = controller.view().quotas.clone();
@@ -121,12 +122,12 @@ impl Quotas {
         *source = view;
     }
 
-    /// Whether anything is set for anybody.
+    /// Whether any quota is set.
     pub(crate) fn are_set(&self) -> bool {
         self.kinds.load(Relaxed) != 0
     }
 
-    /// Whether quotas of this kind are set for anybody.
+    /// Whether any quota of this type is set.
     fn has(&self, quota: ClientQuotaType) -> bool {
         self.kinds.load(Relaxed) & bit(quota) != 0
     }
@@ -140,7 +141,7 @@ impl Quotas {
         Some(Rule { limit: found.limit, who: (quota, user, found.per_client_id.then_some(client.id)) })
     }
 
-    /// Counts something that has been done; for how many milliseconds the client has to wait.
+    /// Records usage and returns the throttle time in milliseconds.
     fn spend(&self, quota: ClientQuotaType, client: Client<'_>, amount: impl FnOnce() -> f64) -> u64 {
         let Some(Rule { limit, who }) = self.rule(quota, client) else { return 0 };
         let (amount, now_ms) = (amount(), self.clock.monotonic_ms());
@@ -151,19 +152,19 @@ impl Quotas {
         spent.unwrap_or(0)
     }
 
-    /// Whether a quota is set for what this client produces, or for the time that it takes.
+    /// Whether this client has a produce or request time quota.
     pub(crate) fn limit_producer(&self, client: Client<'_>) -> bool {
         [ClientQuotaType::Producer, ClientQuotaType::Request]
             .into_iter()
             .any(|quota| self.rule(quota, client).is_some())
     }
 
-    /// Counts records that were produced; for how many milliseconds the client has to wait.
+    /// Records produced bytes and returns the throttle time in milliseconds.
     pub(crate) fn produced(&self, client: Client<'_>, bytes: impl FnOnce() -> usize) -> i32 {
         to_wire(self.spend(ClientQuotaType::Producer, client, || bytes() as f64))
     }
 
-    /// How many bytes one fetch may bring. More would exceed the quota by itself.
+    /// The maximum size of one fetch. A larger one would exceed the quota by itself.
     pub(crate) fn fetch_bytes(&self, client: Client<'_>) -> i32 {
         match self.rule(ClientQuotaType::Consumer, client) {
             Some(Rule { limit, .. }) => self.rates.windows().most_at_once(limit) as i32,
@@ -171,10 +172,10 @@ impl Quotas {
         }
     }
 
-    /// Counts records that were read for a client, unless he has to wait for them.
+    /// Records fetched bytes, unless they are withheld from the client.
     ///
-    /// A single batch can be larger than what is allowed in all windows. It is given once nothing else is owed, or the client would never get
-    /// beyond it, as happens with Kafka.
+    /// A single batch can exceed the quota of all windows together. It is returned once the client has no other recorded usage.
+    /// Otherwise the client would be stuck at that batch, as happens with Kafka.
     pub(crate) fn fetched(&self, client: Client<'_>, bytes: impl FnOnce() -> usize) -> Fetched {
         let Some(Rule { limit, who }) = self.rule(ClientQuotaType::Consumer, client) else {
             return Fetched::Given(0);
@@ -194,23 +195,23 @@ impl Quotas {
         fetched.unwrap_or(Fetched::Given(0))
     }
 
-    /// Counts records that a member of a share group has acquired; for how many milliseconds it has to wait.
+    /// Records the bytes that a share group member acquired, and returns the throttle time in milliseconds.
     pub(crate) fn acquired(&self, client: Client<'_>, bytes: impl FnOnce() -> usize) -> i32 {
         to_wire(self.spend(ClientQuotaType::Consumer, client, || bytes() as f64))
     }
 
-    /// The changes of topics that a request makes; `is_strict` if the client knows THROTTLING_QUOTA_EXCEEDED.
+    /// Tracks a request's controller mutations. `is_strict` is true if the client supports THROTTLING_QUOTA_EXCEEDED.
     pub(crate) fn mutations<'a>(&'a self, client: Client<'a>, is_strict: bool) -> Mutations<'a> {
         Mutations::new(self, client, is_strict)
     }
 
-    /// Whether the time that this request takes is counted.
+    /// Whether this request counts against the request time quota.
     pub(crate) fn times<'a>(&self, request: &Request, rights: impl FnOnce() -> Permissions<'a>) -> bool {
         self.has(ClientQuotaType::Request)
             && !(is_of_node(request) && rights().quietly().on_cluster(AclOperation::ClusterAction))
     }
 
-    /// Has a request answered, and counts the microseconds that threads spend with it. Those that it waits don't count.
+    /// Runs a handler and measures the microseconds that threads spend polling it. Time spent waiting is excluded.
     pub(crate) async fn timed(&self, mut answering: HandlerFuture<'_>) -> (HandlerResult, u64) {
         let mut spent_us = 0;
         let answer = std::future::poll_fn(|context| {
@@ -222,8 +223,8 @@ impl Quotas {
         (answer.await, spent_us)
     }
 
-    /// Tells the client how long it has to wait, for all quotas together; for how long it is not to be listened to. `spent_us` is the time that
-    /// its request took, if that is counted.
+    /// Sets the response's throttle time for all quotas combined, and returns how long to mute the connection. `spent_us` is the
+    /// request's processing time, if it was measured.
     pub(crate) fn settle(
         &self,
         client: Client<'_>,
@@ -232,7 +233,7 @@ impl Quotas {
     ) -> Duration {
         let response = match answer {
             HandlerResult::Response(response) => response,
-            // Without a response there is no quota for the time, as in Kafka.
+            // As in Kafka, the request time quota does not apply to requests without a response.
             HandlerResult::Silence(wait_ms) => return from_wire(*wait_ms),
             HandlerResult::Close(_) => return Duration::ZERO,
         };
@@ -250,8 +251,8 @@ impl Quotas {
         }
     }
 
-    /// Counts a new connection. If its address opens too many, it is not counted and has to be closed: after this time, so that the client doesn't
-    /// come again at once.
+    /// Counts a new connection. If its address exceeds the rate, the connection is not counted and must be closed after the
+    /// returned delay, which keeps the client from reconnecting immediately.
     pub(crate) fn connected(&self, ip: IpAddr) -> Option<Duration> {
         if self.kinds.load(Relaxed) & OF_ADDRESSES == 0 {
             return None;
@@ -274,7 +275,7 @@ fn bit(quota: ClientQuotaType) -> u8 {
     1 << quota as u8
 }
 
-/// Whether a broker sends this to another one.
+/// Whether this is an inter-broker request.
 fn is_of_node(request: &Request) -> bool {
     match request {
         Request::InitializeShareGroupState(_)
@@ -289,7 +290,7 @@ fn is_of_node(request: &Request) -> bool {
     }
 }
 
-/// Milliseconds as responses have them.
+/// Converts milliseconds to the type used in responses.
 fn to_wire(ms: u64) -> i32 {
     i32::try_from(ms).unwrap_or(i32::MAX)
 }
@@ -298,7 +299,7 @@ fn from_wire(ms: i32) -> Duration {
     Duration::from_millis(u64::from(ms.max(0).unsigned_abs()))
 }
 
-/// The limits by address. Names of hosts are looked up.
+/// The limits by IP address, with host names resolved.
 async fn resolve(by_name: &BTreeMap<Entity, f64>) -> IpQuotas {
     let mut ips = IpQuotas::default();
     for (entity, limit) in by_name {

@@ -1,4 +1,4 @@
-//! Changes of topics and partitions that one request makes (`controller_mutation_rate`, KIP-599).
+//! The quota for the topic and partition changes of one request (`controller_mutation_rate`, KIP-599).
 use super::{Client, Quotas, to_wire};
 use crate::errors::Failure;
 use kafka_wire::ErrorCode;
@@ -8,9 +8,9 @@ use security::quota::ClientQuotaType;
 pub(crate) struct Mutations<'a> {
     quotas: &'a Quotas,
     client: Client<'a>,
-    /// Whether the client knows THROTTLING_QUOTA_EXCEEDED. Who doesn't is served and made to wait afterwards.
+    /// Whether the client supports THROTTLING_QUOTA_EXCEEDED. Older clients are served and throttled afterwards.
     is_strict: bool,
-    /// Until when the client has to wait.
+    /// When the client's throttling ends.
     until_ms: u64,
 }
 
@@ -19,7 +19,7 @@ impl<'a> Mutations<'a> {
         Mutations { quotas, client, is_strict, until_ms: 0 }
     }
 
-    /// Whether they are counted at all.
+    /// Whether a mutation quota applies.
     pub(crate) fn are_limited(&self) -> bool {
         self.quotas.has(ClientQuotaType::ControllerMutation)
     }
@@ -27,7 +27,7 @@ impl<'a> Mutations<'a> {
     /// Counts partitions that are about to be created or deleted.
     ///
     /// # Errors
-    /// THROTTLING_QUOTA_EXCEEDED: they are not to be touched now.
+    /// THROTTLING_QUOTA_EXCEEDED: the change must not be made.
     pub(crate) fn take(&mut self, partitions: i32) -> Result<(), Failure> {
         let Some(rule) = self.quotas.rule(ClientQuotaType::ControllerMutation, self.client) else {
             return Ok(());
@@ -47,7 +47,7 @@ impl<'a> Mutations<'a> {
         }
     }
 
-    /// How long the client has to wait, as responses say it: what has passed since the last change counts.
+    /// The throttle time for the response, reduced by the time since the last mutation.
     pub(crate) fn wait_ms(&self) -> i32 {
         match self.until_ms {
             0 => 0,

@@ -22,44 +22,44 @@ use uuid::Uuid;
 
 pub use series::{CLIENT_LABELS, Reading, Readings, Series};
 
-/// The codecs that pushes may have, the best first: zstd, lz4, gzip, snappy.
+/// The accepted compression codecs, in order of preference: zstd, lz4, gzip, snappy.
 pub const CODECS: [i8; 4] = [4, 3, 1, 2];
 
-/// Of how many clients metrics are kept.
+/// The maximum number of clients whose metrics are kept.
 const CLIENTS_MAX: usize = 10_000;
-/// How many series are kept of one client, and of all.
+/// The maximum number of series per client, and in total.
 const CLIENT_SERIES_MAX: usize = 2_000;
 const SERIES_MAX: usize = 50_000;
 /// How many characters of a client's id, software and principal are shown.
 const LABEL_CHARS_MAX: usize = 200;
-/// A client is forgotten when it has been silent for three intervals, but no sooner than this.
+/// A client expires after three intervals without a request, but no sooner than this.
 const EXPIRY_MS_MIN: u64 = 60_000;
-/// How often silent clients are looked for, at most.
+/// The minimum interval between scans for expired clients.
 const SWEEP_MS: u64 = 1_000;
 
-/// Who asks.
+/// The client that sent a telemetry request.
 #[derive(Clone, Copy, Debug)]
 pub struct TelemetryClient<'a> {
-    /// The id that it was given; nil if it asks for one.
+    /// Its assigned instance ID; nil if it requests one.
     pub instance_id: Uuid,
     /// Its `client.id`.
     pub client_id: &'a str,
     /// The name and the version of its software.
     pub software: (&'a str, &'a str),
-    /// Where its connection comes from.
+    /// Its remote address.
     pub remote: SocketAddr,
-    /// Who it has proven to be.
+    /// Its authenticated principal.
     pub principal: &'a str,
 }
 
-/// What all subscriptions together want of a client.
+/// The union of all subscriptions that match a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
     /// The client's id.
     pub instance_id: Uuid,
-    /// Changes with the rest.
+    /// Changes whenever the other fields do.
     pub subscription_id: i32,
-    /// The beginnings of the metrics' names; `*` alone for all.
+    /// Metric name prefixes. A single `*` selects all metrics.
     pub prefixes: Vec<String>,
     /// How often to push.
     pub interval_ms: i32,
@@ -68,11 +68,11 @@ pub struct Wanted {
 /// Metrics as a client sends them.
 #[derive(Clone, Copy, Debug)]
 pub struct Push<'a> {
-    /// What the client believes to be wanted.
+    /// The subscription ID that the client last received.
     pub subscription_id: i32,
-    /// Whether it is the client's last.
+    /// Whether this is the client's final push.
     pub is_last: bool,
-    /// The codec's number.
+    /// The compression codec's ID.
     pub codec: i8,
     /// OpenTelemetry's `MetricsData`.
     pub metrics: &'a [u8],
@@ -87,19 +87,19 @@ pub struct ClientMetrics {
     pub readings: Arc<Readings>,
 }
 
-/// What there is to show.
+/// A snapshot of the pushed metrics.
 #[derive(Clone, Debug)]
 pub struct TelemetryMetrics {
-    /// The clients that are heard of.
+    /// The active clients.
     pub clients: Vec<ClientMetrics>,
-    /// How many points were not kept, since the start.
+    /// The number of points dropped since startup.
     pub dropped: u64,
 }
 
 struct Client {
     metrics: ClientMetrics,
     subscription_id: i32,
-    /// When it may ask again, and push again.
+    /// The earliest times of its next subscription request and its next push.
     next_ask_ms: u64,
     next_push_ms: u64,
     has_ended: bool,
@@ -134,10 +134,10 @@ impl Telemetry {
         Telemetry { world, subscriptions: Mutex::default(), kept: Mutex::default() }
     }
 
-    /// Tells a client what to push (GetTelemetrySubscriptions).
+    /// Returns the metrics that a client should push (GetTelemetrySubscriptions).
     ///
     /// # Errors
-    /// `THROTTLING_QUOTA_EXCEEDED` if it asks again within the interval, though nothing has changed.
+    /// `THROTTLING_QUOTA_EXCEEDED` if it repeats the request within the interval although nothing has changed.
     pub fn subscribe(&self, view: &ClusterView, mut who: TelemetryClient<'_>) -> Result<Wanted, ErrorCode> {
         if who.instance_id.is_nil() {
             who.instance_id = log::id::random_id(&*self.world.random);
@@ -153,13 +153,13 @@ impl Telemetry {
         Ok(wanted)
     }
 
-    /// Takes a client's metrics (PushTelemetry).
+    /// Stores a client's metrics (PushTelemetry).
     ///
     /// # Errors
-    /// `INVALID_REQUEST` without an id and after the last push, `THROTTLING_QUOTA_EXCEEDED` within the
-    /// interval, `UNKNOWN_SUBSCRIPTION_ID` if something else is wanted by now, `UNSUPPORTED_COMPRESSION_TYPE`
-    /// for an unknown codec, `TELEMETRY_TOO_LARGE` for more than `telemetry.max.bytes` before or after
-    /// decompression, `INVALID_RECORD` for bytes that are no metrics.
+    /// `INVALID_REQUEST` without an ID or after the final push, `THROTTLING_QUOTA_EXCEEDED` within the interval,
+    /// `UNKNOWN_SUBSCRIPTION_ID` if the subscription has changed, `UNSUPPORTED_COMPRESSION_TYPE` for an unknown codec,
+    /// `TELEMETRY_TOO_LARGE` for more than `telemetry.max.bytes` before or after decompression, `INVALID_RECORD` for malformed
+    /// metrics.
     pub fn push(
         &self,
         view: &ClusterView,
@@ -186,12 +186,12 @@ impl Telemetry {
         if client.has_ended {
             return Err(ErrorCode::INVALID_REQUEST);
         }
-        // After these two a client asks at once what is wanted.
+        // After either of these errors, a client immediately requests its subscription again.
         let codec = refusal.inspect_err(|_| client.next_ask_ms = now_ms)?;
         if now_ms < client.next_push_ms && !push.is_last {
             return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
         }
-        // A tenth is left to the client's clock and to the way here.
+        // Allow 10% for clock drift and network delay.
         client.next_push_ms = now_ms + wanted.interval() * 9 / 10;
         client.has_ended = push.is_last;
         if push.is_last {
@@ -231,7 +231,7 @@ impl Telemetry {
         if prefixes.contains("*") {
             prefixes = BTreeSet::from(["*"]);
         }
-        // The same on every node, so that a client can go on with another.
+        // The hash is the same on every node, so that a client can switch to another one.
         let mut hasher = DefaultHasher::new();
         (&prefixes, interval_ms, who.instance_id).hash(&mut hasher);
         Wanted {
@@ -265,7 +265,7 @@ impl Wanted {
 }
 
 impl Kept {
-    /// What is kept of a client that is heard of now; none if nothing is wanted of it, or there is no room.
+    /// The state of a client that just sent a request; `None` if no subscription matches it or the client limit is reached.
     fn client(&mut self, who: TelemetryClient<'_>, wanted: &Wanted, now_ms: u64) -> Option<&mut Client> {
         self.sweep(now_ms);
         if wanted.prefixes.is_empty() {

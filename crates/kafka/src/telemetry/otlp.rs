@@ -1,18 +1,18 @@
-//! Reads the gauges and sums out of OpenTelemetry's `MetricsData`, a protobuf message.
+//! Reads the gauges and sums from OpenTelemetry's `MetricsData`, a protobuf message.
 //!
-//! Invariants: nothing is allocated by a length that the input claims, nothing recurses, and the time is in proportion to the input. Fields that
-//! are not needed are passed over.
+//! Invariants: no allocation is sized by a length field in the input, nothing recurses, and the time is linear in the input size.
+//! Unneeded fields are skipped.
 
-/// The bytes are no such message.
+/// The input is not a valid message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Malformed;
 
-/// How a number comes about.
+/// The type and temporality of a metric.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MetricKind {
-    /// Whether it only ever grows.
+    /// Whether it is monotonic.
     pub(super) is_counter: bool,
-    /// Whether it says what was added since the last push.
+    /// Whether it is the change since the last push.
     pub(super) is_delta: bool,
 }
 
@@ -22,12 +22,12 @@ pub(super) type Attribute<'a> = (&'a str, &'a str);
 /// How many attributes of a resource, and how many of a point, are read.
 const ATTRIBUTES_MAX: usize = 16;
 
-/// One number of a client.
+/// One data point.
 #[derive(Debug, PartialEq)]
 pub(super) struct Point<'a, 'b> {
     pub(super) name: &'a str,
     pub(super) nature: MetricKind,
-    /// Those of the resource, then its own, as far as they are texts.
+    /// The string attributes of the resource, followed by those of the point.
     pub(super) attributes: &'b [Attribute<'a>],
     pub(super) value: f64,
 }
@@ -103,7 +103,7 @@ fn text(bytes: &[u8]) -> Result<&str, Malformed> {
     std::str::from_utf8(bytes).map_err(|_| Malformed)
 }
 
-/// Visits the fields of this number that are messages or texts.
+/// Visits the length-delimited fields with this field number.
 fn each<'a>(
     message: &'a [u8],
     number: u64,
@@ -117,10 +117,10 @@ fn each<'a>(
 
 enum Value<'a> {
     Varint(u64),
-    /// Of 64 bits.
+    /// A 64-bit value.
     Fixed(u64),
     Bytes(&'a [u8]),
-    /// Of 32 bits, which nothing here is.
+    /// A 32-bit value, which no needed field uses.
     Short,
 }
 

@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 /// How long the name and the labels of a series may be together.
 pub(super) const SERIES_BYTES_MAX: usize = 1024;
 
-/// The labels that say which client it is.
+/// The labels that identify a client.
 pub const CLIENT_LABELS: [&str; 5] =
     ["client_id", "client_instance_id", "client_software_name", "client_software_version", "principal"];
 
-/// Labels that Prometheus gives a meaning of its own.
+/// Labels that Prometheus reserves.
 const RESERVED_LABELS: [&str; 4] = ["job", "instance", "le", "quantile"];
 
 /// A metric's name with labels.
@@ -21,23 +21,24 @@ const RESERVED_LABELS: [&str; 4] = ["job", "instance", "le", "quantile"];
 pub struct Series {
     /// The name.
     pub name: String,
-    /// The labels that the client has given it, by name.
+    /// The labels set by the client, sorted by name.
     pub labels: Vec<(String, String)>,
 }
 
 /// The value of a series.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Reading {
-    /// The number.
+    /// The value.
     pub value: f64,
-    /// Whether it only ever grows.
+    /// Whether it is monotonic.
     pub is_counter: bool,
 }
 
 /// The series of one client.
 pub type Readings = BTreeMap<Series, Reading>;
 
-/// The readings after a push, at most `room`, of metrics that begin with one of `prefixes`; and how many points were too large or too many.
+/// Returns the readings after a push, limited to `room` series that match `prefixes`, and the number of points dropped for their
+/// size or count.
 pub(super) fn take_in(
     data: &[u8],
     prefixes: &[String],
@@ -69,7 +70,7 @@ fn series(point: &Point<'_, '_>) -> Option<Series> {
             && !CLIENT_LABELS.contains(&name)
             && !RESERVED_LABELS.contains(&name)
     };
-    // To Prometheus a label without a value is none.
+    // Prometheus treats a label with an empty value as absent.
     let labels = point.attributes.iter().filter(|(_, value)| !value.is_empty());
     let labels = labels.map(|(name, value)| (plain(name), (*value).to_owned()));
     let labels: BTreeMap<String, String> = labels.filter(|(name, _)| is_free(name)).collect();

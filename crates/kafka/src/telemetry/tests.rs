@@ -1,4 +1,4 @@
-//! Tests of what clients are told and of what is kept of their pushes.
+//! Tests of client metrics subscriptions and of the storage of pushed metrics.
 use super::*;
 use base::Clock;
 use log::Compression;
@@ -81,7 +81,7 @@ fn client(id: u128) -> TelemetryClient<'static> {
     }
 }
 
-/// A field of a protobuf message that is a message or a text.
+/// A length-delimited protobuf field.
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
     let mut bytes = vec![number << 3 | 2];
     let mut length = content.len();
@@ -92,7 +92,7 @@ fn field(number: u8, content: &[u8]) -> Vec<u8> {
     [&bytes[..], &[length as u8], content].concat()
 }
 
-/// A sum of one point; `temporality` is 1 for what was added, 2 for the total.
+/// A sum with one point. `temporality` is 1 for delta and 2 for cumulative.
 fn sum(name: &str, labels: &[(&str, &str)], temporality: u8, value: f64) -> Vec<u8> {
     let label = |(key, value): &(&str, &str)| {
         field(7, &[field(1, key.as_bytes()), field(2, &field(1, value.as_bytes()))].concat())
@@ -106,7 +106,7 @@ fn sum(name: &str, labels: &[(&str, &str)], temporality: u8, value: f64) -> Vec<
 const ALL: &[(&str, &str)] = &[("metrics", "*"), ("interval.ms", "1000")];
 
 #[test]
-fn a_client_is_told_what_all_subscriptions_that_mean_it_want() {
+fn a_client_gets_the_union_of_its_matching_subscriptions() {
     let mut bench = Bench::new(&[
         &[("metrics", "a,b"), ("interval.ms", "9000"), ("match", "client_id=shop-.*")],
         &[("metrics", "b,c"), ("interval.ms", "7000"), ("match", "client_software_name=librdkafka")],
@@ -123,7 +123,7 @@ fn a_client_is_told_what_all_subscriptions_that_mean_it_want() {
 }
 
 #[test]
-fn only_what_is_wanted_is_kept_and_no_client_speaks_for_another() {
+fn only_subscribed_metrics_are_kept_and_clients_cannot_spoof_labels() {
     let mut bench = Bench::new(&[&[("metrics", "org.apache.kafka.producer."), ("interval.ms", "1000")]]);
     let wanted = bench.ask(7).unwrap();
     let labels = [("node-id", "1"), ("node.id", "2"), ("principal", "root"), ("__name__", "up")];
@@ -150,7 +150,7 @@ fn only_what_is_wanted_is_kept_and_no_client_speaks_for_another() {
 }
 
 #[test]
-fn pushes_are_refused_with_the_codes_of_kafka() {
+fn pushes_are_rejected_with_kafkas_error_codes() {
     let bench = Bench::new(&[ALL]);
     let wanted = bench.ask(7).unwrap();
     let large = vec![0; (1 << 20) + 1];
@@ -173,7 +173,7 @@ fn pushes_are_refused_with_the_codes_of_kafka() {
 }
 
 #[test]
-fn what_is_kept_is_bounded_and_the_rest_is_counted() {
+fn stored_series_are_bounded_and_dropped_points_are_counted() {
     let bench = Bench::new(&[ALL]);
     let long = sum("long", &[("a", &"x".repeat(series::SERIES_BYTES_MAX))], 2, 1.0);
     let many = (0..=CLIENT_SERIES_MAX).flat_map(|number| sum(&number.to_string(), &[], 2, 1.0));
@@ -193,7 +193,7 @@ proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn damaged_metrics_are_refused_or_get_names_that_prometheus_takes(
+    fn corrupt_metrics_are_rejected_or_get_valid_prometheus_names(
         damage in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 1..4),
     ) {
         let mut metrics = sum("a.b", &[("c", "d"), ("e", "f")], 2, 1.0);

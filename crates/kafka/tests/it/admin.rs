@@ -1,4 +1,4 @@
-//! Topics created, grown and deleted; log folders.
+//! Creating, expanding and deleting topics, and describing log directories.
 use ensemble::Coordinator;
 use kafka_wire::messages::create_acls::AclCreation;
 use kafka_wire::messages::create_partitions::{CreatePartitionsAssignment, CreatePartitionsTopic};
@@ -44,7 +44,7 @@ async fn every_version_creates_and_deletes() {
                 configs.iter().find(|config| &*config.name == "cleanup.policy").expect("a known key");
             assert_eq!(cleanup.value.as_deref(), Some("delete"));
         }
-        // What was created can be used at once (reference 2.35).
+        // A created topic is usable immediately (docs/compatibility/kafka.md, 2.35).
         assert_eq!(client.produce(&name, 1, batch(&["a"])).await.error_code, ErrorCode::NONE);
     }
     for version in 1..=6 {
@@ -66,7 +66,7 @@ async fn every_version_creates_and_deletes() {
 }
 
 #[tokio::test]
-async fn many_topics_of_one_request_are_answered_in_their_order_and_still_collide() {
+async fn many_topics_in_one_request_get_ordered_results_and_collisions_are_detected() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let mut names: Vec<String> = (0..250).map(|number| format!("many.{number}")).collect();
@@ -117,7 +117,7 @@ async fn topics_are_deleted_by_id_from_version_6_on() {
 }
 
 #[tokio::test]
-async fn kafka_a_topic_that_is_to_be_deleted_twice_stays() {
+async fn kafka_a_topic_listed_twice_is_not_deleted() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let id = client.create_topic("t", 1).await;
@@ -166,7 +166,7 @@ async fn deletion_can_be_switched_off() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_with_a_new_topic_is_said() {
+async fn invalid_new_topics_get_an_error_message() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("taken", 1).await;
@@ -285,7 +285,7 @@ async fn topics_grow_and_never_shrink() {
 }
 
 #[tokio::test]
-async fn log_folders_are_described_in_every_version() {
+async fn log_dirs_are_described_in_every_version() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 2).await;

@@ -1,4 +1,4 @@
-//! Three nodes' doors in one process: who is sent where, and what any of them answers for all.
+//! Three nodes in one process: redirection of clients, and requests that any node can serve.
 use crate::phases::describe;
 use crate::quotas;
 use kafka_wire::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
@@ -18,7 +18,7 @@ use testkit::{TIMEOUT, wait_until};
 
 const SETTINGS: &[(&str, &str)] = &[
     ("offsets.topic.replication.factor", "3"),
-    // In-sync replicas stay what they are unless a test changes them.
+    // The ISR does not change unless a test changes it.
     ("replica.lag.time.max.ms", "600000"),
 ];
 
@@ -32,7 +32,7 @@ impl Cluster {
         Cluster::with(&[]).await
     }
 
-    /// The same with more settings.
+    /// Like `start`, with additional settings.
     pub(crate) async fn with(settings: &[(&str, &str)]) -> Cluster {
         let mut bound = Vec::new();
         for id in ["1", "2", "3"] {
@@ -66,7 +66,7 @@ impl Cluster {
         wait_until(|| self.nodes.iter().all(&holds)).await;
     }
 
-    /// Creates a topic of one partition with these replicas; its id. All nodes see it.
+    /// Creates a single-partition topic with these replicas, waits until all nodes see it, and returns its ID.
     pub(crate) async fn create(&self, name: &str, replicas: &[i32]) -> Uuid {
         let config = CreatableTopicConfig { name: "min.insync.replicas".into(), value: Some("1".into()) };
         let topic = CreatableTopic {
@@ -88,7 +88,7 @@ impl Cluster {
     }
 
     pub(crate) async fn stop(self) {
-        // All at once: who stops last would wait for a quorum that is gone.
+        // Stop them concurrently, or the last node would wait for a quorum that no longer exists.
         let stopping: Vec<_> = self.nodes.into_iter().map(|node| tokio::spawn(node.stop())).collect();
         for stop in stopping {
             tokio::time::timeout(TIMEOUT, stop).await.expect("the node stops in time").expect("no panic");
@@ -107,7 +107,7 @@ async fn metadata(client: &mut Client, topic: &str) -> MetadataResponsePartition
 }
 
 async fn brokers(client: &mut Client) -> Vec<i32> {
-    // Of no topic: an answer about those of a leader that has just gone waits for its successor.
+    // Request no topics, because the response would wait for new leaders after a broker failure.
     let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
     let response = ask!(client, Metadata 12, request);
     let mut ids: Vec<i32> = response.brokers.iter().map(|broker| broker.node_id).collect();
@@ -126,14 +126,14 @@ pub(crate) fn fetch(topic_id: Uuid, replica: Option<(i32, i64)>) -> FetchRequest
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_are_no_clients_for_quotas() {
+async fn nodes_are_exempt_from_quotas() {
     let cluster = Cluster::start().await;
     cluster.create("t", &[1, 2, 3]).await;
     let mut client = cluster.client(1).await;
     for key in ["consumer_byte_rate", "request_percentage"] {
         quotas::set(&mut client, &[("user", None)], key, 1.0).await;
     }
-    // A follower that had to wait for so many bytes would let the producers wait for minutes.
+    // A follower throttled for this many bytes would delay the producers for minutes.
     let records = batch(&["x".repeat(100_000).as_str()]);
     for _ in 0..3 {
         let mut client = cluster.client(1).await;
@@ -143,7 +143,7 @@ async fn nodes_are_no_clients_for_quotas() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_node_tells_the_same_cluster() {
+async fn every_node_reports_the_same_cluster() {
     let cluster = Cluster::start().await;
     cluster.create("t", &[2, 3, 1]).await;
     for node in &cluster.nodes {
@@ -162,7 +162,7 @@ async fn every_node_tells_the_same_cluster() {
         assert_eq!(partition.replica_nodes, [2, 3, 1]);
         assert!(partition.offline_replicas.is_empty());
     }
-    // The znode log has one leader too, though every node has it all.
+    // The znode log also has a single leader, although every node has a full replica.
     let mut leaders = Vec::new();
     for node in &cluster.nodes {
         leaders.push(metadata(&mut node.client().await, "__znodes").await.leader_id);
@@ -190,7 +190,7 @@ async fn clients_are_sent_to_the_leader_and_to_the_coordinator() {
     let partition = &fetched.responses[0].partitions[0];
     assert_eq!(partition.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
     assert_eq!((partition.current_leader.leader_id, fetched.node_endpoints[0].port), (2, port));
-    // All nodes agree on the coordinator of a group, and the others send its members away.
+    // All nodes agree on a group's coordinator, and the other nodes reject its members.
     let mut found = Vec::new();
     for node in &cluster.nodes {
         let mut client = node.client().await;
@@ -212,7 +212,7 @@ async fn clients_are_sent_to_the_leader_and_to_the_coordinator() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_must_be_of_this_cluster_and_of_this_life() {
+async fn a_replica_fetch_needs_the_right_cluster_id_and_broker_epoch() {
     let cluster = Cluster::start().await;
     let id = cluster.create("t", &[1, 2]).await;
     let view = cluster.node(1).controller.view();
@@ -221,7 +221,7 @@ async fn a_replica_must_be_of_this_cluster_and_of_this_life() {
     let of_another = FetchRequest { cluster_id: Some("another".into()), ..fetch(id, Some((2, epoch))) };
     let refused = ask!(client, Fetch 17, of_another.clone());
     assert_eq!(refused.error_code, ErrorCode::INCONSISTENT_CLUSTER_ID);
-    // A consumer may say what it likes there.
+    // The cluster ID is not checked for consumers.
     let consumer = FetchRequest { replica_state: ReplicaState::default(), ..of_another };
     assert_eq!(ask!(client, Fetch 17, consumer).error_code, ErrorCode::NONE);
     let own = Some((&*view.cluster_id).into());
@@ -235,7 +235,7 @@ async fn a_replica_must_be_of_this_cluster_and_of_this_life() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn kafka_2_18_a_follower_hears_the_high_watermark_from_before_its_position_counted() {
+async fn kafka_2_18_a_follower_gets_the_high_watermark_from_before_its_fetch() {
     let cluster = Cluster::start().await;
     let id = cluster.create("t", &[1, 2]).await;
     cluster.node(2).broker.stop_replicating();
@@ -258,7 +258,7 @@ async fn kafka_2_18_a_follower_hears_the_high_watermark_from_before_its_position
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn any_node_describes_the_quorum_and_passes_changes_on() {
+async fn any_node_describes_the_quorum_and_forwards_changes() {
     let cluster = Cluster::start().await;
     let mut leaders = Vec::new();
     for node in &cluster.nodes {
@@ -273,7 +273,7 @@ async fn any_node_describes_the_quorum_and_passes_changes_on() {
             assert_eq!(described.nodes.len(), if version < 2 { 0 } else { 3 });
             leaders.push(partition.leader_id);
         }
-        // A voter that there isn't: only the leader can tell.
+        // Only the leader can report that a voter does not exist.
         let remove = RemoveRaftVoterRequest { voter_id: 99, ..Default::default() };
         let removed = ask!(client, RemoveRaftVoter 0, remove);
         assert_eq!(removed.error_code, ErrorCode::VOTER_NOT_FOUND, "{:?}", removed.error_message);
@@ -337,7 +337,7 @@ async fn replicas_move_from_node_to_node() {
         }],
         ..Default::default()
     };
-    // Any node takes it, not only the controller.
+    // Any node accepts the request, not only the controller.
     let mut other = cluster.client(3).await;
     let altered = ask!(other, AlterPartitionReassignments 1, alter("t", Some(vec![2])));
     assert_eq!(altered.error_code, ErrorCode::NONE);
@@ -355,12 +355,12 @@ async fn replicas_move_from_node_to_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_stops_waits_for_no_replica_and_is_missed_by_the_others() {
+async fn a_stopping_node_waits_for_no_replica_and_the_others_notice_it() {
     let mut cluster = Cluster::start().await;
     cluster.create("t", &[1, 2]).await;
     let mut client = cluster.client(1).await;
     assert_eq!(client.produce("t", 0, batch(&["a"])).await.error_code, ErrorCode::NONE);
-    // A follower that has gone quiet keeps acks=all waiting.
+    // An unresponsive follower blocks acks=all.
     cluster.node(2).broker.stop_replicating();
     let waiting = kafka_wire::messages::ProduceRequest {
         timeout_ms: 600_000,
@@ -371,7 +371,8 @@ async fn a_node_that_stops_waits_for_no_replica_and_is_missed_by_the_others() {
     let position = cluster.nodes.iter().position(|node| node.id == 1).expect("node 1");
     let node = cluster.nodes.remove(position);
     let mut other = cluster.client(3).await;
-    // librdkafka forgets with a broker where its partitions went, so that it is named for a moment: the stop may take longer.
+    // librdkafka loses track of a broker's partitions when the broker disappears, so it stays listed briefly and the stop may
+    // take longer.
     let stopping = tokio::spawn(node.stop());
     wait_until(|| cluster.node(3).broker.applied().borrow().brokers.len() == 2).await;
     assert_eq!(brokers(&mut other).await, [1, 2, 3]);
@@ -385,21 +386,22 @@ async fn a_node_that_stops_waits_for_no_replica_and_is_missed_by_the_others() {
     cluster.stop().await;
 }
 
-/// Each waits a moment for the controller, which ends the session of a process that is gone soon.
+/// Each response waits briefly for the controller, which soon closes the session of a dead process.
 const ANSWERS_WITHOUT_LEADER_MAX: usize = 20;
 
-/// A client whose connection breaks asks another node at once; named the broker that is gone it would come back only after a while.
+/// A client whose connection breaks queries another node immediately. If that returned the failed broker, the client would retry
+/// only after a delay.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_has_just_gone_is_named_as_a_leader_no_more() {
+async fn a_failed_broker_is_immediately_omitted_as_leader() {
     let mut cluster = Cluster::start().await;
-    // Not the quorum's leader: its end would be noticed by all at once.
+    // Avoid the quorum leader, whose failure all nodes would notice immediately.
     let mut ids = cluster.nodes.iter().map(|node| node.id);
     let gone = ids.clone().find(|id| !cluster.node(*id).leads_quorum()).expect("a follower");
     let other = ids.find(|id| *id != gone).expect("another node");
     cluster.create("t", &[gone, other]).await;
     let mut client = cluster.client(other).await;
     assert_eq!(metadata(&mut client, "t").await.leader_id, gone);
-    // Its replica has to be talking with it for a closed connection to say anything.
+    // The follower must be connected to it for a closed connection to signal the failure.
     let key = broker::TopicKey::Name("t".into());
     assert_eq!(cluster.client(gone).await.produce("t", 0, batch(&["a"])).await.error_code, ErrorCode::NONE);
     wait_until(|| cluster.node(other).broker.offsets(&key, 0).is_ok_and(|(known, _)| known == 1)).await;

@@ -1,4 +1,4 @@
-//! Settings described and changed.
+//! Describing and altering configurations.
 use base::Mutex;
 use ensemble::Coordinator;
 use kafka::loggers::{self, Level, Levels};
@@ -120,7 +120,7 @@ async fn kafka_2_26_every_key_with_source_and_synonyms_in_every_version() {
 }
 
 #[tokio::test]
-async fn resources_that_are_not_there() {
+async fn unknown_resources_return_errors() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let other = (node.controller.node_id() + 1).to_string();
@@ -140,7 +140,7 @@ async fn resources_that_are_not_there() {
 }
 
 #[tokio::test]
-async fn settings_change_step_by_step() {
+async fn settings_are_altered_incrementally() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
@@ -266,7 +266,7 @@ async fn kafka_2_40_config_resources_are_listed_by_type() {
 }
 
 #[tokio::test]
-async fn kafka_levels_of_the_log_are_shown_and_changed_at_run_time() {
+async fn kafka_log_levels_are_described_and_changed_at_run_time() {
     let applied = Arc::new(Mutex::new(None));
     let seen = applied.clone();
     let parts = BTreeMap::from([("broker".to_owned(), None), ("kafka".to_owned(), Some(Level::Warn))]);

@@ -1,4 +1,4 @@
-//! The life of connections: order of responses, limits, idleness, the end of the door.
+//! The connection lifecycle: response order, limits, idle timeouts and shutdown.
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::{
     ApiVersionsRequest, FetchRequest, HeartbeatRequest, ListGroupsRequest, MetadataRequest, VoteRequest,
@@ -15,7 +15,7 @@ fn ping() -> ApiVersionsRequest {
     ApiVersionsRequest { client_software_name: "t".into(), client_software_version: "1".into() }
 }
 
-/// A fetch of an empty partition that waits.
+/// A long poll on an empty partition.
 fn long_poll(topic: &str, max_wait_ms: i32) -> FetchRequest {
     let partition = FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() };
     FetchRequest {
@@ -31,7 +31,7 @@ fn long_poll(topic: &str, max_wait_ms: i32) -> FetchRequest {
 }
 
 #[tokio::test]
-async fn kafka_2_1_an_unsupported_api_versions_version_is_answered_in_version_0() {
+async fn kafka_2_1_an_unsupported_api_versions_version_gets_a_version_0_response() {
     let node = Node::start().await;
     let mut client = node.client().await;
     // Version 5 has the header of a flexible version and bytes that only it would understand.
@@ -43,7 +43,7 @@ async fn kafka_2_1_an_unsupported_api_versions_version_is_answered_in_version_0(
     let ranges: Vec<_> =
         response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
     assert_eq!(ranges, [(18, 0, 4)]);
-    // The connection lives: the client goes on with a version that it has learned.
+    // The connection stays open, and the client continues with a supported version.
     assert_eq!(ask!(client, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
     node.stop().await;
 }
@@ -105,7 +105,7 @@ async fn kafka_2_4_responses_come_in_the_order_of_the_requests() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
-    // The first of the pipeline waits; those behind it must wait, too.
+    // The first request in the pipeline is delayed, so the later ones must wait too.
     let poll = client.frame(11, &Request::from(long_poll("t", 300)));
     let mut pipeline = poll;
     let mut expected = vec![(ApiKey::Fetch, 11)];
@@ -128,7 +128,7 @@ async fn kafka_2_4_responses_come_in_the_order_of_the_requests() {
 }
 
 #[tokio::test]
-async fn what_is_answered_waits_for_nothing_that_comes_behind_it() {
+async fn a_response_does_not_wait_for_later_requests() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
@@ -136,7 +136,7 @@ async fn what_is_answered_waits_for_nothing_that_comes_behind_it() {
         let frames = [(); 3].map(|()| client.frame(4, &Request::from(ping())));
         frames.concat()
     };
-    // A request that is answered late, a part of a request, and one that ends the connection.
+    // A delayed request, a partial request, and one that closes the connection.
     let poll = client.frame(11, &Request::from(long_poll("t", i32::MAX)));
     let half = client.frame(4, &Request::from(ping()));
     for (behind, closes) in [(&poll[..], false), (&half[..half.len() / 2], false), (&[0xff; 4][..], true)] {
@@ -169,7 +169,7 @@ async fn kafka_2_6_acks_0_has_no_response_and_an_error_closes_the_socket() {
 }
 
 #[tokio::test]
-async fn a_client_that_goes_away_leaves_no_long_poll_behind() {
+async fn a_disconnect_cancels_the_long_poll() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
@@ -180,14 +180,14 @@ async fn a_client_that_goes_away_leaves_no_long_poll_behind() {
 }
 
 #[tokio::test]
-async fn a_long_poll_ends_when_the_door_closes() {
+async fn a_long_poll_ends_on_shutdown() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
     client.send(11, &long_poll("t", i32::MAX).into()).await;
     let mut idle = node.client().await;
     assert_eq!(ask!(idle, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
-    tokio::time::timeout(TIMEOUT, node.stop()).await.expect("the door closes");
+    tokio::time::timeout(TIMEOUT, node.stop()).await.expect("the node stops");
     client.expect_close().await;
     idle.expect_close().await;
 }
@@ -211,7 +211,7 @@ async fn an_idle_connection_is_closed_and_one_in_use_is_not() {
 }
 
 #[tokio::test]
-async fn an_address_gets_no_more_than_its_connections() {
+async fn connections_per_address_are_limited() {
     let node = Node::with(&[("max.connections.per.ip", "2")]).await;
     let mut first = node.client().await;
     let mut second = node.client().await;
@@ -226,7 +226,7 @@ async fn an_address_gets_no_more_than_its_connections() {
 }
 
 #[tokio::test]
-async fn a_full_door_lets_the_next_in_when_one_leaves() {
+async fn at_the_connection_limit_the_next_is_accepted_when_one_closes() {
     let node = Node::with(&[("max.connections", "1")]).await;
     let mut first = node.client().await;
     assert_eq!(ask!(first, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
@@ -246,7 +246,7 @@ async fn limits_follow_the_dynamic_settings() {
     let mut client = node.client().await;
     crate::configs::set_broker(&mut client, "", "max.connections.per.ip", "1").await;
     wait_until(|| node.broker.applied().borrow().broker_config.network.max_connections_per_ip == 1).await;
-    // The door hears of it a moment after the partitions.
+    // The front end sees the change shortly after the partitions do.
     loop {
         let mut other = node.client().await;
         let mut byte = [0];
@@ -259,7 +259,7 @@ async fn limits_follow_the_dynamic_settings() {
 }
 
 #[tokio::test]
-async fn a_thousand_idle_connections_do_not_disturb() {
+async fn a_thousand_idle_connections_do_not_affect_other_clients() {
     let node = Node::start().await;
     let mut idle = Vec::new();
     for _ in 0..1_000 {
@@ -287,7 +287,7 @@ async fn a_port_in_use_is_a_clear_error() {
 }
 
 #[tokio::test]
-async fn a_heartbeat_of_nobody_is_answered_in_all_versions() {
+async fn a_heartbeat_of_an_unknown_member_gets_a_response_in_all_versions() {
     let node = Node::start().await;
     let mut client: Client = node.client().await;
     for version in 0..=4 {
@@ -299,7 +299,7 @@ async fn a_heartbeat_of_nobody_is_answered_in_all_versions() {
 }
 
 #[tokio::test]
-async fn a_door_full_of_clients_lets_other_nodes_in() {
+async fn other_nodes_can_connect_when_clients_reach_the_connection_limit() {
     let bound = Bound::new(&[
         ("listeners", "PLAINTEXT://127.0.0.1:0,PEERS://127.0.0.1:0"),
         ("controller.listener.names", "PEERS"),
@@ -316,7 +316,7 @@ async fn a_door_full_of_clients_lets_other_nodes_in() {
 }
 
 #[tokio::test]
-async fn a_raised_limit_lets_in_who_waits() {
+async fn a_raised_limit_admits_waiting_connections() {
     let node = Node::with(&[("max.connections", "1")]).await;
     let mut first = node.client().await;
     assert_eq!(ask!(first, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
@@ -324,7 +324,7 @@ async fn a_raised_limit_lets_in_who_waits() {
     let waiting = second.send(4, &ping().into()).await;
     let mut byte = [0];
     let early = tokio::time::timeout(Duration::from_millis(100), second.stream.read(&mut byte)).await;
-    assert!(early.is_err(), "the door is full");
+    assert!(early.is_err(), "the connection limit is reached");
     crate::configs::set_broker(&mut first, "", "max.connections", "2").await;
     assert_eq!(second.receive(ApiKey::ApiVersions, 4).await.0, waiting);
     node.stop().await;

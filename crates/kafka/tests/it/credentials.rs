@@ -1,4 +1,4 @@
-//! AlterUserScramCredentials and DescribeUserScramCredentials: users get credentials and lose them, and nobody else sees them.
+//! AlterUserScramCredentials and DescribeUserScramCredentials: adding and removing credentials, which other users cannot read.
 use crate::logins::{log_in, start};
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::alter_user_scram_credentials::{ScramCredentialDeletion, ScramCredentialUpsertion};
@@ -31,7 +31,7 @@ fn deletion(name: &str, mechanism: i8) -> ScramCredentialDeletion {
     ScramCredentialDeletion { name: name.into(), mechanism }
 }
 
-/// Alters credentials; the error of each user.
+/// Alters credentials and returns each user's error.
 async fn alter(
     client: &mut Client,
     deletions: Vec<ScramCredentialDeletion>,
@@ -58,7 +58,7 @@ async fn administrator(node: &Node) -> Client {
 }
 
 #[tokio::test]
-async fn a_user_logs_in_from_when_he_gets_a_credential_until_he_loses_it() {
+async fn a_user_can_authenticate_only_while_the_credential_exists() {
     let node = start(&[]).await;
     let mut admin = administrator(&node).await;
     let name = "CN=ann b*,O=x";
@@ -80,7 +80,7 @@ async fn a_user_logs_in_from_when_he_gets_a_credential_until_he_loses_it() {
 }
 
 #[tokio::test]
-async fn of_one_user_all_changes_are_made_or_none() {
+async fn changes_for_one_user_are_atomic() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let upsertions = vec![
@@ -121,8 +121,8 @@ async fn of_one_user_all_changes_are_made_or_none() {
 }
 
 #[tokio::test]
-async fn credentials_are_in_znodes_that_are_closed_to_others() {
-    // Without any listener for logins: the first credential closes them.
+async fn credential_znodes_are_not_readable_by_others() {
+    // Even without a SASL listener, the first credential restricts the znodes.
     let node = Node::start().await;
     let mut client = node.client().await;
     let quota = Bytes::from_static(br#"{"version":1,"config":{"producer_byte_rate":"1000"}}"#);

@@ -1,4 +1,4 @@
-//! TLS settings changed with IncrementalAlterConfigs while the node runs, and the keys that decide who a client is.
+//! Changing TLS settings at run time with IncrementalAlterConfigs, including the keys that determine a client's principal.
 use crate::cluster::Cluster;
 use crate::configs::alter;
 use crate::rights::AUTHORIZER;

@@ -1,4 +1,4 @@
-//! The levels of features: in ApiVersions, and changed by UpdateFeatures.
+//! Feature levels, as reported by ApiVersions and changed by UpdateFeatures.
 mod cluster_level;
 
 use kafka_wire::ErrorCode;
@@ -9,7 +9,7 @@ use testkit::kafka::{Client, Node, ask};
 const UP: i8 = 1;
 const DOWN: i8 = 2;
 
-/// The epoch, and the features that are on.
+/// The finalized features epoch and the enabled features.
 async fn finalized(client: &mut Client) -> (i64, String) {
     let request =
         ApiVersionsRequest { client_software_name: "a".into(), client_software_version: "1".into() };
@@ -30,7 +30,7 @@ fn request(updates: &[(&str, i16, i8)]) -> UpdateFeaturesRequest {
 }
 
 #[tokio::test]
-async fn a_new_cluster_has_the_highest_levels_and_they_change_all_or_none() {
+async fn a_new_cluster_has_the_highest_levels_and_updates_are_atomic() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let highest = (0, "group=1 share=1 streams=1 transaction=2 metadata=30".to_owned());

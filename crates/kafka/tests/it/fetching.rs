@@ -55,7 +55,7 @@ async fn every_version_fetches_what_was_produced_byte_by_byte() {
         assert_eq!((partition.error_code, partition.high_watermark), (ErrorCode::NONE, 1));
         assert_eq!(partition.last_stable_offset, 1);
         let records = partition.records.as_ref().expect("records").to_bytes();
-        // Offset and leader epoch are the broker's to write; the rest is as it came (reference 2.8).
+        // The broker sets the offset and leader epoch, and leaves the rest unchanged (docs/compatibility/kafka.md, 2.8).
         assert_eq!(&records[16..], &sent[16..]);
         assert_eq!(response.session_id, 0);
         if version >= 13 {
@@ -92,7 +92,7 @@ async fn kafka_2_10_a_fetch_returns_the_whole_batch_and_the_first_may_exceed_the
 }
 
 #[tokio::test]
-async fn kafka_2_11_a_long_poll_wakes_for_new_records_and_at_its_end() {
+async fn kafka_2_11_a_long_poll_completes_on_new_records_or_timeout() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
@@ -108,7 +108,7 @@ async fn kafka_2_11_a_long_poll_wakes_for_new_records_and_at_its_end() {
     request.max_wait_ms = 30;
     let response = ask!(client, Fetch 11, request.clone());
     assert_eq!((only(&response).error_code, only(&response).high_watermark), (ErrorCode::NONE, 1));
-    // An error is told at once.
+    // An error is returned immediately.
     request.max_wait_ms = 600_000;
     request.topics[0].partitions[0].fetch_offset = 99;
     let response = tokio::time::timeout(TIMEOUT, async { ask!(client, Fetch 11, request) }).await;
@@ -135,7 +135,7 @@ async fn kafka_2_12_sessions_over_the_wire() {
     assert_eq!(full.responses[0].partitions.len(), 3);
     let next =
         |epoch| FetchRequest { session_id: full.session_id, session_epoch: epoch, ..Default::default() };
-    // Nothing is new, so nothing is said.
+    // Nothing has changed, so the response is empty.
     assert_eq!(ask!(client, Fetch 12, next(1)).responses, []);
     client.produce("t", 1, batch(&["a"])).await;
     let news = ask!(client, Fetch 12, next(2));
@@ -152,7 +152,7 @@ async fn kafka_2_12_sessions_over_the_wire() {
 }
 
 #[tokio::test]
-async fn kafka_2_13_fetch_by_id_knows_unknown_ids() {
+async fn kafka_2_13_fetch_by_id_reports_unknown_ids() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let mut request = fetch("", 0);

@@ -1,4 +1,4 @@
-//! Large fetches, which are sent from the segments' files: what arrives is what lies there, however slowly it is read.
+//! Large fetches, which are sent from the segment files. The client receives exactly the stored bytes, however slowly it reads.
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::{FetchRequest, FetchResponse};
 use kafka_wire::{ApiKey, ErrorCode, Response, Str};
@@ -42,9 +42,9 @@ async fn fill(client: &mut Client) {
     }
 }
 
-/// The bytes of all segments of a partition, in their order, and how many segments there are.
+/// The concatenated bytes of a partition's segments, and the number of segments.
 fn segments(folder: &Path, partition: i32) -> (Vec<u8>, usize) {
-    let entries = std::fs::read_dir(folder.join(format!("t-{partition}"))).expect("the partition's folder");
+    let entries = std::fs::read_dir(folder.join(format!("t-{partition}"))).expect("the partition's directory");
     let mut paths: Vec<_> = entries.map(|entry| entry.expect("an entry").path()).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
     paths.sort();
@@ -52,7 +52,7 @@ fn segments(folder: &Path, partition: i32) -> (Vec<u8>, usize) {
     (bytes.collect::<Vec<_>>().concat(), paths.len())
 }
 
-/// Takes a response's batches: adds their bytes, and moves the offsets behind them.
+/// Appends a response's batches to `got` and advances the offsets past them.
 fn take(response: &FetchResponse, got: &mut [Vec<u8>], offsets: &mut [i64]) {
     for partition in &response.responses[0].partitions {
         let index = partition.partition_index as usize;
@@ -66,7 +66,7 @@ fn take(response: &FetchResponse, got: &mut [Vec<u8>], offsets: &mut [i64]) {
 }
 
 #[tokio::test]
-async fn large_fetches_bring_the_bytes_of_the_segments() {
+async fn large_fetches_return_the_bytes_of_the_segments() {
     let node = Node::start().await;
     let mut client = node.client().await;
     fill(&mut client).await;
@@ -80,7 +80,7 @@ async fn large_fetches_bring_the_bytes_of_the_segments() {
         take(&response, &mut got, &mut offsets);
         largest = largest.max(got.iter().map(Vec::len).sum::<usize>() - before);
     }
-    assert!(largest > 500_000, "several partitions in one answer, and not from memory");
+    assert!(largest > 500_000, "several partitions in one response, and not from memory");
     for partition in 0..PARTITIONS {
         let (bytes, count) = segments(node.folder.path(), partition);
         assert!(count > 2, "several segments");

@@ -15,7 +15,7 @@ use kafka_wire::messages::{
 use kafka_wire::{Bytes, ErrorCode, Str, Uuid};
 use testkit::kafka::{Client, Node, ask, batch};
 
-/// Asks for the group's coordinator until its groups are loaded.
+/// Finds the group's coordinator and waits until it has loaded its groups.
 pub(crate) async fn coordinate(client: &mut Client, group: &str) {
     let request = FindCoordinatorRequest { coordinator_keys: vec![Str::from(group)], ..Default::default() };
     let response = ask!(client, FindCoordinator 4, request);
@@ -45,7 +45,7 @@ fn join(group: &str, member: &str) -> JoinGroupRequest {
     }
 }
 
-/// Joins as a new member in a version, twice if it must; the reply.
+/// Joins as a new member, rejoining if the version requires it, and returns the response.
 async fn join_new(client: &mut Client, version: i16, group: &str) -> JoinGroupResponse {
     let first = ask!(client, JoinGroup version, join(group, ""));
     if first.error_code != ErrorCode::MEMBER_ID_REQUIRED {
@@ -110,7 +110,7 @@ async fn find_coordinator_in_every_version() {
 }
 
 #[tokio::test]
-async fn kafka_2_22_a_member_lives_through_every_version() {
+async fn kafka_2_22_the_member_lifecycle_works_in_every_version() {
     let node = Node::start().await;
     let mut client = node.client().await;
     for version in 0..=9 {
@@ -145,7 +145,7 @@ async fn kafka_2_22_a_member_lives_through_every_version() {
 }
 
 #[tokio::test]
-async fn kafka_2_22_a_new_member_must_come_back_with_its_id_from_version_4_on() {
+async fn kafka_2_22_a_new_member_must_rejoin_with_its_id_from_version_4_on() {
     let node = Node::start().await;
     let mut client = node.client().await;
     coordinate(&mut client, "g").await;
@@ -172,7 +172,7 @@ async fn two_members_share_a_group_over_two_connections() {
     let mut two = node.client().await;
     let id = ask!(two, JoinGroup 5, join("g", "")).member_id;
     two.send(5, &join("g", &id).into()).await;
-    // The heartbeat tells the first member to join again.
+    // The heartbeat response makes the first member rejoin.
     let beat = HeartbeatRequest {
         group_id: "g".into(),
         generation_id: 1,
@@ -254,7 +254,7 @@ fn commit(group: &str, topic: &str, id: Uuid, offsets: &[(i32, i64)], metadata: 
 }
 
 #[tokio::test]
-async fn kafka_2_24_offsets_and_their_metadata_go_round_in_every_version() {
+async fn kafka_2_24_offsets_and_their_metadata_round_trip_in_every_version() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let id = client.create_topic("t", 2).await;
@@ -297,7 +297,7 @@ async fn kafka_2_24_offsets_and_their_metadata_go_round_in_every_version() {
 }
 
 #[tokio::test]
-async fn kafka_2_13_commits_and_fetches_by_id_know_unknown_ids() {
+async fn kafka_2_13_commits_and_fetches_by_id_report_unknown_ids() {
     let node = Node::start().await;
     let mut client = node.client().await;
     coordinate(&mut client, "g").await;
@@ -339,10 +339,10 @@ async fn kafka_2_32_an_empty_group_id_and_negative_offsets_are_accepted() {
 }
 
 #[tokio::test]
-async fn before_version_2_an_error_of_offset_fetch_is_each_partitions() {
+async fn before_version_2_offset_fetch_reports_errors_per_partition() {
     let node = Node::start().await;
     let mut client = node.client().await;
-    // No coordinator has been asked for, so there is none.
+    // No FindCoordinator request has been sent, so there is no coordinator yet.
     let topics = vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0, 1] }];
     let request = OffsetFetchRequest { group_id: "g".into(), topics: Some(topics), ..Default::default() };
     let old = ask!(client, OffsetFetch 1, request.clone());
@@ -386,7 +386,7 @@ async fn sync_group_v5_must_name_the_protocol() {
 }
 
 #[tokio::test]
-async fn a_member_that_waits_for_others_holds_up_neither_the_door_nor_a_connection() {
+async fn a_pending_join_blocks_neither_shutdown_nor_a_connection() {
     let node = Node::with(&[("group.initial.rebalance.delay.ms", "600000")]).await;
     let mut gone = node.client().await;
     coordinate(&mut gone, "g").await;
@@ -397,6 +397,6 @@ async fn a_member_that_waits_for_others_holds_up_neither_the_door_nor_a_connecti
     stays.send(3, &join("h", "").into()).await;
     drop(gone);
     testkit::wait_until(|| node.stats().connections == connections).await;
-    tokio::time::timeout(testkit::TIMEOUT, node.stop()).await.expect("the door closes");
+    tokio::time::timeout(testkit::TIMEOUT, node.stop()).await.expect("the node stops");
     stays.expect_close().await;
 }

@@ -1,4 +1,4 @@
-//! Bad input: it ends its own connection, or is answered with an error of the protocol, and the node serves the others.
+//! Invalid input closes its own connection or gets a protocol error, and the node keeps serving other clients.
 use kafka_wire::messages::describe_configs::DescribeConfigsResource;
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
 use kafka_wire::messages::{
@@ -125,13 +125,13 @@ async fn clients_that_never_send_what_they_claim_take_no_memory_from_others() {
     let large = batch(&["x".repeat(500_000).as_str()]);
     client.send(9, &produce_request("t", 0, -1, large).into()).await;
     assert_eq!(client.receive(ApiKey::Produce, 9).await.0, 3);
-    assert!(node.stats().faults > 0, "who hardly sends anything makes way for it");
+    assert!(node.stats().faults > 0, "a stalled connection is closed to free the memory");
     drop(liars);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_slow_reader_holds_one_response_and_disturbs_nobody() {
+async fn a_slow_reader_holds_one_response_and_affects_no_other_client() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
@@ -147,7 +147,7 @@ async fn a_slow_reader_holds_one_response_and_disturbs_nobody() {
     };
     let mut slow = node.client().await;
     let frame = slow.frame(11, &Request::from(fetch.clone()));
-    // A hundred requests and not one byte read: the door answers the first and stops reading behind it.
+    // Send a hundred requests without reading. The node responds to the first and then stops reading.
     let pipeline: Vec<u8> = std::iter::repeat_n(frame, 100).flatten().collect();
     slow.write(&pipeline).await;
     let fetched = ask!(client, Fetch 11, fetch);
@@ -155,14 +155,14 @@ async fn a_slow_reader_holds_one_response_and_disturbs_nobody() {
     assert!(records > Some(9_000_000), "{records:?}");
     expect_alive(&node).await;
     let (before, after) = (node.stats().requests, 20);
-    assert!(before <= after, "{before} requests were answered: the slow reader's were not held back");
+    assert!(before <= after, "{before} requests were served: the slow reader's were not held back");
     drop(slow);
     wait_until(|| node.stats().connections == 1).await;
     node.stop().await;
 }
 
 #[tokio::test]
-async fn kafka_2_28_null_records_are_never_answered() {
+async fn kafka_2_28_null_records_get_no_response() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
@@ -174,7 +174,7 @@ async fn kafka_2_28_null_records_are_never_answered() {
 }
 
 #[tokio::test]
-async fn damaged_batches_are_refused_one_by_one() {
+async fn corrupt_batches_are_rejected_individually() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
@@ -183,7 +183,7 @@ async fn damaged_batches_are_refused_one_by_one() {
         let mut bad = good.to_vec();
         bad[at] ^= 0x55;
         let result = client.produce("t", 0, bad.into()).await;
-        // The leader epoch is not the client's to say, and not under the checksum.
+        // The broker sets the leader epoch, and the checksum does not cover it.
         let is_epoch = (12..16).contains(&at);
         assert_eq!(result.error_code.is_error(), !is_epoch, "byte {at}: {:?}", result.error_code);
     }
@@ -195,7 +195,7 @@ async fn damaged_batches_are_refused_one_by_one() {
 }
 
 #[tokio::test]
-async fn names_from_hell_are_refused_politely() {
+async fn invalid_names_are_rejected_with_an_error() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let long = "x".repeat(30_000);
@@ -220,7 +220,7 @@ async fn names_from_hell_are_refused_politely() {
 }
 
 #[tokio::test]
-async fn small_requests_cannot_ask_for_endless_answers() {
+async fn small_requests_cannot_cause_unbounded_responses() {
     let node = Node::start().await;
     let mut client = node.client().await.patient();
     let broker = DescribeConfigsResource {
@@ -230,7 +230,7 @@ async fn small_requests_cannot_ask_for_endless_answers() {
     };
     let request = DescribeConfigsRequest { resources: vec![broker; 50_000], ..Default::default() };
     let response = ask!(client, DescribeConfigs 4, request);
-    assert_eq!(response.results.len(), 1, "what is asked twice is answered once");
+    assert_eq!(response.results.len(), 1, "duplicates get a single result");
     let group = |number: i32| DescribeConfigsResource {
         resource_type: 32,
         resource_name: Str::from(number.to_string()),

@@ -1,4 +1,4 @@
-//! Listeners for clients where nodes have one of their own.
+//! Client listeners when nodes have a dedicated listener.
 use crate::phases::{describe, quorum_fetch};
 use kafka_wire::messages::{
     BeginQuorumEpochRequest, ControlledShutdownRequest, EndQuorumEpochRequest, EnvelopeRequest,
@@ -18,7 +18,7 @@ const APART: &[(&str, &str)] = &[
 ];
 const REFUSED: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
 
-/// A node that tells the others its last listener.
+/// A node that advertises its last listener to other nodes.
 async fn apart(id: &str) -> Bound {
     let mut bound = Bound::new(&[APART, &[("node.id", id)]].concat()).await;
     bound.settings.for_peers = bound.settings.broker.listeners.last().cloned();
@@ -26,7 +26,7 @@ async fn apart(id: &str) -> Bound {
 }
 
 #[tokio::test]
-async fn what_only_nodes_ask_is_refused_where_clients_come() {
+async fn inter_node_requests_are_rejected_on_client_listeners() {
     let bound = apart("1").await;
     let at: Vec<_> = (0..3).map(|listener| bound.address(listener)).collect();
     let node = bound.open().await.serve().await;
@@ -41,7 +41,7 @@ async fn what_only_nodes_ask_is_refused_where_clients_come() {
         assert_eq!(ask!(client, FetchSnapshot 1, FetchSnapshotRequest::default()).error_code, REFUSED);
         assert_eq!(ask!(client, UpdateRaftVoter 0, UpdateRaftVoterRequest::default()).error_code, REFUSED);
         assert!(ask!(client, Vote 2, VoteRequest::default()).error_code.is_error());
-        // A node that looks for its cluster here hears where it is, and gets nothing else.
+        // A node that bootstraps through this listener gets the leader's address and nothing else.
         let mut fetch = quorum_fetch(&mut client, 0).await;
         fetch.topics[0].partitions[0].fetch_offset = 0;
         let Response::Fetch(fetched) = client.call(18, fetch.into()).await else { panic!("a fetch") };

@@ -1,4 +1,4 @@
-//! Logins at a listener with SASL: who gets in, who doesn't, and what nobody gets before.
+//! Authentication on a SASL listener: success, failure, and requests sent before authentication.
 use crate::fetching::fetch;
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::create_topics::CreatableTopic;
@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tree::{Acl, AclList, CreateMode, Perms, digest_id};
 
 const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required user_ann=\"ann-pw\" user_bob=\"bob-pw\";";
-/// The first listener is the one with logins.
+/// The first listener uses SASL.
 const LOGINS: &[(&str, &str)] = &[
     ("listeners", "SASL_PLAINTEXT://127.0.0.1:0,PLAINTEXT://127.0.0.1:0"),
     ("sasl.enabled.mechanisms", "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"),
@@ -29,7 +29,7 @@ pub(crate) async fn start(more: &[(&str, &str)]) -> Node {
     Node::with(&[LOGINS, more].concat()).await
 }
 
-/// Writes a user's znode, as a tool of Kafka 3.9 does it, and waits until the node goes by it.
+/// Writes a user's znode as Kafka 3.9's tools do, and waits until the node has applied it.
 async fn give_credentials(node: &Node, name: &str, password: &str) {
     let credentials = SCRAM.map(|mechanism| {
         let credential = ScramCredential::from_password(mechanism, password, b"salt", 4096);
@@ -62,7 +62,7 @@ pub(crate) async fn authenticate(
     ask!(client, SaslAuthenticate version, request)
 }
 
-/// Proves a password; the last answer.
+/// Authenticates with a password and returns the last response.
 async fn prove(
     client: &mut Client,
     version: i16,
@@ -102,7 +102,7 @@ async fn is_served(client: &mut Client) {
 }
 
 #[tokio::test]
-async fn clients_log_in_with_every_mechanism_and_version() {
+async fn clients_authenticate_with_every_mechanism_and_version() {
     let node = start(&[]).await;
     give_credentials(&node, "ann", "scram-pw").await;
     for mechanism in Mechanism::ALL {
@@ -130,7 +130,7 @@ async fn clients_log_in_with_every_mechanism_and_version() {
 }
 
 #[tokio::test]
-async fn tokens_may_come_without_requests_around_them() {
+async fn raw_tokens_are_accepted() {
     let node = start(&[]).await;
     give_credentials(&node, "ann", "scram-pw").await;
     for mechanism in Mechanism::ALL {
@@ -147,7 +147,7 @@ async fn tokens_may_come_without_requests_around_them() {
                 let is_last = !fits && !token.starts_with(b"n,,");
                 next = match is_last {
                     true => None,
-                    false => machine.step(&client.receive_frame().await).expect("an answer"),
+                    false => machine.step(&client.receive_frame().await).expect("a response"),
                 };
             }
             match fits {
@@ -160,7 +160,7 @@ async fn tokens_may_come_without_requests_around_them() {
 }
 
 #[tokio::test]
-async fn nothing_before_the_login_reaches_anybody() {
+async fn no_request_reaches_a_handler_before_authentication() {
     let node = start(&[]).await;
     let before = node.stats().requests;
     let topic = CreatableTopic {
@@ -179,14 +179,14 @@ async fn nothing_before_the_login_reaches_anybody() {
             if after_handshake {
                 assert_eq!(handshake(&mut client, 1, "PLAIN").await.0, ErrorCode::NONE);
             }
-            // A header is enough to be sent away, whatever follows it.
+            // The header alone causes a disconnect, whatever follows it.
             let mut frame = client.frame(7, &create.clone().into());
             frame[4..6].copy_from_slice(&api.key().to_be_bytes());
             client.write(&frame).await;
             client.expect_close().await;
         }
     }
-    // Nor do frames that are larger than a login needs, or none at all.
+    // So do oversized frames and invalid sizes.
     for size in [524_289, i32::MAX, -1] {
         let mut client = node.client().await;
         client.write(&i32::to_be_bytes(size)).await;
@@ -198,7 +198,7 @@ async fn nothing_before_the_login_reaches_anybody() {
 }
 
 #[tokio::test]
-async fn whatever_is_out_of_turn_or_no_login_ends_the_connection() {
+async fn out_of_order_or_invalid_sasl_requests_close_the_connection() {
     let node = start(&[]).await;
     let illegal = ErrorCode::ILLEGAL_SASL_STATE;
     let mut client = node.client().await;
@@ -222,7 +222,7 @@ async fn whatever_is_out_of_turn_or_no_login_ends_the_connection() {
             client.expect_close().await;
         }
     }
-    // A login isn't repeated where it lasts, nor needed where nobody asks for one.
+    // Authentication is illegal in a session without expiry, and on a listener without SASL.
     let mut known = node.client().await;
     log_in(&mut known, Mechanism::Plain, ("ann", "ann-pw")).await;
     let open = node.node.places().kafka[1];
@@ -235,13 +235,13 @@ async fn whatever_is_out_of_turn_or_no_login_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_login_that_does_not_get_on_is_ended() {
+async fn stalled_authentication_times_out() {
     let node = start(&[("connections.max.idle.ms", "200")]).await;
     let mut silent = node.client().await;
     silent.expect_close().await;
     let mut slow = node.client().await;
     slow.write(&500_000_i32.to_be_bytes()).await;
-    // A byte now and then keeps no place.
+    // Sending an occasional byte does not extend the timeout.
     let trickle = async {
         while slow.stream.write_all(&[0]).await.is_ok() {
             tokio::time::sleep(Duration::from_millis(20)).await;
@@ -252,7 +252,7 @@ async fn a_login_that_does_not_get_on_is_ended() {
 }
 
 #[tokio::test]
-async fn who_logged_in_is_who_handlers_see() {
+async fn handlers_see_the_authenticated_principal() {
     let node = start(&[]).await;
     let anns = AclList::from(vec![Acl { perms: Perms::ALL, id: digest_id(b"ann:ann-pw") }]);
     let create = Write::Create {
@@ -269,14 +269,14 @@ async fn who_logged_in_is_who_handlers_see() {
         let records = response.responses[0].partitions[0].records.as_ref().map(Records::to_bytes);
         let records = records.expect("there are znodes that all may read");
         assert_eq!(records.windows(7).any(|bytes| bytes == b"/of-ann"), sees, "{account:?}");
-        // What only the server itself is to know is for neither of them.
+        // Neither user can read the server's secret.
         assert!(!records.windows(11).any(|bytes| bytes == b"salt_secret"));
     }
     node.stop().await;
 }
 
 #[tokio::test]
-async fn an_unknown_user_is_shown_a_salt_that_stays() {
+async fn an_unknown_user_gets_a_stable_salt() {
     let node = start(&[]).await;
     let mut seen = Vec::new();
     for _ in 0..2 {
@@ -296,7 +296,7 @@ async fn an_unknown_user_is_shown_a_salt_that_stays() {
 }
 
 #[tokio::test]
-async fn a_thousand_failed_logins_leave_the_others_alone() {
+async fn a_thousand_failed_authentications_do_not_affect_other_clients() {
     let node = start(&[]).await;
     let mut client = node.client().await;
     log_in(&mut client, Mechanism::Plain, ("ann", "ann-pw")).await;
@@ -321,15 +321,15 @@ async fn a_thousand_failed_logins_leave_the_others_alone() {
         produced += 1;
     }
     for guesser in guessing {
-        guesser.await.expect("every guess was answered");
+        guesser.await.expect("every guess got a response");
     }
     assert!(node.stats().faults >= 1000);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn those_who_wait_for_their_refusal_keep_nobody_else_waiting() {
-    // Their answers never come in this test, so whoever waited behind them would never be served.
+async fn delayed_authentication_failures_do_not_block_other_clients() {
+    // These responses are never sent during the test, so a client queued after them would never be served.
     let node = start(&[("connection.failed.authentication.delay.ms", "500000")]).await;
     let wrong = SaslAuthenticateRequest { auth_bytes: Bytes::from_static(b"\0ann\0wrong") }.into();
     let mut refused = Vec::new();
@@ -342,19 +342,19 @@ async fn those_who_wait_for_their_refusal_keep_nobody_else_waiting() {
     let mut client = node.client().await;
     assert_eq!(log_in(&mut client, Mechanism::Plain, ("ann", "ann-pw")).await.error_code, ErrorCode::NONE);
     is_served(&mut client).await;
-    assert!(refused.iter().all(|client| client.stream.try_read(&mut [0]).is_err()), "nobody knows yet");
+    assert!(refused.iter().all(|client| client.stream.try_read(&mut [0]).is_err()), "no response has been sent yet");
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_login_that_ends_is_renewed_on_the_same_connection_by_the_same_user() {
+async fn an_expiring_session_is_renewed_on_the_same_connection_by_the_same_user() {
     let node = start(&[("connections.max.reauth.ms", "3600000")]).await;
     let ann = ("ann", "ann-pw");
     for (again, is_renewed) in [(ann, true), (("bob", "bob-pw"), false), (("ann", "wrong"), false)] {
         let mut client = node.client().await;
         let answer = log_in(&mut client, Mechanism::Plain, ann).await;
         assert_eq!((answer.error_code, answer.session_lifetime_ms), (ErrorCode::NONE, 3_600_000));
-        // Another login is taken a second after the first; until then it isn't its turn.
+        // Re-authentication is illegal until one second after the first authentication.
         while handshake(&mut client, 1, "PLAIN").await.0 == ErrorCode::ILLEGAL_SASL_STATE {
             is_served(&mut client).await;
         }
@@ -369,7 +369,7 @@ async fn a_login_that_ends_is_renewed_on_the_same_connection_by_the_same_user() 
 }
 
 #[tokio::test]
-async fn a_login_that_has_ended_ends_its_connection() {
+async fn an_expired_session_closes_its_connection() {
     let node = start(&[("listener.name.sasl_plaintext.plain.connections.max.reauth.ms", "1")]).await;
     let mut client = node.client().await;
     let answer = log_in(&mut client, Mechanism::Plain, ("ann", "ann-pw")).await;
@@ -377,7 +377,7 @@ async fn a_login_that_has_ended_ends_its_connection() {
     let request: Request = versions().into();
     let frame = client.frame(4, &request);
     loop {
-        // Until then it is answered.
+        // Requests are served until then.
         if client.stream.write_all(&frame).await.is_err() {
             break;
         }

@@ -1,5 +1,5 @@
-//! The Kafka door over real sockets, in front of a whole node in a temporary folder. Tests are named after the items of the list of
-//! semantics that toy brokers get wrong (`kafka_2_<n>_...`).
+//! Tests of the Kafka front end over real sockets, with a complete node in a temporary directory. Tests named `kafka_2_<n>_...`
+//! cover the numbered behaviours in docs/compatibility/kafka.md.
 mod admin;
 mod cluster;
 mod configs;

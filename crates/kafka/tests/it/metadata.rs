@@ -1,4 +1,4 @@
-//! Metadata, DescribeTopicPartitions, DescribeCluster: what clients learn of the cluster.
+//! Metadata, DescribeTopicPartitions and DescribeCluster.
 use kafka_wire::messages::describe_topic_partitions::{DescribeTopicPartitionsRequestCursor, TopicRequest};
 use kafka_wire::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
 use kafka_wire::messages::{DescribeClusterRequest, DescribeTopicPartitionsRequest, MetadataRequest};
@@ -71,7 +71,7 @@ async fn every_version_shows_brokers_and_topics() {
 }
 
 #[tokio::test]
-async fn kafka_2_25_null_topics_are_all_and_none_are_none() {
+async fn kafka_2_25_a_null_topic_list_means_all_and_an_empty_one_none() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("a", 1).await;
@@ -80,7 +80,7 @@ async fn kafka_2_25_null_topics_are_all_and_none_are_none() {
     let names: Vec<_> = all.topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
     assert_eq!(names, ["__znodes", "a", "b"]);
     let internal: Vec<_> = all.topics.iter().map(|topic| topic.is_internal).collect();
-    assert_eq!(internal, [true, false, false], "who subscribes to .* doesn't get the znode log");
+    assert_eq!(internal, [true, false, false], "a subscription to .* excludes the znode log");
     let one = describe(&mut client, 12, vec![by_name("__znodes")], true).await;
     assert!(!one[0].is_internal, "clients may produce to it, which some refuse for internal topics");
     assert_eq!(describe(&mut client, 12, vec![], true).await, []);
@@ -104,7 +104,7 @@ async fn kafka_2_25_topics_by_id_from_version_12_on() {
 }
 
 #[tokio::test]
-async fn kafka_2_25_auto_creation_answers_an_error_first() {
+async fn kafka_2_25_auto_creation_returns_an_error_first() {
     let node = Node::with(&[("num.partitions", "4")]).await;
     let mut client = node.client().await;
     let refused = describe(&mut client, 9, vec![by_name("new")], false).await;
@@ -136,7 +136,7 @@ async fn kafka_2_25_auto_creation_answers_an_error_first() {
 }
 
 #[tokio::test]
-async fn a_topic_that_cannot_be_created_now_is_one_to_ask_for_again() {
+async fn a_topic_that_cannot_be_created_yet_gets_a_retriable_error() {
     let node = Node::with(&[("default.replication.factor", "3")]).await;
     let mut client = node.client().await;
     let refused = describe(&mut client, 9, vec![by_name("new")], true).await;
@@ -160,7 +160,7 @@ async fn auto_creation_can_be_switched_off() {
 }
 
 #[tokio::test]
-async fn describe_topic_partitions_goes_page_by_page() {
+async fn describe_topic_partitions_is_paginated() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("a", 5).await;
@@ -266,7 +266,7 @@ async fn the_znode_log_is_a_topic_with_a_usable_leader_epoch() {
 }
 
 #[tokio::test]
-async fn the_offsets_topic_is_one_to_ask_for_again_while_it_cannot_be_created() {
+async fn the_offsets_topic_gets_a_retriable_error_while_it_cannot_be_created() {
     // More partitions than a topic may have.
     let node = Node::with(&[("offsets.topic.num.partitions", "10001")]).await;
     let mut client = node.client().await;

@@ -1,4 +1,4 @@
-//! Consumer groups and streams groups over the wire: what the door adds to the coordinator.
+//! Consumer groups and streams groups over the wire: the behaviour that the front end adds to the coordinator.
 use crate::groups::coordinate;
 use crate::rights::{AUTHORIZER, Person, allow, create};
 use kafka_wire::messages::offset_fetch::OffsetFetchRequestGroup;
@@ -21,7 +21,7 @@ pub(crate) fn consumer(group: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRe
     }
 }
 
-/// The join of an application that reads a topic into stores with these changelogs.
+/// The join request of an application that reads a topic into stores with these changelogs.
 pub(crate) fn application(group: &str, source: &str, stores: &[&str]) -> StreamsGroupHeartbeatRequest {
     let changelog = |name: &&str| TopicInfo {
         name: Str::from(*name),
@@ -47,7 +47,7 @@ pub(crate) fn application(group: &str, source: &str, stores: &[&str]) -> Streams
 }
 
 #[tokio::test]
-async fn a_consumer_group_is_listed_described_and_there_after_a_restart() {
+async fn a_consumer_group_is_listed_described_and_survives_a_restart() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let id = client.create_topic("t", 2).await;
@@ -139,7 +139,7 @@ async fn guarded() -> (Node, Person, Person) {
 }
 
 #[tokio::test]
-async fn a_pattern_and_a_description_show_only_topics_that_one_may_describe() {
+async fn patterns_and_descriptions_include_only_authorized_topics() {
     let (node, admin, ann) = guarded().await;
     let all =
         ConsumerGroupHeartbeatRequest { subscribed_topic_regex: Some(".*".into()), ..consumer("g", &[]) };
@@ -162,7 +162,7 @@ async fn a_pattern_and_a_description_show_only_topics_that_one_may_describe() {
 }
 
 #[tokio::test]
-async fn internal_topics_are_created_with_the_rights_of_the_member() {
+async fn internal_topics_are_created_with_the_members_permissions() {
     let (node, admin, ann) = guarded().await;
     create(
         &admin,

@@ -1,4 +1,4 @@
-//! Nodes that log in at each other, and clients at the same listener who are no nodes.
+//! Authentication between nodes, and ordinary clients on the same listener.
 use crate::cluster::Cluster;
 use crate::logins::log_in;
 use crate::phases::{describe, quorum_fetch};
@@ -26,7 +26,7 @@ const LOGINS: &[(&str, &str)] = &[
 ];
 
 #[tokio::test]
-async fn nodes_log_in_and_nobody_else_is_one() {
+async fn nodes_authenticate_and_clients_are_not_treated_as_nodes() {
     let cluster = Cluster::with(LOGINS).await;
     let mut ann = cluster.nodes[0].client().await;
     assert_eq!(log_in(&mut ann, Mechanism::Plain, ("ann", "ann-pw")).await.session_lifetime_ms, 3_600_000);
@@ -34,7 +34,7 @@ async fn nodes_log_in_and_nobody_else_is_one() {
         CreatableTopic { name: "t".into(), num_partitions: 1, replication_factor: 3, ..Default::default() };
     let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 20_000, ..Default::default() };
     assert_eq!(ask!(ann, CreateTopics 7, create).topics[0].error_code, ErrorCode::NONE);
-    // All replicas have what is acknowledged, so nodes fetch from each other.
+    // An acknowledged record is on all replicas, which shows that nodes can fetch from each other.
     let leader =
         |node: &testkit::kafka::Node| node.broker.applied().borrow().partition("t", 0).map(|it| it.leader);
     testkit::wait_until(|| cluster.nodes.iter().all(|node| leader(node).is_some_and(|it| it > 0))).await;
@@ -64,7 +64,7 @@ async fn nodes_log_in_and_nobody_else_is_one() {
     for account in [("node", "node-pw"), ("root", "root-pw")] {
         let mut node = cluster.nodes[0].client().await;
         let lifetime_ms = log_in(&mut node, Mechanism::Plain, account).await.session_lifetime_ms;
-        assert_eq!(lifetime_ms == 0, account.0 == "node", "nodes log in once");
+        assert_eq!(lifetime_ms == 0, account.0 == "node", "nodes authenticate once");
         assert_eq!(ask!(node, Envelope 0, EnvelopeRequest::default()).error_code, ErrorCode::INVALID_REQUEST);
         assert_ne!(ask!(node, ControlledShutdown 3, shutdown()).error_code, refused);
     }

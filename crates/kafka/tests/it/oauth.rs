@@ -1,4 +1,4 @@
-//! Logins with tokens of OAuth: whose signature they need, where its keys come from, and what happens at a token's end.
+//! OAUTHBEARER authentication: signatures, key sources and token expiry.
 use crate::logins::{authenticate, handshake, start};
 use crate::tls::Office;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
 const OAUTH: (&str, &str) = ("sasl.enabled.mechanisms", "OAUTHBEARER");
-/// By a delegation token a client learns who it is.
+/// Enables delegation tokens, through which a client can find out its principal.
 const SECRET: (&str, &str) = ("delegation.token.secret.key", "secret");
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const JAAS: &str = "listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config";
@@ -30,7 +30,7 @@ fn text(bytes: impl AsRef<[u8]>) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// Claims for a user that are good for so many seconds; `more` begins with a comma.
+/// Claims for a user that are valid for `seconds`. `more` starts with a comma.
 fn claims(user: &str, seconds: i64, more: &str) -> String {
     let now = World::system().clock.wall_ms() / 1000;
     text(format!(r#"{{"sub":"{user}","iat":{now},"exp":{}{more}}}"#, now + seconds))
@@ -40,7 +40,7 @@ fn unsigned(claims: &str) -> String {
     format!("{}.{claims}.", text(r#"{"alg":"none"}"#))
 }
 
-/// A key of an OAuth service.
+/// A signing key of an OAuth provider.
 struct Key {
     id: &'static str,
     pair: Ed25519KeyPair,
@@ -51,7 +51,7 @@ impl Key {
         Key { id, pair: Ed25519KeyPair::generate().expect("a key") }
     }
 
-    /// The set that has it alone.
+    /// A key set with only this key.
     fn set(&self) -> String {
         let (id, x) = (self.id, text(self.pair.public_key()));
         format!(r#"{{"keys":[{{"kty":"OKP","crv":"Ed25519","kid":"{id}","x":"{x}"}}]}}"#)
@@ -67,7 +67,7 @@ impl Key {
     }
 }
 
-/// Shows a token behind the handshake; the last answer.
+/// Sends a token after the handshake and returns the last response.
 async fn show(client: &mut Client, token: &str) -> SaslAuthenticateResponse {
     let answer = authenticate(client, 2, format!("n,,\x01auth=Bearer {token}\x01\x01").as_bytes()).await;
     if answer.auth_bytes.is_empty() {
@@ -77,7 +77,7 @@ async fn show(client: &mut Client, token: &str) -> SaslAuthenticateResponse {
     authenticate(client, 2, b"\x01").await
 }
 
-/// A client that has logged in, and for how long; or what it is told.
+/// Returns an authenticated client and its session lifetime, or the error message.
 async fn log_in(node: &Node, token: &str) -> Result<(Client, i64), String> {
     let mut client = node.client().await;
     assert_eq!(handshake(&mut client, 1, "OAUTHBEARER").await.0, ErrorCode::NONE);
@@ -105,7 +105,7 @@ async fn until_taken(node: &Node, token: &str) {
     tokio::time::timeout(TIMEOUT, taken).await.expect("the key is read in time");
 }
 
-/// A web server with one answer.
+/// An HTTP server with a fixed response.
 struct Web {
     port: u16,
     answer: Mutex<String>,
@@ -143,7 +143,7 @@ impl Web {
         *self.answer.lock() = format!("HTTP/1.1 {status} x\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     }
 
-    /// Waits until the node has had the answer of the moment.
+    /// Waits until the node has fetched the current response.
     async fn heard(&self) {
         let before = self.asked.load(Relaxed);
         wait_until(|| self.asked.load(Relaxed) > before + 1).await;
@@ -151,8 +151,8 @@ impl Web {
 }
 
 #[tokio::test]
-async fn a_signed_token_says_who_somebody_is_and_a_new_key_is_looked_for() {
-    let (folder, old, new) = (tempfile::tempdir().expect("a folder"), Key::new("old"), Key::new("new"));
+async fn a_signed_token_sets_the_principal_and_an_unknown_key_triggers_a_refresh() {
+    let (folder, old, new) = (tempfile::tempdir().expect("a directory"), Key::new("old"), Key::new("new"));
     let file = folder.path().join("keys.json");
     std::fs::write(&file, old.set()).expect("the disk works");
     let handler = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
@@ -190,7 +190,7 @@ async fn a_signed_token_says_who_somebody_is_and_a_new_key_is_looked_for() {
 }
 
 #[tokio::test]
-async fn keys_come_from_the_web_and_stay_while_it_fails() {
+async fn keys_are_fetched_over_http_and_kept_while_the_endpoint_fails() {
     let (old, new) = (Key::new("old"), Key::new("new"));
     let web = Web::start(None, "").await;
     web.say(503, "");
@@ -206,7 +206,7 @@ async fn keys_come_from_the_web_and_stay_while_it_fails() {
         web.heard().await;
         assert!(log_in(&node, &old.token()).await.is_ok(), "{status}");
     }
-    // Nobody has to ask for it.
+    // The refresh happens without any client request.
     web.say(200, &new.set());
     web.heard().await;
     assert!(log_in(&node, &new.token()).await.is_ok());
@@ -215,7 +215,7 @@ async fn keys_come_from_the_web_and_stay_while_it_fails() {
 }
 
 #[tokio::test]
-async fn keys_come_over_tls_from_whom_the_node_trusts_and_clients_cannot_hurry_that() {
+async fn keys_are_fetched_from_a_trusted_tls_server_and_clients_cannot_force_refreshes() {
     let (office, other, key) = (Office::new(), Office::new(), Key::new("k"));
     let source = StoreSource::File(office.sign("web").into());
     let key_store = Some(Store { setting: "web".to_owned(), source, password: None, key_password: None });
@@ -238,7 +238,7 @@ async fn keys_come_over_tls_from_whom_the_node_trusts_and_clients_cannot_hurry_t
 }
 
 #[tokio::test]
-async fn unsecured_tokens_are_as_the_login_module_wants_them() {
+async fn unsecured_tokens_follow_the_login_module_options() {
     let jaas =
         format!(r#"{MODULE} unsecuredLoginStringClaim_sub="node" unsecuredValidatorRequiredScope="a b";"#);
     let node = start(&[OAUTH, SECRET, (JAAS, &jaas)]).await;
@@ -255,13 +255,13 @@ async fn unsecured_tokens_are_as_the_login_module_wants_them() {
 }
 
 #[tokio::test]
-async fn a_login_ends_with_its_token_unless_another_one_is_shown() {
+async fn a_session_expires_with_its_token_unless_reauthenticated() {
     let node = start(&[OAUTH, (JAAS, &format!("{MODULE};"))]).await;
     let token = |user, seconds| unsigned(&claims(user, seconds, ""));
     for (user, is_renewed) in [("ann", true), ("bob", false)] {
         let (mut client, lifetime_ms) = log_in(&node, &token("ann", HOUR_S)).await.expect("it is good");
         assert!((1..=HOUR_S * 1000).contains(&lifetime_ms), "{lifetime_ms}");
-        // Another login is taken a second after the first.
+        // Re-authentication is accepted one second after the first authentication.
         while handshake(&mut client, 1, "OAUTHBEARER").await.0 == ErrorCode::ILLEGAL_SASL_STATE {
             tokio::time::sleep(10 * POLL_INTERVAL).await;
         }
@@ -270,7 +270,7 @@ async fn a_login_ends_with_its_token_unless_another_one_is_shown() {
         assert_eq!(again.error_code.is_error(), !is_renewed);
     }
     let mut client = loop {
-        // On a slow machine it may be over before it is shown.
+        // On a slow host the token may expire before it is sent.
         if let Ok((client, _)) = log_in(&node, &token("ann", 2)).await {
             break client;
         }

@@ -57,7 +57,7 @@ async fn kafka_2_19_list_offsets_of_every_kind_in_every_version() {
 }
 
 #[tokio::test]
-async fn a_partition_asked_for_twice_is_an_invalid_request() {
+async fn a_partition_listed_twice_is_an_invalid_request() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;

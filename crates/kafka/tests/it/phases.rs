@@ -1,4 +1,4 @@
-//! The door opens for other nodes first and closes for them last; and the way through it without a socket.
+//! The front end serves other nodes first on startup and last on shutdown. Also covers in-process connections.
 use kafka_wire::messages::describe_quorum::{
     DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData,
 };
@@ -35,11 +35,11 @@ fn parked(topic: &str, fetch_offset: i64) -> FetchRequest {
 async fn expect_silence(client: &mut Client) {
     let mut byte = [0];
     let early = tokio::time::timeout(Duration::from_millis(50), client.stream.read(&mut byte)).await;
-    assert!(early.is_err(), "an answer came: {early:?}");
+    assert!(early.is_err(), "unexpected response: {early:?}");
 }
 
 #[tokio::test]
-async fn other_nodes_are_answered_before_clients_are() {
+async fn other_nodes_are_served_before_clients() {
     let opened = Running::alone(&[]).await;
     let mut waiting = opened.kafka_client().await;
     waiting.send(4, &ping().into()).await;
@@ -50,7 +50,7 @@ async fn other_nodes_are_answered_before_clients_are() {
     let envelope = ask!(node, Envelope 0, EnvelopeRequest::default());
     assert_eq!(envelope.error_code, ErrorCode::INVALID_REQUEST);
     expect_silence(&mut waiting).await;
-    // Once the node serves, those who waited are answered in their order.
+    // Once the node serves clients, the waiting requests get their responses in order.
     let node = opened.serve().await;
     assert_eq!(waiting.receive(ApiKey::ApiVersions, 4).await.0, 1);
     assert_eq!(waiting.receive(ApiKey::Metadata, 12).await.0, 2);
@@ -58,14 +58,14 @@ async fn other_nodes_are_answered_before_clients_are() {
 }
 
 #[tokio::test]
-async fn who_waits_for_the_node_can_go_and_be_let_go() {
+async fn clients_waiting_for_startup_can_disconnect_or_be_disconnected() {
     let opened = Running::alone(&[]).await;
     let mut gone = opened.kafka_client().await;
     gone.send(4, &ping().into()).await;
     drop(gone);
     let mut let_go = opened.kafka_client().await;
     let_go.send(4, &ping().into()).await;
-    // More than a client may send without a share of the memory: it is not even read.
+    // The request is too large to be read without a memory share, so it is not read.
     let mut large = opened.kafka_client().await;
     large.send(9, &produce_request("t", 0, 1, Bytes::from(vec![0; 1 << 20])).into()).await;
     opened.stop().await;
@@ -74,7 +74,7 @@ async fn who_waits_for_the_node_can_go_and_be_let_go() {
 }
 
 #[tokio::test]
-async fn requests_to_the_ensemble_are_answered_in_order_with_clients_in_between() {
+async fn ensemble_and_client_requests_on_one_connection_get_ordered_responses() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let mut apis = Vec::new();
@@ -121,24 +121,24 @@ pub(crate) async fn quorum_fetch(client: &mut Client, max_wait_ms: i32) -> Fetch
 }
 
 #[tokio::test]
-async fn a_quorum_fetch_that_waits_holds_up_nobody_else() {
+async fn a_delayed_quorum_fetch_blocks_no_other_connection() {
     let node = Node::start().await;
     let mut replica = node.client().await;
     let fetch = quorum_fetch(&mut replica, 30_000).await;
     let id = replica.send(17, &fetch.into()).await;
     let mut client = node.client().await;
-    // The write that answers the fetch comes over another connection.
+    // The write that completes the fetch uses another connection.
     client.create_topic("t", 1).await;
     let (got, response) = replica.receive(ApiKey::Fetch, 17).await;
     let Response::Fetch(response) = response else { panic!("{response:?}") };
-    // The ensemble answers with its own log under the reserved id, which no topic has.
+    // The ensemble returns its own log under the reserved ID, which no topic has.
     assert_eq!((got, response.responses[0].topic_id), (id, Uuid::from_u128(1)));
     assert_eq!(response.responses[0].partitions[0].error_code, ErrorCode::NONE);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn clients_leave_before_other_nodes_do() {
+async fn clients_are_disconnected_before_other_nodes() {
     let node = Node::start().await;
     let mut fetching = node.client().await;
     fetching.create_topic("t", 1).await;
@@ -169,12 +169,12 @@ async fn clients_leave_before_other_nodes_do() {
     let mut late = node.client().await;
     late.send(11, &parked("t", 0).into()).await;
     late.expect_close().await;
-    tokio::time::timeout(TIMEOUT, node.stop()).await.expect("nobody holds up the stop");
+    tokio::time::timeout(TIMEOUT, node.stop()).await.expect("no connection delays the stop");
     other.expect_close().await;
     fresh.expect_close().await;
 }
 
-/// A frame as the door's port gets it, without its size.
+/// A request frame without its size prefix.
 fn frame(version: i16, request: impl Into<Request>) -> Bytes {
     let request = request.into();
     let header = RequestHeader { api: request.api(), version, correlation_id: 5, client_id: None };
@@ -182,7 +182,7 @@ fn frame(version: i16, request: impl Into<Request>) -> Bytes {
 }
 
 fn response(api: ApiKey, version: i16, chunks: Option<Vec<Bytes>>) -> Response {
-    let whole = Bytes::from(chunks.expect("an answer").concat());
+    let whole = Bytes::from(chunks.expect("a response").concat());
     let (id, response) =
         kafka_wire::decode_response(api, version, whole.slice(4..)).expect("a good response");
     assert_eq!(id, 5);
@@ -190,7 +190,7 @@ fn response(api: ApiKey, version: i16, chunks: Option<Vec<Bytes>>) -> Response {
 }
 
 #[tokio::test]
-async fn within_the_process_requests_are_answered_as_over_a_socket() {
+async fn in_process_requests_get_the_same_responses_as_over_a_socket() {
     let opened = Running::alone(&[]).await;
     let remote = SocketAddr::from(([10, 0, 0, 1], 1));
     let way = opened.node.kafka().in_process();
@@ -207,7 +207,7 @@ async fn within_the_process_requests_are_answered_as_over_a_socket() {
     };
     assert_eq!(versions.error_code, ErrorCode::NONE);
     node.client().await.create_topic("t", 1).await;
-    // A request without an answer, one whose answer is the connection's end, and garbage.
+    // A request without a response, one that closes the connection, and garbage.
     let silent = client.call(frame(9, produce_request("t", 0, 0, batch(&["a"])))).await;
     assert_eq!(silent, Some(Vec::new()));
     assert_eq!(client.call(frame(9, produce_request("missing", 0, 0, batch(&["a"])))).await, None);
@@ -217,7 +217,7 @@ async fn within_the_process_requests_are_answered_as_over_a_socket() {
         panic!("versions")
     };
     assert_eq!(versions.error_code, ErrorCode::UNSUPPORTED_VERSION);
-    // What waits ends with the door.
+    // Shutdown cancels a delayed request.
     let parked_call = client.call(frame(11, parked("t", 1)));
     let (ended, ()) = tokio::join!(parked_call, async { node.node.kafka().dismiss_clients() });
     assert_eq!(ended, None);
@@ -227,7 +227,7 @@ async fn within_the_process_requests_are_answered_as_over_a_socket() {
 }
 
 #[tokio::test]
-async fn an_abandoned_door_is_closed_at_once() {
+async fn an_abandoned_front_end_closes_immediately() {
     let opened = Running::alone(&[]).await;
     let mut held = opened.kafka_client().await;
     held.send(4, &ping().into()).await;
@@ -237,7 +237,7 @@ async fn an_abandoned_door_is_closed_at_once() {
 }
 
 #[tokio::test]
-async fn a_connection_that_is_waited_for_is_not_idle() {
+async fn a_connection_with_a_pending_request_is_not_idle() {
     let settings = [("connections.max.idle.ms", "50"), ("connection.failed.authentication.delay.ms", "10")];
     let node = Node::with(&settings).await;
     let mut replica = node.client().await;

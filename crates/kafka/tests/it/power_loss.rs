@@ -22,7 +22,7 @@ const TIMEOUT_MS: i32 = 600_000;
 /// Restarts a node whose partitions (directory name, offset) have lost their records from that offset on.
 pub(crate) async fn lose_power(node: Node, settings: &[(&str, &str)], losses: &[(&str, i64)]) -> Node {
     let damage = |data: &Path| {
-        // The clean stop has flushed everything and says so in these files.
+        // These files record that the clean shutdown flushed everything.
         for name in [".kafka_cleanshutdown", "recovery-point-offset-checkpoint"] {
             fs::remove_file(data.join(name)).expect("a clean stop writes it");
         }

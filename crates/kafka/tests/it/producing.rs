@@ -31,7 +31,7 @@ async fn every_version_produces() {
 }
 
 #[tokio::test]
-async fn kafka_2_13_produce_by_id_knows_unknown_ids() {
+async fn kafka_2_13_produce_by_id_reports_unknown_ids() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let mut request = produce_request("", 0, -1, batch(&["value"]));
@@ -43,7 +43,7 @@ async fn kafka_2_13_produce_by_id_knows_unknown_ids() {
 }
 
 #[tokio::test]
-async fn kafka_2_7_exactly_one_good_batch_per_partition() {
+async fn kafka_2_7_exactly_one_valid_batch_per_partition() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic_with("t", 1, &[("max.message.bytes", "1000")]).await;
@@ -71,7 +71,7 @@ async fn kafka_2_7_exactly_one_good_batch_per_partition() {
 }
 
 #[tokio::test]
-async fn kafka_2_9_a_null_key_on_a_compacted_topic_is_that_records_error() {
+async fn kafka_2_9_a_null_key_on_a_compacted_topic_is_a_record_error() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic_with("t", 1, &[("cleanup.policy", "compact")]).await;
@@ -175,7 +175,7 @@ async fn kafka_2_15_idempotent_producers_are_deduplicated() {
 }
 
 #[tokio::test]
-async fn half_a_producer_identity_is_refused() {
+async fn an_incomplete_producer_identity_is_rejected() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let half = InitProducerIdRequest { producer_id: 0, ..Default::default() };

@@ -1,4 +1,4 @@
-//! Quotas of clients, as tools set and read them.
+//! Setting and describing client quotas.
 use bytes::Bytes;
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::alter_client_quotas::{AlterClientQuotasRequestEntryData, EntityData, OpData};
@@ -12,7 +12,7 @@ use tree::CreateMode;
 /// An entity as types and names; a name that is missing is the default.
 pub(crate) type Entity<'a> = &'a [(&'a str, Option<&'a str>)];
 
-/// Changes of quotas: keys with values, or with none to take them away.
+/// Quota changes: keys with a value to set, or `None` to remove them.
 type Ops<'a> = &'a [(&'a str, Option<f64>)];
 
 const ANONYMOUS: Entity<'_> = &[("user", Some("ANONYMOUS"))];
@@ -36,7 +36,7 @@ fn entry(entity: Entity<'_>, ops: Ops<'_>) -> AlterClientQuotasRequestEntryData 
     }
 }
 
-/// Changes the quotas of one entity; the answer's code and text.
+/// Alters the quotas of one entity and returns the error code and message.
 async fn alter(
     client: &mut Client,
     entity: Entity<'_>,
@@ -55,7 +55,7 @@ pub(crate) async fn set(client: &mut Client, entity: Entity<'_>, key: &str, valu
     assert_eq!(alter(client, entity, &[(key, Some(value))], false).await, (ErrorCode::NONE, None));
 }
 
-/// What a filter shows, a line for each entity; or the error.
+/// The entities that match a filter, one line each, or the error.
 async fn describe(
     client: &mut Client,
     filter: &[(&str, i8, Option<&str>)],
@@ -81,7 +81,7 @@ async fn describe(
 }
 
 #[tokio::test]
-async fn what_is_set_is_described_and_lies_in_kafkas_znodes() {
+async fn quotas_are_described_and_stored_in_kafkas_znodes() {
     let node = Node::start().await;
     let mut client = node.client().await;
     assert_eq!(describe(&mut client, &[], false).await, Ok(Vec::new()));
@@ -123,7 +123,7 @@ async fn what_is_set_is_described_and_lies_in_kafkas_znodes() {
     let (data, _) = node.tree.get(path).await.expect("a session").expect("the znode is there");
     let stored = r#"{"version":1,"config":{"producer_byte_rate":"1024","request_percentage":"12.5"}}"#;
     assert_eq!(data.as_deref(), Some(stored.as_bytes()));
-    // Its last quota takes the entity's znodes along.
+    // Removing an entity's last quota deletes its znodes.
     let none = [("producer_byte_rate", None), ("request_percentage", None), ("never_set", None)];
     assert_eq!(alter(&mut client, &both, &none, false).await, (ErrorCode::NONE, None));
     for path in [path, "/config/users/a%20b"] {
@@ -134,7 +134,7 @@ async fn what_is_set_is_described_and_lies_in_kafkas_znodes() {
 }
 
 #[tokio::test]
-async fn a_users_password_stays_when_quotas_come_and_go() {
+async fn a_users_password_survives_quota_changes() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let config = |more: &str| format!(r#"{{"version":1,"config":{{"SCRAM-SHA-256":"secret"{more}}}}}"#);
@@ -147,7 +147,7 @@ async fn a_users_password_stays_when_quotas_come_and_go() {
     assert_eq!(stored().await, Some(Bytes::from(config(r#","producer_byte_rate":"5""#))));
     let taken = alter(&mut client, ANONYMOUS, &[("producer_byte_rate", None)], false).await;
     assert_eq!((taken, stored().await), ((ErrorCode::NONE, None), Some(Bytes::from(config("")))));
-    // What can't be read may hold one, too.
+    // An unparsable znode may also contain a password.
     let broken = Write::Set { path: path.clone(), data: Some(Bytes::from_static(b"no json")), version: -1 };
     node.tree.multi(vec![broken]).await.expect("it is there");
     let (code, reason) = alter(&mut client, ANONYMOUS, &[("producer_byte_rate", Some(1.0))], false).await;
@@ -185,7 +185,7 @@ async fn znodes_written_by_hand_are_quotas_too() {
 }
 
 #[tokio::test]
-async fn what_makes_no_sense_is_refused_with_kafkas_codes() {
+async fn invalid_quotas_are_rejected_with_kafkas_error_codes() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let long = "x".repeat(300);

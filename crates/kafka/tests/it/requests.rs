@@ -1,4 +1,5 @@
-//! A request of every API about one topic, group and transactional id, in every version; and the errors in the answer.
+//! Builds a request of every API and version for one topic, group and transactional ID, and extracts the errors from the
+//! response.
 use crate::modern_groups::{application, consumer};
 use crate::phases::describe;
 use kafka_wire::messages::alter_partition_reassignments::{ReassignablePartition, ReassignableTopic};
@@ -26,17 +27,17 @@ use kafka_wire::messages::*;
 use kafka_wire::{ApiKey, ErrorCode, Request, Response, Str, Uuid};
 use testkit::kafka::{Node, batch, produce_request};
 
-/// What the requests are about.
+/// The resources that the requests refer to.
 pub(crate) const TOPIC: &str = "orders";
 pub(crate) const GROUP: &str = "billing";
 pub(crate) const TRANSACTION: &str = "payments";
 
-/// A node that there isn't.
+/// A node that does not exist.
 const STRANGER: i32 = 77;
-/// A cluster that there isn't: voters don't change by these requests.
+/// A cluster that does not exist, so that these requests do not change the voters.
 const ANOTHER_CLUSTER: &str = "another";
 
-/// The settings of a resource, asked for by the type's number.
+/// A DescribeConfigs resource with this type code.
 pub(crate) fn resource(resource_type: i8, name: &str) -> DescribeConfigsResource {
     DescribeConfigsResource { resource_type, resource_name: name.into(), ..Default::default() }
 }
@@ -47,7 +48,7 @@ pub(crate) fn of(api: ApiKey, version: i16, node: &Node) -> Request {
     about_topic(api, version, TOPIC, known.unwrap_or_default())
 }
 
-/// A request about a topic that it names.
+/// A request for the given topic.
 pub(crate) fn about(api: ApiKey, topic: &str) -> Request {
     about_topic(api, 0, topic, Uuid::nil())
 }
@@ -173,7 +174,7 @@ fn about_topic(api: ApiKey, version: i16, topic: &str, topic_id: Uuid) -> Reques
             let topics = vec![ReassignableTopic { name, partitions: vec![ReassignablePartition::default()] }];
             AlterPartitionReassignmentsRequest { topics, ..Default::default() }.into()
         }
-        // With these epochs nobody becomes a member.
+        // With these epochs no member joins.
         ApiKey::ConsumerGroupHeartbeat => {
             ConsumerGroupHeartbeatRequest { member_epoch: 1, ..consumer(GROUP, &[topic]) }.into()
         }
@@ -199,7 +200,7 @@ fn about_others(api: ApiKey, version: i16) -> Request {
         ApiKey::FindCoordinator => {
             FindCoordinatorRequest { coordinator_keys: vec![group_id], ..Default::default() }.into()
         }
-        // Without a protocol nobody becomes a member.
+        // Without a protocol no member joins.
         ApiKey::JoinGroup => {
             JoinGroupRequest { group_id, session_timeout_ms: 10_000, ..Default::default() }.into()
         }
@@ -352,7 +353,7 @@ fn about_others(api: ApiKey, version: i16) -> Request {
     }
 }
 
-/// The errors of all items in an answer, or the one of the whole.
+/// The errors of all items in a response, or its top-level error.
 pub(crate) fn errors(version: i16, response: Response) -> Vec<ErrorCode> {
     // The errors of the items, or of those within them: `each!(list, inner)`.
     macro_rules! each {
@@ -363,7 +364,7 @@ pub(crate) fn errors(version: i16, response: Response) -> Vec<ErrorCode> {
             $list.iter().flat_map(|item| item.$inner.iter()).map(|item| item.error_code).collect()
         };
     }
-    // The error of the whole, or of the inner items if it is none.
+    // The top-level error, or the errors of the inner items if there is none.
     let first = |whole: ErrorCode, inner: Vec<ErrorCode>| if whole.is_error() { vec![whole] } else { inner };
     match response {
         Response::Produce(it) => each!(it.responses, partition_responses),
@@ -416,7 +417,7 @@ pub(crate) fn errors(version: i16, response: Response) -> Vec<ErrorCode> {
         Response::AlterConfigs(it) => each!(it.responses),
         Response::IncrementalAlterConfigs(it) => each!(it.responses),
         Response::AlterReplicaLogDirs(it) => each!(it.results, partitions),
-        // That there is no folder says it to clients of the first versions.
+        // Early versions signal the error with an empty result.
         Response::DescribeLogDirs(it) if version < 3 && it.results.is_empty() => {
             vec![ErrorCode::CLUSTER_AUTHORIZATION_FAILED]
         }

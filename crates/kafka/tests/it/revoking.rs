@@ -1,4 +1,4 @@
-//! Three nodes with an authorizer: what one of them is told about rights and passwords counts on all.
+//! Three nodes with an authorizer: ACL and password changes made on one node take effect on all.
 use crate::cluster::Cluster;
 use crate::fetching::fetch;
 use crate::logins::log_in;
@@ -19,7 +19,7 @@ use testkit::wait_until;
 
 const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node \
     user_node=node user_ann=ann user_root=root;";
-/// The account of the nodes needs no place among the super users.
+/// The nodes' account does not need to be listed in `super.users`.
 const SETTINGS: &[(&str, &str)] = &[
     ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
     ("security.inter.broker.protocol", "SASL_PLAINTEXT"),
@@ -61,7 +61,7 @@ async fn create_topics(cluster: &Cluster, root: &mut Client) {
     wait_until(|| cluster.nodes.iter().all(leads)).await;
 }
 
-/// Waits until the tree of every node has so many ACLs.
+/// Waits until every node's tree has `count` ACLs.
 async fn all_have(cluster: &Cluster, count: usize) {
     let has = |node: &Node| {
         node.controller.view().access.authorizer.bindings(&AclBindingFilter::default()).count() == count
@@ -74,7 +74,7 @@ async fn heartbeat(client: &mut Client) -> ErrorCode {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn rights_that_are_taken_away_are_gone_on_every_node_in_open_connections_and_fetches_that_wait() {
+async fn revoked_permissions_apply_on_every_node_to_open_connections_and_delayed_fetches() {
     let cluster = Cluster::with(SETTINGS).await;
     let mut root = known(&cluster.nodes[0], "root").await;
     create_topics(&cluster, &mut root).await;
@@ -113,7 +113,7 @@ async fn rights_that_are_taken_away_are_gone_on_every_node_in_open_connections_a
     let mut elsewhere = known(&cluster.nodes[1], "root").await;
     let deleted = ask!(elsewhere, DeleteAcls 3, DeleteAclsRequest { filters: vec![hers] });
     assert_eq!(deleted.filter_results[0].matching_acls.len(), 3);
-    // The node that has answered knows it already.
+    // The node that handled the change has already applied it.
     assert_eq!(heartbeat(&mut open[1].1).await, ErrorCode::GROUP_AUTHORIZATION_FAILED);
     all_have(&cluster, 0).await;
 

@@ -1,4 +1,5 @@
-//! Kafka's ACLs at every API: each needs exactly the rights of docs/operating/authorization.md, says which error others get, and does nothing for them.
+//! Kafka ACLs for every API. Each API requires exactly the permissions in docs/operating/authorization.md. An unauthorized
+//! request gets the expected error and has no effect.
 use crate::requests::{self, GROUP, TOPIC, TRANSACTION};
 use ensemble::Coordinator;
 use kafka_wire::messages::create_acls::AclCreation;
@@ -29,7 +30,8 @@ const NO_TRANSACTION: ErrorCode = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAIL
 
 type Right = (AclOperation, ResourceType);
 
-/// What each API needs, and the error for whoever has no right at all. An API with several ways to be allowed has a row for each.
+/// The permissions that each API requires, and the error for a client that has none. An API that can be authorized in several
+/// ways has a row for each.
 const NEEDS: &[(ApiKey, &[Right], ErrorCode)] = &[
     (ApiKey::Produce, &[(Write, Topic)], NO_TOPIC),
     (ApiKey::Fetch, &[(Read, Topic)], NO_TOPIC),
@@ -94,7 +96,7 @@ const NEEDS: &[(ApiKey, &[Right], ErrorCode)] = &[
     (ApiKey::ShareGroupHeartbeat, &[(Read, Group), (Describe, Topic)], NO_GROUP),
     (ApiKey::ShareGroupDescribe, &[(Describe, Group)], NO_GROUP),
     (ApiKey::ShareFetch, &[(Read, Group), (Read, Topic)], NO_GROUP),
-    // Without a session it does not come to the topics: share.rs has those.
+    // Without a session the request does not reach the topic checks, which share.rs covers.
     (ApiKey::ShareAcknowledge, &[(Read, Group)], NO_GROUP),
     (ApiKey::InitializeShareGroupState, &[(ClusterAction, Cluster)], NO_CLUSTER),
     (ApiKey::ReadShareGroupState, &[(ClusterAction, Cluster)], NO_CLUSTER),
@@ -106,7 +108,7 @@ const NEEDS: &[(ApiKey, &[Right], ErrorCode)] = &[
     (ApiKey::DeleteShareGroupOffsets, &[(Delete, Group), (Read, Topic)], NO_GROUP),
 ];
 
-/// The versions that a row is about: AddPartitionsToTxn has some for clients and some for brokers.
+/// The versions that a row covers. AddPartitionsToTxn has separate versions for clients and for brokers.
 fn versions(api: ApiKey, needs: &[Right]) -> std::ops::RangeInclusive<i16> {
     match (api, needs) {
         (ApiKey::AddPartitionsToTxn, [(ClusterAction, _)]) => 4..=api.versions().max,
@@ -115,7 +117,7 @@ fn versions(api: ApiKey, needs: &[Right]) -> std::ops::RangeInclusive<i16> {
     }
 }
 
-/// APIs that everybody may ask; a list leaves out what somebody may not describe.
+/// APIs that require no permission. Listings omit what the client may not describe.
 const OPEN: &[ApiKey] = &[
     ApiKey::ListGroups,
     ApiKey::ListTransactions,
@@ -124,7 +126,7 @@ const OPEN: &[ApiKey] = &[
     ApiKey::GetTelemetrySubscriptions,
 ];
 
-/// What needs a login and no right.
+/// APIs that require authentication but no permission.
 const OF_LOGINS: &[ApiKey] = &[
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
@@ -134,7 +136,7 @@ const OF_LOGINS: &[ApiKey] = &[
     ApiKey::DescribeDelegationToken,
 ];
 
-/// Somebody at the door of a node.
+/// An authenticated client of a node.
 pub(crate) struct Person {
     way: kafka::InProcessConnection,
     client_id: &'static str,
@@ -149,7 +151,7 @@ impl Person {
         }
     }
 
-    /// Sends a request; `None` if the door closes the connection.
+    /// Sends a request; `None` if the node closes the connection.
     pub(crate) async fn ask(&self, version: i16, request: Request) -> Option<Response> {
         let api = request.api();
         let header =
@@ -161,7 +163,7 @@ impl Person {
         Some(response)
     }
 
-    /// The errors in the answer to a request.
+    /// Sends a request and returns the errors in its response.
     pub(crate) async fn errors(&self, version: i16, request: Request) -> Vec<ErrorCode> {
         let api = request.api();
         let answer = self.ask(version, request).await;
@@ -243,8 +245,8 @@ async fn furnished() -> (Node, Person) {
 }
 
 #[test]
-fn every_api_has_its_rights_here() {
-    // A push is open too, but needs the answer to GetTelemetrySubscriptions.
+fn the_table_covers_every_api() {
+    // A push also requires no permission, but needs the GetTelemetrySubscriptions response.
     let is_open = |api: &ApiKey| OPEN.contains(api) || *api == ApiKey::PushTelemetry;
     for api in kafka::served_apis().filter(|api| !is_open(api) && !OF_LOGINS.contains(api)) {
         assert!(NEEDS.iter().any(|(known, ..)| *known == api), "{api} is in no row");
@@ -252,7 +254,7 @@ fn every_api_has_its_rights_here() {
 }
 
 #[tokio::test]
-async fn who_has_no_right_is_refused_by_every_api_in_every_version_and_changes_nothing() {
+async fn every_api_and_version_rejects_an_unauthorized_client_without_side_effects() {
     let (node, admin) = furnished().await;
     let describe = [Topic, Group, TransactionalId, Cluster];
     create(&admin, describe.map(|kind| allow("guest", (Describe, kind), name_of(kind))).to_vec()).await;
@@ -284,7 +286,7 @@ async fn who_has_no_right_is_refused_by_every_api_in_every_version_and_changes_n
 }
 
 #[tokio::test]
-async fn every_api_serves_who_has_its_rights_and_misses_each_of_them() {
+async fn every_api_requires_exactly_its_listed_permissions() {
     let (node, admin) = furnished().await;
     let mut acls = Vec::new();
     for (row, (_, needs, _)) in NEEDS.iter().enumerate() {
@@ -320,7 +322,7 @@ async fn every_api_serves_who_has_its_rights_and_misses_each_of_them() {
 }
 
 #[tokio::test]
-async fn missing_topics_look_like_those_that_somebody_may_not_describe() {
+async fn missing_topics_are_indistinguishable_from_unauthorized_ones() {
     let (node, admin) = furnished().await;
     let nobody = Person::new(&node, "nobody");
     let both = [TOPIC, "missing"];
@@ -333,17 +335,17 @@ async fn missing_topics_look_like_those_that_somebody_may_not_describe() {
         there.name = missing.name.clone();
         assert_eq!(there, missing, "version {version}");
     }
-    assert!(node.controller.view().topic("missing").is_none(), "nobody creates it by asking");
+    assert!(node.controller.view().topic("missing").is_none(), "the request does not auto-create it");
     let all = MetadataRequest { topics: None, ..Default::default() };
-    let Some(Response::Metadata(seen)) = nobody.ask(12, all.into()).await else { panic!("an answer") };
+    let Some(Response::Metadata(seen)) = nobody.ask(12, all.into()).await else { panic!("expected a response") };
     assert!(seen.topics.is_empty(), "{:?}", seen.topics);
-    // An id is no secret, but no name follows from it.
+    // A topic ID is not secret, but must not reveal the name.
     let topic_id = node.controller.view().topic(TOPIC).expect("it is there").id;
     let by_id = MetadataRequest {
         topics: Some(vec![MetadataRequestTopic { name: None, topic_id }]),
         ..Default::default()
     };
-    let Some(Response::Metadata(seen)) = nobody.ask(12, by_id.into()).await else { panic!("an answer") };
+    let Some(Response::Metadata(seen)) = nobody.ask(12, by_id.into()).await else { panic!("expected a response") };
     assert_eq!((seen.topics[0].error_code, &seen.topics[0].name), (NO_TOPIC, &None));
 
     let request = DescribeTopicPartitionsRequest::default();
@@ -358,20 +360,20 @@ async fn missing_topics_look_like_those_that_somebody_may_not_describe() {
     let request = DescribeConfigsRequest { resources: configs.to_vec(), ..Default::default() };
     assert_eq!(nobody.errors(4, request.into()).await, [NO_TOPIC; 2]);
     let groups = ListGroupsRequest::default();
-    let Some(Response::ListGroups(seen)) = nobody.ask(5, groups.into()).await else { panic!("an answer") };
+    let Some(Response::ListGroups(seen)) = nobody.ask(5, groups.into()).await else { panic!("expected a response") };
     assert!(seen.groups.is_empty(), "{:?}", seen.groups);
     drop((admin, nobody));
     node.stop().await;
 }
 
 #[tokio::test]
-async fn a_refused_topic_keeps_no_other_from_being_served() {
+async fn an_unauthorized_topic_does_not_affect_other_topics() {
     let (node, admin) = furnished().await;
     create(&admin, vec![allow("ann", (Write, Topic), TOPIC)]).await;
     let ann = Person::new(&node, "ann");
     let mut request = produce_request("closed", 0, -1, batch(&["x"]));
     request.topic_data.extend(produce_request(TOPIC, 0, -1, batch(&["c"])).topic_data);
-    let Some(Response::Produce(produced)) = ann.ask(9, request.into()).await else { panic!("an answer") };
+    let Some(Response::Produce(produced)) = ann.ask(9, request.into()).await else { panic!("expected a response") };
     let errors: Vec<_> = produced
         .responses
         .iter()
@@ -396,7 +398,7 @@ fn waiting_fetch(topic_id: Uuid) -> FetchRequest {
 }
 
 #[tokio::test]
-async fn a_right_that_is_taken_away_is_gone_for_fetches_that_wait_and_members_of_groups() {
+async fn a_revoked_permission_applies_to_delayed_fetches_and_group_members() {
     let (node, admin) = furnished().await;
     let rights = [(Read, Topic), (Read, Group)].map(|right| allow("ann", right, name_of(right.1)));
     create(&admin, rights.to_vec()).await;
@@ -407,7 +409,7 @@ async fn a_right_that_is_taken_away_is_gone_for_fetches_that_wait_and_members_of
     let topic_id = node.controller.view().topic(TOPIC).expect("it is there").id;
     let fetching = ann.ask(13, waiting_fetch(topic_id).into());
     let revoking = async {
-        // Long enough that the fetch waits, as a rule; the result is the same if it doesn't.
+        // Usually long enough for the fetch to be delayed. The result is the same if it is not.
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         let mine = DeleteAclsFilter {
             resource_type_filter: 1,
@@ -425,7 +427,7 @@ async fn a_right_that_is_taken_away_is_gone_for_fetches_that_wait_and_members_of
     let both = async { tokio::join!(fetching, revoking) };
     let (fetched, produced) = tokio::time::timeout(TIMEOUT, both).await.expect("in time");
     assert_eq!(produced, [ErrorCode::NONE]);
-    let Some(Response::Fetch(fetched)) = fetched else { panic!("an answer") };
+    let Some(Response::Fetch(fetched)) = fetched else { panic!("expected a response") };
     let partition = &fetched.responses[0].partitions[0];
     assert_eq!(partition.error_code, NO_TOPIC);
     assert!(partition.records.as_ref().is_none_or(|records| records.is_empty()));
@@ -435,7 +437,7 @@ async fn a_right_that_is_taken_away_is_gone_for_fetches_that_wait_and_members_of
 }
 
 #[tokio::test]
-async fn only_who_may_act_for_the_cluster_fetches_as_a_replica() {
+async fn replica_fetches_require_cluster_action() {
     let (node, admin) = furnished().await;
     let rights = [("ann", (Read, Topic)), ("node", (ClusterAction, Cluster))];
     create(&admin, rights.map(|(user, right)| allow(user, right, name_of(right.1))).to_vec()).await;
@@ -476,7 +478,7 @@ async fn kafka_acls_are_kept_as_znodes_in_kafkas_layout() {
     assert_eq!(written.as_deref(), Some(expected));
     assert!(data("/kafka-acl-extended/prefixed/Topic/pay").await.is_some());
 
-    // What is written by hand counts, too.
+    // ACLs written directly to the znodes also take effect.
     let by_hand = expected.replace("ann", "eve");
     let write = ensemble::Write::Set { path: path.to_owned(), data: Some(by_hand.into()), version: -1 };
     node.tree.multi(vec![write]).await.expect("it is written");
@@ -491,7 +493,7 @@ async fn kafka_acls_are_kept_as_znodes_in_kafkas_layout() {
         permission_type: 1,
         ..Default::default()
     };
-    let Some(Response::DescribeAcls(seen)) = admin.ask(3, any.into()).await else { panic!("an answer") };
+    let Some(Response::DescribeAcls(seen)) = admin.ask(3, any.into()).await else { panic!("expected a response") };
     let seen: Vec<_> = seen
         .resources
         .iter()
@@ -516,7 +518,7 @@ async fn kafka_acls_are_kept_as_znodes_in_kafkas_layout() {
 }
 
 #[tokio::test]
-async fn with_an_authorizer_nodes_alone_write_kafkas_znodes() {
+async fn with_an_authorizer_only_nodes_write_kafkas_znodes() {
     let acl = |node: &Node, path: &str| {
         let found = node.node.ensemble().read(|view| {
             Some(view.tree().get(path)?.acl().entries().iter().map(|acl| acl.perms.to_string()).collect())
@@ -538,7 +540,7 @@ async fn with_an_authorizer_nodes_alone_write_kafkas_znodes() {
         assert_eq!(acl(&node, path), wanted, "{path}");
     }
     assert_eq!(acl(&node, "/mine"), "cdrwa");
-    // Everybody may remove an empty znode at the top of the tree.
+    // Any client may delete an empty top-level znode.
     for (path, wanted) in [("/kafka-acl/Topic", "r"), ("/kafka-acl-extended/prefixed/Group", "r")] {
         assert_eq!(acl(&node, path), wanted, "{path}");
     }
@@ -552,7 +554,7 @@ async fn with_an_authorizer_nodes_alone_write_kafkas_znodes() {
 }
 
 #[tokio::test]
-async fn a_start_keeps_whom_an_administrator_has_named_in_the_acls_of_kafkas_znodes() {
+async fn startup_keeps_administrator_entries_in_the_acls_of_kafkas_znodes() {
     let list = |everybody: Option<&str>| {
         let entry = |perms: &str, scheme, id| tree::Acl::new(perms.parse().expect("letters"), scheme, id);
         let named = entry("cdrwa", "ip", "10.0.0.7");
@@ -562,7 +564,7 @@ async fn a_start_keeps_whom_an_administrator_has_named_in_the_acls_of_kafkas_zno
                 .collect::<Vec<_>>(),
         )
     };
-    // The last one would let everybody give himself every right.
+    // The last entry would let any client grant itself every permission.
     let chosen = [
         ("/config/topics", Some("r"), Some("r")),
         ("/config/clients", None, None),

@@ -1,4 +1,4 @@
-//! Produce requests that arrive one behind the other.
+//! Pipelined produce requests.
 use crate::cluster::{Cluster, fetch};
 use crate::quotas;
 use crate::rights::AUTHORIZER;
@@ -32,7 +32,7 @@ pub(crate) async fn result(client: &mut Client) -> (ErrorCode, i64) {
     (result.error_code, result.base_offset)
 }
 
-/// Where the log of `t` ends.
+/// The log end offset of `t`.
 pub(crate) fn log_end(node: &Node) -> i64 {
     let numbers = node.broker.numbers().into_iter().find(|it| &*it.topic == "t");
     numbers.expect("the node has it").log_end_offset
@@ -42,12 +42,12 @@ fn is_silent(client: &Client) -> bool {
     client.stream.try_read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
 }
 
-/// Good and bad requests for the two partitions of a topic.
+/// Valid and invalid requests for the two partitions of a topic.
 fn mixed(topic: &str) -> Vec<ProduceRequest> {
     let one = |partition, acks, records| produce_request(topic, partition, acks, records);
     let sequenced =
         |sequence| builder(&[(None, Some("s"))]).producer(7, 0, sequence).build().expect("small").to_bytes();
-    // Of a fixed time, because the refusal names its checksum.
+    // The timestamp is fixed because the error message contains the checksum.
     let mut damaged = BatchBuilder::new(0);
     damaged.append(1, None, Some(b"a"), &[]).expect("small");
     let mut damaged = damaged.build().expect("small").to_bytes().to_vec();
@@ -79,7 +79,7 @@ fn mixed(topic: &str) -> Vec<ProduceRequest> {
 }
 
 #[tokio::test]
-async fn requests_that_arrive_together_are_answered_as_if_each_came_alone() {
+async fn pipelined_requests_get_the_same_responses_as_single_ones() {
     let node = Node::with(&[AUTHORIZER, &[("allow.everyone.if.no.acl.found", "true")]].concat()).await;
     let mut client = node.client().await;
     for topic in ["alone", "together", "closed"] {
@@ -114,7 +114,7 @@ async fn requests_that_arrive_together_are_answered_as_if_each_came_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn they_wait_for_their_replicas_together_and_none_waits_for_those_behind_it() {
+async fn pipelined_requests_replicate_concurrently_and_do_not_wait_for_later_ones() {
     let cluster = Cluster::with(&[]).await;
     let id = cluster.create("t", &[1, 2]).await;
     cluster.node(2).broker.stop_replicating();
@@ -140,7 +140,7 @@ async fn they_wait_for_their_replicas_together_and_none_waits_for_those_behind_i
 }
 
 #[tokio::test]
-async fn they_are_answered_whatever_comes_behind_them() {
+async fn pipelined_requests_get_responses_whatever_follows_them() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
@@ -167,12 +167,12 @@ async fn they_are_answered_whatever_comes_behind_them() {
 }
 
 #[tokio::test]
-async fn more_than_a_run_holds_keep_their_order() {
+async fn order_is_kept_across_several_runs() {
     let node =
         Node::with(&[("queued.max.request.bytes", "100000"), ("socket.request.max.bytes", "100000")]).await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
-    // The large ones have to wait for the memory of those before them.
+    // The large requests must wait for earlier ones to release their memory.
     let sizes = [1; 200].into_iter().chain([30_000; 20]);
     let requests: Vec<_> =
         sizes.map(|size| produce_request("t", 0, -1, batch(&["x".repeat(size).as_str()]))).collect();
@@ -185,7 +185,7 @@ async fn more_than_a_run_holds_keep_their_order() {
 }
 
 #[tokio::test]
-async fn batches_that_grow_by_the_codec_of_their_topic_keep_their_order() {
+async fn batches_that_grow_on_recompression_keep_their_order() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic_with("t", 1, &[("compression.type", "uncompressed")]).await;
@@ -217,7 +217,7 @@ async fn writes_to_the_tree_keep_their_order() {
 }
 
 #[tokio::test]
-async fn who_exceeds_his_quota_is_not_listened_to_after_the_first() {
+async fn a_client_over_its_quota_is_muted_after_the_first_request() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;

@@ -1,4 +1,4 @@
-//! Share groups over sockets: who gets which record, sessions, waiting, restarts and leader changes, and what administrators do.
+//! Share groups over sockets: record delivery, sessions, delayed fetches, restarts, leader changes and administration.
 use crate::cluster::Cluster;
 use crate::power_loss::lose_power;
 use crate::stalling_disk::{Stall, Stalls};
@@ -15,7 +15,7 @@ const SETTINGS: &[(&str, &str)] = &[
     ("share.coordinator.snapshot.update.records.per.snapshot", "2"),
     ("group.share.min.record.lock.duration.ms", "1000"),
     ("group.share.max.record.lock.duration.ms", "3600000"),
-    // No lock runs out unless a test says so.
+    // No lock expires unless a test overrides this.
     ("group.share.record.lock.duration.ms", "3600000"),
 ];
 
@@ -29,7 +29,7 @@ const RENEW: i8 = 4;
 /// Acquired records: first offset, last offset, count of deliveries.
 type Acquired = Vec<(i64, i64, i16)>;
 
-/// A member's session with a node, about partition 0 of one topic.
+/// A member's share session with a node, for partition 0 of one topic.
 struct Session {
     client: Client,
     member: &'static str,
@@ -42,7 +42,7 @@ impl Session {
         Session { client: node.client().await, member, topic_id, epoch: 0 }
     }
 
-    /// The session's next request, which says this of records and fetches nothing.
+    /// The session's next request, which sends these acknowledgements and fetches nothing.
     fn request(&mut self, said: &[(i64, i64, &[i8])]) -> ShareFetchRequest {
         let batch = |&(first_offset, last_offset, types): &(i64, i64, &[i8])| AcknowledgementBatch {
             first_offset,
@@ -65,7 +65,7 @@ impl Session {
         }
     }
 
-    /// A fetch of exactly so many records that waits for longer than any test.
+    /// A fetch of exactly `max_records` records that waits longer than any test.
     fn fetch(&mut self, max_records: i32) -> ShareFetchRequest {
         ShareFetchRequest {
             max_wait_ms: 600_000,
@@ -149,7 +149,7 @@ async fn furnished(settings: &[(&str, &str)]) -> (Node, Uuid) {
     (node, topic_id)
 }
 
-/// Where the group starts in the partitions that it has a state in, with its lag.
+/// The group's start offset and lag in each partition where it has state.
 async fn offsets(node: &Node) -> Result<Vec<(i64, i64)>, ErrorCode> {
     let group = describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup {
         group_id: GROUP.into(),
@@ -162,7 +162,7 @@ async fn offsets(node: &Node) -> Result<Vec<(i64, i64)>, ErrorCode> {
 }
 
 #[tokio::test]
-async fn kafka_2_41_members_share_a_partition_and_what_they_have_said_outlives_the_node() {
+async fn kafka_2_41_members_share_a_partition_and_acknowledgements_survive_a_restart() {
     let (node, topic_id) = furnished(&[]).await;
     let (mut a, mut b) = (Session::new(&node, "a", topic_id).await, Session::new(&node, "b", topic_id).await);
     assert_eq!(a.take(4).await, [(0, 3, 1)]);
@@ -184,7 +184,7 @@ async fn kafka_2_41_members_share_a_partition_and_what_they_have_said_outlives_t
     let node = node.restart(SETTINGS).await;
     let mut c = Session::new(&node, "c", topic_id).await;
     let mut again = c.take(100).await;
-    // Those that were locked have come back with the end of their sessions, if there was time to write that.
+    // Locked records were released when their sessions closed, if there was time to persist that.
     again.iter_mut().skip(1).for_each(|(.., count)| *count = 1);
     let offsets: Vec<i64> = again.iter().flat_map(|(first, last, _)| *first..=*last).collect();
     assert_eq!((again[0], offsets), ((1, 1, 2), vec![1, 3, 4, 7, 8, 9]));
@@ -230,7 +230,7 @@ async fn a_cold_share_fetch_waits_off_the_serving_thread() {
 }
 
 #[tokio::test]
-async fn a_fetch_waits_for_its_bytes_and_keeps_to_its_limits() {
+async fn a_fetch_waits_for_min_bytes_and_respects_its_limits() {
     let (node, topic_id) = furnished(&[]).await;
     let mut a = Session::new(&node, "a", topic_id).await;
     let one_batch = ShareFetchRequest { max_bytes: 1, ..a.fetch(100) };
@@ -285,7 +285,7 @@ async fn sessions_count_their_requests_and_are_bounded() {
 }
 
 #[tokio::test]
-async fn an_empty_group_is_moved_and_deleted_with_its_states() {
+async fn an_empty_group_is_reset_and_deleted_with_its_state() {
     let (node, topic_id) = furnished(&[]).await;
     let (mut admin, mut a) = (node.client().await, Session::new(&node, "a", topic_id).await);
     a.take(100).await;
@@ -361,7 +361,7 @@ async fn a_share_group_has_no_offsets_of_consumers_and_no_classic_members() {
 }
 
 #[tokio::test]
-async fn who_may_not_read_a_topic_any_more_cannot_acknowledge_its_records() {
+async fn records_cannot_be_acknowledged_after_read_access_is_revoked() {
     let open = [
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("allow.everyone.if.no.acl.found", "true"),
@@ -369,7 +369,7 @@ async fn who_may_not_read_a_topic_any_more_cannot_acknowledge_its_records() {
     let (node, topic_id) = furnished(&open).await;
     let mut a = Session::new(&node, "a", topic_id).await;
     a.take(1).await;
-    // The first ACL of the topic closes it to all others.
+    // The topic's first ACL denies access to all other users.
     let creation = create_acls::AclCreation {
         resource_type: 2,
         resource_name: "t".into(),
@@ -392,7 +392,7 @@ async fn who_may_not_read_a_topic_any_more_cannot_acknowledge_its_records() {
 }
 
 #[tokio::test]
-async fn the_log_of_the_states_begins_at_their_last_snapshots() {
+async fn the_state_log_starts_at_the_latest_snapshots() {
     let (node, topic_id) = furnished(&[("share.coordinator.state.topic.prune.interval.ms", "20")]).await;
     let mut a = Session::new(&node, "a", topic_id).await;
     a.take(100).await;
@@ -410,8 +410,8 @@ async fn the_log_of_the_states_begins_at_their_last_snapshots() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn another_leader_goes_on_where_the_last_one_has_ended() {
-    // With one partition of the state, the leader of the records can be another node than its coordinator.
+async fn a_new_leader_resumes_from_the_previous_leaders_state() {
+    // With a single state partition, the partition leader and the share coordinator can be different nodes.
     let mut cluster =
         Cluster::with(&[SETTINGS, &[("share.coordinator.state.topic.num.partitions", "1")]].concat()).await;
     let keeper = cluster.nodes[0].coordinators.shares().find("g:AAAAAAAAAAAAAAAAAAAAAQ:0").await.unwrap();
@@ -421,7 +421,7 @@ async fn another_leader_goes_on_where_the_last_one_has_ended() {
     let mut a = Session::new(cluster.node(first), "a", topic_id).await;
     let opening = a.request(&[]);
     ask!(a.client, ShareFetch 2, opening);
-    // The group begins at the end of the log, and has noted where that was before there is any record.
+    // The group starts at the log end offset, and has persisted it before any record is produced.
     while offsets(coordinator(&cluster.nodes).await).await != Ok(vec![(0, 0)]) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }

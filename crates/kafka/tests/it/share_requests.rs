@@ -1,4 +1,5 @@
-//! For the tests of rights: a request of each API of share groups and of clients' metrics, and the errors in its answer.
+//! For the authorization tests: builds a request of each share group and client metrics API, and extracts the errors from its
+//! response.
 use crate::requests::GROUP;
 use kafka_wire::messages::*;
 use kafka_wire::{ApiKey, ErrorCode, Request, Response, Str, Uuid};
@@ -81,7 +82,7 @@ pub(crate) fn about(api: ApiKey, topic: &str, topic_id: Uuid) -> Option<Request>
     })
 }
 
-/// The errors of all partitions in an answer, or the one of the whole.
+/// The errors of all partitions in a response, or its top-level error.
 pub(crate) fn errors(response: Response) -> Vec<ErrorCode> {
     macro_rules! each {
         ($whole:expr, $topics:expr) => {
@@ -107,6 +108,6 @@ pub(crate) fn errors(response: Response) -> Vec<ErrorCode> {
         Response::DeleteShareGroupOffsets(it) => {
             vec![it.responses.first().map_or(it.error_code, |topic| topic.error_code)]
         }
-        other => panic!("nobody knows the errors in {other:?}"),
+        other => panic!("cannot extract the errors from {other:?}"),
     }
 }

@@ -1,4 +1,4 @@
-//! What becomes of clients that exceed their quotas, on a clock that the test holds.
+//! Throttling of clients that exceed their quotas, with a clock that the test controls.
 use crate::quotas::{Entity, set};
 use base::{Clock, SystemClock, World};
 use kafka_wire::messages::create_partitions::CreatePartitionsTopic;
@@ -17,15 +17,15 @@ use testkit::kafka::{Client, Node, ask, batch, produce_request};
 use testkit::node::Bound;
 use testkit::wait_until;
 
-/// Counts begin anew after a second, so that waits are short.
+/// Usage expires after a second, which keeps throttle times short.
 const SHORT_WINDOWS: &[(&str, &str)] = &[("quota.window.num", "2"), ("controller.quota.window.num", "1")];
 
-/// A monotonic clock that runs until it is held.
+/// A monotonic clock that can be paused.
 #[derive(Default)]
 struct HeldClock {
     running: SystemClock,
     held_ms: AtomicU64,
-    /// How much later it is with each look at the microseconds.
+    /// How far the clock advances on each read of the microseconds.
     step_us: AtomicU64,
     looks: AtomicU64,
 }
@@ -71,20 +71,20 @@ fn ping() -> Request {
     ApiVersionsRequest { client_software_name: "t".into(), client_software_version: "1".into() }.into()
 }
 
-/// The wait after so many bytes that have come within a window, by KIP-219's formula.
+/// The throttle time after `bytes` within one window, by the formula of KIP-219.
 fn wait_ms(bytes: usize, limit: f64, window_ms: f64) -> i32 {
     let rate = bytes as f64 / window_ms * 1000.0;
     ((rate - limit) / limit * window_ms).round() as i32
 }
 
-/// Produces a batch over a connection of its own; how long the client is to wait.
+/// Produces a batch on a new connection and returns the throttle time.
 async fn produce(node: &Node, id: &'static str) -> i32 {
     let mut client = node.client().await.called(id);
     ask!(client, Produce 9, produce_request("t", 0, -1, batch(&["a"]))).throttle_time_ms
 }
 
 #[tokio::test]
-async fn kafka_2_5_a_producer_is_answered_at_once_and_then_not_listened_to() {
+async fn kafka_2_5_a_producer_gets_its_response_immediately_and_is_then_muted() {
     let (node, clock) = start(&[]).await;
     let mut quick = node.client().await;
     set(&mut quick, &[("client-id", Some("slow"))], "producer_byte_rate", 1.0).await;
@@ -97,16 +97,16 @@ async fn kafka_2_5_a_producer_is_answered_at_once_and_then_not_listened_to() {
     assert_eq!(produced.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
     assert_eq!(produced.throttle_time_ms, wait_ms(size, 1.0, 10_000.0));
     slow.send(4, &ping()).await;
-    // Others of the same user are served meanwhile.
+    // Other clients of the same user are served meanwhile.
     for _ in 0..20 {
         assert_eq!(ask!(quick, Produce 9, request.clone()).throttle_time_ms, 0);
     }
     let early = slow.stream.try_read(&mut [0]).map_err(|error| error.kind());
     assert_eq!(early, Err(ErrorKind::WouldBlock), "it has to wait for minutes");
-    // Its other connections share the count, and end when they are left.
+    // The client's other connections share the quota, and close when it disconnects.
     assert_eq!(produce(&node, "slow").await, wait_ms(2 * size, 1.0, 10_000.0));
     wait_until(|| node.stats().connections == 2).await;
-    // Without an answer there is a wait, too.
+    // Requests without a response are also throttled.
     let mut silent = node.client().await.called("slow");
     silent.send(9, &produce_request("t", 0, 0, batch(&["a"])).into()).await;
     silent.send(4, &ping()).await;
@@ -120,7 +120,7 @@ async fn kafka_2_5_a_producer_is_answered_at_once_and_then_not_listened_to() {
     silent.expect_close().await;
 }
 
-/// Fetches what lies behind `offset`, or what the session knows.
+/// Fetches from `offset`, or from the session's position.
 async fn fetch(
     client: &mut Client,
     offset: Option<i64>,
@@ -168,7 +168,7 @@ async fn a_consumer_gets_nothing_until_its_quota_allows_it() {
         (2 * size, 0),
         "no more than the quota allows at once"
     );
-    // What is withheld isn't counted, so that the wait stays the same, and the session goes on.
+    // Withheld records are not counted, so the throttle time stays the same and the session continues.
     for epoch in 1..3 {
         let withheld = fetch(&mut slow, Some(2), size, (first.session_id, epoch)).await;
         assert_eq!((withheld.responses.len(), withheld.session_id), (0, first.session_id));
@@ -183,7 +183,7 @@ async fn a_consumer_gets_nothing_until_its_quota_allows_it() {
 }
 
 #[tokio::test]
-async fn a_batch_that_exceeds_the_quota_by_itself_is_given_all_the_same() {
+async fn a_batch_larger_than_the_quota_is_still_returned() {
     let (node, clock) = start(SHORT_WINDOWS).await;
     let mut client = node.client().await;
     let records = batch(&["a"]);
@@ -199,7 +199,7 @@ async fn a_batch_that_exceeds_the_quota_by_itself_is_given_all_the_same() {
 }
 
 #[tokio::test]
-async fn time_is_counted_and_no_wait_for_it_is_longer_than_a_second() {
+async fn request_time_is_counted_and_throttles_for_at_most_a_second() {
     let (node, clock) = start(&[]).await;
     let mut client = node.client().await;
     set(&mut client, &[("client-id", Some("slow"))], "request_percentage", 0.5).await;
@@ -216,7 +216,7 @@ async fn time_is_counted_and_no_wait_for_it_is_longer_than_a_second() {
 }
 
 #[tokio::test]
-async fn the_most_exact_quota_holds_from_the_answer_on() {
+async fn the_most_specific_quota_applies_once_it_is_acknowledged() {
     let (node, clock) = start(&[]).await;
     let mut client = node.client().await;
     clock.hold();
@@ -238,9 +238,9 @@ async fn the_most_exact_quota_holds_from_the_answer_on() {
 }
 
 #[tokio::test]
-async fn who_changes_too_many_partitions_is_refused_or_has_to_wait() {
+async fn too_many_partition_mutations_are_rejected_or_throttled() {
     let (node, clock) = start(SHORT_WINDOWS).await;
-    // Five partitions a second, and no more than that at once, but for one request.
+    // Five partitions per second with a burst of five, which a single request may exceed.
     set(&mut node.client().await, &[("client-id", Some("busy"))], "controller_mutation_rate", 5.0).await;
     clock.hold();
     let create = async |version: i16, id, name: &str, num_partitions, validate_only| {
@@ -268,7 +268,7 @@ async fn who_changes_too_many_partitions_is_refused_or_has_to_wait() {
     let request = DeleteTopicsRequest { topics: named, timeout_ms: 10_000, ..Default::default() };
     let deleted = ask!(node.client().await.called("busy"), DeleteTopics 6, request);
     assert_eq!((deleted.responses[0].error_code, deleted.throttle_time_ms), (refused, 200));
-    // Clients that don't know the error are served, and wait.
+    // Clients that do not support the error are served and throttled.
     assert_eq!(create(5, "busy", "b", 1, false).await, (ErrorCode::NONE, 400));
     assert_eq!(grow(2).await, (ErrorCode::NONE, 600));
     let request =
@@ -281,7 +281,7 @@ async fn who_changes_too_many_partitions_is_refused_or_has_to_wait() {
 }
 
 #[tokio::test]
-async fn an_address_that_connects_too_often_is_turned_away() {
+async fn an_address_over_the_connection_rate_is_rejected() {
     let (node, clock) = start(SHORT_WINDOWS).await;
     let mut client = node.client().await;
     set(&mut client, &[("ip", None)], "connection_creation_rate", 1.0).await;

@@ -1,4 +1,4 @@
-//! Listeners with TLS: clients and other nodes use them like plain ones, and are who their certificates say.
+//! TLS listeners: clients and other nodes use them like plaintext ones, and are identified by their certificates.
 use ensemble::ConfiguredVoter;
 use kafka_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
@@ -16,10 +16,10 @@ use testkit::kafka::{Node, batch, produce_request};
 use testkit::node::Bound;
 use tokio::runtime::Handle;
 
-/// The pause between two looks at something that is waited for.
+/// The polling interval while waiting for a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// An authority, and a folder with what it has signed.
+/// A CA, and a directory with the certificates that it has signed.
 pub(crate) struct Office {
     dir: TempDir,
     authority: CertifiedIssuer<'static, KeyPair>,
@@ -31,7 +31,7 @@ impl Office {
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("a key");
         let authority = CertifiedIssuer::self_signed(params, key).expect("a certificate");
-        let office = Office { dir: tempfile::tempdir().expect("a folder"), authority };
+        let office = Office { dir: tempfile::tempdir().expect("a directory"), authority };
         std::fs::write(office.path("ca"), office.authority.pem()).expect("the disk works");
         office
     }
@@ -40,7 +40,7 @@ impl Office {
         self.dir.path().join(name)
     }
 
-    /// Makes a key and a certificate for somebody at this machine; where they are.
+    /// Creates a key and a certificate for `name` at 127.0.0.1, and returns their path.
     pub(crate) fn sign(&self, name: &str) -> String {
         let key = KeyPair::generate().expect("a key");
         let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).expect("an address");
@@ -50,7 +50,7 @@ impl Office {
         self.path(name).display().to_string()
     }
 
-    /// A client with somebody's certificate, or without any.
+    /// A client with the certificate of `name`, or without one.
     fn client(&self, name: Option<&str>) -> Tcp {
         let store = |name: &str| Store {
             setting: name.to_owned(),
@@ -92,17 +92,17 @@ async fn create_topic(client: &Tcp, to: SocketAddr, copies: i16) {
         ..Default::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 20_000, ..Default::default() };
-    let response = call(client, to, 7, request).await.expect("an answer");
+    let response = call(client, to, 7, request).await.expect("a response");
     let Response::CreateTopics(created) = response else { panic!("{response:?}") };
     assert_eq!(created.topics[0].error_code, ErrorCode::NONE, "{created:?}");
 }
 
-/// Produces to a node, which may not have heard yet that it leads the partition.
+/// Produces to a node, which may not know yet that it leads the partition.
 async fn produce(client: &Tcp, to: SocketAddr, records: Bytes) {
     let produced = async {
         loop {
             let request = produce_request("t", 0, -1, records.clone());
-            let response = call(client, to, 9, request).await.expect("an answer");
+            let response = call(client, to, 9, request).await.expect("a response");
             let Response::Produce(produced) = response else { panic!("{response:?}") };
             match produced.responses[0].partition_responses[0].error_code {
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION | ErrorCode::NOT_LEADER_OR_FOLLOWER => {
@@ -115,7 +115,7 @@ async fn produce(client: &Tcp, to: SocketAddr, records: Bytes) {
     assert_eq!(tokio::time::timeout(TIMEOUT, produced).await, Ok(ErrorCode::NONE));
 }
 
-/// The records of the topic, of which there are so many bytes.
+/// Consumes the topic's records, which total `bytes`.
 async fn consume(client: &Tcp, to: SocketAddr, bytes: usize) -> Bytes {
     let partition = FetchPartition { partition_max_bytes: 50 << 20, ..Default::default() };
     let topic =
@@ -127,7 +127,7 @@ async fn consume(client: &Tcp, to: SocketAddr, bytes: usize) -> Bytes {
         topics: vec![topic],
         ..Default::default()
     };
-    let response = call(client, to, 11, request).await.expect("an answer");
+    let response = call(client, to, 11, request).await.expect("a response");
     let Response::Fetch(fetched) = response else { panic!("{response:?}") };
     fetched.responses[0].partitions[0].records.as_ref().expect("records").to_bytes()
 }
@@ -163,7 +163,7 @@ async fn clients_produce_and_consume_over_tls() {
 }
 
 #[tokio::test]
-async fn certificates_say_who_may_come_in() {
+async fn certificates_determine_which_clients_are_accepted() {
     let office = Office::new();
     let key = office.sign("server");
     for name in ["ann", "bob"] {
@@ -184,7 +184,7 @@ async fn certificates_say_who_may_come_in() {
         let asked = call(&office.client(name), node.address, 9, MetadataRequest::default()).await;
         assert_eq!(asked.is_ok(), comes_in, "{name:?}: {asked:?}");
     }
-    // Whoever isn't a node can't speak for others.
+    // Only nodes may forward requests for other principals.
     for (name, error) in
         [("ann", ErrorCode::CLUSTER_AUTHORIZATION_FAILED), ("server", ErrorCode::INVALID_REQUEST)]
     {
@@ -196,7 +196,7 @@ async fn certificates_say_who_may_come_in() {
 }
 
 #[tokio::test]
-async fn three_nodes_talk_over_tls_alone() {
+async fn three_nodes_communicate_only_over_tls() {
     let office = Office::new();
     let trusted = office.path("ca").display().to_string();
     let mut bound = Vec::new();
@@ -234,11 +234,11 @@ async fn three_nodes_talk_over_tls_alone() {
     tokio::time::timeout(TIMEOUT, know_each_other).await.expect("all are registered");
     office.sign("ann");
     let client = office.client(Some("ann"));
-    // Whoever isn't the controller passes it on.
+    // A node that is not the controller forwards the request.
     create_topic(&client, nodes[1].address, 3).await;
     let leader = nodes[1].controller.view().partition("t", 0).expect("it was created").leader;
     let leader = nodes.iter().find(|node| node.id == leader).expect("one of them").address;
-    // It is taken once all three have it.
+    // The batch is acknowledged once all three have it.
     let records = batch(&["one", "two"]);
     produce(&client, leader, records.clone()).await;
     assert_eq!(consume(&client, leader, records.len()).await.len(), records.len());

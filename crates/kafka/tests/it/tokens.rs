@@ -1,4 +1,4 @@
-//! Delegation tokens: who gets one, what it is good for, and when that ends.
+//! Delegation tokens: creation, use and expiry.
 use crate::logins::{authenticate, handshake, log_in, start};
 use crate::rights::allow;
 use base64::Engine;
@@ -57,22 +57,22 @@ async fn expire(client: &mut Client, hmac: &Bytes, expiry_time_period_ms: i64) -
     ask!(client, ExpireDelegationToken 2, request).error_code
 }
 
-/// The ids of the tokens that somebody is shown.
+/// The IDs of the tokens that the client can describe.
 async fn described(client: &mut Client) -> Vec<String> {
     let all = ask!(client, DescribeDelegationToken 3, DescribeDelegationTokenRequest { owners: None });
     assert_eq!(all.error_code, ErrorCode::NONE);
     let of_nobody = DescribeDelegationTokenRequest { owners: Some(Vec::new()) };
-    assert_eq!(ask!(client, DescribeDelegationToken 3, of_nobody), all, "as Kafka's tool asks");
+    assert_eq!(ask!(client, DescribeDelegationToken 3, of_nobody), all, "Kafka's tool sends an empty list");
     all.tokens.iter().map(|token| token.token_id.to_string()).collect()
 }
 
-/// Logs in with a token, as Java's clients do it: with `tokenauth=true` in the first message.
+/// Authenticates with a token as the Java client does, with `tokenauth=true` in the first message.
 async fn with_token(node: &Node, id: &str, hmac: &[u8]) -> Result<Client, ErrorCode> {
     let mut client = node.client().await;
     handshake(&mut client, 1, "SCRAM-SHA-256").await;
     let bare = format!("n={id},r=nonce,tokenauth=true");
     let challenge = authenticate(&mut client, 2, format!("n,,{bare}").as_bytes()).await;
-    assert_eq!(challenge.error_code, ErrorCode::NONE, "it doesn't tell which tokens there are");
+    assert_eq!(challenge.error_code, ErrorCode::NONE, "the challenge does not reveal which tokens exist");
     let proof = scram_proof(&STANDARD.encode(hmac), &bare, &challenge.auth_bytes);
     match authenticate(&mut client, 2, proof.as_bytes()).await.error_code {
         ErrorCode::NONE => Ok(client),
@@ -114,7 +114,7 @@ async fn a_token_acts_for_its_owner_until_it_is_gone() {
     let mut client = with_token(&node, &id, &hmac).await.expect("it is good");
     let metadata = ask!(client, Metadata 12, MetadataRequest { topics: None, ..Default::default() });
     assert_eq!(metadata.brokers.len(), 1);
-    // A token gets no token.
+    // A client authenticated with a token cannot create tokens.
     let refused = create(&mut client, &[], "").await.error_code;
     assert_eq!(refused, ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED);
     for (id, hmac) in [(id.as_str(), &b"wrong"[..]), ("unknown", &hmac)] {
@@ -122,7 +122,7 @@ async fn a_token_acts_for_its_owner_until_it_is_gone() {
         assert_eq!(wrong, Some(ErrorCode::SASL_AUTHENTICATION_FAILED));
     }
     let mut bob = known(&node, BOB).await;
-    assert_eq!(described(&mut bob).await, std::slice::from_ref(&id), "he may renew it");
+    assert_eq!(described(&mut bob).await, std::slice::from_ref(&id), "bob is a renewer");
     let (error, expires_ms) = renew(&mut bob, &hmac).await;
     assert_eq!(error, ErrorCode::NONE);
     assert!(expires_ms < created.expiry_timestamp_ms);
@@ -135,7 +135,7 @@ async fn a_token_acts_for_its_owner_until_it_is_gone() {
 }
 
 #[tokio::test]
-async fn tokens_are_for_those_who_have_logged_in_and_are_theirs() {
+async fn tokens_require_authentication_and_belong_to_their_owner() {
     let node = start(&[SECRET, ("super.users", "User:bob")]).await;
     let mut nobody = Client::connect(node.node.places().kafka[1]).await;
     let refused = ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED;
@@ -153,7 +153,7 @@ async fn tokens_are_for_those_who_have_logged_in_and_are_theirs() {
     assert_eq!(expire(&mut ann, &of_carl.hmac, -1).await, ErrorCode::DELEGATION_TOKEN_OWNER_MISMATCH);
     assert_eq!(described(&mut ann).await, [""; 0]);
     assert_eq!(described(&mut bob).await.len(), 1, "a super user sees all");
-    // One that has expired lets nobody in and is not renewed; in the end it is removed.
+    // An expired token cannot be used or renewed, and is eventually removed.
     let id = of_carl.token_id.to_string();
     assert_eq!(expire(&mut bob, &of_carl.hmac, 0).await, ErrorCode::NONE);
     while with_token(&node, &id, &of_carl.hmac).await.is_ok() {}
@@ -163,9 +163,9 @@ async fn tokens_are_for_those_who_have_logged_in_and_are_theirs() {
 }
 
 #[tokio::test]
-async fn acls_say_who_gets_and_sees_the_tokens_of_others() {
+async fn acls_control_creating_and_describing_other_users_tokens() {
     let authorizer = ("authorizer.class.name", "kafka.security.authorizer.AclAuthorizer");
-    // Under its older name.
+    // The key's older name.
     let secret = ("delegation.token.master.key", SECRET.1);
     let node = start(&[secret, authorizer, ("super.users", "User:ANONYMOUS")]).await;
     let mut admin = Client::connect(node.node.places().kafka[1]).await;
@@ -180,7 +180,7 @@ async fn acls_say_who_gets_and_sees_the_tokens_of_others() {
     assert_eq!(create(&mut ann, &[], "dora").await.error_code, refused);
     let (of_carl, of_ann) = (create(&mut ann, &[], "carl").await, create(&mut ann, &[], "").await);
     assert_eq!((of_carl.error_code, &*of_carl.principal_name), (ErrorCode::NONE, "carl"));
-    assert_eq!(described(&mut ann).await.len(), 2, "she has asked for both");
+    assert_eq!(described(&mut ann).await.len(), 2, "ann requested both");
     assert_eq!(described(&mut bob).await, [""; 0]);
     give("bob", AclOperation::DescribeTokens, ResourceType::User, "User:carl").await;
     assert_eq!(described(&mut bob).await, [&*of_carl.token_id]);

@@ -1,4 +1,5 @@
-//! Producers' transactions over sockets, in both versions: on one node, through its restart, and with coordinator and partitions on different ones.
+//! Kafka transactions over sockets, in both protocol versions: on one node, across a restart, and with the coordinator and
+//! partitions on different nodes.
 use crate::cluster::Cluster;
 use crate::runs::{log_end, pipeline, result};
 use crate::share::GROUP;
@@ -15,7 +16,7 @@ use testkit::{TIMEOUT, wait_until};
 const SMALL: &[(&str, &str)] =
     &[("transaction.state.log.num.partitions", "1"), ("offsets.topic.num.partitions", "1")];
 
-/// Tries something until its answer is not one that clients try again after.
+/// Repeats `attempt` until its error is not retriable.
 pub(crate) async fn patiently<T>(mut attempt: impl AsyncFnMut() -> (ErrorCode, T)) -> (ErrorCode, T) {
     let answered = async {
         loop {
@@ -25,10 +26,10 @@ pub(crate) async fn patiently<T>(mut attempt: impl AsyncFnMut() -> (ErrorCode, T
             }
         }
     };
-    tokio::time::timeout(TIMEOUT, answered).await.expect("an answer in time")
+    tokio::time::timeout(TIMEOUT, answered).await.expect("a response in time")
 }
 
-/// The number of the coordinator of a group (0) or of a transactional id (1).
+/// The node ID of the coordinator of a group (0) or a transactional ID (1).
 pub(crate) async fn find(client: &mut Client, key_type: i8, key: &str) -> i32 {
     let request = FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() };
     let found = patiently(async || {
@@ -104,7 +105,7 @@ impl Writer {
         ProduceRequest { transactional_id: Some(self.name.clone()), ..request }
     }
 
-    /// Sends a record without a word to the coordinator; the error and its text.
+    /// Sends a record without contacting the coordinator, and returns the error code and message.
     pub(crate) async fn send(&mut self, leader: &mut Client, topic: &str) -> (ErrorCode, Option<Str>) {
         let request = self.request(topic, self.sequence);
         let version = if self.is_v2 { 12 } else { 9 };
@@ -184,7 +185,7 @@ impl Writer {
     }
 }
 
-/// What a reader of committed records sees of `t`: the last stable offset, and where aborted transactions begin.
+/// The last stable offset of `t` and the first offsets of its aborted transactions, as a `read_committed` consumer sees them.
 pub(crate) async fn committed(leader: &mut Client) -> (i64, Vec<i64>) {
     let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
     let topics = vec![FetchTopic { topic: "t".into(), partitions, ..Default::default() }];
@@ -200,7 +201,7 @@ pub(crate) async fn committed(leader: &mut Client) -> (i64, Vec<i64>) {
     )
 }
 
-/// Waits until the markers have made so much of `t` stable; where aborted transactions begin.
+/// Waits until the last stable offset of `t` reaches `stable`, and returns the first offsets of the aborted transactions.
 pub(crate) async fn aborted_below(leader: &mut Client, stable: i64) -> Vec<i64> {
     let seen = patiently(async || match committed(leader).await {
         (now, aborted) if now >= stable => (ErrorCode::NONE, aborted),
@@ -231,7 +232,7 @@ async fn furnished(settings: &[(&str, &str)]) -> (Node, Client) {
     (node, client)
 }
 
-/// One transaction that commits and one that aborts, each with a record and an offset, behind `base` records.
+/// Commits one transaction and aborts another, each with a record and an offset, after `base` existing records.
 async fn commit_and_abort(writer: &mut Writer, leader: &mut Client, group: &mut Client, base: i64) {
     let before = stable_offset(group).await;
     writer.write(leader, "t").await;
@@ -251,7 +252,7 @@ async fn commit_and_abort(writer: &mut Writer, leader: &mut Client, group: &mut 
 }
 
 #[tokio::test]
-async fn kafka_2_31_records_and_offsets_count_together_or_not_at_all() {
+async fn kafka_2_31_records_and_offsets_commit_atomically() {
     let (node, mut leader) = furnished(&[]).await;
     let mut group = node.client().await;
     for (base, is_v2) in [(0, false), (4, true)] {
@@ -262,7 +263,7 @@ async fn kafka_2_31_records_and_offsets_count_together_or_not_at_all() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn markers_and_questions_reach_other_nodes() {
+async fn markers_and_verification_requests_reach_other_nodes() {
     let cluster = Cluster::with(SMALL).await;
     let mut any = cluster.client(1).await;
     let coordinator = find(&mut any, 1, "tx").await;
@@ -281,7 +282,7 @@ async fn markers_and_questions_reach_other_nodes() {
 }
 
 #[tokio::test]
-async fn a_late_batch_opens_no_transaction_that_nobody_would_end() {
+async fn a_late_batch_does_not_open_a_hanging_transaction() {
     let (node, mut leader) = furnished(&[]).await;
     let mut writer = Writer::new(node.client().await, "tx", false, 60_000).await;
     writer.write(&mut leader, "t").await;
@@ -381,7 +382,7 @@ async fn transactions_are_listed_by_filters_and_described() {
 }
 
 #[tokio::test]
-async fn what_makes_no_producer_is_refused() {
+async fn invalid_producer_initialization_is_rejected() {
     let (node, mut client) = furnished(&[]).await;
     find(&mut client, 1, "tx").await;
     let named = |name: &str, transaction_timeout_ms| InitProducerIdRequest {
@@ -407,7 +408,7 @@ async fn what_makes_no_producer_is_refused() {
 }
 
 #[tokio::test]
-async fn znodes_refuse_a_transaction_and_say_why() {
+async fn the_znodes_topic_rejects_transactions_with_a_reason() {
     let (node, mut client) = furnished(&[]).await;
     for is_v2 in [false, true] {
         let mut writer = Writer::new(node.client().await, "tx", is_v2, 60_000).await;
@@ -422,7 +423,7 @@ async fn znodes_refuse_a_transaction_and_say_why() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn requests_that_arrive_together_begin_a_transaction_alone_and_go_on_with_it_together() {
+async fn pipelined_requests_start_a_transaction_singly_and_continue_it_together() {
     let cluster = Cluster::with(SMALL).await;
     cluster.create("t", &[1, 2]).await;
     cluster.create("u", &[1]).await;
