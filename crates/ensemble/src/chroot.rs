@@ -1,4 +1,4 @@
-//! The path below which a client's own paths lie, as a connect string of ZooKeeper ends with it: `localhost:2181/kafka`.
+//! The chroot: the path prefix at the end of a ZooKeeper connect string, as in `localhost:2181/kafka`.
 //!
 //! Invariant: a [`Chroot`] is the root or a valid path.
 use std::borrow::Cow;
@@ -6,26 +6,27 @@ use std::fmt;
 use std::sync::Arc;
 use tree::ZnodePath;
 
-/// Where a client's paths begin; the root unless something else is said.
+/// The prefix of a client's paths. The default is the root.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Chroot {
-    /// What is in front of every path: nothing for the root.
+    /// The prefix of every path; empty for the root.
     prefix: Arc<str>,
 }
 
 impl Chroot {
-    /// Reads what a connect string has behind its servers; slashes at the end say nothing. `None` if it is no path.
+    /// Parses the part of a connect string after the servers, ignoring trailing slashes. Returns `None` if it is not a valid
+    /// path.
     pub fn parse(text: &str) -> Option<Chroot> {
         let prefix = text.trim().trim_end_matches('/');
         (prefix.is_empty() || tree::is_valid_path(prefix)).then(|| Chroot { prefix: prefix.into() })
     }
 
-    /// Whether paths are those of the tree.
+    /// Whether this is the root, so that client paths equal server paths.
     pub fn is_root(&self) -> bool {
         self.prefix.is_empty()
     }
 
-    /// A client's path as the tree has it.
+    /// Converts a client path to a server path.
     pub fn full<'p>(&self, path: &'p str) -> Cow<'p, str> {
         match path {
             _ if self.is_root() => path.into(),
@@ -34,7 +35,7 @@ impl Chroot {
         }
     }
 
-    /// A path of the tree, here or below, as the client knows it.
+    /// Converts a server path at or below the chroot to a client path.
     pub(crate) fn own(&self, full: &ZnodePath) -> ZnodePath {
         match full.strip_prefix(&*self.prefix) {
             _ if self.is_root() => full.clone(),
@@ -43,7 +44,7 @@ impl Chroot {
         }
     }
 
-    /// The znodes that have to be there, parents first.
+    /// The znodes that must exist for this chroot, parents first.
     pub(crate) fn znodes(&self) -> impl Iterator<Item = &str> {
         let ends = self.prefix.match_indices('/').skip(1).map(|(end, _)| end);
         let ends = ends.chain((!self.is_root()).then_some(self.prefix.len()));
@@ -62,7 +63,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_go_there_and_back() {
+    fn paths_round_trip() {
         let below = Chroot::parse("/a/kafka/").expect("a path");
         for (own, full) in [("/", "/a/kafka"), ("/brokers/ids", "/a/kafka/brokers/ids")] {
             assert_eq!((&*below.full(own), &*below.own(&full.into())), (full, own));
@@ -73,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn only_paths_are_read() {
+    fn only_valid_paths_are_parsed() {
         for root in ["", "/", " / "] {
             assert_eq!(Chroot::parse(root), Some(Chroot::default()));
         }

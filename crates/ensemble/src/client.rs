@@ -1,7 +1,7 @@
-//! The embedded form of the first seam: a ZooKeeper client of this process's own ensemble, with a session of its own.
+//! The embedded `Coordinator`: an in-process ZooKeeper client with its own session.
 //!
-//! Invariant: its session lives as long as the client is held and the node serves; sessions that an earlier run of this node left behind
-//! are ended before a new one opens, so that its ephemerals never stand in the way of their own successor.
+//! Invariant: the session lives as long as the client exists and the node is serving. Sessions left by an earlier incarnation of
+//! this node are closed before a new one opens, so that their ephemeral znodes never block the new session.
 use crate::chroot::Chroot;
 use crate::coordinator::{Coordinator, CoordinatorError, CoordinatorFuture, Write, Written};
 use crate::ensemble::{ConnectError, Ensemble, Session};
@@ -24,13 +24,13 @@ pub struct EmbeddedClient {
     ensemble: Ensemble,
     session: Session,
     inbox: Arc<Inbox>,
-    /// The server acts with all rights: what it writes is Kafka's metadata.
+    /// The node's own identity, which has all permissions because it writes Kafka's metadata.
     auth: [AuthId; 1],
     keep_alive: tokio::task::JoinHandle<()>,
     /// For how long after a contact with the quorum the session is certain to last, in milliseconds.
     valid_ms: u64,
     chroot: Chroot,
-    /// The ACL of a znode that this client creates, by its path.
+    /// Returns the ACL for a znode that this client creates, given its path.
     acl_of: fn(&str) -> AclList,
 }
 
@@ -39,23 +39,23 @@ const ACLS_TOGETHER: usize = 500;
 /// How often within its timeout the session is marked as alive.
 const TOUCHES_PER_TIMEOUT: i32 = 12;
 
-/// Where the events of one watch go.
+/// The receiver of one watch's events.
 struct Receiver {
-    /// The watched znode, as the tree has it.
+    /// The server path of the watched znode.
     root: String,
     chroot: Chroot,
     sender: mpsc::UnboundedSender<WatchEvent>,
 }
 
 impl Receiver {
-    /// Hands an event over if it is meant. False once nobody receives any more.
+    /// Delivers an event if it is within the watched subtree. Returns false if the receiver has been dropped.
     fn take(&self, event: &WatchEvent) -> bool {
         !is_within(&event.path, &self.root)
             || self.sender.send(WatchEvent { path: self.chroot.own(&event.path), ..event.clone() }).is_ok()
     }
 }
 
-/// Where the client's watch events go.
+/// Dispatches the client's watch events to their receivers.
 struct Inbox {
     receivers: Mutex<Vec<Receiver>>,
     closed: watch::Sender<bool>,
@@ -68,7 +68,8 @@ impl Subscriber for Inbox {
     }
 
     fn event(&self, event: &WatchEvent) {
-        // The receivers are the controller's and the broker's; they keep up with the log or the node is lost anyway.
+        // The receivers belong to the controller and the broker. If they cannot keep up with the log, the node is unusable
+        // anyway.
         self.receivers.lock().retain(|receiver| receiver.take(event));
     }
 
@@ -87,7 +88,7 @@ fn is_within(path: &str, root: &str) -> bool {
 }
 
 impl EmbeddedClient {
-    /// Ends what an earlier run of this node left behind and opens a session.
+    /// Closes the sessions left by an earlier incarnation of this node and opens a new one.
     pub async fn connect(ensemble: &Ensemble, timeout_ms: i32) -> Result<EmbeddedClient, ConnectError> {
         let number = ensemble.ids.next_own();
         if number == 1 {
@@ -114,14 +115,14 @@ impl EmbeddedClient {
         })
     }
 
-    /// The same client, whose znodes get these ACLs unless a write says something else.
+    /// Sets the default ACLs for the znodes that this client creates. A write can override them.
     pub fn creating_with(mut self, acl_of: fn(&str) -> AclList) -> EmbeddedClient {
         self.acl_of = acl_of;
         self
     }
 
-    /// Takes from everybody the rights with the znodes below `roots`, and with these themselves, that he wouldn't have with new ones. Entries that
-    /// name somebody stay, since an administrator may have chosen them; a warning tells of them.
+    /// Restricts the permissions that everyone has on `roots` and their descendants to those that a new znode would grant.
+    /// Entries for specific identities are kept, because an administrator may have added them; a warning reports them.
     pub async fn close_znodes(&self, roots: &[&str]) -> Result<(), CoordinatorError> {
         let mut waiting: Vec<String> = roots.iter().map(|root| (*root).to_owned()).collect();
         let mut closing = Vec::new();
@@ -155,7 +156,7 @@ impl EmbeddedClient {
         Ok(())
     }
 
-    /// Sets ACLs of znodes that may go meanwhile, or get another one.
+    /// Sets ACLs, skipping znodes that are concurrently deleted or get a different ACL.
     async fn set_acls(&self, mut closing: Vec<(Op, String)>) -> Result<(), CoordinatorError> {
         while !closing.is_empty() {
             let (ops, paths) = closing.iter().cloned().unzip();
@@ -173,7 +174,7 @@ impl EmbeddedClient {
         Ok(())
     }
 
-    /// The same for a client whose paths lie below a znode, which is made if it isn't there.
+    /// Connects with a chroot, and creates the chroot znode if it does not exist.
     pub async fn connect_below(
         ensemble: &Ensemble,
         timeout_ms: i32,
@@ -191,7 +192,7 @@ impl EmbeddedClient {
                     tracing::warn!(%error, "cannot create the chroot {chroot}");
                     return Err(ConnectError::NotServing);
                 }
-                // Another node may have made it.
+                // Another node may have created it.
                 _ => {}
             }
         }
@@ -199,13 +200,13 @@ impl EmbeddedClient {
         Ok(client)
     }
 
-    /// Ends the session; its ephemerals are gone when this returns.
+    /// Closes the session. Its ephemeral znodes are deleted before this returns.
     pub async fn close(&self) {
         let (send, closed) = oneshot::channel::<Outcome>();
         self.session.close(Box::new(move |outcome, _| {
             let _ = send.send(outcome);
         }));
-        // A node that serves no more answers at once; its sessions end by their timeout.
+        // A node that has stopped serving responds immediately; its sessions expire by timeout.
         let _ = closed.await;
     }
 
@@ -242,7 +243,7 @@ impl EmbeddedClient {
 impl Drop for EmbeddedClient {
     fn drop(&mut self) {
         self.keep_alive.abort();
-        // Its ephemerals must not stand in the way of the next client's; a session that was closed before stays closed.
+        // The session's ephemeral znodes must not block the next client. Closing a closed session has no effect.
         self.session.close(Box::new(|_, _| {}));
     }
 }
@@ -266,7 +267,7 @@ async fn keep_alive(id: SessionId, ensemble: Ensemble, timeout_ms: i32) {
     }
 }
 
-/// The operation that a write stands for, and the client's own path of it.
+/// Converts a write to an operation, and also returns its client path.
 fn op_of(write: Write, chroot: &Chroot, acl_of: fn(&str) -> AclList) -> (Op, String) {
     let full = |path: &str| ZnodePath::from(chroot.full(path));
     match write {
@@ -367,7 +368,8 @@ fn is_for_everybody(entry: &Acl) -> bool {
     &*entry.id.scheme == "world"
 }
 
-/// An ACL in which everybody has the rights of `wanted`; none if he has no more than these as it is.
+/// Restricts the permissions that `acl` grants to everyone to those in `wanted`. Returns `None` if it already grants no more than
+/// that.
 fn narrowed(acl: &AclList, wanted: &AclList) -> Option<AclList> {
     let of_everybody = |acl: &AclList| {
         acl.entries().iter().filter(|entry| is_for_everybody(entry)).fold(0, |all, entry| all | entry.perms.0)

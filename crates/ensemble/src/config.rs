@@ -1,22 +1,23 @@
-//! What an ensemble node is told at start. Defaults are ZooKeeper's, under ZooKeeper's names.
+//! The startup configuration of an ensemble node. Names and defaults are ZooKeeper's.
 use crate::client_policy::ClientPolicy;
 use crate::level::ClusterLevel;
 use crate::members::Membership;
 use crate::timeline::TimelineChanges;
 use std::path::PathBuf;
 
-/// Settings of the coordination side of one node.
+/// The coordination settings of one node.
 #[derive(Clone, Debug)]
 pub struct EnsembleConfig {
-    /// The folder that holds `__znodes-0/` and the vote (`dataDir`, `metadata.log.dir` or the first of `log.dirs`).
+    /// The directory that holds `__znodes-0/` and the vote (`dataDir`, `metadata.log.dir` or the first of `log.dirs`).
     pub dir: PathBuf,
     /// `node.id` / `myid`, from 0.
     pub node_id: i32,
     /// The id of the log directory (`directory.id` of meta.properties).
     pub directory_id: uuid::Uuid,
-    /// Whether the folder was another node's, or this one's under another number, and no cluster has been found with it yet.
+    /// Whether the directory belonged to another node ID, and this node has not yet joined a cluster with it.
     pub is_transplanted: bool,
-    /// Whether this node takes part in elections while it has no data, and begins with an empty tree if it is alone (`db.autocreate`).
+    /// Whether this node takes part in elections while it has no data, and starts with an empty tree if it is standalone
+    /// (`db.autocreate`).
     pub begins_empty: bool,
     /// `tickTime`: the unit of session expiry.
     pub tick_ms: u64,
@@ -26,9 +27,10 @@ pub struct EnsembleConfig {
     pub session_timeout_min_ms: i32,
     /// `maxSessionTimeout`, twenty ticks by default.
     pub session_timeout_max_ms: i32,
-    /// `localSessionsEnabled`: a new session is known to its node alone until it needs an ephemeral znode. A node without others has no use for it.
+    /// `localSessionsEnabled`: a new session is local to its node until it creates an ephemeral znode. This has no effect on a
+    /// standalone node.
     pub local_sessions: bool,
-    /// `localSessionsUpgradingEnabled`: then it becomes known to all, instead of being refused.
+    /// `localSessionsUpgradingEnabled`: creating an ephemeral znode upgrades a local session to a global one, instead of failing.
     pub upgrades_local_sessions: bool,
     /// `zookeeper.snapCount`: transactions between two snapshots.
     pub snapshot_every: u64,
@@ -38,23 +40,23 @@ pub struct EnsembleConfig {
     pub snapshots_kept: usize,
     /// How much is kept as history before the oldest of these snapshots.
     pub history: HistoryRetention,
-    /// `znode.container.checkIntervalMs`: how often containers and TTL nodes are looked at.
+    /// `znode.container.checkIntervalMs`: how often container and TTL znodes are checked.
     pub container_check_ms: u64,
     /// `znode.container.maxPerMinute`: how many of them may be removed in a minute.
     pub containers_per_minute: usize,
     /// `__znodes` rolls its segment at this size (`metadata.log.segment.bytes`).
     pub segment_bytes: u32,
-    /// How many transactions the others must be ahead for this node to make way for their writes while it catches up.
+    /// The lag, in transactions, above which this node throttles its catch-up in favour of the cluster's writes.
     pub far_behind: u64,
     /// What `prepare` depends on: extended types, skipACL, enforceQuota.
     pub tree: tree::Options,
     /// What clients of `__znodes` must meet.
     pub client_policy: ClientPolicy,
-    /// Whether threads do each other's work where that saves waking them. Without it each does its own, which is slower and easier to follow.
+    /// Whether a thread may do another thread's work to avoid waking it. Disabling this is slower but easier to trace.
     pub shortcuts: bool,
-    /// This node's place among the others.
+    /// The quorum configuration.
     pub cluster: ClusterConfig,
-    /// What ZooKeeper's clients are told about the members; `None` leaves `/zookeeper/config` alone.
+    /// The membership that is published to ZooKeeper clients. With `None`, `/zookeeper/config` is not updated.
     pub membership: Option<Membership>,
     /// The level that this node reports. Tests lower it to imitate an older release.
     pub supported_level: ClusterLevel,
@@ -77,7 +79,7 @@ impl Default for HistoryRetention {
     }
 }
 
-/// A node as configuration files name it (`server.N`, `controller.quorum.voters`): its directory is learnt later.
+/// A node as listed in a configuration file (`server.N`, `controller.quorum.voters`). Its directory ID is learned later.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfiguredVoter {
     /// Its node id.
@@ -86,27 +88,28 @@ pub struct ConfiguredVoter {
     pub address: net::Address,
 }
 
-/// How a node finds the others and how long it waits for them.
+/// Peer addresses and quorum timeouts.
 #[derive(Clone, Debug)]
 pub struct ClusterConfig {
-    /// The voters that a new cluster begins with; the log's own voter set replaces them. Empty on a node that joins an existing
-    /// cluster. A node that isn't among them is an observer.
+    /// The initial voters of a new cluster; the voter set in the log takes precedence. Empty on a node that joins an existing
+    /// cluster. A node that is not listed is an observer.
     pub voters: Vec<ConfiguredVoter>,
-    /// The other nodes that the configuration names: those that only observe, and everyone if this node joins.
+    /// The other configured nodes: the observers, or all nodes if this node is joining.
     pub others: Vec<ConfiguredVoter>,
-    /// `controller.quorum.bootstrap.servers`, `--join`: whom a node asks that knows no voters.
+    /// `controller.quorum.bootstrap.servers`, `--join`: the addresses to contact while no voters are known.
     pub bootstrap: Vec<net::Address>,
-    /// Where other nodes reach this one; `None` on a node that is alone.
+    /// The address that peers use to reach this node; `None` on a standalone node.
     pub advertised: Option<net::Address>,
     /// `controller.quorum.auto.join.enable`: an observer that has caught up becomes a voter by itself.
     pub auto_join: bool,
-    /// Whether `voters` say who votes also later: who is named there joins, who isn't any more leaves.
+    /// Whether `voters` also determines the voter set after bootstrap: listed nodes are added and unlisted nodes are removed.
     pub follows_files: bool,
-    /// Whether only requests change the voters, whatever files say: ZooKeeper's reconfig, or Kafka's tools. A voter that lost its disk comes back as one.
+    /// Whether only requests (ZooKeeper's reconfig or Kafka's tools) change the voters, regardless of configuration files. A
+    /// voter that lost its disk rejoins as a voter.
     pub by_request: bool,
     /// `bootstrapWithMajority`, or the file `initialize`: a majority of `voters` may bootstrap a new cluster.
     pub allows_majority_bootstrap: bool,
-    /// The id of the cluster that this node belonged to before, if any: nodes of another one are refused.
+    /// The ID of the cluster that this node belongs to, if known. Nodes of other clusters are rejected.
     pub cluster_id: Option<String>,
     /// `controller.quorum.election.timeout.ms`.
     pub election_timeout_ms: u64,
@@ -125,7 +128,7 @@ pub struct ClusterConfig {
 }
 
 impl ClusterConfig {
-    /// A node that is alone: the only voter of its own cluster, with Kafka's timeouts.
+    /// A standalone node: the only voter of its cluster, with Kafka's default timeouts.
     pub fn alone() -> ClusterConfig {
         ClusterConfig {
             voters: Vec::new(),
@@ -147,8 +150,8 @@ impl ClusterConfig {
         }
     }
 
-    /// Where the configuration says that nodes are. Whoever wrote it knows this machine's network, and a node may tell of itself a name that
-    /// means nothing here: so this counts more.
+    /// The configured addresses of the nodes. They take precedence over advertised addresses, which may not be valid in this
+    /// host's network.
     pub fn places(&self) -> impl Iterator<Item = (i32, &net::Address)> {
         self.voters.iter().chain(&self.others).map(|node| (node.id, &node.address))
     }
@@ -187,7 +190,7 @@ impl EnsembleConfig {
         }
     }
 
-    /// Whether the node is a standalone server, in ZooKeeper's words, while it has no others.
+    /// Whether the node reports ZooKeeper's standalone mode while it has no peers.
     pub fn may_be_standalone(&self) -> bool {
         self.membership.as_ref().is_none_or(|membership| membership.standalone)
     }

@@ -1,7 +1,8 @@
-//! The first seam: the ZooKeeper client API that `controller` and `broker` use, and nothing else of coordination.
+//! The ZooKeeper client API through which `controller` and `broker` access coordination.
 //!
-//! Embedded, it is this process's own ensemble; later it can be an outside ZooKeeper (`zookeeper.connect`). So it promises
-//! only what a ZooKeeper client can have: a session, order within the session, watches, and loss of the session.
+//! The implementation is this process's own ensemble, but it could be an external ZooKeeper (`zookeeper.connect`). The API
+//! therefore guarantees only what a ZooKeeper client gets: a session, ordering within the session, watches, and notification of
+//! session loss.
 use crate::state::WatchEvent;
 use bytes::Bytes;
 use std::future::Future;
@@ -9,32 +10,32 @@ use std::pin::Pin;
 use tokio::sync::mpsc;
 use tree::{AclList, CreateMode, SessionId, Stat, TreeError, ZnodePath, Zxid};
 
-/// A boxed future, so that the seam is one object-safe trait.
+/// A boxed future, which keeps `Coordinator` object-safe.
 pub type CoordinatorFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, CoordinatorError>> + Send + 'a>>;
 
 /// Why a coordination request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CoordinatorError {
-    /// The tree refused the request.
+    /// The tree rejected the request.
     #[error("{path}: {error}")]
     Refused {
-        /// The path of the refused operation (of the failing one in a multi).
+        /// The path of the rejected operation (in a multi, of the operation that failed).
         path: String,
         /// The index of the failing operation in a multi, else 0.
         index: usize,
         /// ZooKeeper's error.
         error: TreeError,
     },
-    /// The session has ended; its ephemerals are gone. Open a new one.
+    /// The session has ended and its ephemeral znodes are deleted. The caller must open a new one.
     #[error("the coordination session has expired")]
     SessionExpired,
-    /// The outcome is unknown: the connection or the node's leadership was lost while the request was under way.
+    /// The outcome is unknown: the connection or the node's leadership was lost while the request was in flight.
     #[error("coordination was lost while a request was in progress; its outcome is unknown")]
     ConnectionLost,
 }
 
 impl CoordinatorError {
-    /// The tree's error, if the tree refused.
+    /// The tree's error, if the tree rejected the request.
     pub fn refused(&self) -> Option<TreeError> {
         match self {
             CoordinatorError::Refused { error, .. } => Some(*error),
@@ -46,13 +47,13 @@ impl CoordinatorError {
 /// One write of a multi.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Write {
-    /// Creates a znode that anyone may use.
+    /// Creates a znode.
     Create {
         /// The znode's path (before the suffix of a sequential one).
         path: String,
         /// Its data; `None` is null data.
         data: Option<Bytes>,
-        /// Its kind.
+        /// Its create mode.
         mode: CreateMode,
         /// Its ACL; `None` is `world:anyone:cdrwa`.
         acl: Option<AclList>,
@@ -82,7 +83,7 @@ pub enum Write {
         /// The version that the znode's ACL must have, or -1.
         version: i32,
     },
-    /// Lets the multi fail unless the znode has this version.
+    /// Fails the multi unless the znode has this version.
     Check {
         /// The path.
         path: String,
@@ -98,9 +99,9 @@ pub enum Written {
     Created(ZnodePath, Stat),
     /// The stat after the data or the ACL was set.
     Set(Stat),
-    /// The znode is gone.
+    /// The znode was deleted.
     Deleted,
-    /// The version was as asked.
+    /// The version matched.
     Checked,
 }
 
@@ -108,19 +109,19 @@ pub enum Written {
 pub trait Coordinator: Send + Sync + 'static {
     /// The id of the session, the owner of its ephemerals.
     fn session(&self) -> SessionId;
-    /// Executes the writes as one transaction: all or none. Answers with its zxid.
+    /// Executes the writes as one atomic transaction and returns its zxid.
     fn multi(&self, writes: Vec<Write>) -> CoordinatorFuture<'_, (Zxid, Vec<Written>)>;
     /// A znode's data and stat; `None` if there is no such znode.
     fn get<'a>(&'a self, path: &'a str) -> CoordinatorFuture<'a, Option<(Option<Bytes>, Stat)>>;
     /// The names of a znode's children, sorted; `None` if there is no such znode.
     fn children<'a>(&'a self, path: &'a str) -> CoordinatorFuture<'a, Option<Vec<String>>>;
-    /// Sets a persistent recursive watch: every later change of the znode and its subtree is sent, in order. Events that were
-    /// caused before this returns may be missing, so read after watching. The receiver ends with the session.
+    /// Sets a persistent recursive watch: every later change of the znode and its subtree is delivered, in order. Changes made
+    /// before this returns may be missed, so read after setting the watch. The channel closes when the session ends.
     fn watch<'a>(&'a self, path: &'a str) -> CoordinatorFuture<'a, mpsc::UnboundedReceiver<WatchEvent>>;
     /// Waits until everything that was written anywhere before this call is visible here (ZooKeeper's sync).
     fn sync(&self) -> CoordinatorFuture<'_, ()>;
-    /// The monotonic time in milliseconds before which the session does not expire, judged by the last contact with the quorum.
+    /// The monotonic time in milliseconds before which the session cannot expire, based on the last contact with the quorum.
     fn valid_until_ms(&self) -> u64;
-    /// Ends when the session has ended.
+    /// Completes when the session has ended.
     fn closed(&self) -> Pin<Box<dyn Future<Output = ()> + Send + '_>>;
 }

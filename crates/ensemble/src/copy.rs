@@ -1,19 +1,20 @@
-//! The whole tree at one moment, when somebody asks for it: handed out piece by piece, or written down as a snapshot.
+//! On-demand consistent copies of the tree, either streamed to the caller or written as a snapshot.
 //!
-//! Invariant: writes go on meanwhile; the tree is held for a few thousand znodes at a time.
+//! Invariant: writes continue during a copy; the tree lock is held for a few thousand znodes at a time.
 use crate::ensemble::Ensemble;
 use crate::tasks;
 use std::convert::Infallible;
 use tree::{Snapshot, View, Zxid};
 
-/// How many znodes are looked at while the tree is held once.
+/// How many znodes are visited per acquisition of the tree lock.
 const PIECES: usize = 4_096;
 
 impl Ensemble {
-    /// Gives every znode and session to `take`, and tells the last transaction that they show. It blocks, also for a snapshot that is under way.
+    /// Passes every znode and session to `take`, and returns the zxid of the copy. Blocks, and waits for a snapshot that is in
+    /// progress.
     ///
     /// # Errors
-    /// The node stops, or takes over another node's tree.
+    /// The node is stopping or is installing another node's snapshot.
     pub fn copy_tree(&self, take: impl FnMut(View<'_>)) -> Result<Zxid, String> {
         self.core.write_alone(|| {
             let mut snapshot =
@@ -39,16 +40,17 @@ impl Ensemble {
         Err("the node is stopping or installing a snapshot".to_owned())
     }
 
-    /// The last transaction of the newest snapshot in the node's folder, and when that was written.
+    /// The last zxid of the newest snapshot in the data directory, and the time when that snapshot was written.
     pub fn last_snapshot(&self) -> Option<(Zxid, i64)> {
         let newest = self.core.log.newest_snapshot_file()?;
         Some((newest.last_zxid, self.core.world.disk.modified_ms(&newest.path).ok()?))
     }
 
-    /// Writes a snapshot into the node's folder unless the newest one shows the tree as it is; tells its last transaction and its bytes. It blocks.
+    /// Writes a snapshot to the data directory unless the newest one is current, and returns its last zxid and size in bytes.
+    /// Blocks.
     ///
     /// # Errors
-    /// Why it could not be written.
+    /// The reason why the snapshot could not be written.
     pub fn write_snapshot(&self) -> Result<(Zxid, u64), String> {
         let core = &self.core;
         core.write_alone(|| core.timed(&core.measures().snapshot_ms, || tasks::write_snapshot(core)))?;

@@ -1,15 +1,15 @@
-//! The parts of a running ensemble node, and what happens between them: this carries out what one part tells and another one must do.
+//! Routes events between the components of a running ensemble node.
 //!
-//! | part | owns |
+//! | component | owns |
 //! |---|---|
-//! | `log` | `__znodes` on the disk |
+//! | `log` | `__znodes` on disk |
 //! | `state` | the tree, watches, sessions |
-//! | `order` | who comes after whom: writes in flight, asks for the leader, answers |
+//! | `order` | write ordering: writes in flight, forwarded requests, responses |
 //! | `replica` | the quorum |
-//! | `wakeups` | which thread or task does what next |
+//! | `wakeups` | which thread or task runs next |
 //!
-//! Each part takes its locks by itself. Lock order: whose turn it is with snapshots, `replica`, `order`, `state`, `log`. A later one may be
-//! taken under an earlier one, never the other way round.
+//! Each component takes its own locks. The lock order is `snapshotting`, `replica`, `order`, `state`, `log`. A later lock may be
+//! taken while an earlier one is held, never the reverse.
 use crate::config::EnsembleConfig;
 use crate::log::{SnapshotReceiver, ZnodeLog};
 use crate::member_levels::MemberLevels;
@@ -28,7 +28,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tree::{AuthId, Request, SessionId, Zxid};
 
-/// One node's part in the ensemble.
+/// The components of one ensemble node.
 pub(crate) struct Core {
     pub(crate) world: World,
     /// The runtime that the node was started on. A task of the quorum runs there even if a thread of another runtime causes it.
@@ -39,7 +39,7 @@ pub(crate) struct Core {
     pub(crate) order: Order,
     pub(crate) replica: Replica,
     pub(crate) wakes: Arc<Wakeups>,
-    /// Who changes the members of the ensemble.
+    /// Serializes membership changes.
     pub(crate) changing: ReconfigState,
     pub(crate) history_status: Mutex<Option<crate::HistoryStatus>>,
     /// Held while history is deleted.
@@ -49,10 +49,10 @@ pub(crate) struct Core {
     pub(crate) node_queries: std::sync::OnceLock<crate::NodeQueryHandler>,
     /// Held while a snapshot is written or installed.
     snapshotting: Mutex<()>,
-    /// A snapshot takes the place of the tree; writing one of the old tree is given up.
+    /// Set while a snapshot is being installed, which aborts any snapshot of the old tree.
     installing: AtomicBool,
     stopping: watch::Sender<bool>,
-    /// Why the node must stop, once it must.
+    /// The fatal error that stops the node, if one has occurred.
     failure: watch::Sender<Option<String>>,
 }
 
@@ -88,12 +88,12 @@ impl Core {
         }
     }
 
-    /// What this node measures of its own work.
+    /// The node's metrics.
     pub(crate) fn measures(&self) -> &Metrics {
         self.order.measures()
     }
 
-    /// Does some work and notes how long it took.
+    /// Runs `work` and records its duration.
     pub(crate) fn timed<T>(&self, histogram: &Histogram, work: impl FnOnce() -> T) -> T {
         let begun_ms = self.world.clock.monotonic_ms();
         let done = work();
@@ -121,17 +121,17 @@ impl Core {
         *self.stopping.borrow()
     }
 
-    /// Changes when the node stops.
+    /// A channel that signals when the node stops.
     pub(crate) fn stopping(&self) -> watch::Receiver<bool> {
         self.stopping.subscribe()
     }
 
-    /// Changes to the reason when the node must stop.
+    /// A channel that receives the reason for a fatal error.
     pub(crate) fn failure(&self) -> watch::Receiver<Option<String>> {
         self.failure.subscribe()
     }
 
-    /// Lets every worker end.
+    /// Signals all workers to exit.
     pub(crate) fn stop(&self) {
         self.stopping.send_replace(true);
         self.order.service().end();
@@ -140,7 +140,7 @@ impl Core {
         self.state.stir();
     }
 
-    /// The node can't keep its promises any more: nobody is answered from now on, and the process is told to end.
+    /// Handles a fatal error: the node stops responding to requests and signals the process to exit.
     pub(crate) fn fail(&self, reason: String) {
         tracing::error!(%reason, "fatal error; stopping the node");
         self.failure.send_modify(|failure| {
@@ -150,16 +150,16 @@ impl Core {
         self.refuse_all();
     }
 
-    /// Nobody who waits for an answer gets one from this node.
+    /// Fails all pending requests.
     pub(crate) fn refuse_all(&self) {
         self.stop_leading();
         self.order.give_up(&self.state);
     }
 }
 
-/// From a request to the log.
+/// The write path from submission to the log.
 impl Core {
-    /// Submits a write of a session or, without one, of the server or of a producer to `__znodes`.
+    /// Submits a write. Writes by the server itself or by a producer to `__znodes` have no session.
     pub(crate) fn submit(
         self: &Arc<Self>,
         session: Option<SessionId>,
@@ -170,7 +170,7 @@ impl Core {
         self.go_on(self.order.submit(&self.state, session, auth, request, done));
     }
 
-    /// The same, and waits for the answer.
+    /// Submits a write and waits for its result.
     pub(crate) async fn write(
         self: &Arc<Self>,
         session: Option<SessionId>,
@@ -179,7 +179,7 @@ impl Core {
     ) -> Result<(Zxid, Vec<OpResult>), Refusal> {
         let (send, answer) = oneshot::channel::<Outcome>();
         let done: Completion = Box::new(move |outcome, _| {
-            // Nobody waits any more if the asker was dropped.
+            // The caller may have been dropped.
             let _ = send.send(outcome);
         });
         self.submit(session, auth, request, done);
@@ -187,7 +187,7 @@ impl Core {
         outcome.result.map(|results| (outcome.zxid, results))
     }
 
-    /// Has everybody know a session that only this node knows so far.
+    /// Upgrades a local session to a global session.
     pub(crate) fn upgrade(self: &Arc<Self>, id: SessionId, connection: WatcherId) {
         let Some(open) = self.state.upgrade(id, connection) else { return };
         let core = self.clone();
@@ -199,16 +199,16 @@ impl Core {
         self.submit(None, &[], open, done);
     }
 
-    /// Submits what this node has decided as the leader of `epoch`.
+    /// Submits a write that this node originates as the leader of `epoch`.
     pub(crate) fn submit_in_epoch(self: &Arc<Self>, epoch: i32, request: &Request) {
         self.go_on(self.order.submit_in_epoch(&self.state, epoch, request, Box::new(|_, _| {})));
     }
 
-    /// The same, and waits until it is done.
+    /// Like `submit_in_epoch`, but waits for the result.
     pub(crate) async fn decide(self: &Arc<Self>, epoch: i32, request: &Request) -> Result<Zxid, Refusal> {
         let (send, answer) = oneshot::channel::<Outcome>();
         let done: Completion = Box::new(move |outcome, _| {
-            // Whoever waits is dropped when the node stops.
+            // The caller is dropped when the node stops.
             let _ = send.send(outcome);
         });
         self.go_on(self.order.submit_in_epoch(&self.state, epoch, request, done));
@@ -216,7 +216,7 @@ impl Core {
         outcome.result.map(|_| outcome.zxid)
     }
 
-    /// Behind a submission: sees to it that what was `queued` gets on.
+    /// Handles the result of a submission: passes on a queued write, or fails the node on an error.
     pub(crate) fn go_on(self: &Arc<Self>, queued: Result<bool, String>) {
         match queued {
             Ok(true) => self.hand_on(),
@@ -225,7 +225,7 @@ impl Core {
         }
     }
 
-    /// Brings what was queued into the log if another node's fetch waits for it; else the writer does, or the next fetch.
+    /// Appends the queued writes if a follower's fetch is waiting. Otherwise the writer thread or the next fetch appends them.
     pub(crate) fn hand_on(self: &Arc<Self>) {
         if !self.wakes.queued() {
             return;
@@ -236,7 +236,7 @@ impl Core {
         }
     }
 
-    /// Appends what was sequenced since the last time.
+    /// Appends the writes that were sequenced since the last call.
     pub(crate) fn append_queued(self: &Arc<Self>, turn: &mut QuorumDriver<'_>) -> Result<(), String> {
         let Some((epoch, batches)) = self.order.take_queue() else { return Ok(()) };
         turn.append(epoch, &batches)?;
@@ -244,20 +244,20 @@ impl Core {
     }
 }
 
-/// What the quorum tells.
+/// Handling of quorum updates.
 impl Core {
-    /// Has the quorum take an event, and does what follows from it.
+    /// Passes an event to the quorum and handles the resulting updates.
     pub(crate) fn step(self: &Arc<Self>, event: Event) -> Result<(), String> {
         self.step_in(&mut self.replica.turn(&self.log), event)
     }
 
-    /// The same for who has the quorum already.
+    /// Like `step`, for a caller that already holds the quorum lock.
     pub(crate) fn step_in(self: &Arc<Self>, turn: &mut QuorumDriver<'_>, event: Event) -> Result<(), String> {
         turn.take(event);
         self.see_to(turn)
     }
 
-    /// Sees to the quorum's news until there are none.
+    /// Handles all pending quorum updates.
     pub(crate) fn see_to(self: &Arc<Self>, turn: &mut QuorumDriver<'_>) -> Result<(), String> {
         while let Some(news) = turn.proceed()? {
             match news {
@@ -284,7 +284,7 @@ impl Core {
     }
 
     fn stop_leading(&self) {
-        // A majority was out of reach for about as long as a fetch may take before this node noticed.
+        // The majority was already unreachable for about one fetch timeout before this node noticed.
         let now = self.world.clock.monotonic_ms();
         self.order.stop_leading(&self.state, now.saturating_sub(self.config.cluster.fetch_timeout_ms));
     }
@@ -299,7 +299,7 @@ impl Core {
         self.order.follow_leader(&self.state, other.map(|leader| (leader, epoch)));
     }
 
-    /// Waits for what comes of a request to another node, and hands that to the quorum.
+    /// Spawns a task that waits for the outcome of a request to a peer and passes it to the quorum.
     fn carry(self: &Arc<Self>, call: Call) {
         let core = self.clone();
         self.runtime.spawn(async move {
@@ -319,14 +319,14 @@ impl Core {
     }
 }
 
-/// From the log to the tree and the answers.
+/// Applying the log to the tree and completing requests.
 impl Core {
-    /// Applies what is committed on the caller's thread, if that is cheaper than to wake the applier.
+    /// Applies committed entries on the caller's thread if that is cheaper than waking the applier.
     pub(crate) fn apply_if_calm(self: &Arc<Self>) -> Result<(), String> {
         match self.wakes.to_apply(self.state.announced(), || self.order.is_calm()) {
             None => Ok(()),
             Some(target) => match self.apply(target) {
-                // The verdict that is missing wakes the applier.
+                // The leader's result wakes the applier when it arrives.
                 Ok(()) | Err(Halt::Undecided) => Ok(()),
                 Err(Halt::Failed(error)) => Err(error),
             },
@@ -349,7 +349,8 @@ impl Core {
                 _ => {
                     let to = next.unwrap_or(target).min(target);
                     let followed = self.order.follow_log(&self.log, &self.state, to, &recipients);
-                    // What follows takes the lock itself, so it must not be held here: a writer may wait between the two.
+                    // Release the read lock first: `after_apply` takes it again, which would deadlock if a writer queued in
+                    // between.
                     let applied_end = self.state.read().applied_end;
                     self.after_apply(applied_end);
                     followed?;
@@ -358,11 +359,11 @@ impl Core {
         }
     }
 
-    /// After the tree has moved: tells readers of the topic, and begins to take writes once an elected node has the whole log.
+    /// Notifies readers of `__znodes`, and starts accepting writes once a newly elected leader has applied its whole log.
     fn after_apply(&self, applied_end: i64) {
         self.state.announce(applied_end);
         let Some(epoch) = self.order.takes_over(applied_end) else { return };
-        // Held so that the leadership can't be lost halfway.
+        // Hold the quorum lock so that leadership cannot be lost during the transition.
         let turn = self.replica.turn(&self.log);
         if !turn.leads(epoch) {
             return;
@@ -375,25 +376,25 @@ impl Core {
     }
 }
 
-/// Snapshots, of which one at a time is written or installed.
+/// Snapshots. Only one is written or installed at a time.
 impl Core {
-    /// Writes a snapshot while nobody else writes or installs one.
+    /// Runs `write` while no other snapshot is being written or installed.
     pub(crate) fn write_alone<T>(&self, write: impl FnOnce() -> T) -> T {
         let _alone = self.snapshotting.lock();
         write()
     }
 
-    /// Whether another node's snapshot is taking the place of log and tree.
+    /// Whether another node's snapshot is replacing the log and the tree.
     pub(crate) fn is_installing(&self) -> bool {
         self.installing.load(Ordering::Acquire)
     }
 
-    /// Whether a snapshot that is being written is of no use any more.
+    /// Whether a snapshot in progress should be aborted.
     pub(crate) fn gives_up_snapshots(&self) -> bool {
         self.stopped() || self.is_installing()
     }
 
-    /// Begins to put another node's snapshot in the place of log and tree; the quorum is told when that is done.
+    /// Starts replacing the log and the tree with another node's snapshot, and notifies the quorum on completion.
     fn start_over(self: &Arc<Self>, receiver: SnapshotReceiver) -> Result<(), String> {
         let core = self.clone();
         let install = async move {
@@ -410,7 +411,7 @@ impl Core {
         worker.map(drop).map_err(|error| format!("starting a thread: {error}"))
     }
 
-    /// Log, tree and sessions are replaced at one moment under the tree's lock.
+    /// Replaces the log, the tree and the sessions atomically under the tree lock.
     fn install(self: &Arc<Self>, receiver: &SnapshotReceiver) -> Result<Event, String> {
         let Some((snapshot, restored)) = replica::judge(&self.world, receiver)? else {
             return Ok(Event::SnapshotRejected);
@@ -424,7 +425,7 @@ impl Core {
         Ok(Event::SnapshotInstalled { voters })
     }
 
-    /// Removes replaced snapshots while the quorum goes on.
+    /// Deletes replaced snapshots in the background, so that the quorum is not blocked.
     fn remove_later(&self, replaced: Vec<PathBuf>) {
         let disk = self.world.disk.clone();
         let removing = async move {
@@ -447,7 +448,7 @@ mod tests {
     use base::World;
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn what_an_earlier_leadership_decided_is_dropped() {
+    async fn writes_from_an_earlier_leader_epoch_are_dropped() {
         let dir = tempfile::tempdir().unwrap();
         let config = EnsembleConfig::new(dir.path().to_owned(), 1, uuid::Uuid::from_u128(7));
         let node = RunningEnsemble::start(World::system(), config, None).unwrap();

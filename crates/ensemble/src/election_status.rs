@@ -3,21 +3,22 @@
 use crate::ensemble::Ensemble;
 use crate::replica::OtherVoter;
 
-/// A node's chances to find a leader.
+/// The state that determines whether this node can elect a leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ElectionStatus {
     /// The voters besides this node.
     pub others: Vec<OtherVoter>,
-    /// Whether all voters must agree on a leader, because the log doesn't tell who votes.
+    /// Whether the election must be unanimous, because the log has no voter set.
     pub needs_everybody: bool,
     /// Whether this node has any data.
     pub has_data: bool,
-    /// Whether this node gives no vote before it has a copy of the others' data: it lacks some, or is new and `begins_empty` forbids to begin.
+    /// Whether this node withholds its vote until it has replicated the data: it lost entries, or it is new and `begins_empty` is
+    /// false.
     pub lacks_data: bool,
 }
 
 impl Ensemble {
-    /// What this node knows of the others.
+    /// This node's view of the election and of the other voters.
     pub fn election_status(&self) -> ElectionStatus {
         let core = &self.core;
         let has_data = core.log.end() > 0;

@@ -1,4 +1,4 @@
-//! The handle that the doors, the controller and the broker hold: sessions, writes in order, reads at one moment.
+//! The API used by the front ends, the controller and the broker: sessions, ordered writes and consistent reads.
 use crate::config::EnsembleConfig;
 use crate::core::Core;
 use crate::metrics::Metrics;
@@ -19,17 +19,17 @@ pub struct Ensemble {
     pub(crate) ids: Arc<SessionIds>,
 }
 
-/// How often a client's session is opened under another id because the last one was taken.
+/// How many session IDs are tried for a new session if they are already in use.
 const IDS_TRIED_MAX: usize = 100;
 
-/// What a client asks for when it connects.
+/// The parameters of a client's connect request.
 #[derive(Clone, Debug)]
 pub struct ConnectParams {
-    /// The session to attach to; 0 asks for a new one.
+    /// The session to attach to, or 0 for a new session.
     pub session: SessionId,
     /// The password of the session to attach to.
     pub password: Vec<u8>,
-    /// The timeout that the client wants.
+    /// The session timeout that the client requests.
     pub timeout_ms: i32,
     /// The last transaction that the client has seen.
     pub last_zxid_seen: Zxid,
@@ -39,7 +39,7 @@ pub struct ConnectParams {
 pub struct Connected {
     /// The handle of the connection; dropping it detaches.
     pub session: Session,
-    /// The password by which the client can attach again.
+    /// The password that the client needs to reconnect.
     pub password: [u8; 16],
     /// The timeout as negotiated.
     pub timeout_ms: i32,
@@ -48,10 +48,10 @@ pub struct Connected {
 /// Why a client can't connect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConnectError {
-    /// No such session, or a wrong password: the client gets a response with timeout 0 (reference 3.18).
+    /// The session does not exist or the password is wrong. The client gets a response with timeout 0.
     #[error("the session has expired or its password is wrong")]
     Expired,
-    /// The client has seen later transactions of this ensemble than this node: its socket is dropped (reference 3.17).
+    /// The client has seen a later zxid of this ensemble than this node has. Its connection is closed without a response.
     #[error("the client has seen a later transaction than this node has")]
     AheadOfServer,
     /// The node can't open sessions at the moment.
@@ -59,27 +59,27 @@ pub enum ConnectError {
     NotServing,
 }
 
-/// What a node is in the ensemble, in ZooKeeper's words.
+/// A node's role, in ZooKeeper's terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     /// The only node.
     Standalone,
-    /// It sequences writes.
+    /// The voter that sequences writes.
     Leader,
-    /// It votes and follows.
+    /// Any other voter.
     Follower,
-    /// It follows.
+    /// A node that replicates the log but does not vote.
     Observer,
 }
 
-/// Figures of a node for `srvr`, `mntr` and metrics.
+/// A node's statistics for `srvr`, `mntr` and metrics.
 #[derive(Clone, Debug)]
 pub struct Status {
-    /// Its part.
+    /// The node's role.
     pub mode: Mode,
     /// The quorum's epoch.
     pub epoch: i32,
-    /// How many nodes have a vote.
+    /// The number of voters.
     pub voters: usize,
     /// The last applied transaction.
     pub last_zxid: Zxid,
@@ -87,15 +87,15 @@ pub struct Status {
     pub znodes: usize,
     /// How many of them are ephemeral.
     pub ephemerals: usize,
-    /// Paths and data in bytes.
+    /// The total size of paths and data, in bytes.
     pub data_bytes: u64,
     /// How many watches clients have set; see [`Watches::of_clients`].
     pub watches: usize,
-    /// How many sessions clients have; those that nodes opened for themselves don't count.
+    /// The number of client sessions, excluding the nodes' internal sessions.
     pub sessions: usize,
-    /// How many more are known to this node alone (`localSessionsEnabled`).
+    /// The number of additional local sessions (`localSessionsEnabled`).
     pub local_sessions: usize,
-    /// How many writes wait for their answer.
+    /// The number of outstanding writes.
     pub outstanding: usize,
     /// How many transactions were applied since the start.
     pub applied: u64,
@@ -112,18 +112,18 @@ impl Ensemble {
         &self.core.config
     }
 
-    /// The node's outside world.
+    /// The node's I/O environment.
     pub fn world(&self) -> &World {
         &self.core.world
     }
 
-    /// Runs `read` under the tree's read lock. Whatever it puts into an outbox is in the order of the log with watch events.
-    /// It must be short and must not call the ensemble.
+    /// Runs `read` under the tree's read lock, so that anything it puts into an outbox is ordered correctly with watch events.
+    /// `read` must be short and must not call the ensemble.
     pub fn read<R>(&self, read: impl FnOnce(&ReadView<'_>) -> R) -> R {
         read(&self.core.state.read().view())
     }
 
-    /// Opens a session or attaches to one. The connection before is told that the session has moved.
+    /// Opens a session or attaches to an existing one. The previous connection is notified that the session has moved.
     pub async fn connect(
         &self,
         params: ConnectParams,
@@ -150,8 +150,9 @@ impl Ensemble {
         attached
     }
 
-    /// Whether a client that has seen more than this server may have seen it in another ensemble. No server of this one would ever come as far,
-    /// so that it would be sent on and on. The leader knows whether its session is open; if it is, the tree comes as far as the leader's first.
+    /// Whether a client with a later zxid than this server's may have got it from another ensemble. No server of this ensemble
+    /// would reach that zxid, so the client would be rejected forever. The leader knows whether the session exists; if it does,
+    /// this node first catches up with the leader.
     fn may_be_a_stranger(&self, params: &ConnectParams) -> bool {
         let digest: tree::PasswordDigest = Sha256::digest(&params.password).into();
         let reading = self.core.state.read();
@@ -159,8 +160,8 @@ impl Ensemble {
         params.session.0 != 0 && known.is_none_or(|known| known.password_sha256 != digest)
     }
 
-    /// Lets a client read this server's tree while nobody leads who could give it a session. What it gets is known nowhere else, and nothing can
-    /// be written with it. Only a local session needs no leader: it is opened as ever, and lives on.
+    /// Opens a read-only session while there is no leader to open a normal one. Other nodes do not know the session, and it
+    /// cannot write. A local session needs no leader, so it is opened as usual and stays valid afterwards.
     pub fn visit(
         &self,
         params: ConnectParams,
@@ -209,7 +210,7 @@ impl Ensemble {
         Err(ConnectError::NotServing)
     }
 
-    /// Opens a session that only this node knows.
+    /// Opens a local session.
     fn open_here(&self, timeout_ms: i32, subscriber: Arc<dyn Subscriber>) -> Result<Connected, ConnectError> {
         let mut id = self.next_id();
         while self.read(|view| view.tree().session(id).is_some()) {
@@ -222,7 +223,7 @@ impl Ensemble {
         Ok(Connected { session, password, timeout_ms })
     }
 
-    /// Attaches to a session that only this node knows, if it is one.
+    /// Attaches to a local session. Returns `None` if the session is not local.
     fn attach_here(&self, params: &ConnectParams, subscriber: Arc<dyn Subscriber>) -> Option<Connected> {
         if !self.keeps_sessions() {
             return None;
@@ -235,18 +236,18 @@ impl Ensemble {
         Some(Connected { session, password, timeout_ms })
     }
 
-    /// Whether a new session is known to this node alone.
+    /// Whether new sessions are local.
     pub fn keeps_sessions(&self) -> bool {
         self.core.state.keeps_sessions
     }
 
-    /// The timeout that a client gets who asks for this one.
+    /// Clamps a requested session timeout to the configured range.
     fn negotiated(&self, timeout_ms: i32) -> i32 {
         let config = &self.core.config;
         timeout_ms.clamp(config.session_timeout_min_ms, config.session_timeout_max_ms)
     }
 
-    /// Opens a session with this id; the tree refuses one that is open.
+    /// Opens a session with this ID. The tree rejects an ID that is in use.
     pub(crate) async fn open_as(
         &self,
         id: SessionId,
@@ -257,12 +258,12 @@ impl Ensemble {
         let password_sha256 = Sha256::digest(password).into();
         let request = Request::OpenSession { id, timeout_ms, password_sha256 };
         self.write(None, &[], request).await?;
-        // It has ended already; the client tries again.
+        // The session has already ended; the client retries.
         let session = self.attach_connection(id, subscriber).ok_or(Refusal::NotServing)?;
         Ok(Connected { session, password, timeout_ms })
     }
 
-    /// Attaches to a session that may have been opened at any node: the leader knows whether it still lives, and hears of its move.
+    /// Attaches to a session that may have been opened on any node. The leader checks that it is alive and records the move.
     async fn attach(
         &self,
         params: ConnectParams,
@@ -272,10 +273,10 @@ impl Ensemble {
         let password: [u8; 16] = params.password.as_slice().try_into().map_err(|_| ConnectError::Expired)?;
         let (send, answer) = oneshot::channel::<Outcome>();
         let done: Completion = Box::new(move |outcome, _| {
-            // Nobody waits any more if the client has gone.
+            // The client may have disconnected.
             let _gone = send.send(outcome);
         });
-        // The connection before ends first: nothing of it may come behind what this one waits for.
+        // Close the previous connection first, so that none of its requests are ordered after this attach.
         self.core.state.let_go(params.session, &digest);
         self.core.order.attach(&self.core.state, params.session, digest, done);
         match answer.await.map_err(|_| ConnectError::NotServing)?.result {
@@ -289,7 +290,7 @@ impl Ensemble {
                 (session.password_sha256 == digest).then_some(session.timeout_ms)
             })
             .ok_or(ConnectError::Expired)?;
-        // As in ZooKeeper, what counts is what the client asks for now and what this server allows now.
+        // As in ZooKeeper, the timeout is renegotiated from the client's current request and this server's current limits.
         let timeout_ms = self.negotiated(params.timeout_ms);
         if timeout_ms != known_ms {
             let request = Request::RenewSession { id: params.session, timeout_ms };
@@ -307,12 +308,12 @@ impl Ensemble {
         Some(Session { id, watcher, core: self.core.clone() })
     }
 
-    /// The id for the next client's session.
+    /// The ID for the next client session.
     fn next_id(&self) -> SessionId {
         self.ids.next(&*self.core.world.random)
     }
 
-    /// Submits a write and waits for its answer.
+    /// Submits a write and waits for its result.
     pub async fn write(
         &self,
         session: Option<SessionId>,
@@ -322,13 +323,13 @@ impl Ensemble {
         self.core.write(session, auth, request).await
     }
 
-    /// Ends a session on the server's own account.
+    /// Closes a session on behalf of the server.
     pub async fn close_session(&self, id: SessionId) -> Result<(), Refusal> {
         self.core.state.mark_closing(id);
         self.write(None, &[], Request::CloseSession { id }).await.map(|_| ())
     }
 
-    /// Waits until the node takes writes; an error says why it never will.
+    /// Waits until the node accepts writes. An error is the reason why it never will.
     pub async fn serving(&self) -> Result<(), String> {
         let mut serving = self.core.order.service().subscribe();
         let mut failure = self.core.failure();
@@ -346,7 +347,7 @@ impl Ensemble {
         }
     }
 
-    /// Changes to the reason when the node must stop.
+    /// A channel that receives the reason for a fatal error.
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
         self.core.failure()
     }
@@ -356,7 +357,7 @@ impl Ensemble {
         self.core.log.is_abandoned()
     }
 
-    /// The node's figures.
+    /// The node's statistics.
     pub fn status(&self) -> Status {
         let standing = self.core.replica.standing();
         let outstanding = self.core.order.outstanding();
@@ -377,28 +378,28 @@ impl Ensemble {
         }
     }
 
-    /// This node's part, and how many nodes have a vote.
+    /// The node's role and the number of voters.
     pub fn standing(&self) -> (Mode, usize) {
         let standing = self.core.replica.standing();
         (self.mode(standing.role), standing.voters)
     }
 
-    /// What the node measures of its own work.
+    /// The node's metrics.
     pub fn measures(&self) -> &Metrics {
         self.core.measures()
     }
 
-    /// For how long this node has led, if it does, in milliseconds.
+    /// How long this node has been the leader, in milliseconds.
     pub fn led_for_ms(&self) -> u64 {
         self.core.measures().led_for_ms(self.core.world.clock.monotonic_ms())
     }
 
-    /// For how many places of the log `sync`s wait that this leader knows of.
+    /// The number of log offsets that `sync` requests known to this leader are waiting for.
     pub fn pending_syncs(&self) -> usize {
         self.core.order.pending_syncs(&self.core.state)
     }
 
-    /// In ZooKeeper's words: a voter that doesn't lead is a follower, also while there is no leader to follow.
+    /// Maps a quorum role to ZooKeeper's mode. A voter that is not the leader is a follower, even while there is no leader.
     fn mode(&self, role: quorum::RoleName) -> Mode {
         match role {
             _ if self.core.replica.is_alone() => Mode::Standalone,
@@ -408,7 +409,7 @@ impl Ensemble {
         }
     }
 
-    /// How many writes wait for their answer, for a door's backpressure.
+    /// The number of outstanding writes, which front ends use for backpressure.
     pub fn outstanding(&self) -> usize {
         self.core.order.outstanding()
     }
@@ -418,23 +419,24 @@ impl Ensemble {
         self.core.state.with_watches(look)
     }
 
-    /// Has the node tell, while it leads, which ephemeral znodes go with their sessions. Only the first who asks is told.
+    /// Registers a callback that receives, while this node is the leader, the ephemeral znodes deleted with their sessions. Only
+    /// the first registration takes effect.
     pub fn tell_left_behind(&self, tell: LeftBehind) {
         self.core.state.tell_left_behind(tell);
     }
 
-    /// Sessions of clients by the (monotonic) time at which they are looked at next, for `dump`.
+    /// Client sessions grouped by the monotonic time of their next expiry check, for `dump`.
     pub fn sessions_by_expiry(&self) -> Vec<(u64, Vec<SessionId>)> {
         self.core.state.sessions_by_expiry()
     }
 
-    /// The same of those that only this node knows; `None` if it keeps none.
+    /// Local sessions grouped by expiry time; `None` if local sessions are not in use.
     pub fn local_sessions_by_expiry(&self) -> Option<Vec<(u64, Vec<SessionId>)>> {
         self.core.state.local_sessions_by_expiry()
     }
 }
 
-/// Whether a request needs a session that the log knows.
+/// Whether a request creates an ephemeral znode, which requires a global session.
 fn creates_ephemeral(request: &Request) -> bool {
     let is_ephemeral = |op: &Op| op.as_create().is_some_and(|create| create.mode.is_ephemeral());
     match request {
@@ -444,7 +446,7 @@ fn creates_ephemeral(request: &Request) -> bool {
     }
 }
 
-/// A connection's hold on its session. Dropping it detaches the connection; the session lives on until its timeout.
+/// A connection's handle to its session. Dropping it detaches the connection; the session remains until it times out.
 pub struct Session {
     id: SessionId,
     watcher: WatcherId,
@@ -457,12 +459,12 @@ impl Session {
         self.id
     }
 
-    /// The connection's place in the watch table.
+    /// The connection's ID in the watch table.
     pub fn watcher(&self) -> WatcherId {
         self.watcher
     }
 
-    /// Says that the client was heard of, for whose subscriber doesn't ([`Subscriber::heard_ms`]).
+    /// Records client activity, for subscribers that do not report it through [`Subscriber::heard_ms`].
     pub fn touch(&self) {
         self.core.state.touch(self.id);
     }
@@ -472,7 +474,7 @@ impl Session {
         self.submit_all(&Arc::new(auth.to_vec()), vec![(request, done)]);
     }
 
-    /// The same for writes that follow each other, which costs less than one by one. Each is a transaction of its own.
+    /// Submits consecutive writes, which is cheaper than submitting them one by one. Each is a separate transaction.
     pub fn submit_all(&self, auth: &Identities, writes: Vec<(Request, Completion)>) {
         let core = &self.core;
         if core.config.upgrades_local_sessions && writes.iter().any(|(request, _)| creates_ephemeral(request))
@@ -492,7 +494,7 @@ impl Session {
         self.core.order.sync(&self.core.state, done);
     }
 
-    /// Submits the end of the session; its ephemerals go with it.
+    /// Submits a request to close the session, which deletes its ephemeral znodes.
     pub fn close(&self, done: Completion) {
         if self.core.state.end_here(self.id) {
             return self.core.order.sync(&self.core.state, done);

@@ -1,23 +1,23 @@
 //! Counts the leader's followers and observers, for `srvr`, `mntr` and metrics.
 use crate::ensemble::Ensemble;
 
-/// The members of the ensemble as its leader sees them. The leader itself is a voter and no follower.
+/// The leader's counts of the ensemble's members. The leader counts as a voter but not as a follower.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FollowerCounts {
-    /// How many nodes have a vote.
+    /// The number of voters.
     pub voters: usize,
-    /// How many voters follow, as far as they fetched lately.
+    /// The number of voters that have fetched recently.
     pub followers: usize,
     /// How many of them were caught up within a fetch timeout.
     pub synced_followers: usize,
-    /// How many nodes without a vote follow.
+    /// The number of observers.
     pub observers: usize,
     /// How many of them were caught up within a fetch timeout.
     pub synced_observers: usize,
 }
 
 impl Ensemble {
-    /// Counts who follows; `None` if this node doesn't lead.
+    /// Counts followers and observers. Returns `None` if this node is not the leader.
     pub async fn census(&self) -> Option<FollowerCounts> {
         let (replicas, own) = (self.replica_progress().await?, self.config().node_id);
         let others =

@@ -16,12 +16,12 @@ pub struct ForcedQuorum {
     voters: VoterSet,
 }
 
-/// What an operator should know before he goes on with it alone.
+/// What an operator should know before forcing a quorum from this node's data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataSummary {
-    /// Who voted, with the addresses that the log knows.
+    /// The previous voters, with their addresses from the log.
     pub voters: Vec<(i32, Option<Address>)>,
-    /// Where the log of znodes ends.
+    /// The end offset of the znode log.
     pub end: i64,
     /// The last epoch in it.
     pub epoch: i32,
@@ -32,19 +32,19 @@ pub struct DataSummary {
 }
 
 impl ForcedQuorum {
-    /// Opens the log as a start does: a torn end is cut off, and what is damaged is refused, because nobody else has it.
+    /// Opens the log as at startup: a torn tail is truncated, and corruption is an error because no other replica can repair it.
     ///
     /// # Errors
-    /// A log that can't be read, or isn't whole.
+    /// The log is unreadable or corrupt.
     pub fn open(world: World, config: EnsembleConfig) -> Result<ForcedQuorum, StartError> {
         let (log, voters) = read(&world, &config).map_err(|source| failed(&config, source))?;
         Ok(ForcedQuorum { world, config, log, voters })
     }
 
-    /// What there is.
+    /// Summarizes the node's data.
     ///
     /// # Errors
-    /// A log that can't be read.
+    /// The log is unreadable.
     pub fn remains(&self) -> Result<DataSummary, StartError> {
         let voter = |voter: &Voter| {
             let at = voter.endpoints.first().map(|at| Address { host: at.host.clone(), port: at.port });
@@ -68,7 +68,7 @@ impl ForcedQuorum {
     /// Begins a new timeline, in which this node is the only voter.
     ///
     /// # Errors
-    /// A disk that fails. Then the old quorum or the new one counts, and this can be tried again.
+    /// A disk operation failed. Either the old or the new quorum is then in effect, and the call can be retried.
     pub fn found_quorum(self, cause: TimelineCause) -> Result<Timeline, StartError> {
         let ForcedQuorum { world, config, log, .. } = self;
         drop(log);

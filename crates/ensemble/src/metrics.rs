@@ -14,39 +14,39 @@ pub struct Metrics {
     pub snapshot_ms: Histogram,
     /// How long this node was without a leader each time, in milliseconds (`election_time`).
     pub election_ms: Histogram,
-    /// How often it began to look for one (`looking_count`).
+    /// How often this node started looking for a leader (`looking_count`).
     pub searches: Counter,
-    /// Transactions that were committed while it led others (`commit_count`).
+    /// Transactions committed while it was the leader of other nodes (`commit_count`).
     pub commits: Counter,
     /// Transactions that it proposed to other nodes (`proposal_count`).
     pub proposals: Counter,
     /// Fsyncs that took longer than `fsync.warningthresholdms`.
     pub slow_fsyncs: Counter,
-    /// Sessions that it checked as the leader, because their clients came back to other nodes (`revalidate_count`).
+    /// Sessions that it revalidated as the leader, because their clients reconnected to other nodes (`revalidate_count`).
     pub revalidations: Counter,
     /// Nodes that caught up with this leader from its log (`diff_count`).
     pub caught_up_by_log: Counter,
-    /// Snapshots that it had other nodes begin with (`snap_count`).
+    /// Snapshots that it sent to other nodes (`snap_count`).
     pub caught_up_by_snapshot: Counter,
     /// Logs that were set aside at startup because their committed entries differed from the leader's.
     pub logs_set_aside: Counter,
-    /// Bytes of the transactions that it proposed since it leads.
+    /// The sizes of the transactions that it has proposed since it became the leader.
     pub proposal_bytes: Sizes,
-    /// Since when it leads, in monotonic milliseconds.
+    /// When it became the leader, in monotonic milliseconds.
     leading_since_ms: AtomicU64,
-    /// Since when it looks for a leader, if it does.
+    /// When it started looking for a leader, if it has none.
     searching_since_ms: Mutex<Option<u64>>,
 }
 
 impl Metrics {
-    /// The measures of a node that has others and doesn't know their leader yet.
+    /// The initial metrics of a node that has peers and does not know the leader yet.
     pub(crate) fn of_a_member(now_ms: u64) -> Metrics {
         let measures = Metrics::default();
         measures.leader_changed(false, now_ms);
         measures
     }
 
-    /// There is another leader, or none.
+    /// Records that the leader changed or was lost.
     pub(crate) fn leader_changed(&self, is_known: bool, now_ms: u64) {
         let mut since_ms = self.searching_since_ms.lock();
         match (*since_ms, is_known) {
@@ -62,18 +62,18 @@ impl Metrics {
         }
     }
 
-    /// This node leads from now on.
+    /// Records that this node became the leader.
     pub(crate) fn begins_to_lead(&self, now_ms: u64) {
         self.leading_since_ms.store(now_ms, Relaxed);
         self.proposal_bytes.reset();
     }
 
-    /// For how long it has led, if it does (`leader_uptime`).
+    /// How long this node has been the leader (`leader_uptime`).
     pub(crate) fn led_for_ms(&self, now_ms: u64) -> u64 {
         now_ms.saturating_sub(self.leading_since_ms.load(Relaxed))
     }
 
-    /// Forgets what was counted (`srst`).
+    /// Resets the metrics (`srst`).
     pub fn reset(&self) {
         for histogram in [&self.flush_ms, &self.snapshot_ms, &self.election_ms] {
             histogram.reset();
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn an_election_lasts_from_the_loss_of_a_leader_to_the_next() {
         let measures = Metrics::of_a_member(100);
-        // A later epoch without a leader belongs to the same search, and a later one with the same leader to none.
+        // A later epoch without a leader continues the same election, and a later epoch with the same leader starts none.
         for (is_known, now_ms) in
             [(false, 200), (true, 350), (true, 500), (false, 1_000), (false, 1_100), (true, 1_050)]
         {

@@ -13,12 +13,12 @@ use std::io;
 use std::path::Path;
 use tree::{Applied, Tree, TreeBuilder, View, Zxid};
 
-/// Where a log begins whose tree was made elsewhere. Nodes take two logs with the same head for the same, and elect the highest.
+/// The start of a log whose tree was built offline. Nodes treat two logs with the same head as identical, and elect the highest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// The first offset that the log gives out.
+    /// The first offset that the log assigns.
     pub end: i64,
-    /// The epoch of what is before it, from 1.
+    /// The epoch of the entries before `end`; at least 1.
     pub epoch: i32,
     /// When the tree was last changed, in milliseconds since 1970.
     pub time_ms: i64,
@@ -27,10 +27,11 @@ pub struct Head {
 }
 
 impl Head {
-    /// Writes such a log into an empty folder, durably. The offsets of `records` rise from 1 on and stay below the end.
+    /// Durably writes a log with this head into an empty directory. The offsets of `records` must increase from 1 and stay below
+    /// `end`.
     ///
     /// # Errors
-    /// A disk that fails, or a record that can't be encoded.
+    /// A disk operation failed, or a record cannot be encoded.
     pub fn write<'a>(
         self,
         disk: &dyn Disk,
@@ -53,15 +54,15 @@ impl Head {
             }
         }
         writer.finish()?;
-        // Without a segment that begins at its end, a snapshot tells of entries that were lost.
+        // Without a segment that starts at its end, a snapshot would indicate lost entries.
         disk.write_file_atomic(&folder.join(format!("{:020}.log", self.end)), b"")
     }
 }
 
-/// The tree of a stopped node. Its log is opened as at a start: a torn end is cut off, and what is damaged is refused.
+/// Loads the tree of a stopped node. The log is opened as at startup: a torn tail is truncated, and corruption is an error.
 ///
 /// # Errors
-/// A log that can't be read, or isn't whole.
+/// The log is unreadable or corrupt.
 pub fn stored_tree(world: World, config: &EnsembleConfig) -> Result<Tree, StartError> {
     let (log, tree) = open_with_tree(world, config)?;
     let failed =

@@ -6,22 +6,23 @@
 use quorum::LogOffset;
 use std::fmt;
 
-/// How far back not everything is for everybody.
+/// The offsets below which records need ACL filtering.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AclHorizon {
-    /// Everybody may see every record from here on: none is about a znode that was private then or has become so, or names passwords.
+    /// Records from this offset on are public: none concerns a znode that was or later became private, and none contains password
+    /// digests.
     pub(crate) secret_below: i64,
-    /// Records from here on tell the ACL that they were written under; version 0.1.0 left it out.
+    /// Records from this offset on include the ACL under which they were written. Version 0.1.0 omitted it.
     pub(crate) told_from: i64,
 }
 
 impl AclHorizon {
-    /// What is known of a log of which nobody took note up to here.
+    /// The conservative horizon for a log that was not tracked up to `end`.
     pub(crate) fn unknown(end: LogOffset) -> AclHorizon {
         AclHorizon { secret_below: end.offset, told_from: end.offset }
     }
 
-    /// Reads what [`fmt::Display`] writes.
+    /// Parses the output of [`fmt::Display`].
     pub(crate) fn parse(text: &str) -> Option<AclHorizon> {
         let (secret, told) = text.split_once(',')?;
         let secret_below = secret.strip_prefix("secret-below=")?.parse().ok()?;

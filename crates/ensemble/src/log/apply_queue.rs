@@ -11,10 +11,10 @@ use quorum::VoterSet;
 
 /// How many bytes of the log are read at once; they and their entries should fit in the CPU cache.
 const READ_BYTES: usize = 512 << 10;
-/// How many batches are taken at once from what was fetched: so many are still in the processor's cache when they are applied.
+/// How many fetched batches are decoded at once: few enough to still be in the CPU cache when they are applied.
 const TAKEN_MAX: usize = 256;
 
-/// What one batch of the log holds.
+/// One decoded batch of the log.
 pub(crate) struct Logged {
     pub(crate) start: i64,
     pub(crate) end: i64,
@@ -22,13 +22,13 @@ pub(crate) struct Logged {
     pub(crate) content: Content,
 }
 
-/// A transaction, or the quorum's own records with the voter set among them.
+/// A transaction, or control records that may include a voter set.
 pub(crate) enum Content {
     Entry(Entry),
     Control(Option<(i64, VoterSet)>),
 }
 
-/// What is decoded and not applied yet.
+/// Batches that are decoded but not yet applied.
 #[derive(Default)]
 pub(crate) struct ApplyQueue {
     memory: DecodeMemory,
@@ -43,7 +43,7 @@ impl ApplyQueue {
         self.decoded.get(self.applied).filter(|logged| logged.start == from)
     }
 
-    /// The first batch was applied.
+    /// Removes the first batch after it has been applied.
     pub(crate) fn advance(&mut self) {
         self.applied += 1;
     }
@@ -59,7 +59,7 @@ impl ApplyQueue {
         self.applied = 0;
     }
 
-    /// Decodes batches from `from` on, none at or behind `to`, unless the batch at `from` is there already.
+    /// Decodes batches from `from` up to `to` (exclusive), unless the batch at `from` is already decoded.
     pub(crate) fn fill(&mut self, log: &ZnodeLog, from: i64, to: i64) -> Result<(), String> {
         if self.at(from).is_some() {
             return Ok(());
@@ -81,14 +81,15 @@ impl ApplyQueue {
         for batch in Batch::iter(content) {
             let batch = match batch {
                 Ok(batch) => batch,
-                // A read ends anywhere in a batch; the next one begins with that batch.
+                // A read can end in the middle of a batch; the next read starts with that batch.
                 Err(_) if end > from => break,
                 Err(error) => return Err(format!("__znodes at offset {end}: {error}")),
             };
             if batch.header().base_offset >= to {
                 break;
             }
-            // A disk can lose bits while the node runs, too. The next start cuts the log here and fetches it again.
+            // Data can also be corrupted on disk while the node runs. The next startup truncates the log here and fetches it
+            // again.
             if !batch.crc_is_valid() || batch.header().base_offset != end {
                 return Err(format!(
                     "__znodes is corrupt at offset {end}: the batch has a wrong checksum or offset"

@@ -1,20 +1,20 @@
-//! What a node knew to be committed, for its next start: the file `.zoolog_committed`.
+//! The checkpoint of the committed offset for the next startup: the file `.zoolog_committed`.
 //!
-//! Invariant: a note counts only for a log that has the last entry of which it speaks. Logs with the same entry are the same up to there, so
-//! that everything before it is committed, whatever was cut off or fetched again since. A note that is old, torn or lost therefore does no harm
-//! and needs no flush of its own.
+//! Invariant: a checkpoint is valid only for a log that contains the last entry that it covers. Logs that share an entry are
+//! identical up to it, so everything before it is committed, regardless of later truncation or fetching. A stale, torn or lost
+//! checkpoint is therefore harmless, and the file needs no fsync.
 use base::{Disk, OpenMode};
 use quorum::LogOffset;
 use std::io;
 use std::path::Path;
 
 const NOTE: &str = ".zoolog_committed";
-/// A note that is being written.
+/// The temporary file for a new checkpoint.
 const NEW_NOTE: &str = ".zoolog_committed.tmp";
-/// It holds two numbers, and both once more, so that a bit which the disk loses shows.
+/// The file holds two numbers, each written twice so that corruption is detected.
 const NOTE_BYTES_MAX: u64 = 64;
 
-/// Notes where the committed entries end, with the epoch of the last of them.
+/// Records the end of the committed entries and the epoch of the last one.
 pub(crate) fn note(disk: &dyn Disk, dir: &Path, end: LogOffset) -> io::Result<()> {
     let (new, note) = (dir.join(NEW_NOTE), dir.join(NOTE));
     let text = format!("{} {}\n", end.offset, end.epoch).repeat(2);
@@ -22,7 +22,7 @@ pub(crate) fn note(disk: &dyn Disk, dir: &Path, end: LogOffset) -> io::Result<()
     disk.rename(&new, &note)
 }
 
-/// The last note, if there is a whole one.
+/// Reads the checkpoint, if an intact one exists.
 pub(crate) fn noted(disk: &dyn Disk, dir: &Path) -> Option<LogOffset> {
     let content = disk.read_file(&dir.join(NOTE), NOTE_BYTES_MAX).ok()?;
     let (first, second) = content.split_at(content.len() / 2);
@@ -37,7 +37,7 @@ mod tests {
     use base::World;
 
     #[test]
-    fn a_torn_or_damaged_note_is_none() {
+    fn a_torn_or_corrupt_checkpoint_is_ignored() {
         let folder = tempfile::tempdir().unwrap();
         let world = World::system();
         let (disk, dir) = (&*world.disk, folder.path());

@@ -11,37 +11,37 @@ use quorum::VoterSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// What an operator calls the file by which he accepts a loss, before the offset from which on everything is lost.
+/// The name prefix of the file with which an operator accepts data loss. It is followed by the first lost offset.
 const ACCEPTANCE: &str = "accept-loss-at-";
 
-/// Whether this node alone votes, if this is the newest voter set that a log holds. None means that it holds none.
+/// Decides whether this node is the only voter, given the newest voter set in a log (`None` if the log has none).
 pub(crate) type IsOnlyVoter<'a> = &'a dyn Fn(Option<&VoterSet>) -> bool;
 
-/// What a node knows of its log besides the log.
+/// Evidence about a log that is stored outside its segments.
 pub(crate) struct Known<'a> {
     pub(crate) disk: &'a dyn Disk,
-    /// The log's folder.
+    /// The log directory.
     pub(crate) dir: &'a Path,
-    /// The newest whole snapshot.
+    /// The newest intact snapshot.
     pub(crate) snapshot: Option<&'a SnapshotFile>,
-    /// Everything below this offset was flushed once.
+    /// Everything below this offset is known to have been flushed.
     pub(crate) flushed: i64,
-    /// Whether an earlier start has cut off entries that were not fetched again.
+    /// Whether an earlier startup truncated entries that have not been fetched again.
     pub(crate) was_damaged: bool,
 }
 
-/// How a node goes on.
+/// How a node recovers its log.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum RecoveryAction {
     /// Nothing is lost.
     Whole,
-    /// The others have what is lost.
+    /// The lost entries can be fetched from other nodes.
     Fetch,
-    /// It is lost for good, and the operator said by this file that he accepts that.
+    /// The entries are permanently lost, and the operator has accepted the loss by creating this file.
     Accepted(PathBuf),
 }
 
-/// Judges a log that nobody has changed yet. An error means that the node must not start.
+/// Decides how to recover a log, before any file is modified. An error means that the node must not start.
 pub(crate) fn judge(
     examined: &Examined,
     known: &Known<'_>,
@@ -58,7 +58,7 @@ pub(crate) fn judge(
     let mut last = before.clone();
     let behind = examined.read_behind(|batch| newest(&mut last, batch)).map_err(read)?;
     let is_alone = |set: &Option<(i64, VoterSet)>| is_only_voter(set.as_ref().map(|(_, set)| set));
-    // After the cut the quorum knows the set before the damage; the one behind it says who there really is.
+    // After truncation the quorum uses the voter set before the corruption, but the one after it is the actual membership.
     if !is_alone(&before) && !is_alone(&last) {
         return Ok(RecoveryAction::Fetch);
     }

@@ -32,7 +32,7 @@ impl From<&Timeline> for EpochStart {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct EpochHistory(Vec<EpochStart>);
 
-/// What a follower tells a leader about its log.
+/// The description of its log that a follower sends to the leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct LogIdentity {
     pub(crate) epochs: EpochHistory,
@@ -106,7 +106,7 @@ impl EpochHistory {
         (offset < end.offset).then_some(Divergence { offset: offset.max(0), is_fork: reused.is_some() })
     }
 
-    /// Reads what [`fmt::Display`] writes.
+    /// Parses the output of [`fmt::Display`].
     pub(crate) fn parse(text: &str) -> Option<EpochHistory> {
         let start = |text: &str| {
             let (epoch, rest) = text.split_once(':')?;

@@ -1,24 +1,24 @@
-//! What this node fetched of `__znodes` and has not applied yet, kept so that a follower doesn't read from its log what it has just
-//! written there.
+//! A cache of fetched `__znodes` batches that are not yet applied, so that a follower need not read back what it has just
+//! written.
 //!
-//! Invariants: every batch kept is in the log as it is here, with a CRC that was found right; offsets rise; no more than
-//! [`KEPT_BYTES_MAX`] are kept. What is not here is read from the log, so that leaving something out is never wrong.
+//! Invariants: every cached batch is identical to the one in the log and has a verified CRC; offsets increase; at most
+//! [`KEPT_BYTES_MAX`] bytes are cached. Missing batches are read from the log, so omitting a batch is always safe.
 use log::Batch;
 use std::collections::VecDeque;
 
-/// How much is kept: several fetches. A node that is further behind reads its log.
+/// The capacity, enough for several fetches. A node that is further behind reads its log.
 const KEPT_BYTES_MAX: usize = 8 << 20;
 
 /// Batches that were appended and wait to be applied.
 #[derive(Default)]
 pub(crate) struct Fetched {
-    /// In the order of their offsets; a batch for which there was no room is missing.
+    /// In offset order. Batches that did not fit are missing.
     batches: VecDeque<Batch>,
     bytes: usize,
 }
 
 impl Fetched {
-    /// Keeps batches that were appended to the log, as far as there is room.
+    /// Caches batches that were appended to the log, if they fit.
     pub(crate) fn keep(&mut self, batches: Vec<Batch>) {
         for batch in batches {
             if self.bytes + batch.size() > KEPT_BYTES_MAX {
@@ -29,7 +29,7 @@ impl Fetched {
         }
     }
 
-    /// Takes at most `max` batches that follow one another from `from` on and end at or below `to`; what lies below `from` is dropped.
+    /// Takes at most `max` contiguous batches that start at `from` and end at or below `to`. Drops batches below `from`.
     pub(crate) fn take(&mut self, from: i64, to: i64, max: usize) -> Vec<Batch> {
         let mut next = from;
         let mut taken = Vec::new();
@@ -51,12 +51,12 @@ impl Fetched {
         taken
     }
 
-    /// Where the first kept batch begins: what lies below is only in the log.
+    /// The base offset of the first cached batch. Earlier batches are only in the log.
     pub(crate) fn begins_at(&self) -> Option<i64> {
         self.batches.front().map(|batch| batch.header().base_offset)
     }
 
-    /// The log has lost or replaced something.
+    /// Clears the cache after the log was truncated or replaced.
     pub(crate) fn forget(&mut self) {
         *self = Fetched::default();
     }
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_kept_is_given_once_in_order_and_not_beyond_the_limit() {
+    fn cached_batches_are_taken_once_in_order_up_to_the_limit() {
         let mut fetched = Fetched::default();
         fetched.keep((3..9).map(|base| batch(base, 10)).collect());
         assert!(fetched.take(2, 9, 100).is_empty(), "offset 2 is only in the log");
@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_ends_what_is_taken() {
+    fn take_stops_at_a_gap() {
         let mut fetched = Fetched::default();
         fetched.keep(vec![batch(0, 10), batch(1, 10), batch(5, 10)]);
         assert_eq!(bases(&fetched.take(0, 9, 100)), [0, 1]);
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_room_is_left_to_the_log() {
+    fn batches_that_do_not_fit_are_not_cached() {
         let mut fetched = Fetched::default();
         let count = 20;
         fetched.keep((0..count).map(|base| batch(base, 1 << 20)).collect());

@@ -1,8 +1,9 @@
-//! `__znodes` on the disk: what a transaction looks like as records, the log of them, the snapshots that stand for its beginning.
+//! `__znodes` on disk: the record format of transactions, the log, and the snapshots that replace its oldest part.
 //!
-//! [`ZnodeLog`] is all that the other folders use: it is appended to, flushed, cut and read. `records` and `control` say what the bytes
-//! mean, `snapshot` is the head of the topic, and [`ApplyQueue`] reads what the tree is to apply next. Nothing here knows a tree that runs, a
-//! session's connection, or another node; no other lock is taken under one of this folder. `view` is what a client gets to see of it all.
+//! Other components use only [`ZnodeLog`], to append, flush, truncate and read. `records` and `control` define the encoding,
+//! `snapshot` is the head of the topic, [`ApplyQueue`] decodes the next batches to apply, and `view` filters records for a
+//! client. This module does not depend on the live tree, connections or peers, and takes no other lock while it holds one of its
+//! own.
 mod abandoned;
 mod acl_horizon;
 mod apply_queue;

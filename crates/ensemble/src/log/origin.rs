@@ -1,20 +1,21 @@
-//! Which ask of which node a transaction comes from, as its header `from` says it.
+//! The `from` header of a transaction, which identifies the forwarded request that caused it.
 
-/// An ask that another node forwarded.
+/// Identifies a request that another node forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Origin {
     /// The node that forwarded it.
     pub(crate) node: i32,
-    /// The run of that node: drawn at its start.
+    /// That node's incarnation, chosen randomly at startup.
     pub(crate) incarnation: i64,
-    /// The ask's number in that run.
+    /// The request's sequence number within that incarnation.
     pub(crate) number: i64,
 }
 
-/// Writes and reads origins as `node:incarnation:number`. Most are of the same run as the one before, and only their number is new.
+/// Formats and parses origins as `node:incarnation:number`. Consecutive origins usually differ only in the number, so the prefix
+/// is cached.
 #[derive(Default)]
 pub(super) struct OriginText {
-    /// The node and incarnation of the last one.
+    /// The node and incarnation of the previous origin.
     run: Option<(i32, i64)>,
     /// Its text, at least up to the number.
     text: String,
@@ -59,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_origin_gets_anything_of_the_one_before() {
+    fn the_cached_prefix_does_not_leak_into_the_next_origin() {
         let (mut writer, mut reader) = (OriginText::default(), OriginText::default());
         for (node, incarnation, number, text) in [
             (1, 0xab, 100, "1:ab:100"),

@@ -1,7 +1,7 @@
-//! How a transaction, and a znode in a snapshot, look as records of `__znodes` (docs/using/znodes-topic.md has the table of headers).
+//! Encodes transactions and snapshot znodes as records of `__znodes`. docs/using/znodes-topic.md lists the headers.
 //!
-//! Invariants: decoding what was encoded gives the same transaction; everything but a znode's data is readable text; a key
-//! that begins with `/` is a znode's path, any other is none.
+//! Invariants: encoding and decoding round-trip; everything except znode data is readable text; a key is a znode path if and only
+//! if it begins with `/`.
 use crate::log::origin::{Origin, OriginText};
 use crate::log::text;
 use bytes::{Bytes, BytesMut};
@@ -16,18 +16,18 @@ use tree::{
 
 /// Keys of session records begin with this.
 const SESSION_KEY: &str = "session:";
-/// About what a record needs beside its key and its value: lengths and the usual headers.
+/// The approximate size of a record without its key and value: lengths and the usual headers.
 const RECORD_FRAME_BYTES: usize = 96;
-/// Bodies of small batches share blocks of this size; a block lives until the last of them is written.
+/// The bodies of small batches share blocks of this size. A block is freed when the last of its batches has been written.
 const BLOCK_BYTES: usize = 64 << 10;
-/// For how many changes of a transaction there is room before they are read.
+/// The maximum number of changes to preallocate when decoding a transaction.
 const CHANGES_AHEAD_MAX: i32 = 1_024;
-/// Memory beyond this is given back after a large transaction.
+/// Buffer capacity above this is released after a large transaction.
 const RECORDS_KEPT_MAX: usize = 1 << 20;
-/// About what a session's key and value need.
+/// The approximate size of a session's key and value.
 const SESSION_BYTES: usize = 120;
 
-/// A record of `__znodes` that can't be understood: the log was written by something else, or is damaged.
+/// A record of `__znodes` that cannot be decoded, because the log is corrupt or was written by other software.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("record at offset {offset} of __znodes: {what}")]
 pub(crate) struct RecordFault {
@@ -40,14 +40,14 @@ pub(crate) struct RecordFault {
 /// A transaction of the log.
 pub(crate) struct Entry {
     pub(crate) txn: Txn,
-    /// The node that forwarded it, if it was not asked of the leader itself.
+    /// The forwarded request that caused it; `None` if it was submitted on the leader.
     pub(crate) origin: Option<Origin>,
-    /// Of how many private znodes it tells the ACL that applying it doesn't need.
+    /// The number of private znodes whose ACL is recorded although it is not needed to apply the transaction.
     pub(crate) acls_told: usize,
 }
 
-/// Memory that encoding uses again and again: transactions are encoded in one thread and let go of in another, which costs an
-/// allocator more than the encoding itself.
+/// Reusable encoding buffers. Transactions are encoded on one thread and freed on another, which would cost the allocator more
+/// than the encoding itself.
 #[derive(Default)]
 pub(crate) struct EncodeMemory {
     headers: HeaderText,
@@ -55,11 +55,11 @@ pub(crate) struct EncodeMemory {
     session: (Option<SessionId>, String),
     origin: OriginText,
     records: Vec<u8>,
-    /// What is left of the block that bodies of batches are parts of.
+    /// The unused part of the block from which batch bodies are allocated.
     block: BytesMut,
 }
 
-/// Encodes a transaction as the batch that is its place in the log, with the ACLs that its changes don't carry ([`tree::Prepared::acls`]).
+/// Encodes a transaction as one batch, including the ACLs that its changes do not contain ([`tree::Prepared::acls`]).
 pub(crate) fn encode_txn(
     txn: &Txn,
     acls: &[(usize, AclList)],
@@ -117,7 +117,7 @@ fn content_bytes(change: &Change) -> usize {
     }
 }
 
-/// The change's key and value, and its own headers.
+/// Returns a change's key and value, and adds its headers.
 fn describe<'a>(change: &'a Change, headers: &mut HeaderText) -> (Cow<'a, str>, Option<Cow<'a, [u8]>>) {
     match change {
         Change::Create { path, data, acl, owner } => {
@@ -242,7 +242,7 @@ pub(crate) fn decode_snapshot_record(
     }))
 }
 
-/// Memory that decoding uses again and again.
+/// Reusable decoding buffers.
 #[derive(Default)]
 pub(crate) struct DecodeMemory {
     scratch: Scratch,
@@ -266,7 +266,7 @@ pub(crate) fn decode_txn(batch: &Batch, memory: &mut DecodeMemory) -> Result<Opt
         changes: Changes::with_capacity(header.record_count.clamp(0, CHANGES_AHEAD_MAX) as usize),
     };
     let (mut origin, mut acls_told) = (None, 0);
-    // What is compressed lies in the scratch memory, which is used again.
+    // Decompressed records are in the scratch buffer, which is reused, so they cannot be shared.
     let shared = (header.codec() == Some(Codec::None)).then_some(batch.body());
     for record in batch.records(scratch).map_err(unreadable)? {
         let record = record.map_err(unreadable)?;
@@ -288,11 +288,11 @@ pub(crate) fn decode_txn(batch: &Batch, memory: &mut DecodeMemory) -> Result<Opt
     Ok(Some(Entry { txn, origin, acls_told }))
 }
 
-/// The headers of one record as they are made; kept for the next one because of its memory.
+/// A reusable buffer for building the headers of one record.
 #[derive(Default)]
 pub(crate) struct HeaderText {
     encoded: EncodedHeaders,
-    /// A value that is put together of several parts.
+    /// A buffer for values that are assembled from several parts.
     text: String,
 }
 
@@ -317,14 +317,14 @@ impl HeaderText {
         self.encoded.add(name, itoa::Buffer::new().format(value));
     }
 
-    /// The header `stat`: each number behind its name.
+    /// Adds the `stat` header, in which each number follows its field name.
     #[inline]
     fn add_stat(&mut self, fields: &[(&str, i64)]) {
         self.text.clear();
         let mut buffer = itoa::Buffer::new();
         let (mut number, mut digits) = (0, "0");
         for (name, value) in fields {
-            // Most numbers of a stat are those before them.
+            // Most fields of a stat equal the previous field.
             if *value != number {
                 (number, digits) = (*value, buffer.format(*value));
             }
@@ -390,7 +390,7 @@ fn parse_session(text: &[u8]) -> Result<SessionId, String> {
     id.map(SessionId).ok_or_else(|| format!("invalid session ID {:?}", String::from_utf8_lossy(text)))
 }
 
-/// `scheme:id:perms` entries with `,` between them; `,` and `\` of an id are escaped with `\`.
+/// Formats an ACL as comma-separated `scheme:id:perms` entries. `,` and `\` in an ID are escaped with `\`.
 pub(super) struct AclText<'a>(pub(super) &'a AclList);
 
 impl std::fmt::Display for AclText<'_> {
@@ -436,7 +436,7 @@ fn parse_acl_entry(text: &str) -> Result<Acl, String> {
     Ok(Acl::new(perms, scheme, id))
 }
 
-/// The parts of a record, as text where they must be text.
+/// The fields of a record, with textual fields validated as UTF-8.
 pub(super) struct Fields<'a> {
     pub(super) offset: i64,
     pub(super) key: &'a str,
@@ -450,7 +450,7 @@ pub(super) struct Fields<'a> {
     version: Option<&'a [u8]>,
     stat: Option<&'a str>,
     null_data: bool,
-    /// Memory that the value lies in and that can be shared.
+    /// A shareable buffer that contains the value.
     shared: Option<&'a Bytes>,
 }
 
@@ -486,7 +486,7 @@ impl<'a> Fields<'a> {
                 b"version" => fields.version = Some(value),
                 b"stat" => fields.stat = Some(text(value)?),
                 b"data" => fields.null_data = value == b"null",
-                // Newer versions may say more; what they say must not be needed to apply the change.
+                // Newer versions may add headers, which must not be required to apply the change.
                 _ => {}
             }
         }
@@ -655,7 +655,7 @@ mod tests {
     }
 
     #[test]
-    fn every_change_survives_the_log() {
+    fn every_change_round_trips() {
         let path: ZnodePath = "/a/ü".into();
         let strange = AclList::from(vec![
             Acl::new(Perms::READ, "digest", r"us,er\:ha=sh"),
@@ -700,7 +700,7 @@ mod tests {
     }
 
     #[test]
-    fn a_strange_record_is_a_fault_and_no_panic() {
+    fn a_malformed_record_is_an_error_not_a_panic() {
         for (key, headers) in [
             (None, vec![]),
             (Some(&b"/a"[..]), vec![]),

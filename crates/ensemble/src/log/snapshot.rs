@@ -1,9 +1,9 @@
 //! Snapshots: the compacted head of `__znodes` as of an offset, a file of ordinary record batches.
 //!
-//! Invariants: a file under its final name is whole (it is written beside, flushed, then renamed) and says in its first batch
-//! how many records it holds; its records lie in offset order, so that it can be served as the head of the topic; a
-//! znode or session occurs once, at the offset of its last change. The first batch has a checksum of the offsets and epochs of
-//! all batches, which their CRCs do not cover.
+//! Invariants: a file with its final name is complete (it is written under a temporary name, flushed, then renamed), and its
+//! first batch contains the record count; records are in offset order, so that the file can be served as the head of the topic;
+//! each znode or session occurs once, at the offset of its last change. The first batch has a checksum of the offsets and epochs
+//! of all batches, which their CRCs do not cover.
 use crate::log::chunks::Chunks;
 use crate::log::control;
 use crate::log::records::{HeaderText, append_node, append_session, decode_snapshot_record};
@@ -20,22 +20,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tree::{Image, TreeBuilder, View, Zxid};
 
-/// The ending of snapshot files, KRaft's.
+/// The suffix of snapshot files, as in KRaft.
 const SUFFIX: &str = ".checkpoint";
-/// The ending while one is being written.
+/// The suffix of a snapshot that is being written.
 const PART_SUFFIX: &str = ".checkpoint.part";
-/// What is added to the name of a snapshot that is damaged.
+/// The suffix that is appended to the name of a corrupt snapshot.
 const DAMAGED_SUFFIX: &str = ".damaged";
-/// A batch of a snapshot is closed at this size, which is also how finely the head can be read.
+/// A snapshot batch is closed at this size, which is also the granularity of reads from the head.
 const BATCH_BYTES: usize = 64 << 10;
-/// Room for the record that goes beyond that, unless it is a large one.
+/// Extra capacity for the record that exceeds the batch size, unless that record is large.
 const BATCH_ROOM_BYTES: usize = 2 << 10;
 /// No record is smaller; this bounds the number that a header can make the tree reserve memory for.
 const RECORD_BYTES_MIN: u64 = 80;
 /// Control record type of the first batch (`SnapshotHeader`).
 const SNAPSHOT_HEADER: i16 = 3;
 
-/// Where a batch of the file lies.
+/// The location of a batch in the file.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     last_offset: i64,
@@ -43,26 +43,26 @@ struct Place {
     size: u32,
 }
 
-/// What the first batch of a snapshot says of the rest.
+/// The metadata in the first batch of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Summary {
     /// How many znodes and sessions there are.
     pub(crate) records: u64,
     /// The last transaction that is in it.
     pub(crate) last_zxid: Zxid,
-    /// When it was begun, milliseconds since 1970.
+    /// When the snapshot was started, in milliseconds since 1970.
     pub(crate) time_ms: i64,
-    /// The voter set as of its end, with the offset of its record, if the log had one by then.
+    /// The voter set at the snapshot's end and the offset of its record, if the log had one.
     pub(crate) voters: Option<(i64, VoterSet)>,
-    /// Which records before its end need a look before a client may read them.
+    /// Which records before the snapshot's end need ACL filtering.
     pub(crate) secrecy: AclHorizon,
     /// The recent epochs up to its end. Version 0.2.0 records none.
     pub(crate) epochs: EpochHistory,
 }
 
-/// A whole snapshot that can be read.
+/// A complete, readable snapshot.
 pub(crate) struct SnapshotFile {
-    /// As of where: the first offset that is not in it, and the epoch of the entry before.
+    /// The first offset that is not included, and the epoch of the previous entry.
     pub(crate) end: LogOffset,
     /// The file's path.
     pub(crate) path: PathBuf,
@@ -72,7 +72,7 @@ pub(crate) struct SnapshotFile {
     pub(crate) time_ms: i64,
     /// The voter set as of its end, with the offset of its record.
     pub(crate) voters: Option<(i64, VoterSet)>,
-    /// Which records before its end need a look before a client may read them.
+    /// Which records before the snapshot's end need ACL filtering.
     pub(crate) secrecy: AclHorizon,
     /// The recent epochs up to its end.
     pub(crate) epochs: EpochHistory,
@@ -80,7 +80,7 @@ pub(crate) struct SnapshotFile {
     pub(crate) size: u64,
     file: Arc<dyn File>,
     places: Vec<Place>,
-    /// When it was last read by others, in the clock's milliseconds; 0 for never.
+    /// When a peer or consumer last read it, in milliseconds; 0 if never.
     read_ms: AtomicU64,
 }
 
@@ -158,7 +158,7 @@ impl SnapshotFile {
         SnapshotFile::load_as(world, path, end, tree)
     }
 
-    /// The same for a file whose name doesn't tell its end.
+    /// Loads a snapshot whose end offset is given by the caller instead of the file name.
     fn load_as(
         world: &World,
         path: &Path,
@@ -222,9 +222,9 @@ impl SnapshotFile {
     pub(crate) fn offset_for_timestamp(&self, timestamp_ms: i64) -> io::Result<Option<(i64, i64)>> {
         let damaged = |fault: &dyn std::fmt::Display| invalid(&self.path, &fault.to_string());
         let mut scratch = Scratch::new();
-        // Sessions carry the snapshot's time and not their own: one counts only together with the znode behind it.
+        // Session records have the snapshot's timestamp instead of their own, so a session matches only if the next znode does.
         let mut opened = None;
-        // The first batch is about the snapshot itself.
+        // The first batch is the snapshot header.
         for place in self.places.iter().skip(1) {
             let mut head = [0; HEADER_SIZE];
             self.file.read_exact_at(&mut head, place.position)?;
@@ -255,13 +255,13 @@ impl SnapshotFile {
         declared_summary(header, LogOffset::default(), &mut Scratch::new())
     }
 
-    /// Whether someone reads it, as far as its last read tells.
+    /// Whether the snapshot was read within the last `span_ms`.
     pub(crate) fn was_read_within(&self, span_ms: u64, now_ms: u64) -> bool {
         let read_ms = self.read_ms.load(Ordering::Relaxed);
         read_ms > 0 && now_ms.saturating_sub(read_ms) <= span_ms
     }
 
-    /// A piece of the file.
+    /// Reads a chunk of the file.
     pub(crate) fn piece(&self, position: u64, bytes: u32, now_ms: u64) -> io::Result<Bytes> {
         self.read_ms.store(now_ms.max(1), Ordering::Relaxed);
         let length = u64::from(bytes).min(self.size.saturating_sub(position));
@@ -270,7 +270,8 @@ impl SnapshotFile {
         Ok(content.freeze())
     }
 
-    /// Whole batches from the one that holds the first record at or after `offset` on; `None` at the end of the head.
+    /// Reads whole batches, starting with the one that holds the first record at or after `offset`. Returns `None` at the end of
+    /// the head.
     pub(crate) fn read(
         &self,
         offset: i64,
@@ -295,7 +296,8 @@ impl SnapshotFile {
     }
 }
 
-/// A snapshot's file while it isn't whole. It is removed again unless it becomes so: what filled the disk must not stay there.
+/// An incomplete snapshot file. It is deleted on drop unless it was completed, so that a failed snapshot does not leave the disk
+/// full.
 struct Part<'a> {
     disk: &'a dyn Disk,
     path: PathBuf,
@@ -323,7 +325,7 @@ pub(crate) struct SnapshotWriter<'a> {
     position: u64,
     places: Vec<Place>,
     builder: Option<(i64, BatchBuilder)>,
-    /// The headers of one record, whose memory serves for all.
+    /// A header buffer that is reused for all records.
     headers: HeaderText,
     summary: Summary,
     /// The [`offsets_checksum`] of the batches so far.
@@ -390,8 +392,8 @@ impl<'a> SnapshotWriter<'a> {
         Ok(builder)
     }
 
-    /// Adds the next record to the batch that is being made; offsets must rise. False if it has no room: then [`SnapshotWriter::write_batch`] is
-    /// to be called first.
+    /// Adds a record to the current batch; offsets must increase. Returns false if the batch is full, in which case the caller
+    /// must call [`SnapshotWriter::write_batch`] first.
     pub(crate) fn add(&mut self, view: View<'_>) -> Result<bool, BuildError> {
         let offset = match view {
             View::Node(node) => node.last_offset,
@@ -403,7 +405,7 @@ impl<'a> SnapshotWriter<'a> {
             builder.reserve(BATCH_BYTES + BATCH_ROOM_BYTES);
             (offset, builder)
         });
-        // A batch can't span more offsets than its deltas can count.
+        // Offset deltas are 32 bits, which limits the range of a batch.
         if builder.size() >= BATCH_BYTES || offset - *base > i64::from(i32::MAX) {
             return Ok(false);
         }
@@ -416,7 +418,7 @@ impl<'a> SnapshotWriter<'a> {
         Ok(true)
     }
 
-    /// Writes what was added since the last time.
+    /// Writes the current batch.
     pub(crate) fn write_batch(&mut self) -> io::Result<()> {
         match self.builder.take() {
             Some((_, builder)) => self.write(builder),
@@ -435,7 +437,7 @@ impl<'a> SnapshotWriter<'a> {
         Ok(())
     }
 
-    /// Makes the snapshot whole and durable under its final name.
+    /// Completes the snapshot, flushes it and gives it its final name.
     pub(crate) fn finish(mut self) -> io::Result<SnapshotFile> {
         self.write_batch()?;
         let header = self.header()?.build().map_err(io::Error::other)?;
@@ -463,9 +465,9 @@ impl<'a> SnapshotWriter<'a> {
     }
 }
 
-/// A snapshot that comes from another node, piece by piece.
+/// A snapshot that is being fetched from another node in chunks.
 pub(crate) struct SnapshotReceiver {
-    /// Which one.
+    /// The snapshot's ID.
     pub(crate) id: LogOffset,
     path: PathBuf,
     part: PathBuf,
@@ -481,12 +483,12 @@ impl SnapshotReceiver {
         Ok(SnapshotReceiver { id, path: dir.join(format!("{stem}{SUFFIX}")), part, file })
     }
 
-    /// Writes a piece.
+    /// Writes a chunk.
     pub(crate) fn write(&self, bytes: &[u8], position: u64) -> io::Result<()> {
         self.file.write_all_vectored_at(&[io::IoSlice::new(bytes)], position)
     }
 
-    /// Makes the pieces durable. Nothing has its final name yet, because the content is not judged.
+    /// Flushes the chunks. The file keeps its temporary name, because its content is not yet validated.
     pub(crate) fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
     }
@@ -496,7 +498,7 @@ impl SnapshotReceiver {
         SnapshotFile::load_as(world, &self.part, self.id, Some(tree))
     }
 
-    /// Gives the snapshot that was found good its final name, durably.
+    /// Durably renames the validated snapshot to its final name.
     pub(crate) fn keep(&self, disk: &dyn Disk, loaded: SnapshotFile) -> io::Result<SnapshotFile> {
         disk.rename(&self.part, &self.path)?;
         if let Some(parent) = self.path.parent() {
@@ -507,13 +509,13 @@ impl SnapshotReceiver {
 
     /// Removes what was received.
     pub(crate) fn discard(&self, disk: &dyn Disk) -> io::Result<()> {
-        // At one go: the quorum may wait for this, and the disk removes a large file in steps, with pauses for others.
+        // Truncate first: the quorum may be waiting, and `remove_file` deletes a large file in steps with pauses.
         self.file.set_len(0)?;
         disk.remove_file(&self.part)
     }
 }
 
-/// The whole snapshots of a folder, newest first.
+/// Lists the complete snapshots in a directory, newest first.
 pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PathBuf>> {
     let paths = disk.read_dir(dir)?.into_iter().map(|entry| entry.path);
     let mut found: Vec<PathBuf> = paths.filter(|path| end_of(path).is_some()).collect();
@@ -521,14 +523,14 @@ pub(crate) fn list(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-/// Removes what an earlier run didn't finish.
+/// Deletes incomplete snapshots left by an earlier process.
 pub(crate) fn remove_unfinished(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     let is_part = |path: &PathBuf| path.to_string_lossy().ends_with(PART_SUFFIX);
     let parts = disk.read_dir(dir)?.into_iter().map(|entry| entry.path).filter(is_part);
     parts.into_iter().try_for_each(|path| disk.remove_file(&path))
 }
 
-/// Takes a damaged snapshot's name away from it; its content stays for whoever wants to look.
+/// Renames a corrupt snapshot so that it is ignored but can still be inspected.
 pub(crate) fn set_aside(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();
     name.push(DAMAGED_SUFFIX);
@@ -536,7 +538,7 @@ pub(crate) fn set_aside(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |parent| disk.sync_dir(parent))
 }
 
-/// The end of a snapshot as its file's name says.
+/// Parses a snapshot's end offset and epoch from its file name.
 pub(crate) fn end_of(path: &Path) -> Option<LogOffset> {
     let stem = path.file_name()?.to_str()?.strip_suffix(SUFFIX)?;
     let (offset, epoch) = stem.split_once('-')?;
@@ -546,7 +548,7 @@ pub(crate) fn end_of(path: &Path) -> Option<LogOffset> {
     Some(LogOffset::new(offset.parse().ok()?, epoch.parse().ok()?))
 }
 
-/// What the first batch of a snapshot as of `end` declares.
+/// Parses the first batch of the snapshot that ends at `end`.
 fn declared_summary(batch: &Batch, end: LogOffset, scratch: &mut Scratch) -> Option<Summary> {
     let record = batch.records(scratch).ok()?.next()?.ok()?;
     let records = std::str::from_utf8(record.header(b"records")??).ok()?.parse().ok()?;
@@ -556,7 +558,7 @@ fn declared_summary(batch: &Batch, end: LogOffset, scratch: &mut Scratch) -> Opt
         Some(at) => Some(std::str::from_utf8(at?).ok()?.parse().ok()?),
         None => None,
     };
-    // Version 0.1.0 took no note of it.
+    // Version 0.1.0 did not write this header.
     let secrecy = match record.header(b"secrecy") {
         Some(text) => AclHorizon::parse(std::str::from_utf8(text?).ok()?)?,
         None => AclHorizon::unknown(end),
@@ -599,8 +601,8 @@ mod tests {
     use tree::{AclList, NodeView, Owner, RawStat};
 
     #[test]
-    fn large_znodes_lie_in_batches_of_few_so_that_a_snapshot_never_holds_many() {
-        let folder = tempfile::tempdir().expect("a folder");
+    fn large_znodes_are_split_into_small_batches_to_bound_memory() {
+        let folder = tempfile::tempdir().expect("a directory");
         let secrecy = AclHorizon { secret_below: 5, told_from: 2 };
         let summary = Summary {
             records: 3,

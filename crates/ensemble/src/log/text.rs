@@ -1,9 +1,9 @@
-//! Reads the texts of headers. Every follower reads several for each write, and nearly all are a few letters or digits: these take a short way,
-//! and the others that of the standard library.
+//! Parses header text. Every follower parses several headers per write, and nearly all are short ASCII words or numbers. Those
+//! take a fast path; the rest use the standard library.
 #![allow(unsafe_code, reason = "text is validated as UTF-8 only once")]
 use tree::{RawStat, Zxid};
 
-/// So many digits never overflow.
+/// A number with at most this many digits cannot overflow.
 const SAFE_DIGITS: usize = 18;
 
 /// The bytes as text, if they are UTF-8.
@@ -16,7 +16,7 @@ pub(super) fn utf8(bytes: &[u8]) -> Option<&str> {
     std::str::from_utf8(bytes).ok()
 }
 
-/// The number that the bytes spell.
+/// Parses a decimal number.
 #[inline]
 pub(super) fn decimal(bytes: &[u8]) -> Option<i64> {
     if (1..=SAFE_DIGITS).contains(&bytes.len()) && bytes.iter().all(u8::is_ascii_digit) {
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_short_ways_end_where_the_long_ones_do() {
+    fn the_fast_paths_match_the_standard_library() {
         let nines = [18, 19].map(|count| "9".repeat(count));
         for text in ["", "0", "007", "-1", "+1", "1x", " 1", "ü", "9223372036854775807", &nines[0], &nines[1]]
         {

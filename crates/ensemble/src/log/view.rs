@@ -1,12 +1,14 @@
-//! The topic as one reader may see it: the records of which `getData` would give him the value, with their ACLs as `getACL` would show them.
+//! Filters `__znodes` for one reader, who sees the records whose data `getData` would return, with ACLs as `getACL` would return
+//! them.
 //!
-//! A record is shown if the ACL that it was written under and that of the living znode both let the reader READ: the first alone would tell
-//! everybody what was closed since, the second alone what was closed then. Who loses READ gets a tombstone. The last ACL of a deleted znode
-//! keeps applying to the earlier records of its path.
+//! A record is visible if both the ACL under which it was written and the znode's current ACL grant the reader READ. Checking
+//! only the first would expose znodes that were restricted later; checking only the second would expose data that was restricted
+//! at the time. A reader that loses READ gets a tombstone. The last ACL of a deleted znode still applies to the earlier records
+//! of its path.
 //!
-//! Invariants: a record that is shown keeps its bytes, unless it names digests that the reader may not see; a batch keeps its offsets, and an
-//! empty one stands for those without anything to show, so that readers move on; whoever has read up to the end has what the tree lets him
-//! read, and nothing else; nothing that the disk has damaged gets a new checksum.
+//! Invariants: a visible record is unchanged, unless it contains digests that the reader may not see; batches keep their offsets,
+//! and an empty batch replaces fully hidden ones so that readers advance; a reader at the end of the log has exactly the state
+//! that the tree allows it to read; corrupt data never gets a new checksum.
 use crate::log::LastAcls;
 use crate::log::records::{AclText, Fields, RecordFault, parse_acl};
 use bytes::Bytes;
@@ -16,10 +18,10 @@ use log::{Batch, BatchBuilder, BatchHeader, RecordHeader, RecordView, Scratch};
 use std::collections::HashMap;
 use tree::{AclList, AuthId, Options, Perms, RawStat, Tree};
 
-/// What happened to a znode that a reader may not read any more.
+/// The operation in the tombstone for a znode that the reader may no longer read.
 const HIDDEN: &[u8] = b"hidden";
 
-/// What a reader may do under an ACL.
+/// A reader's permissions under an ACL.
 #[derive(Clone, Copy)]
 struct Rights {
     reads: bool,
@@ -30,7 +32,7 @@ struct Rights {
 impl Rights {
     const ALL: Rights = Rights { reads: true, administers: true, has_digests: false };
 
-    /// Whether the ACL's digests are to be masked for somebody who may do `now` with the living znode.
+    /// Whether the ACL's digests must be masked for a reader that has the permissions `now` on the live znode.
     fn masks(self, now: Rights) -> bool {
         self.has_digests && !(self.administers && now.administers)
     }
@@ -43,63 +45,64 @@ pub(crate) struct Living {
     last_offset: i64,
 }
 
-/// Who reads.
+/// The reader's identities and cached permissions.
 struct Reader<'a> {
     auth: &'a [AuthId],
     options: &'a Options,
-    /// Records before that don't tell every ACL.
+    /// Records before this offset may lack their ACL.
     told_from: i64,
-    /// What he may do under the ACLs that records have named so far, by their text.
+    /// The reader's permissions for each ACL seen so far, keyed by the ACL's text.
     rights: HashMap<String, Rights>,
 }
 
-/// What becomes of a record.
+/// How a record is filtered.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Keep,
     /// Its digests are masked.
     Mask,
-    /// A tombstone takes its place.
+    /// It is replaced by a tombstone.
     Withdraw,
     Hide,
 }
 
-/// A record that was judged by itself.
+/// A record that has been evaluated independently of the rest of its transaction.
 struct Judged<'a> {
     record: RecordView<'a>,
     fate: Fate,
     /// What the ACLs of its path allow since then.
     now: Rights,
-    /// Whether the reader could not read the znode before the record, as far as it tells; nor can anybody what it creates.
+    /// Whether the record shows that the reader could not read the znode before it. A znode that it creates counts as unreadable
+    /// before.
     was_closed: bool,
-    /// The same for the znode as the record left it, be it that it is gone.
+    /// Whether the reader cannot read the znode as the record leaves it, even if the record deletes it.
     is_closed: bool,
 }
 
-/// What a reader gets of a batch.
+/// The result of filtering a batch.
 enum Shown {
     Whole,
     Part(Batch),
     Nothing,
 }
 
-/// A piece of the topic while it is looked through, a batch at a time.
+/// Filters a range of the topic, one batch at a time.
 pub(crate) struct View<'a> {
     reader: Reader<'a>,
     scratch: Scratch,
-    /// Whole batches, as they lie in the log.
+    /// Whole batches, as stored in the log.
     source: Bytes,
-    /// Up to where they were looked at.
+    /// The position up to which `source` has been filtered.
     at: usize,
-    /// From where on those that were looked at last go out as they are.
+    /// The start of the current run of unchanged batches.
     kept_from: usize,
-    /// The head of the batch that stands for those before `kept_from` that show nothing.
+    /// The header of the empty batch that replaces the hidden batches before `kept_from`.
     hidden: Option<BatchHeader>,
     shown: Vec<Bytes>,
 }
 
 impl<'a> View<'a> {
-    /// Begins to look through `chunks` for somebody who has proven `auth`.
+    /// Starts filtering `chunks` for a reader with the identities `auth`.
     pub(crate) fn new(
         chunks: &[Bytes],
         auth: &'a [AuthId],
@@ -171,7 +174,7 @@ impl<'a> View<'a> {
         Ok(())
     }
 
-    /// What the reader gets; `None` if that is all of it, as it is.
+    /// Returns the filtered batches, or `None` if nothing was changed.
     pub(crate) fn finish(mut self) -> Result<Option<Vec<Bytes>>, RecordFault> {
         if self.shown.is_empty() && self.hidden.is_none() && self.at == self.source.len() {
             return Ok(None);
@@ -181,7 +184,7 @@ impl<'a> View<'a> {
         Ok(Some(self.shown))
     }
 
-    /// Passes on what went before `until` as it is; what may follow begins at `next`.
+    /// Emits the unchanged batches before `until`, and starts the next run at `next`.
     fn end_kept(&mut self, until: usize, next: usize) {
         if self.kept_from < until {
             self.shown.push(self.source.slice(self.kept_from..until));
@@ -189,10 +192,10 @@ impl<'a> View<'a> {
         self.kept_from = next;
     }
 
-    /// Adds a batch to those that show nothing.
+    /// Adds a batch to the current run of hidden batches.
     fn hide(&mut self, header: BatchHeader) -> Result<(), RecordFault> {
         if let Some(first) = &mut self.hidden {
-            // A batch can't span more offsets than its deltas can count.
+            // Offset deltas are 32 bits, which limits the range of a batch.
             if let Ok(delta) = i32::try_from(header.last_offset() - first.base_offset) {
                 first.last_offset_delta = delta;
                 first.max_timestamp = first.max_timestamp.max(header.max_timestamp);
@@ -253,7 +256,7 @@ impl Reader<'_> {
         builder.build().map(Shown::Part).map_err(|error| fault(header, &error))
     }
 
-    /// What becomes of a record of the transaction `zxid` by itself.
+    /// Evaluates one record of the transaction `zxid` independently of the others.
     fn judge<'r>(
         &mut self,
         zxid: i64,
@@ -291,16 +294,16 @@ impl Reader<'_> {
         };
         let reads_then = then.map(|rights| rights.reads);
         let fate = match (fields.op, reads_then) {
-            // Who could read it has to hear that it went.
+            // A reader that could read the znode must see its deletion.
             ("delete", Some(false)) => Fate::Hide,
             ("delete", _) => keep,
             (_, Some(true)) if now.reads => keep,
-            // Without a word about who could read it before, everybody may have its old value.
+            // If the previous ACL was not recorded, any reader may have the old value.
             ("setacl", Some(false)) if before.is_none_or(|before| before.reads) => Fate::Withdraw,
             // In the head this is the newest record about it.
             ("node", Some(false)) if fields.stat()?.aversion > 0 => Fate::Withdraw,
             (_, None) if now.reads => {
-                // Nobody wrote down who could read this: the living znode tells it, if its ACL is still that of then.
+                // The record has no ACL. The live znode's ACL applies if it has not changed since.
                 let is_same = living.is_some_and(|node| {
                     node.last_offset == fields.offset || (node.stat.czxid.0 < zxid && node.stat.aversion <= 0)
                 });
@@ -339,7 +342,7 @@ impl Reader<'_> {
         Ok(rights)
     }
 
-    /// Appends a record with those digests masked that the reader may not see.
+    /// Appends a record, masking the digests that the reader may not see.
     fn append_masked(
         &mut self,
         builder: &mut BatchBuilder,
@@ -371,24 +374,25 @@ impl Reader<'_> {
     }
 }
 
-/// What the records of one transaction say of one znode, from the first to its deletion or the last.
+/// The records of one znode within a transaction, from the first up to its deletion or the last.
 struct Life {
     was_closed: bool,
     is_made: bool,
     is_gone: bool,
-    /// The last record that leaves it closed.
+    /// The last record that leaves the znode unreadable.
     closed_at: Option<usize>,
 }
 
 impl Life {
-    /// Whether the reader had it, or could have seen all of it.
+    /// Whether the reader already had the znode, or could read it throughout the transaction.
     fn is_open_throughout(&self) -> bool {
         self.closed_at.is_none() && (self.is_made || !self.was_closed)
     }
 }
 
-/// Judges the records of one transaction together, because nobody ever saw the tree between two of them: what is closed or deleted further on
-/// was not opened before that, and nobody has to hear of the end of what he never saw.
+/// Evaluates the records of one transaction together, because its intermediate states were never visible. A znode that the
+/// transaction later restricts or deletes is not exposed by its earlier records, and a reader is not notified of the removal of a
+/// znode that it never saw.
 fn judge_together(records: &mut [Judged<'_>]) {
     if records.len() < 2 || !records.iter().any(|it| it.is_closed || (it.was_closed && !is_creation(it))) {
         return;
@@ -433,7 +437,8 @@ fn is_creation(judged: &Judged<'_>) -> bool {
     judged.record.header(b"op") == Some(Some(b"create"))
 }
 
-/// Appends the word that a znode is not the reader's any more; its place in the transaction stays, because it tells the zxid.
+/// Appends a tombstone for a znode that the reader may no longer read. It keeps its index in the transaction, which determines
+/// the zxid.
 fn append_tombstone(
     builder: &mut BatchBuilder,
     record: &RecordView<'_>,

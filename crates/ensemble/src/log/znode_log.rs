@@ -1,8 +1,9 @@
-//! The second seam: the log of znode transactions, as the ensemble uses it. Embedded, it is a partition log with snapshots beside it.
+//! The log of znode transactions: a partition log plus its snapshots.
 //!
-//! Invariants: the log never starts behind the newest snapshot's end, so that head and tail always join; only whole segments
-//! below the oldest kept snapshot are archived; readers below the log's start are served from that snapshot; a node that must start
-//! over takes one with `snapCount` offsets of the log behind it, so that every replica holds that much of the change feed.
+//! Invariants: the log never starts after the newest snapshot's end, so that head and tail are always contiguous; only whole
+//! segments below the oldest retained snapshot are archived; reads below the log start offset are served from that snapshot; a
+//! node that needs a snapshot gets one that is followed by `snapCount` offsets of log, so that every replica holds that much of
+//! the change feed.
 use crate::log::abandoned::{self, Diverged};
 use crate::log::archive::{self, Base, Catalog};
 use crate::log::committed;
@@ -24,25 +25,26 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tree::TreeBuilder;
 
-/// How much of the tail is kept in memory for readers: a few thousand transactions. Whoever is further behind reads the page cache.
+/// How much of the tail is cached for readers: a few thousand transactions. Readers that are further behind use the page cache.
 const TAIL_CACHE_BYTES: u64 = 1 << 20;
-/// How much of the log's file is filled with zeros ahead, so that most flushes only write over what is there. The group that comes
-/// with the zeros waits for them: a MiB held up one write in a hundred by two milliseconds.
+/// How much of the segment is zero-filled in advance, so that most flushes only overwrite allocated blocks. The group commit that
+/// triggers the fill waits for it: 1 MiB delayed one write in a hundred by two milliseconds.
 const ZERO_FILL_BYTES: u64 = 256 << 10;
-/// A snapshot that was read this short a time ago is still being read, by a joining node or by a consumer of the head.
+/// A snapshot that was read within this time counts as in use, by a joining node or by a consumer of the head.
 const SNAPSHOT_READ_MS: u64 = 10_000;
 /// How many snapshots are kept beyond the configured number because they are being read.
 const SNAPSHOTS_SPARED_MAX: usize = 3;
-/// The file that says that flushed entries were lost.
+/// The marker file that indicates that flushed entries were lost.
 const DAMAGE_MARK: &str = ".zoolog_damaged";
-/// The file that notes up to where the log was flushed.
+/// The checkpoint file of the flushed offset.
 const FLUSHED_MARK: &str = ".zoolog_flushed";
 /// It holds one number.
 const FLUSHED_MARK_BYTES_MAX: u64 = 64;
-/// How much of what is flushed the system keeps in its memory, for replicas and consumers that are a little behind. The tree holds the
-/// content, so that more would only take memory from the partitions; and new pages for every write cost more than writing into them.
+/// How much flushed data stays in the page cache, for replicas and consumers that lag slightly. The tree already holds the
+/// content, so more would only take memory from the partitions, and allocating new pages for every write costs more than the
+/// write itself.
 const PAGE_CACHE_BYTES: u64 = 16 << 20;
-/// The folder of the topic's only partition.
+/// The directory of the topic's only partition.
 pub(crate) const DIR: &str = "__znodes-0";
 
 /// The log and its snapshots.
@@ -52,13 +54,13 @@ pub(crate) struct ZnodeLog {
     log: Log,
     /// Oldest first.
     snapshots: RwLock<Vec<Arc<SnapshotFile>>>,
-    /// What came from another node and waits to be applied.
+    /// Fetched batches that are not yet applied.
     fetched: Mutex<Fetched>,
-    /// Whether anything may be noted; held meanwhile.
+    /// Whether checkpoints may be written. The lock is held while one is written.
     noting: Mutex<bool>,
-    /// How many offsets of the log a node that starts over is to have behind its snapshot.
+    /// How many offsets of log should follow the snapshot that is sent to a node.
     history: i64,
-    /// Bytes that the log held at the start and that were appended since.
+    /// The log's size at startup plus the bytes appended since.
     appended: AtomicU64,
     /// Held while files are archived or listed.
     archiving: Mutex<()>,
@@ -72,9 +74,9 @@ pub(crate) struct ZnodeLog {
 }
 
 impl ZnodeLog {
-    /// Opens the log below `dir` and loads the newest whole snapshot into `tree`. A damaged snapshot is set aside: the log tells again what
-    /// followed an older one. Damage before the newest whole snapshot does no harm: the log begins behind it then, and a snapshot stands
-    /// for what was before. Files are changed only once it is sure that the node can go on.
+    /// Opens the log below `dir` and loads the newest intact snapshot into `tree`. A corrupt snapshot is set aside, and the log
+    /// is replayed from an older one. Corruption before the newest intact snapshot is harmless: the log then starts at that
+    /// snapshot's end. Files are modified only once it is certain that the node can start.
     pub(crate) fn open(
         world: World,
         dir: &Path,
@@ -86,12 +88,12 @@ impl ZnodeLog {
         let (parent, dir) = (dir, dir.join(DIR));
         let disk = &*world.disk;
         disk.create_dir_all(&dir)?;
-        // Each time, because whoever made it may have been killed before this.
+        // Always fsync, because the process that created the directory may have been killed before doing so.
         disk.sync_dir(parent)?;
         let was_set_aside = abandoned::set_aside_if_diverged(&world, &dir)?;
         let Found { whole: snapshots, damaged } = find_snapshots(&world, &dir, tree)?;
         let end = snapshots.last().map_or(LogOffset::default(), |snapshot| snapshot.end);
-        // What a snapshot covers was flushed before the snapshot was, so that even a damaged one tells how far the log went.
+        // The entries in a snapshot were flushed before the snapshot, so even a corrupt snapshot proves how far the log reached.
         let covered = damaged.iter().filter_map(|path| snapshot::end_of(path)).map(|end| end.offset);
         let flushed = covered.chain(noted_flushed(disk, &dir)?).fold(end.offset, i64::max);
         let options = LogOptions {
@@ -105,7 +107,7 @@ impl ZnodeLog {
             high_watermark: 0,
             tail: TailBudget::new(TAIL_CACHE_BYTES, TAIL_CACHE_BYTES),
         };
-        // Even after a clean stop everything is read, because a disk can lose bits at rest.
+        // Verify everything even after a clean shutdown, because data can be corrupted at rest.
         let examined =
             Log::examine(options, Trust::Nothing { needed_from: end.offset }).map_err(io::Error::other)?;
         if examined.start_offset() > end.offset && examined.end_offset() >= end.offset {
@@ -127,7 +129,7 @@ impl ZnodeLog {
             &Known { disk, dir: &dir, snapshot, flushed, was_damaged },
             is_only_voter,
         )?;
-        // From here on the node goes on, and files may change.
+        // The node will start, so files may be modified from here on.
         snapshot::remove_unfinished(disk, &dir)?;
         if matches!(verdict, RecoveryAction::Accepted(_)) {
             disk.write_file_atomic(&dir.join(NEW_TIMELINE_MARK), b"")?;
@@ -190,10 +192,12 @@ impl ZnodeLog {
         Ok(znode_log)
     }
 
-    /// Notes durably what is flushed, by which the next start tells damage from a torn write, and what is committed, which it can show before there
-    /// is a leader. Called now and then: what was flushed since the last time looks like a torn write if it is damaged.
+    /// Checkpoints the flushed offset durably, so that the next startup can distinguish corruption from a torn write. Also
+    /// checkpoints the committed offset, which that startup can serve before there is a leader. This is called periodically:
+    /// corruption of entries flushed since the last call looks like a torn write.
     pub(crate) fn note_flushed(&self) -> io::Result<()> {
-        // Two writers would take away each other's file, and an older offset must not follow one that a truncation has lowered.
+        // Concurrent writers would clash on the temporary file, and a stale offset must not overwrite one that a truncation has
+        // lowered.
         let may_note = self.noting.lock();
         if !*may_note {
             return Ok(());
@@ -215,17 +219,17 @@ impl ZnodeLog {
         committed::note(&*self.world.disk, &self.dir, LogOffset::new(committed, epoch))
     }
 
-    /// Notes nothing any more, as a process that has crashed.
+    /// Stops writing checkpoints, as if the process had crashed.
     pub(crate) fn end_notes(&self) {
         *self.noting.lock() = false;
     }
 
-    /// The folder.
+    /// The log directory.
     pub(crate) fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Appends batches that carry their offsets; not flushed yet.
+    /// Appends batches that already have offsets, without flushing.
     pub(crate) fn append(&self, batches: &[Batch]) -> Result<(), LogError> {
         self.log.append_with_offsets(batches)?;
         let bytes: usize = batches.iter().map(Batch::size).sum();
@@ -233,8 +237,8 @@ impl ZnodeLog {
         Ok(())
     }
 
-    /// The same for batches of another node; they stay in memory for [`ZnodeLog::take_fetched`] as far as there is room. Returns the voter
-    /// sets among them.
+    /// Appends fetched batches and caches them for [`ZnodeLog::take_fetched`] if they fit. Returns the voter sets that they
+    /// contain.
     pub(crate) fn append_fetched(&self, batches: Vec<Batch>) -> Result<Vec<(i64, VoterSet)>, LogError> {
         self.append(&batches)?;
         let mut voters = Vec::new();
@@ -246,7 +250,7 @@ impl ZnodeLog {
         Ok(voters)
     }
 
-    /// Appends records of the quorum's own as one batch. Returns the voter sets among them.
+    /// Appends control records as one batch. Returns the voter sets that they contain.
     pub(crate) fn append_control(
         &self,
         epoch: i32,
@@ -260,8 +264,8 @@ impl ZnodeLog {
         Ok(control::voter_sets(base, records))
     }
 
-    /// Takes at most `max` fetched batches that follow one another from `from` on and end at or below `to`, and tells where the next ones
-    /// begin: what lies before those is only in the log.
+    /// Takes at most `max` contiguous cached batches that start at `from` and end at or below `to`. Also returns the offset of
+    /// the next cached batch; anything before it is only in the log.
     pub(crate) fn take_fetched(&self, from: i64, to: i64, max: usize) -> (Vec<Batch>, Option<i64>) {
         let mut fetched = self.fetched.lock();
         (fetched.take(from, to, max), fetched.begins_at())
@@ -272,7 +276,7 @@ impl ZnodeLog {
         self.fetched.lock().begins_at().map_or(to, |start| start.max(from).min(to))
     }
 
-    /// A count of bytes that grows with every append, by which a snapshot's worth is judged.
+    /// A byte counter that grows with every append, used to decide when a snapshot is worthwhile.
     pub(crate) fn appended_bytes(&self) -> u64 {
         self.appended.load(Ordering::Relaxed)
     }
@@ -282,12 +286,12 @@ impl ZnodeLog {
         self.log.roll()
     }
 
-    /// Makes durable what is appended.
+    /// Flushes all appended batches.
     pub(crate) fn flush(&self) -> Result<(), LogError> {
         self.log.flush().map(|_| ())
     }
 
-    /// Removes everything at and behind `offset`, durably.
+    /// Durably removes everything at and after `offset`.
     pub(crate) fn truncate_to(&self, offset: i64) -> io::Result<()> {
         self.fetched.lock().forget();
         let end = self.log.truncate_to(offset).map_err(io::Error::other)?;
@@ -328,7 +332,7 @@ impl ZnodeLog {
         self.world.workers
     }
 
-    /// When the last batch was written, in milliseconds since 1970; `None` if there is none behind the snapshots.
+    /// When the last batch was written, in milliseconds since 1970; `None` if there is no batch after the snapshots.
     pub(crate) fn last_written_ms(&self) -> io::Result<Option<i64>> {
         let end = self.end();
         if end <= self.log.log_start_offset() {
@@ -338,7 +342,7 @@ impl ZnodeLog {
         Ok(Batch::iter(last).map_while(Result::ok).last().map(|batch| batch.header().max_timestamp))
     }
 
-    /// Reads a piece of a snapshot; `None` if it is not kept any more.
+    /// Reads a chunk of a snapshot. Returns `None` if the snapshot is no longer retained.
     pub(crate) fn read_snapshot(
         &self,
         id: LogOffset,
@@ -350,8 +354,8 @@ impl ZnodeLog {
         snapshot.map(|snapshot| snapshot.piece(position, bytes, now)).transpose()
     }
 
-    /// Lets a received snapshot take the place of the log: the log is empty and begins at its end. Returns the files of the snapshots before, which
-    /// the caller removes once nobody waits for it: large ones take long.
+    /// Replaces the log with a received snapshot, leaving an empty log that starts at the snapshot's end. Returns the old
+    /// snapshot files, which the caller deletes in the background because large files take long.
     pub(crate) fn start_over(&self, snapshot: SnapshotFile) -> io::Result<Vec<PathBuf>> {
         self.fetched.lock().forget();
         self.log.truncate_fully_and_start_at(snapshot.end.offset).map_err(io::Error::other)?;
@@ -360,11 +364,11 @@ impl ZnodeLog {
         *self.epochs.lock() = snapshot.epochs.clone();
         let path = snapshot.path.clone();
         let replaced = std::mem::replace(&mut *self.snapshots.write(), vec![Arc::new(snapshot)]);
-        // A snapshot that was received anew stands where the old one of its name stood.
+        // A snapshot that was received again has overwritten the old file of the same name.
         Ok(replaced.iter().map(|old| old.path.clone()).filter(|old| *old != path).collect())
     }
 
-    /// Notes that entries that were flushed are lost, until [`ZnodeLog::forget_damage`]; survives restarts.
+    /// Durably marks the log as having lost flushed entries, until [`ZnodeLog::forget_damage`] is called.
     fn note_damage(&self) -> io::Result<()> {
         self.world.disk.write_file_atomic(&self.dir.join(DAMAGE_MARK), b"")
     }
@@ -374,13 +378,13 @@ impl ZnodeLog {
         self.world.disk.exists(&self.dir.join(DAMAGE_MARK))
     }
 
-    /// Everything committed is here again.
+    /// Clears the corruption marker once all committed entries have been fetched again.
     pub(crate) fn forget_damage(&self) -> io::Result<()> {
         abandoned::remove_mark(&*self.world.disk, &self.dir.join(DAMAGE_MARK))?;
         Diverged::remove(&*self.world.disk, &self.dir)
     }
 
-    /// Where the next batch goes.
+    /// The log end offset.
     pub(crate) fn end(&self) -> i64 {
         self.log.log_end_offset()
     }
@@ -390,46 +394,46 @@ impl ZnodeLog {
         self.log.flushed_offset()
     }
 
-    /// Lets go of batches that are in memory for readers at the tail since longer than this.
+    /// Evicts batches that have been in the tail cache for longer than `age_ms`.
     pub(crate) fn forget_tail(&self, age_ms: u64) {
         self.log.expire_memory(age_ms);
     }
 
-    /// Everything below this offset is known to be committed, also from before the start.
+    /// Everything below this offset is known to be committed, including from before the last restart.
     pub(crate) fn committed(&self) -> i64 {
         self.log.high_watermark()
     }
 
-    /// Says what is committed.
+    /// Advances the high watermark.
     pub(crate) fn set_high_watermark(&self, offset: i64) {
         self.log.advance_high_watermark(offset);
     }
 
-    /// Completes the files, so that the next start can trust them.
+    /// Closes the log cleanly, so that the next startup can trust its files.
     pub(crate) fn close(&self) -> Result<(), LogError> {
         self.log.close()
     }
 
-    /// Bytes on the disk.
+    /// The size on disk, in bytes.
     pub(crate) fn size(&self) -> u64 {
         let snapshots: u64 = self.snapshots.read().iter().map(|snapshot| snapshot.size).sum();
         self.log.size() + snapshots
     }
 
-    /// Reads batches of the tail from `from` on, none at or behind `to`.
+    /// Reads batches of the tail from `from` up to `to` (exclusive).
     pub(crate) fn read_tail(&self, from: i64, to: i64, max_bytes: usize) -> Result<Vec<Bytes>, LogError> {
         let limits = ReadLimits { max_bytes, at_least_one: true, until: to };
         Ok(self.log.read(from, limits)?.chunks)
     }
 
-    /// The same in one piece: a chunk of the memory's may be no more than a batch's header.
+    /// Like `read_tail`, but returns one buffer, because a cached chunk may contain only a batch header.
     /// Batches are not verified: opening the log has checked all of them, and a later caller must check them again.
     pub(crate) fn read_whole(&self, from: i64, to: i64, max_bytes: usize) -> Result<Bytes, LogError> {
         let limits = ReadLimits { max_bytes, at_least_one: true, until: to };
         Ok(self.log.read_unverified(from, limits)?.into_bytes())
     }
 
-    /// Reads head, then tail: batches from the one that holds `offset` on, none at or behind `until`.
+    /// Reads from the head, then the tail: batches from the one that holds `offset` up to `until` (exclusive).
     pub(crate) fn read(
         &self,
         offset: i64,
@@ -452,17 +456,17 @@ impl ZnodeLog {
         self.log.read(from, limits).map(|data| data.chunks).map_err(io::Error::other)
     }
 
-    /// The first offset that a reader can ask for. A head begins at 0, because it holds the oldest live znodes.
+    /// The first readable offset. A head starts at 0, because it holds the oldest live znodes.
     pub(crate) fn first_offset(&self) -> i64 {
         if self.snapshots.read().is_empty() { self.log.log_start_offset() } else { 0 }
     }
 
-    /// The snapshot that stands for the log before `start`, where the tail begins.
+    /// The snapshot that replaces the log before `start`, where the tail begins.
     fn head_before(&self, start: i64) -> Option<Arc<SnapshotFile>> {
         self.snapshots.read().iter().find(|snapshot| snapshot.end.offset >= start).cloned()
     }
 
-    /// The first record at or after a time, by reading from the head on: (offset, timestamp).
+    /// Finds the first record at or after a timestamp, searching the head first. Returns its offset and timestamp.
     pub(crate) fn offset_for_timestamp(&self, timestamp_ms: i64) -> io::Result<Option<(i64, i64)>> {
         let start = self.log.log_start_offset();
         if let Some(head) = self.head_before(start).filter(|_| start > 0) {
@@ -493,8 +497,8 @@ impl ZnodeLog {
         SnapshotWriter::create(&*self.world.disk, &self.dir, end, summary)
     }
 
-    /// Adds a finished snapshot, keeps the newest `kept` and what is being read, and archives the others and the segments that the oldest of
-    /// these covers.
+    /// Adds a finished snapshot. Retains the newest `kept` snapshots and those in use, and archives the others and the segments
+    /// that the oldest retained snapshot covers.
     pub(crate) fn add_snapshot(&self, file: SnapshotFile, kept: usize) -> io::Result<()> {
         let _archiving = self.archiving.lock();
         let mut removed = Vec::new();
@@ -511,7 +515,8 @@ impl ZnodeLog {
             snapshots.first().map_or(0, |snapshot| snapshot.end.offset)
         };
         let bases = self.log.segment_offsets();
-        // The active segment stays; a segment may go when the next one begins at or below the oldest head's end.
+        // The active segment stays. Any other segment can be removed if the next one starts at or below the oldest snapshot's
+        // end.
         let start = bases.iter().copied().rev().find(|base| *base <= oldest).unwrap_or(0);
         if start > self.log.log_start_offset() {
             // The log reads a renamed segment through its open file, and then deletes only the indexes.
@@ -523,7 +528,7 @@ impl ZnodeLog {
             }
             self.log.delete_records_before(start).map_err(io::Error::other)?;
         }
-        // Readers that hold a removed snapshot go on with its open file.
+        // Readers of a removed snapshot continue with its open file.
         for snapshot in removed {
             if !self.archive(&snapshot.path, &Base::of(&snapshot).archived_path(&self.dir)) {
                 self.world.disk.remove_file(&snapshot.path)?;
@@ -565,19 +570,19 @@ impl ZnodeLog {
         read.map(|data| Some(data.into_bytes())).map_err(io::Error::other)
     }
 
-    /// Removes files whose delay has passed.
+    /// Deletes the files whose deletion delay has passed.
     pub(crate) fn remove_doomed_files(&self) -> Result<(), LogError> {
         self.log.remove_doomed_files()
     }
 }
 
-/// Whether a log has the entry before this end, and so everything that the log had of which the end is.
+/// Whether the log contains the entry before `end`, and therefore the same entries up to it.
 fn is_in(log: &Log, end: LogOffset) -> bool {
     (log.log_start_offset() + 1..=log.log_end_offset()).contains(&end.offset)
         && log.epoch_at(end.offset - 1) == Some(end.epoch)
 }
 
-/// Up to where the log was flushed, as far as it was noted.
+/// Reads the checkpoint of the flushed offset.
 fn noted_flushed(disk: &dyn Disk, dir: &Path) -> io::Result<Option<i64>> {
     let mark = dir.join(FLUSHED_MARK);
     if !disk.exists(&mark) {
@@ -596,15 +601,15 @@ fn noted_flushed(disk: &dyn Disk, dir: &Path) -> io::Result<Option<i64>> {
     noted.map(Some).ok_or_else(unreadable)
 }
 
-/// The snapshots of a folder.
+/// The snapshots in a directory.
 struct Found {
     /// Oldest first.
     whole: Vec<Arc<SnapshotFile>>,
     damaged: Vec<PathBuf>,
 }
 
-/// Looks at the snapshots of a folder and restores the newest whole one. A snapshot is whole once it has its name; one that can't be read
-/// is no longer what the disk had flushed.
+/// Checks the snapshots in a directory and restores the newest intact one. A snapshot with its final name was complete and
+/// flushed, so an unreadable one is corrupt.
 fn find_snapshots(world: &World, dir: &Path, mut tree: Option<&mut TreeBuilder>) -> io::Result<Found> {
     let mut found = Found { whole: Vec::new(), damaged: Vec::new() };
     for path in snapshot::list(&*world.disk, dir)? {
@@ -627,7 +632,7 @@ fn find_snapshots(world: &World, dir: &Path, mut tree: Option<&mut TreeBuilder>)
     Ok(found)
 }
 
-/// Nothing removes records of this topic but snapshots, and only the writer decides when to flush.
+/// Only snapshots remove records from this topic, and only the writer thread decides when to flush.
 fn log_config(segment_bytes: u32) -> LogConfig {
     LogConfig {
         segment_bytes: u64::from(segment_bytes),
@@ -649,7 +654,7 @@ impl LogView for ZnodeLog {
         if offset == 0 {
             return LogOffset::new(0, 0);
         }
-        // A log that began at a snapshot doesn't hold the entry before its first one, but the snapshot tells that entry's epoch.
+        // A log that starts at a snapshot lacks the entry before its first one, but the snapshot records that entry's epoch.
         let at_snapshot =
             || self.snapshots.read().iter().find(|file| file.end.offset == offset).map(|file| file.end.epoch);
         let epoch = self.log.epoch_at(offset - 1).or_else(at_snapshot).or(self.log.epoch_at(offset));
@@ -673,10 +678,10 @@ impl LogView for ZnodeLog {
     fn replica_snapshot(&self) -> Option<LogOffset> {
         let (start, latest) = (self.log.log_start_offset(), self.end().saturating_sub(self.history));
         let snapshots = self.snapshots.read();
-        // After damage the log begins behind the newest snapshot, and older ones don't join it.
+        // After corruption the log starts at the newest snapshot's end, and older snapshots are not contiguous with it.
         let mut joined = snapshots.iter().map(|file| file.end).filter(|end| end.offset >= start);
         let oldest = joined.clone().next();
-        // A replica of a log that goes back to its beginning needs no snapshot, and would miss what lies before a young one.
+        // If the log still starts at 0, a replica needs no snapshot, and would miss the history before a recent one.
         joined.rfind(|end| end.offset <= latest).or(oldest.filter(|_| start > 0))
     }
 
@@ -703,7 +708,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_committed_is_known_after_a_start_unless_the_log_is_another_one() {
+    fn the_committed_offset_survives_a_restart_unless_the_log_differs() {
         let begin = |log: &ZnodeLog, epoch| {
             let record =
                 ControlRecord::LeaderChange { leader_id: 1, voters: vec![1], granting_voters: vec![1] };

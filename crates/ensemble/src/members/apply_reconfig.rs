@@ -17,19 +17,19 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tree::{AuthId, Perms, Request, Zxid};
 
-/// How long the votes may take to change.
+/// The timeout for changing the voters.
 const TIMEOUT_MS: u64 = 20_000;
-/// The pause before a change of a vote is asked for again, because another one is under way.
+/// The backoff before a voter change is retried because another one is in progress.
 const PAUSE: Duration = Duration::from_millis(20);
-/// A reconfig from any version.
+/// The config version that matches any current version.
 pub(crate) const ANY_CONFIG: i64 = -1;
 
-/// Who changes the members.
+/// The locks that serialize membership changes.
 #[derive(Default)]
 pub(crate) struct ReconfigState {
-    /// Held during a reconfig: there is one at a time.
+    /// Held during a reconfig, so that only one runs at a time.
     reconfig: Mutex<()>,
-    /// Held by whoever writes the list.
+    /// Held while `/zookeeper/config` is written.
     pub(crate) list: Mutex<()>,
     /// The version that this node's `MembershipWatch` has applied; `None` without one.
     pub(crate) applied: tokio::sync::watch::Sender<Option<i64>>,
@@ -37,13 +37,13 @@ pub(crate) struct ReconfigState {
     pub(crate) is_pending: tokio::sync::watch::Sender<bool>,
 }
 
-/// Why a reconfig was not carried out.
+/// Why a reconfig failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReconfigError {
-    /// It was refused, and nothing has changed.
+    /// It was rejected, and nothing has changed.
     #[error("reconfig rejected: {0:?}")]
     Refused(ErrorCode),
-    /// The node doesn't serve, or the leader was lost on the way. `/zookeeper/config` says how far it came.
+    /// The node is not serving, or the leader was lost during the change. `/zookeeper/config` shows how much took effect.
     #[error("the outcome of the membership change is unknown")]
     Unknown,
 }
@@ -59,7 +59,7 @@ fn refuse<T>(error: ErrorCode) -> Result<T, ReconfigError> {
     Err(ReconfigError::Refused(error))
 }
 
-/// Changes the members as the leader of `epoch`. Returns the transaction with the new list.
+/// Changes the membership as the leader of `epoch`. Returns the zxid of the transaction that wrote the new list.
 pub(crate) async fn change(
     core: &Arc<Core>,
     epoch: i32,
@@ -108,7 +108,7 @@ pub(crate) async fn change(
     let version_min = text.map_or(0, |text| Members::read(text.as_bytes()).1);
     let changed = carry_out(core, epoch, &wanted, version_min, started).await;
     if changed.is_err() {
-        // Another leader does the same, if there is one.
+        // If there is a new leader, it updates the znode too.
         tell_alone(core, epoch).await;
     }
     changed
@@ -141,7 +141,7 @@ fn may_write(core: &Core, auth: &[AuthId]) -> bool {
     znode.is_some_and(|znode| tree::permits(znode.acl(), auth, Perms::WRITE, &core.config.tree))
 }
 
-/// Changes the votes one by one, and then the list.
+/// Changes the voters one at a time, and then the member list.
 async fn carry_out(
     core: &Arc<Core>,
     epoch: i32,
@@ -156,7 +156,7 @@ async fn carry_out(
         let Some(step) = votes(core, started)?.next_step(&voters) else {
             return list(core, epoch, wanted, version_min).await;
         };
-        // Who leads after this node can't know what is wanted, so the list has to say it before.
+        // The next leader does not know the requested membership, so write the list before this node removes itself.
         if step == Step::Remove(core.replica.own()) && listed.is_none() {
             listed = Some(list(core, epoch, wanted, version_min).await?);
         }

@@ -5,7 +5,7 @@ use quorum::VoterSet;
 use std::sync::Arc;
 use tree::{CONFIG_VERSION, Request, Tree};
 
-/// The list, as it is and as the znode has it.
+/// The actual member list and the state of the znode that publishes it.
 pub(crate) struct List {
     pub(crate) actual: Members,
     /// The version of the znode's text.
@@ -15,7 +15,7 @@ pub(crate) struct List {
 }
 
 impl List {
-    /// The list of the members; `None` before there are voters.
+    /// Computes the member list. Returns `None` before there are voters.
     pub(crate) fn of(core: &Core) -> Option<List> {
         let membership = core.config.membership.as_ref()?;
         let reading = core.state.read();
@@ -32,7 +32,7 @@ impl List {
             true => Members::kept(voters, &shown, named),
             false => Members::actual(voters, named, &shown),
         };
-        // As in ZooKeeper, the znode stays empty on a server that has always been alone.
+        // As in ZooKeeper, the znode stays empty on a server that has always been standalone.
         let is_alone = voters.len() == 1 && named.is_empty() && shown.is_empty();
         let is_told = znode.is_some_and(|node| node.stat().version == CONFIG_VERSION);
         let is_due = !is_alone && (!is_told || actual.to_string() != shown.to_string());
@@ -40,13 +40,13 @@ impl List {
     }
 }
 
-/// Has the znode say who the members are, as the leader of `epoch`. False if that has to be tried again.
+/// Updates the znode to the actual membership, as the leader of `epoch`. Returns false if this must be retried.
 pub(crate) async fn tell(core: &Arc<Core>, epoch: i32) -> bool {
     let _writing = core.changing.list.lock().await;
     tell_alone(core, epoch).await
 }
 
-/// The same for who has the list already.
+/// Updates the znode for a caller that already holds the list lock.
 pub(crate) async fn tell_alone(core: &Arc<Core>, epoch: i32) -> bool {
     let Some(List { actual, version, .. }) = List::of(core).filter(|list| list.is_due) else { return true };
     let text = actual.to_string();

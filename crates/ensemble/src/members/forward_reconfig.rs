@@ -15,11 +15,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tree::{AuthId, Zxid};
 
-/// The version of what an Envelope holds.
+/// The version of the Envelope's payload.
 const VERSION: i16 = 0;
-/// How long the leader may take.
+/// How long to wait for the leader's response.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The answer to a reconfig that was carried out, and to one of which nobody knows that.
+/// The result codes for a completed reconfig and for one whose outcome is unknown.
 const DONE: i32 = 0;
 const UNKNOWN: i32 = 1;
 
@@ -71,7 +71,7 @@ impl Ensemble {
 }
 
 impl Ensemble {
-    /// Takes a server that won't come back out of the list of members, where the operation reconfig decides about that.
+    /// Removes a permanently lost server from the member list, in an ensemble whose membership is managed by reconfig.
     pub async fn dismiss(&self, id: i32) -> Result<(), ReconfigError> {
         let leaving_servers = Some(id.to_string().as_str().into());
         let asked = ReconfigRequest { leaving_servers, config_id: ANY_CONFIG, ..ReconfigRequest::default() };
@@ -114,12 +114,12 @@ async fn ask_leader(
         Some(verdict) => {
             Err(ErrorCode::from_code(verdict.error).map_or(ReconfigError::Unknown, ReconfigError::Refused))
         }
-        // A leader of an earlier version passes over what it doesn't know.
+        // A leader that runs an older version ignores requests that it does not know.
         None => Err(ReconfigError::Refused(ErrorCode::Unimplemented)),
     }
 }
 
-/// Carries out what another node asks for, as the leader of `epoch`.
+/// Executes a forwarded reconfig as the leader of `epoch`.
 pub(crate) async fn serve(core: &Arc<Core>, epoch: i32, asked: ForwardedReconfig) -> ForwardedResults {
     let changed = match decode(asked) {
         Some((auth, asked)) => change(core, epoch, &auth, &asked).await,
@@ -148,7 +148,7 @@ fn encode(auth: &[AuthId], asked: &ReconfigRequest) -> ForwardedReconfig {
     }
 }
 
-/// What was encoded; `None` if it makes no sense.
+/// Decodes a forwarded reconfig. Returns `None` if it is malformed.
 fn decode(wire: ForwardedReconfig) -> Option<(Vec<AuthId>, ReconfigRequest)> {
     let str = |wire: &Bytes| std::str::from_utf8(wire).ok().map(str::to_owned);
     let id = |id: &ForwardedId| Some(AuthId::new(&str(&id.scheme)?, &str(&id.id)?));
@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reconfig_survives_the_way_to_the_leader() {
+    fn a_forwarded_reconfig_round_trips() {
         let auth = vec![AuthId::superuser(), AuthId::new("ip", "::1")];
         let asked = ReconfigRequest {
             joining_servers: Some("server.4=d:1:2;3".into()),

@@ -1,13 +1,13 @@
 //! The members of an ensemble, as `/zookeeper/config` lists them.
 //!
-//! Invariant: the text is that of ZooKeeper's `QuorumMaj`: a line for each member, then the version in hexadecimal digits.
+//! Invariant: the format is that of ZooKeeper's `QuorumMaj`: one line per member, then the version in hexadecimal.
 use crate::members::{Member, Role};
 use net::{Address, is_unspecified};
 use quorum::{Voter, VoterSet};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// The members by their numbers.
+/// The members by node ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members(pub(super) BTreeMap<i32, Member>);
 
@@ -17,7 +17,7 @@ impl FromIterator<(i32, Member)> for Members {
     }
 }
 
-/// The lines, each with its end; the version is not among them.
+/// Writes one newline-terminated entry per member, without the version.
 impl fmt::Display for Members {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.iter().try_for_each(|(id, member)| writeln!(f, "server.{id}={member}"))
@@ -25,28 +25,28 @@ impl fmt::Display for Members {
 }
 
 impl Members {
-    /// Whether there are none.
+    /// Whether there are no members.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// The members in the order of their numbers.
+    /// The members in order of node ID.
     pub fn iter(&self) -> impl Iterator<Item = (i32, &Member)> {
         self.0.iter().map(|(id, member)| (*id, member))
     }
 
-    /// One of them.
+    /// The member with this ID.
     pub fn get(&self, id: i32) -> Option<&Member> {
         self.0.get(&id)
     }
 
-    /// The numbers of those that vote.
+    /// The IDs of the voters.
     pub fn voters(&self) -> BTreeSet<i32> {
         let votes = |(id, member): (i32, &Member)| (member.role == Role::Participant).then_some(id);
         self.iter().filter_map(votes).collect()
     }
 
-    /// Reads the znode's text, with its version. The super user may write anything there; what is no line of a member is passed over.
+    /// Parses the znode's text and its version. The super user can write anything there, so invalid lines are skipped.
     pub fn read(text: &[u8]) -> (Members, i64) {
         let text = String::from_utf8_lossy(text);
         let lines = || text.lines().filter_map(|line| line.split_once('='));
@@ -58,8 +58,8 @@ impl Members {
         (lines().filter_map(member).collect(), version.unwrap_or(0))
     }
 
-    /// The members where files name them. These `voters` vote. What is known of them is taken from the files of the leader, which also name those
-    /// that only follow, and then from what the znode has shown until now.
+    /// Computes the members when configuration files determine membership. `voters` are the participants. Their entries come from
+    /// the leader's files, which also list the observers, or else from the znode's current content.
     pub(crate) fn actual(voters: &VoterSet, named: &Members, shown: &Members) -> Members {
         let observes =
             |(id, member): &(i32, &Member)| member.role == Role::Observer && voters.get(*id).is_none();
@@ -67,7 +67,7 @@ impl Members {
         let observers = naming.iter().filter(observes).map(|(id, member)| (id, member.clone()));
         let voter = |voter: &Voter| {
             let (id, mut member) = known(voter, named, shown)?;
-            // A server's own line may stand for every address of its machine, which tells clients nothing.
+            // A server's own entry may have a wildcard address, which is useless to clients.
             if let Some(told) = voter.endpoints.first().filter(|_| is_unspecified(&member.address.host)) {
                 member.address.host.clone_from(&told.host);
             }
@@ -76,8 +76,8 @@ impl Members {
         observers.chain(voters.iter().filter_map(voter)).collect()
     }
 
-    /// The members where the operation reconfig names them: those that the znode shows. Who has lost his vote otherwise stays as an observer, and who
-    /// has got one is added.
+    /// Computes the members when reconfig determines membership: those in the znode. A member that lost its vote by other means
+    /// becomes an observer, and a voter that is not listed is added.
     pub(crate) fn kept(voters: &VoterSet, shown: &Members, named: &Members) -> Members {
         let observes = |(id, member): (i32, &Member)| {
             voters.get(id).is_none().then(|| (id, Member { role: Role::Observer, ..member.clone() }))
@@ -87,7 +87,7 @@ impl Members {
     }
 }
 
-/// What is known of a voter: his line in the first of two lists that has one, or else where he says that he is.
+/// A voter's entry from the first of two lists that has one, or else from its advertised address.
 fn known(voter: &Voter, first: &Members, second: &Members) -> Option<(i32, Member)> {
     let id = voter.replica.id;
     if let Some(member) = first.get(id).or_else(|| second.get(id)) {
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn the_text_is_read_as_it_is_written() {
+    fn the_text_round_trips() {
         let text = "server.1=a:1:2:participant;0.0.0.0:2181\nserver.10=[::1]:1:2:observer\n";
         let (read, version) = Members::read(format!("{text}version=1000000ab").as_bytes());
         assert_eq!((read.to_string().as_str(), version), (text, 0x1_0000_00ab));
@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn who_votes_is_told_by_the_quorum_and_not_by_files() {
+    fn the_quorum_determines_the_voters_not_the_files() {
         let named = "server.1=a:1:2\nserver.2=b:1:2;2181\nserver.3=c:1:2\nserver.4=d:1:2:observer\n";
         assert_eq!(
             actual(&[(1, "x"), (2, "x")], named, ""),
@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_the_leaders_files_lack_keeps_its_line_or_gets_one() {
+    fn a_voter_missing_from_the_leaders_files_keeps_or_gets_an_entry() {
         let shown = "server.3=c:1:2;2181\nserver.5=e:1:2\n";
         assert_eq!(
             actual(&[(1, "x"), (3, "x"), (4, "d")], "server.1=a:1:2", shown),
@@ -147,14 +147,14 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_without_lines_keeps_the_observers() {
+    fn a_leader_without_server_entries_keeps_the_observers() {
         let shown = "server.1=a:1:2:participant\nserver.4=d:1:2:observer\n";
         assert_eq!(actual(&[(1, "a")], "", shown), shown);
         assert_eq!(actual(&[(1, "a")], "server.1=a:1:2", shown), "server.1=a:1:2:participant\n");
     }
 
     #[test]
-    fn what_a_reconfig_has_named_stays_whoever_votes() {
+    fn reconfigured_members_stay_listed_when_the_voters_change() {
         let shown = "server.1=a:1:2;2181\nserver.2=b:1:2;2181\nserver.9=0.0.0.0:1:2:observer;2181\n";
         let kept = Members::kept(
             &voters(&[(1, "x"), (3, "c"), (4, "x")]),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_for_every_address_of_a_machine_names_the_machine() {
+    fn a_wildcard_address_is_replaced_by_the_advertised_host() {
         assert_eq!(actual(&[(1, "zoo1")], "server.1=0.0.0.0:1:2", ""), "server.1=zoo1:1:2:participant\n");
     }
 }

@@ -1,21 +1,21 @@
-//! A line `server.N`, as a zoo.cfg, the operation reconfig and `/zookeeper/config` have it.
+//! A `server.N` entry, as used in zoo.cfg, reconfig requests and `/zookeeper/config`.
 //!
-//! Invariant: a [`Member`] writes itself as `QuorumPeer.QuorumServer` does.
+//! Invariant: a [`Member`] is formatted like ZooKeeper's `QuorumPeer.QuorumServer`.
 use net::{Address, parse_host};
 use std::fmt;
 
-/// What a line may look like.
+/// The syntax of an entry.
 const FORM: &str = "host:port:electionPort[:participant|:observer][;[clientAddress:]clientPort], with several hosts separated by |";
 
-/// The second port of a member that no line gives one. Nothing listens there, but clients refuse a line without it.
+/// The election port of a member without an entry. Nothing listens on it, but clients reject an entry that has none.
 const ELECTION_PORT: u16 = 3888;
 
 /// Whether a member votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It votes.
+    /// A voter.
     Participant,
-    /// It follows.
+    /// A member that replicates the log but does not vote.
     Observer,
 }
 
@@ -28,28 +28,28 @@ impl fmt::Display for Role {
     }
 }
 
-/// One `server.N`.
+/// One `server.N` entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
-    /// Where it listens for the other nodes, in the Kafka protocol: the host and the first port. Of several hosts the first one
-    /// is used.
+    /// The host and first port, on which the member serves its peers with the Kafka protocol. If several hosts are listed, the
+    /// first is used.
     pub address: Address,
-    /// The second port. Nothing listens there: elections go over the first one.
+    /// The second port. Nothing listens on it, because elections use the first port.
     pub election_port: u16,
     /// Whether it votes.
     pub role: Role,
-    /// The host for clients that the line may end with.
+    /// The optional client address at the end of the entry.
     pub client_host: Option<String>,
-    /// The port for clients that the line may end with.
+    /// The optional client port at the end of the entry.
     pub client_port: Option<u16>,
-    /// Whether the line names further hosts.
+    /// Whether the entry lists more than one host.
     pub has_alternatives: bool,
 }
 
 impl Member {
-    /// A voter of which nothing is known but where it listens for the other nodes.
+    /// A voter of which only the quorum address is known.
     pub fn at(address: Address) -> Member {
-        // ZooKeeper's clients refuse a line whose two ports are the same.
+        // ZooKeeper's clients reject an entry whose two ports are equal.
         let election_port = if address.port == ELECTION_PORT { ELECTION_PORT + 1 } else { ELECTION_PORT };
         Member {
             address,
@@ -61,7 +61,7 @@ impl Member {
         }
     }
 
-    /// Reads the value of a line. The error says what is allowed.
+    /// Parses the value of an entry. The error describes the valid syntax.
     pub fn parse(text: &str) -> Result<Member, String> {
         let form = || FORM.to_owned();
         let mut parts = text.split(';').map(str::trim);
@@ -93,7 +93,7 @@ impl fmt::Display for Member {
     }
 }
 
-/// Reads `host:port:electionPort[:role]`.
+/// Parses `host:port:electionPort[:role]`.
 fn parse_server(text: &str) -> Option<(Address, u16, Role)> {
     let (address, role) = match text.trim().rsplit_once(':') {
         Some((address, last)) if last.parse::<u16>().is_err() => (address, parse_role(last)?),
@@ -113,7 +113,7 @@ fn parse_role(text: &str) -> Option<Role> {
     }
 }
 
-/// Reads `[host:]port`.
+/// Parses `[host:]port`.
 fn parse_client(text: &str) -> Option<(Option<String>, Option<u16>)> {
     let (host, port) = match text.rsplit_once(':') {
         Some((host, port)) => (Some(parse_host(host)?), port),
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_has_a_host_and_two_ports() {
+    fn an_entry_has_a_host_and_two_ports() {
         let plain = member("zk1.example:2888:3888");
         assert_eq!((plain.address.to_string().as_str(), plain.election_port), ("zk1.example:2888", 3888));
         assert_eq!((plain.role, plain.client_port), (Role::Participant, None));
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_may_end_with_where_clients_connect() {
+    fn an_entry_may_end_with_a_client_address() {
         let with_host = member("h:1:2:participant;127.0.0.1:2191");
         assert_eq!(
             (with_host.client_host.as_deref(), with_host.client_port),
@@ -152,20 +152,20 @@ mod tests {
     }
 
     #[test]
-    fn of_several_hosts_the_first_is_used() {
+    fn the_first_of_several_hosts_is_used() {
         let several = member("a:1:2|b:3:4");
         assert_eq!((several.address.to_string().as_str(), several.has_alternatives), ("a:1", true));
     }
 
     #[test]
-    fn a_member_writes_itself_in_zookeepers_form() {
+    fn a_member_is_formatted_as_in_zookeeper() {
         assert_eq!(member("h:1:2").to_string(), "h:1:2:participant");
         assert_eq!(member("h:1:2:observer;5").to_string(), "h:1:2:observer;0.0.0.0:5");
         assert_eq!(member("[::1]:1:2;[::]:5").to_string(), "[::1]:1:2:participant;[::]:5");
     }
 
     #[test]
-    fn a_voter_without_a_line_has_two_different_ports() {
+    fn a_voter_without_an_entry_has_two_different_ports() {
         let at = |port| Member::at(Address { host: "h".to_owned(), port }).to_string();
         assert_eq!(
             (at(9092).as_str(), at(3888).as_str()),
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_line_says_what_one_is() {
+    fn the_error_for_an_invalid_entry_describes_the_syntax() {
         for bad in [
             "",
             "h",

@@ -1,17 +1,17 @@
-//! Who belongs to the ensemble, in ZooKeeper's words: the znode `/zookeeper/config`.
+//! Ensemble membership as ZooKeeper clients see it, in the znode `/zookeeper/config`.
 //!
-//! Who votes is the quorum's affair, and stands in the log. What else a line `server.N` says, and who follows without a vote, comes from the
-//! files of the leader and from the znode itself.
+//! The quorum owns the voter set, which is stored in the log. The other fields of a `server.N` entry, and the observers, come
+//! from the leader's configuration files and from the znode itself.
 //!
 //! | file | owns |
 //! |---|---|
-//! | `member` | one line |
-//! | `list` | all of them: the znode's text, and what is true of it |
-//! | `config_znode` | keeps the znode true, on the node that leads |
-//! | `reconfig` | what ZooKeeper's operation reconfig makes of a list |
-//! | `votes` | the way from one set of voters to another one |
-//! | `apply_reconfig` | carries a reconfig out, on the node that leads |
-//! | `forward_reconfig` | brings one to that node |
+//! | `member` | one server entry |
+//! | `list` | all entries: the znode's text and the actual membership |
+//! | `config_znode` | keeps the znode up to date, on the leader |
+//! | `reconfig` | computes the member list that a reconfig request produces |
+//! | `votes` | the steps from one voter set to another |
+//! | `apply_reconfig` | executes a reconfig, on the leader |
+//! | `forward_reconfig` | forwards a reconfig to the leader |
 //! | `watch` | the committed membership, for the task that applies it to files and listeners |
 //! | `rejoin` | restores this node's vote after a forced recovery |
 mod apply_reconfig;
@@ -33,14 +33,14 @@ pub use member::{Member, Role};
 pub(crate) use rejoin::rejoin_after_recovery;
 pub use watch::{MemberList, MembershipWatch};
 
-/// What a server is told about the members of its ensemble.
+/// A server's membership configuration.
 #[derive(Clone, Debug)]
 pub struct Membership {
-    /// The lines `server.N`, or what `controller.quorum.voters` says in their place. Empty on a server that is alone, or that joins others.
+    /// The `server.N` entries, or their equivalent from `controller.quorum.voters`. Empty on a standalone or joining server.
     pub named: Members,
-    /// `reconfigEnabled`: the operation reconfig decides who belongs to the ensemble, and the lines only begin it.
+    /// `reconfigEnabled`: reconfig requests determine the membership, and the entries are used only for bootstrap.
     pub by_reconfig: bool,
-    /// `standaloneEnabled`: a server that has no others runs alone. Without it such a server leads an ensemble of one.
+    /// `standaloneEnabled`: a server without peers runs in standalone mode. Otherwise it leads an ensemble of one.
     pub standalone: bool,
     /// The lowest version of the first `/zookeeper/config` of a new ensemble.
     pub first_version: i64,

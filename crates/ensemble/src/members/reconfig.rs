@@ -1,12 +1,12 @@
-//! What the operation reconfig makes of a list of members: some join and leave, or all of them are new.
+//! Computes the member list that results from an incremental or non-incremental reconfig request.
 //!
-//! Invariant: a list that can't be is refused as ZooKeeper refuses it, with the reason for its log.
+//! Invariant: an invalid list is rejected as in ZooKeeper, with a reason for the server log.
 use crate::members::{Member, Members};
 use jute::ReconfigRequest;
 use net::{Address, is_loopback, is_unspecified};
 
 impl Members {
-    /// The members that somebody wants. The error says what is wrong with them.
+    /// Returns the requested members, or the reason why they are invalid.
     pub(crate) fn changed(&self, asked: &ReconfigRequest) -> Result<Members, String> {
         if let Some(all) = &asked.new_members {
             return Members::anew(all);
@@ -28,7 +28,7 @@ impl Members {
         Ok(members)
     }
 
-    /// A list that says all.
+    /// Parses the complete member list of a non-incremental reconfig.
     fn anew(text: &str) -> Result<Members, String> {
         let lines = text.split([',', '\n']).map(str::trim);
         let lines = lines.filter(|line| !line.is_empty() && !line.starts_with(['#', '!']));
@@ -43,7 +43,7 @@ impl Members {
         Ok(members)
     }
 
-    /// Two members can't listen at the same place. A host that each of them has for itself tells nothing.
+    /// Checks that no two members use the same address. Loopback and wildcard hosts are local to each member and never conflict.
     fn check_addresses(&self, id: i32, member: &Member) -> Result<(), String> {
         let own = places(member);
         let taken = |(other, known): (i32, &Member)| {
@@ -54,12 +54,12 @@ impl Members {
     }
 }
 
-/// The entries of a list with commas.
+/// Splits a comma-separated list.
 fn each(list: Option<&str>) -> impl Iterator<Item = &str> {
     list.unwrap_or_default().split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
-/// Reads `server.N=host:port:electionPort...`; the word before the number may be missing.
+/// Parses `server.N=host:port:electionPort...`; the `server.` prefix is optional.
 fn parse_line(line: &str) -> Result<(i32, Member), String> {
     let (key, value) =
         line.split_once('=').ok_or_else(|| format!("invalid entry {line:?}; expected server.N=..."))?;
@@ -72,7 +72,7 @@ fn parse_line(line: &str) -> Result<(i32, Member), String> {
     Ok((id, member))
 }
 
-/// Where a member listens, as far as its line says so. Nothing does at the second port.
+/// The addresses on which a member listens according to its entry. The election port is unused.
 fn places(member: &Member) -> Vec<Address> {
     let host = &member.address.host;
     let client = member.client_host.as_ref().zip(member.client_port);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn all_members_can_be_named_anew() {
+    fn the_whole_member_list_can_be_replaced() {
         let two = "server.1=a:1:2:participant\nserver.2=b:1:2:observer\n";
         assert_eq!(anew("server.1=a:1:2,server.2=b:1:2:observer").as_deref(), Ok(two));
         assert_eq!(anew(&format!("# mine\n\n{two}version=100000003")).as_deref(), Ok(two));
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_told() {
+    fn invalid_requests_are_rejected_with_a_reason() {
         for (joining, leaving, part) in [
             ("some thing", "", "server.N"),
             ("server.x=a:1:2;3", "", "invalid server ID"),

@@ -1,11 +1,12 @@
-//! Who votes and who could, as the leader sees it, and the way to other voters.
+//! The leader's view of voters and observers, and the steps to reach another voter set.
 //!
-//! Invariant: one vote changes at a time, and after each change a majority of the voters is there, if that is true of the first and of the last set.
+//! Invariant: one voter changes at a time. If the initial and final sets each have a live majority, so does every intermediate
+//! set.
 use quorum::message::DescribeQuorumResponse;
 use quorum::{Millis, ReplicaId};
 use std::collections::BTreeSet;
 
-/// A replica, and whether it is there and has what the leader has.
+/// A replica, and whether it is live and caught up with the leader.
 type Seen = (ReplicaId, bool);
 
 /// The replicas of the ensemble.
@@ -15,19 +16,19 @@ pub(crate) struct Votes {
     others: Vec<Seen>,
 }
 
-/// A change of one vote.
+/// A change of one voter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// A replica that is there gets one.
+    /// Adds a live replica as a voter.
     Add(ReplicaId),
-    /// A number gets one whose server isn't there, or lags behind.
+    /// Adds a voter by node ID, because its server is down or lagging.
     Name(i32),
-    /// A voter loses its own.
+    /// Removes a voter.
     Remove(ReplicaId),
 }
 
 impl Votes {
-    /// What the leader tells of the quorum. Who was caught up before `since` isn't any more.
+    /// Builds the view from the leader's DescribeQuorum response. A replica that last caught up before `since` counts as lagging.
     pub(crate) fn new(own: ReplicaId, described: &DescribeQuorumResponse, since: Millis) -> Votes {
         let seen = |state: &quorum::message::ReplicaState| {
             (
@@ -39,7 +40,7 @@ impl Votes {
         Votes { own, voters, others: described.observers.iter().map(seen).collect() }
     }
 
-    /// Whether there is nobody but the leader.
+    /// Whether the leader is the only replica.
     pub(crate) fn is_alone(&self) -> bool {
         self.voters.len() == 1 && self.others.is_empty()
     }
@@ -67,7 +68,8 @@ impl Votes {
             .collect()
     }
 
-    /// The next step on the way to these voters. First come those after which more of the voters are there, and last the vote of the leader.
+    /// The next step towards the `wanted` voters. Steps that increase the share of live voters come first, and removing the
+    /// leader comes last.
     pub(crate) fn next_step(&self, wanted: &BTreeSet<i32>) -> Option<Step> {
         let joining = wanted.iter().filter(|id| self.voter(**id).is_none());
         let joining = joining.map(|id| match self.synced_observer(*id) {
@@ -102,13 +104,13 @@ mod tests {
         ReplicaId::new(id, Uuid::from_u128(7))
     }
 
-    /// Negative numbers stand for replicas that are not there.
+    /// Negative IDs denote replicas that are down.
     fn votes(voters: &[i32], others: &[i32]) -> Votes {
         let seen = |all: &[i32]| all.iter().map(|id| (replica(id.abs()), *id > 0)).collect();
         Votes { own: replica(1), voters: seen(voters), others: seen(others) }
     }
 
-    /// All steps, each with the set that it leads to; after each a majority must be there.
+    /// Runs all steps and checks that a majority is live after each.
     fn way(mut votes: Votes, wanted: &[i32]) -> Vec<Step> {
         let wanted: BTreeSet<i32> = wanted.iter().copied().collect();
         let mut steps = Vec::new();
@@ -127,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_is_there_all_the_way() {
+    fn every_step_keeps_a_live_majority() {
         let replaced = way(votes(&[1, 2, -3], &[]), &[1, 2, 4]);
         assert_eq!(replaced, [Step::Remove(replica(3)), Step::Name(4)], "the dead one makes room first");
         let all_new = way(votes(&[1, 2, 3], &[4, 5, 6]), &[4, 5, 6]);
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_majority_of_servers_that_are_there_is_needed() {
+    fn the_new_voters_need_a_live_majority() {
         let votes = votes(&[1, 2, -3], &[4, -5]);
         let holds = |wanted: &[i32]| votes.have_majority(&wanted.iter().copied().collect());
         assert!(holds(&[1, 2, 3]) && holds(&[1, 4]) && holds(&[1, 2, 6]) && holds(&[4]));

@@ -11,22 +11,22 @@ use crate::order::sequencer::{Sequencer, Waiting, Work, results_of};
 use crate::state::{Outcome, Recipients, Refusal, State, Writing, complete};
 use std::ops::Range;
 
-/// How many transactions are applied before readers get their turn.
+/// How many transactions are applied before the tree lock is released for readers.
 const APPLIED_AT_ONCE_MAX: usize = 256;
 /// From this many offsets on, a second thread reads and decodes the log while the tree is updated.
 const READ_AHEAD_OFFSETS_MIN: i64 = 10_000;
 
-/// Why the tree can't be moved on at the moment.
+/// Why applying cannot continue.
 pub(crate) enum Halt {
-    /// A transaction of this node comes next, and the leader's verdict on it is not here yet.
+    /// The next transaction was forwarded by this node, and the leader's result for it has not arrived yet.
     Undecided,
     /// The node must stop.
     Failed(String),
 }
 
 impl Order {
-    /// Applies transactions below `target` that this node sequenced itself, and gives the answers that are due. Returns where the tree now ends
-    /// and the zxid of the first transaction still waiting.
+    /// Applies the transactions below `target` that this node sequenced, and completes the requests that are due. Returns the
+    /// applied end offset and the zxid of the first transaction that is still waiting.
     pub(crate) fn apply_own(
         &self,
         state: &State,
@@ -38,7 +38,7 @@ impl Order {
         let mut writing = state.write(recipients);
         let mut room = APPLIED_AT_ONCE_MAX;
         loop {
-            // Answers without a transaction are never left over: nobody comes back for them until the next one is committed.
+            // Always drain the responses that have no transaction; otherwise they would wait until the next commit.
             let until = if room > 0 { target } else { writing.applied_end };
             let next = sequencer.pop_ready(writing.applied_end, until, |moment| self.is_sure_of(moment));
             let Some(Waiting { work, done, .. }) = next else { break };
@@ -72,7 +72,7 @@ impl Order {
         Ok((writing.applied_end, sequencer.next_txn().map(|zxid| zxid.0)))
     }
 
-    /// Applies transactions below `to` that are only in the log: after a start, or sequenced by another node.
+    /// Applies transactions below `to` that are only in the log: those from before a restart or sequenced by another node.
     pub(crate) fn follow_log(
         &self,
         log: &ZnodeLog,
@@ -94,7 +94,7 @@ impl Order {
         }
         match upcoming.fill(log, from, to) {
             Ok(()) => {}
-            // A snapshot took the place of tree and log meanwhile.
+            // A snapshot has replaced the tree and the log in the meantime.
             Err(_) if state.read().applied_end != from => return Ok(()),
             Err(error) => return Err(Halt::Failed(error)),
         }
@@ -147,7 +147,7 @@ impl Order {
         }
     }
 
-    /// Applies what is decoded, so much that readers needn't wait long; whether there may be more.
+    /// Applies a bounded number of decoded batches, so that readers do not wait long. Returns whether there may be more.
     fn follow_some(
         &self,
         state: &State,
@@ -180,7 +180,7 @@ impl Order {
         Ok(true)
     }
 
-    /// Applies one transaction of the log and answers whoever of this node asked for it.
+    /// Applies one transaction from the log, and completes its request if this node forwarded it.
     fn apply_entry(
         &self,
         sequencer: &mut Sequencer,
@@ -214,7 +214,7 @@ impl Order {
     }
 }
 
-/// Gives the answers of the leader that are due.
+/// Completes the forwarded requests whose results are due.
 fn answer_forwards(sequencer: &mut Sequencer, writing: &Writing<'_>) {
     while let Some(due) = sequencer.forwards.pop_due(writing.applied_end) {
         complete(due.done, &writing.view(), due.result);

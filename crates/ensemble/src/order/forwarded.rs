@@ -10,33 +10,33 @@ use crate::order::submission::expired;
 use crate::state::{OpResult, Owner, Refusal, State};
 use tree::{PasswordDigest, Request, SessionId, Tree};
 
-/// What another node asks for at once.
+/// A batch of requests that another node has forwarded.
 pub(crate) struct Forwarded {
-    /// The node, and the run of it.
+    /// The sending node and its incarnation.
     pub(crate) owner: Owner,
-    /// The epoch whose leader is meant.
+    /// The epoch of the leader to which the batch is addressed.
     pub(crate) leader_epoch: i32,
-    /// The number of the ask before the first, which must have been seen; 0 if there is none.
+    /// The number of the preceding request, which the leader must already have seen; 0 if there is none.
     pub(crate) after: i64,
-    /// The number of the first.
+    /// The number of the first request.
     pub(crate) first: i64,
-    /// The sessions that the node heard of.
+    /// The sessions that were active on the sending node.
     pub(crate) heard_of: Vec<SessionId>,
     pub(crate) asks: Vec<LeaderRequest>,
 }
 
-/// Why nothing was judged.
+/// Why a whole batch was rejected.
 pub(crate) enum ForwardRejection {
-    /// This node doesn't lead in that epoch.
+    /// This node is not the leader of that epoch.
     NotLeading,
-    /// Asks before these got lost or are late.
+    /// Earlier requests were lost or delayed.
     Gap,
     /// The node must stop.
     Failed(String),
 }
 
 impl Order {
-    /// Judges everything that another node asks for, in its order.
+    /// Validates and sequences a batch of forwarded requests, in order.
     pub(crate) fn judge_forwarded(
         &self,
         state: &State,
@@ -49,7 +49,7 @@ impl Order {
             return Err(ForwardRejection::NotLeading);
         }
         if !sequencer.has_seen(origin(after)) {
-            // These writes would count as seen after those before them; the node sends all of them again.
+            // Accepting these would mark the missing earlier requests as seen. The sender resends all of them.
             return Err(ForwardRejection::Gap);
         }
         state.heard_of(heard_of, owner);
@@ -103,7 +103,7 @@ impl Order {
     }
 }
 
-/// Lets a session go over to a connection of another node; one of this node loses it.
+/// Moves a session to a connection on another node. A connection on this node loses it.
 fn attach_elsewhere(
     sequencer: &Sequencer,
     state: &State,
@@ -118,7 +118,7 @@ fn attach_elsewhere(
     match tree.session(session) {
         Some(known) if known.password_sha256 == *password_sha256 => {}
         Some(_) => return Err(expired()),
-        // Its beginning is committed and not applied here yet: the client tries again.
+        // The session's creation is committed but not yet applied here; the client retries.
         None => return Err(Refusal::NotServing),
     }
     state.attach_elsewhere(session, owner);

@@ -1,4 +1,4 @@
-//! The forwarder's side: what is due to be sent to the leader, and what its answers mean.
+//! The forwarder's interface to the sequencer: takes the requests to send to the leader and processes the results.
 use crate::order::Order;
 use crate::order::forwards::Outgoing;
 use crate::order::requests::LeaderDecision;
@@ -6,12 +6,13 @@ use crate::state::{State, complete};
 use std::sync::atomic::Ordering;
 
 impl Order {
-    /// Takes what is to be sent now; see `Forwards::take_due`.
+    /// Takes the requests that are due to be sent; see `Forwards::take_due`.
     pub(crate) fn take_due(&self, asked: Option<i32>, most: usize, most_bytes: usize) -> Option<Outgoing> {
         self.sequencer.lock().forwards.take_due(asked, most, most_bytes)
     }
 
-    /// These got no answer, from the asks with these numbers on, although their leaders still lead: they are sent again.
+    /// Schedules requests for resending after they got no response although the leader has not changed. Each item is a leader
+    /// epoch and the first request number.
     pub(crate) fn send_again(&self, lost: impl IntoIterator<Item = (i32, i64)>) {
         let mut sequencer = self.sequencer.lock();
         for (leader_epoch, number) in lost {
@@ -19,8 +20,8 @@ impl Order {
         }
     }
 
-    /// Takes the leader's verdicts about the asks from `number` on, and gives the answers that are due. The leader knows now what was
-    /// heard of sessions until `reported_ms`.
+    /// Records the leader's results for the requests from `number` on, and completes those that are due. The leader has
+    /// acknowledged session activity up to `reported_ms`.
     pub(crate) fn settle(
         &self,
         state: &State,

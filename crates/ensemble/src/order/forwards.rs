@@ -1,67 +1,69 @@
-//! The asks of a node that doesn't lead: what waits to be sent to the leader, what was sent, and what became of it.
+//! The queue of requests that a non-leader forwards to the leader: unsent, in flight and decided.
 //!
-//! Every ask has a number; the leader writes it into the log with the transaction, so that the log itself tells this node which of its
-//! asks were executed, whoever leads by then.
+//! Every request has a sequence number, which the leader logs with the transaction. The log therefore shows which of this node's
+//! requests were executed, even after a leader change.
 //!
-//! Invariants: numbers rise without gaps in the order of submission; answers are given in that order; an ask is sent again only
-//! after the log of a new epoch has shown that it was not executed; an answer of a leader is given only once what it rests
-//! on is applied here.
+//! Invariants: numbers increase without gaps in submission order; requests complete in that order; a request is sent to a new
+//! leader only after the log of the new epoch has shown that it was not executed; a leader's result is delivered only after the
+//! state on which it is based has been applied here.
 use crate::order::requests::{LeaderDecision, LeaderRequest, encode_asks};
 use crate::state::{Completion, OpResult, Refusal};
 use kafka_wire::messages::forwarded::ForwardedWrite;
 use std::collections::VecDeque;
 use tree::Plan;
 
-/// How many asks may wait on a node; beyond that they are refused.
+/// The maximum number of queued requests on a node; further requests are rejected.
 const WAITING_MAX: usize = 200_000;
 
-/// So many asks leave at once; fewer gather while an envelope is under way, because an envelope costs both nodes more than a write does.
+/// This many requests are sent immediately. Fewer are held back while an Envelope is in flight, because an Envelope costs both
+/// nodes more than a write does.
 const GATHERED: i64 = 32;
 
-/// An ask on its way.
+/// A forwarded request that has not completed.
 struct Forward {
     ask: LeaderRequest,
     done: Completion,
     verdict: Option<LeaderDecision>,
 }
 
-/// The asks of one node, oldest first.
+/// One node's forwarded requests, oldest first.
 pub(crate) struct Forwards {
-    /// The number of the oldest.
+    /// The number of the oldest request.
     first: i64,
     waiting: VecDeque<Forward>,
-    /// The number of the first that was not sent to the present leader.
+    /// The number of the first request that has not been sent to the current leader.
     unsent: i64,
-    /// The epoch whose leader is asked; `None` while there is none, or its log has not reached this node.
+    /// The epoch of the current leader; `None` while there is no leader or its epoch has not reached this node's log.
     leader_epoch: Option<i32>,
-    /// Answers of an earlier leader can't come any more.
+    /// No more results can arrive from the previous leader.
     cut_off: bool,
-    /// An envelope is under way, behind which asks gather.
+    /// An Envelope is in flight, so new requests accumulate.
     gathering: bool,
-    /// The log has reached a transaction whose verdict isn't here.
+    /// The applier has reached a transaction whose result has not arrived.
     undecided: bool,
 }
 
-/// An answer that is due.
+/// A request that is ready to complete.
 pub(crate) struct Due {
     pub(crate) done: Completion,
     pub(crate) result: Result<Vec<OpResult>, Refusal>,
 }
 
-/// What is to be sent.
+/// A batch of requests to send.
 pub(crate) struct Outgoing {
     pub(crate) leader_epoch: i32,
     pub(crate) first: i64,
     pub(crate) asks: Vec<ForwardedWrite>,
 }
 
-/// What an own transaction of the log means for whoever waits for it.
+/// The result of matching a logged transaction of this node with the queue.
 pub(crate) enum Matched {
-    /// The leader's verdict about it, or about an earlier ask, is still under way: it must come first.
+    /// The leader's result for this request or an earlier one is still in flight, and must arrive first.
     NotYet,
-    /// Nobody waits for it.
+    /// No request is waiting for it.
     Nobody,
-    /// The answers that come before its own, and its own: the plan by which the results are found, unless that was lost with a leader.
+    /// The earlier requests to complete first, this request's completion, and the plan for computing its results, unless that was
+    /// lost with a leader.
     Waiting(Vec<Due>, Completion, Option<Plan>),
 }
 
@@ -78,12 +80,12 @@ impl Forwards {
         }
     }
 
-    /// How many asks wait for their answer.
+    /// The number of outstanding requests.
     pub(crate) fn len(&self) -> usize {
         self.waiting.len()
     }
 
-    /// Takes an ask, or gives back its completion if too many wait.
+    /// Queues a request, or returns its completion if the queue is full.
     pub(crate) fn push(&mut self, ask: LeaderRequest, done: Completion) -> Result<(), Completion> {
         if self.waiting.len() >= WAITING_MAX {
             return Err(done);
@@ -92,26 +94,26 @@ impl Forwards {
         Ok(())
     }
 
-    /// The leader is gone, or another one was elected: nothing is sent until [`Forwards::resume`].
+    /// Stops sending until [`Forwards::resume`], because the leader was lost or has changed.
     pub(crate) fn pause(&mut self) {
         self.leader_epoch = None;
         self.cut_off = true;
     }
 
-    /// The log of this epoch has reached this node, so that it tells what became of everything that was sent before. Returns the
-    /// answers that this settles; the rest is sent to the epoch's leader.
+    /// Resumes sending once this epoch has reached the local log, which then shows the outcome of everything sent earlier. The
+    /// remaining requests are sent to this epoch's leader.
     pub(crate) fn resume(&mut self, epoch: i32) {
         self.leader_epoch = Some(epoch);
         self.cut_off = false;
         self.unsent = self.first;
         for forward in &mut self.waiting {
-            // What an earlier leader judged may have rested on entries that its successor doesn't have.
+            // An earlier leader's result may be based on entries that its successor does not have.
             forward.verdict = None;
         }
     }
 
-    /// Takes what is to be sent now. `asked` is the epoch of the leader whose answer is expected soon, if there is one: what is
-    /// left then is due with that answer, or as soon as [`Forwards::is_due`] says so.
+    /// Takes the requests to send now. The first argument is the epoch of the leader whose response is expected soon, if any.
+    /// Requests that are held back become due with that response, or when [`Forwards::is_due`] returns true.
     pub(crate) fn take_due(
         &mut self,
         asked: Option<i32>,
@@ -122,14 +124,14 @@ impl Forwards {
         if self.is_due() { self.take_unsent(most, most_bytes) } else { None }
     }
 
-    /// Whether what waits should leave now.
+    /// Whether the queued requests should be sent now.
     pub(crate) fn is_due(&self) -> bool {
         let unsent = self.first + self.waiting.len() as i64 - self.unsent;
         let enough = if self.gathering { GATHERED } else { 1 };
         self.leader_epoch.is_some() && unsent >= enough
     }
 
-    /// Takes what is to be sent next: at most so many asks, of at most so many bytes unless the first alone is larger.
+    /// Takes at most `most` unsent requests with at most `most_bytes` in total, unless the first alone is larger.
     fn take_unsent(&mut self, most: usize, most_bytes: usize) -> Option<Outgoing> {
         let leader_epoch = self.leader_epoch?;
         let from = usize::try_from(self.unsent - self.first).ok()?;
@@ -149,19 +151,19 @@ impl Forwards {
         Some(Outgoing { leader_epoch, first, asks })
     }
 
-    /// The epoch of the leader that is asked.
+    /// The epoch of the leader to which requests are sent.
     pub(crate) fn leader_epoch(&self) -> Option<i32> {
         self.leader_epoch
     }
 
-    /// What was sent from `number` on got no answer, although its leader still leads: it is sent again.
+    /// Resends the requests from `number` on, which got no response although the leader has not changed.
     pub(crate) fn send_again(&mut self, leader_epoch: i32, number: i64) {
         if self.leader_epoch == Some(leader_epoch) {
             self.unsent = self.unsent.min(number.max(self.first));
         }
     }
 
-    /// Takes the verdicts about the asks from `number` on; whether the tree may have waited for one of them.
+    /// Records the results for the requests from `number` on. Returns whether the applier may be waiting for one of them.
     pub(crate) fn decide(&mut self, leader_epoch: i32, number: i64, verdicts: Vec<LeaderDecision>) -> bool {
         if self.leader_epoch != Some(leader_epoch) {
             return false;
@@ -175,16 +177,16 @@ impl Forwards {
         std::mem::take(&mut self.undecided)
     }
 
-    /// Takes the next answer that is due without a transaction of its own; the tree ends at `applied_end`. Answers of a leader that is
-    /// gone are due no more: its successor's log may have other entries at the same offsets.
+    /// Takes the next request without a transaction that is due at `applied_end`. Results from a previous leader never become
+    /// due, because its successor's log may have other entries at the same offsets.
     pub(crate) fn pop_due(&mut self, applied_end: i64) -> Option<Due> {
         if self.cut_off {
             return None;
         }
         let result = match &self.waiting.front()?.verdict {
             Some(LeaderDecision::Answer { position, result }) if *position <= applied_end => result.clone(),
-            // It was not logged before this position, or its transaction would have taken it from here: it was refused, and why is
-            // not known any more.
+            // Had it been logged before this position, applying its transaction would have removed it from the queue. It was
+            // therefore rejected, but the reason is lost.
             Some(LeaderDecision::Seen { position }) if *position <= applied_end => Err(Refusal::NotServing),
             _ => return None,
         };
@@ -192,7 +194,7 @@ impl Forwards {
         Some(Due { done: forward.done, result })
     }
 
-    /// The log shows that this ask of this node was executed.
+    /// Handles a logged transaction that shows that this node's request `number` was executed.
     pub(crate) fn matched(&mut self, number: i64) -> Matched {
         let Ok(index) = usize::try_from(number - self.first) else { return Matched::Nobody };
         if index >= self.waiting.len() {
@@ -225,7 +227,7 @@ impl Forwards {
         }
     }
 
-    /// Hands out everyone who waits: the node has lost its leader for too long.
+    /// Removes all requests and returns their completions, because the node has had no leader for too long.
     pub(crate) fn give_up(&mut self) -> Vec<Completion> {
         let mut given_up = Vec::with_capacity(self.waiting.len());
         while let Some(forward) = self.pop() {
@@ -234,7 +236,7 @@ impl Forwards {
         given_up
     }
 
-    /// Hands out what waits, because this node leads now and judges it itself.
+    /// Removes and returns all requests, because this node has become the leader and validates them itself.
     pub(crate) fn take_all(&mut self) -> Vec<(LeaderRequest, Completion)> {
         self.leader_epoch = None;
         let mut all = Vec::with_capacity(self.waiting.len());
@@ -285,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn few_asks_gather_while_an_answer_of_the_same_leader_is_near() {
+    fn few_requests_are_held_back_while_a_response_from_the_same_leader_is_expected() {
         let mut forwards = forwards(1);
         forwards.resume(4);
         assert!(forwards.is_due());
@@ -293,7 +295,7 @@ mod tests {
         assert!(forwards.take_due(Some(4), 100, 1 << 20).is_none());
         for _ in 1..GATHERED {
             assert!(forwards.push(LeaderRequest::Sync, Box::new(|_, _| {})).is_ok());
-            assert!(!forwards.is_due(), "they leave with the answer");
+            assert!(!forwards.is_due(), "they are sent when the response arrives");
         }
         assert_eq!(forwards.take_due(Some(3), 1, 1 << 20).unwrap().first, 2, "that leader is gone");
         assert!(forwards.take_due(Some(4), 100, 1 << 20).is_none());
@@ -305,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn an_own_transaction_waits_for_the_verdicts_up_to_it() {
+    fn a_forwarded_transaction_waits_for_all_results_up_to_it() {
         let mut forwards = forwards(2);
         forwards.resume(1);
         forwards.take_unsent(2, 1 << 20);
@@ -316,11 +318,11 @@ mod tests {
         let Matched::Waiting(due, _, plan) = forwards.matched(2) else { panic!("both are decided") };
         assert_eq!((due.len(), plan), (1, Some([Planned::Check].into())));
         assert_eq!(forwards.len(), 0);
-        assert!(matches!(forwards.matched(2), Matched::Nobody), "it is answered once");
+        assert!(matches!(forwards.matched(2), Matched::Nobody), "it completes only once");
     }
 
     #[test]
-    fn zk_3_39_an_answer_waits_for_what_it_rests_on() {
+    fn zk_3_39_a_response_waits_until_the_state_it_depends_on_is_applied() {
         let mut forwards = forwards(1);
         forwards.resume(1);
         forwards.take_unsent(1, 1 << 20);
@@ -330,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_dead_leader_did_not_log_is_sent_to_its_successor() {
+    fn requests_that_a_failed_leader_did_not_log_are_sent_to_its_successor() {
         let mut forwards = forwards(3);
         forwards.resume(1);
         forwards.take_unsent(3, 1 << 20);
@@ -345,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn an_execution_whose_verdict_was_lost_is_reported_as_unknown() {
+    fn an_executed_request_whose_result_was_lost_is_reported_as_unknown() {
         let mut forwards = forwards(2);
         forwards.resume(1);
         forwards.take_unsent(2, 1 << 20);
@@ -356,7 +358,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broken_connection_sends_again_and_learns_what_was_seen() {
+    fn requests_are_resent_after_a_disconnect_and_duplicates_are_recognized() {
         let mut forwards = forwards(2);
         forwards.resume(1);
         forwards.take_unsent(2, 1 << 20);

@@ -14,10 +14,11 @@ use crate::order::Order;
 use std::sync::atomic::Ordering;
 
 impl Order {
-    /// `None` if it is sure that nobody else leads now; else the moment, for [`Order::is_sure_of`].
+    /// Returns `None` if this node is certainly the only leader now; otherwise the current time, to pass to
+    /// [`Order::is_sure_of`].
     pub(in crate::order) fn unsure_since(&self) -> Option<u64> {
         let led_ms = self.led_ms.load(Ordering::SeqCst);
-        // The only voter needn't look at the clock.
+        // A sole voter does not need to read the clock.
         if led_ms == u64::MAX {
             return None;
         }
@@ -25,12 +26,12 @@ impl Order {
         (led_ms == 0 || now_ms >= led_ms + self.place.kept_ms).then_some(now_ms)
     }
 
-    /// Whether it is sure by now that nobody else led at a moment.
+    /// Whether it has been confirmed that no other node was the leader at `moment_ms`.
     pub(in crate::order) fn is_sure_of(&self, moment_ms: u64) -> bool {
         self.led_ms.load(Ordering::SeqCst) > moment_ms || self.unsure_since().is_none()
     }
 
-    /// Notes the latest moment at which this node is known to have been the only leader. Whoever waits for that is woken.
+    /// Records the latest time at which this node is known to have been the only leader, and wakes the waiters.
     pub(crate) fn led_at(&self, moment_ms: u64) {
         let before_ms = self.led_ms.load(Ordering::Relaxed);
         if before_ms == moment_ms {
@@ -44,12 +45,13 @@ impl Order {
         }
     }
 
-    /// Waits until it is sure that nobody else led when this was called; false if this node leads no more in that epoch.
+    /// Waits for confirmation that no other node was the leader when this was called. Returns false if this node is no longer the
+    /// leader of `epoch`.
     pub(crate) async fn until_sure(&self, epoch: i32) -> bool {
         let Some(since_ms) = self.unsure_since() else { return self.leading() == Some(epoch) };
         let mut leading = self.subscribe_leading();
         loop {
-            // Made before the look, so that no renewal falls between.
+            // Register before checking, so that no renewal is missed.
             let renewed = self.renewed.notified();
             if *leading.borrow_and_update() != Some(epoch) {
                 return false;
