@@ -1,4 +1,4 @@
-//! DescribeAcls: lists Kafka ACLs. Without an authorizer it returns no ACLs, a case that tools and mirrors handle.
+//! DescribeAcls: lists Kafka ACLs. Without an authorizer it returns `SECURITY_DISABLED`, an error that tools and mirrors handle.
 use super::Call;
 use super::acls::{NO_AUTHORIZER, filter};
 use crate::errors::Failure;
