@@ -55,7 +55,8 @@ pub enum Write {
         data: Option<Bytes>,
         /// Its create mode.
         mode: CreateMode,
-        /// Its ACL; `None` is `world:anyone:cdrwa`.
+        /// Its ACL. `None` selects the client's default for the path, which is `world:anyone:cdrwa` unless the client was given
+        /// another.
         acl: Option<AclList>,
     },
     /// Sets a znode's data.

@@ -7,9 +7,9 @@ use crate::ensemble::Ensemble;
 use quorum::Event;
 
 impl Ensemble {
-    /// For how long this node has heard of no quorum, in milliseconds; `None` if it never did since its start.
+    /// The time since this node's last contact with a quorum, in milliseconds; `None` if it has had none since it started.
     pub fn cut_off_for_ms(&self) -> Option<u64> {
-        // Nobody is heard while another node's snapshot takes the place of this one's tree.
+        // There is no contact while another node's snapshot replaces the tree.
         if self.core.is_installing() {
             return Some(0);
         }
@@ -18,8 +18,8 @@ impl Ensemble {
         Some(now_ms.saturating_sub(heard_ms))
     }
 
-    /// Has the tree come as far as this node can tell without a leader, and returns once it has. Whether there is anything to show then: a node
-    /// that is new knows nothing.
+    /// Applies the log as far as this node knows it to be committed without a leader, and waits for that. Returns whether there
+    /// is any data to serve; a new node has none.
     pub async fn recall(&self) -> bool {
         let core = &self.core;
         let recalled = {

@@ -1,4 +1,4 @@
-//! What a node answers to the other nodes of the ensemble, and to tools that ask about the quorum.
+//! Serves requests from the other nodes of the ensemble, and quorum requests from admin tools.
 use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::members;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tree::SessionId;
 
-/// The version of what an Envelope holds.
+/// The version of an Envelope's payload.
 const VERSION: i16 = 0;
 
 /// Responds to another node's query about this one.
@@ -38,8 +38,9 @@ impl Ensemble {
         EnvelopeResponse { response_data, error_code }
     }
 
-    /// Answers a request of another node, or of a tool about the quorum: Vote, BeginQuorumEpoch, EndQuorumEpoch, Fetch of the znode log by a
-    /// replica, FetchSnapshot, DescribeQuorum, Add-, Remove- and UpdateRaftVoter, Envelope. Works before the node serves clients.
+    /// Handles a request from another node or an admin tool: Vote, BeginQuorumEpoch, EndQuorumEpoch, a replica's Fetch of the
+    /// znode log, FetchSnapshot, DescribeQuorum, AddRaftVoter, RemoveRaftVoter, UpdateRaftVoter and Envelope. Works before the
+    /// node serves clients.
     pub async fn serve_peer(&self, request: Request, version: i16) -> Response {
         if let Request::Envelope(envelope) = request {
             if envelope.request_data.starts_with(&node_query::VERSION.to_be_bytes()) {
@@ -51,13 +52,13 @@ impl Ensemble {
         serve_quorum(&self.core, request, version).await.unwrap_or_else(|error| refuser.with(error))
     }
 
-    /// Answers a request that only nodes send and that didn't come from one, as far as the way tells on which it came. Whoever looks for the
-    /// cluster there hears who leads it, and where; nobody learns or changes anything else.
+    /// Rejects an inter-node request that arrived on a connection not trusted as a node's. A node that is discovering the cluster
+    /// learns the leader and its address. Nothing else is revealed or changed.
     pub fn turn_away(&self, request: Request, version: i16) -> Response {
         self.core.replica.turn_away(request, version)
     }
 
-    /// Whether other nodes may look for this one at one of these ports.
+    /// Whether other nodes may connect to this one on one of these ports.
     pub fn is_looked_for_at(&self, ports: &[u16]) -> bool {
         self.core.replica.is_looked_for_at(ports)
     }
@@ -76,12 +77,12 @@ impl Ensemble {
         }
     }
 
-    /// Where a node of the quorum can be asked, as far as this node knows.
+    /// The address of a node of the quorum, if known.
     pub fn address_of(&self, node: i32) -> Option<net::Address> {
         self.core.replica.address_of(node)
     }
 
-    /// Says which cluster this is, once that is known; requests of nodes of another one are refused from now on.
+    /// Sets the cluster ID, once it is known. From then on, requests from nodes of other clusters are rejected.
     pub fn belongs_to(&self, cluster_id: &str) {
         self.core.replica.belongs_to(cluster_id);
     }
@@ -91,7 +92,7 @@ async fn serve_quorum(core: &Arc<Core>, request: Request, version: i16) -> Resul
     let asked = core.replica.parse(request)?;
     let room = asked.room();
     let (waiting, correction) = hand_over(core, asked)?;
-    // The sender goes when the node stops, or starts over.
+    // The sender is dropped when the node stops or installs a snapshot.
     let answer = waiting.await.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
     let mut response = core.replica.complete(&core.log, version, answer, room)?;
     if let Some(correction) = correction {
@@ -100,7 +101,7 @@ async fn serve_quorum(core: &Arc<Core>, request: Request, version: i16) -> Resul
     Ok(response)
 }
 
-/// Has this node's own quorum take a request. `None` if the node stops before it answers.
+/// Sends a request to the local quorum. Returns `None` if the node stops before it responds.
 pub(crate) async fn ask_quorum(
     core: &Arc<Core>,
     request: quorum::message::Request,
@@ -108,7 +109,7 @@ pub(crate) async fn ask_quorum(
     hand_over(core, QuorumRequest::own(request)).ok()?.0.await.ok()
 }
 
-/// Hands a request to the quorum; its answer comes through what this returns.
+/// Passes a request to the quorum and returns a receiver for the response.
 fn hand_over(
     core: &Arc<Core>,
     mut asked: QuorumRequest,
@@ -117,7 +118,7 @@ fn hand_over(
         return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
     }
     let mut turn = core.replica.turn(&core.log);
-    // A fetch takes everything that was sequenced with it.
+    // Append everything sequenced so far, so that the fetch includes it.
     let appended = if asked.is_fetch() { core.append_queued(&mut turn) } else { Ok(()) };
     let has_timeline = || Timeline::of(&core.state.read().tree).is_some();
     let correction = if appended.is_ok() { turn.examine(&mut asked, has_timeline)? } else { None };
@@ -184,7 +185,7 @@ fn is_duplicate(core: &Core, heartbeat: &ForwardedWrites) -> bool {
     }
 }
 
-/// Waits until this node leads in the epoch and takes writes; a node that was just elected needs a moment.
+/// Waits until this node is the leader of the epoch and accepts writes. A newly elected node needs a moment.
 async fn until_leading(core: &Core, epoch: i32) -> bool {
     let time_limit = Duration::from_millis(core.config.cluster.request_timeout_ms / 2);
     let mut leading = core.order.subscribe_leading();
@@ -197,7 +198,7 @@ async fn until_leading(core: &Core, epoch: i32) -> bool {
     }
 }
 
-/// Judges everything in an envelope. What rests on this node's own tree is told once it is sure that nobody else led meanwhile.
+/// Sequences the requests in an envelope. Results that depend on the local tree are returned only once leadership is confirmed.
 async fn judge_surely(core: &Arc<Core>, message: ForwardedWrites) -> Result<Vec<LeaderDecision>, ErrorCode> {
     let epoch = message.leader_epoch;
     let verdicts = judge_all(core, message)?;
@@ -208,7 +209,7 @@ async fn judge_surely(core: &Arc<Core>, message: ForwardedWrites) -> Result<Vec<
     }
 }
 
-/// Judges everything in an envelope, in its order.
+/// Sequences the requests in an envelope, in order.
 fn judge_all(core: &Arc<Core>, message: ForwardedWrites) -> Result<Vec<LeaderDecision>, ErrorCode> {
     let forwarded = Forwarded {
         owner: Owner { node: message.node_id, incarnation: message.incarnation },

@@ -1,4 +1,4 @@
-//! Start and stop of a node: open the log, rebuild the tree, join the quorum, begin to serve.
+//! Node startup and shutdown: opens the log, rebuilds the tree, joins the quorum, and starts serving.
 use crate::config::EnsembleConfig;
 use crate::core::Core;
 use crate::ensemble::Ensemble;
@@ -19,9 +19,9 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tree::{Tree, TreeBuilder};
 
-/// How long a stopping leader waits for the others to take note.
+/// How long a stopping leader waits for the other nodes to acknowledge its resignation.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(100);
-/// Below this a fetch could not be answered in time on a busy machine.
+/// With a shorter timeout, fetches would time out on a busy host.
 const FETCH_TIMEOUT_MIN_MS: u64 = 100;
 
 /// Why a node can't start.
@@ -30,25 +30,25 @@ pub enum StartError {
     /// The log, a snapshot or the vote can't be read or written.
     #[error("opening __znodes in {dir}: {source}")]
     Log {
-        /// The configured folder.
+        /// The configured directory.
         dir: String,
         /// The cause.
         #[source]
         source: io::Error,
     },
-    /// No data where an operator expects some.
+    /// The directory is empty, but the operator expects data.
     #[error(
         "{dir} contains no znodes, and db.autocreate is false; mount the volume or restore the data, or \
          create the file initialize in dataDir to start with an empty tree"
     )]
     NoData {
-        /// The configured folder.
+        /// The configured directory.
         dir: String,
     },
-    /// The snapshot's records make no whole tree.
+    /// The snapshot's records do not form a complete tree.
     #[error("the newest snapshot of __znodes is corrupt: {0}")]
     Snapshot(#[from] tree::RestoreError),
-    /// The quorum's settings can't work.
+    /// The quorum's settings are invalid.
     #[error(transparent)]
     Quorum(#[from] quorum::ConfigError),
     /// The first steps of the quorum failed.
@@ -56,7 +56,7 @@ pub enum StartError {
     Failed(String),
 }
 
-/// A node with its workers, to be stopped in order.
+/// A running node and its workers, which must be stopped gracefully.
 pub struct RunningEnsemble {
     ensemble: Ensemble,
     workers: Mutex<Vec<Worker>>,
@@ -66,7 +66,7 @@ pub struct RunningEnsemble {
 impl RunningEnsemble {
     /// Opens the log and starts the node. It serves once [`Ensemble::serving`] returns.
     ///
-    /// Without `peers` the node is alone, whatever its configuration says of others.
+    /// Without `peers` the node is standalone, even if its configuration lists other nodes.
     pub fn start(
         world: World,
         mut config: EnsembleConfig,
@@ -78,9 +78,10 @@ impl RunningEnsemble {
         // Without its log, the node knows only the peers in its configuration, and there may be none.
         let leader = diverged.as_ref().and_then(|it| net::parse_address(it.leader.as_ref()?));
         config.cluster.bootstrap.extend(leader);
-        // Before the log is touched: a node that can't read its vote must not start.
+        // Read the vote before the log is modified: a node that cannot read it must not start.
         let vote = Replica::recall_vote(&*world.disk, &config.dir.join(DIR)).map_err(failed)?;
-        // A vote that came with the data holds, so that nobody votes twice in its epoch; whoever led there is another place's leader.
+        // A vote copied with the data stays valid, so that no node votes twice in its epoch. Its leader belongs to the original
+        // cluster and is dropped.
         let vote =
             vote.map(|vote| VoteState { leader: vote.leader.filter(|_| !config.is_transplanted), ..vote });
         let mut builder = TreeBuilder::new();
@@ -130,7 +131,7 @@ impl RunningEnsemble {
         let core = Arc::new(assemble(world, config, peers, vote, diverged, znode_log, restored)?);
         core.see_to(&mut core.replica.turn(&core.log)).map_err(StartError::Failed)?;
         let (workers, tasks) = tasks::start(&core).map_err(failed_to_spawn)?;
-        // The leader's first control batch is appended already and waits to be flushed.
+        // The leader's first control batch is already appended and must be flushed.
         core.wakes.write();
         Ok(RunningEnsemble { ensemble: Ensemble::over(core), workers: Mutex::new(workers), tasks })
     }
@@ -140,7 +141,7 @@ impl RunningEnsemble {
         &self.ensemble
     }
 
-    /// Stops the workers and nothing else, as a crash would leave the files; for tests of recovery.
+    /// Stops only the workers, leaving the files as a crash would. For recovery tests.
     pub async fn abandon(&self) {
         self.ensemble.core.stop();
         for task in &self.tasks {
@@ -148,26 +149,26 @@ impl RunningEnsemble {
         }
         let workers = std::mem::take(&mut *self.workers.lock());
         for worker in workers {
-            // A worker that panicked has said so; there is nothing to save here.
+            // A worker's panic has already been reported, and there is nothing to save here.
             let _ = worker.join().await;
         }
         self.ensemble.core.log.end_notes();
     }
 
-    /// Gives up leadership, naming the best follower as successor, and waits a moment until the others know.
+    /// Resigns leadership with the best follower as the successor, and waits briefly until the other nodes are notified.
     async fn hand_over(&self) {
         let core = &self.ensemble.core;
         if core.replica.is_alone() {
             return;
         }
         match resign(core) {
-            // Who doesn't answer in time finds out by itself.
+            // A node that does not respond in time detects the change by itself.
             Ok(told) => drop(tokio::time::timeout(HAND_OVER_TIMEOUT, told).await),
             Err(error) => core.fail(error),
         }
     }
 
-    /// Stops the node: nothing is taken any more, what is queued is flushed, the files are completed.
+    /// Stops the node: rejects new requests, flushes the queue, and finalizes the files.
     pub async fn stop(&self) -> Result<(), String> {
         let core = &self.ensemble.core;
         self.hand_over().await;
@@ -184,14 +185,14 @@ impl RunningEnsemble {
         core.refuse_all();
         if healthy {
             core.log.close().map_err(|error| error.to_string())?;
-            // Everything is flushed now: whatever is lost later is damage.
+            // Everything is flushed, so any later loss is corruption.
             core.log.note_flushed().map_err(|error| error.to_string())?;
         }
         Ok(())
     }
 }
 
-/// Gives up leadership, and tells when the others know.
+/// Resigns leadership. The receiver completes when the other nodes have been notified.
 fn resign(core: &Arc<Core>) -> Result<oneshot::Receiver<()>, String> {
     let mut turn = core.replica.turn(&core.log);
     let told = turn.shut_down();
@@ -203,7 +204,7 @@ fn failed_to_spawn(error: io::Error) -> StartError {
     StartError::Failed(format!("starting a thread: {error}"))
 }
 
-/// Puts the parts of a node together.
+/// Assembles a node from its components.
 fn assemble(
     world: World,
     config: EnsembleConfig,
@@ -226,7 +227,7 @@ fn assemble(
         .voter_sets()
         .map_err(|source| StartError::Log { dir: config.dir.display().to_string(), source })?;
     let voters = restored.voters.clone().into_iter().chain(in_log).collect();
-    // Who may have lost all that it had is treated like one that has lost some of it.
+    // A node that may have lost all its data is treated like one that has lost part of it.
     let damaged = log.is_damaged() || diverged.is_some() || (log.end() == 0 && !config.begins_empty);
     let shared_end = diverged.filter(|_| !log.is_damaged()).map(|it| it.shared_end());
     let remembered = Start { vote, voters, damaged, shared_end, transplanted: config.is_transplanted };
@@ -249,7 +250,7 @@ fn assemble(
     Ok(Core::new(world, config, log, state, order, replica, wakes))
 }
 
-/// The voters that the configuration names; without any this node is alone.
+/// The configured voters. Without any, this node is standalone.
 fn configured(config: &EnsembleConfig) -> VoterSet {
     let cluster = &config.cluster;
     if cluster.voters.is_empty() && cluster.bootstrap.is_empty() {
@@ -268,8 +269,8 @@ fn endpoints(address: &net::Address) -> Vec<Endpoint> {
     vec![Endpoint { listener: LISTENER.to_owned(), host: address.host.clone(), port: address.port }]
 }
 
-/// The quorum's settings. The fetch timeout is at most half of the shortest session timeout, so that a leader who is cut off has
-/// stepped down before its successor may end a session.
+/// The quorum's settings. The fetch timeout is at most half the minimum session timeout, so that a partitioned leader steps down
+/// before its successor can expire a session.
 fn quorum_config(config: &EnsembleConfig, jitter: u64) -> Config {
     let cluster = &config.cluster;
     let local = ReplicaId::new(config.node_id, config.directory_id);

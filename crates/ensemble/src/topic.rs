@@ -1,4 +1,4 @@
-//! The znode log as the Kafka topic `__znodes`: what the broker serves to consumers and takes from producers.
+//! The znode log as the Kafka topic `__znodes`, which the broker serves to consumers and producers.
 use crate::client_policy::AccessDenied;
 use crate::ensemble::Ensemble;
 use crate::log::View;
@@ -14,27 +14,28 @@ pub struct ZnodeTopic {
     ensemble: Ensemble,
 }
 
-/// How much a client's read looks through where not everything is for everybody; the next one goes on from there. It takes a few milliseconds.
+/// The maximum number of bytes that a client's read scans when records need ACL filtering, which takes a few milliseconds. The
+/// next read continues from there.
 const SCAN_BYTES_MAX: usize = 1 << 20;
 
-/// What a read of the topic gave.
+/// The result of reading the topic.
 #[derive(Clone, Debug, Default)]
 pub struct ZnodeRead {
-    /// Whole batches, one after another.
+    /// Consecutive complete batches.
     pub chunks: Vec<Bytes>,
     /// The high watermark at the time of the read.
     pub high_watermark: i64,
-    /// The first offset that can be read: that of the head's first record.
+    /// The first readable offset, which is that of the snapshot's first record.
     pub log_start: i64,
 }
 
 /// Why the topic can't be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ZnodeReadError {
-    /// The offset lies outside of what the topic holds.
+    /// The offset is out of range.
     #[error("offset {offset} is not within {start} to {end} of __znodes")]
     OutOfRange {
-        /// The asked offset.
+        /// The requested offset.
         offset: i64,
         /// The first offset.
         start: i64,
@@ -46,23 +47,23 @@ pub enum ZnodeReadError {
     Failed(String),
 }
 
-/// Why a batch of records was not written to the tree. Nothing of it was.
+/// Why a record batch was not written to the tree. None of its records were applied.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ZnodeProduceError {
-    /// The tree refused one record, and so the whole batch.
+    /// One record failed validation, so the whole batch was rejected.
     #[error("record {index}: {error}")]
     Refused {
         /// The record's index in the batch.
         index: usize,
-        /// The tree's reason.
+        /// The validation error.
         error: TreeError,
     },
-    /// The node does not take writes at the moment.
+    /// The node does not currently accept writes.
     #[error("the node is not currently accepting writes")]
     NotServing,
 }
 
-/// Where an accepted batch is.
+/// The position of an accepted batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ZnodeProduced {
     /// The transaction's zxid: the base offset of its batch and the mzxid of every znode in it.
@@ -84,10 +85,11 @@ impl ZnodeTopic {
         })
     }
 
-    /// Reads whole batches from the one that holds `offset` on, up to `max_bytes` (the first batch in any case, if `at_least_one`).
-    /// Only what the tree has applied is shown, so that a consumer never sees a change before its watchers could.
+    /// Reads complete batches, starting with the one that contains `offset`, up to `max_bytes`. With `at_least_one`, the first
+    /// batch is returned even if it is larger. Only applied batches are returned, so that a consumer never sees a change before
+    /// watchers can.
     ///
-    /// These are the log's own bytes, for the server itself. Clients get them by [`ZnodeTopic::read_as`].
+    /// The bytes are unfiltered and for the server's own use. Clients read through [`ZnodeTopic::read_as`].
     pub fn read(
         &self,
         offset: i64,
@@ -97,7 +99,8 @@ impl ZnodeTopic {
         self.read_below(self.high_watermark(), offset, max_bytes, at_least_one)
     }
 
-    /// The same for a client who has proven `auth`: only what `getData` would give him. The log's own bytes, if that is all of it.
+    /// Reads for a client with the identities `auth`, returning only what `getData` would. If nothing is filtered out, the log's
+    /// bytes are returned unchanged.
     pub fn read_as(
         &self,
         auth: &[AuthId],
@@ -118,7 +121,7 @@ impl ZnodeTopic {
         let mut read = self.read_below(high_watermark, offset, max_bytes, at_least_one)?;
         let failed = |fault: crate::log::RecordFault| ZnodeReadError::Failed(fault.to_string());
         let mut view = View::new(&read.chunks, auth, options, told_from);
-        // The tree is held for one batch at a time.
+        // The tree is locked for one batch at a time.
         while let Some(batch) = view.next_batch().map_err(failed)? {
             let (living, restricted_below) = {
                 let shared = core.state.read();
@@ -148,7 +151,7 @@ impl ZnodeTopic {
         let log_start = self.log_start();
         let log = &self.ensemble.core.log;
         if (high_watermark + 1..=log.end()).contains(&offset) {
-            // A node that is a moment ahead has shown the consumer what is about to be applied here.
+            // The consumer read from a node that is slightly ahead, and this node is about to apply those entries.
             return Ok(ZnodeRead { chunks: Vec::new(), high_watermark, log_start });
         }
         if offset < log_start || offset > high_watermark {
@@ -185,21 +188,21 @@ impl ZnodeTopic {
     pub fn offset_for_timestamp(&self, timestamp_ms: i64) -> Result<Option<(i64, i64)>, ZnodeReadError> {
         let found = self.ensemble.core.log.offset_for_timestamp(timestamp_ms);
         let found = found.map_err(|error| ZnodeReadError::Failed(error.to_string()))?;
-        // What isn't committed yet can't be read.
+        // Uncommitted records are not readable.
         Ok(found.filter(|(offset, _)| *offset < self.high_watermark()))
     }
 
-    /// Bytes on the disk.
+    /// The size on disk in bytes.
     pub fn size(&self) -> u64 {
         self.ensemble.core.log.size()
     }
 
-    /// Changes whenever the high watermark moves.
+    /// Subscribes to the high watermark.
     pub fn subscribe(&self) -> watch::Receiver<i64> {
         self.ensemble.core.state.subscribe()
     }
 
-    /// Writes records `path -> value` (a tombstone deletes) as one transaction, with the rights of `auth`.
+    /// Writes `path -> value` records as one transaction, with the permissions of `auth`. A tombstone deletes its znode.
     pub async fn produce(
         &self,
         records: Vec<(Arc<str>, Option<Bytes>)>,

@@ -18,23 +18,23 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{Notify, watch};
 
-/// How many offsets at most are applied by whoever learnt that they are committed.
+/// The maximum number of offsets that the thread which observes a commit applies inline.
 const APPLIED_HERE_MAX: i64 = 256;
 
 /// The signals between the threads and tasks of a node.
 pub(crate) struct Wakeups {
     has_shortcuts: bool,
-    /// Whether anybody can do something with new entries before the next fetch of another node.
+    /// Whether new entries are useful before the next fetch from another node.
     is_awaited: AtomicBool,
     /// Whether a fetch of another node waits for new entries.
     fetch_waits: AtomicBool,
-    /// Whether somebody is about to see to what is committed, so that the applier needn't be woken for it.
+    /// Whether a thread is about to apply the committed entries inline, so that the applier need not be woken.
     is_seen_to: AtomicBool,
     /// The high watermark.
     committed: watch::Sender<i64>,
     /// There is something to write.
     write: Notify,
-    /// The leader decided on something that the tree waits for, or there is another leader.
+    /// The leader made a decision that the tree is waiting for, or the leader changed.
     decided: Notify,
     /// There is something to forward.
     forward: Notify,
@@ -54,7 +54,8 @@ impl Wakeups {
         }
     }
 
-    /// A transaction was queued, and nobody holds a lock for it any more. True if the caller is to append it to the log, because a fetch waits.
+    /// Signals a queued transaction, after its locks are released. Returns true if a fetch is waiting, in which case the caller
+    /// must append it to the log.
     pub(crate) fn queued(&self) -> bool {
         if self.fetch_waits.load(Ordering::Relaxed) {
             return true;
@@ -70,13 +71,13 @@ impl Wakeups {
         self.is_awaited.load(Ordering::SeqCst)
     }
 
-    /// Whether the writer should flush what is appended, if a flush `helps` to commit something.
+    /// Whether the writer should flush the appended entries. `helps` is whether a flush can advance the commit.
     pub(crate) fn is_flush_due(&self, helps: bool) -> bool {
         helps || !self.has_shortcuts
     }
 
-    /// Notes after a step of the quorum who can do something with new entries: a fetch that waits, or a flush, because it helps to commit
-    /// something. Wakes the writer for what there is to do.
+    /// Records, after a quorum step, whether new entries are useful: to a waiting fetch, or to a flush that can advance the
+    /// commit. Wakes the writer if it has work.
     pub(crate) fn stepped(
         &self,
         fetch_waits: bool,
@@ -88,14 +89,14 @@ impl Wakeups {
         self.fetch_waits.store(fetch_waits && self.has_shortcuts, Ordering::Relaxed);
         let is_awaited = fetch_waits || flush_helps;
         let was_awaited = self.is_awaited.swap(is_awaited, Ordering::SeqCst);
-        // Whoever queues something after this look sees the flag.
+        // A thread that queues something after this check sees the flag.
         let has_gathered = is_awaited && !was_awaited && has_queued();
         if has_gathered || flush_helps && has_unflushed() {
             self.write.notify_one();
         }
     }
 
-    /// The writer has something to do in any case.
+    /// Wakes the writer unconditionally.
     pub(crate) fn write(&self) {
         self.write.notify_one();
     }
@@ -105,26 +106,27 @@ impl Wakeups {
         self.write.notified().await;
     }
 
-    /// The high watermark has moved.
+    /// Publishes a new high watermark.
     pub(crate) fn committed(&self, offset: i64) {
-        // The flag is read under the lock of the watermark, which whoever raised it takes after it has put the flag down.
+        // The flag is read under the watermark's lock, which the thread that set the flag takes after clearing it.
         self.committed.send_if_modified(|committed| {
             *committed = offset;
             !self.is_seen_to.load(Ordering::Relaxed)
         });
     }
 
-    /// Does something that may commit entries, without waking the applier for them: the caller applies them next, as
-    /// [`Wakeups::to_apply`] says.
+    /// Runs work that may commit entries, without waking the applier. The caller applies them next, as determined by
+    /// [`Wakeups::to_apply`].
     pub(crate) fn seeing_to<T>(&self, work: impl FnOnce() -> T) -> T {
         self.is_seen_to.store(self.has_shortcuts, Ordering::Relaxed);
         let done = work();
-        // Whoever moves the watermark from here on wakes the applier; what was moved before is seen by the caller.
+        // From here on, advancing the watermark wakes the applier. The caller sees any earlier advance.
         self.is_seen_to.store(false, Ordering::Relaxed);
         done
     }
 
-    /// Up to where the caller is to apply what is committed: if that is little and few requests are on their way. Wakes the applier otherwise.
+    /// Returns the offset up to which the caller should apply inline, if the backlog is small and few requests are in flight.
+    /// Otherwise wakes the applier.
     pub(crate) fn to_apply(&self, applied: i64, is_calm: impl FnOnce() -> bool) -> Option<i64> {
         let target = *self.committed.borrow();
         // With other voters a flush alone commits nothing.
@@ -148,7 +150,7 @@ impl Wakeups {
         self.committed.subscribe()
     }
 
-    /// The tree may go on, although the watermark stands still.
+    /// Signals that applying may continue, although the watermark has not moved.
     pub(crate) fn decided(&self) {
         self.decided.notify_one();
     }
@@ -168,7 +170,7 @@ impl Wakeups {
         self.forward.notified().await;
     }
 
-    /// The node stops: the writer and the applier look up.
+    /// Wakes the writer and the applier because the node is stopping.
     pub(crate) fn stir(&self) {
         self.write.notify_one();
         self.committed.send_modify(|_| {});

@@ -1,15 +1,15 @@
-//! The order of writes: judge, queue, answer in order.
+//! Write ordering: validates writes, queues them, and responds in order.
 //!
-//! [`Order`] owns one lock, that of the `sequencer`. A leader judges each request under it against the tree and the writes in flight, and gives
-//! it the next place in the log. A node that doesn't lead keeps what it asks the leader there (`forwards`, in the words of `requests`). So whoever
-//! submits first is answered first, on every node.
+//! [`Order`] owns the `sequencer` lock. Under that lock, a leader validates each request against the tree and the in-flight
+//! writes, and assigns it the next log offset. A node that is not the leader queues its requests for the leader under the same
+//! lock (`forwards`; the types are in `requests`). So on every node, requests complete in submission order.
 //!
-//! Find your room: `submission` takes requests of this node's clients, `forwarded` those that other nodes forward, `completion` applies what is
-//! committed and answers, `forwarding` is what the forwarder does with the leader's verdicts, `roles` begins and ends to lead, `leader_check` knows whether a
-//! refusal may be given. Where batches go from
-//! the queue, and who is woken, the caller decides.
+//! `submission` accepts requests from this node's clients, and `forwarded` those from other nodes. `completion` applies committed
+//! transactions and responds. `forwarding` handles the leader's decisions on a follower. `roles` handles leadership changes.
+//! `leader_check` decides whether a rejection is safe to return. The caller decides where queued batches go and which tasks to
+//! wake.
 //!
-//! Lock order: what is applied next (`upcoming`), the sequencer, then those of `state`.
+//! Lock order: the apply queue (`upcoming`), the sequencer, then the locks of `state`.
 mod completion;
 mod forwarded;
 mod forwarding;
@@ -38,40 +38,40 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use tokio::sync::{Notify, watch};
 
-/// Who this node is, and by which rules it judges.
+/// This node's identity and validation options.
 pub(crate) struct Place {
-    /// The node, and this run of it, as it is told to others.
+    /// The node ID and incarnation that other nodes see.
     pub(crate) own: Owner,
-    /// It has no others to ask.
+    /// Whether the node is standalone.
     pub(crate) is_alone: bool,
     pub(crate) options: tree::Options,
-    /// For how long a voter keeps its leader at least, once it has heard of it.
+    /// The minimum time for which a voter stays with its leader after the last contact.
     pub(crate) kept_ms: u64,
 }
 
-/// The order of writes on this node.
+/// Orders the writes on this node.
 pub(crate) struct Order {
     clock: Arc<dyn Clock>,
     place: Place,
     wakes: Arc<Wakeups>,
     measures: Arc<Metrics>,
-    /// What of the log is applied next, while that is another node's.
+    /// The log entries to apply next, for entries that another node sequenced.
     upcoming: Mutex<ApplyQueue>,
     sequencer: Mutex<Sequencer>,
-    /// The epoch that this node was elected for, and the offset behind which the tree must have come before writes are taken.
+    /// The epoch that this node was elected for, and the offset that the tree must pass before writes are accepted.
     elected: Mutex<Option<(i32, i64)>>,
-    /// The epoch in which this node leads and takes writes.
+    /// The epoch in which this node is the leader and accepts writes.
     leading: watch::Sender<Option<i32>>,
     /// The leader that this node follows, and its epoch.
     following: watch::Sender<Option<(i32, i32)>>,
-    /// When the leader was last known to hear of this node, in monotonic milliseconds.
+    /// The last time at which the leader is known to have heard from this node, in monotonic milliseconds.
     contact_ms: AtomicU64,
     /// The last other node that this one has followed since it led itself.
     last_leader: Mutex<Option<i32>>,
     service: Arc<Service>,
-    /// The latest moment at which this node is known to have been the only leader, in monotonic milliseconds.
+    /// The latest time at which this node is known to have been the only leader, in monotonic milliseconds.
     led_ms: AtomicU64,
-    /// That moment has moved on after it was long ago.
+    /// Notified when `led_ms` advances after it had become stale.
     renewed: Notify,
 }
 
@@ -100,12 +100,12 @@ impl Order {
         }
     }
 
-    /// Who this node is to others.
+    /// This node's ID and incarnation.
     pub(crate) fn own(&self) -> Owner {
         self.place.own
     }
 
-    /// What this node measures of its own work.
+    /// This node's metrics.
     pub(crate) fn measures(&self) -> &Metrics {
         &self.measures
     }
@@ -115,17 +115,17 @@ impl Order {
         &self.service
     }
 
-    /// How many requests wait for their answer.
+    /// The number of requests that await a response.
     pub(crate) fn outstanding(&self) -> usize {
         self.sequencer.lock().outstanding()
     }
 
-    /// How many places of the log `sync`s wait for that the tree has not reached yet, as the leader knows them.
+    /// On the leader, the number of distinct offsets that `sync` requests wait for and that the tree has not reached.
     pub(crate) fn pending_syncs(&self, state: &State) -> usize {
         self.sequencer.lock().pending_syncs(state.announced()).len()
     }
 
-    /// Whether few requests have been on their way for a while.
+    /// Whether few requests have been in flight for a while.
     pub(crate) fn is_calm(&self) -> bool {
         self.sequencer.lock().is_calm()
     }
@@ -149,8 +149,8 @@ impl Order {
         }
     }
 
-    /// Lets the quorum put records of its own into the log. What is queued has offsets already and goes first; `append` gets it, and returns where
-    /// the log ends then.
+    /// Lets the quorum append its control records. Queued batches already have offsets and must go first, so they are passed to
+    /// `append`, which returns the new log end offset.
     pub(crate) fn interject<E>(
         &self,
         append: impl FnOnce(Option<(i32, Vec<Batch>)>) -> Result<i64, E>,

@@ -16,31 +16,31 @@ use tree::{
     Request, SessionId, TreeError, ZnodePath, Zxid,
 };
 
-/// What a session, or the server itself, wants of the leader.
+/// A request to the leader, from a session or from the server itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LeaderRequest {
-    /// To change the tree.
+    /// Changes the tree.
     Write {
-        /// Whose write it is; none for the server's own.
+        /// The session that writes; `None` for the server's own writes.
         session: Option<SessionId>,
-        /// With which rights.
+        /// The identities for ACL checks.
         auth: Identities,
         /// The change.
         request: Request,
     },
-    /// To know when everything before is applied.
+    /// Completes when all earlier writes are applied.
     Sync,
-    /// To attach a connection of the asking node to a session.
+    /// Attaches a connection on the requesting node to a session.
     Attach {
         /// The session.
         session: SessionId,
-        /// SHA-256 of the password that the client gave.
+        /// SHA-256 of the password that the client sent.
         password_sha256: PasswordDigest,
     },
 }
 
 impl LeaderRequest {
-    /// About how many bytes it takes on its way.
+    /// The approximate encoded size in bytes.
     pub(crate) fn weight(&self) -> usize {
         /// Kind, session, lengths.
         const FIXED: usize = 64;
@@ -73,26 +73,26 @@ impl LeaderRequest {
     }
 }
 
-/// What the leader decided about an ask.
+/// The leader's decision on a forwarded request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LeaderDecision {
-    /// It became this transaction; the plan says which of its changes answers which operation.
+    /// The request became a transaction. The plan maps each operation to its change.
     Sequenced {
         /// The transaction.
         zxid: Zxid,
         /// One entry per operation.
         plan: Plan,
     },
-    /// There is nothing to log. The answer may be given once everything below the position is applied.
+    /// There is nothing to log. The response may be sent once everything below `position` is applied.
     Answer {
-        /// The end of everything that it was judged against.
+        /// The end offset of the state that the request was validated against.
         position: i64,
-        /// The answer.
+        /// The result.
         result: Result<Vec<OpResult>, Refusal>,
     },
-    /// The leader has seen the ask before, on a connection that broke. If it was logged, that is below the position.
+    /// The leader already received the request on a connection that broke. If it was logged, its offset is below `position`.
     Seen {
-        /// The end of everything that was sequenced until now.
+        /// The end offset of everything sequenced so far.
         position: i64,
     },
 }
@@ -124,17 +124,17 @@ const SEQUENCED: i8 = 0;
 const ANSWER: i8 = 1;
 const SEEN: i8 = 2;
 
-/// No session asks: session ids are never 0.
+/// Marks a request without a session. Session IDs are never 0.
 const NO_SESSION: i64 = 0;
 /// Result codes that are not errors of the tree.
 const GRANTED: i32 = 0;
 const MOVED: i32 = -118;
 const NOT_SERVING: i32 = 1;
 
-/// The texts of asks that are written together share blocks of this size.
+/// The strings of requests that are encoded together share buffers of this size.
 const TEXTS_BYTES: usize = 1 << 10;
 
-/// Asks as they are written.
+/// Converts requests to their wire format.
 pub(in crate::order) fn encode_asks<'a>(
     asks: impl IntoIterator<Item = &'a LeaderRequest>,
 ) -> Vec<ForwardedWrite> {
@@ -181,12 +181,12 @@ fn encode_ask(ask: &LeaderRequest, texts: &mut BytesMut) -> ForwardedWrite {
                     wire.session = id.0;
                     wire.timeout_ms = *timeout_ms;
                 }
-                // Only the leader reaps, so that this is never forwarded; as a removal it would mean the same.
+                // Only the leader reaps, so this is never forwarded. It is encoded as the equivalent deletion.
                 Request::Reap { path } => {
                     wire.kind = WRITE_OP;
                     wire.ops.push(encode_op(&Op::DeleteContainer { path: path.clone() }, texts));
                 }
-                // The same is true of this.
+                // This is never forwarded either.
                 Request::Configure { members, .. } => {
                     let (path, data) =
                         (tree::CONFIG.into(), Some(Bytes::copy_from_slice(members.as_bytes())));
@@ -195,7 +195,7 @@ fn encode_ask(ask: &LeaderRequest, texts: &mut BytesMut) -> ForwardedWrite {
                 }
                 Request::CloseSession { id } => {
                     wire.kind = CLOSE_SESSION;
-                    // The session that asks is the one that closes, or none: the server ends sessions on its own account.
+                    // The requester is either the closing session or, when the server closes it, no session.
                     wire.timeout_ms = i32::from(session.is_some());
                     wire.session = id.0;
                 }
@@ -218,12 +218,12 @@ fn wrap_extensions(wire: &mut ForwardedWrite) {
     wire.ops.insert(0, ForwardedOp { kind: CHECK, mode, ..Default::default() });
 }
 
-/// Reads asks; `None` if one makes no sense.
+/// Decodes forwarded requests. Returns `None` if any is malformed.
 pub(crate) fn decode_asks(mut wire: Vec<ForwardedWrite>) -> Option<Vec<LeaderRequest>> {
     let mut auth = Identities::default();
     let mut asks = Vec::with_capacity(wire.len());
     for ask in &mut wire {
-        // Asks of one connection mostly follow each other.
+        // Consecutive requests usually come from the same connection.
         if !are_the_same(&ask.auth, &auth) {
             let id = |id: &ForwardedId| Some(AuthId::new(text(&id.scheme)?, text(&id.id)?));
             auth = Arc::new(ask.auth.iter().map(id).collect::<Option<_>>()?);
@@ -399,7 +399,7 @@ fn decode_acl(wire: &[ForwardedAcl]) -> Option<AclList> {
     wire.iter().map(entry).collect::<Option<Vec<Acl>>>().map(AclList::from)
 }
 
-/// A verdict as it is written. Answers without an error have at most results of checks, which their number tells.
+/// Converts a decision to its wire format. A success without a transaction contains only check results, so their count is enough.
 pub(crate) fn encode_verdict(verdict: &LeaderDecision) -> ForwardedResult {
     match verdict {
         LeaderDecision::Sequenced { zxid, plan } => ForwardedResult {
@@ -431,7 +431,7 @@ pub(crate) fn encode_verdict(verdict: &LeaderDecision) -> ForwardedResult {
     }
 }
 
-/// Reads a verdict; `None` if it makes no sense.
+/// Decodes a decision. Returns `None` if it is malformed.
 pub(crate) fn decode_verdict(wire: &ForwardedResult) -> Option<LeaderDecision> {
     let position = wire.position;
     match wire.kind {
@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn every_ask_survives_the_wire() {
+    fn every_request_round_trips() {
         let session = Some(SessionId(77));
         let write = |session, request| LeaderRequest::Write {
             session,
@@ -547,7 +547,7 @@ mod tests {
     }
 
     #[test]
-    fn no_ask_gets_the_identities_of_the_one_before() {
+    fn a_request_does_not_inherit_the_identities_of_the_previous_one() {
         let (ann, bob) = (AuthId::new("digest", "ann"), AuthId::new("digest", "bob"));
         let long = AuthId::new("x509", &"x".repeat(2 * TEXTS_BYTES));
         let lists = [
@@ -575,7 +575,7 @@ mod tests {
     }
 
     #[test]
-    fn every_verdict_survives_the_wire() {
+    fn every_decision_round_trips() {
         let refused = |error| Err(Refusal::Tree(Refused { error, index: 2 }));
         let answer = |result| LeaderDecision::Answer { position: 12, result };
         let verdicts = [

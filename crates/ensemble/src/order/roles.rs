@@ -1,7 +1,7 @@
-//! Begins and ends to lead, and to follow: who waits for an answer learns what becomes of it.
+//! Transitions between the leader and follower roles, and their effect on pending requests.
 //!
-//! Invariant: a node takes writes as the leader only once its tree holds everything before its epoch; it says that it leads only after it
-//! does, and that it doesn't before it stops.
+//! Invariant: a leader accepts writes only once its tree contains everything before its epoch. It publishes its leadership only
+//! after it starts to accept writes, and withdraws it before it stops.
 use crate::order::Order;
 use crate::order::requests::LeaderRequest;
 use crate::order::sequencer::Sequencer;
@@ -11,12 +11,12 @@ use tokio::sync::watch;
 use tree::Tree;
 
 impl Order {
-    /// The epoch in which this node leads and takes writes.
+    /// The epoch in which this node is the leader and accepts writes.
     pub(crate) fn leading(&self) -> Option<i32> {
         *self.leading.borrow()
     }
 
-    /// Changes with [`Order::leading`].
+    /// Subscribes to changes of [`Order::leading`].
     pub(crate) fn subscribe_leading(&self) -> watch::Receiver<Option<i32>> {
         self.leading.subscribe()
     }
@@ -26,19 +26,19 @@ impl Order {
         *self.following.borrow()
     }
 
-    /// The quorum elected this node; it takes writes once the tree has come behind `start_offset`.
+    /// Records that this node was elected. It accepts writes once the tree has passed `start_offset`.
     pub(crate) fn elected(&self, epoch: i32, start_offset: i64) {
         *self.elected.lock() = Some((epoch, start_offset));
     }
 
-    /// Whether the tree has come so far that this node, which was elected, can take writes: the epoch then, once.
+    /// Returns the epoch, only once, when this node was elected and its tree has caught up far enough to accept writes.
     pub(crate) fn takes_over(&self, applied_end: i64) -> Option<i32> {
         let (epoch, _) = self.elected.lock().take_if(|(_, start_offset)| applied_end > *start_offset)?;
         Some(epoch)
     }
 
-    /// Takes writes from now on, the next of which goes to `log_end`; first those that waited here for a leader. The caller sees to it that the
-    /// leadership isn't lost halfway. An error means that the node must stop.
+    /// Starts to accept writes at offset `log_end`, beginning with those that were waiting here for a leader. The caller must
+    /// ensure that leadership is not lost during the call. On an error the node must stop.
     pub(crate) fn lead(&self, state: &State, epoch: i32, log_end: i64) -> Result<(), String> {
         let mut sequencer = self.sequencer.lock();
         sequencer.activate(epoch, log_end);
@@ -68,7 +68,7 @@ impl Order {
         Ok(())
     }
 
-    /// Logs the transaction that a new tree begins with, and serves once it is applied.
+    /// Logs the initial transaction of a new tree, and starts serving once it is applied.
     fn bootstrap(&self, sequencer: &mut Sequencer) -> Result<(), String> {
         let service = self.service.clone();
         let done: Completion = Box::new(move |outcome, _| match outcome.result {
@@ -78,14 +78,14 @@ impl Order {
         sequencer.submit_resolved(Tree::bootstrap_changes(), self.clock.wall_ms(), done)
     }
 
-    /// Leads no more, and refuses everyone whose write this node sequenced: whether it will be committed is not known here any more. `heard_ms` is
-    /// when a majority was last heard of, from which the lease of this node's clients counts.
+    /// Steps down and fails all writes that this node sequenced, because their outcome is unknown. `heard_ms` is the last contact
+    /// with a majority, from which the lease of this node's clients is measured.
     pub(crate) fn stop_leading(&self, state: &State, heard_ms: u64) {
         *self.elected.lock() = None;
         self.contact_ms.store(heard_ms, Ordering::Relaxed);
         self.leading.send_replace(None);
         {
-            // Under the lock, so that none of their clients sends anything on before it knows.
+            // Hold the lock, so that these clients cannot submit further writes before they are notified.
             let mut sequencer = self.sequencer.lock();
             let waiting = sequencer.deactivate();
             state.read().refuse(waiting);
@@ -93,7 +93,7 @@ impl Order {
         state.forget_proposals();
     }
 
-    /// The quorum has another leader, with its epoch, or none but this node.
+    /// Records the new leader and its epoch. `None` means that no other node is the leader.
     pub(crate) fn follow_leader(&self, state: &State, leader: Option<(i32, i32)>) {
         self.following.send_replace(leader);
         if let Some((node, _)) = leader {
@@ -109,7 +109,7 @@ impl Order {
         self.wakes.forward();
     }
 
-    /// Once the log of the leader's epoch has reached the tree, what waits can be sent to it.
+    /// Resumes forwarding once the tree has applied an entry of the leader's epoch.
     pub(in crate::order) fn resume(&self, sequencer: &mut Sequencer, applied_epoch: i32) {
         let Some((_, epoch)) = self.following() else { return };
         if sequencer.forwards.leader_epoch() == Some(epoch) || applied_epoch < epoch {
@@ -120,21 +120,22 @@ impl Order {
         self.wakes.forward();
     }
 
-    /// Serves clients again once the tree has come as far as the leader's, unless it does or is about to.
+    /// Sends a sync, so that serving resumes once the tree has caught up with the leader. Does nothing if the node is serving or
+    /// such a sync is pending.
     pub(in crate::order) fn ask_to_serve(&self, sequencer: &mut Sequencer) {
         if !self.service.begins_to_ask() {
             return;
         }
         let service = self.service.clone();
         let done: Completion = Box::new(move |outcome, _| service.asked(outcome.result.is_ok()));
-        // A full queue is emptied by its answers, after which this is tried again.
+        // A full queue drains as responses arrive, and this is retried then.
         if sequencer.forwards.push(LeaderRequest::Sync, done).is_err() {
             self.service.asked(false);
         }
         self.wakes.forward();
     }
 
-    /// Another node's snapshot took the place of the tree: what became of the asks that it passed over is not known here.
+    /// Called after a snapshot from another node replaced the tree. Fails the forwarded requests, whose outcome is unknown here.
     pub(crate) fn start_over(&self, state: &State) {
         let mut sequencer = self.sequencer.lock();
         let unknown = sequencer.forwards.give_up();
@@ -143,14 +144,14 @@ impl Order {
         reading.refuse(unknown);
     }
 
-    /// Tells those who wait for the leader that nobody will answer them.
+    /// Fails all requests that are waiting for the leader.
     pub(crate) fn give_up(&self, state: &State) {
         let mut sequencer = self.sequencer.lock();
         let waiting = sequencer.forwards.give_up();
         state.read().refuse(waiting);
     }
 
-    /// For how long the leader may not have heard of this node, in milliseconds.
+    /// An upper bound on the time since the leader last heard from this node, in milliseconds.
     pub(crate) fn silent_for(&self) -> u64 {
         self.clock.monotonic_ms().saturating_sub(self.contact_ms.load(Ordering::Relaxed))
     }

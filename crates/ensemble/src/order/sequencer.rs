@@ -1,9 +1,9 @@
-//! Puts writes into an order: judges each against the tree and the writes in flight, gives it its zxid, and remembers who waits.
-//! On a node that doesn't lead it keeps what the leader is asked instead.
+//! Sequences writes: validates each against the tree and the in-flight writes, assigns its zxid, and keeps its completion. On a
+//! node that is not the leader, it holds the requests to forward instead.
 //!
-//! Invariants: the sequencer's lock is taken before the tree's; `next_offset` is the log's end plus everything queued; whoever
-//! waits is answered in the order of submission; a refusal is answered only once everything it was judged against is
-//! applied (reference 3.39). While the node does not lead, nothing is queued.
+//! Invariants: the sequencer lock is taken before the tree lock. `next_offset` is the log end offset plus everything queued.
+//! Requests complete in submission order. A rejection is returned only once everything that it was validated against is applied
+//! (docs/compatibility/zookeeper.md, 3.39). Nothing is queued while the node is not the leader.
 use crate::log::{EncodeMemory, Origin, encode_txn};
 use crate::order::forwards::Forwards;
 use crate::order::requests::LeaderDecision;
@@ -16,56 +16,58 @@ use tree::{
     Zxid,
 };
 
-/// How many runs of other nodes are remembered; each takes a few bytes, and nodes rarely restart while one leads.
+/// The maximum number of tracked incarnations of other nodes. Each takes a few bytes, and nodes rarely restart during one
+/// leadership.
 const ORIGINS_MAX: usize = 10_000;
 
-/// So many requests on their way are few. Measured with 32 clients: at 15,000 writes per second a write costs a quarter less than with
-/// none, at full load the same.
+/// Up to this many in-flight requests count as low load. Measured with 32 clients: at 15,000 writes per second a write costs a
+/// quarter less than with a limit of zero, and at full load the same.
 const LOW_LOAD_MAX: usize = 32;
 /// A busy time fades by this part of itself with each group that follows. It must be less than [`LOW_LOAD_MAX`], or the time would never end.
 const LOAD_DECAY: usize = 16;
 
-/// For how many transactions at most the queue has room before they come.
+/// The maximum preallocated capacity of the queue, in transactions.
 const QUEUE_ROOM_MAX: usize = 1_024;
 
-/// The order of writes of a leader.
+/// Orders a leader's writes.
 pub(crate) struct Sequencer {
     pending: Pending,
-    /// The leader's epoch; `None` while the node does not lead or has not yet applied its log.
+    /// The leader's epoch; `None` while the node is not the leader or has not yet applied its log.
     epoch: Option<i32>,
     next_offset: i64,
     queue: Vec<Batch>,
-    /// Memory for encoding.
+    /// Reusable buffers for encoding.
     encoding: EncodeMemory,
     waiting: VecDeque<Waiting>,
-    /// The most requests that were on their way, less a part for each time that this was looked at since.
+    /// The peak number of in-flight requests, which decays each time it is read.
     lately_outstanding: usize,
-    /// The number of the last ask of every run of another node, since this node leads.
+    /// The last request number from each incarnation of another node, during this leadership.
     seen: HashMap<(i32, i64), i64>,
-    /// Up to where the tree must come for those who asked for a `sync`, once for each place.
+    /// The distinct offsets that `sync` requests are waiting for the tree to reach.
     syncs: VecDeque<i64>,
-    /// What this node asks the leader while it follows.
+    /// The requests that this node forwards to the leader while it is a follower.
     pub(crate) forwards: Forwards,
 }
 
-/// A request on its way: with a transaction if it has one, and in any case with someone who waits for the answer.
+/// An in-flight request, with its transaction if it has one.
 pub(crate) struct Waiting {
-    /// The answer may be given once everything below this offset is applied.
+    /// The response may be sent once everything below this offset is applied.
     pub(crate) position: i64,
     pub(crate) work: Work,
-    /// `None` for a request of another node, which knows by itself when its transaction is applied.
+    /// `None` for a request from another node, which detects by itself when the transaction is applied.
     pub(crate) done: Option<Completion>,
 }
 
-/// What a waiting request stands for.
+/// What an in-flight request does.
 pub(crate) enum Work {
-    /// A logged transaction and which change answers which operation.
+    /// A logged transaction, and the mapping from operations to its changes.
     Txn(Txn, Plan),
-    /// Nothing to log: a refusal, a multi of checks only, or a sync. With the moment at which nobody else may have led, unless that was sure at once.
+    /// Nothing to log: a rejection, a multi with only checks, or a sync. Includes the time for which leadership must still be
+    /// confirmed, if any.
     Answer(Result<Vec<OpResult>, Refusal>, Option<u64>),
 }
 
-/// Who asks for a write, and when.
+/// The origin and time of a write.
 pub(crate) struct Requester<'a> {
     pub(crate) session: Option<SessionId>,
     pub(crate) auth: &'a [AuthId],
@@ -73,7 +75,7 @@ pub(crate) struct Requester<'a> {
     pub(crate) options: &'a Options,
 }
 
-/// What the tree says to a request.
+/// The result of validating a request.
 #[expect(
     clippy::large_enum_variant,
     reason = "it is taken apart at once, and a box would cost every write an allocation"
@@ -99,7 +101,7 @@ impl Sequencer {
         }
     }
 
-    /// The epoch in which this node leads and takes writes.
+    /// The epoch in which this node is the leader and accepts writes.
     pub(crate) fn epoch(&self) -> Option<i32> {
         self.epoch
     }
@@ -109,21 +111,21 @@ impl Sequencer {
         self.next_offset
     }
 
-    /// How many requests wait for their answer.
+    /// The number of requests that await a response.
     pub(crate) fn outstanding(&self) -> usize {
         self.waiting.len() + self.forwards.len()
     }
 
-    /// Whether few requests have been on their way for a while: then waking other threads for them costs more than the work itself. To be
-    /// asked for each group that is committed. Clients that send whole groups and wait for their answers make moments of calm in
-    /// between; those don't count, because the groups would fall apart and cost more each.
+    /// Whether few requests have been in flight for a while, in which case waking other threads costs more than the work itself.
+    /// Call it once per committed group. Clients that send a batch and wait for its responses cause short idle gaps. Those are
+    /// ignored, because the groups would otherwise break into smaller, more expensive ones.
     pub(crate) fn is_calm(&mut self) -> bool {
         let faded = self.lately_outstanding - self.lately_outstanding / LOAD_DECAY;
         self.lately_outstanding = faded.max(self.outstanding());
         self.lately_outstanding <= LOW_LOAD_MAX
     }
 
-    /// Begins to take writes, the first of which goes to `next_offset`. The tree must hold everything below it.
+    /// Starts to accept writes at `next_offset`. The tree must contain everything below it.
     pub(crate) fn activate(&mut self, epoch: i32, next_offset: i64) {
         self.pending = Pending::default();
         self.epoch = Some(epoch);
@@ -132,7 +134,7 @@ impl Sequencer {
         self.syncs.clear();
     }
 
-    /// Notes that somebody waits for everything that was sequenced; the tree ends at `applied_end`.
+    /// Records that a sync waits for everything sequenced so far. The tree ends at `applied_end`.
     pub(crate) fn note_sync(&mut self, applied_end: i64) {
         let position = self.next_offset;
         let pending = self.pending_syncs(applied_end);
@@ -141,13 +143,13 @@ impl Sequencer {
         }
     }
 
-    /// Where the tree must still come for that.
+    /// The offsets that syncs are still waiting for.
     pub(crate) fn pending_syncs(&mut self, applied_end: i64) -> &mut VecDeque<i64> {
         while self.syncs.pop_front_if(|position| *position <= applied_end).is_some() {}
         &mut self.syncs
     }
 
-    /// Takes no more writes and hands out everyone who waits: their outcome is unknown.
+    /// Stops accepting writes and returns all pending completions. Their outcome is unknown.
     pub(crate) fn deactivate(&mut self) -> Vec<Completion> {
         self.epoch = None;
         self.pending = Pending::default();
@@ -155,7 +157,8 @@ impl Sequencer {
         self.waiting.drain(..).filter_map(|waiting| waiting.done).collect()
     }
 
-    /// Judges a request and queues its transaction. An answer without one is handed back, for [`Sequencer::answer_later`].
+    /// Validates a request and queues its transaction. A result without a transaction is returned, for
+    /// [`Sequencer::answer_later`].
     pub(crate) fn submit(
         &mut self,
         tree: &Tree,
@@ -167,15 +170,15 @@ impl Sequencer {
             Judged::Answer(result) => Submitted::Answer(result, done),
             Judged::Txn(epoch, prepared) => match self.queue_txn(epoch, prepared, Some(done), None) {
                 Ok(()) => Submitted::Queued,
-                // Requests are bounded by the doors far below the 2 GiB of a batch; only the end of a session with tens of
-                // millions of ephemerals gets here, and the changes prepared for it can't be taken back.
+                // The front ends limit requests to far less than the 2 GiB of a batch. Only closing a session with tens of
+                // millions of ephemerals gets here, and the changes prepared for it cannot be undone.
                 Err(reason) => Submitted::Fatal(reason),
             },
         }
     }
 
-    /// Judges a request of another node and queues its transaction. The verdict may be told at once: that node waits for what it
-    /// rests on. An error means that the node must stop.
+    /// Validates a request from another node and queues its transaction. The decision may be sent at once, because that node
+    /// waits until the state it depends on is applied. On an error the node must stop.
     pub(crate) fn submit_forwarded(
         &mut self,
         tree: &Tree,
@@ -186,7 +189,7 @@ impl Sequencer {
         match self.judge(tree, asker, request) {
             Judged::Answer(result) => Ok(LeaderDecision::Answer { position: self.next_offset, result }),
             Judged::Txn(epoch, mut prepared) => {
-                // Nobody waits here for results.
+                // The results are not needed on this node.
                 let verdict = LeaderDecision::Sequenced {
                     zxid: prepared.txn.zxid,
                     plan: std::mem::take(&mut prepared.plan),
@@ -197,7 +200,7 @@ impl Sequencer {
         }
     }
 
-    /// Notes that an ask of another node was taken up; false if it was before.
+    /// Records that a forwarded request was accepted. Returns false for a duplicate.
     pub(crate) fn is_first_sight(&mut self, origin: Origin) -> bool {
         if self.seen.len() >= ORIGINS_MAX {
             self.seen.clear();
@@ -208,7 +211,7 @@ impl Sequencer {
         is_new
     }
 
-    /// Whether an ask of another node was taken up; number 0 stands for none.
+    /// Whether a forwarded request was already accepted. Number 0 means no request.
     pub(crate) fn has_seen(&self, ask: Origin) -> bool {
         let last = self.seen.get(&(ask.node, ask.incarnation)).copied().unwrap_or(0);
         ask.number <= last
@@ -234,7 +237,7 @@ impl Sequencer {
         }
     }
 
-    /// Queues changes that need no judgement: those that a new tree begins with.
+    /// Queues changes that need no validation: the initial contents of a new tree.
     pub(crate) fn submit_resolved(
         &mut self,
         changes: Vec<Change>,
@@ -262,8 +265,8 @@ impl Sequencer {
         Ok(())
     }
 
-    /// Answers once everything in flight at this moment is applied. If it is `unsure` whether nobody else leads, that is waited for, too. What can be
-    /// answered at once is handed back.
+    /// Responds once everything now in flight is applied. If `unsure` is set, it also waits until leadership is confirmed. A
+    /// result that can be sent immediately is returned.
     pub(crate) fn answer_later(
         &mut self,
         result: Result<Vec<OpResult>, Refusal>,
@@ -287,7 +290,7 @@ impl Sequencer {
     pub(crate) fn take_queue(&mut self) -> Option<(i32, Vec<Batch>)> {
         match self.epoch {
             Some(epoch) if !self.queue.is_empty() => {
-                // As many as this time are likely to come while these are written.
+                // Expect about as many to arrive while these are written.
                 let next = Vec::with_capacity(self.queue.len().min(QUEUE_ROOM_MAX));
                 Some((epoch, std::mem::replace(&mut self.queue, next)))
             }
@@ -295,14 +298,14 @@ impl Sequencer {
         }
     }
 
-    /// The quorum put records of its own behind everything that was taken from the queue.
+    /// Skips the control records that the quorum appended after everything taken from the queue.
     pub(crate) fn skip_to(&mut self, next_offset: i64) {
         if self.epoch.is_some() {
             self.next_offset = next_offset;
         }
     }
 
-    /// The zxid of the transaction that waits first in line, if the next to be answered is one.
+    /// The zxid of the first pending transaction, if any.
     pub(crate) fn next_txn(&self) -> Option<Zxid> {
         self.waiting.iter().find_map(|waiting| match &waiting.work {
             Work::Txn(txn, _) => Some(txn.zxid),
@@ -310,8 +313,9 @@ impl Sequencer {
         })
     }
 
-    /// Takes the next in line if it can be answered or applied now: the tree ends at `applied_end`, `committed` is the high watermark. An answer
-    /// that was not sure is so once something behind it is committed, or as `is_sure_of` its moment says.
+    /// Takes the next request if it can be applied or completed now. The tree ends at `applied_end`, and `committed` is the high
+    /// watermark. A result that awaits confirmation of leadership is released once a later entry is committed, or once
+    /// `is_sure_of` confirms its time.
     pub(crate) fn pop_ready(
         &mut self,
         applied_end: i64,
@@ -330,28 +334,28 @@ impl Sequencer {
         if ready { self.waiting.pop_front() } else { None }
     }
 
-    /// Forgets the overlay of everything up to this transaction, because the tree has it.
+    /// Drops the pending changes up to this transaction, because the tree contains them.
     pub(crate) fn applied_through(&mut self, zxid: Zxid) {
         self.pending.applied_through(zxid);
     }
 
-    /// Whether a session is open, or about to be, in the order of writes.
+    /// Whether a session is open, taking in-flight writes into account.
     pub(crate) fn session_open(&self, tree: &Tree, id: SessionId) -> bool {
         self.pending.session_open(tree, id)
     }
 }
 
-/// What became of a submitted request.
+/// The outcome of submitting a request.
 pub(crate) enum Submitted {
-    /// It waits; the writer may have something to do.
+    /// The request is pending, and the writer may have work.
     Queued,
-    /// There is nothing to log, and this is the answer.
+    /// There is nothing to log, and this is the result.
     Answer(Result<Vec<OpResult>, Refusal>, Completion),
     /// The node must stop.
     Fatal(String),
 }
 
-/// The results per operation, from the changes of the transaction and the stats that applying them gave.
+/// Builds the per-operation results from the transaction's changes and the stats returned by applying them.
 pub(crate) fn results_of(plan: &[Planned], txn: &Txn, stats: &[Option<Stat>]) -> Vec<OpResult> {
     let stat = |index: usize| stats.get(index).copied().flatten().unwrap_or_default();
     plan.iter()
@@ -378,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn a_moment_between_two_groups_is_no_calm_and_a_while_is() {
+    fn low_load_is_detected_after_a_while_but_not_between_two_groups() {
         let mut sequencer = Sequencer::new();
         submit(&mut sequencer, LOW_LOAD_MAX);
         assert!(sequencer.is_calm());
@@ -391,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn syncs_are_pending_until_the_tree_has_come_to_their_place() {
+    fn syncs_are_pending_until_the_tree_reaches_their_offset() {
         let mut sequencer = Sequencer::new();
         for (next_offset, applied_end) in [(5, 5), (6, 5), (6, 5), (8, 5)] {
             sequencer.next_offset = next_offset;
@@ -402,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_is_not_sure_waits_until_it_is() {
+    fn a_result_waits_until_leadership_is_confirmed() {
         let mut sequencer = Sequencer::new();
         let mut ask = || {
             let sent = sequencer.answer_later(Ok(Vec::new()), Box::new(|_, _| {}), Some(70));
@@ -411,6 +415,6 @@ mod tests {
         };
         assert_eq!((ask(), ask()), (1, 2));
         assert!(sequencer.pop_ready(0, 0, |moment| moment == 70).is_some());
-        assert!(sequencer.pop_ready(0, 1, |_| false).is_some(), "what was judged behind it is committed");
+        assert!(sequencer.pop_ready(0, 1, |_| false).is_some(), "a later entry is committed");
     }
 }

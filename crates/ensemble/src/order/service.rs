@@ -1,13 +1,13 @@
-//! Whether this node serves clients: once its tree has come as far as the leader's, until it is cut off or stops.
+//! Whether this node serves clients. It does from the time its tree catches up with the leader until it is disconnected or stops.
 //!
-//! Invariant: once the node stops, nothing lets it serve again.
+//! Invariant: once the node is stopping, it never serves again.
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 
-/// The node's service.
+/// The node's serving state.
 pub(crate) struct Service {
     serving: watch::Sender<bool>,
-    /// The leader was asked how far its tree is, so that this node can serve from there on.
+    /// A sync with the leader is pending, after which this node can serve.
     is_asked: AtomicBool,
     is_over: AtomicBool,
 }
@@ -23,39 +23,39 @@ impl Service {
         *self.serving.borrow()
     }
 
-    /// Changes with [`Service::is_on`].
+    /// Subscribes to changes of [`Service::is_on`].
     pub(crate) fn subscribe(&self) -> watch::Receiver<bool> {
         self.serving.subscribe()
     }
 
-    /// Serves clients from now on, unless the node stops.
+    /// Starts serving clients, unless the node is stopping.
     pub(crate) fn begin(&self) {
-        // Looked at under the lock of what is changed, which a stop takes after it has said so.
+        // Read the flag under the channel's lock, which `end` takes after it sets the flag.
         self.serving.send_modify(|serving| *serving = !self.is_over.load(Ordering::Acquire));
     }
 
-    /// Serves nobody until the next [`Service::begin`].
+    /// Stops serving until the next [`Service::begin`].
     pub(crate) fn pause(&self) {
         self.serving.send_replace(false);
     }
 
-    /// Serves nobody any more.
+    /// Stops serving permanently.
     pub(crate) fn end(&self) {
         self.is_over.store(true, Ordering::Release);
         self.pause();
     }
 
-    /// Whether the node stops.
+    /// Whether the node is stopping.
     pub(crate) fn is_over(&self) -> bool {
         self.is_over.load(Ordering::Acquire)
     }
 
-    /// Whether the leader is to be asked how far its tree is: not if this node serves, or asks already.
+    /// Marks a sync with the leader as pending. Returns false if this node is serving or one is already pending.
     pub(crate) fn begins_to_ask(&self) -> bool {
         !self.is_on() && !self.is_asked.swap(true, Ordering::AcqRel)
     }
 
-    /// What was asked is over; the tree has come as far as the leader's if it `is_granted`.
+    /// Completes the pending sync. `is_granted` means that the tree has caught up with the leader.
     pub(crate) fn asked(&self, is_granted: bool) {
         self.is_asked.store(false, Ordering::Release);
         if is_granted {

@@ -9,13 +9,13 @@ use crate::state::{Completion, Identities, OpResult, Reading, Refusal, State, Wa
 use std::sync::Arc;
 use tree::{AuthId, PasswordDigest, Refused, Request, SessionId, TreeError};
 
-/// The answer to whoever wants a session that is not there.
+/// The error for a session that does not exist.
 pub(in crate::order) fn expired() -> Refusal {
     Refusal::Tree(Refused { error: TreeError::SessionExpired, index: 0 })
 }
 
 impl Order {
-    /// Takes a write of a session or, without one, of the server or of a producer to `__znodes`.
+    /// Submits a write from a session or, without a session, from the server or a producer to `__znodes`.
     pub(crate) fn submit(
         &self,
         state: &State,
@@ -33,8 +33,8 @@ impl Order {
         Ok(false)
     }
 
-    /// Takes writes that came through a connection of the session, one right behind the other. They share the locks and the time: what the
-    /// locks guard would go from processor to processor with each write otherwise.
+    /// Submits consecutive writes from one connection of the session. They share the locks and the timestamp, because the locked
+    /// data would otherwise move between CPUs with each write.
     pub(crate) fn submit_from(
         &self,
         state: &State,
@@ -42,7 +42,7 @@ impl Order {
         auth: &Identities,
         writes: Vec<(Request, Completion)>,
     ) -> Result<bool, String> {
-        // Under the lock that orders writes: nothing may come behind a lost write, or behind the session's move.
+        // Check under the sequencer lock, so that no write is ordered after a lost write or after the session has moved.
         let mut sequencer = self.sequencer.lock();
         let writer = || state.writer(session, connection);
         if sequencer.epoch().is_some() {
@@ -58,7 +58,7 @@ impl Order {
             }
             return Ok(has_queued);
         }
-        // Any of these may get lost, which ends the connection for those behind it.
+        // Any of these may be lost, which closes the connection for the writes after it.
         for (request, done) in writes {
             match writer() {
                 Ok(session) => {
@@ -71,8 +71,8 @@ impl Order {
         Ok(false)
     }
 
-    /// Takes what this node has decided as the leader of `epoch`. It is dropped once that is over, and not forwarded: the next leader judges for
-    /// itself, and knows better who is alive.
+    /// Submits a write that this node decided on as the leader of `epoch`. If that epoch is over, the write is dropped rather
+    /// than forwarded: the next leader has newer liveness information and decides for itself.
     pub(crate) fn submit_in_epoch(
         &self,
         state: &State,
@@ -87,7 +87,7 @@ impl Order {
         self.judge(&mut sequencer, state, None, &[], request, done)
     }
 
-    /// Judges a write, as the leader.
+    /// Validates and sequences a write on the leader.
     pub(in crate::order) fn judge(
         &self,
         sequencer: &mut Sequencer,
@@ -100,7 +100,7 @@ impl Order {
         self.judge_at(sequencer, &state.read(), &self.asker(session, auth), request, done)
     }
 
-    /// Somebody who asks now.
+    /// A requester with the current time.
     fn asker<'a>(&'a self, session: Option<SessionId>, auth: &'a [AuthId]) -> Requester<'a> {
         Requester { session, auth, time_ms: self.clock.wall_ms(), options: &self.place.options }
     }
@@ -123,7 +123,7 @@ impl Order {
         }
     }
 
-    /// Keeps an ask for the leader. A node that is alone has none to wait for.
+    /// Queues a request for the leader. A standalone node has no leader to wait for.
     fn ask_leader(&self, sequencer: &mut Sequencer, state: &State, ask: LeaderRequest, done: Completion) {
         let refused = match self.place.is_alone || self.service.is_over() {
             true => Some(done),
@@ -136,7 +136,7 @@ impl Order {
         }
     }
 
-    /// Calls back once everything that was submitted before, anywhere, is applied here.
+    /// Calls back once everything submitted earlier, on any node, is applied here.
     pub(crate) fn sync(&self, state: &State, done: Completion) {
         let mut sequencer = self.sequencer.lock();
         match sequencer.epoch() {
@@ -148,7 +148,7 @@ impl Order {
         }
     }
 
-    /// Asks the leader whether a session may be attached here; calls back once the tree shows the session.
+    /// Checks with the leader whether a session may be attached here. Calls back once the tree contains the session.
     pub(crate) fn attach(
         &self,
         state: &State,
@@ -168,7 +168,7 @@ impl Order {
         }
     }
 
-    /// Answers whether a session may be attached to a connection of this node, as the leader.
+    /// On the leader, decides whether a session may be attached to a local connection.
     pub(in crate::order) fn attach_here(
         &self,
         sequencer: &mut Sequencer,
@@ -181,7 +181,7 @@ impl Order {
         self.answer(sequencer, state, result, done);
     }
 
-    /// Gives an answer without a transaction, behind everything that is in flight and once it is sure.
+    /// Completes a request that has no transaction, after everything in flight and once leadership is confirmed.
     pub(in crate::order) fn answer(
         &self,
         sequencer: &mut Sequencer,

@@ -10,46 +10,48 @@ use crate::replica::Replica;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// No rest and no wait for the tree is longer.
+/// The maximum duration of a pause, and of a wait for the tree.
 const PAUSE_MAX_MS: u64 = 200;
 
-/// Nor longer than this part of `controller.quorum.fetch.timeout.ms` and `controller.quorum.request.timeout.ms`.
+/// Both are also limited to this fraction of `controller.quorum.fetch.timeout.ms` and `controller.quorum.request.timeout.ms`.
 const TIMEOUT_SHARE: u64 = 8;
 
-/// A node rests for this part of the time that it worked.
+/// A node pauses for this fraction of the time that it worked.
 const PAUSE_SHARE: u64 = 4;
 
-/// Others who write this share of what this node fetches in the same time are made way for in full, and in proportion below.
+/// The full pause applies when the cluster writes this fraction of what this node fetches in the same time. Below that, the pause
+/// is proportional.
 const FULL_THROTTLE_SHARE: u64 = 8;
 
-/// How many entries this node must fetch for each that the others write meanwhile, or it doesn't rest.
+/// The node pauses only if it fetches at least this many entries for each one that the cluster writes meanwhile.
 const GAIN_MIN: u64 = 2;
 
-/// A fetch that was answered.
+/// A completed fetch.
 #[derive(Clone, Copy)]
 pub(crate) struct Answered {
-    /// Where this node's log ended when it asked.
+    /// This node's log end offset when it sent the fetch.
     pub(crate) end: i64,
-    /// How many entries came.
+    /// The number of entries received.
     pub(crate) entries: u64,
-    /// How far the others are.
+    /// The leader's high watermark.
     pub(crate) high_watermark: i64,
 }
 
-/// What is remembered from one fetch to the next.
+/// The state kept between fetches.
 #[derive(Default)]
 pub(crate) struct CatchUpThrottle {
-    /// When the last answer was taken in, in monotonic milliseconds, and how far the others were; `None` while this node isn't far behind.
+    /// When the last response was processed, in monotonic milliseconds, and its high watermark; `None` unless this node is far
+    /// behind.
     last: Option<(u64, i64)>,
 }
 
 impl CatchUpThrottle {
-    /// Whether the last fetch brought entries from far behind the others.
+    /// Whether the last fetch returned entries far below the high watermark.
     pub(crate) fn is_far_behind(&self) -> bool {
         self.last.is_some()
     }
 
-    /// How many milliseconds to rest before an answer is taken in. `now_ms` is monotonic.
+    /// How many milliseconds to pause before processing a response. `now_ms` is monotonic.
     fn rest_ms(&mut self, answered: Answered, far_behind: u64, now_ms: u64) -> u64 {
         let Answered { end, entries, high_watermark } = answered;
         let behind = u64::try_from(high_watermark.saturating_sub(end)).unwrap_or(0);
@@ -70,13 +72,13 @@ impl CatchUpThrottle {
 }
 
 impl Replica {
-    /// Whether this node's last fetch brought entries from far behind the others.
+    /// Whether this node's last fetch returned entries far below the high watermark.
     pub(crate) fn is_far_behind(&self) -> bool {
         self.pace.lock().is_far_behind()
     }
 
-    /// Waits until it is time to take in what was fetched: the tree has come as far as the log, which `applied` tells, and the writes of others had
-    /// their turn.
+    /// Delays processing of a fetch response until the tree has caught up with the log, as reported by `applied`, and the pause
+    /// for live writes is over.
     pub(super) async fn make_way(&self, answered: Answered, applied: impl FnOnce() -> watch::Receiver<i64>) {
         let timeout_ms = self.cluster.fetch_timeout_ms.min(self.cluster.request_timeout_ms);
         let longest_ms = PAUSE_MAX_MS.min(timeout_ms / TIMEOUT_SHARE);
@@ -84,7 +86,7 @@ impl Replica {
         if u64::try_from(behind).is_ok_and(|behind| behind >= self.far_behind) {
             let mut applied = applied();
             let caught_up = applied.wait_for(|applied| *applied >= answered.end);
-            // A tree that waits for something else must not hold up the log.
+            // A tree that is blocked on something else must not stall the log.
             let _late = tokio::time::timeout(Duration::from_millis(longest_ms), caught_up).await;
         }
         let clock = &self.world.clock;
@@ -110,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_rests_for_a_quarter_of_its_time_while_others_write() {
+    fn a_node_pauses_for_a_quarter_of_its_time_while_the_cluster_writes() {
         let mut pace = CatchUpThrottle::default();
         assert_eq!(pace.rest_ms(answered(0, 100, 10_000), FAR, 5_000), 0, "nothing was done yet");
         assert_eq!(pace.rest_ms(answered(100, 100, 10_020), FAR, 5_080), 20);
@@ -119,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn it_does_not_rest_for_others_who_write_little_or_nothing() {
+    fn no_pause_when_the_cluster_writes_little_or_nothing() {
         let mut pace = CatchUpThrottle::default();
         pace.rest_ms(answered(0, 1_000, 10_000), FAR, 0);
         assert_eq!(pace.rest_ms(answered(1_000, 1_000, 10_000), FAR, 100), 0);
@@ -128,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn it_does_not_rest_when_it_would_hardly_come_nearer() {
+    fn no_pause_when_the_node_would_barely_catch_up() {
         let mut pace = CatchUpThrottle::default();
         pace.rest_ms(answered(0, 100, 10_000), FAR, 0);
         assert_eq!(pace.rest_ms(answered(100, 100, 10_060), FAR, 80), 0);
@@ -136,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_is_needed_or_nearly_there_never_rests() {
+    fn a_node_that_is_needed_or_nearly_caught_up_never_pauses() {
         let mut pace = CatchUpThrottle::default();
         pace.rest_ms(answered(0, 100, 10_000), FAR, 0);
         assert_eq!(pace.rest_ms(answered(9_001, 100, 10_000), FAR, 50), 0, "less than far behind");

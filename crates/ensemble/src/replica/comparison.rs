@@ -35,7 +35,7 @@ pub(super) fn attached(request: &Request) -> Option<Box<LogIdentity>> {
         .then(|| Box::new(LogIdentity { epochs: fetch.znode_epochs.iter().map(start).collect(), last_crc }))
 }
 
-/// What a leader tells a follower whose log diverges.
+/// What a leader returns to a follower whose log diverges.
 pub(crate) struct Correction {
     divergence: Divergence,
     /// The last epoch of the follower's log.
@@ -58,8 +58,8 @@ impl Correction {
 }
 
 impl QuorumDriver<'_> {
-    /// Examines a request before the quorum takes it. An error is the response. `has_timeline` tells whether an operator has
-    /// chosen this node's history.
+    /// Checks a request before the quorum handles it. An error is returned as the response. `has_timeline` reports whether an
+    /// operator has chosen this node's history.
     pub(crate) fn examine(
         &mut self,
         asked: &mut QuorumRequest,

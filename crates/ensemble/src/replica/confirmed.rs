@@ -1,43 +1,44 @@
-//! What a majority has heard of this node as its leader: the latest moment at which nobody else can have been elected.
+//! Confirms leadership: tracks the latest time at which no other leader can have been elected.
 //!
-//! A voter that fetches again has got the answer before, and followed this leader when it did. A majority of such answers shows that nobody else
-//! was elected before they left, whatever the clocks say.
+//! A voter that fetches again has received the previous response, and was following this leader at that time. A majority of such
+//! responses proves that no other leader was elected before they were sent, regardless of clocks.
 use quorum::{ReplicaId, VoterSet};
 
-/// What voters are known to have heard from this leader.
+/// The responses that voters are known to have received from this leader.
 #[derive(Default)]
 pub(super) struct Confirmed {
     voters: Vec<Heard>,
 }
 
-/// What one voter heard.
+/// The state of one voter.
 struct Heard {
     replica: ReplicaId,
-    /// When the last answer left, in monotonic milliseconds.
+    /// When the last response was sent, in monotonic milliseconds.
     answered_ms: u64,
-    /// When the last answer left that the voter is known to have; 0 if none is.
+    /// When the last response that the voter is known to have received was sent; 0 if there is none.
     known_ms: u64,
 }
 
 impl Confirmed {
-    /// A voter fetches: it has the last answer.
+    /// Records a fetch, which proves that the voter received the last response.
     pub(super) fn fetches(&mut self, replica: ReplicaId) {
         if let Some(heard) = self.voters.iter_mut().find(|heard| heard.replica == replica) {
             heard.known_ms = heard.answered_ms;
         }
     }
 
-    /// An answer leaves to a voter.
+    /// Records that a response is sent to a voter.
     pub(super) fn answered(&mut self, replica: ReplicaId, now_ms: u64) {
         match self.voters.iter_mut().find(|heard| heard.replica.id == replica.id) {
             Some(heard) if heard.replica == replica => heard.answered_ms = now_ms,
-            // Another run of the node, with another disk: what the one before heard counts no more.
+            // The node restarted with another disk, so what it received earlier does not count.
             Some(heard) => *heard = Heard { replica, answered_ms: now_ms, known_ms: 0 },
             None => self.voters.push(Heard { replica, answered_ms: now_ms, known_ms: 0 }),
         }
     }
 
-    /// When answers left that a majority has got, in monotonic milliseconds; 0 if there are none, and for ever if this is the only voter.
+    /// The latest send time that a majority has confirmed, in monotonic milliseconds. Returns 0 if there is none, and `u64::MAX`
+    /// for a single voter.
     pub(super) fn at(&self, voters: &VoterSet, local: ReplicaId) -> u64 {
         let others = voters.majority() - usize::from(voters.contains(local));
         if others == 0 {
@@ -46,7 +47,7 @@ impl Confirmed {
         let counts = |heard: &&Heard| voters.contains(heard.replica) && heard.replica != local;
         let known = |heard: &Heard| heard.known_ms;
         let times = self.voters.iter().filter(counts).map(known);
-        // The latest moment that so many have heard of.
+        // Find the latest time that enough voters have confirmed.
         let is_shared = |time: &u64| {
             self.voters.iter().filter(counts).filter(|heard| heard.known_ms >= *time).count() >= others
         };
@@ -69,12 +70,12 @@ mod tests {
     }
 
     #[test]
-    fn the_only_voter_asks_nobody() {
+    fn a_single_voter_needs_no_confirmation() {
         assert_eq!(Confirmed::default().at(&voters([1]), replica(1)), u64::MAX);
     }
 
     #[test]
-    fn an_answer_counts_once_the_next_fetch_shows_that_it_arrived() {
+    fn a_response_counts_once_the_next_fetch_shows_that_it_arrived() {
         let (voters, mut confirmed) = (voters(1..=3), Confirmed::default());
         confirmed.fetches(replica(2));
         confirmed.answered(replica(2), 100);
@@ -85,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn of_five_voters_two_others_must_have_heard() {
+    fn five_voters_need_confirmation_from_two_others() {
         let (voters, mut confirmed) = (voters(1..=5), Confirmed::default());
         for (id, at) in [(2, 300), (9, 900), (3, 100), (4, 200)] {
             confirmed.answered(replica(id), at);

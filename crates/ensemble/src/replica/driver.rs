@@ -17,13 +17,13 @@ use std::collections::VecDeque;
 use std::vec;
 use tokio::sync::oneshot;
 
-/// What happened in the quorum that the rest of the node sees to before the step goes on.
+/// A change in the quorum that the rest of the node handles before the step continues.
 pub(crate) enum QuorumUpdate {
     /// Everything below this offset is committed.
     Committed(i64),
-    /// This node was elected; its tree is complete once it has come behind `start_offset`.
+    /// This node was elected. Its tree is complete once it has passed `start_offset`.
     Leads { epoch: i32, start_offset: i64 },
-    /// This node leads no more.
+    /// This node lost its leadership.
     LostLead,
     /// There is another leader, or none.
     Follows { leader: Option<i32>, epoch: i32 },
@@ -31,11 +31,12 @@ pub(crate) enum QuorumUpdate {
     Interjects { epoch: i32, records: Vec<ControlRecord> },
     /// A request leaves; what comes of it is for [`QuorumDriver::heard`].
     Calls(Call),
-    /// A whole snapshot came that is to take the place of log and tree. The quorum waits for `SnapshotInstalled` or `SnapshotRejected`.
+    /// A complete snapshot arrived that will replace the log and the tree. The quorum waits for `SnapshotInstalled` or
+    /// `SnapshotRejected`.
     StartsOver(SnapshotReceiver),
 }
 
-/// The bytes of a response: entries of the log, or a piece of a snapshot.
+/// The payload of a response: log entries or a snapshot chunk.
 #[derive(Default)]
 pub(super) struct Received {
     pub(super) batches: Vec<Batch>,
@@ -44,10 +45,10 @@ pub(super) struct Received {
     pub(super) has_fork: bool,
 }
 
-/// Events in their order. One at a time, as is usual, takes no memory of its own.
+/// A FIFO queue of events that does not allocate in the usual case of a single event.
 #[derive(Default)]
 struct Events {
-    /// There is one if there is any.
+    /// `Some` whenever the queue is not empty.
     next: Option<Event>,
     rest: VecDeque<Event>,
 }
@@ -67,18 +68,18 @@ impl Events {
     }
 }
 
-/// The quorum, as long as somebody has it.
+/// Exclusive access to the quorum.
 pub(crate) struct QuorumDriver<'a> {
     pub(super) replica: &'a Replica,
     pub(super) consensus: MutexGuard<'a, Consensus>,
     pub(super) log: &'a ZnodeLog,
     /// The time of the last step.
     now: Millis,
-    /// What is left of it.
+    /// The remaining actions of that step.
     actions: vec::IntoIter<Action>,
-    /// What its actions led to.
+    /// The events that those actions caused.
     events: Events,
-    /// What the response that is being handled carries.
+    /// The payload of the response that is being handled.
     pub(super) received: Received,
 }
 
@@ -100,12 +101,12 @@ impl<'a> QuorumDriver<'a> {
         }
     }
 
-    /// Lets the quorum take an event: [`QuorumDriver::proceed`] tells the news, until there is none.
+    /// Queues an event for the quorum. Call [`QuorumDriver::proceed`] afterwards until it returns `None`.
     pub(crate) fn take(&mut self, event: Event) {
         self.events.push(event);
     }
 
-    /// Goes on until there is news, or nothing is left to do.
+    /// Runs until there is an update or nothing is left to do.
     pub(crate) fn proceed(&mut self) -> Result<Option<QuorumUpdate>, String> {
         loop {
             while let Some(action) = self.actions.next() {
@@ -193,7 +194,7 @@ impl<'a> QuorumDriver<'a> {
             }
             Action::ShutdownComplete => {
                 if let Some(shutdown) = consensus.shutdown.take() {
-                    // Whoever asked may have lost its patience.
+                    // The caller may have timed out.
                     let _gone = shutdown.send(());
                 }
             }
@@ -224,7 +225,7 @@ impl<'a> QuorumDriver<'a> {
         Ok(None)
     }
 
-    /// Appends what clients' writes have queued, and behind it the quorum's own records. Returns where the log ends then.
+    /// Appends the queued client writes, then the quorum's control records. Returns the new log end offset.
     pub(crate) fn append_control(
         &mut self,
         queued: Option<(i32, Vec<Batch>)>,
@@ -239,7 +240,8 @@ impl<'a> QuorumDriver<'a> {
         Ok(self.log.end())
     }
 
-    /// Appends what clients' writes have queued in an epoch, unless that leadership is over; those who wait have been told then.
+    /// Appends the client writes queued in an epoch, unless that leadership has ended, in which case they have already been
+    /// failed.
     pub(crate) fn append(&mut self, epoch: i32, batches: &[Batch]) -> Result<(), String> {
         if self.consensus.leading == Some(epoch) {
             self.log.append(batches).map_err(|error| error.to_string())?;
@@ -248,17 +250,18 @@ impl<'a> QuorumDriver<'a> {
         Ok(())
     }
 
-    /// The quorum's view of itself.
+    /// The consensus state machine.
     pub(crate) fn quorum(&self) -> &Quorum {
         &self.consensus.quorum
     }
 
-    /// Whether this node leads that epoch.
+    /// Whether this node is the leader of that epoch.
     pub(crate) fn leads(&self, epoch: i32) -> bool {
         self.consensus.leading == Some(epoch)
     }
 
-    /// The latest moment at which this node is known to have been the only leader, in monotonic milliseconds; 0 if it doesn't lead.
+    /// The latest time at which this node is known to have been the only leader, in monotonic milliseconds; 0 if it is not the
+    /// leader.
     pub(crate) fn led_at(&self) -> u64 {
         let Consensus { quorum, confirmed, leading, .. } = &*self.consensus;
         match leading {
@@ -267,7 +270,7 @@ impl<'a> QuorumDriver<'a> {
         }
     }
 
-    /// Gives up leadership, and tells when the others know.
+    /// Resigns leadership. The receiver completes when the other nodes have been notified.
     pub(crate) fn shut_down(&mut self) -> oneshot::Receiver<()> {
         let (send, told) = oneshot::channel();
         self.consensus.shutdown = Some(send);

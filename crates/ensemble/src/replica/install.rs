@@ -1,6 +1,7 @@
-//! A snapshot of another node, which is to take the place of this node's log and tree: it fell behind the others' logs, or is new.
+//! Installs another node's snapshot in place of this node's log and tree, when this node is new or has fallen behind the leader's
+//! log.
 //!
-//! Invariant: a snapshot is judged as a whole before anything of the old state goes.
+//! Invariant: the whole snapshot is verified before any of the old state is removed.
 use crate::log::{SnapshotFile, SnapshotReceiver};
 use crate::replica::Consensus;
 use crate::state::Restored;
@@ -12,7 +13,7 @@ use std::path::Path;
 use tree::{Tree, TreeBuilder};
 
 impl Consensus {
-    /// Writes a piece of the snapshot that is being fetched.
+    /// Writes a chunk of the snapshot that is being fetched.
     pub(super) fn receive_snapshot(
         &mut self,
         disk: &dyn Disk,
@@ -35,7 +36,7 @@ impl Consensus {
     }
 }
 
-/// Checks a received snapshot and gives it its name; `None` if it can't be used and is to be fetched again.
+/// Verifies a received snapshot and renames it to its final name. Returns `None` if it is unusable and must be fetched again.
 pub(crate) fn judge(
     world: &World,
     receiver: &SnapshotReceiver,

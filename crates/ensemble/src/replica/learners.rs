@@ -1,18 +1,18 @@
-//! How the nodes that fetch from this leader catch up with it: from its log, or from a snapshot. `mntr` shows both.
+//! Counts, for `mntr`, how the nodes that fetch from this leader catch up: from its log or from a snapshot.
 use crate::metrics::Metrics;
 use quorum::ReplicaId;
 
-/// So many are told apart; beyond that some count again.
+/// The maximum number of tracked nodes. Beyond it, some are counted twice.
 const KNOWN_MAX: usize = 1_000;
 
-/// The nodes that this leader has answered.
+/// The nodes that this leader has responded to.
 #[derive(Default)]
 pub(super) struct Learners {
     known: Vec<ReplicaId>,
 }
 
 impl Learners {
-    /// A node gets entries of the log, or is told to begin with a snapshot.
+    /// Records that a node received log entries or was directed to a snapshot.
     pub(super) fn answered(&mut self, replica: ReplicaId, by_snapshot: bool, measures: &Metrics) {
         let is_new = !self.known.contains(&replica);
         match (by_snapshot, is_new) {

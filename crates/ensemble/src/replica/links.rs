@@ -1,6 +1,6 @@
-//! The quorum's requests on their way to other nodes: where a node is, which lane a request takes, what its answer means.
+//! The quorum's outgoing requests: resolves node addresses, selects the lane, and interprets responses.
 //!
-//! Invariant: every request of the core ends in one response or one failure.
+//! Invariant: every request from the core ends in exactly one response or failure.
 use crate::config::ClusterConfig;
 use crate::log::ZnodeLog;
 use crate::replica::catch_up_throttle::Answered;
@@ -16,48 +16,50 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The most addresses that are kept of nodes that no voter set names.
+/// The maximum number of addresses kept for nodes that are in no voter set.
 const DISCOVERED_ADDRESSES_MAX: usize = 64;
 
-/// Whether another voter can be asked for its vote.
+/// Whether another voter is reachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
-    /// It answers, or hasn't been called yet.
+    /// It responds, or has not been contacted yet.
     Answers,
-    /// It didn't answer when it was called last.
+    /// It did not respond to the last request.
     Silent,
-    /// Its data is another cluster's.
+    /// Its data belongs to another cluster.
     OtherCluster,
 }
 
 /// Another voter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OtherVoter {
-    /// Its node id.
+    /// Its node ID.
     pub id: i32,
-    /// Where it should listen, if that is known.
+    /// Its address, if known.
     pub address: Option<Address>,
-    /// Whether it is there.
+    /// Whether it is reachable.
     pub presence: Presence,
 }
 
-/// Where the other nodes are.
+/// The addresses and reachability of the other nodes.
 #[derive(Default)]
 pub(crate) struct Links {
-    /// Addresses that came with answers, or with a leader's first request, of leaders that no voter set names yet.
+    /// Addresses of leaders that are in no voter set yet, learned from responses or from a leader's first request.
     learnt: HashMap<i32, Address>,
-    /// Where nodes were called in vain, and whether the connection was refused there: another address that is known of them is tried next.
+    /// Addresses at which a request failed, and whether the connection was refused. Another known address of the node is tried
+    /// next.
     silent: HashMap<(i32, Address), bool>,
-    /// Who didn't answer when it was called last.
+    /// The peers that did not respond to the last request.
     mute: BTreeSet<Peer>,
-    /// Who said that it belongs to another cluster, since the start of this run.
+    /// The peers that reported another cluster ID since this process started.
     strangers: BTreeSet<Peer>,
-    /// Whether this run of the node has ever had a leader: then it is in the right cluster.
+    /// Whether this process has ever had a leader, which proves that it is in the right cluster.
     settled: bool,
 }
 
 impl Links {
-    /// Somebody says where nodes listen. Anybody could name nodes that don't exist; a node that is forgotten here is named again.
+    /// Records endpoints reported by a peer. The map is bounded, because a peer could report nonexistent nodes. An evicted node
+    /// is reported again.
     pub(crate) fn learn(&mut self, endpoints: impl IntoIterator<Item = (i32, Address)>) {
         for (node, address) in endpoints {
             if self.learnt.len() >= DISCOVERED_ADDRESSES_MAX {
@@ -67,7 +69,7 @@ impl Links {
         }
     }
 
-    /// Nobody answered where a node should be.
+    /// Records that a node did not respond at an address.
     fn missed(&mut self, node: i32, at: &Address, is_refused: bool) {
         if self.silent.len() >= DISCOVERED_ADDRESSES_MAX {
             self.silent.clear();
@@ -75,7 +77,7 @@ impl Links {
         self.silent.insert((node, at.clone()), is_refused);
     }
 
-    /// All that is known of a node's places counts again.
+    /// Makes all known addresses of a node eligible again.
     fn begin_again(&mut self, node: i32) {
         self.silent.retain(|(silent, _), _| *silent != node);
     }
@@ -88,7 +90,7 @@ impl Links {
         }
     }
 
-    /// A call has ended, with an answer or without one.
+    /// Records whether a request to a peer got a response.
     fn note(&mut self, peer: Peer, has_answered: bool) {
         match has_answered {
             true => self.mute.remove(&peer),
@@ -96,7 +98,7 @@ impl Links {
         };
     }
 
-    /// What is known of another node.
+    /// The reachability of another node.
     fn presence(&self, id: i32) -> Presence {
         let peer = Peer::Node(id);
         if self.strangers.contains(&peer) {
@@ -107,7 +109,7 @@ impl Links {
 }
 
 impl Consensus {
-    /// Where a peer is to be called.
+    /// The address for a request to a peer.
     fn address(&mut self, cluster: &ClusterConfig, peer: Peer) -> Option<Address> {
         match peer {
             Peer::Bootstrap(index) => cluster.bootstrap.get(usize::try_from(index).ok()?).cloned(),
@@ -115,7 +117,7 @@ impl Consensus {
         }
     }
 
-    /// Where to call a node next: each place in its turn, and from the first one again when all were in vain.
+    /// The next address to try for a node. Tries each in turn, and starts over when all have failed.
     fn address_to_try(&mut self, cluster: &ClusterConfig, id: i32) -> Option<Address> {
         if self.untried(cluster, id).is_none() {
             self.links.begin_again(id);
@@ -123,18 +125,19 @@ impl Consensus {
         self.node_address(cluster, id)
     }
 
-    /// Nobody is at this address. Whether the node may be at another one: also where it was merely silent, as its process may live there.
+    /// Records a refused connection. Returns whether the node may be at another address, including one that only timed out, where
+    /// its process may still be alive.
     fn may_be_elsewhere(&mut self, cluster: &ClusterConfig, id: i32, at: &Address) -> bool {
         self.links.missed(id, at, true);
         self.known(cluster, id).any(|address| self.links.silent.get(&(id, address)) != Some(&true))
     }
 
-    /// The first place that is known of a node where it was not called in vain.
+    /// The first known address of a node that has not failed.
     fn untried(&self, cluster: &ClusterConfig, id: i32) -> Option<Address> {
         self.known(cluster, id).find(|address| !self.links.silent.contains_key(&(id, address.clone())))
     }
 
-    /// The places that are known of a node, what this node's own files say first.
+    /// The known addresses of a node, starting with the one in the local configuration.
     fn known(&self, cluster: &ClusterConfig, id: i32) -> impl Iterator<Item = Address> {
         let configured = cluster.places().find(|(node, _)| *node == id);
         let told = self.quorum.voters().get(id).and_then(|voter| voter.endpoints.first());
@@ -144,21 +147,21 @@ impl Consensus {
         known.into_iter().flatten()
     }
 
-    /// Where a node listens: the first place where it was not called in vain.
+    /// A node's address, preferring the first one that has not failed.
     pub(super) fn node_address(&self, cluster: &ClusterConfig, id: i32) -> Option<Address> {
         self.untried(cluster, id).or_else(|| self.known(cluster, id).next())
     }
 }
 
-/// An answer, and the entries of the log that it brought.
+/// A response and the log entries that it contains.
 struct Taken {
     answer: QuorumResponse,
-    /// `None` if one of them is not what its sender wrote.
+    /// `None` if a batch is corrupt.
     batches: Option<Vec<Batch>>,
 }
 
 impl Taken {
-    /// Judges the entries of an answer; those of a snapshot are judged when it is whole.
+    /// Verifies the entries of a response. A snapshot is verified once it is complete.
     fn of(mut answer: QuorumResponse) -> Taken {
         let batches = match answer.response {
             Response::Fetch(_) => whole_batches(&std::mem::replace(&mut answer.records, Records::EMPTY)),
@@ -168,7 +171,7 @@ impl Taken {
     }
 }
 
-/// A request of the quorum on its way.
+/// An in-flight quorum request.
 pub(crate) struct Call {
     to: Peer,
     at: Address,
@@ -176,7 +179,7 @@ pub(crate) struct Call {
     calling: PendingCall,
 }
 
-/// What came of a call.
+/// The result of a request.
 pub(crate) struct Ended {
     to: Peer,
     at: Address,
@@ -185,7 +188,7 @@ pub(crate) struct Ended {
 }
 
 impl Call {
-    /// Waits for the answer, and until it is time to take in what it brings. `applied` tells how far the tree has come.
+    /// Waits for the response, and then for the catch-up throttle. `applied` reports the tree's applied offset.
     pub(crate) async fn end(
         self,
         replica: &Replica,
@@ -210,7 +213,7 @@ impl Call {
 }
 
 impl Replica {
-    /// Sends a request of the quorum; its failure at once is an event for the quorum.
+    /// Sends a quorum request. An immediate failure becomes an event for the quorum.
     pub(super) fn call(
         &self,
         consensus: &mut Consensus,
@@ -239,14 +242,14 @@ impl Replica {
         let (peers, at) = (peers.clone(), address.clone());
         let call = move || peers.call(&address, lane, version, request, Duration::from_millis(time_limit));
         let calling = match lane {
-            // There is one fetch at a time, so that nothing can overtake it. Calling from the task wakes one thread, not two.
+            // Only one fetch is in flight, so it cannot be reordered. Sending it from the task wakes one thread instead of two.
             Lane::ZnodeFetch => Box::pin(async move { call().await }),
             _ => call(),
         };
         Ok(Call { to, at, correlation, calling })
     }
 
-    /// The other voters, as they were when they were called last.
+    /// The other voters, with their reachability as of the last request.
     pub(crate) fn other_voters(&self) -> Vec<OtherVoter> {
         let consensus = self.consensus.lock();
         let others = consensus.quorum.voters().iter().map(|voter| voter.replica.id);
@@ -259,7 +262,7 @@ impl Replica {
         others.map(known).collect()
     }
 
-    /// Where a node listens, as far as is known.
+    /// A node's address, if known.
     pub(crate) fn address_of(&self, node: i32) -> Option<Address> {
         self.consensus.lock().node_address(&self.cluster, node)
     }
@@ -269,7 +272,8 @@ impl Replica {
         self.consensus.lock().quorum.is_id_taken()
     }
 
-    /// Whether other nodes may look for this one at one of these ports: it tells them so, or their logs do.
+    /// Whether other nodes may connect to this one on one of these ports, because it advertises the port or their logs contain
+    /// it.
     pub(crate) fn is_looked_for_at(&self, ports: &[u16]) -> bool {
         if self.cluster.advertised.as_ref().is_some_and(|told| ports.contains(&told.port)) {
             return true;
@@ -279,7 +283,7 @@ impl Replica {
         own.is_some_and(|own| own.endpoints.iter().any(|endpoint| ports.contains(&endpoint.port)))
     }
 
-    /// Sends an envelope of forwarded asks; `None` on a node that is alone.
+    /// Sends an envelope of forwarded requests. Returns `None` on a standalone node.
     pub(crate) fn forward(
         &self,
         to: &Address,
@@ -290,7 +294,7 @@ impl Replica {
         Some(self.peers.as_ref()?.call(to, Lane::Forward, version, envelope, time_limit))
     }
 
-    /// Sends an envelope that may take long, so that no ask waits behind it; `None` on a node that is alone.
+    /// Sends a potentially slow envelope separately, so that it delays no forwarded request. Returns `None` on a standalone node.
     pub(crate) fn forward_alone(
         &self,
         to: &Address,
@@ -301,7 +305,7 @@ impl Replica {
         Some(self.peers.as_ref()?.call(to, Lane::Broker, version, envelope, time_limit))
     }
 
-    /// Asks a node something that any process answers; `None` if it isn't known where that is.
+    /// Sends a request that any live node responds to. Returns `None` if the node's address is unknown.
     pub(crate) fn probe(&self, node: i32) -> Option<PendingCall> {
         let address = self.consensus.lock().address_to_try(&self.cluster, node)?;
         let time_limit = Duration::from_millis(self.cluster.request_timeout_ms);
@@ -309,12 +313,12 @@ impl Replica {
         Some(self.peers.as_ref()?.call(&address, Lane::Quorum, version, request, time_limit))
     }
 
-    /// Nobody is at this address. Whether the node may be at another one.
+    /// Records a refused connection. Returns whether the node may be at another address.
     pub(crate) fn may_be_elsewhere(&self, node: i32, at: &Address) -> bool {
         self.consensus.lock().may_be_elsewhere(&self.cluster, node, at)
     }
 
-    /// Another node doesn't talk to this one at all. An error if this one is in the wrong cluster.
+    /// Handles a top-level error from another node. Returns an error if this node is in the wrong cluster.
     fn refused_as_a_whole(
         &self,
         consensus: &mut Consensus,
@@ -343,7 +347,7 @@ impl Replica {
 }
 
 impl QuorumDriver<'_> {
-    /// Takes what came of a call: the event that it is for the quorum.
+    /// Converts the result of a request into an event for the quorum.
     pub(crate) fn heard(&mut self, ended: Ended) -> Result<Event, String> {
         let Ended { to, at, correlation, answer } = ended;
         let consensus = &mut *self.consensus;
@@ -351,7 +355,7 @@ impl QuorumDriver<'_> {
         match (to, &answer) {
             (Peer::Node(id), Err(CallError::Refused(at))) => consensus.links.missed(id, at, true),
             (Peer::Node(id), Err(CallError::Lost { to: at, .. })) => consensus.links.missed(id, at, false),
-            // Its process may have ended, which the next call tells; or somebody else is there by now.
+            // Its process may have exited, which the next request will show, or another process has taken the address.
             (Peer::Node(id), Err(CallError::Closed(_)) | Ok(Err(_))) => consensus.links.begin_again(id),
             _ => {}
         }
@@ -381,7 +385,8 @@ impl QuorumDriver<'_> {
             && fetch.error == quorum::message::ErrorCode::NotLeaderOrFollower
             && fetch.leader.id == Some(id)
         {
-            // It leads and says that it doesn't: that is the place for its clients by now, and it has named the one for nodes.
+            // The leader itself returned NOT_LEADER_OR_FOLLOWER: this address has become its client listener, and the response
+            // contains its peer address.
             consensus.links.missed(id, &at, false);
         }
         if let Response::Fetch(fetch) = &mut answer.response {
@@ -393,11 +398,12 @@ impl QuorumDriver<'_> {
     }
 }
 
-/// The whole batches of a response, each with a right CRC; a part of one at the end is left out. `None` if anything is damaged.
+/// The complete, CRC-checked batches of a response. A partial batch at the end is dropped. Returns `None` if any batch is
+/// corrupt.
 fn whole_batches(records: &Records) -> Option<Vec<Batch>> {
     let mut batches = Vec::new();
     for mut batch in Batch::iter(records.to_bytes()).map_while(Result::ok) {
-        // Remembered, so that the append need not compute it again.
+        // The result is cached, so that the append does not compute it again.
         if !batch.check_crc() || batch.header().last_offset_delta < 0 {
             return None;
         }
@@ -425,7 +431,7 @@ mod tests {
         Address { host: "node".to_owned(), port }
     }
 
-    /// Node 1, whose files say that node 2 is at port 1.
+    /// Node 1, configured with node 2 at port 1.
     fn replica(dir: &std::path::Path, votes: bool) -> (Replica, ZnodeLog) {
         let directory = uuid::Uuid::from_u128(7);
         let mut config = EnsembleConfig::new(dir.to_owned(), 1, directory);
@@ -446,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn a_silent_node_is_not_gone_because_its_earlier_place_refuses() {
+    fn an_unresponsive_node_is_not_dead_because_its_old_address_refuses_connections() {
         let dir = tempfile::tempdir().unwrap();
         let (replica, log) = replica(dir.path(), true);
         let mut turn = replica.turn(&log);
@@ -460,17 +466,17 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_where_this_ones_files_say_also_if_they_give_it_no_vote() {
+    fn the_configured_address_takes_precedence_even_for_a_non_voter() {
         for votes in [true, false] {
             let dir = tempfile::tempdir().unwrap();
             let (replica, log) = replica(dir.path(), votes);
             replica.turn(&log).consensus.links.learn([(2, at(2))]);
-            assert_eq!(replica.address_of(2), Some(at(1)), "what others say comes second");
+            assert_eq!(replica.address_of(2), Some(at(1)), "learned addresses come second");
         }
     }
 
     #[test]
-    fn nodes_that_anybody_names_do_not_pile_up() {
+    fn learned_addresses_are_bounded() {
         let mut links = Links::default();
         for node in 0..10_000 {
             links.learn([(node, Address { host: "nowhere".to_owned(), port: 1 })]);

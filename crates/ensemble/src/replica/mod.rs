@@ -1,14 +1,15 @@
-//! This node's part in the quorum: events go in, news come out.
+//! This node's replica in the quorum: takes events and produces updates.
 //!
-//! [`Replica`] owns the consensus core (crate `quorum`) and what it needs: the vote file, the ways to other nodes, the snapshot that is being
-//! fetched. A [`QuorumDriver`] holds it while it takes an event. It carries out what the core asks for, in that order, and stops at each piece of
-//! [`QuorumUpdate`] that concerns the rest of the node; the caller sees to that and goes on. So this module knows no sequencer, no tree that runs, and
-//! no thread.
+//! [`Replica`] owns the consensus core (crate `quorum`) and its resources: the vote file, the connections to other nodes, and the
+//! snapshot that is being fetched. A [`QuorumDriver`] locks it while it handles an event. The driver executes the core's actions
+//! in order, and pauses at each [`QuorumUpdate`], which the caller handles before it continues. So this module does not depend on
+//! the sequencer, the live tree, or any thread.
 //!
-//! Find your room: `driver` is the step, `links` where nodes are and what came of a call, `serving` the answers to other nodes, `wire` their
-//! translation to Kafka's messages, `comparison` whether two logs have forked, `install` a snapshot of another node, `catch_up_throttle` how fast this node catches up, `learners` how others do.
+//! `driver` runs a step. `links` tracks addresses and outgoing requests. `serving` responds to other nodes, and `wire` translates
+//! to and from Kafka messages. `comparison` detects forked logs, and `install` installs another node's snapshot.
+//! `catch_up_throttle` limits how fast this node catches up, and `learners` counts how other nodes do.
 //!
-//! The lock of the quorum comes before all others of the ensemble, and spans a step and all its actions.
+//! The quorum lock is taken before all other locks of the ensemble, and is held for a step and all its actions.
 mod catch_up_throttle;
 mod comparison;
 mod confirmed;
@@ -46,18 +47,18 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use tokio::sync::{oneshot, watch};
 
-/// One node's part in the quorum.
+/// One node's replica in the quorum.
 pub(crate) struct Replica {
     world: World,
     cluster: ClusterConfig,
-    /// How many entries the others must be ahead for this node to make way for them.
+    /// The lag, in entries, from which this node throttles its catch-up.
     far_behind: u64,
     local: ReplicaId,
-    /// The way to other nodes; `None` on a node that is alone.
+    /// The client for other nodes; `None` on a standalone node.
     peers: Option<Peers>,
-    /// The id of the cluster, once it is known.
+    /// The cluster ID, once it is known.
     cluster_id: RwLock<Option<String>>,
-    /// How fast this node catches up. Its lock may be taken under any other, and no other under it.
+    /// The catch-up throttle. This is a leaf lock: it may be taken under any other, and no other under it.
     pace: Mutex<CatchUpThrottle>,
     measures: Arc<Metrics>,
     /// The earliest deadline that the quorum has set since its last tick, in monotonic milliseconds.
@@ -67,39 +68,39 @@ pub(crate) struct Replica {
     consensus: Mutex<Consensus>,
 }
 
-/// The core, and what its actions need from one step to the next.
+/// The consensus core, and the state that its actions keep between steps.
 struct Consensus {
     quorum: Quorum,
     vote_path: PathBuf,
-    /// What the start of the core asked for, until the first turn.
+    /// The core's startup actions, until the first driver executes them.
     begun: Vec<Action>,
     /// The epoch that this node leads, if it does.
     leading: Option<i32>,
-    /// The other nodes: where they are.
+    /// The addresses of the other nodes.
     links: Links,
-    /// Who waits for the answers to requests of other nodes, by the core's number.
+    /// The pending requests from other nodes, by the core's request number.
     replies: HashMap<u64, Waiting>,
-    /// What the voters have heard of this leader.
+    /// The responses that the voters have confirmed to this leader.
     confirmed: Confirmed,
-    /// Who has caught up with this leader.
+    /// The nodes that have caught up with this leader.
     learners: Learners,
     /// The leader, with its epoch, that has accepted this node's log as a prefix of its own.
     compared_with: Option<(Peer, i32)>,
     next_correlation: u64,
     /// The snapshot that is being fetched.
     receiver: Option<SnapshotReceiver>,
-    /// Told when the core needs this node no more after `Event::Shutdown`.
+    /// Completed when the core has finished handling `Event::Shutdown`.
     shutdown: Option<oneshot::Sender<()>>,
 }
 
-/// Somebody who waits for an answer of the core.
+/// A request that awaits the core's response.
 struct Waiting {
     answer: oneshot::Sender<Response>,
-    /// The replica that fetches, if that is what was asked for.
+    /// The fetching replica, if the request is a fetch.
     fetcher: Option<ReplicaId>,
 }
 
-/// What this node is in the quorum.
+/// This node's status in the quorum.
 pub(crate) struct QuorumStatus {
     pub(crate) epoch: i32,
     pub(crate) role: RoleName,
@@ -108,7 +109,7 @@ pub(crate) struct QuorumStatus {
 }
 
 impl Replica {
-    /// The vote that this node gave last, from the folder of the log; `None` at its very first start.
+    /// Reads this node's last vote from the log directory. Returns `None` on the first start.
     pub(crate) fn recall_vote(disk: &dyn Disk, dir: &Path) -> io::Result<Option<VoteState>> {
         vote_file::load(disk, &dir.join(vote_file::NAME))
     }
@@ -118,7 +119,7 @@ impl Replica {
         vote_file::store(disk, &dir.join(vote_file::NAME), vote)
     }
 
-    /// Starts the core. What it asks for at once is carried out by the first turn.
+    /// Starts the core. The first driver executes its startup actions.
     pub(crate) fn start(
         world: World,
         config: &EnsembleConfig,
@@ -160,17 +161,17 @@ impl Replica {
         })
     }
 
-    /// Takes the quorum for a step, or several.
+    /// Locks the quorum for one or more steps.
     pub(crate) fn turn<'a>(&'a self, log: &'a ZnodeLog) -> QuorumDriver<'a> {
         QuorumDriver::new(self, self.consensus.lock(), log)
     }
 
-    /// This node as the quorum knows it.
+    /// This node's replica ID.
     pub(crate) fn own(&self) -> ReplicaId {
         self.local
     }
 
-    /// Whether there are no other nodes.
+    /// Whether the node is standalone.
     pub(crate) fn is_alone(&self) -> bool {
         self.peers.is_none()
     }
@@ -195,12 +196,13 @@ impl Replica {
         self.consensus.lock().quorum.needs_everybody()
     }
 
-    /// When this node was last in touch with a leader that leads, itself included, in monotonic milliseconds; `None` if it never was.
+    /// When this node was last in contact with an active leader, including itself, in monotonic milliseconds; `None` if it never
+    /// was.
     pub(crate) fn last_contact(&self, now_ms: u64) -> Option<u64> {
         self.consensus.lock().quorum.last_contact(Millis(now_ms)).map(|moment| moment.0)
     }
 
-    /// Whether this node leads that epoch.
+    /// Whether this node is the leader of that epoch.
     pub(crate) fn leads(&self, epoch: i32) -> bool {
         self.consensus.lock().leading == Some(epoch)
     }
@@ -210,22 +212,22 @@ impl Replica {
         self.timer.subscribe()
     }
 
-    /// Has whoever waits for the timer look up, because the node stops.
+    /// Wakes the timer task because the node is stopping.
     pub(crate) fn stir(&self) {
         self.timer.send_modify(|_| {});
     }
 
-    /// The timer has gone off; the quorum sets it anew.
+    /// Clears the timer after it has fired. The quorum sets it again.
     pub(crate) fn reset_timer(&self) {
         self.timer.send_if_modified(|at| std::mem::replace(at, Millis::NEVER.0) != Millis::NEVER.0);
     }
 
-    /// Says which cluster this is, once that is known.
+    /// Sets the cluster ID, once it is known.
     pub(crate) fn belongs_to(&self, cluster_id: &str) {
         *self.cluster_id.write() = Some(cluster_id.to_owned());
     }
 
-    /// The id of the cluster, once it is known.
+    /// The cluster ID, once it is known.
     pub(crate) fn cluster_id(&self) -> Option<String> {
         self.cluster_id.read().clone()
     }

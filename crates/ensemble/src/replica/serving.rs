@@ -1,6 +1,6 @@
-//! What the quorum answers to other nodes, and to tools that ask about it.
+//! The quorum's responses to other nodes and to admin tools.
 //!
-//! Invariant: the bytes of an answer are those of the leadership that the answer speaks of.
+//! Invariant: the records in a response were read during the leader epoch that the response reports.
 use crate::log::{LogIdentity, ZnodeLog};
 use crate::replica::driver::QuorumDriver;
 use crate::replica::{Consensus, Refuser, Replica, Waiting, comparison, wire};
@@ -8,27 +8,27 @@ use kafka_wire::{ErrorCode, Records, Request, Response};
 use quorum::{Event, Millis, message};
 use tokio::sync::oneshot;
 
-/// A request of another node, as the quorum takes it.
+/// A request from another node, parsed for the quorum.
 pub(crate) struct QuorumRequest {
     pub(super) request: message::Request,
-    /// What a follower tells about its log.
+    /// A follower's description of its log.
     pub(super) identity: Option<Box<LogIdentity>>,
-    /// Where a leader says that it listens.
+    /// The address that a leader advertises.
     leader: Option<(i32, net::Address)>,
 }
 
 impl QuorumRequest {
-    /// What this node wants of its own quorum.
+    /// A request from this node to its local quorum.
     pub(crate) fn own(request: message::Request) -> QuorumRequest {
         QuorumRequest { request, identity: None, leader: None }
     }
 
-    /// A fetch takes everything that was sequenced with it.
+    /// Whether this is a fetch, before which all sequenced batches are appended.
     pub(crate) fn is_fetch(&self) -> bool {
         matches!(self.request, message::Request::Fetch(_))
     }
 
-    /// How many bytes the answer may hold.
+    /// The maximum size of the response in bytes.
     pub(crate) fn room(&self) -> u32 {
         match &self.request {
             message::Request::Fetch(fetch) => fetch.max_bytes,
@@ -38,7 +38,7 @@ impl QuorumRequest {
 }
 
 impl Replica {
-    /// Reads a request that came in. An error is the answer.
+    /// Parses an incoming request. An error is returned as the response.
     pub(crate) fn parse(&self, request: Request) -> Result<QuorumRequest, ErrorCode> {
         let (leader, identity) = (wire::leader_named_in(&request), comparison::attached(&request));
         let (cluster, request) = wire::parse_request(request).ok_or(ErrorCode::INVALID_REQUEST)?;
@@ -51,7 +51,7 @@ impl Replica {
         }
     }
 
-    /// Refuses a request; who asks for a vote or for entries, as a node does that looks for its cluster, is told who leads.
+    /// Rejects a request. The response to Vote or Fetch, which a node sends to discover its cluster, includes the current leader.
     pub(crate) fn turn_away(&self, request: Request, version: i16) -> Response {
         let refuser = Refuser::of(&request);
         if !matches!(request, Request::Vote(_) | Request::Fetch(_)) {
@@ -86,7 +86,7 @@ impl Replica {
         wire::response(version, answer, Records::EMPTY, &voters, |at: Millis| at.0 as i64)
     }
 
-    /// Puts the bytes to an answer of the quorum; an error is the answer then.
+    /// Adds the records to a quorum response. If that fails, the response carries the error.
     pub(crate) fn complete(
         &self,
         log: &ZnodeLog,
@@ -104,7 +104,7 @@ impl Replica {
         Ok(wire::response(version, answer, records, &voters, |at: Millis| ago + at.0 as i64))
     }
 
-    /// Reads the bytes that an answer names; `None` if the leadership that it speaks of is over by now.
+    /// Reads the records that a response refers to. Returns `None` if its leader epoch has ended.
     fn read_for(
         &self,
         log: &ZnodeLog,
@@ -130,13 +130,14 @@ impl Replica {
             }
             _ => return Ok(Some(records)),
         };
-        // The log is truncated only after a leadership has ended, so that what was read before is of it.
+        // The log is truncated only after leadership ends, so what was read before this check belongs to the epoch.
         Ok(self.leads(epoch).then_some(records))
     }
 }
 
 impl QuorumDriver<'_> {
-    /// The event that a request is for the quorum, and where its answer comes. Its sender goes when the node stops, or starts over.
+    /// Converts a request into a quorum event and a receiver for the response. The sender is dropped when the node stops or
+    /// installs a snapshot.
     pub(crate) fn asked(&mut self, asked: QuorumRequest) -> (Event, oneshot::Receiver<message::Response>) {
         let (send, answer) = oneshot::channel();
         let consensus = &mut *self.consensus;
@@ -159,7 +160,7 @@ impl QuorumDriver<'_> {
 }
 
 impl Consensus {
-    /// Drops those whose connections have ended meanwhile, so that they can't pile up.
+    /// Drops pending requests whose connections have closed, so that they do not accumulate.
     fn forget_the_gone(&mut self) {
         const OFTEN: u64 = 1_024;
         if self.next_correlation.is_multiple_of(OFTEN) {

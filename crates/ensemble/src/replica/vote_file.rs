@@ -1,4 +1,5 @@
-//! The `quorum-state` file: the one durable thing that is no record batch. Kafka's format (`QuorumStateData` version 1, JSON).
+//! The `quorum-state` file, the only durable state that is not a record batch. It has Kafka's format (`QuorumStateData` version
+//! 1, JSON).
 //!
 //! The additional field `copy` repeats the values, so that a flipped bit cannot make a node vote twice. Older versions ignore it.
 use base::Disk;
@@ -8,9 +9,9 @@ use std::io;
 use std::path::Path;
 use uuid::Uuid;
 
-/// The file's name, beside the log.
+/// The file's name in the log directory.
 pub(crate) const NAME: &str = "quorum-state";
-/// The most bytes that the file may have.
+/// The maximum file size.
 const BYTES_MAX: u64 = 64 << 10;
 
 /// Makes a vote durable.
@@ -34,7 +35,7 @@ fn copy_of(vote: &VoteState) -> Value {
     ])
 }
 
-/// Reads the vote; `None` at a node's very first start.
+/// Reads the vote. Returns `None` on a node's first start.
 pub(crate) fn load(disk: &dyn Disk, path: &Path) -> io::Result<Option<VoteState>> {
     if !disk.exists(path) {
         return Ok(None);

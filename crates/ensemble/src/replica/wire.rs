@@ -1,6 +1,7 @@
-//! The quorum's messages on Kafka's wire: one topic, one partition, packed and unpacked.
+//! Converts the quorum's messages to and from Kafka messages with one topic and one partition.
 //!
-//! Invariant: pure translation. The bytes of records travel beside the core's messages; who may speak at all is judged elsewhere.
+//! Invariant: this is pure translation. Record bytes are passed separately from the core's messages, and authorization happens
+//! elsewhere.
 use kafka_wire::messages::add_raft_voter::Listener as AddedListener;
 use kafka_wire::messages::begin_quorum_epoch::{
     BeginQuorumEpochRequestPartitionData, BeginQuorumEpochRequestTopicData,
@@ -43,23 +44,23 @@ use uuid::Uuid;
 
 /// The name of the listener for other nodes.
 pub(crate) const LISTENER: &str = "PEERS";
-/// The id by which nodes fetch the znode log from each other: Kafka's reserved id of the metadata topic.
+/// The topic ID under which nodes fetch the znode log from each other: Kafka's reserved ID for the metadata topic.
 pub(crate) const LOG_ID: Uuid = Uuid::from_u128(1);
 /// The znode log has one partition.
 const PARTITION: i32 = 0;
-/// The versions that nodes speak among each other.
+/// The API versions used between nodes.
 const FETCH_VERSION: i16 = 18;
 const VOTE_VERSION: i16 = 2;
 const QUORUM_EPOCH_VERSION: i16 = 1;
 const FETCH_SNAPSHOT_VERSION: i16 = 1;
 const ADD_VOTER_VERSION: i16 = 1;
 const FIRST_VERSION: i16 = 0;
-/// The version of DescribeQuorum since which it tells directories and listeners.
+/// The first version of DescribeQuorum that includes directory IDs and listeners.
 const DESCRIBE_VERSION: i16 = 2;
 /// A quorum's fetch may wait until there is at least one byte.
 const MIN_BYTES: i32 = 1;
 
-/// Where a new leader says that it listens.
+/// The address that a new leader advertises in its request.
 pub(crate) fn leader_named_in(request: &Request) -> Option<(i32, net::Address)> {
     let Request::BeginQuorumEpoch(begin) = request else { return None };
     let endpoint = begin.leader_endpoints.first()?;
@@ -67,15 +68,15 @@ pub(crate) fn leader_named_in(request: &Request) -> Option<(i32, net::Address)> 
     Some((leader, net::Address { host: endpoint.host.to_string(), port: endpoint.port }))
 }
 
-/// Where the leader listens that an answer names: who asks may know another set of voters, without it.
+/// The endpoint of the leader in a response. The requester may have an older voter set that lacks it.
 fn leader_endpoint(leader: core::CurrentLeader, voters: &VoterSet) -> Option<(i32, Str, u16)> {
     let voter = voters.get(leader.id?)?;
     let endpoint = voter.endpoints.first()?;
     Some((voter.replica.id, Str::from(endpoint.host.as_str()), endpoint.port))
 }
 
-/// A request as nodes send it, with the version that it is written in. A new leader says where it listens, at `own`, because a voter that
-/// was away while the leader became one can't know.
+/// Encodes a request and returns it with its API version. A new leader advertises its address, `own`, because a voter that was
+/// offline when the leader joined the voters does not know it.
 pub(crate) fn request(
     cluster: Option<&str>,
     own: Option<&net::Address>,
@@ -112,7 +113,7 @@ pub(crate) fn request(
             };
             (ADD_VOTER_VERSION, Request::AddRaftVoter(message))
         }
-        // Whoever leads asks itself for that; another one refuses a voter without a directory.
+        // Only the leader sends this, to itself. Any other node rejects a voter without a directory ID.
         core::Request::NameVoter(name) => {
             let message = AddRaftVoterRequest { cluster_id, voter_id: name.id, ..Default::default() };
             (ADD_VOTER_VERSION, Request::AddRaftVoter(message))
@@ -253,8 +254,8 @@ fn fetch_snapshot_request(cluster_id: Option<Str>, fetch: &core::FetchSnapshotRe
     })
 }
 
-/// A request that came in: the cluster that it is meant for, and what it asks; `None` for one that is none of the quorum's or
-/// speaks of anything but the znode log.
+/// Decodes an incoming request into its cluster ID and the core's request. Returns `None` if it is not a quorum request or refers
+/// to anything but the znode log.
 pub(crate) fn parse_request(request: Request) -> Option<(Option<Str>, core::Request)> {
     match request {
         Request::Vote(message) => {
@@ -367,8 +368,8 @@ fn leader_id(leader: core::CurrentLeader) -> i32 {
     leader.id.unwrap_or(-1)
 }
 
-/// An answer of the core as it goes out. `records` are the bytes of the range that it names, of the log or of a snapshot; `voters`
-/// tell where the leader is; `wall_ms` turns its moments into times of day.
+/// Encodes a response from the core. `records` is the log or snapshot range that it refers to. `voters` provides the leader's
+/// address, and `wall_ms` converts its timestamps to wall-clock time.
 pub(crate) fn response(
     version: i16,
     response: core::Response,
@@ -554,7 +555,7 @@ fn describe_response(
     }
 }
 
-/// Leaves out what older versions of DescribeQuorum can't carry.
+/// Removes the fields that older versions of DescribeQuorum lack.
 fn forget_what_is_new(described: &mut DescribeQuorumResponse) {
     described.nodes.clear();
     for partition in described.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
@@ -564,7 +565,7 @@ fn forget_what_is_new(described: &mut DescribeQuorumResponse) {
     }
 }
 
-/// An answer that came in: the core's part of it, the bytes that it carries, and the addresses that it names.
+/// A decoded response: the core's message, the records, and the endpoints that it lists.
 pub(crate) struct QuorumResponse {
     pub(crate) response: core::Response,
     pub(crate) records: Records,
@@ -572,8 +573,8 @@ pub(crate) struct QuorumResponse {
     pub(crate) has_fork: bool,
 }
 
-/// Reads an answer; an error code stands for one that is about the whole request, such as another cluster's id. The range of a fetch's
-/// records is left open: the shell reads the batches.
+/// Decodes a response. A top-level error, such as a cluster ID mismatch, is returned as an error code. The offset range of
+/// fetched records is left unset: the caller parses the batches.
 pub(crate) fn parse_response(response: Response) -> Result<QuorumResponse, ErrorCode> {
     let malformed = ErrorCode::UNKNOWN_SERVER_ERROR;
     let answer = |response| QuorumResponse {
@@ -640,7 +641,7 @@ fn current_leader(id: i32, epoch: i32) -> core::CurrentLeader {
     core::CurrentLeader { id: (id >= 0).then_some(id), epoch }
 }
 
-/// Kafka's answers to changes of the voters don't name the leader; epoch 0 teaches the core nothing.
+/// Kafka's responses to voter changes do not include the leader. The core ignores epoch 0.
 fn membership(error: ErrorCode, text: Option<Str>) -> core::MembershipResponse {
     core::MembershipResponse {
         error: core::ErrorCode::from_code(error.0),
@@ -699,16 +700,16 @@ fn parse_fetch_snapshot_response(
     }))
 }
 
-/// Knows how a request is refused as a whole.
+/// Builds the top-level error response for a request.
 pub(crate) struct Refuser(ApiKey);
 
 impl Refuser {
-    /// For the answer to this request.
+    /// Creates one for this request.
     pub(crate) fn of(request: &Request) -> Refuser {
         Refuser(request.api())
     }
 
-    /// The answer with this error.
+    /// The response with this error.
     pub(crate) fn with(&self, error_code: ErrorCode) -> Response {
         match self.0 {
             ApiKey::Vote => Response::Vote(VoteResponse { error_code, ..Default::default() }),
@@ -744,7 +745,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_leader_says_where_it_listens() {
+    fn a_new_leader_advertises_its_address() {
         let begin = core::BeginQuorumEpochRequest {
             voter: ReplicaId::new(1, Uuid::from_u128(7)),
             leader_id: 3,
@@ -767,7 +768,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_vote_says_where_the_leader_listens() {
+    fn a_rejected_vote_includes_the_leaders_address() {
         let leader = quorum::Voter {
             replica: ReplicaId::new(3, Uuid::from_u128(8)),
             endpoints: vec![endpoint(LISTENER, "node3", 9092)],
@@ -780,7 +781,7 @@ mod tests {
         };
         let voters = VoterSet::new([leader]);
         let sent = response(VOTE_VERSION, core::Response::Vote(refusal), Records::EMPTY, &voters, |_| 0);
-        let heard = parse_response(sent).expect("an answer");
+        let heard = parse_response(sent).expect("a response");
         assert_eq!(heard.endpoints, [(3, net::Address { host: "node3".to_owned(), port: 9092 })]);
     }
 }

@@ -1,18 +1,19 @@
-//! What connections, clocks and other nodes do to sessions: each method is one job, and takes the locks that it needs.
+//! Session operations triggered by connections, timers and other nodes. Each method takes the locks that it needs.
 //!
-//! Invariant: a connection that loses its session loses its watches first and is told then.
+//! Invariant: a connection that loses its session loses its watches before it is notified.
 use crate::state::sessions::{Attachment, Owner, Sessions};
 use crate::state::{Closed, Refusal, State, Subscriber, WatcherId, Watches, is_of_a_node};
 use std::sync::Arc;
 use tree::{PasswordDigest, Request, SessionId};
 
 impl State {
-    /// Attaches a connection to a session; the connection before is told that the session has moved. `None` if the session ended meanwhile.
+    /// Attaches a connection to a session, and notifies the previous connection that the session has moved. Returns `None` if the
+    /// session has ended.
     pub(crate) fn attach(&self, id: SessionId, subscriber: Arc<dyn Subscriber>) -> Option<WatcherId> {
         self.register(id, subscriber, |sessions, to, now_ms| sessions.attach(id, to, now_ms))
     }
 
-    /// Opens a session that only this node knows.
+    /// Opens a local session.
     pub(crate) fn open_here(
         &self,
         id: SessionId,
@@ -27,7 +28,7 @@ impl State {
         })
     }
 
-    /// Attaches a connection to a session that only this node knows. `None` if there is no such session with this password.
+    /// Attaches a connection to a local session. Returns `None` if there is no such session with this password.
     pub(crate) fn attach_here(
         &self,
         id: SessionId,
@@ -40,7 +41,7 @@ impl State {
         })
     }
 
-    /// Makes a connection a watcher and gives it a session by `attach`, which returns the connection that had it before.
+    /// Registers a connection as a watcher and attaches it with `attach`, which returns the session's previous connection.
     fn register(
         &self,
         id: SessionId,
@@ -65,37 +66,37 @@ impl State {
         Some(watcher)
     }
 
-    /// Gives a connection a place for watches without a session.
+    /// Registers a connection as a watcher without a session.
     pub(crate) fn visit(&self, subscriber: Arc<dyn Subscriber>) -> WatcherId {
         self.watches.lock().register(subscriber)
     }
 
-    /// Forgets a connection that has ended; its session lives on.
+    /// Removes a closed connection. Its session stays open.
     pub(crate) fn detach(&self, id: SessionId, watcher: WatcherId) {
         self.watches.lock().forget(watcher);
         self.sessions.lock().detach(id, watcher);
     }
 
-    /// Ends a session's connection here, for whoever knows its password.
+    /// Closes a session's connection on this node, if the password matches.
     pub(crate) fn let_go(&self, id: SessionId, digest: &PasswordDigest) {
         let is_right = self.read().tree.session(id).is_some_and(|known| known.password_sha256 == *digest);
         let previous = if is_right { self.sessions.lock().take_attachment(id) } else { None };
         previous.into_iter().for_each(|previous| self.end_connection(&previous));
     }
 
-    /// A session goes over to a connection of another node; one of this node loses it.
+    /// Records that a session moved to another node, and closes its connection on this node.
     pub(crate) fn attach_elsewhere(&self, id: SessionId, owner: Owner) {
         let lost = self.sessions.lock().attach_elsewhere(id, owner, self.clock.monotonic_ms());
         lost.into_iter().for_each(|lost| self.end_connection(&lost));
     }
 
-    /// Tells a connection that its session has moved.
+    /// Notifies a connection that its session has moved.
     fn end_connection(&self, previous: &Attachment) {
         self.watches.lock().forget(previous.watcher);
         previous.subscriber.closed(Closed::Moved);
     }
 
-    /// Forgets a session whose end was applied, and tells its connection.
+    /// Removes a session whose close was applied, and notifies its connection.
     pub(in crate::state) fn end_session(&self, id: SessionId) {
         let attachment = self.sessions.lock().end(id);
         if let Some(attachment) = attachment {
@@ -103,7 +104,7 @@ impl State {
         }
     }
 
-    /// In whose name this very connection writes for its session: nobody's, if the log doesn't know the session.
+    /// The session under which this connection writes; `None` for a local session, which is not in the log.
     pub(crate) fn writer(&self, id: SessionId, watcher: WatcherId) -> Result<Option<SessionId>, Refusal> {
         let sessions = self.sessions.lock();
         match (sessions.may_write(id, watcher), &sessions.local) {
@@ -112,19 +113,19 @@ impl State {
         }
     }
 
-    /// What makes the session of this very connection known to all, if only this node knows it and nothing is under way for that.
+    /// The request that upgrades this connection's session to a global one, if it is local and no upgrade is in progress.
     pub(crate) fn upgrade(&self, id: SessionId, watcher: WatcherId) -> Option<Request> {
         self.sessions.lock().local.as_mut()?.upgrade(id, watcher)
     }
 
-    /// What [`State::upgrade`] began came to nothing, as far as is known.
+    /// Cancels an upgrade from [`State::upgrade`] that is not known to have succeeded.
     pub(crate) fn keep_here(&self, id: SessionId) {
         if let Some(local) = &mut self.sessions.lock().local {
             local.keep(id);
         }
     }
 
-    /// Ends a session that only this node knows; false if it is none.
+    /// Closes a local session. Returns false if there is no such session.
     pub(crate) fn end_here(&self, id: SessionId) -> bool {
         let ended = self.sessions.lock().local.as_mut().and_then(|local| local.end(id));
         let is_local = ended.is_some();
@@ -132,7 +133,8 @@ impl State {
         is_local
     }
 
-    /// Ends the sessions that only this node knows and whose time is up. None is, if the node `stood_still` and could hear of nobody.
+    /// Closes the expired local sessions. If the process was paused (`stood_still`), it could receive no heartbeats, so none
+    /// expire.
     pub(crate) fn expire_here(&self, stood_still: bool) {
         let now_ms = self.clock.monotonic_ms();
         let expired = match &mut self.sessions.lock().local {
@@ -146,17 +148,17 @@ impl State {
         }
     }
 
-    /// Says that a session was heard of now.
+    /// Records activity on a session.
     pub(crate) fn touch(&self, id: SessionId) {
         self.sessions.lock().touch(id, self.clock.monotonic_ms());
     }
 
-    /// Says that a closeSession is proposed: the session takes no connection any more.
+    /// Records that a closeSession is proposed, after which no connection can attach to the session.
     pub(crate) fn mark_closing(&self, id: SessionId) {
         self.sessions.lock().mark_closing(id);
     }
 
-    /// Another node heard of these sessions.
+    /// Records activity on these sessions, as reported by another node.
     pub(crate) fn heard_of(&self, sessions: impl IntoIterator<Item = SessionId>, owner: Owner) {
         let now = self.clock.monotonic_ms();
         let mut tracked = self.sessions.lock();
@@ -165,28 +167,28 @@ impl State {
         }
     }
 
-    /// Whether another node may speak for a session.
+    /// Whether another node may act as the session's owner.
     pub(crate) fn claim(&self, id: SessionId, owner: Owner) -> bool {
         self.sessions.lock().claim(id, owner)
     }
 
-    /// The sessions with a connection here that were heard of since this was last asked.
+    /// The locally connected sessions that were active since the last call.
     pub(crate) fn take_heard_of(&self) -> Vec<SessionId> {
         self.sessions.lock().take_heard_of(self.clock.monotonic_ms())
     }
 
-    /// The leader is another one, or may not have got the last reports: all is reported anew.
+    /// Makes the next report include all sessions, because the leader changed or may have missed reports.
     pub(crate) fn forget_reports(&self) {
         self.sessions.lock().forget_reports();
     }
 
-    /// This node leads no more, and what it proposed may be lost: no session is about to end on that account.
+    /// Clears the closing marks after a loss of leadership, because the proposals may be lost.
     pub(crate) fn forget_proposals(&self) {
         self.sessions.lock().forget_proposals();
     }
 
-    /// This node leads: every session has its full timeout from now on.
-    /// The own sessions of the former leader count from this node's last contact with it, which `former_leader` gives with its id.
+    /// Resets the timeout of every session when this node becomes the leader. The former leader's internal sessions are timed
+    /// from this node's last contact with it. `former_leader` has its ID and that time.
     pub(crate) fn give_time(&self, former_leader: Option<(i32, u64)>) {
         let (mut sessions, now_ms) = (self.sessions.lock(), self.clock.monotonic_ms());
         sessions.give_time(now_ms);
@@ -200,32 +202,32 @@ impl State {
         self.sessions.lock().expired_of_nodes(self.clock.monotonic_ms(), stood_still)
     }
 
-    /// This node stood still and could hear of nobody.
+    /// Resets all session timeouts after a process pause, during which no heartbeats could arrive.
     pub(crate) fn excuse(&self) {
         self.sessions.lock().excuse(self.clock.monotonic_ms());
     }
 
-    /// The sessions whose time is up; they are marked as closing.
+    /// Returns the expired sessions and marks them as closing.
     pub(crate) fn expired(&self) -> Vec<SessionId> {
         self.sessions.lock().expired(self.clock.monotonic_ms())
     }
 
-    /// The nodes that have sessions of their own, which live and die with their processes.
+    /// The nodes that have internal sessions, which end with the node's process.
     pub(crate) fn nodes(&self) -> Vec<i32> {
         self.sessions.lock().nodes()
     }
 
-    /// Whether a node has the first session that its process opened for itself.
+    /// Whether the first internal session of a node's process is open.
     pub(crate) fn has_first_of_run(&self, node: i32) -> bool {
         self.sessions.lock().has_first_of_run(node)
     }
 
-    /// A node's process is gone: its own sessions are marked as closing and handed out.
+    /// Marks the internal sessions of a dead node as closing and returns them.
     pub(crate) fn lost_node(&self, node: i32) -> Vec<SessionId> {
         self.sessions.lock().lost_node(node)
     }
 
-    /// Tells connections that this node can't serve them any more, but for the sessions that `stays` names.
+    /// Notifies connections that this node cannot serve them, except for the sessions that `stays` selects.
     pub(crate) fn let_clients_go(&self, stays: impl Fn(SessionId) -> bool) {
         let sessions = self.sessions.lock();
         let local = sessions.local.iter().flat_map(|local| local.tracked().attachments());
@@ -236,12 +238,12 @@ impl State {
         }
     }
 
-    /// The sessions of clients by the time of their bucket (`dump`).
+    /// Client sessions by expiry bucket (`dump`).
     pub(crate) fn sessions_by_expiry(&self) -> Vec<(u64, Vec<SessionId>)> {
         self.sessions.lock().by_expiry().collect()
     }
 
-    /// The same of those that only this node knows; `None` if it keeps none.
+    /// Local sessions by expiry bucket; `None` if local sessions are disabled.
     pub(crate) fn local_sessions_by_expiry(&self) -> Option<Vec<(u64, Vec<SessionId>)>> {
         Some(self.sessions.lock().local.as_ref()?.tracked().by_expiry().collect())
     }

@@ -1,7 +1,8 @@
-//! Sessions that only this node knows (`localSessionsEnabled`): they cost the others nothing.
+//! Local sessions (`localSessionsEnabled`), which only this node knows and which cost other nodes nothing.
 //!
-//! Invariants: a local session is in no log and no tree. It ends by this node's own clock, or with its process, and owns no ephemeral znode. One
-//! that needs more is upgraded: it stays here until the transaction that opens it is applied, and then goes over to the others with its connection.
+//! Invariants: a local session is in neither the log nor the tree. It expires by this node's clock or ends with the process, and
+//! it owns no ephemeral znode. A session that needs more is upgraded: it stays here until the transaction that opens it is
+//! applied, and then moves to the global sessions with its connection.
 use crate::state::outcome::Refusal;
 use crate::state::sessions::{Attachment, Sessions};
 use crate::state::watches::WatcherId;
@@ -14,11 +15,11 @@ pub(crate) struct LocalSessions {
     known: HashMap<SessionId, Known>,
 }
 
-/// What the log says of other sessions.
+/// The data that the log would hold for a global session.
 struct Known {
     timeout_ms: i32,
     password_sha256: PasswordDigest,
-    /// Whether the transaction that opens it for all is under way.
+    /// Whether the transaction that upgrades it is in flight.
     is_upgrading: bool,
 }
 
@@ -27,12 +28,13 @@ impl LocalSessions {
         LocalSessions { tracked: Sessions::new(tick_ms), known: HashMap::new() }
     }
 
-    /// Begins a session.
+    /// Opens a session.
     pub(crate) fn open(&mut self, id: SessionId, timeout_ms: i32, password_sha256: PasswordDigest) {
         self.known.insert(id, Known { timeout_ms, password_sha256, is_upgrading: false });
     }
 
-    /// Gives a session to a connection, and returns the one that had it before. `None` if there is no such session with this password.
+    /// Attaches a connection to a session and returns the previous one. Returns `None` if there is no such session with this
+    /// password.
     pub(crate) fn attach(
         &mut self,
         id: SessionId,
@@ -47,18 +49,19 @@ impl LocalSessions {
         self.tracked.attach(id, to, now_ms)
     }
 
-    /// Forgets a connection that has ended; its session lives on.
+    /// Removes a closed connection. Its session stays open.
     pub(crate) fn detach(&mut self, id: SessionId, watcher: WatcherId) {
         self.tracked.detach(id, watcher);
     }
 
-    /// In whose name this very connection writes: nobody's, as far as the log knows, unless the session is about to be known there.
+    /// The session under which this connection writes: `None`, unless the session is being upgraded.
     pub(crate) fn writer(&self, id: SessionId, watcher: WatcherId) -> Result<Option<SessionId>, Refusal> {
         self.tracked.may_write(id, watcher)?;
         Ok(self.known.get(&id).filter(|known| known.is_upgrading).map(|_| id))
     }
 
-    /// What makes the session of this very connection known to all; `None` if that is under way or not its business.
+    /// The request that upgrades this connection's session. Returns `None` if an upgrade is in progress or the connection does
+    /// not own the session.
     pub(crate) fn upgrade(&mut self, id: SessionId, watcher: WatcherId) -> Option<Request> {
         self.tracked.may_write(id, watcher).ok()?;
         let known = self.known.get_mut(&id).filter(|known| !known.is_upgrading)?;
@@ -67,45 +70,46 @@ impl LocalSessions {
         Some(Request::OpenSession { id, timeout_ms, password_sha256 })
     }
 
-    /// The upgrade came to nothing, as far as is known.
+    /// Cancels an upgrade that is not known to have succeeded.
     pub(crate) fn keep(&mut self, id: SessionId) {
         if let Some(known) = self.known.get_mut(&id) {
             known.is_upgrading = false;
-            // Its time may have come meanwhile.
+            // The session may have expired meanwhile.
             self.tracked.forget_proposals();
         }
     }
 
-    /// The session is known to all now: its connection goes over to where the others are.
+    /// Removes an upgraded session and returns its connection, for the global session tracker.
     pub(crate) fn hand_over(&mut self, id: SessionId) -> Option<Attachment> {
         self.known.remove(&id)?;
         self.tracked.forget(id)
     }
 
-    /// Ends a session and tells its connection. `None` if there is none, or if it is about to be known to all and ends as all others do.
+    /// Closes a session and notifies its connection. Returns `None` if it does not exist, or if it is being upgraded and must be
+    /// closed as a global session.
     pub(crate) fn end(&mut self, id: SessionId) -> Option<Option<Attachment>> {
         self.known.get(&id).filter(|known| !known.is_upgrading)?;
         self.known.remove(&id);
         Some(self.tracked.end(id))
     }
 
-    /// Ends the sessions whose time is up.
+    /// Closes the expired sessions.
     pub(crate) fn expire(&mut self, now_ms: u64) -> Vec<(SessionId, Option<Attachment>)> {
         let expired = self.tracked.expired(now_ms);
         expired.into_iter().filter_map(|id| Some((id, self.end(id)?))).collect()
     }
 
-    /// This node stood still until now, so that it could hear of nobody.
+    /// Resets all timeouts after a process pause, during which no heartbeats could arrive.
     pub(crate) fn excuse(&mut self, now_ms: u64) {
         self.tracked.excuse(now_ms);
     }
 
-    /// How many there are.
+    /// The number of local sessions.
     pub(crate) fn count(&self) -> usize {
         self.known.len()
     }
 
-    /// The sessions themselves, as they are tracked.
+    /// The tracker of the local sessions.
     pub(crate) fn tracked(&self) -> &Sessions {
         &self.tracked
     }

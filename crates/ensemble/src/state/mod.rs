@@ -1,8 +1,8 @@
-//! The tree of this node, who watches it, and which sessions live: read, apply, answer.
+//! This node's tree, watches and sessions.
 //!
-//! [`State`] owns all of it. A reader sees the tree at one moment ([`State::read`]); [`State::write`] moves it along the log, transaction by
-//! transaction, and tells watchers and sessions on the way. What a connection does to its session stands in `clients`; `local` has the sessions
-//! that other nodes don't know. Nothing here knows who leads, what is in flight, or where the log lies.
+//! [`State`] owns all three. [`State::read`] gives a consistent view of the tree. [`State::write`] applies the log, one
+//! transaction at a time, and notifies watchers and sessions. `clients` has the session operations of connections, and `local`
+//! has local sessions. This module does not know the leader, the in-flight writes, or the log's location.
 //!
 //! Lock order: the tree, watches, sessions, then a subscriber's own outbox.
 mod clients;
@@ -42,7 +42,7 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
 use tree::{Applied, Change, SessionId, Snapshot, Tree, Txn, Zxid};
 
-/// The tree and how far it has come; one lock, so that a reader sees both at one moment.
+/// The tree and its applied offset, under one lock so that a reader sees them consistently.
 pub(crate) struct Shared {
     pub(crate) tree: Tree,
     /// The offset up to which the log is applied, control batches included.
@@ -51,9 +51,9 @@ pub(crate) struct Shared {
     pub(crate) applied_epoch: i32,
     /// The last voter set below it, with the offset of its record; `None` while the configuration's is in effect.
     pub(crate) voters: Option<(i64, VoterSet)>,
-    /// Which records below it need a look before a client may read them.
+    /// Which records below it need an ACL check before a client may read them.
     pub(crate) secrecy: AclHorizon,
-    /// What applying the last transaction gave; kept for its memory.
+    /// The output of the last applied transaction, kept to reuse its buffers.
     applied: Applied,
 }
 
@@ -63,44 +63,44 @@ impl Shared {
         self.tree.last_zxid().max(Zxid(0))
     }
 
-    /// Whether everybody may read every record from an offset on.
+    /// Whether all records from an offset on are world-readable.
     pub(crate) fn is_public_from(&self, offset: i64) -> bool {
         offset >= self.secrecy.secret_below
     }
 }
 
-/// What a snapshot, or nothing, gives to begin with.
+/// The initial state, from a snapshot or empty.
 pub(crate) struct Restored {
     pub(crate) tree: Tree,
     /// Where it ends: the first offset that is not in the tree, and the epoch of the entry before.
     pub(crate) end: LogOffset,
-    /// The voter set as of then, with the offset of its record.
+    /// The voter set at that point, with the offset of its record.
     pub(crate) voters: Option<(i64, VoterSet)>,
-    /// Which records before it need a look before a client may read them.
+    /// Which earlier records need an ACL check before a client may read them.
     pub(crate) secrecy: AclHorizon,
 }
 
-/// A snapshot that was begun.
+/// A snapshot in progress.
 pub(crate) struct Begun {
     /// The first offset that is not in it.
     pub(crate) end: i64,
-    /// The voter set as of then, with the offset of its record.
+    /// The voter set at that point, with the offset of its record.
     pub(crate) voters: Option<(i64, VoterSet)>,
-    /// Which records before it need a look before a client may read them.
+    /// Which earlier records need an ACL check before a client may read them.
     pub(crate) secrecy: AclHorizon,
-    /// What is collected from now on.
+    /// The tree's snapshot, which is collected incrementally.
     pub(crate) snapshot: Snapshot,
 }
 
-/// Times and rules that the state goes by.
+/// The timeouts and options of the state.
 pub(crate) struct Rules {
     /// The unit of session expiry.
     pub(crate) tick_ms: u64,
-    /// For how long a node that the leader doesn't hear of may serve its clients.
+    /// How long a node may serve its clients without contact with the leader.
     pub(crate) lease_ms: u64,
-    /// Who may hear of what.
+    /// The options for the ACL checks on watch events.
     pub(crate) options: tree::Options,
-    /// Whether new sessions are this node's own affair until they need more.
+    /// Whether new sessions are local until they need an upgrade.
     pub(crate) keeps_sessions: bool,
 }
 
@@ -116,7 +116,7 @@ pub(crate) struct State {
     shared: RwLock<Shared>,
     watches: Mutex<Watches>,
     sessions: Mutex<Sessions>,
-    /// The offset up to which the tree has come, for those who wait for it.
+    /// Publishes the tree's applied offset to waiters.
     applied: watch::Sender<i64>,
     /// Changes with the voters and with `/zookeeper/config`.
     membership: watch::Sender<()>,
@@ -124,10 +124,10 @@ pub(crate) struct State {
     left_behind: OnceLock<LeftBehind>,
 }
 
-/// Is told of the ephemeral znodes that went with a session: by the node that leads, under the tree's lock, once for each.
+/// A callback for each ephemeral znode that is deleted with its session. It is called on the leader, under the tree lock.
 pub type LeftBehind = Box<dyn Fn(SessionId, &str) + Send + Sync>;
 
-/// Figures of the tree and its clients.
+/// Statistics of the tree and its clients.
 pub(crate) struct StateStats {
     pub(crate) last_zxid: Zxid,
     pub(crate) znodes: usize,
@@ -135,9 +135,9 @@ pub(crate) struct StateStats {
     pub(crate) data_bytes: u64,
     /// As [`Watches::of_clients`] counts them.
     pub(crate) watches: usize,
-    /// Those of clients.
+    /// Client sessions.
     pub(crate) sessions: usize,
-    /// Those that only this node knows.
+    /// Local sessions.
     pub(crate) local_sessions: usize,
     /// How many transactions were applied since the start.
     pub(crate) applied: u64,
@@ -169,13 +169,13 @@ impl State {
         }
     }
 
-    /// Tells somebody from now on which ephemeral znodes go with their sessions; only the first who asks.
+    /// Sets the callback for ephemeral znodes that are deleted with their sessions. Only the first call has an effect.
     pub(crate) fn tell_left_behind(&self, tell: LeftBehind) {
-        // A node has one door, which asks once.
+        // A node has one ZooKeeper front end, which calls this once.
         let _taken = self.left_behind.set(tell);
     }
 
-    /// Tells of the znodes that went with a session, whose last transaction this is.
+    /// Reports the ephemeral znodes that a session's closing transaction deleted.
     pub(crate) fn session_left(&self, id: SessionId, txn: &Txn) {
         let Some(tell) = self.left_behind.get() else { return };
         for change in &txn.changes {
@@ -185,17 +185,17 @@ impl State {
         }
     }
 
-    /// Holds the tree as it is.
+    /// Locks the tree for reading.
     pub(crate) fn read(&self) -> Reading<'_> {
         Reading::new(self.shared.read(), &self.watches)
     }
 
-    /// Takes the tree to move it on; who gets answers meanwhile is noted in `recipients`.
+    /// Locks the tree for writing. Connections that get responses meanwhile are collected in `recipients`.
     pub(crate) fn write<'a>(&'a self, recipients: &'a Recipients) -> Writing<'a> {
         Writing::new(self, self.shared.write(), recipients)
     }
 
-    /// Says how far the tree has come. Threads may come here in another order than they applied.
+    /// Publishes the applied offset. Threads may call this in a different order than they applied.
     pub(crate) fn announce(&self, applied_end: i64) {
         self.applied.send_if_modified(|applied| {
             let has_moved = applied_end > *applied;
@@ -204,12 +204,12 @@ impl State {
         });
     }
 
-    /// How far the tree has come as was last said, which is a look at memory.
+    /// The last published applied offset. Reading it does not lock the tree.
     pub(crate) fn announced(&self) -> i64 {
         *self.applied.borrow()
     }
 
-    /// Changes whenever the tree has moved on.
+    /// Subscribes to the applied offset.
     pub(crate) fn subscribe(&self) -> watch::Receiver<i64> {
         self.applied.subscribe()
     }
@@ -219,7 +219,7 @@ impl State {
         self.membership.subscribe()
     }
 
-    /// Has everyone who waits for the tree look up, because the node stops.
+    /// Wakes all tasks that wait for the tree, because the node is stopping.
     pub(crate) fn stir(&self) {
         self.applied.send_modify(|_| {});
     }
@@ -247,7 +247,7 @@ impl State {
         }
     }
 
-    /// Begins a snapshot of the tree as it is; `None` if one is under way already.
+    /// Starts a snapshot of the current tree. Returns `None` if one is already in progress.
     pub(crate) fn begin_snapshot(&self) -> Option<Begun> {
         let mut shared = self.shared.write();
         let snapshot = shared.tree.begin_snapshot()?;
@@ -255,13 +255,13 @@ impl State {
         Some(Begun { end: shared.applied_end, voters, secrecy, snapshot })
     }
 
-    /// The tree needn't keep anything for the snapshot any more.
+    /// Releases what the tree retained for the snapshot.
     pub(crate) fn end_snapshot(&self, snapshot: Snapshot) {
         self.shared.write().tree.end_snapshot(snapshot);
     }
 
-    /// Puts another tree in the place of this one. `replace` does the same to the log, while nobody can look. Who was connected is told
-    /// to connect again, because its watches missed what happened between.
+    /// Replaces the tree. `replace` does the same to the log while readers are locked out. Connected clients must reconnect,
+    /// because their watches missed the changes in between.
     pub(crate) fn start_over<T, E>(
         &self,
         restored: Restored,

@@ -1,12 +1,12 @@
-//! What a writer learns of its request, and when.
+//! The result of a write request, and the callback that delivers it.
 use crate::state::ReadView;
 use tree::{Stat, ZnodePath, Zxid};
 
-/// Called once per submitted request, in the order in which a session submitted, under the tree's lock: it must not block. The view
-/// is the tree right after the request, so that reads that were sent behind it can be answered in their place.
+/// Called once per submitted request, in the session's submission order. It runs under the tree lock and must not block. The view
+/// shows the tree immediately after the request, so that reads pipelined after it can be served in order.
 pub type Completion = Box<dyn FnOnce(Outcome, &ReadView<'_>) + Send>;
 
-/// The answer to a request.
+/// The result of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outcome {
     /// The last applied transaction: the request's own, if it was one. Goes into the reply's header.
@@ -33,18 +33,18 @@ pub enum OpResult {
 /// Why a request was not executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// The tree refused it, on the ground of committed state.
+    /// Validation against committed state rejected it.
     #[error("{0}")]
     Tree(#[from] tree::Refused),
-    /// The session is attached to another connection; this one is closed without a reply (reference 3.19).
+    /// The session is attached to another connection. This one is closed without a reply (docs/compatibility/zookeeper.md, 3.19).
     #[error("the session has moved to another connection")]
     SessionMoved,
-    /// The node does not lead, or stopped leading while the request was under way: the outcome is unknown.
+    /// The node is not the leader, or lost leadership while the request was in flight. The outcome is unknown.
     #[error("the node is not currently accepting writes")]
     NotServing,
 }
 
-/// Gives an answer.
+/// Completes a request.
 pub(crate) fn complete(done: Completion, view: &ReadView<'_>, result: Result<Vec<OpResult>, Refusal>) {
     done(Outcome { zxid: view.last_zxid(), result }, view);
 }

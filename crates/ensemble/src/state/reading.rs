@@ -1,7 +1,7 @@
-//! The tree at one moment, for reads and answers.
+//! A consistent view of the tree, for reads and completions.
 //!
-//! Invariant: what goes into an outbox does so under the tree's lock, so that answers and watch events of a connection are in the order
-//! of the log; who got something is told of it once the lock is free.
+//! Invariant: outboxes are filled under the tree lock, so that a connection's responses and watch events are in log order.
+//! Recipients are notified after the lock is released.
 use crate::state::subscriber::Recipient;
 use crate::state::watches::{WatchKind, WatcherId, WatcherType, Watches};
 use crate::state::{Completion, Refusal, Shared, complete};
@@ -12,7 +12,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 use tree::{Tree, Zxid};
 
-/// The tree while it is held for reading.
+/// A read lock on the tree.
 pub(crate) struct Reading<'a> {
     shared: RwLockReadGuard<'a, Shared>,
     watches: &'a Mutex<Watches>,
@@ -34,12 +34,12 @@ impl<'a> Reading<'a> {
         Reading { shared, watches }
     }
 
-    /// What a read or a completion gets to see.
+    /// The view for a read or a completion.
     pub(crate) fn view(&self) -> ReadView<'_> {
         ReadView::new(&self.shared, self.watches, None)
     }
 
-    /// Tells those who wait that the outcome is unknown.
+    /// Fails pending requests with an unknown outcome.
     pub(crate) fn refuse(&self, waiting: Vec<Completion>) {
         for done in waiting {
             complete(done, &self.view(), Err(Refusal::NotServing));
@@ -55,16 +55,16 @@ pub struct ReadView<'a> {
     recipients: Option<&'a Recipients>,
 }
 
-/// Who got answers and is told so once the tree's lock is free.
+/// The connections that have new responses and are notified after the tree lock is released.
 #[derive(Default)]
 pub(crate) struct Recipients {
     waiting: RefCell<Vec<Arc<dyn Recipient>>>,
-    /// Whether few requests are on their way, so that waking tasks for the answers would cost more than sending them.
+    /// Whether so few requests are in flight that waking tasks would cost more than sending the responses directly.
     pub(crate) are_few: Cell<bool>,
 }
 
 impl Recipients {
-    /// Tells them. The locks must be free.
+    /// Notifies the recipients. No lock may be held.
     pub(crate) fn tell(&self) {
         for recipient in self.waiting.borrow_mut().drain(..) {
             match self.are_few.get() {
@@ -84,8 +84,8 @@ impl<'a> ReadView<'a> {
         ReadView { tree: &shared.tree, last_zxid: shared.last_zxid(), watches, recipients }
     }
 
-    /// Has somebody see to the answers that he got, if possible only when the tree's lock is free: his client's next request would
-    /// have to wait for it.
+    /// Notifies a recipient of its new responses, if possible after the tree lock is released, because its client's next request
+    /// would block on the lock.
     pub fn tell(&self, recipient: Arc<dyn Recipient>) {
         match self.recipients {
             Some(recipients) => recipients.waiting.borrow_mut().push(recipient),

@@ -1,32 +1,34 @@
-//! The numbers of sessions: who opened one, and that no two open ones are the same.
+//! Session IDs, which encode the node that opened the session and are unique among open sessions.
 //!
-//! | whose session | its id |
+//! | session | ID |
 //! |---|---|
-//! | a client's, at a node up to 254 | the node in the highest byte, then a count from the time of the node's start, as in Apache's `SessionTrackerImpl` |
-//! | a client's, at another node | a random positive number |
-//! | a node's own, up to 254 | the node in the highest byte, then a count from 1 |
-//! | another node's own | the node's number, then 20 bits of a count from 1 |
+//! | client, node ID up to 254 | the node ID in the high byte, then a counter seeded with the node's start time |
+//! | client, larger node ID | a random positive number |
+//! | internal, node ID up to 254 | the node ID in the high byte, then a counter from 1 |
+//! | internal, larger node ID | the node ID, then a 20-bit counter from 1 |
 //!
-//! Invariants: [`opened_by`] tells these kinds apart; an id that follows from a clock may have been given before the clock was set back, so the
-//! leader's refusal of an id that is open has the last word.
+//! The first form is that of Apache's `SessionTrackerImpl`.
+//!
+//! Invariants: [`opened_by`] distinguishes these kinds. A clock-derived ID may have been issued before the clock was set back, so
+//! uniqueness ultimately relies on the leader rejecting an ID that is already open.
 use base::{Mutex, Random};
 use std::sync::atomic::{AtomicI64, Ordering};
 use tree::SessionId;
 
-/// The bits in which a node counts its own sessions.
+/// The width of the counter for a node's internal sessions.
 const OWN_BITS: u32 = 20;
-/// The bits below a session's highest byte.
+/// The number of bits below the high byte of a session ID.
 const COUNT_BITS: u32 = 56;
 const OWN_MASK: i64 = (1 << OWN_BITS) - 1;
 const COUNT_MASK: i64 = (1 << COUNT_BITS) - 1;
-/// The largest node that fits into the highest byte: with 255 there, an owner stands for a time to live (`EphemeralType`).
+/// The largest node ID that fits in the high byte. An owner with 255 there encodes a TTL (`EphemeralType`).
 const BYTE_NODE_MAX: i32 = 254;
-/// How far a count is moved that began where nodes' own sessions are: by half of its range, 17 years.
+/// The shift for a counter that would start in the range of internal sessions: half of its range, or 17 years.
 const ASIDE: i64 = 1 << (COUNT_BITS - 1);
-/// The ids that a node gives out in a millisecond at most, so that its next run doesn't begin among them.
+/// The maximum number of IDs that a node issues per millisecond, so that its counter does not overlap them after a restart.
 const IDS_PER_MS: i64 = 1 << 16;
 
-/// The node that opened the session for itself; `None` if it is a client's.
+/// The node that owns this internal session; `None` for a client session.
 pub(crate) fn opened_by(id: SessionId) -> Option<i32> {
     let (highest, below) = ((id.0 >> COUNT_BITS) & 0xff, id.0 & COUNT_MASK);
     let above_count = below >> OWN_BITS;
@@ -38,38 +40,38 @@ pub(crate) fn opened_by(id: SessionId) -> Option<i32> {
     node.filter(|_| below & OWN_MASK != 0)
 }
 
-/// Whether a node opened the session for itself.
+/// Whether this is a node's internal session.
 pub fn is_of_a_node(id: SessionId) -> bool {
     opened_by(id).is_some()
 }
 
-/// Whether a session is the first that a node's process opened for itself.
+/// Whether this is the first internal session of a node's process.
 pub(crate) fn is_first_of_run(id: SessionId) -> bool {
     is_of_a_node(id) && id.0 & OWN_MASK == 1
 }
 
-/// The id of a node's `n`-th own session since its start.
+/// The ID of a node's `n`-th internal session since it started.
 pub(crate) fn own(node: i32, n: i64) -> SessionId {
     let shift = if node <= BYTE_NODE_MAX { COUNT_BITS } else { OWN_BITS };
     SessionId((i64::from(node) << shift) | n.clamp(1, OWN_MASK))
 }
 
-/// Gives out the ids of one node's sessions.
+/// Generates one node's session IDs.
 pub(crate) struct SessionIds {
     node: i32,
-    /// The count of the client that came last.
+    /// The counter value of the last client session.
     last: Mutex<i64>,
     own: AtomicI64,
 }
 
 impl SessionIds {
-    /// Those of a node that starts at this time.
+    /// Creates the generator for a node that starts at this time.
     pub(crate) fn new(node: i32, wall_ms: i64) -> SessionIds {
         let count = (((wall_ms << 24) as u64) >> 8) as i64;
         SessionIds { node, last: Mutex::new(count), own: AtomicI64::default() }
     }
 
-    /// The id for the next client.
+    /// The ID for the next client.
     pub(crate) fn next(&self, random: &dyn Random) -> SessionId {
         if self.node > BYTE_NODE_MAX {
             return random_id(random);
@@ -83,19 +85,19 @@ impl SessionIds {
         id(*last)
     }
 
-    /// An id turned out to be open from before: this node's clock was set back, and its start seems to be that of an earlier run. Its count goes on
-    /// behind what that run gave out in a millisecond.
+    /// Skips one millisecond's worth of IDs. Called when an ID is already open, which means that the clock was set back to the
+    /// start time of an earlier incarnation.
     pub(crate) fn skip(&self) {
         *self.last.lock() += IDS_PER_MS;
     }
 
-    /// Counts this node's own sessions since its start, from 1.
+    /// Returns the next internal session number, counting from 1 at startup.
     pub(crate) fn next_own(&self) -> i64 {
         self.own.fetch_add(1, Ordering::Relaxed) + 1
     }
 }
 
-/// A positive number that isn't the id of a node's own session.
+/// A random positive ID outside the range of internal sessions.
 fn random_id(random: &dyn Random) -> SessionId {
     loop {
         let id = SessionId(random.u64() as i64 & i64::MAX);
@@ -117,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_nodes_own_sessions_are_told_from_its_clients_and_from_other_nodes() {
+    fn internal_sessions_are_distinguished_from_clients_and_from_other_nodes() {
         let mut seen = BTreeSet::new();
         for node in [0, 1, 127, 128, 254, 255, 256, 1001, 65_536, 16_777_217, i32::MAX] {
             for n in [1, 2, OWN_MASK] {
@@ -152,8 +154,8 @@ mod tests {
     }
 
     #[test]
-    fn what_owns_no_ephemeral_is_no_nodes_session() {
-        // A persistent znode, a container, one with a time to live.
+    fn the_owner_of_a_non_ephemeral_znode_is_not_an_internal_session() {
+        // A persistent znode, a container, and a TTL znode.
         for owner in [0, i64::MIN, (0xff << 56) | 5000] {
             assert_eq!(opened_by(SessionId(owner)), None, "{owner:x}");
         }

@@ -1,8 +1,8 @@
-//! Which sessions live, until when, and which connection each is attached to.
+//! The session tracker: open sessions, their expiry times, and their connections.
 //!
-//! Invariants: a session is here exactly while the tree has it; expiry only proposes a closeSession, so that a session ends
-//! by a transaction and never by a clock alone; being alive costs a connection one atomic store per packet, in itself: it is asked
-//! only when the answer matters; the expiry scan looks at a session once per its timeout and not at all between.
+//! Invariants: a session is tracked exactly while the tree contains it. Expiry only proposes a closeSession, so a session ends by
+//! a transaction and never by a clock alone. Liveness costs a connection one atomic store per packet, to its own field, which is
+//! read only when needed. The expiry scan visits a session once per timeout period.
 use crate::state::local::LocalSessions;
 use crate::state::outcome::Refusal;
 use crate::state::session_ids::{is_first_of_run, is_of_a_node, opened_by};
@@ -12,27 +12,27 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tree::{DenseMap, SessionId};
 
-/// A run of another node, to whose connection a session may be attached.
+/// An incarnation of another node, which may hold a session's connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Owner {
     /// The node.
     pub(crate) node: i32,
-    /// Its run.
+    /// Its incarnation.
     pub(crate) incarnation: i64,
 }
 
 /// The connection that a session is attached to.
 #[derive(Clone)]
 pub(crate) struct Attachment {
-    /// Its place in the watch table.
+    /// Its ID in the watch table.
     pub(crate) watcher: WatcherId,
-    /// Where events and the end go.
+    /// Receives watch events and the close notification.
     pub(crate) subscriber: Arc<dyn Subscriber>,
 }
 
-/// Who speaks for a session.
+/// The owner of a session.
 enum Voice {
-    /// Nobody, as far as is known here.
+    /// No known owner.
     None,
     /// A connection of this node.
     Here(Attachment),
@@ -43,14 +43,14 @@ enum Voice {
 struct Tracked {
     timeout_ms: u32,
     closing: bool,
-    /// Its connection here ended after the last report.
+    /// Its local connection closed after the last report.
     has_left: bool,
-    /// The bucket in which the session is looked at next.
+    /// The expiry bucket in which the session is checked next.
     bucket_ms: u64,
-    /// When it was last heard of by others than the connection that it is attached to now, which knows for itself.
+    /// The last activity from any source but the attached connection, which tracks its own.
     touched_ms: u64,
     voice: Voice,
-    /// When the session was last heard of, as the leader was told.
+    /// The last activity that was reported to the leader.
     reported_ms: u64,
 }
 
@@ -62,17 +62,17 @@ impl Tracked {
         }
     }
 
-    /// When the session was last heard of.
+    /// The time of the session's last activity.
     fn heard_ms(&self) -> u64 {
         self.touched_ms.max(self.attachment().map_or(0, |attachment| attachment.subscriber.heard_ms()))
     }
 
-    /// Says that the session was heard of now (monotonic milliseconds).
+    /// Records activity at `now_ms` (monotonic).
     fn touch(&mut self, now_ms: u64) {
         self.touched_ms = self.touched_ms.max(now_ms);
     }
 
-    /// Gives the session another voice; what the connection before heard is remembered.
+    /// Changes the session's owner, keeping the last activity of the previous connection.
     fn give_voice(&mut self, voice: Voice) -> Option<Attachment> {
         self.touched_ms = self.heard_ms();
         std::mem::replace(&mut self.voice, voice).into_attachment()
@@ -82,8 +82,9 @@ impl Tracked {
         self.attachment().is_some_and(|attachment| attachment.watcher == watcher)
     }
 
-    /// How long it may be silent. The node that serves it may do so for the time of a lease since it was last heard of, which may be as much
-    /// later than the client's last word as clients are silent between two pings: a third of their timeout. That matters to short timeouts.
+    /// How long the session may be inactive. Another node may keep serving it for one lease after its last report to the leader.
+    /// That report can be later than the client's last packet by the ping interval, a third of the timeout. This matters for
+    /// short timeouts.
     fn time_limit_ms(&self, lease_ms: u64) -> u64 {
         let timeout_ms = self.timeout_ms();
         match self.voice {
@@ -106,16 +107,16 @@ impl Voice {
     }
 }
 
-/// The tracker.
+/// The session tracker.
 pub(crate) struct Sessions {
     tick_ms: u64,
-    /// For how long a node that the leader doesn't hear of may serve its clients.
+    /// How long a node may serve its clients without contact with the leader.
     pub(crate) lease_ms: u64,
     tracked: DenseMap<SessionId, Tracked>,
-    /// The sessions that nodes opened for themselves, by node.
+    /// The internal sessions, by node.
     of_nodes: BTreeMap<i32, BTreeSet<SessionId>>,
     buckets: BTreeMap<u64, BTreeSet<SessionId>>,
-    /// The sessions that no other node knows, if this node keeps any.
+    /// The local sessions, if they are enabled.
     pub(crate) local: Option<Box<LocalSessions>>,
 }
 
@@ -132,20 +133,20 @@ impl Sessions {
         }
     }
 
-    /// Begins to track a session, or gives one that is tracked another timeout: the full one from now on.
+    /// Starts tracking a session, or changes the timeout of a tracked one. The full timeout starts now.
     pub(crate) fn track(&mut self, id: SessionId, timeout_ms: u64, now_ms: u64) {
         let bucket_ms = self.bucket(now_ms + timeout_ms);
-        // A timeout is an int of the protocol.
+        // The protocol encodes a timeout as a 32-bit integer.
         let timeout_ms = u32::try_from(timeout_ms).unwrap_or(u32::MAX);
         if let Some(tracked) = self.tracked.get_mut(&id) {
-            // Whoever speaks for the session still does.
+            // The session keeps its owner.
             tracked.timeout_ms = timeout_ms;
             let before_ms = std::mem::replace(&mut tracked.bucket_ms, bucket_ms);
             self.leave_bucket(id, before_ms);
             self.buckets.entry(bucket_ms).or_default().insert(id);
             return;
         }
-        // A session that was this node's own affair so far keeps its connection.
+        // An upgraded local session keeps its connection.
         let attachment = self.local.as_mut().and_then(|local| local.hand_over(id));
         let tracked = Tracked {
             timeout_ms,
@@ -163,18 +164,18 @@ impl Sessions {
         }
     }
 
-    /// The nodes that have sessions of their own, which live and die with their processes.
+    /// The nodes that have internal sessions, which end with the node's process.
     pub(crate) fn nodes(&self) -> Vec<i32> {
         self.of_nodes.keys().copied().collect()
     }
 
-    /// Whether a node has the first session that its process opened for itself.
+    /// Whether the first internal session of a node's process is open.
     pub(crate) fn has_first_of_run(&self, node: i32) -> bool {
         let first = self.of_nodes.get(&node).and_then(BTreeSet::first);
         first.is_some_and(|id| is_first_of_run(*id))
     }
 
-    /// A node's process is gone: its own sessions are marked as closing and handed out.
+    /// Marks the internal sessions of a dead node as closing and returns them.
     pub(crate) fn lost_node(&mut self, node: i32) -> Vec<SessionId> {
         let own = self.of_nodes.get(&node).into_iter().flatten();
         let mut lost = Vec::new();
@@ -187,7 +188,7 @@ impl Sessions {
         lost
     }
 
-    /// Gives every session its full timeout from now on: a new leader knows neither when they were heard of nor by whom.
+    /// Resets the timeout of every session, because a new leader knows neither their last activity nor their owners.
     pub(crate) fn give_time(&mut self, now_ms: u64) {
         self.buckets.clear();
         for (id, tracked) in self.tracked.iter_mut() {
@@ -229,35 +230,36 @@ impl Sessions {
         expired
     }
 
-    /// This node stood still until now, so that it could hear of nobody: all have their full timeout again.
+    /// Resets all timeouts after a process pause, during which no heartbeats could arrive.
     pub(crate) fn excuse(&mut self, now_ms: u64) {
         for tracked in self.tracked.values_mut() {
             tracked.touch(now_ms);
         }
     }
 
-    /// This node lost its leadership, and with it perhaps what it proposed: no session is about to end on that account.
+    /// Clears the closing marks after a loss of leadership, because the proposals may be lost.
     pub(crate) fn forget_proposals(&mut self) {
         for tracked in self.tracked.values_mut() {
             tracked.closing = false;
         }
     }
 
-    /// Another node heard of a session. Its client lives, whichever node it is counted for: only writes are judged by that, as in ZooKeeper
-    /// (`LearnerHandler`).
+    /// Records activity reported by another node. It keeps the session alive regardless of the owner: ownership is checked only
+    /// for writes, as in ZooKeeper (`LearnerHandler`).
     pub(crate) fn heard_of(&mut self, id: SessionId, owner: Owner, now_ms: u64) {
         self.claim(id, owner);
         self.touch(id, now_ms);
     }
 
-    /// Says that a session was heard of now.
+    /// Records activity on a session.
     pub(crate) fn touch(&mut self, id: SessionId, now_ms: u64) {
         if let Some(tracked) = self.tracked.get_mut(&id) {
             tracked.touch(now_ms);
         }
     }
 
-    /// Whether another node may speak for a session: it does so already, or nobody did (SessionTrackerImpl.checkSession).
+    /// Whether another node may act as the session's owner: it already is, or there was no owner
+    /// (`SessionTrackerImpl.checkSession`).
     pub(crate) fn claim(&mut self, id: SessionId, owner: Owner) -> bool {
         match self.tracked.get_mut(&id) {
             Some(tracked) => match tracked.voice {
@@ -268,12 +270,13 @@ impl Sessions {
                     true
                 }
             },
-            // The session's transaction is committed and not applied here yet, or it has ended: the tree knows.
+            // The session's transaction is committed but not yet applied here, or the session has ended. Validation against the
+            // tree decides.
             None => true,
         }
     }
 
-    /// Another node attaches a connection to a session; a connection of this node loses it.
+    /// Records that another node attached a connection to a session. A local connection loses the session.
     pub(crate) fn attach_elsewhere(
         &mut self,
         id: SessionId,
@@ -285,7 +288,7 @@ impl Sessions {
         tracked.give_voice(Voice::Elsewhere(owner))
     }
 
-    /// The sessions with a connection here, until now or lately, that were heard of since this was last asked.
+    /// The sessions, connected here now or recently, that were active since the last call.
     pub(crate) fn take_heard_of(&mut self, now_ms: u64) -> Vec<SessionId> {
         let mut heard = Vec::new();
         for (id, tracked) in self.tracked.iter_mut() {
@@ -293,7 +296,7 @@ impl Sessions {
                 continue;
             }
             let heard_ms = tracked.heard_ms();
-            // Who was silent for a whole timeout has nothing to say, also when all is reported anew.
+            // A session that was inactive for a whole timeout is left out, even from a full report.
             if heard_ms > tracked.reported_ms && heard_ms + tracked.timeout_ms() > now_ms {
                 tracked.reported_ms = heard_ms;
                 heard.push(*id);
@@ -303,16 +306,16 @@ impl Sessions {
         heard
     }
 
-    /// Reports all sessions with a connection anew: the leader is another one.
+    /// Makes the next report include all connected sessions, because the leader changed.
     pub(crate) fn forget_reports(&mut self) {
         for tracked in self.tracked.values_mut() {
             tracked.reported_ms = 0;
-            // Who left may have gone to another node since.
+            // A disconnected client may have moved to another node since.
             tracked.has_left = false;
         }
     }
 
-    /// Keeps exactly the sessions of a tree that came in the place of the one before; connections of all others are told.
+    /// Tracks exactly the sessions of a tree that replaced the previous one, and notifies the existing connections.
     pub(crate) fn reset(&mut self, sessions: impl Iterator<Item = (SessionId, u64)>, now_ms: u64) {
         self.buckets.clear();
         self.of_nodes.clear();
@@ -321,7 +324,7 @@ impl Sessions {
                 attachment.subscriber.closed(Closed::NodeStopping);
             }
         }
-        // Local sessions go on, but their connections have lost their watches as well.
+        // Local sessions stay open, but their connections have lost their watches too.
         for (_, attachment) in self.local.iter().flat_map(|local| local.tracked().attachments()) {
             attachment.subscriber.closed(Closed::NodeStopping);
         }
@@ -330,8 +333,8 @@ impl Sessions {
         }
     }
 
-    /// Attaches a connection to a session and returns the connection that had it before, if one had.
-    /// The leader has agreed. `None` if the session ended meanwhile.
+    /// Attaches a connection to a session, after the leader has agreed, and returns the previous connection, if any. Returns
+    /// `None` if the session has ended.
     pub(crate) fn attach(
         &mut self,
         id: SessionId,
@@ -340,7 +343,7 @@ impl Sessions {
     ) -> Option<Option<Attachment>> {
         let tracked = self.tracked.get_mut(&id)?;
         tracked.touch(now_ms);
-        // The leader says that it is open, so that whatever was to end it did not come to pass.
+        // The leader confirmed that the session is open, so any proposal to close it was lost.
         tracked.closing = false;
         tracked.reported_ms = 0;
         Some(tracked.give_voice(Voice::Here(to)))
@@ -358,7 +361,7 @@ impl Sessions {
         }
     }
 
-    /// Whether this very connection may write for the session.
+    /// Checks that this connection may write for the session.
     pub(crate) fn may_write(&self, id: SessionId, watcher: WatcherId) -> Result<(), Refusal> {
         let attachment = self.tracked.get(&id).and_then(Tracked::attachment);
         match attachment.filter(|attachment| attachment.watcher == watcher) {
@@ -368,20 +371,20 @@ impl Sessions {
         }
     }
 
-    /// Takes a session from its connection here, if it has one.
+    /// Detaches and returns the session's local connection, if it has one.
     pub(crate) fn take_attachment(&mut self, id: SessionId) -> Option<Attachment> {
         let tracked = self.tracked.get_mut(&id).filter(|tracked| tracked.attachment().is_some())?;
         tracked.give_voice(Voice::None)
     }
 
-    /// Says that a closeSession is proposed: the session takes no connection any more.
+    /// Records that a closeSession is proposed, after which no connection can attach to the session.
     pub(crate) fn mark_closing(&mut self, id: SessionId) {
         if let Some(tracked) = self.tracked.get_mut(&id) {
             tracked.closing = true;
         }
     }
 
-    /// Forgets an ended session and tells its connection.
+    /// Removes a closed session and notifies its connection.
     pub(crate) fn end(&mut self, id: SessionId) -> Option<Attachment> {
         let attachment = self.forget(id);
         if let Some(attachment) = &attachment {
@@ -390,7 +393,7 @@ impl Sessions {
         attachment
     }
 
-    /// Forgets a session; whose connection that was learns nothing.
+    /// Removes a session without notifying its connection.
     pub(crate) fn forget(&mut self, id: SessionId) -> Option<Attachment> {
         let tracked = self.tracked.remove(&id)?;
         if let Some(node) = opened_by(id)
@@ -405,7 +408,7 @@ impl Sessions {
         tracked.voice.into_attachment()
     }
 
-    /// The sessions whose time is up; they are marked as closing. Those that were heard of are put into a later bucket.
+    /// Returns the expired sessions and marks them as closing. Sessions with recent activity move to a later bucket.
     pub(crate) fn expired(&mut self, now_ms: u64) -> Vec<SessionId> {
         let mut expired = Vec::new();
         while let Some(entry) = self.buckets.first_entry()
@@ -419,8 +422,8 @@ impl Sessions {
                     tracked.closing = true;
                     expired.push(id);
                 }
-                // A closing session stays known until its transaction is applied; it is looked at again in case that
-                // the proposal was lost with a leadership.
+                // A closing session stays tracked until its transaction is applied. It is checked again in case the proposal was
+                // lost in a leader change.
                 let next = bucket_ms.max(now_ms + self.tick_ms);
                 tracked.bucket_ms = next;
                 self.buckets.entry(next).or_default().insert(id);
@@ -429,12 +432,12 @@ impl Sessions {
         expired
     }
 
-    /// How many sessions clients have.
+    /// The number of client sessions.
     pub(crate) fn of_clients(&self) -> usize {
         self.tracked.len() - self.of_nodes.values().map(BTreeSet::len).sum::<usize>()
     }
 
-    /// The sessions of clients by the time of their bucket (`dump`).
+    /// Client sessions by expiry bucket (`dump`).
     pub(crate) fn by_expiry(&self) -> impl Iterator<Item = (u64, Vec<SessionId>)> {
         self.buckets.iter().filter_map(|(at, ids)| {
             let ids: Vec<SessionId> = ids.iter().copied().filter(|id| !is_of_a_node(*id)).collect();
@@ -442,12 +445,12 @@ impl Sessions {
         })
     }
 
-    /// Every session with a connection here, to tell it that the node can't serve it.
+    /// All locally connected sessions, for notifying them when the node cannot serve.
     pub(crate) fn attachments(&self) -> impl Iterator<Item = (SessionId, &Attachment)> {
         self.tracked.iter().filter_map(|(id, tracked)| Some((*id, tracked.attachment()?)))
     }
 
-    /// Takes a session out of its bucket.
+    /// Removes a session from its bucket.
     fn leave_bucket(&mut self, id: SessionId, bucket_ms: u64) {
         if let Some(ids) = self.buckets.get_mut(&bucket_ms) {
             ids.remove(&id);
@@ -478,12 +481,12 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_pings_lives_whoever_owns_its_session() {
+    fn pings_keep_a_session_alive_regardless_of_its_owner() {
         let (before, now_at) = (Owner { node: 2, incarnation: 1 }, Owner { node: 3, incarnation: 1 });
         let mut sessions = Sessions::new(100);
         sessions.track(SessionId(1), 200, 0);
         sessions.attach_elsewhere(SessionId(1), now_at, 0);
-        // Asked before and arrived after.
+        // An attach request that was sent earlier but arrived later.
         sessions.attach_elsewhere(SessionId(1), before, 10);
         for now in (50..2_000).step_by(50) {
             sessions.heard_of(SessionId(1), now_at, now);
@@ -492,7 +495,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_that_is_heard_of_lives_on() {
+    fn an_active_session_does_not_expire() {
         let mut sessions = Sessions::new(100);
         sessions.track(SessionId(1), 200, 0);
         for now in (0..2_000).step_by(150) {
@@ -502,7 +505,7 @@ mod tests {
         assert_eq!(sessions.expired(10_000), [SessionId(1)]);
     }
 
-    /// A connection that heard of its client at this time.
+    /// A connection whose client was last active at this time.
     struct Heard(AtomicU64);
 
     impl Subscriber for Heard {
@@ -520,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_lives_by_what_its_connection_heard_also_after_it_is_gone() {
+    fn activity_on_a_connection_counts_after_it_closes() {
         let mut sessions = Sessions::new(100);
         sessions.track(SessionId(1), 200, 0);
         let heard = Arc::new(Heard(AtomicU64::new(0)));
@@ -537,7 +540,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_connection_heard_last_is_reported_although_it_is_gone() {
+    fn the_last_activity_of_a_closed_connection_is_reported() {
         let mut sessions = Sessions::new(100);
         sessions.track(SessionId(1), 1_000, 0);
         let heard = Arc::new(Heard(AtomicU64::new(0)));
@@ -559,12 +562,12 @@ mod tests {
         sessions.count_from(1, 10_000, 12_500);
         assert_eq!(sessions.expired_of_nodes(15_999, false), []);
         assert_eq!(sessions.expired_of_nodes(16_000, false), [former]);
-        assert_eq!(sessions.expired_of_nodes(18_500, true), [], "a leader that stood still has heard nobody");
+        assert_eq!(sessions.expired_of_nodes(18_500, true), [], "a paused leader received no heartbeats");
         assert_eq!(sessions.expired_of_nodes(24_500, false), [follower]);
     }
 
     #[test]
-    fn who_was_silent_for_its_timeout_is_not_reported_anew() {
+    fn a_session_inactive_for_its_timeout_is_not_reported_again() {
         let mut sessions = Sessions::new(100);
         sessions.track(SessionId(1), 200, 0);
         let subscriber = Arc::new(Heard(AtomicU64::new(50)));
@@ -587,7 +590,7 @@ mod tests {
     }
 
     #[test]
-    fn another_timeout_counts_from_now_on_and_takes_nobodys_connection() {
+    fn a_changed_timeout_starts_now_and_keeps_the_connection() {
         let mut sessions = Sessions::new(100);
         sessions.track(SessionId(1), 200, 0);
         let subscriber = Arc::new(Heard(AtomicU64::new(0)));
@@ -610,7 +613,7 @@ mod tests {
     }
 
     #[test]
-    fn sessions_that_a_node_opened_for_itself_are_not_clients() {
+    fn internal_sessions_are_not_counted_as_clients() {
         let (client, own) = (SessionId((1 << 56) | (1 << 40)), SessionId((1 << 56) | 1));
         let mut sessions = Sessions::new(100);
         sessions.track(own, 200, 0);

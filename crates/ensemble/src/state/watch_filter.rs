@@ -3,7 +3,7 @@
 //!
 //! Invariant: a path that was added more often than removed is never ruled out.
 
-/// How many paths there are of each kind.
+/// The number of paths in each bucket.
 pub(super) struct WatchFilter([u32; 256]);
 
 impl Default for WatchFilter {
@@ -17,7 +17,7 @@ impl WatchFilter {
         self.0[kind_of(path)] += 1;
     }
 
-    /// Takes out a path that was added.
+    /// Removes a path that was added.
     pub(super) fn remove(&mut self, path: &str) {
         self.0[kind_of(path)] -= 1;
     }
@@ -27,7 +27,7 @@ impl WatchFilter {
     }
 }
 
-/// By its length and its last byte.
+/// The bucket of a path, from its length and its last byte.
 fn kind_of(path: &str) -> usize {
     let last = path.as_bytes().last().copied().unwrap_or_default();
     usize::from((path.len() as u8).wrapping_mul(37).wrapping_add(last))

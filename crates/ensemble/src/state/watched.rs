@@ -2,7 +2,7 @@
 use hashbrown::HashSet;
 use std::sync::Arc;
 
-/// A set of paths. Most connections watch nothing or one path, and need no memory for that.
+/// A set of paths. Most connections watch at most one path, which needs no allocation.
 pub(super) enum Watched {
     One(Arc<str>),
     Several(Option<Box<HashSet<Arc<str>>>>),

@@ -5,17 +5,17 @@ use super::watches::WatcherId;
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
 
-/// The bits that there are.
+/// The bits of the watch kinds.
 const KINDS: [u8; 4] = [1, 2, 4, 8];
-/// So many are looked through one by one.
+/// The maximum number of watchers that are searched linearly.
 const FEW_MAX: usize = 32;
 
-/// Who has each of [`KINDS`].
+/// The watchers of each of [`KINDS`].
 type ByKind = [BTreeSet<WatcherId>; KINDS.len()];
 
-/// Most paths have one watcher; the list of a service's instances may have every client of the node.
+/// The watchers of a path. Most paths have one, but a service discovery path may be watched by every client of the node.
 pub(super) enum Watchers {
-    /// Nobody is here without a bit.
+    /// Every entry has at least one bit set.
     Few(SmallVec<[(WatcherId, u8); 1]>),
     Many(Box<ByKind>),
 }
@@ -34,7 +34,7 @@ impl Watchers {
         }
     }
 
-    /// What a watcher has; 0 for a stranger.
+    /// A watcher's bits; 0 for an unknown watcher.
     pub(super) fn bits(&self, id: WatcherId) -> u8 {
         match self {
             Watchers::Few(few) => few.iter().find(|(other, _)| *other == id).map_or(0, |(_, bits)| *bits),
@@ -42,7 +42,7 @@ impl Watchers {
         }
     }
 
-    /// Gives a watcher these bits, too, and says which it had before.
+    /// Sets these bits for a watcher, and returns its previous bits.
     pub(super) fn add(&mut self, id: WatcherId, added: u8) -> u8 {
         let few = match self {
             Watchers::Few(few) => few,
@@ -58,7 +58,7 @@ impl Watchers {
         0
     }
 
-    /// Takes these bits from a watcher, and says which it had before.
+    /// Clears these bits for a watcher, and returns its previous bits.
     pub(super) fn take(&mut self, id: WatcherId, taken: u8) -> u8 {
         match self {
             Watchers::Few(few) => {
@@ -71,7 +71,7 @@ impl Watchers {
         }
     }
 
-    /// Takes these bits from everybody. `lost` hears of each loss, with the watcher's bits before and after it.
+    /// Clears these bits for all watchers. Calls `lost` for each change, with the watcher's bits before and after it.
     pub(super) fn take_from_all(&mut self, taken: u8, mut lost: impl FnMut(WatcherId, u8, u8)) {
         match self {
             Watchers::Few(few) => few.retain(|(id, bits)| {
@@ -92,7 +92,7 @@ impl Watchers {
         }
     }
 
-    /// Appends who has one of these bits, in no order and perhaps once for each.
+    /// Appends the watchers that have any of these bits, in any order and possibly once per bit.
     pub(super) fn list(&self, wanted: u8, ids: &mut Vec<WatcherId>) {
         match self {
             Watchers::Few(few) => ids.extend(having(few, wanted)),
@@ -113,7 +113,8 @@ fn bits_in(sets: &ByKind, id: WatcherId) -> u8 {
     sets.iter().zip(KINDS).filter(|(set, _)| set.contains(&id)).map(|(_, kind)| kind).sum()
 }
 
-/// Has `edit` change the sets of these bits and say whether the watcher was in them; the bits that it had.
+/// Calls `edit` on the set of each of these bits; it returns whether the watcher was in the set. Returns the watcher's previous
+/// bits.
 fn change(sets: &mut ByKind, id: WatcherId, bits: u8, edit: impl Fn(&mut BTreeSet<WatcherId>) -> bool) -> u8 {
     let had = |(set, kind): (&mut BTreeSet<WatcherId>, u8)| {
         let was_in = if kind & bits != 0 { edit(set) } else { set.contains(&id) };
@@ -127,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_and_many_do_what_a_list_of_bits_does() {
+    fn both_representations_match_a_simple_model() {
         for size in [1, FEW_MAX, 10 * FEW_MAX] {
             let (mut audience, mut model) = (Watchers::default(), vec![0_u8; size]);
             let mut state = 2181_u64;

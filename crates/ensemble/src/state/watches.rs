@@ -1,7 +1,7 @@
-//! The watch table of one node: which connection wants to hear of which path.
+//! The watch table of one node: which connection watches which path.
 //!
-//! Invariants: a watch belongs to a connection, never to the log; both directions (path to watcher, watcher to paths) always
-//! agree; a one-shot watch is used up by the first event that matches it, also when READ permission keeps the event back.
+//! Invariants: a watch belongs to a connection and is never logged. The two indexes (path to watchers, watcher to paths) always
+//! agree. A one-shot watch is consumed by the first matching event, even if the event is suppressed for lack of READ permission.
 use super::watch_filter::WatchFilter;
 use super::watched::Watched;
 use super::watchers::Watchers;
@@ -11,11 +11,11 @@ use hashbrown::{HashMap, HashSet};
 use std::sync::Arc;
 use tree::{DenseMap, EventKind, Zxid};
 
-/// Names a watcher: one connection, or one in-process client.
+/// Identifies a watcher: one connection, or one in-process client.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct WatcherId(pub u64);
 
-/// What a watch waits for. `Data` also stands for a watch left by exists on a missing znode.
+/// The kind of a watch. `Data` also covers a watch that `exists` sets on a missing znode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WatchKind {
     /// One-shot: created, data changed, deleted.
@@ -39,7 +39,7 @@ impl WatchKind {
     }
 }
 
-/// Which watches removeWatches and checkWatches mean (codes of `Watcher.WatcherType`).
+/// The watches that removeWatches and checkWatches select (codes of `Watcher.WatcherType`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WatcherType {
     /// Children watches.
@@ -72,12 +72,13 @@ const PERSISTENT: u8 = 4;
 const RECURSIVE: u8 = 8;
 const ONE_SHOT: u8 = DATA | CHILDREN;
 
-/// ZooKeeper keeps watches in two tables, and a persistent one in both. What is in this one is what the words show.
+/// ZooKeeper keeps watches in a data table and a child table, and a persistent watch in both. The four-letter commands show the
+/// data table.
 const DATA_TABLE: u8 = DATA | PERSISTENT | RECURSIVE;
-/// The other one.
+/// The kinds in ZooKeeper's child table.
 const CHILD_TABLE: u8 = CHILDREN | PERSISTENT;
 
-/// In how many of the two tables a (path, watcher) pair would be.
+/// The number of ZooKeeper's tables that would contain a (path, watcher) pair.
 fn tables(bits: u8) -> usize {
     usize::from(bits & DATA_TABLE != 0) + usize::from(bits & CHILD_TABLE != 0)
 }
@@ -87,7 +88,7 @@ struct Watcher {
     paths: Watched,
 }
 
-/// The table. The caller holds the tree's lock, so that tables and tree move together.
+/// The watch table. The caller holds the tree lock, so that the table and the tree change together.
 #[derive(Default)]
 pub struct Watches {
     by_path: HashMap<Arc<str>, Watchers>,
@@ -97,15 +98,15 @@ pub struct Watches {
     next: u64,
     /// The [top](top_of) of each recursive watch. Every broker has some, and most writes are below none of them.
     recursive: WatchFilter,
-    /// In how many tables of ZooKeeper's the pairs would be together, as `mntr` counts them.
+    /// The total number of entries that ZooKeeper's tables would have, as `mntr` counts them.
     count: usize,
-    /// Watchers that are no clients, of which there are a few at most.
+    /// Watchers that are not clients. There are only a few.
     disregarded: Vec<WatcherId>,
     /// How many clients each event notified, by event type.
     notified: [Tally; 4],
 }
 
-/// What `wchs` says of the watches of clients.
+/// The summary of client watches that `wchs` prints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchesSummary {
     /// How many connections watch something.
@@ -117,7 +118,7 @@ pub struct WatchesSummary {
 }
 
 impl Watches {
-    /// Forgets everybody. Their ids are not given again: the connections that had them let go of them later.
+    /// Removes all watchers. Their IDs are not reused, because their connections release them later.
     pub(crate) fn start_over(&mut self) {
         *self = Watches { next: self.next, ..Watches::default() };
     }
@@ -126,7 +127,7 @@ impl Watches {
         self.count == 0
     }
 
-    /// Makes a watcher known; it has no watches yet.
+    /// Registers a watcher without watches.
     pub fn register(&mut self, subscriber: Arc<dyn Subscriber>) -> WatcherId {
         self.next += 1;
         let id = WatcherId(self.next);
@@ -134,12 +135,12 @@ impl Watches {
         id
     }
 
-    /// Has a watcher not count among the clients.
+    /// Excludes a watcher from the client statistics.
     pub(crate) fn disregard(&mut self, id: WatcherId) {
         self.disregarded.push(id);
     }
 
-    /// Forgets a watcher with all its watches.
+    /// Removes a watcher and all its watches.
     pub fn forget(&mut self, id: WatcherId) {
         let Some(watcher) = self.by_watcher.remove(&id) else { return };
         self.disregarded.retain(|other| *other != id);
@@ -148,7 +149,7 @@ impl Watches {
         }
     }
 
-    /// Adds a watch; adding it twice is adding it once. An unknown watcher (its connection just ended) is ignored.
+    /// Adds a watch. This is idempotent. An unknown watcher, whose connection has just closed, is ignored.
     pub fn add(&mut self, id: WatcherId, path: &str, kind: WatchKind) {
         let Some(watcher) = self.by_watcher.get_mut(&id) else { return };
         let key: Arc<str> = match self.by_path.get_key_value(path) {
@@ -178,7 +179,7 @@ impl Watches {
         found
     }
 
-    /// Delivers what happened to `path` to everyone who waits for it. `may_read` judges a subscriber's right to hear of it.
+    /// Delivers an event on `path` to all matching watchers. `may_read` checks a subscriber's permission.
     pub fn fire(
         &mut self,
         kind: EventKind,
@@ -208,7 +209,7 @@ impl Watches {
         if targets.is_empty() {
             return;
         }
-        // A watcher that waits at several places hears of one event once.
+        // A watcher with several matching watches gets the event once.
         targets.sort_unstable();
         targets.dedup();
         let event = WatchEvent { kind, path: path.into(), zxid: Some(zxid) };
@@ -237,7 +238,7 @@ impl Watches {
         .zip(&self.notified)
     }
 
-    /// How many watches clients have set, as ZooKeeper counts them: a persistent one is two, because it also hears of children.
+    /// The number of client watches, as ZooKeeper counts them: a persistent watch counts twice, because it also covers children.
     pub fn of_clients(&self) -> usize {
         let of = |id: &WatcherId| -> usize {
             let paths = self.by_watcher.get(id).into_iter().flat_map(|watcher| watcher.paths.iter());
@@ -246,7 +247,7 @@ impl Watches {
         self.count - self.disregarded.iter().map(of).sum::<usize>()
     }
 
-    /// What `wchs` says; walks the whole table.
+    /// The summary for `wchs`. Scans the whole table.
     pub fn summary(&self) -> WatchesSummary {
         let (mut summary, mut watchers) = (WatchesSummary::default(), HashSet::new());
         for (_, of_path) in self.paths() {
@@ -257,7 +258,7 @@ impl Watches {
         WatchesSummary { watchers: watchers.len(), ..summary }
     }
 
-    /// Every path that clients watch, with its watchers (`wchp`), but for those who only wait for its children to change; walks the whole table.
+    /// Every path that clients watch, with its watchers (`wchp`), excluding child watches. Scans the whole table.
     pub fn paths(&self) -> impl Iterator<Item = (&str, Vec<WatcherId>)> {
         self.by_path.iter().filter_map(|(path, audience)| {
             let mut shown = Vec::new();
@@ -269,7 +270,7 @@ impl Watches {
         })
     }
 
-    /// The paths at which a watcher waits for anything, in no order.
+    /// The paths on which a watcher has any watch, in any order.
     pub fn paths_of(&self, id: WatcherId) -> impl Iterator<Item = &str> {
         self.by_watcher.get(&id).into_iter().flat_map(|watcher| watcher.paths.iter()).map(|path| &**path)
     }
@@ -282,7 +283,7 @@ impl Watches {
         !self.recursive.rules_out(top_of(path)) || !self.recursive.rules_out("/")
     }
 
-    /// Appends who waits at `path` for one of `wanted`, and uses up one-shot watches among them.
+    /// Appends the watchers of `path` that have one of the `wanted` kinds, and consumes the one-shot watches among them.
     fn collect(&mut self, path: &str, wanted: u8, targets: &mut Vec<WatcherId>) {
         let Some(audience) = self.by_path.get_mut(path) else { return };
         audience.list(wanted, targets);
@@ -300,7 +301,7 @@ impl Watches {
         }
     }
 
-    /// Clears bits of one (path, watcher) pair, keeping the counts; the reverse direction is the caller's.
+    /// Clears bits of one (path, watcher) pair and updates the counts. The caller updates the reverse index.
     fn take_bits(&mut self, path: &str, id: WatcherId, bits: u8) -> bool {
         let Some(audience) = self.by_path.get_mut(path) else { return false };
         let before = audience.take(id, bits);
@@ -324,12 +325,12 @@ impl Watches {
     }
 }
 
-/// A path up to the end of its first name.
+/// The prefix of a path up to the end of its first component.
 fn top_of(path: &str) -> &str {
     path.bytes().skip(1).position(|byte| byte == b'/').map_or(path, |length| &path[..=length])
 }
 
-/// The paths of the znodes above one, from the root on.
+/// The paths of a znode's ancestors, starting at the root.
 fn ancestors_of(path: &str) -> impl Iterator<Item = &str> {
     let slashes = path.bytes().enumerate().filter(|(at, byte)| *byte == b'/' && at + 1 < path.len());
     slashes.map(|(at, _)| &path[..at.max(1)])
@@ -372,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_from_before_a_new_start_takes_nobodys_watches() {
+    fn a_connection_from_before_a_reset_cannot_remove_new_watches() {
         let (mut watches, old, _) = table();
         watches.start_over();
         let seen = Arc::new(Seen::default());
@@ -408,7 +409,7 @@ mod tests {
     }
 
     #[test]
-    fn zk_3_11_recursive_watches_hear_of_the_subtree_but_not_of_children_changed() {
+    fn zk_3_11_recursive_watches_cover_the_subtree_without_children_changed_events() {
         let (mut watches, id, seen) = table();
         watches.add(id, "/a", WatchKind::Recursive);
         fire(&mut watches, EventKind::Created, "/a/b/c");
@@ -422,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn zk_3_12_a_filtered_one_shot_watch_is_used_up() {
+    fn zk_3_12_a_filtered_one_shot_watch_is_consumed() {
         let (mut watches, id, seen) = table();
         watches.add(id, "/a", WatchKind::Data);
         watches.fire(EventKind::DataChanged, "/a", Zxid(1), &|_| false);
@@ -475,7 +476,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recursive_watch_at_any_height_outlives_others_of_its_branch() {
+    fn a_recursive_watch_at_any_depth_survives_removal_of_others_in_its_branch() {
         for watched in ["/", "/ü", "/ü/b", "/ü/b/c"] {
             let (mut watches, id, seen) = table();
             for path in [watched, "/ü/other", "/ü/other"] {
@@ -490,7 +491,7 @@ mod tests {
     }
 
     #[test]
-    fn each_of_a_crowd_with_several_watches_hears_of_a_delete_once() {
+    fn each_of_many_watchers_with_several_watches_gets_one_delete_event() {
         let (mut watches, _, seen) = table();
         let crowd: Vec<WatcherId> = (0..100).map(|_| watches.register(seen.clone())).collect();
         for id in &crowd {

@@ -1,7 +1,7 @@
-//! Moves the tree along the committed log, fires watches, begins and ends sessions.
+//! Applies the committed log to the tree, fires watches, and opens and closes sessions.
 //!
-//! Invariants: the tree is changed only here, in log order, one transaction after another under its write lock; a watch event
-//! is in its outbox before the answer of the transaction that caused it; sessions begin and end with their transactions.
+//! Invariants: the tree changes only here, in log order, one transaction at a time under its write lock. A watch event is in its
+//! outbox before the response to the transaction that caused it. Sessions open and close with their transactions.
 use crate::state::reading::{ReadView, Recipients};
 use crate::state::{Shared, State};
 use base::lock::RwLockWriteGuard;
@@ -10,7 +10,7 @@ use std::ops::Deref;
 use std::sync::atomic::Ordering;
 use tree::{Change, Event, Perms, SessionId, Stat, Txn};
 
-/// The tree while it is moved on.
+/// A write lock on the tree.
 pub(crate) struct Writing<'a> {
     state: &'a State,
     shared: RwLockWriteGuard<'a, Shared>,
@@ -34,7 +34,7 @@ impl<'a> Writing<'a> {
         Writing { state, shared, recipients }
     }
 
-    /// What a completion gets to see.
+    /// The view for a completion.
     pub(crate) fn view(&self) -> ReadView<'_> {
         ReadView::new(&self.shared, &self.state.watches, Some(self.recipients))
     }
@@ -44,8 +44,8 @@ impl<'a> Writing<'a> {
         !self.state.watches.lock().is_empty()
     }
 
-    /// Applies one transaction. Sessions that it ends are told by [`Writing::conclude`], behind its answer.
-    /// Unless a request or a watch can observe it, no stats and events are computed.
+    /// Applies one transaction. A session that it closes is notified by [`Writing::conclude`], after the response. Stats and
+    /// events are computed only if a request or a watch can observe them.
     pub(crate) fn apply(&mut self, txn: &Txn, is_observed: bool) -> Result<(), String> {
         let Shared { tree, applied, .. } = &mut *self.shared;
         applied.clear();
@@ -64,28 +64,28 @@ impl<'a> Writing<'a> {
         Ok(())
     }
 
-    /// Notes of how many private znodes the last transaction told the ACL in the log. A leader of version 0.1.0 tells none.
+    /// Records for how many non-public znodes the last transaction logged the ACL. A leader of version 0.1.0 logs none.
     pub(crate) fn note_acls_told(&mut self, told: usize) {
         if self.shared.applied.secret.without_acl > told {
             self.shared.secrecy.told_from = self.shared.applied_end;
         }
     }
 
-    /// The stats that the last transaction gave, one for each of its changes.
+    /// The stats from the last transaction, one for each change.
     pub(crate) fn stats(&self) -> &[Option<Stat>] {
         &self.shared.applied.results
     }
 
-    /// Ends the session that the transaction closed, and says which that is.
+    /// Ends the session that the transaction closed, and returns its ID.
     pub(crate) fn conclude(&self, txn: &Txn) -> Option<SessionId> {
-        // Behind a closeSession come at most the counts of quotas that its ephemerals were under.
+        // Only usage updates for the quotas that covered its ephemerals can follow a closeSession.
         let last = txn.changes.iter().rfind(|change| !matches!(change, Change::SetUsage { .. }));
         let Some(Change::CloseSession { id }) = last else { return None };
         self.state.end_session(*id);
         Some(*id)
     }
 
-    /// Passes the quorum's own records, with the voter set among them.
+    /// Skips the quorum's control records, and takes over the voter set among them.
     pub(crate) fn pass(&mut self, end: i64, voters: Option<(i64, VoterSet)>) {
         self.shared.applied_end = end;
         if voters.is_some() {
@@ -94,7 +94,7 @@ impl<'a> Writing<'a> {
         }
     }
 
-    /// Notes the epoch of the last entry.
+    /// Records the epoch of the last entry.
     pub(crate) fn set_epoch(&mut self, epoch: i32) {
         self.shared.applied_epoch = epoch;
     }

@@ -1,4 +1,4 @@
-//! Has the tree follow the high watermark, whenever nobody else has seen to that.
+//! Applies the log up to the high watermark, unless another thread has already done so.
 use crate::core::Core;
 use crate::order::Halt;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 pub(crate) async fn run(core: Arc<Core>) {
     let mut committed = core.wakes.subscribe();
     loop {
-        // In this order: a stop speaks up by the watermark, and one that falls between the two would never be heard.
+        // Read the watermark first: shutdown is signalled through it, and a signal between the two reads would be missed.
         let target = *committed.borrow_and_update();
         if core.stopped() {
             return;
@@ -18,7 +18,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                 core.fail(error);
                 return;
             }
-            // The leader's verdicts are on their way, or a loss of the leader makes them needless.
+            // The leader's decisions are in flight, or a leader change will make them unnecessary.
             Err(Halt::Undecided) => {}
         }
         tokio::select! {

@@ -1,14 +1,15 @@
-//! Proposes the end of sessions that were not heard of for their timeout. Invariant: only a leader does, and the log decides; what only this node
-//! knows, it ends itself.
+//! Proposes to close sessions that were inactive for their timeout.
+//!
+//! Invariant: only the leader proposes this, and it takes effect through the log. Each node expires its own local sessions.
 use crate::core::Core;
 use std::sync::Arc;
 use std::time::Duration;
 use tree::Request;
 
-/// After so many ticks without a look at the sessions it was this node that stood still, and not its clients.
+/// A gap of this many ticks between checks means that this process was paused, rather than that its clients were inactive.
 const STALL_TICKS: u64 = 2;
 
-/// Looks at the sessions until stopped.
+/// Checks the sessions until stopped.
 pub(crate) async fn run(core: Arc<Core>) {
     let tick_ms = core.config.tick_ms.max(1);
     let mut interval = tokio::time::interval(Duration::from_millis(tick_ms));
@@ -21,7 +22,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         core.state.expire_here(stood_still);
         let Some(epoch) = core.order.leading() else { continue };
         if stood_still {
-            // A process that was stopped has heard nobody meanwhile, whoever called.
+            // A paused process could not receive heartbeats.
             core.state.excuse();
         }
         for id in core.state.expired() {

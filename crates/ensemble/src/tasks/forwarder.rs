@@ -1,7 +1,7 @@
-//! Carries what waits on this node to the quorum's leader, and tells it which sessions were heard of.
+//! Forwards this node's pending requests to the quorum leader, and reports which sessions were active.
 //!
-//! Invariants: envelopes leave in the order of the asks and are answered in that order; at most [`IN_FLIGHT_MAX`] are under way; one that
-//! got no answer is sent again, and the leader knows by the asks' numbers which it has seen, and whether one before them got lost.
+//! Invariants: envelopes are sent in request order, and their responses arrive in that order. At most [`IN_FLIGHT_MAX`] are in
+//! flight. An envelope without a response is resent; the leader uses the request numbers to detect duplicates and gaps.
 use crate::core::Core;
 use crate::order::{LeaderDecision, Outgoing, decode_verdict};
 use crate::tasks::lease;
@@ -15,26 +15,27 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::MissedTickBehavior;
 
-/// How many envelopes may be under way.
+/// The maximum number of in-flight envelopes.
 const IN_FLIGHT_MAX: usize = 8;
-/// How many asks an envelope takes at most.
+/// The maximum number of requests in an envelope.
 const FORWARDED_REQUESTS_MAX: usize = 1_000;
-/// How many bytes an envelope takes, unless one ask alone is larger: all that are under way fit what a lane may hold.
+/// The maximum size of an envelope, unless a single request is larger. All in-flight envelopes together fit within a lane's
+/// limit.
 const BYTES_MAX: usize = 4 << 20;
-/// A leader that answers within this time is near: it is worth waiting for its answer before a few more asks are sent.
+/// If the leader responds within this time, it is worth waiting for the response before sending a few more requests.
 const NEAR_MS: u64 = 5;
-/// So many reports go with asks between two heartbeats at most.
+/// The maximum number of session reports sent with requests between two heartbeats.
 const REPORTS_PER_HEARTBEAT: u64 = 4;
-/// The version of Envelope and of what is in it.
+/// The version of Envelope and of its payload.
 const VERSION: i16 = 0;
 
-/// An envelope under way.
+/// An in-flight envelope.
 struct Flight {
     leader_epoch: i32,
     first: i64,
     count: usize,
     sent_ms: u64,
-    /// When the last report left, with it or before it.
+    /// When the last session report was sent, in this envelope or an earlier one.
     reported_ms: u64,
     calling: PendingCall,
 }
@@ -54,7 +55,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
         let following = core.order.following();
         if let Some((_, leader_epoch)) = following {
-            // A leader that fell silent must not hold up the answers of its successor, which is asked for everything anew.
+            // An unresponsive leader must not delay the responses of its successor, to which everything is resent.
             let before = flights.len();
             flights.retain(|flight| flight.leader_epoch == leader_epoch);
             if flights.len() < before {
@@ -68,7 +69,7 @@ pub(crate) async fn run(core: Arc<Core>) {
             let Some(outgoing) = due else { break };
             let after = last_sent(&flights, outgoing.leader_epoch);
             let Some(flight) = send(&core, &mut reports, outgoing, after) else {
-                // Where the leader is may not be known yet; asking again at once would keep this thread from learning it.
+                // The leader's address may still be unknown. Retrying immediately would keep this thread from learning it.
                 let backoff = Duration::from_millis(core.config.cluster.retry_backoff_ms);
                 pause_until = tokio::time::Instant::now() + backoff;
                 break;
@@ -95,7 +96,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                     && !settle(&core, &flight, answer)
                 {
                     reports.make_due();
-                    // What was behind it on the same connection shares its fate, also behind a mere sign of life.
+                    // Later envelopes on the same connection are lost too, even if this one was only a heartbeat.
                     let lost = flights.drain(..).filter(|flight| flight.count > 0);
                     core.order.send_again(lost.map(|flight| (flight.leader_epoch, flight.first)));
                     let backoff = Duration::from_millis(core.config.cluster.retry_backoff_ms);
@@ -107,7 +108,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-/// The oldest envelope's answer; waits for ever while none is under way.
+/// The response to the oldest envelope. Never completes while none is in flight.
 async fn next_answer(
     core: &Core,
     flights: &mut VecDeque<Flight>,
@@ -137,14 +138,14 @@ async fn next_answer(
     Some((flight, verdicts))
 }
 
-/// The number of the last ask under way to an epoch's leader; 0 if there is none.
+/// The number of the last request in flight to an epoch's leader; 0 if there is none.
 fn last_sent(flights: &VecDeque<Flight>, leader_epoch: i32) -> i64 {
     let last = flights.iter().rfind(|flight| flight.count > 0 && flight.leader_epoch == leader_epoch);
     last.map_or(0, |flight| flight.first + flight.count as i64 - 1)
 }
 
-/// Sends an envelope, which the leader may take only after the ask number `after`; `None` if the leader is another one by now, or its address
-/// is not known.
+/// Sends an envelope that the leader may accept only after request number `after`. Returns `None` if the leader has changed or
+/// its address is unknown.
 fn send(core: &Arc<Core>, reports: &mut Reports, outgoing: Outgoing, after: i64) -> Option<Flight> {
     let Outgoing { leader_epoch, first, asks } = outgoing;
     let leader = core.order.following().filter(|(_, epoch)| *epoch == leader_epoch);
@@ -173,7 +174,7 @@ fn send(core: &Arc<Core>, reports: &mut Reports, outgoing: Outgoing, after: i64)
     let data = match kafka_wire::encode_prefixed(&message, VERSION) {
         Ok(data) => data,
         Err(error) => {
-            // Requests were bounded on their way in, so that only a defect gets here.
+            // Request sizes were limited on arrival, so only a bug gets here.
             core.fail(format!("requests to the leader can't be encoded: {error}"));
             return None;
         }
@@ -183,7 +184,7 @@ fn send(core: &Arc<Core>, reports: &mut Reports, outgoing: Outgoing, after: i64)
     Some(Flight { leader_epoch, first, count, sent_ms, reported_ms, calling })
 }
 
-/// Takes an envelope's answer; false if there is none.
+/// Handles the response to an envelope. Returns false if there is none.
 fn settle(core: &Arc<Core>, flight: &Flight, answer: Option<ForwardedResults>) -> bool {
     if let Some(response) = &answer {
         core.levels.report_leader(response.supported_level);

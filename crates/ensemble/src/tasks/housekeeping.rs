@@ -4,13 +4,15 @@ use log::Notice;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often it is noted what is flushed and committed.
+/// How often the flushed and committed offsets are recorded.
 const NOTE_FLUSHED_MS: u64 = 5_000;
-/// How soon a new committed offset is recorded. After a crash, the loss of later entries cannot be told from an ordinary truncation.
+/// How soon a new committed offset is recorded. After a crash, the loss of later entries is indistinguishable from an ordinary
+/// truncation.
 const NOTE_COMMITTED_MS: u64 = 200;
-/// For how long nothing must have been applied until what a busy time left is cleared away.
+/// How long the tree must be idle before the memory from a busy period is released.
 const SETTLED_MS: u64 = 1_000;
-/// How many transactions make a time busy: fewer leave little behind, and looking for it holds up whoever needs memory meanwhile.
+/// The number of transactions that make a period busy. Fewer leave little to release, and releasing it blocks allocations
+/// meanwhile.
 const BUSY_TXNS: u64 = 1_000;
 
 /// Periodically records the flushed and committed offsets, and clears the problems that have ended or were acknowledged.
@@ -33,7 +35,8 @@ pub(crate) async fn note_flushed(core: Arc<Core>) {
         match core.world.workers.blocking(move || noting.log.note_flushed()).await {
             Ok(Ok(())) => noted = known,
             Ok(Err(error)) | Err(error) => {
-                // Without the note, damage to what was flushed since looks like a torn write. A disk that fails shows at the log's own flush.
+                // Without this record, corruption of data flushed since then looks like a torn write. A failing disk is detected
+                // by the log's own flush.
                 tracing::warn!(%error, "cannot record the flushed offset of __znodes; retrying");
             }
         }
@@ -72,13 +75,13 @@ pub(crate) async fn limit_page_cache(core: Arc<Core>) {
     }
 }
 
-/// Clears away what a busy time left, once it is over: readers at the tail have read the newest batches long since, and the allocator
-/// holds memory that nobody uses. An idle node stays as it is and isn't looked at.
+/// Releases memory after a busy period: tailing readers have long since read the newest batches, and the allocator holds unused
+/// memory. Does no work on a node that stays idle.
 pub(crate) async fn settle(core: Arc<Core>) {
     let mut applied = core.state.subscribe();
     let mut cleared_at = 0;
     while applied.changed().await.is_ok() && !core.stopped() {
-        // While writes go on, this looks once in a while and not at each of them.
+        // While writes continue, check periodically instead of on each write.
         loop {
             applied.borrow_and_update();
             tokio::time::sleep(Duration::from_millis(SETTLED_MS)).await;

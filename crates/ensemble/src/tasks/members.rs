@@ -1,13 +1,13 @@
-//! Has the leader say in `/zookeeper/config` who belongs to the ensemble, whenever it begins to lead and whenever the voters change.
+//! On the leader, writes the ensemble's members to `/zookeeper/config`, after an election and whenever the voters change.
 use crate::core::Core;
 use crate::members;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The pause before the znode is written again, because that failed.
+/// The backoff after a failed write of the znode.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Looks after the znode until stopped.
+/// Maintains the znode until stopped.
 pub(crate) async fn run(core: Arc<Core>) {
     let mut leading = core.order.subscribe_leading();
     let mut voters = core.state.subscribe_membership();

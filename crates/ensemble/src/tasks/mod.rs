@@ -1,20 +1,22 @@
-//! The threads and tasks of a node, one a file. Each waits for its signal (see `wakeups`) or its time, and has the parts of the node do one thing.
+//! The threads and tasks of a node, one per file. Each waits for a signal (see `wakeups`) or a timer, and performs one job.
 //!
-//! | runs on a thread of its own | does |
+//! | thread | job |
 //! |---|---|
-//! | `writer` | appends and flushes what was queued |
-//! | `applier` | has the tree follow what is committed |
-//! | `snapshots` | writes the tree down now and then |
+//! | `writer` | appends and flushes queued batches |
+//! | `applier` | applies committed entries to the tree |
+//! | `snapshots` | writes periodic snapshots |
 //!
-//! | runs as a task | does |
+//! | task | job |
 //! |---|---|
 //! | `timer` | calls the quorum when its timer is due |
-//! | `expiry`, `reaper`, `probes`, `members` | a leader's duties: end sessions, remove containers, notice dead processes, say who belongs to the ensemble |
-//! | `forwarder`, `lease` | a follower's: bring asks to the leader, let clients go when it is cut off |
-//! | `housekeeping` | notes what is flushed and committed, gives memory back |
+//! | `expiry`, `reaper` | on the leader: expire sessions, remove containers |
+//! | `probes`, `members` | on the leader: detect dead processes, publish the ensemble's members |
+//! | `forwarder`, `lease` | on a follower: forward requests to the leader, disconnect clients when partitioned |
+//! | `housekeeping` | records the flushed and committed offsets, releases memory |
 //! | `retention` | deletes old history |
 //!
-//! Invariant: nothing here changes the tree; it proposes what a client could have asked for, and the log decides.
+//! Invariant: nothing here changes the tree directly. Tasks propose requests as a client would, and these take effect through the
+//! log.
 mod applier;
 mod expiry;
 mod forwarder;
@@ -42,7 +44,7 @@ use tokio::task::JoinHandle;
 
 type Work = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Starts everything that a node does by itself.
+/// Starts all background threads and tasks of a node.
 pub(crate) fn start(core: &Arc<Core>) -> io::Result<(Vec<Worker>, Vec<JoinHandle<()>>)> {
     let spawn = |name, work: Work| core.world.workers.spawn(name, work);
     let workers = vec![

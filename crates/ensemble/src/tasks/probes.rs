@@ -1,5 +1,6 @@
-//! Looks after the other nodes' processes while this node leads: one whose host refuses the connection is gone, and the sessions that it
-//! held for itself end at once, with what brokers are registered by. A process that is merely silent keeps them until their timeout.
+//! On the leader, probes the processes of the other nodes. If a host refuses the connection, the process is dead, and its
+//! internal sessions close immediately, which removes its broker registration. A process that is only unresponsive keeps its
+//! sessions until they time out.
 use crate::core::Core;
 use base::Mutex;
 use net::CallError;
@@ -8,21 +9,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tree::Request;
 
-/// How often a leader looks.
+/// The probe interval.
 const PROBE_MS: u64 = 100;
 /// After a pause of this length between two looks it was this node that stood still, and not the others.
 const STALL_MS: u64 = 1_000;
 
-/// What is known of the other nodes' processes.
+/// The probe state of the other nodes.
 #[derive(Default)]
 struct Known {
-    /// Who is being asked.
+    /// The nodes with a probe in flight.
     asked: BTreeSet<i32>,
-    /// Who was taken for gone because it refused a connection, with the epoch, until it answers.
+    /// The nodes considered dead because they refused a connection, with the epoch. An entry is removed when the node responds.
     refusing: BTreeMap<i32, i32>,
 }
 
-/// Looks after them until stopped.
+/// Probes the other nodes until stopped.
 pub(crate) async fn run(core: Arc<Core>) {
     let known = Arc::new(Mutex::new(Known::default()));
     let mut leading = core.order.subscribe_leading();
@@ -46,7 +47,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-/// Asks a node something that any process answers, unless it is being asked already.
+/// Sends a request that any live node responds to, unless a probe is already in flight.
 fn probe(core: &Arc<Core>, known: &Arc<Mutex<Known>>, node: i32, epoch: i32) {
     if node == core.config.node_id || known.lock().asked.contains(&node) {
         return;
@@ -68,8 +69,9 @@ fn probe(core: &Arc<Core>, known: &Arc<Mutex<Known>>, node: i32, epoch: i32) {
         if core.replica.may_be_elsewhere(node, &at) || core.order.leading() != Some(epoch) {
             return;
         }
-        // Who has opened a session since its last refusal lives: something else refuses, as a firewall does. Its timeout decides then. The first
-        // session of a run proves nothing: that process may have died like the one before it.
+        // A node that opened a session since the last refusal is alive, and something else, such as a firewall, refuses the
+        // connection. Its session timeout applies then. The first session of a new process proves nothing: that process may have
+        // died like the previous one.
         let is_new_run = core.state.has_first_of_run(node);
         if known.lock().refusing.insert(node, epoch) == Some(epoch) && !is_new_run {
             return;

@@ -1,10 +1,10 @@
-//! Removes empty containers and TTL nodes whose time has come, at a bounded rate (ContainerManager).
+//! Removes empty containers and expired TTL znodes at a limited rate, like ZooKeeper's `ContainerManager`.
 use crate::core::Core;
 use std::sync::Arc;
 use std::time::Duration;
 use tree::Request;
 
-/// The limit counts by the minute.
+/// The rate limit is per minute.
 const MINUTE_MS: u64 = 60_000;
 
 /// Reaps until stopped.
@@ -22,7 +22,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         let now = core.world.clock.expiry_ms();
         let due = core.state.read().tree.reap_candidates(now, &core.config.tree);
         for path in due.into_iter().take(share) {
-            // Whoever changed the node meanwhile wins: the removal is judged anew and may be refused.
+            // A concurrent change to the znode wins: the removal is validated again and may be rejected.
             let _ = core.write(None, &[], Request::Reap { path }).await;
         }
     }

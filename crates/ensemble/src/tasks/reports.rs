@@ -1,12 +1,12 @@
-//! When a node tells the leader which sessions it has heard of. Finding them takes a look at every session, so not every envelope has a report.
+//! Decides when a node reports its active sessions to the leader. A report scans all sessions, so not every envelope has one.
 //!
-//! Invariant: the lease counts from the last report that the leader has got, never from an envelope without one.
+//! Invariant: the lease is measured from the last report that the leader received, never from an envelope without one.
 
 /// The reports of one forwarder.
 pub(super) struct Reports {
-    /// For how long envelopes go without one.
+    /// The minimum interval between reports.
     rest_ms: u64,
-    /// The epoch whose leader the last one went to, and when.
+    /// The leader epoch and the time of the last report.
     last: Option<(i32, u64)>,
 }
 
@@ -15,12 +15,13 @@ impl Reports {
         Reports { rest_ms, last: None }
     }
 
-    /// Has the next envelope bring one in any case.
+    /// Forces a report in the next envelope.
     pub(super) fn make_due(&mut self) {
         self.last = None;
     }
 
-    /// What an envelope says that leaves now, and up to when the leader knows of all sessions once it has answered this one and those before it.
+    /// The report for an envelope that is sent now, and the time up to which the leader knows all activity once it has responded
+    /// to this envelope and the earlier ones.
     pub(super) fn next<T>(
         &mut self,
         leader_epoch: i32,
@@ -44,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_envelope_without_a_report_does_not_lengthen_the_lease() {
+    fn an_envelope_without_a_report_does_not_extend_the_lease() {
         let (mut reports, heard) = (Reports::new(100), || vec![7]);
         assert_eq!(reports.next(1, 10, heard), (vec![7], 10));
         assert_eq!(reports.next(1, 109, heard), (vec![], 10));

@@ -1,17 +1,18 @@
-//! Writes snapshots in the background. Invariant: a snapshot shows the tree at one moment, although it changes meanwhile.
+//! Writes snapshots in the background. Invariant: a snapshot is a point-in-time image, although the tree changes while it is
+//! written.
 use crate::core::Core;
 use crate::log::Summary;
 use crate::state::Begun;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How many places of the tree are looked at in one go while what belongs to a snapshot is collected.
+/// The number of tree slots scanned at a time while a snapshot is collected.
 const SNAPSHOT_SLOTS: usize = 16_384;
-/// While at least so many transactions or bytes are missing until a snapshot is due, it is looked for one only now and then.
+/// While the next snapshot is at least this many transactions and bytes away, the thread polls instead of waking on every change.
 const SNAPSHOT_FAR: (u64, u64) = (1_000, 1 << 20);
-/// How long that is.
+/// The polling interval.
 const SNAPSHOT_PAUSE_MS: u64 = 50;
-/// After a snapshot that failed the next one is tried no sooner.
+/// The backoff after a failed snapshot.
 const RETRY_MS: u64 = 60_000;
 /// A snapshot is also due when the log has grown by this fraction of the space that is left, but by at least so many bytes.
 const FREE_SPACE_SHARE: (u64, u64) = (16, 64 << 10);
@@ -24,7 +25,7 @@ pub(super) async fn run(core: Arc<Core>) {
     let mut last = (0, 0);
     let reserve = core.world.disk.reserve(core.log.dir());
     loop {
-        // In this order: a stop speaks up by what is applied, and one that falls between the two would never be heard.
+        // Read the applied offset first: shutdown is signalled through it, and a signal between the two reads would be missed.
         applied.borrow_and_update();
         if core.stopped() {
             return;
@@ -42,7 +43,7 @@ pub(super) async fn run(core: Arc<Core>) {
         let missing_txns =
             if is_large { 0 } else { core.config.snapshot_every.saturating_sub(now.0 - last.0) };
         let missing_bytes = size.saturating_sub(grown);
-        // A node that catches up has better things to do, and would write one after another.
+        // A node that is catching up would write one snapshot after another, which would slow it down.
         let is_due = *serving.borrow_and_update()
             && !core.replica.is_far_behind()
             && (missing_txns, missing_bytes) == (0, 0);
@@ -59,17 +60,17 @@ pub(super) async fn run(core: Arc<Core>) {
         if is_due && written.is_ok() {
             last = now;
         }
-        // A stop gives an unfinished snapshot up; that is nothing to report.
+        // Shutdown aborts an unfinished snapshot, which is not an error.
         if let Err(error) = written
             && !core.stopped()
         {
-            // The log still holds everything; a later attempt may find room.
+            // The log still has everything, and a later attempt may find free space.
             tracing::error!(%error, "writing a snapshot failed; the log keeps growing until one succeeds");
             let mut stopping = core.stopping();
             let _ =
                 tokio::time::timeout(Duration::from_millis(RETRY_MS), stopping.wait_for(|stop| *stop)).await;
         }
-        // A node that has caught up may have nothing more to apply for long.
+        // A node that has caught up may have nothing to apply for a long time.
         let changed = tokio::select! {
             changed = applied.changed() => changed,
             changed = serving.changed() => changed,
@@ -77,7 +78,7 @@ pub(super) async fn run(core: Arc<Core>) {
         if changed.is_err() {
             return;
         }
-        // Waking up for every group that is applied would cost each of them two switches of threads.
+        // Waking for every applied group would cost two context switches each.
         let is_far = missing_txns >= SNAPSHOT_FAR.0 && bytes_max.saturating_sub(grown) >= SNAPSHOT_FAR.1;
         if is_far || missing_bytes >= SNAPSHOT_FAR.1 {
             tokio::time::sleep(Duration::from_millis(SNAPSHOT_PAUSE_MS)).await;
@@ -85,7 +86,7 @@ pub(super) async fn run(core: Arc<Core>) {
     }
 }
 
-/// Writes one snapshot as of now, unless the newest is of this very moment.
+/// Writes a snapshot of the current state, unless the newest snapshot is up to date.
 pub(crate) fn write_snapshot(core: &Core) -> Result<(), String> {
     let Some(mut begun) = core.state.begin_snapshot() else {
         return Err("a snapshot is already in progress".to_owned());
@@ -106,7 +107,7 @@ fn stream_snapshot(core: &Core, begun: &mut Begun) -> std::io::Result<()> {
     let epochs = core.log.epoch_history().before(end);
     let summary = Summary { records, last_zxid: snapshot.at(), time_ms, voters, secrecy, epochs };
     let mut writer = core.log.begin_snapshot(end, &summary)?;
-    // The tree is held for one batch at a time, and not while that is written.
+    // The tree is locked for one batch at a time, and not while the batch is written.
     while !snapshot
         .hand_out(&core.state.read().tree, |view| writer.add(view))
         .map_err(std::io::Error::other)?
@@ -116,7 +117,7 @@ fn stream_snapshot(core: &Core, begun: &mut Begun) -> std::io::Result<()> {
             return Err(std::io::Error::other("the node is stopping or installing a snapshot"));
         }
     }
-    // A log that ends below a whole snapshot is taken for a damaged one at the next start.
+    // A log that ends below a complete snapshot is treated as corrupt at the next start.
     if core.log.flushed() < end {
         core.log.flush().map_err(std::io::Error::other)?;
     }

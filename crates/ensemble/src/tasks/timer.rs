@@ -4,7 +4,7 @@ use quorum::Event;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// No wait is longer, so that a clock that jumps does little harm.
+/// The maximum wait, which limits the effect of a clock jump.
 const WAIT_MAX_MS: u64 = 60_000;
 
 /// Ticks until stopped.

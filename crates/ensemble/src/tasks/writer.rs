@@ -1,8 +1,9 @@
-//! Brings queued transactions to the disk: one vectored write and one flush for everything that arrived during the last flush.
+//! Writes queued transactions to disk, with one vectored write and one flush for everything that arrived during the previous
+//! flush.
 //!
-//! Invariants: the log is appended to only under the quorum's lock and in the epoch in which the batches were queued; what is
-//! reported as flushed is on the medium; after a failed write or flush nothing is written any more and the node stops,
-//! because the pages may have been marked clean.
+//! Invariants: batches are appended only under the quorum lock, and in the epoch in which they were queued. Everything reported
+//! as flushed is durable. After a failed write or flush, nothing more is written and the node stops, because the kernel may have
+//! marked the pages clean.
 use crate::core::Core;
 use quorum::Event;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-/// Writes and flushes groups until nobody can do anything with what is left.
+/// Writes and flushes groups for as long as that can advance replication or a commit.
 fn write_all(core: &Arc<Core>) -> Result<(), String> {
     while append_awaited(core)? {
         core.timed_fsync(|| core.log.flush()).map_err(|error| error.to_string())?;
@@ -31,8 +32,8 @@ fn write_all(core: &Arc<Core>) -> Result<(), String> {
     Ok(())
 }
 
-/// Appends what was sequenced since the last time if anybody can do something with it now. Whether there is something to flush,
-/// and that is of use now.
+/// Appends the newly sequenced batches if a fetch or a flush can use them now. Returns whether there is unflushed data and a
+/// flush is useful now.
 fn append_awaited(core: &Arc<Core>) -> Result<bool, String> {
     let mut turn = core.replica.turn(&core.log);
     if core.wakes.is_awaited() {

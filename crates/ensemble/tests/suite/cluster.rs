@@ -1,4 +1,5 @@
-//! Stories of several nodes in one process, joined by a network of queues: what one node took, all have, whoever leads.
+//! Tests of several nodes in one process, connected by in-memory queues. A write accepted by one node reaches all, across leader
+//! changes.
 use crate::network::{Cluster, eventually};
 use crate::seen::Seen;
 use bytes::Bytes;
@@ -27,7 +28,7 @@ async fn try_connect(
     node.connect(params, seen.clone()).await.map(|connected| (connected, seen))
 }
 
-/// Opens a session as clients do: they try again while there is no leader.
+/// Opens a session, retrying like a client while there is no leader.
 pub(crate) async fn connect(node: &Ensemble) -> (Connected, Arc<Seen>) {
     for _ in 0..600 {
         match try_connect(node, SessionId(0), [0; 16], Zxid(0)).await {
@@ -58,7 +59,7 @@ fn submit(session: &Session, request: Request) -> oneshot::Receiver<Outcome> {
 }
 
 async fn write(session: &Session, request: Request) -> Result<(Zxid, Vec<OpResult>), Refusal> {
-    let outcome = submit(session, request).await.expect("every request is answered");
+    let outcome = submit(session, request).await.expect("every request completes");
     outcome.result.map(|results| (outcome.zxid, results))
 }
 
@@ -67,7 +68,7 @@ pub(crate) async fn sync(session: &Session) {
     session.sync(Box::new(move |outcome, _| {
         let _ = send.send(outcome);
     }));
-    synced.await.expect("it is answered").result.expect("there is a leader");
+    synced.await.expect("it completes").result.expect("there is a leader");
 }
 
 pub(crate) fn data(node: &Ensemble, path: &str) -> Option<String> {
@@ -78,15 +79,15 @@ pub(crate) fn data(node: &Ensemble, path: &str) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_node_takes_writes_and_shows_them() {
+async fn every_node_accepts_and_serves_writes() {
     let cluster = Cluster::start(3).await;
     all_take_writes_and_show_them(&cluster).await;
     cluster.stop().await;
 }
 
-/// What saves waking threads must not be needed for anything.
+/// The optimizations that avoid thread wakeups must not be needed for correctness.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_node_takes_writes_without_shortcuts() {
+async fn every_node_accepts_writes_without_shortcuts() {
     let mut cluster = Cluster::start_with(3, |config| config.shortcuts = false).await;
     all_take_writes_and_show_them(&cluster).await;
     let leader = cluster.leader();
@@ -132,7 +133,7 @@ async fn all_take_writes_and_show_them(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_counts_what_it_does_for_the_others() {
+async fn a_leader_records_replication_metrics() {
     let cluster = Cluster::start(3).await;
     let (leader, follower) = (cluster.leader_node(), cluster.follower());
     let (measures, of_follower) = (leader.measures(), follower.measures());
@@ -141,7 +142,7 @@ async fn a_leader_counts_what_it_does_for_the_others() {
     let (connected, _) = connect(&follower).await;
     write(&connected.session, create("/a", "x", CreateMode::Persistent)).await.unwrap();
     assert!(of_follower.flush_ms.tally().count() > 0);
-    // The leader may come behind whoever it leads.
+    // The leader may update its metrics after its followers have applied the write.
     eventually(|| measures.commits.count() >= 2 && measures.flush_ms.tally().count() > 0).await;
     assert_eq!((of_follower.commits.count(), of_follower.proposal_bytes.last_min_max()), (0, (-1, -1, -1)));
     let (last, min, max) = measures.proposal_bytes.last_min_max();
@@ -155,7 +156,7 @@ async fn a_leader_counts_what_it_does_for_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_that_all_moved_find_each_other_by_their_configuration() {
+async fn nodes_find_each_other_by_configuration_after_all_addresses_change() {
     let mut cluster = Cluster::start(3).await;
     for index in 0..3 {
         cluster.kill(index).await;
@@ -179,7 +180,7 @@ async fn a_followers_clients_may_use_names_that_are_longer_than_kafkas_strings()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_a_node_forwards_behind_a_gap_waits_for_what_is_missing() {
+async fn forwarded_requests_after_a_gap_wait_for_the_missing_ones() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader_node();
     let (node_id, incarnation, leader_epoch) = (77, 5, leader.status().epoch);
@@ -209,7 +210,7 @@ async fn what_a_node_forwards_behind_a_gap_waits_for_what_is_missing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_answers_a_pipeline_in_order_and_between_its_own_writes() {
+async fn a_follower_completes_a_pipeline_in_order_with_each_response_right_after_its_write() {
     let cluster = Cluster::start(3).await;
     let follower = cluster.follower();
     let (connected, seen) = connect(&follower).await;
@@ -233,14 +234,14 @@ async fn a_follower_answers_a_pipeline_in_order_and_between_its_own_writes() {
         let (answered, ok, shown) = answers.recv().await.unwrap();
         assert_eq!((answered, ok), (n, n % 5 != 0));
         let last_set = if n % 5 == 0 { n - 1 } else { n };
-        assert_eq!(shown, last_set.to_string(), "the answer is given right behind the transaction");
+        assert_eq!(shown, last_set.to_string(), "the response immediately follows the transaction");
     }
     assert_eq!(seen.events.lock().unwrap().len(), 400);
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leaders_death_loses_nothing_that_was_acknowledged() {
+async fn a_leader_crash_loses_no_acknowledged_write() {
     let mut cluster = Cluster::start(3).await;
     let follower = cluster.follower();
     let (connected, seen) = connect(&follower).await;
@@ -305,7 +306,7 @@ async fn zk_3_19_a_session_moves_between_nodes() {
     let wrong = try_connect(&nodes[0], id, [7; 16], Zxid(0)).await.err();
     assert_eq!(wrong, Some(ConnectError::Expired), "a wrong password");
     write(&before.session, set("/e", "still here")).await.unwrap();
-    // Also if it has seen more, as a client of another ensemble may have.
+    // The same holds if it has seen a later zxid, as a client of another ensemble may have.
     let stranger =
         try_connect(&cluster.follower(), SessionId(0x0300_0000_0012_3456), [0; 16], Zxid(1 << 40)).await;
     assert_eq!(stranger.err(), Some(ConnectError::Expired));
@@ -315,7 +316,7 @@ async fn zk_3_19_a_session_moves_between_nodes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn zk_3_36_a_local_session_stays_with_its_node_until_all_know_it() {
+async fn zk_3_36_a_local_session_stays_on_its_node_until_it_is_upgraded() {
     let cluster = Cluster::start_with(3, |config| {
         config.local_sessions = true;
         config.upgrades_local_sessions = true;
@@ -347,10 +348,10 @@ async fn zk_3_36_a_local_session_stays_with_its_node_until_all_know_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sessions_expire_by_the_leaders_clock_and_live_through_any_node() {
+async fn sessions_expire_by_the_leaders_clock_and_are_kept_alive_through_any_node() {
     let cluster = Cluster::start_with(3, |config| {
         config.tick_ms = 100;
-        // The timeouts of the quorum and of the lease follow from it.
+        // The quorum and lease timeouts are derived from it.
         config.session_timeout_min_ms = 3_000;
         config.session_timeout_max_ms = 60_000;
     })
@@ -377,7 +378,7 @@ async fn sessions_expire_by_the_leaders_clock_and_live_through_any_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_was_away_catches_up_by_log_or_by_snapshot() {
+async fn a_node_that_was_offline_catches_up_by_log_or_by_snapshot() {
     let mut cluster = Cluster::start_with(3, |config| {
         config.snapshot_every = 500;
         config.snapshots_kept = 1;
@@ -419,7 +420,7 @@ async fn a_node_with_an_emptied_disk_comes_back_as_another_replica() {
     let node = cluster.node(follower).clone();
     eventually(|| data(&node, "/kept").is_some()).await;
     eventually(|| node.status().mode == Mode::Follower).await;
-    // It counts again: the other follower may go.
+    // It counts towards the majority again, so the other follower may stop.
     let other = (0..3).find(|index| *index != follower && *index != cluster.leader()).unwrap();
     cluster.kill(other).await;
     let (connected, _) = connect(&cluster.leader_node()).await;
@@ -451,7 +452,7 @@ fn feed(node: &Ensemble, from: i64) -> Vec<(i64, String, bool)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_starts_over_serves_the_same_part_of_the_change_feed() {
+async fn a_node_that_installs_a_snapshot_serves_the_same_part_of_the_change_feed() {
     let mut cluster = Cluster::start_with(3, |config| {
         config.snapshot_every = 500;
         config.segment_bytes = 16 << 10;
@@ -470,7 +471,7 @@ async fn a_node_that_starts_over_serves_the_same_part_of_the_change_feed() {
     }
     let topic = ZnodeTopic::new(&leader);
     let from = topic.high_watermark();
-    // A node that took this newest snapshot would not have what follows `from`.
+    // A node that installed this newest snapshot would lack the records after `from`.
     for n in 0.. {
         let path = format!("/more{n}");
         drop(submit(session, create(&path, "some data to fill the log with", CreateMode::Persistent)));
@@ -487,14 +488,14 @@ async fn a_node_that_starts_over_serves_the_same_part_of_the_change_feed() {
     let node = cluster.node(follower).clone();
     eventually(|| ZnodeTopic::new(&node).high_watermark() >= end).await;
     let (theirs, ours) = (feed(&node, from), feed(&leader, from));
-    assert!(ours.iter().any(|(_, _, deleted)| *deleted), "deletions are what a head doesn't tell");
+    assert!(ours.iter().any(|(_, _, deleted)| *deleted), "a snapshot contains no deletions");
     assert_eq!(theirs[..], ours[..theirs.len()]);
     assert!(theirs.last().unwrap().0 >= end - 1);
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_starts_over_soon_after_the_first_snapshot_serves_what_lies_before_it() {
+async fn a_node_that_resyncs_soon_after_the_first_snapshot_serves_the_records_before_it() {
     let mut cluster = Cluster::start_with(3, |config| config.snapshot_every = 500).await;
     let leader = cluster.leader_node();
     let (connected, _) = connect(&leader).await;
@@ -533,7 +534,7 @@ async fn a_stopping_leader_hands_over() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_is_cut_off_lets_its_clients_go_in_time() {
+async fn a_partitioned_node_disconnects_its_clients_in_time() {
     let cluster = Cluster::start_with(3, |config| {
         config.tick_ms = 100;
         config.session_timeout_min_ms = 1_000;
@@ -556,7 +557,7 @@ async fn a_node_that_is_cut_off_lets_its_clients_go_in_time() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_starts_alone_shows_what_was_committed_and_nothing_else() {
+async fn a_node_that_starts_without_a_quorum_serves_only_committed_data() {
     // With shortcuts, a leader that is cut off between two fetches may never append the write.
     let mut cluster = Cluster::start_with(3, |config| config.shortcuts = false).await;
     let leader = cluster.leader();
@@ -573,10 +574,10 @@ async fn a_node_that_starts_alone_shows_what_was_committed_and_nothing_else() {
     cluster.heal(leader);
     cluster.launch(leader);
     let node = cluster.node(leader).clone();
-    assert!(data(&node, "/kept").is_none() && node.cut_off_for_ms().is_none(), "nobody has told it anything");
+    assert!(data(&node, "/kept").is_none() && node.cut_off_for_ms().is_none(), "it has had no contact with a quorum");
     assert!(node.recall().await);
     assert_eq!(data(&node, "/kept").as_deref(), Some("by a majority"));
-    assert_eq!(data(&node, "/unsure"), None, "the others may go on without it");
+    assert_eq!(data(&node, "/unsure"), None, "the others may continue without it");
     for other in others {
         cluster.restart(other).await;
     }
@@ -586,7 +587,7 @@ async fn a_node_that_starts_alone_shows_what_was_committed_and_nothing_else() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_node_has_nothing_to_show() {
+async fn a_new_node_has_nothing_to_serve() {
     let mut cluster = Cluster::start(2).await;
     cluster.kill(0).await;
     cluster.kill(1).await;
@@ -610,7 +611,7 @@ async fn zk_3_36_a_local_session_needs_no_quorum_to_read() {
         home.visit(params, Arc::new(Seen::default()))
     };
     let again = visit(before.session.id(), before.password).expect("it is known here");
-    let new = visit(SessionId(0), [0; 16]).expect("it needs nobody else");
+    let new = visit(SessionId(0), [0; 16]).expect("it needs no other node");
     assert_eq!(visit(before.session.id(), [1; 16]).err(), Some(ConnectError::Expired), "a wrong password");
     for other in others {
         cluster.restart(other).await;
@@ -643,9 +644,9 @@ async fn a_node_whose_disk_lost_flushed_entries_fetches_them_again() {
     cluster.stop().await;
 }
 
-/// A node whose log begins behind damage still has older snapshots, which don't join its log.
+/// A node whose log starts after a corrupt range still has older snapshots, which are not contiguous with its log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_whose_log_begins_behind_damage_can_bring_others_up() {
+async fn a_node_whose_log_starts_after_corruption_can_bring_others_up_to_date() {
     let mut cluster = Cluster::start_with(3, |config| config.snapshot_every = 100).await;
     let damaged = cluster.follower_index();
     let (connected, _) = connect(&cluster.leader_node()).await;
@@ -681,7 +682,7 @@ async fn a_node_whose_log_begins_behind_damage_can_bring_others_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_process_loses_its_own_sessions_at_once_and_its_clients_keep_theirs() {
+async fn a_dead_process_loses_its_internal_sessions_at_once_and_its_clients_keep_theirs() {
     let mut cluster = Cluster::start_with(3, |config| config.session_timeout_max_ms = 600_000).await;
     for victim in [cluster.follower_index(), cluster.leader()] {
         let other = (0..3).find(|index| *index != victim).unwrap();
@@ -705,11 +706,11 @@ async fn a_dead_process_loses_its_own_sessions_at_once_and_its_clients_keep_thei
     cluster.stop().await;
 }
 
-/// Numbers of which the lowest and the highest byte are alike.
+/// Node IDs that collide if only their lowest or highest byte is used.
 const NUMBERS: [i32; 3] = [1, 257, 0x0100_0001];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn sessions_of_nodes_with_large_numbers_are_told_apart() {
+async fn sessions_of_nodes_with_large_ids_are_distinct() {
     let renumber = |config: &mut EnsembleConfig| {
         let number = |id: i32| NUMBERS[usize::try_from(id).unwrap() - 1];
         config.node_id = number(config.node_id);
@@ -744,7 +745,7 @@ async fn sessions_of_nodes_with_large_numbers_are_told_apart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_that_only_the_leader_cannot_reach_keeps_its_own_sessions() {
+async fn a_node_that_only_the_leader_cannot_reach_keeps_its_internal_sessions() {
     let cluster = Cluster::start_with(3, |config| config.session_timeout_max_ms = 600_000).await;
     let follower = cluster.follower_index();
     let first = EmbeddedClient::connect(cluster.node(follower), 600_000).await.unwrap();
@@ -757,7 +758,7 @@ async fn a_node_that_only_the_leader_cannot_reach_keeps_its_own_sessions() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_process_that_dies_again_after_its_start_loses_its_own_sessions_at_once() {
+async fn a_process_that_dies_again_after_a_restart_loses_its_internal_sessions_at_once() {
     let mut cluster = Cluster::start_with(3, |config| config.session_timeout_max_ms = 600_000).await;
     let (victim, node) = (cluster.follower_index(), cluster.leader_node());
     for _ in 0..4 {
@@ -774,7 +775,7 @@ async fn a_process_that_dies_again_after_its_start_loses_its_own_sessions_at_onc
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_leader_costs_the_others_clients_nothing_but_time() {
+async fn an_unresponsive_leader_only_delays_the_clients_of_other_nodes() {
     let cluster = Cluster::start_with(3, |config| {
         config.cluster.request_timeout_ms = 6_000;
         config.session_timeout_min_ms = 20_000;
@@ -811,7 +812,7 @@ async fn a_consumer_may_be_a_moment_ahead_of_a_nodes_tree() {
     let topic = ZnodeTopic::new(cluster.node(leader));
     cluster.cut_off(leader);
     let end = topic.high_watermark();
-    // It gets into the log and isn't committed.
+    // The write is appended but not committed.
     let _waiting = submit(&connected.session, create("/next", "", CreateMode::Persistent));
     eventually(|| topic.read(end + 1, 1 << 20, true).is_ok_and(|read| read.chunks.is_empty())).await;
     assert!(topic.read(end + 100, 1 << 20, true).is_err());
@@ -819,7 +820,7 @@ async fn a_consumer_may_be_a_moment_ahead_of_a_nodes_tree() {
     cluster.stop().await;
 }
 
-/// A client that is let go with the first answer that it loses, as the door does it.
+/// A client that is disconnected at its first lost response, as the front end does.
 #[derive(Default)]
 struct LetGo(AtomicBool);
 
@@ -835,7 +836,7 @@ impl Subscriber for LetGo {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn zk_3_6_nothing_is_executed_that_was_sent_behind_a_lost_write() {
+async fn zk_3_6_nothing_sent_after_a_lost_write_is_executed() {
     let cluster = Cluster::start_with(3, |config| {
         config.cluster.fetch_timeout_ms = 500;
         config.session_timeout_min_ms = 20_000;
@@ -854,7 +855,7 @@ async fn zk_3_6_nothing_is_executed_that_was_sent_behind_a_lost_write() {
     };
     let connected = node.connect(params, client.clone()).await.unwrap();
     cluster.cut_off(old);
-    // These are refused first, so that the client learns of its loss a moment after the node does.
+    // These are failed first, so that the client learns of its loss slightly after the node does.
     for _ in 0..5_000 {
         other.session.submit(&[], set("/s", ""), Box::new(|_, _| {}));
     }
@@ -883,7 +884,7 @@ async fn zk_3_6_nothing_is_executed_that_was_sent_behind_a_lost_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_that_is_cut_off_says_nothing_of_its_old_tree() {
+async fn a_partitioned_leader_returns_no_results_from_its_stale_tree() {
     let cluster = Cluster::start(3).await;
     let old = cluster.leader();
     let (client, _) = connect(cluster.node(old)).await;
@@ -906,7 +907,7 @@ async fn a_leader_that_is_cut_off_says_nothing_of_its_old_tree() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_a_majority_knows_who_is_missing() {
+async fn a_node_without_a_majority_reports_the_missing_voters() {
     let mut cluster = Cluster::start(3).await;
     let last = cluster.follower_index();
     let others: Vec<usize> = (0..3).filter(|index| *index != last).collect();

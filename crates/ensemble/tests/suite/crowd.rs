@@ -1,4 +1,4 @@
-//! What many sessions cost those who have nothing to do with them.
+//! Tests that many idle sessions do not slow down unrelated requests.
 use crate::cluster::{connect, sync};
 use crate::network::Cluster;
 use base::{Clock, SystemClock};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tree::{SessionId, Zxid};
 
-/// A silent client that counts how often it is looked at.
+/// An idle client that counts how often it is checked.
 #[derive(Default)]
 struct Bystander(AtomicU64);
 
@@ -24,7 +24,7 @@ impl Subscriber for Bystander {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_looks_at_its_sessions_by_the_clock_and_not_for_each_request() {
+async fn a_follower_scans_its_sessions_periodically_and_not_for_each_request() {
     let cluster = Cluster::start_with(3, |config| config.tick_ms = 2_000).await;
     let (follower, bystander) = (cluster.follower(), Arc::new(Bystander::default()));
     let (asker, _) = connect(&follower).await;

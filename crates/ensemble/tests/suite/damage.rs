@@ -1,4 +1,4 @@
-//! Bits that a disk loses of `__znodes`: a node serves everything that it acknowledged, or refuses to start and changes nothing.
+//! Bit corruption in `__znodes`: a node either serves everything that it acknowledged, or refuses to start and changes nothing.
 use base::World;
 use ensemble::{Coordinator, EmbeddedClient, EnsembleConfig, RunningEnsemble, Write, ZnodeTopic};
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ async fn serving(config: &EnsembleConfig) -> (RunningEnsemble, EmbeddedClient) {
     (node, client)
 }
 
-/// Fills a folder with the znodes `/n0` and so on, and stops the node.
+/// Fills a directory with the znodes `/n0`, `/n1` and so on, and stops the node.
 async fn fill(config: &EnsembleConfig, znodes: usize) {
     let (node, client) = serving(config).await;
     for i in 0..znodes {
@@ -31,7 +31,7 @@ async fn fill(config: &EnsembleConfig, znodes: usize) {
     node.stop().await.unwrap();
 }
 
-/// Which of the znodes are there, as the first that is missing. None may be there behind it.
+/// The index of the first missing znode. Asserts that no later one exists.
 async fn first_missing(client: &EmbeddedClient, znodes: usize) -> usize {
     let mut missing = None;
     for i in 0..znodes {
@@ -56,7 +56,7 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     paths.map(|path| (path.clone(), std::fs::read(path).unwrap())).collect()
 }
 
-/// Where a znode's name lies in the first segment.
+/// The position of a znode's path in the first segment.
 fn place(config: &EnsembleConfig, path: &str) -> usize {
     let content = std::fs::read(segment(config)).unwrap();
     content.windows(path.len()).position(|bytes| bytes == path.as_bytes()).unwrap()
@@ -68,15 +68,15 @@ fn flip(path: &Path, position: usize) {
     std::fs::write(path, content).unwrap();
 }
 
-/// What a node says that must not start.
+/// The error of a node that must not start.
 fn refusal(config: &EnsembleConfig) -> String {
     let refused = RunningEnsemble::start(World::system(), config.clone(), None).err();
     refused.expect("it does not start").to_string()
 }
 
-/// What a snapshot holds needs no log.
+/// The log is not needed for what a snapshot contains.
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_before_a_whole_snapshot_does_no_harm() {
+async fn corruption_before_a_complete_snapshot_is_harmless() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(dir.path(), 40);
     fill(&config, 100).await;
@@ -85,7 +85,7 @@ async fn damage_before_a_whole_snapshot_does_no_harm() {
     for round in 0..2 {
         let (node, client) = serving(&config).await;
         assert_eq!(first_missing(&client, 100).await, 100);
-        // Whoever reads the topic from its beginning gets the whole tree, from a snapshot and the tail behind the damage.
+        // A consumer that reads from the beginning gets the whole tree, from a snapshot and the log after the corruption.
         let topic = ZnodeTopic::new(node.ensemble());
         let mut seen = std::collections::BTreeSet::new();
         let mut offset = 0;
@@ -102,13 +102,13 @@ async fn damage_before_a_whole_snapshot_does_no_harm() {
         assert!((0..100).all(|i| seen.contains(&format!("/n{i}"))), "round {round}");
         node.stop().await.unwrap();
         let content = std::fs::read(segment(&config)).unwrap();
-        assert_eq!(content[..2000], damaged[&segment(&config)][..2000], "nobody touches what is damaged");
+        assert_eq!(content[..2000], damaged[&segment(&config)][..2000], "the corrupt data is left unchanged");
     }
 }
 
-/// Nobody else has it, so the operator decides.
+/// No other node has the data, so the operator must decide.
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_behind_the_newest_snapshot_is_refused_until_it_is_mended() {
+async fn corruption_after_the_newest_snapshot_prevents_startup_until_it_is_repaired() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(dir.path(), u64::MAX >> 1);
     fill(&config, 50).await;
@@ -153,9 +153,9 @@ async fn an_operator_can_accept_a_loss() {
     assert!(std::fs::read(aside).unwrap() == damaged, "what was cut off is kept");
 }
 
-/// What was flushed since that was last noted looks like a torn write. It is cut off, and kept.
+/// Corruption after the last recorded flush offset looks like a torn write. The data is truncated, and a copy is kept.
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_behind_what_was_noted_as_flushed_is_cut_off_and_kept() {
+async fn corruption_after_the_recorded_flush_offset_is_truncated_and_kept() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(dir.path(), u64::MAX >> 1);
     fill(&config, 50).await;
@@ -168,9 +168,10 @@ async fn damage_behind_what_was_noted_as_flushed_is_cut_off_and_kept() {
     assert!(std::fs::read(folder(&config).join("00000000000000000000.log.damaged")).unwrap() == damaged);
 }
 
-/// Whatever bit is lost after a stop: all is served, or nothing is changed and all is served once the bit is mended.
+/// For any bit flipped after shutdown, either everything is served, or nothing is changed and everything is served once the bit
+/// is restored.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_lost_bit_destroys_anything() {
+async fn no_flipped_bit_destroys_data() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(dir.path(), 25);
     fill(&config, 60).await;

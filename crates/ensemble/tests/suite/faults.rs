@@ -1,4 +1,4 @@
-//! A disk that fails, and files that are damaged: the node stops loudly and never shows less than it acknowledged.
+//! Disk failures and corrupt files: the node stops with an error and never serves less than it acknowledged.
 use base::disk::Entry;
 use base::{Disk, File, OpenMode, World};
 use ensemble::{Coordinator, CoordinatorError, EmbeddedClient, EnsembleConfig, RunningEnsemble, Write};
@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use tree::CreateMode;
 
-/// The machine's disk, which can be told to fail every flush, or to have no room for snapshots.
+/// The real disk, with switches that fail every flush or simulate a full disk for snapshots.
 #[derive(Clone, Default)]
 struct FailingDisk {
     fail_sync: Arc<AtomicBool>,
     no_snapshots: bool,
     /// Whether the process has no file descriptors left.
     no_files: Arc<AtomicBool>,
-    /// How many writes of snapshots, and files, were refused.
+    /// The number of snapshot writes and file opens that were failed.
     refused: Arc<AtomicUsize>,
 }
 
@@ -102,7 +102,7 @@ fn create(path: &str) -> Write {
     Write::Create { path: path.to_owned(), data: None, mode: CreateMode::Persistent, acl: None }
 }
 
-/// A node that serves, with a client.
+/// A serving node and a client.
 async fn serving(config: &EnsembleConfig) -> (RunningEnsemble, EmbeddedClient) {
     let node = RunningEnsemble::start(World::system(), config.clone(), None).unwrap();
     node.ensemble().serving().await.unwrap();
@@ -110,7 +110,7 @@ async fn serving(config: &EnsembleConfig) -> (RunningEnsemble, EmbeddedClient) {
     (node, client)
 }
 
-/// The same with so many znodes, `/n0` and so on.
+/// A serving node with this many znodes, `/n0`, `/n1` and so on.
 async fn filled(config: &EnsembleConfig, znodes: usize) -> RunningEnsemble {
     let (node, client) = serving(config).await;
     for i in 0..znodes {
@@ -132,7 +132,7 @@ async fn a_failed_flush_stops_the_node_and_acknowledges_nothing_more() {
     fail_sync.store(true, Ordering::SeqCst);
     let lost = client.multi(vec![create("/lost")]).await;
     assert_eq!(lost, Err(CoordinatorError::ConnectionLost));
-    let reason = node.ensemble().failure().borrow().clone().expect("the node says why it stops");
+    let reason = node.ensemble().failure().borrow().clone().expect("the node reports why it stops");
     assert!(reason.contains("planted"), "{reason}");
     fail_sync.store(false, Ordering::SeqCst);
     let still = client.multi(vec![create("/after")]).await;
@@ -145,7 +145,7 @@ async fn a_failed_flush_stops_the_node_and_acknowledges_nothing_more() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_that_finds_no_room_gives_it_back() {
+async fn a_snapshot_that_runs_out_of_space_frees_what_it_wrote() {
     let dir = tempfile::tempdir().unwrap();
     let disk = FailingDisk { no_snapshots: true, ..FailingDisk::default() };
     let world = World { disk: Arc::new(disk.clone()), ..World::system() };
@@ -160,7 +160,7 @@ async fn a_snapshot_that_finds_no_room_gives_it_back() {
     };
     let mut created = 0;
     while disk.refused.load(Ordering::SeqCst) == 0 || unfinished() > 0 {
-        client.multi(vec![create(&format!("/n{created}"))]).await.expect("writes go on");
+        client.multi(vec![create(&format!("/n{created}"))]).await.expect("writes continue");
         created += 1;
         assert!(created < 100_000, "the unfinished snapshot stays");
     }
@@ -176,7 +176,7 @@ fn snapshots(dir: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// Changes a bit in the middle.
+/// Flips a bit in the middle of a file.
 fn flip(path: &Path) {
     let mut content = std::fs::read(path).unwrap();
     let middle = content.len() / 2;
@@ -185,7 +185,7 @@ fn flip(path: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_snapshot_is_set_aside_and_the_log_tells_what_it_held() {
+async fn a_corrupt_snapshot_is_set_aside_and_its_state_is_rebuilt_from_the_log() {
     let dir = tempfile::tempdir().unwrap();
     for damaged in [1, usize::MAX] {
         let node = filled(&config(dir.path()), 150).await;
@@ -208,9 +208,9 @@ async fn a_damaged_snapshot_is_set_aside_and_the_log_tells_what_it_held() {
     }
 }
 
-/// Without the part of the log that only the snapshots hold, nothing would be right.
+/// The state would be wrong without the log prefix that only the snapshots contain.
 #[tokio::test(flavor = "multi_thread")]
-async fn without_a_whole_snapshot_a_log_that_begins_later_is_refused() {
+async fn a_log_without_its_prefix_is_rejected_if_no_snapshot_is_intact() {
     let dir = tempfile::tempdir().unwrap();
     let config = EnsembleConfig { segment_bytes: 4 << 10, ..config(dir.path()) };
     let node = filled(&config, 300).await;
@@ -224,7 +224,7 @@ async fn without_a_whole_snapshot_a_log_that_begins_later_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_torn_tail_is_cut_and_the_rest_is_there() {
+async fn a_torn_tail_is_truncated_and_the_rest_is_kept() {
     let dir = tempfile::tempdir().unwrap();
     let mut config = config(dir.path());
     config.snapshot_every = u64::MAX >> 1;
@@ -243,7 +243,7 @@ async fn a_torn_tail_is_cut_and_the_rest_is_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_can_open_no_file_for_a_while_goes_on() {
+async fn a_node_survives_temporarily_running_out_of_file_descriptors() {
     let dir = tempfile::tempdir().unwrap();
     let disk = FailingDisk::default();
     let world = World { disk: Arc::new(disk.clone()), ..World::system() };
@@ -256,7 +256,7 @@ async fn a_node_that_can_open_no_file_for_a_while_goes_on() {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    client.multi(vec![create("/still")]).await.expect("the node goes on");
+    client.multi(vec![create("/still")]).await.expect("the node keeps serving");
     disk.no_files.store(false, Ordering::SeqCst);
     node.stop().await.unwrap();
 }

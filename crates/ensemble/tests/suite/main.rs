@@ -1,4 +1,4 @@
-//! The tests of the crate `ensemble` from the outside, in one binary.
+//! The integration tests of the `ensemble` crate, in one binary.
 mod cluster;
 mod crowd;
 mod damage;

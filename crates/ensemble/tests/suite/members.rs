@@ -1,4 +1,4 @@
-//! Who belongs to the ensemble, as `/zookeeper/config` says it.
+//! Ensemble membership, as published in `/zookeeper/config`.
 use crate::cluster::{connect, data};
 use crate::network::{Cluster, eventually};
 use ensemble::{Ensemble, EnsembleConfig, Member, Membership, Mode, ReconfigError, WatchKind};
@@ -14,7 +14,7 @@ fn line(id: i32, role: &str) -> (i32, Member) {
     (id, Member::parse(&line).expect("a line"))
 }
 
-/// What the files of three voters and an observer say.
+/// Configures three voters and an observer.
 fn named(config: &mut EnsembleConfig) {
     let voters = (1..=3).map(|id| line(id, "participant"));
     let named = voters.chain([line(4, "observer")]).collect();
@@ -22,7 +22,7 @@ fn named(config: &mut EnsembleConfig) {
     config.cluster.auto_join = false;
 }
 
-/// The numbers of the members, those of observers negative, once the znode ends with its own transaction.
+/// The member IDs, negated for observers, once the version at the end of the znode matches its own transaction.
 fn members(node: &Ensemble) -> Option<Vec<i32>> {
     let text = data(node, CONFIG)?;
     let stat = node.read(|view| view.tree().get(CONFIG).expect("it is there").stat());
@@ -45,11 +45,11 @@ async fn remove_voter(leader: &Ensemble, id: i32) {
     };
     loop {
         let Response::RemoveRaftVoter(removed) = leader.serve_peer(request.clone().into(), 0).await else {
-            panic!("another answer");
+            panic!("unexpected response");
         };
         match removed.error_code {
             ErrorCode::NONE => return,
-            // The voters still tell the leader where they are.
+            // The voters are still reporting their addresses to the leader.
             ErrorCode::REQUEST_TIMED_OUT => tokio::time::sleep(std::time::Duration::from_millis(10)).await,
             error => panic!("{error}: {:?}", removed.error_message),
         }
@@ -57,7 +57,7 @@ async fn remove_voter(leader: &Ensemble, id: i32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_znode_says_who_votes_whoever_changed_that() {
+async fn the_znode_lists_the_voters_however_they_were_changed() {
     let mut cluster = Cluster::start_with(3, named).await;
     for node in cluster.nodes() {
         eventually(|| members(node) == Some(vec![1, 2, 3, -4])).await;
@@ -80,7 +80,7 @@ async fn the_znode_says_who_votes_whoever_changed_that() {
     cluster.stop().await;
 }
 
-/// Three voters and an observer, and the operation reconfig decides about them.
+/// Three voters and an observer, with membership managed by reconfig.
 async fn by_reconfig() -> Cluster {
     let cluster = Cluster::start_with(4, |config| {
         named(config);
@@ -110,7 +110,7 @@ async fn reconfigure(node: &Ensemble, asked: ReconfigRequest) -> Result<(), Reco
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reconfig_that_is_refused_changes_nothing() {
+async fn a_rejected_reconfig_changes_nothing() {
     let by_files = Cluster::start_with(3, named).await;
     let refused = |error| Err(ReconfigError::Refused(error));
     let disabled = reconfigure(&by_files.follower(), change("", "1")).await;
@@ -134,7 +134,7 @@ async fn a_reconfig_that_is_refused_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_reconfig_moves_votes_wherever_it_is_asked() {
+async fn a_reconfig_changes_the_voters_through_any_node() {
     let mut cluster = by_reconfig().await;
     let (asked, leader) = (cluster.follower(), cluster.leader() as i32 + 1);
     let own = asked.config().node_id;
@@ -143,7 +143,7 @@ async fn a_reconfig_moves_votes_wherever_it_is_asked() {
     reconfigure(&asked, joining).await.expect("it is done");
     let mut left = vec![own, leader, 4];
     left.sort_unstable();
-    assert_eq!(members(&asked), Some(left.clone()), "who asked sees it at once");
+    assert_eq!(members(&asked), Some(left.clone()), "the requesting node sees it at once");
     eventually(|| cluster.node(3).status().mode == Mode::Follower).await;
     eventually(|| cluster.node(third as usize - 1).status().mode == Mode::Observer).await;
 
@@ -158,7 +158,7 @@ async fn a_reconfig_moves_votes_wherever_it_is_asked() {
     })
     .await;
 
-    // What the files say is outdated by now, and stays without effect.
+    // The configuration files are outdated at this point, and have no effect.
     for index in 0..4 {
         cluster.stop_node(index).await;
     }
@@ -169,7 +169,7 @@ async fn a_reconfig_moves_votes_wherever_it_is_asked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reconfig_and_kafkas_tools_change_the_same_votes() {
+async fn reconfig_and_kafkas_tools_change_the_same_voter_set() {
     let cluster = by_reconfig().await;
     let id = cluster.follower_index() as i32 + 1;
     remove_voter(&cluster.leader_node(), id).await;
@@ -184,7 +184,7 @@ async fn reconfig_and_kafkas_tools_change_the_same_votes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_is_yet_to_come_may_get_a_vote() {
+async fn a_server_that_has_not_started_yet_can_become_a_voter() {
     let mut cluster = by_reconfig().await;
     cluster.stop_node(3).await;
     let asked = cluster.follower();

@@ -1,4 +1,5 @@
-//! Several nodes in one process: a transport of queues that can be cut, folders that can be emptied, nodes that can be killed.
+//! A test cluster in one process: an in-memory transport that can be partitioned, directories that can be wiped, and nodes that
+//! can be killed.
 use ensemble::{
     ClusterConfig, ConfiguredVoter, Ensemble, EnsembleConfig, ForcedQuorum, Mode, RunningEnsemble, Timeline,
     TimelineCause,
@@ -13,12 +14,12 @@ use tokio::sync::{mpsc, oneshot};
 
 type Call = (Request, i16, oneshot::Sender<Response>);
 
-/// Who is up, who is cut off, and the queue of every lane.
+/// The running nodes, the partitioned nodes, and the queue of every lane.
 #[derive(Default)]
 struct Wires {
     up: HashMap<u16, Ensemble>,
     cut: HashSet<u16>,
-    /// Whose connections to whom are refused, by something between them.
+    /// The (source, destination) pairs whose connections are refused, as by a firewall.
     refused: HashSet<(u16, u16)>,
     lanes: HashMap<(u16, u16, Lane), mpsc::UnboundedSender<Call>>,
 }
@@ -70,7 +71,7 @@ impl Transport for Wire {
     }
 }
 
-/// A request as it comes out of its frame, so that the wire is part of every test.
+/// Encodes and decodes a request, so that every test covers the wire format.
 fn over_the_wire(request: &Request, version: i16) -> Request {
     let header = RequestHeader { api: request.api(), version, correlation_id: 1, client_id: None };
     let frame: Vec<u8> = request.to_frame(&header).unwrap().concat();
@@ -100,19 +101,19 @@ struct Member {
     running: Option<RunningEnsemble>,
 }
 
-/// The nodes; node i has the id i + 1 and begins at port i + 1.
+/// The nodes. Node i has ID i + 1 and initially listens on port i + 1.
 pub(crate) struct Cluster {
     wires: Arc<Mutex<Wires>>,
     members: Vec<Member>,
 }
 
 impl Cluster {
-    /// Starts so many nodes and waits until all serve.
+    /// Starts this many nodes and waits until all serve.
     pub(crate) async fn start(count: u16) -> Cluster {
         Cluster::start_with(count, |_| {}).await
     }
 
-    /// The same with other settings.
+    /// Like `start`, with modified settings.
     pub(crate) async fn start_with(count: u16, settings: impl Fn(&mut EnsembleConfig)) -> Cluster {
         let address = |port| Address { host: "node".to_owned(), port };
         let voters: Vec<ConfiguredVoter> =
@@ -144,7 +145,7 @@ impl Cluster {
         self.members[index].config.cluster.advertised.as_ref().expect("every node has one").port
     }
 
-    /// Starts a node and waits for nothing.
+    /// Starts a node without waiting for it.
     pub(crate) fn launch(&mut self, index: usize) {
         let port = self.port(index);
         let wire = Arc::new(Wire { from: port, wires: self.wires.clone() });
@@ -160,13 +161,13 @@ impl Cluster {
         tokio::time::timeout(Duration::from_secs(30), serving).await.expect("it serves in time").unwrap();
     }
 
-    /// Starts a node again and waits until it serves.
+    /// Restarts a node and waits until it serves.
     pub(crate) async fn restart(&mut self, index: usize) {
         self.launch(index);
         self.wait(index).await;
     }
 
-    /// Starts all nodes, which are down, and waits until they serve.
+    /// Restarts all nodes, which must be down, and waits until they serve.
     pub(crate) async fn restart_all(&mut self) {
         for index in 0..self.members.len() {
             self.launch(index);
@@ -241,7 +242,7 @@ impl Cluster {
         ensemble::stored_tree(base::World::system(), &config).unwrap()
     }
 
-    /// Starts all nodes, which are down, at other addresses that only their configurations tell.
+    /// Restarts all nodes, which must be down, at new addresses that appear only in their configurations.
     pub(crate) async fn restart_elsewhere(&mut self) {
         for member in &mut self.members {
             let cluster = &mut member.config.cluster;
@@ -251,7 +252,7 @@ impl Cluster {
         self.restart_all().await;
     }
 
-    /// Refuses connections of one node to another, and lets those of the other way through.
+    /// Refuses connections from one node to another, but not in the opposite direction.
     pub(crate) fn refuse(&self, from: usize, to: usize) {
         self.wires.lock().unwrap().refused.insert((self.port(from), self.port(to)));
     }
@@ -269,7 +270,7 @@ impl Cluster {
         self.take_down(index).abandon().await;
     }
 
-    /// Stops a node in order: the others hear of it first.
+    /// Stops a node gracefully, so that the others are notified first.
     pub(crate) async fn stop_node(&mut self, index: usize) {
         let running = self.members[index].running.take().unwrap();
         running.stop().await.unwrap();
@@ -279,7 +280,7 @@ impl Cluster {
         wires.lanes.retain(|(from, to, _), _| *from != port && *to != port);
     }
 
-    /// Empties the folder of a node that is down; it comes back with another directory id.
+    /// Wipes the directory of a stopped node. It restarts with a new directory ID.
     pub(crate) fn wipe(&mut self, index: usize) {
         let member = &mut self.members[index];
         member.dir = tempfile::tempdir().unwrap();
@@ -287,7 +288,7 @@ impl Cluster {
         member.config.directory_id = uuid::Uuid::from_u128(900 + index as u128);
     }
 
-    /// Kills a node after it noted what it had flushed, and changes a bit in the middle of its log.
+    /// Kills a node after it has recorded its flushed offset, and flips a bit in the middle of its log.
     pub(crate) async fn flip_a_bit_of_the_log(&mut self, index: usize) {
         let folder = self.members[index].config.dir.join("__znodes-0");
         let noted = folder.join(".zoolog_flushed");
@@ -296,25 +297,25 @@ impl Cluster {
         self.kill(index).await;
         let segment = folder.join("00000000000000000000.log");
         let mut content = std::fs::read(&segment).unwrap();
-        // Behind the batches there are zeros that were written ahead.
+        // The batches are followed by preallocated zeros.
         let middle = content.iter().rposition(|byte| *byte != 0).unwrap() / 2;
         content[middle] ^= 1;
         std::fs::write(&segment, content).unwrap();
     }
 
-    /// Whether the log of a node holds a text, committed or not.
+    /// Whether a node's log contains a string, committed or not.
     pub(crate) fn has_in_its_log(&self, index: usize, text: &str) -> bool {
         let segment = self.members[index].config.dir.join("__znodes-0/00000000000000000000.log");
         let content = std::fs::read(segment).unwrap();
         content.windows(text.len()).any(|window| window == text.as_bytes())
     }
 
-    /// Whether a node remembers that it lost flushed entries.
+    /// Whether a node has recorded that it lost flushed entries.
     pub(crate) fn is_marked_as_damaged(&self, index: usize) -> bool {
         self.members[index].config.dir.join("__znodes-0").join(".zoolog_damaged").exists()
     }
 
-    /// Whether a node keeps what it cut off its log.
+    /// Whether a node has kept a copy of what it truncated from its log.
     pub(crate) fn has_set_aside(&self, index: usize) -> bool {
         self.members[index].config.dir.join("__znodes-0/00000000000000000000.log.damaged").exists()
     }
@@ -327,7 +328,7 @@ impl Cluster {
         ends.max().unwrap_or(0)
     }
 
-    /// Lets no message through to or from a node.
+    /// Drops all messages to and from a node.
     pub(crate) fn cut_off(&self, index: usize) {
         self.wires.lock().unwrap().cut.insert(self.port(index));
     }
@@ -353,7 +354,7 @@ impl Cluster {
     }
 
     pub(crate) fn leader(&self) -> usize {
-        self.index_of(Mode::Leader).expect("somebody leads")
+        self.index_of(Mode::Leader).expect("there is a leader")
     }
 
     pub(crate) fn leader_node(&self) -> Ensemble {
@@ -361,7 +362,7 @@ impl Cluster {
     }
 
     pub(crate) fn follower_index(&self) -> usize {
-        self.index_of(Mode::Follower).expect("somebody follows")
+        self.index_of(Mode::Follower).expect("there is a follower")
     }
 
     pub(crate) fn follower(&self) -> Ensemble {
@@ -384,7 +385,7 @@ fn copy_files(from: &Path, to: &Path) {
     }
 }
 
-/// Waits until something holds; panics when it takes far too long.
+/// Waits until a condition holds, and panics after a long timeout.
 pub(crate) async fn eventually(holds: impl Fn() -> bool) {
     for _ in 0..3_000 {
         if holds() {

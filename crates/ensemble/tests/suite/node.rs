@@ -1,4 +1,4 @@
-//! Stories of one node: what is written is there, in order, after every kind of stop.
+//! Tests of a single node: writes survive, in order, every kind of shutdown.
 use crate::seen::Seen;
 use base::World;
 use bytes::Bytes;
@@ -53,7 +53,7 @@ async fn a_transaction_may_be_larger_than_a_segment() {
     let client = EmbeddedClient::connect(node.ensemble(), 10_000).await.unwrap();
     let large = "x".repeat(40 << 10);
     client.multi(vec![create("/large", &large, CreateMode::Persistent)]).await.expect("it is written");
-    client.multi(vec![create("/next", "", CreateMode::Persistent)]).await.expect("the node goes on");
+    client.multi(vec![create("/next", "", CreateMode::Persistent)]).await.expect("the node keeps serving");
     node.abandon().await;
     let node = start(small()).await;
     let client = EmbeddedClient::connect(node.ensemble(), 10_000).await.unwrap();
@@ -64,7 +64,7 @@ async fn a_transaction_may_be_larger_than_a_segment() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_time_before_the_tail_is_found_in_the_head() {
+async fn a_timestamp_before_the_log_is_found_in_the_snapshot() {
     let dir = tempfile::tempdir().unwrap();
     let config = EnsembleConfig {
         snapshot_every: 50,
@@ -95,11 +95,11 @@ async fn a_time_before_the_tail_is_found_in_the_head() {
     let (_, busy) = client.get("/busy").await.unwrap().expect("it is there");
     let found = ZnodeTopic::new(node.ensemble()).offset_for_timestamp(busy.mtime_ms).unwrap();
     let (offset, _) = found.expect("it is in the log");
-    assert!(offset > old.mzxid.0, "{offset} is older than what was asked for");
+    assert!(offset > old.mzxid.0, "{offset} is older than the requested time");
     node.stop().await.unwrap();
 }
 
-/// All live keys of the topic and the offset of each one's last record, as a consumer that reads from the beginning learns them.
+/// All live keys of the topic with the offset of their last record, as seen by a consumer that reads from the beginning.
 fn feed(topic: &ZnodeTopic) -> BTreeMap<String, (i64, Vec<u8>)> {
     let mut live = BTreeMap::new();
     let mut offset = topic.log_start();
@@ -173,7 +173,7 @@ async fn a_consumer_from_the_beginning_ends_with_the_live_tree() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn restart_is_head_then_tail_with_or_without_a_clean_stop() {
+async fn restart_loads_the_snapshot_and_then_the_log_with_or_without_a_clean_stop() {
     let dir = tempfile::tempdir().unwrap();
     for round in 0..4 {
         let mut config = config(dir.path());
@@ -234,7 +234,7 @@ async fn a_session_ends_after_its_timeout_with_its_ephemerals_in_one_batch() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(config(dir.path())).await;
     let client = EmbeddedClient::connect(node.ensemble(), 10_000).await.unwrap();
-    // What follows up to the watch has to be done before it ends, also on a busy machine.
+    // The timeout must leave time to set the watch below, even on a busy host.
     let (connected, seen) = connect(node.ensemble(), 3_000).await;
     let id = connected.session.id();
     for path in ["/x", "/y"] {
@@ -263,7 +263,7 @@ async fn a_session_ends_after_its_timeout_with_its_ephemerals_in_one_batch() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn zk_3_18_and_3_19_attach_moves_a_session_and_wants_its_password() {
+async fn zk_3_18_and_3_19_attach_moves_a_session_and_requires_its_password() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(config(dir.path())).await;
     let (first, seen_first) = connect(node.ensemble(), 10_000).await;
@@ -283,7 +283,7 @@ async fn zk_3_18_and_3_19_attach_moves_a_session_and_wants_its_password() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn zk_3_17_a_client_that_has_seen_more_is_sent_away() {
+async fn zk_3_17_a_client_that_is_ahead_of_the_server_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(config(dir.path())).await;
     let mut params = new_session(10_000);
@@ -294,7 +294,7 @@ async fn zk_3_17_a_client_that_has_seen_more_is_sent_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn zk_3_7_events_come_before_the_answer_of_their_cause() {
+async fn zk_3_7_events_precede_the_response_to_the_write_that_caused_them() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(config(dir.path())).await;
     let (connected, seen) = connect(node.ensemble(), 10_000).await;
@@ -338,7 +338,7 @@ async fn producing_to_the_topic_writes_znodes_or_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_multi_names_the_path_that_failed() {
+async fn a_rejected_multi_reports_the_path_that_failed() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(config(dir.path())).await;
     let client = EmbeddedClient::connect(node.ensemble(), 10_000).await.unwrap();
@@ -356,13 +356,13 @@ async fn a_refused_multi_names_the_path_that_failed() {
 }
 
 #[tokio::test]
-async fn more_refusals_than_are_given_at_once_are_all_given() {
+async fn all_rejections_are_delivered_when_they_exceed_one_round() {
     const REFUSED: usize = 1_000;
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let node = start(config(folder.path())).await;
-    // Its end would be the next transaction, behind which the refusals come in any case.
+    // Use a long timeout: the session's expiry would be another transaction, which would release the rejections anyway.
     let (connected, _) = connect(node.ensemble(), 40_000).await;
-    // They wait for what is in flight while they are judged, which takes a while to write; nothing is written after it.
+    // The rejections wait for this in-flight write, which is slow to write. Nothing is written after it.
     let large = (0..32).map(|number| Op::Put {
         path: format!("/large-{number}").into(),
         data: Some(vec![1; 1_000_000].into()),
@@ -374,7 +374,7 @@ async fn more_refusals_than_are_given_at_once_are_all_given() {
         let send = send.clone();
         let missing = Op::Delete { path: "/missing".into(), version: -1 };
         let done = Box::new(move |outcome: Outcome, _: &ReadView<'_>| {
-            send.send(outcome.result.is_err()).expect("somebody waits");
+            send.send(outcome.result.is_err()).expect("the receiver is alive");
         });
         connected.session.submit(&[], Request::Op(missing), done);
     }
@@ -385,7 +385,7 @@ async fn more_refusals_than_are_given_at_once_are_all_given() {
     node.stop().await.expect("a clean stop");
 }
 
-/// The machine's clock, after a time in which the process was stopped.
+/// The system clock, with a jump that simulates a process pause.
 struct Skipping {
     clock: base::SystemClock,
     skipped_ms: std::sync::atomic::AtomicU64,
@@ -404,7 +404,7 @@ impl base::Clock for Skipping {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn sessions_outlive_a_time_in_which_the_node_itself_stood_still() {
+async fn sessions_survive_a_pause_of_the_node() {
     let dir = tempfile::tempdir().unwrap();
     let clock = Arc::new(Skipping { clock: base::SystemClock::new(), skipped_ms: 0.into() });
     let world = World { clock: clock.clone(), ..World::system() };
@@ -413,12 +413,12 @@ async fn sessions_outlive_a_time_in_which_the_node_itself_stood_still() {
     let (connected, seen) = connect(node.ensemble(), 10_000).await;
     clock.skipped_ms.store(30_000, std::sync::atomic::Ordering::Relaxed);
     tokio::time::sleep(Duration::from_millis(500)).await;
-    assert!(seen.closed.lock().unwrap().is_empty(), "nobody could be heard of meanwhile");
+    assert!(seen.closed.lock().unwrap().is_empty(), "no heartbeat could arrive during the pause");
     drop(connected);
     node.stop().await.unwrap();
 }
 
-/// A machine that begins at the same time of day whenever it is switched on.
+/// A clock that starts at the same wall-clock time on every boot.
 struct WithoutBattery(base::SystemClock);
 
 impl base::Clock for WithoutBattery {
@@ -452,7 +452,7 @@ async fn a_clock_that_was_set_back_gives_no_client_the_session_of_another() {
     }
 }
 
-/// Whether a server that has no data votes for another one that has none either.
+/// Whether a server without data votes for another server without data.
 async fn votes_without_data(begins_empty: bool) -> bool {
     let dir = tempfile::tempdir().unwrap();
     let voter = |id| ConfiguredVoter { id, address: Address { host: "nowhere".to_owned(), port: 1 } };
@@ -477,7 +477,7 @@ async fn votes_without_data(begins_empty: bool) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_server_that_expects_data_helps_nobody_to_begin_without_any() {
+async fn a_server_that_expects_data_does_not_vote_for_an_empty_server() {
     assert!(votes_without_data(true).await);
     assert!(!votes_without_data(false).await);
     let dir = tempfile::tempdir().unwrap();

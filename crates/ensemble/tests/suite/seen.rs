@@ -1,4 +1,4 @@
-//! A subscriber that keeps what it is told.
+//! A subscriber that records its notifications.
 use ensemble::{Closed, Identities, Subscriber, WatchEvent};
 use std::sync::Mutex;
 

@@ -1,4 +1,5 @@
-//! A new quorum out of one node's data: whenever the disk fails meanwhile, the old one or the new one is left, with all the data.
+//! Forcing a new quorum from one node's data: a disk failure at any point leaves either the old quorum or the new one, with all
+//! the data.
 use base::disk::Entry;
 use base::{Disk, File, OpenMode, SystemDisk, World};
 use ensemble::{
@@ -10,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use tree::CreateMode;
 
-/// A disk that dies after so many changes; the last one is carried out by half.
+/// A disk that fails after a given number of modifications. The last one is only half completed.
 #[derive(Clone)]
 struct DyingDisk(Arc<AtomicI64>);
 
@@ -25,7 +26,7 @@ impl DyingDisk {
         self.0.store(changes, Ordering::SeqCst);
     }
 
-    /// How many changes are left with this one, which must be above 0 for a whole one.
+    /// Counts one modification, and fails if none are left.
     fn change(&self) -> io::Result<()> {
         match self.0.fetch_sub(1, Ordering::SeqCst) {
             left if left > 0 => Ok(()),
@@ -103,12 +104,12 @@ impl Disk for DyingDisk {
     }
 }
 
-/// A node that is alone, with this id.
+/// The configuration of a standalone node with this ID.
 fn config(dir: &Path, id: i32) -> EnsembleConfig {
     EnsembleConfig::new(dir.to_owned(), id, uuid::Uuid::from_u128(100 + id as u128))
 }
 
-/// Starts the node of this id, which must be the only voter, lets `work` have a client, and stops it.
+/// Starts the node with this ID, which must be the only voter, runs `work` with a client, and stops the node.
 async fn serving(dir: &Path, id: i32, work: impl AsyncFnOnce(&EmbeddedClient)) {
     let node = RunningEnsemble::start(World::system(), config(dir, id), None).expect("the node starts");
     node.ensemble().serving().await.expect("the node is serving requests");
@@ -120,8 +121,8 @@ async fn serving(dir: &Path, id: i32, work: impl AsyncFnOnce(&EmbeddedClient)) {
 
 fn copy(from: &Path, to: &Path) {
     let target = to.join("__znodes-0");
-    std::fs::create_dir(&target).expect("a folder");
-    for entry in std::fs::read_dir(from.join("__znodes-0")).expect("a folder") {
+    std::fs::create_dir(&target).expect("a directory");
+    for entry in std::fs::read_dir(from.join("__znodes-0")).expect("a directory") {
         let entry = entry.expect("an entry");
         std::fs::copy(entry.path(), target.join(entry.file_name())).expect("a copy");
     }
@@ -129,7 +130,7 @@ fn copy(from: &Path, to: &Path) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crash_leaves_the_old_quorum_or_the_new_one() {
-    let original = tempfile::tempdir().expect("a folder");
+    let original = tempfile::tempdir().expect("a directory");
     let create =
         Write::Create { path: "/kept".to_owned(), data: None, mode: CreateMode::Persistent, acl: None };
     serving(original.path(), 1, async |client| {
@@ -138,7 +139,7 @@ async fn a_crash_leaves_the_old_quorum_or_the_new_one() {
     .await;
     let mut outcomes = Vec::new();
     for changes in 0.. {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         copy(original.path(), dir.path());
         let disk = DyingDisk::new();
         let world = World { disk: Arc::new(disk.clone()), ..World::system() };

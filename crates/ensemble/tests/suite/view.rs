@@ -1,6 +1,6 @@
-//! The topic as clients see it: exactly what `getData` gives them, whatever was closed, opened or deleted before or after.
+//! The topic as clients see it: exactly what `getData` returns to them, regardless of earlier or later ACL changes and deletions.
 //!
-//! Invariant of the histories: every value is written once, so that whoever has it is known to have read it.
+//! Invariant of the generated histories: every value is written once, so a client that has a value must have read that write.
 use base::World;
 use bytes::Bytes;
 use ensemble::{Ensemble, EnsembleConfig, RunningEnsemble, ZnodeProduceError, ZnodeTopic, address_identity};
@@ -53,7 +53,7 @@ fn may_read(acl: &AclList, auth: &[AuthId]) -> bool {
     permits(acl, auth, Perms::READ, &Options::default())
 }
 
-/// Numbers that follow from a seed (SplitMix64).
+/// A seeded random number generator (SplitMix64).
 struct Dice(u64);
 
 impl Dice {
@@ -69,7 +69,7 @@ impl Dice {
     }
 }
 
-/// What a client made of the records that it read.
+/// The state that a client built from the records that it read.
 #[derive(Clone, Default)]
 struct Mirror {
     position: i64,
@@ -77,7 +77,7 @@ struct Mirror {
 }
 
 impl Mirror {
-    /// Reads on once and returns what came; none at the end.
+    /// Reads once and returns the records; `None` at the end of the topic.
     fn read(&mut self, topic: &ZnodeTopic, auth: &[AuthId], max_bytes: usize) -> Option<Vec<Got>> {
         let read = topic.read_as(auth, self.position, max_bytes, true).expect("the topic can be read");
         if read.chunks.is_empty() {
@@ -116,7 +116,7 @@ impl Mirror {
     }
 }
 
-/// A record that a client got.
+/// A record that a client received.
 #[derive(Debug)]
 struct Got {
     offset: i64,
@@ -125,7 +125,7 @@ struct Got {
     headers: BTreeMap<String, String>,
 }
 
-/// Every znode that `getData` would give, with its data.
+/// Every znode that `getData` would return, with its data.
 fn readable(ensemble: &Ensemble, auth: &[AuthId]) -> BTreeMap<String, Vec<u8>> {
     ensemble.read(|view| {
         let mut found = BTreeMap::new();
@@ -146,7 +146,7 @@ fn readable(ensemble: &Ensemble, auth: &[AuthId]) -> BTreeMap<String, Vec<u8>> {
 /// The znodes of the histories.
 const PATHS: [&str; 7] = ["/a", "/a/b", "/a/b/c", "/d", "/q", "/q/x", "/q/y"];
 
-/// Somebody who reads the topic several times, and what the tree would have given to him at some time.
+/// A client that reads the topic several times, and everything that it was allowed to read from the tree at some point.
 struct Somebody {
     auth: Vec<AuthId>,
     mirrors: Vec<Mirror>,
@@ -167,7 +167,8 @@ impl Somebody {
         }
     }
 
-    /// What a transaction wrote and changed again is in the topic, too, for who could read it all along. `acls` are those before it.
+    /// Records the values that a transaction wrote and then overwrote. They are also visible to a client that could read the
+    /// znode throughout. `acls` are the ACLs before the transaction.
     fn note_passing(&mut self, ops: &[Op], acls: &BTreeMap<String, AclList>) {
         let acl_of = |op: &Op, path: &str| match op {
             Op::Create(create) if *create.path == *path => Some(create.acl.clone()),
@@ -189,14 +190,14 @@ impl Somebody {
         }
     }
 
-    /// `knows_names`: whether he may hear of the end of znodes that he never could read.
+    /// `knows_names` is whether the client may see deletions of znodes that it could never read.
     fn check(&self, ensemble: &Ensemble, got: &[Got], knows_names: bool) {
         for record in got {
             let is_closed = |acl: &AclList| !may_read(acl, &self.auth);
             let is_closed = ensemble
                 .read(|view| view.tree().get(&record.key).is_some_and(|living| is_closed(living.acl())));
             assert!(record.value.is_none() || !is_closed, "{record:?} is closed by now");
-            assert!(knows_names || self.paths.contains(&record.key), "{record:?} was never his");
+            assert!(knows_names || self.paths.contains(&record.key), "{record:?} was never readable by this client");
             assert!(
                 record.value.as_ref().is_none_or(|value| self.values.contains(value)),
                 "{record:?} was never his"
@@ -205,7 +206,7 @@ impl Somebody {
     }
 }
 
-/// A history of random changes, among random times at which several clients read.
+/// A history of random changes, with several clients reading at random points.
 struct History {
     dice: Dice,
     values: u64,
@@ -252,7 +253,7 @@ impl History {
         }
     }
 
-    /// One transaction. Many are refused, which is as good as any other step.
+    /// Runs one transaction. Many are rejected, which is also a valid step.
     async fn change(&mut self, ensemble: &Ensemble) {
         let ops: Vec<Op> = (0..1 + self.dice.below(3)).map(|_| self.op()).collect();
         let acls = ensemble.read(|view| {
@@ -265,7 +266,7 @@ impl History {
         self.readers.iter_mut().for_each(|reader| reader.look_at(ensemble));
     }
 
-    /// Makes so many changes, and lets readers go on now and then.
+    /// Makes this many changes, and occasionally lets the readers advance.
     async fn go_on(&mut self, ensemble: &Ensemble, steps: usize, knows_names: bool) {
         let topic = ZnodeTopic::new(ensemble);
         for _ in 0..steps {
@@ -279,7 +280,7 @@ impl History {
         for reader in &mut self.readers {
             let expected = readable(ensemble, &reader.auth);
             for at in 0..=reader.mirrors.len() {
-                // One who begins only now, too.
+                // Also check a reader that starts only now.
                 let mut mirror = reader.mirrors.get(at).cloned().unwrap_or_default();
                 let got = mirror.read_all(&topic, &reader.auth);
                 reader.check(ensemble, &got, knows_names);
@@ -293,20 +294,20 @@ impl History {
 }
 
 async fn begin(ensemble: &Ensemble) {
-    // Whoever may not read how much is counted hears nothing of that, either.
+    // A client that may not read the quota usage must not see its updates either.
     let (quota, private) = ("/zookeeper/quota/q", acl(&[("digest", &digest_id(b"ann:1").id, "cdrwa")]));
     let limits = create(&format!("{quota}/zookeeper_limits"), "count=100", AclList::open());
     let stats = create(&format!("{quota}/zookeeper_stats"), "", private);
     assert!(run(ensemble, vec![create(quota, "", AclList::open()), limits, stats]).await);
 }
 
-/// What is in the log is never removed, so that every mirror may lag as it likes. Snapshots are there to begin from again.
+/// The log is never trimmed, so every mirror may lag arbitrarily. Snapshots are still written, for restarts.
 fn whole(dir: &Path) -> EnsembleConfig {
     EnsembleConfig { snapshot_every: 60, ..config(dir) }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_view_is_what_get_data_gives_the_same_reader() {
+async fn a_view_matches_get_data_for_the_same_reader() {
     for seed in 0..6 {
         let dir = tempfile::tempdir().unwrap();
         let mut history = History::new(seed);
@@ -343,8 +344,8 @@ async fn the_compacted_end_of_a_view_is_the_readable_tree() {
                 history.change(node.ensemble()).await;
             }
             node.stop().await.unwrap();
-            // Without new snapshots, which come so often here that one may go while it is read. Whoever stays away for so long misses
-            // deletions; all begin anew.
+            // Disable new snapshots, which are so frequent here that one could be deleted while it is read. A reader that lags
+            // this far misses deletions, so all readers start from the beginning.
             let node = start(EnsembleConfig { snapshot_every: u64::MAX, ..small() }).await;
             for reader in &history.readers {
                 let mut mirror = Mirror::default();
@@ -358,7 +359,7 @@ async fn the_compacted_end_of_a_view_is_the_readable_tree() {
     }
 }
 
-/// Takes away what version 0.1.0 didn't write, from everything in the folder of `__znodes`.
+/// Removes everything that version 0.1.0 did not write from the files in the `__znodes` directory.
 fn age(dir: &Path) {
     for file in std::fs::read_dir(dir.join("__znodes-0")).unwrap() {
         let path = file.unwrap().path();
@@ -371,7 +372,7 @@ fn age(dir: &Path) {
             continue;
         }
         let content = Bytes::from(std::fs::read(&path).unwrap());
-        // Behind the last batch of a log may be room.
+        // The last batch of a log may be followed by preallocated space.
         let old = Batch::iter(content).map_while(Result::ok).flat_map(|batch| {
             let mut builder = BatchBuilder::in_place_of(batch.header());
             for record in batch.records(&mut Scratch::new()).unwrap() {
@@ -395,14 +396,14 @@ fn age(dir: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_folder_of_the_first_release_shows_no_more_either() {
+async fn a_directory_from_the_first_release_is_filtered_too() {
     for seed in 200..206 {
         let dir = tempfile::tempdir().unwrap();
         let mut history = History::new(seed);
         let node = start(whole(dir.path())).await;
         begin(node.ensemble()).await;
         history.go_on(node.ensemble(), 150, false).await;
-        // Some of it is not read yet when the node is replaced by one of today.
+        // Part of it is still unread when the node is upgraded.
         for _ in 0..30 {
             history.change(node.ensemble()).await;
         }
@@ -415,7 +416,7 @@ async fn a_folder_of_the_first_release_shows_no_more_either() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_everybody_may_read_goes_out_as_it_lies_in_the_log() {
+async fn world_readable_records_are_served_unchanged_from_the_log() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(config(dir.path())).await;
     let (ensemble, topic) = (node.ensemble(), ZnodeTopic::new(node.ensemble()));
@@ -424,7 +425,7 @@ async fn what_everybody_may_read_goes_out_as_it_lies_in_the_log() {
     let is_same = |from| {
         let own = || topic.read(from, 1 << 20, true).unwrap().chunks;
         let shown = topic.read_as(&[], from, 1 << 20, true).unwrap().chunks;
-        // What lies in memory lies there for all; after a while it is read from the disk each time.
+        // Cached batches share memory between readers. After a while they are read from disk each time.
         let is_in_memory = addresses(own()) == addresses(own());
         !shown.is_empty() && own() == shown && (!is_in_memory || addresses(own()) == addresses(shown))
     };
@@ -443,7 +444,7 @@ async fn what_everybody_may_read_goes_out_as_it_lies_in_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_loses_a_znode_gets_a_tombstone_and_others_their_bytes() {
+async fn a_client_that_loses_access_gets_a_tombstone_and_others_get_the_data() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(config(dir.path())).await;
     let (ensemble, topic) = (node.ensemble(), ZnodeTopic::new(node.ensemble()));
@@ -453,7 +454,7 @@ async fn who_loses_a_znode_gets_a_tombstone_and_others_their_bytes() {
     assert!(run(ensemble, vec![create("/a", "1", AclList::open()), create("/b", "2", shared)]).await);
     let mut mirror = Mirror::default();
     let got = mirror.read_all(&topic, &nobody);
-    let shown = got.iter().find(|record| record.key == "/b").expect("everybody may read it");
+    let shown = got.iter().find(|record| record.key == "/b").expect("it is world-readable");
     assert_eq!(shown.headers["acl"], "digest:ann:x:cdrwa,world:anyone:r", "as getACL shows it");
     let from = topic.high_watermark();
     let ops = vec![set("/b", "3"), set_acl("/a", owned.clone()), create("/a/c", "4", owned), set("/b", "5")];
@@ -479,7 +480,7 @@ async fn who_loses_a_znode_gets_a_tombstone_and_others_their_bytes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_looks_through_no_more_than_a_bounded_piece() {
+async fn a_read_scans_a_bounded_number_of_bytes() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(config(dir.path())).await;
     let (ensemble, topic) = (node.ensemble(), ZnodeTopic::new(node.ensemble()));
@@ -500,7 +501,7 @@ async fn a_read_looks_through_no_more_than_a_bounded_piece() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn producers_have_the_rights_of_their_address() {
+async fn producers_have_the_permissions_of_their_address() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(config(dir.path())).await;
     let (ensemble, topic) = (node.ensemble(), ZnodeTopic::new(node.ensemble()));
