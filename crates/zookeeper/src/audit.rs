@@ -1,23 +1,23 @@
-//! The audit log (`audit.enable`): a line for each change that a client asks for, in ZooKeeper's format (`AuditEvent`).
+//! The audit log (`audit.enable`): one line for each change that a client requests, in ZooKeeper's format (`AuditEvent`).
 //!
-//! Lines are events of tracing with the target `zookeeper.audit`. Invariant: whoever writes them out must not wait for anything, because most are told
-//! under the tree's lock.
+//! Lines are `tracing` events with the target `zookeeper.audit`. Invariant: the subscriber that writes them must not block,
+//! because most are emitted under the tree lock.
 use crate::auth::user_of;
 use crate::connection::Connection;
 use ensemble::{Completion, Ensemble, Identities, OpResult, Refusal};
 use std::net::IpAddr;
 use tree::{AclList, CreateMode, ExtensionOp, Op, Request, ZnodePath};
 
-/// What became of a request.
+/// The outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Result {
     Success,
     Failure,
-    /// Nobody here knows.
+    /// The outcome is unknown on this node.
     Invoked,
 }
 
-/// One line; parts that there aren't are left out.
+/// One audit line. Absent fields are omitted.
 #[derive(Default)]
 struct Event<'a> {
     session: Option<String>,
@@ -44,7 +44,7 @@ impl Event<'_> {
             let Some(value) = value else { continue };
             line.push_str(name);
             line.push('=');
-            // A path or a name must not look like another part, or like another line.
+            // A path or a name must not be able to forge another field or another line.
             line.extend(value.chars().filter(|sign| !sign.is_control()));
             line.push('\t');
         }
@@ -61,18 +61,18 @@ impl Event<'_> {
     }
 }
 
-/// Tells of the start or the end of the server.
+/// Logs the start or stop of the server.
 pub(crate) fn server(operation: &str, result: Result) {
     let user = own_user();
     Event { user: user.as_deref(), ..Event::default() }.tell(operation, result);
 }
 
-/// Whom the process belongs to.
+/// The user that runs the process.
 fn own_user() -> Option<String> {
     std::env::var("USER").ok().filter(|user| !user.is_empty())
 }
 
-/// Has the ephemeral znodes told that go with their sessions.
+/// Logs the ephemeral znodes that are deleted with their sessions.
 pub(crate) fn follow_sessions(ensemble: &Ensemble) {
     let user = own_user();
     ensemble.tell_left_behind(Box::new(move |session, path| {
@@ -82,7 +82,7 @@ pub(crate) fn follow_sessions(ensemble: &Ensemble) {
     }));
 }
 
-/// Who asks.
+/// The client that made a request.
 pub(crate) struct Requester {
     session: Option<String>,
     user: String,
@@ -96,7 +96,7 @@ impl Requester {
         Requester { session, ..Requester::at(connection.remote().ip(), identities) }
     }
 
-    /// Somebody without a session.
+    /// A client without a session.
     pub(crate) fn at(ip: IpAddr, identities: &Identities) -> Requester {
         let users: Vec<&str> = identities.iter().map(user_of).filter(|user| !user.is_empty()).collect();
         Requester { session: None, user: users.join(","), ip: ip.to_string() }
@@ -115,21 +115,21 @@ impl Requester {
         }
     }
 
-    /// Tells of a reconfig.
+    /// Logs a reconfig.
     pub(crate) fn reconfigured(&self, result: Result) {
         let znode = (result == Result::Success).then_some(tree::CONFIG);
         Event { znode, ..self.event() }.tell("reconfig", result);
     }
 }
 
-/// A write whose outcome will be told.
+/// A write whose outcome will be logged.
 pub(crate) struct AuditedWrite {
     asker: Requester,
     changes: Vec<Change>,
     is_multi: bool,
 }
 
-/// One operation of it.
+/// One operation of a write.
 struct Change {
     operation: &'static str,
     path: ZnodePath,
@@ -138,7 +138,7 @@ struct Change {
 }
 
 impl AuditedWrite {
-    /// The trail of a request.
+    /// Captures what the audit log needs from a request.
     pub(crate) fn new(asker: Requester, request: &Request) -> AuditedWrite {
         let (ops, is_multi) = match request {
             Request::Op(op) => (std::slice::from_ref(op), false),
@@ -148,7 +148,7 @@ impl AuditedWrite {
         AuditedWrite { asker, changes: ops.iter().map(Change::new).collect(), is_multi }
     }
 
-    /// Tells the outcome, right before it is answered.
+    /// Wraps a completion so that the outcome is logged just before the response.
     pub(crate) fn follow(self, done: Completion) -> Completion {
         Box::new(move |outcome, view| {
             self.tell(&outcome.result);
@@ -156,7 +156,7 @@ impl AuditedWrite {
         })
     }
 
-    /// Tells the outcome.
+    /// Logs the outcome.
     pub(crate) fn tell(&self, outcome: &std::result::Result<Vec<OpResult>, Refusal>) {
         let (result, results) = match outcome {
             Ok(results) => (Result::Success, &results[..]),
@@ -185,7 +185,7 @@ impl AuditedWrite {
     }
 }
 
-/// An operation that changes nothing and isn't told.
+/// An operation that changes nothing and is not logged.
 const CHECK: &str = "check";
 
 impl Change {
@@ -212,7 +212,7 @@ impl Change {
     }
 }
 
-/// The names of Apache's `CreateMode`, in small letters.
+/// The names of Apache's `CreateMode`, in lower case.
 fn type_name(mode: CreateMode) -> &'static str {
     match mode {
         CreateMode::Persistent => "persistent",
@@ -225,7 +225,7 @@ fn type_name(mode: CreateMode) -> &'static str {
     }
 }
 
-/// An ACL as `ZKUtil.aclToString` writes it, but without the hashes of passwords.
+/// An ACL in the format of `ZKUtil.aclToString`, but without password hashes.
 fn acl_text(acl: &AclList) -> String {
     tree::masked(acl).entries().iter().map(|entry| format!("{}:{}", entry.id, entry.perms)).collect()
 }
@@ -236,7 +236,7 @@ mod tests {
     use tree::{Acl, Perms};
 
     #[test]
-    fn a_line_has_zookeepers_parts_in_zookeepers_order() {
+    fn a_line_has_zookeepers_fields_in_zookeepers_order() {
         let event = Event {
             session: Some("0x1a".to_owned()),
             user: Some("127.0.0.1,bob"),
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acl_is_told_without_hashes() {
+    fn an_acl_is_logged_without_hashes() {
         let acl = AclList::from(vec![
             Acl::new(Perms::ALL, "digest", "ann:c2VjcmV0"),
             Acl::new(Perms::READ, "world", "anyone"),

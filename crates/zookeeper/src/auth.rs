@@ -1,14 +1,14 @@
-//! How a client proves who it is: the schemes `digest` and `ip` of auth packets.
+//! Authentication by auth packets, with the schemes `digest` and `ip`.
 //!
-//! Invariant: a scheme that isn't known here proves nothing; the client is answered with -115 and its connection ends
-//! (reference 3.30).
+//! Invariant: an unknown scheme authenticates nothing. The client gets error -115 and its connection is closed
+//! (docs/compatibility/zookeeper.md, 3.30).
 use crate::config::ZooKeeperConfig;
 use crate::four_letter::text::java_ip;
 use jute::AuthPacket;
 use std::net::IpAddr;
 use tree::AuthId;
 
-/// The identities that an auth packet proves; `None` if it proves none.
+/// The identities that an auth packet authenticates; `None` if authentication fails.
 pub(crate) fn prove(packet: &AuthPacket, remote: IpAddr, config: &ZooKeeperConfig) -> Option<Vec<AuthId>> {
     match packet.scheme.as_str() {
         "ip" => Some(vec![AuthId::new("ip", &java_ip(remote))]),
@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn a_password_proves_its_digest() {
+    fn a_password_authenticates_its_digest() {
         let config = ZooKeeperConfig::default();
         let expected = vec!["digest:super:D/InIHSb7yEEbrWz8b9l71RjZJU=".to_owned()];
         assert_eq!(proven("digest", Some("super:test"), &config), Some(expected));
@@ -53,7 +53,7 @@ mod tests {
     }
 
     #[test]
-    fn the_super_digest_makes_the_superuser() {
+    fn the_super_digest_authenticates_the_superuser() {
         let config = ZooKeeperConfig {
             super_digest: Some("super:D/InIHSb7yEEbrWz8b9l71RjZJU=".to_owned()),
             ..ZooKeeperConfig::default()
@@ -64,7 +64,7 @@ mod tests {
     }
 
     #[test]
-    fn zk_3_30_unknown_schemes_prove_nothing() {
+    fn zk_3_30_unknown_schemes_fail_authentication() {
         let config = ZooKeeperConfig { digest_enabled: false, ..ZooKeeperConfig::default() };
         for scheme in ["world", "auth", "super", "sasl", "x509", "digest", ""] {
             assert_eq!(proven(scheme, Some("a:b"), &config), None, "{scheme}");
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_spelled_as_in_java() {
+    fn an_address_is_formatted_as_in_java() {
         let packet = AuthPacket { auth_type: 0, scheme: "ip".into(), auth: None };
         let proven = prove(&packet, IpAddr::V6(Ipv6Addr::LOCALHOST), &ZooKeeperConfig::default());
         assert_eq!(proven, Some(vec![AuthId::new("ip", "0:0:0:0:0:0:0:1")]));

@@ -14,19 +14,19 @@ use security::sasl::{DigestMd5Server, RANDOM_BYTES, SaslError, Step};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The scheme of those who log in by SASL.
+/// The scheme of SASL-authenticated clients.
 pub(crate) const SASL: &str = "sasl";
 
-/// How far one connection is with proving who its client is.
+/// The authentication state of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Authentication {
-    /// Whether it may ask for more than to log in.
+    /// Whether the client may send requests other than authentication.
     is_open: bool,
-    /// A login under way.
+    /// The SASL exchange in progress.
     login: Option<Box<Login>>,
 }
 
-/// The server's side of a login.
+/// The server side of a SASL exchange.
 #[derive(Debug)]
 enum Login {
     Digest(DigestMd5Server),
@@ -34,7 +34,8 @@ enum Login {
 }
 
 impl Login {
-    /// The login that a first message begins; none if nobody can log in. Clients name no mechanism, but only a ticket comes unasked.
+    /// Starts an exchange from its first message; `None` if SASL is not configured. Clients do not specify a mechanism, but only
+    /// Kerberos sends a non-empty first message.
     fn begin(message: &[u8], frontend: &Frontend) -> Option<Login> {
         match (&frontend.config.kerberos, &frontend.config.logins) {
             (Some(kerberos), passwords) if !message.is_empty() || passwords.is_none() => {
@@ -59,19 +60,19 @@ impl Login {
 }
 
 impl Authentication {
-    /// A gate for somebody who has proven something by these schemes, as everybody has by his address.
+    /// The state of a client that has authenticated with these schemes. Every client has at least `ip`.
     pub(crate) fn new(frontend: &Frontend, schemes: &[&str]) -> Authentication {
         let mut gate = Authentication { is_open: frontend.config.required_schemes.is_empty(), login: None };
         schemes.iter().for_each(|scheme| gate.note(frontend, scheme));
         gate
     }
 
-    /// A gate for somebody who was let in before.
+    /// The state of a client that was admitted earlier.
     pub(crate) fn open() -> Authentication {
         Authentication { is_open: true, login: None }
     }
 
-    /// Whether the client has proven what it must and is not about to prove more.
+    /// Whether the client has authenticated as required and no SASL exchange is in progress.
     pub(crate) fn is_settled(&self) -> bool {
         self.is_open && self.login.is_none()
     }
@@ -80,13 +81,13 @@ impl Authentication {
         self.is_open |= frontend.config.required_schemes.iter().any(|required| required == scheme);
     }
 
-    /// Why a request is not looked at, if it isn't.
+    /// The rejection for a request that is not allowed before authentication, if any.
     pub(crate) fn refusal(&self, op: Option<OpCode>) -> Option<Read> {
         let may_pass = self.is_open || matches!(op, Some(OpCode::Auth | OpCode::Sasl));
         (!may_pass).then(|| Refused::and_close(ErrorCode::SessionClosedRequireSaslAuth, 0))
     }
 
-    /// What an auth packet proves.
+    /// Handles an auth packet.
     pub(crate) fn prove(&mut self, packet: &AuthPacket, remote: SocketAddr, frontend: &Frontend) -> Read {
         if let Some(names) =
             frontend.config.ensemble_names.as_ref().filter(|_| packet.scheme.as_str() == "ensemble")
@@ -121,7 +122,7 @@ impl Authentication {
         Read::Auth { identities: Vec::new(), body: Body::None }
     }
 
-    /// Takes the next message of a login by SASL.
+    /// Handles the next message of a SASL exchange.
     pub(crate) fn log_in(&mut self, message: Option<&[u8]>, remote: SocketAddr, frontend: &Frontend) -> Read {
         let message = message.unwrap_or_default();
         let Some(mut login) = self.login.take().or_else(|| Login::begin(message, frontend).map(Box::new))
@@ -149,7 +150,7 @@ impl Authentication {
                 self.note(frontend, SASL);
                 tracing::debug!(%remote, principal = %subject.principal(), "a client authenticated with SASL");
                 let identities = ensemble::proven_identities(&subject).collect();
-                // Java's client knows the end of a login by Kerberos from the null.
+                // The Java client recognizes the end of a Kerberos exchange by the null token.
                 Read::Auth { identities, body: Body::Token(Some(answer).filter(|it| !it.is_empty())) }
             }
             Err(error) => {
@@ -159,7 +160,8 @@ impl Authentication {
         }
     }
 
-    /// The answer to a login that has failed: the end, unless the configuration lets such clients stay (`processSasl`).
+    /// The response to a failed SASL exchange. It closes the connection, unless the configuration allows such clients
+    /// (`processSasl`).
     fn failed(&self, frontend: &Frontend) -> Read {
         let needs_sasl = frontend.config.required_schemes.iter().any(|scheme| scheme == SASL);
         if frontend.config.keeps_failed_logins && !needs_sasl {

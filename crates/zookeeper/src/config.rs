@@ -1,58 +1,58 @@
-//! What the door needs to know of the configuration; the binary fills it from `zoo.cfg` and its own keys. Session timeouts,
-//! the tick and the data folder are the ensemble's.
+//! The front end's configuration, which the binary fills from `zoo.cfg` and its own keys. Session timeouts, the tick and the data
+//! directory are in the ensemble's configuration.
 //!
-//! Invariant: plain values with ZooKeeper's defaults, no parsing of files; every limit of the door is a field here or a named
-//! constant of the module that enforces it.
+//! Invariant: these are plain values with ZooKeeper's defaults, and no files are parsed here. Every limit of the front end is
+//! either a field here or a named constant in the module that enforces it.
 use crate::four_letter::Whitelist;
 use crate::throttle::ConnectionThrottle;
 use net::TlsOptions;
 use security::sasl::gssapi::Kerberos;
 use security::{Passwords, SubjectRules};
 
-/// ZooKeeper's `clientPort` when nothing is configured.
+/// The default of ZooKeeper's `clientPort`.
 pub const DEFAULT_CLIENT_PORT: u16 = 2181;
 
-/// The door's settings. Times are in milliseconds, sizes in bytes.
+/// The front end's settings. Times are in milliseconds, sizes in bytes.
 #[derive(Clone, Debug)]
 pub struct ZooKeeperConfig {
-    /// `clientPortAddress`: a name or address to listen on; `None` is every address of the machine, IPv6 and IPv4.
+    /// `clientPortAddress`: a host name or address to listen on. `None` means all interfaces, IPv6 and IPv4.
     pub client_port_address: Option<String>,
     /// Whether `client_port_address` is a safe default and not the user's choice. It then restricts only this port.
     pub has_default_address: bool,
-    /// `clientPort`; 0 takes a free port.
+    /// `clientPort`; 0 selects a free port.
     pub client_port: u16,
-    /// Whether `client_port` is open; it needn't be if there is a `secure_port`.
+    /// Whether `client_port` is open. It is optional if there is a `secure_port`.
     pub has_client_port: bool,
-    /// Where clients connect with TLS alone.
+    /// The TLS-only port.
     pub secure_port: Option<SecurePort>,
-    /// `client.portUnification`: whether clients may speak TLS at `client_port`.
+    /// `client.portUnification`: whether clients may use TLS on `client_port`.
     pub unifies_ports: bool,
-    /// How TLS is spoken, where it is.
+    /// The TLS options, for the ports that use TLS.
     pub tls: Option<TlsOptions>,
-    /// `clientPortListenBacklog`: connections that the kernel holds until they are accepted; `None` is the door's own default.
+    /// `clientPortListenBacklog`: the length of the kernel's accept queue. `None` selects the front end's default.
     pub client_port_listen_backlog: Option<u32>,
-    /// `maxClientCnxns`: connections from one address; 0 is no limit.
+    /// `maxClientCnxns`: the maximum number of connections from one address; 0 means no limit.
     pub max_client_cnxns: u32,
-    /// `maxCnxns`: connections in all; 0 is no limit.
+    /// `maxCnxns`: the maximum total number of connections; 0 means no limit.
     pub max_cnxns: u32,
-    /// `jute.maxbuffer`: the longest request; a longer one closes its connection.
+    /// `jute.maxbuffer`: the maximum request size. A larger request closes its connection.
     pub jute_max_buffer: u32,
     /// The same for connections that use ClickHouse Keeper's extensions, unless `jute.maxbuffer` is higher.
     pub keeper_request_bytes_max: u32,
-    /// `globalOutstandingLimit`: unanswered requests of all connections beyond which a connection that has one is read no
-    /// further. Several voters share it.
+    /// `globalOutstandingLimit`: above this many outstanding requests in total, connections with an outstanding request are not
+    /// read. The limit is divided among the voters.
     pub global_outstanding_limit: u32,
-    /// `request_throttle_max_requests`: writes of all connections that are under way, beyond which none is started; 0 is no limit.
+    /// `request_throttle_max_requests`: the maximum number of in-flight writes across all connections; 0 means no limit.
     pub request_throttle_max: u32,
-    /// `request_throttle_stall_time`: how long a connection rests before it looks again whether its write may start.
+    /// `request_throttle_stall_time`: how long a throttled connection waits before it retries its write.
     pub request_throttle_stall_ms: u32,
-    /// `throttled_op_wait_time`: a write that had to wait for longer is refused; 0 is never.
+    /// `throttled_op_wait_time`: a write that waited longer than this is rejected; 0 disables the limit.
     pub throttled_op_wait_ms: u32,
     /// `connection_throttle_*`.
     pub connection_throttle: ConnectionThrottle,
     /// `zookeeper.nio.sessionlessCnxnTimeout`: how long a connection may stay without a session.
     pub sessionless_timeout_ms: u32,
-    /// `readonlymode.enabled`: a server that has lost its quorum lets clients read that are content with that.
+    /// `readonlymode.enabled`: a server without a quorum serves reads to clients that accept read-only mode.
     pub read_only_mode: bool,
     /// `4lw.commands.whitelist`.
     pub four_letter_words: Whitelist,
@@ -62,30 +62,30 @@ pub struct ZooKeeperConfig {
     pub digest_enabled: bool,
     /// `ensembleAuthName`. `None` disables the scheme `ensemble`, and an empty list accepts every name.
     pub ensemble_names: Option<Vec<String>>,
-    /// Who may log in with a password: the section `Server` of the JAAS file. `None` if nobody can.
+    /// The users for SASL password authentication, from the `Server` section of the JAAS file. `None` disables it.
     pub logins: Option<Passwords>,
-    /// How clients log in by Kerberos, if that section names a keytab.
+    /// The Kerberos settings, if that section specifies a keytab.
     pub kerberos: Option<Kerberos>,
-    /// `allowSaslFailedClients`: whether a client stays whose login has failed.
+    /// `allowSaslFailedClients`: whether a client stays connected after failed SASL authentication.
     pub keeps_failed_logins: bool,
-    /// `enforce.auth.schemes`, if they are enforced: a client must have proven something by one of them before it may ask for anything.
+    /// `enforce.auth.schemes`, if enforced: a client must authenticate with one of them before it sends other requests.
     pub required_schemes: Vec<String>,
-    /// What follows from what a client proves.
+    /// The rules that map a client's credentials to its identities.
     pub subjects: SubjectRules,
-    /// `audit.enable`: whether changes are told to the target `zookeeper.audit` of tracing.
+    /// `audit.enable`: whether changes are logged to the `tracing` target `zookeeper.audit`.
     pub audits: bool,
     /// `metrics.perNamespace.enabled`.
     pub namespace_metrics: bool,
-    /// What `conf` shows of the ensemble; `None` on a server that is alone.
+    /// The ensemble settings that `conf` shows; `None` on a standalone server.
     pub quorum: Option<QuorumView>,
 }
 
-/// A port for clients with TLS.
+/// A TLS-only client port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SecurePort {
-    /// `secureClientPortAddress`: a name or address to listen on; `None` is every address of the machine.
+    /// `secureClientPortAddress`: a host name or address to listen on. `None` means all interfaces.
     pub address: Option<String>,
-    /// `secureClientPort`; 0 takes a free port.
+    /// `secureClientPort`; 0 selects a free port.
     pub port: u16,
 }
 
@@ -96,11 +96,11 @@ pub struct QuorumView {
     pub init_limit: u32,
     /// `syncLimit`.
     pub sync_limit: u32,
-    /// The second port of the own `server.N`.
+    /// The second port of this server's `server.N` entry.
     pub election_port: u16,
-    /// The first port of the own `server.N`.
+    /// The first port of this server's `server.N` entry.
     pub quorum_port: u16,
-    /// The members by the configuration, until `/zookeeper/config` says who they are.
+    /// The configured members, used until `/zookeeper/config` lists them.
     pub membership: String,
 }
 

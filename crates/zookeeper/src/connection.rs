@@ -1,11 +1,15 @@
-//! One client's connection as the rest of the server sees it: where watch events, answers and the end of its session arrive.
+//! The shared state of a client connection, which receives watch events, responses and the end of its session.
 //!
-//! Invariants: everything for the client goes through one buffer under one short mutex, in the order in which the tree hands it
-//! out; what arrives after the end is dropped; a client that doesn't read costs at most [`OUTPUT_BYTES_MAX`] and one reply. A
-//! connection that has nothing to do rests: nothing is left of it but this, its session and its socket, which [`crate::idle`]
-//! watches; whatever arrives for it calls it back. Requests that are started and not answered are in `request_queue`, in the order in which
-//! they were sent (reference 3.6): a write is answered by its completion, which then answers the reads behind it, so that they see
-//! the tree right after that write and before the connection's next.
+//! Invariants:
+//!
+//! - All output goes through one buffer under a briefly held mutex, in the order in which the tree produces it. Output after the
+//!   close is dropped.
+//! - A client that does not read costs at most [`OUTPUT_BYTES_MAX`] plus one reply.
+//! - An idle connection is parked: only this struct, its session and its socket remain, and [`crate::idle`] polls the socket. Any
+//!   input or output unparks it.
+//! - Started requests wait in `request_queue` in the order in which they were sent (docs/compatibility/zookeeper.md, 3.6). A
+//!   write's completion responds to the write and then serves the reads after it, so they see the tree after that write and
+//!   before the connection's next one.
 mod request_queue;
 mod work;
 
@@ -28,33 +32,33 @@ use std::task::Poll;
 use tree::{AuthId, SessionId};
 use work::Work;
 
-/// Unwritten output beyond which no further request of the connection is executed.
+/// Above this much unwritten output, no further request of the connection is executed.
 pub(crate) const OUTPUT_PAUSE_BYTES: usize = 256 << 10;
-/// Unwritten output beyond which a watch event ends the connection: the client doesn't read. It may come back and set its
-/// watches again, which loses nothing.
+/// Above this much unwritten output, a watch event closes the connection, because the client is not reading. It can reconnect and
+/// restore its watches without losing anything.
 const OUTPUT_BYTES_MAX: usize = 16 << 20;
-/// The same for reads that can't wait for the client, because a later write of it may be applied any moment.
+/// The corresponding limit for reads that cannot wait for the client, because a later write from it may be applied at any time.
 const FORCED_OUTPUT_BYTES_MAX: usize = 64 << 20;
-/// Requests of one connection that are started and not answered.
+/// The maximum number of started, uncompleted requests per connection.
 pub(crate) const LINE_MAX: usize = 1000;
-/// The identities that a connection may have proven, in bytes: a follower sends them to the leader with each write.
+/// The maximum size of a connection's identities in bytes. A follower sends them to the leader with each write.
 const IDENTITIES_BYTES_MAX: usize = 16 << 10;
-/// For how long a connection must have been silent after a request before it is asked to rest, so that whoever asks often finds its
-/// task in place. After nothing but pings and watch events it rests at once.
+/// How long a connection must be idle after a request before it is parked, so that an active client keeps its task. After only
+/// pings and watch events it is parked immediately.
 const IDLE_AFTER_MS: u64 = 2000;
 
-/// How a connection stands.
+/// Whether and how a connection is closing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
     /// It is served.
     Open,
-    /// It ends once what is in its buffer is written.
+    /// It closes once its buffer is written.
     AfterOutput,
-    /// It ends at once.
+    /// It closes immediately.
     Now,
 }
 
-/// A connection's session, for the four-letter words.
+/// A connection's session, for the four-letter commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SessionInfo {
     pub(crate) id: SessionId,
@@ -62,22 +66,22 @@ pub(crate) struct SessionInfo {
     pub(crate) watcher: ensemble::WatcherId,
 }
 
-/// A connection's state at one moment, for the four-letter words.
+/// A snapshot of a connection's state, for the four-letter commands.
 pub(crate) struct Snapshot {
     pub(crate) stats: ConnectionStats,
     pub(crate) session: Option<SessionInfo>,
-    /// Requests that arrived and are not answered.
+    /// The number of received requests without a response.
     pub(crate) outstanding: usize,
     /// Whether its socket is not being read because of a limit.
     pub(crate) throttled: bool,
     /// Bytes that are not yet written.
     pub(crate) unwritten: usize,
-    /// Whether it asked a four-letter word.
+    /// Whether it sent a four-letter command.
     pub(crate) word: bool,
 }
 
 struct Outbox {
-    /// `None` while there is nothing on hand.
+    /// `None` while there is no pending work.
     work: Option<Box<Work>>,
     stage: Stage,
     ending: Ending,
@@ -86,13 +90,14 @@ struct Outbox {
     stats: ConnectionStats,
 }
 
-/// How far a connection is with its session. One value, so that thousands of resting connections don't have room for what only a served one has.
+/// A connection's lifecycle stage. It is an enum so that thousands of parked connections do not reserve space for the state of an
+/// active one.
 enum Stage {
-    /// It has none yet.
+    /// It has no session yet.
     Opening,
-    /// Its task holds it.
+    /// Its task holds the session.
     Served(SessionInfo),
-    /// There is no task.
+    /// It is parked and has no task.
     Resting(IdleConnection),
 }
 
@@ -110,14 +115,14 @@ impl Stage {
 pub(crate) struct Connection {
     id: u64,
     frontend: Arc<Frontend>,
-    /// The client's address; a socket address with all that IPv6 has beyond it takes half as much again.
+    /// The client's IP address. A `SocketAddr`, with its extra IPv6 fields, would be half as large again.
     ip: IpAddr,
     port: u16,
     established_wall_ms: i64,
     last_heard_ms: AtomicU64,
-    /// Whether it is among those that the door asks to rest after a silence: they don't rest by themselves.
+    /// Whether it is on the busy list. Such connections do not park themselves; the front end parks them after an idle period.
     busy: AtomicBool,
-    /// Whether it has begun with TLS.
+    /// Whether it uses TLS.
     pub(crate) secure: AtomicBool,
     /// Whether the client has read the feature flags of ClickHouse Keeper.
     pub(crate) uses_keeper: AtomicBool,
@@ -127,7 +132,7 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// A fresh connection, which is known by its address only.
+    /// A new connection, identified only by its address.
     pub(crate) fn new(
         id: u64,
         frontend: Arc<Frontend>,
@@ -156,12 +161,12 @@ impl Connection {
         }
     }
 
-    /// Its number in the door's register.
+    /// Its ID in the front end's connection table.
     pub(crate) fn id(&self) -> u64 {
         self.id
     }
 
-    /// The door that it came through.
+    /// The front end that accepted it.
     pub(crate) fn frontend(&self) -> &Arc<Frontend> {
         &self.frontend
     }
@@ -176,7 +181,7 @@ impl Connection {
         self.established_wall_ms
     }
 
-    /// When it will have been silent for too long.
+    /// When it will have been inactive for longer than its timeout.
     pub(crate) fn expires_ms(&self) -> u64 {
         let session = self.session();
         let time_limit = session
@@ -184,13 +189,13 @@ impl Connection {
         self.last_heard_ms.load(Relaxed) + u64::from(time_limit)
     }
 
-    /// Notes that bytes arrived.
+    /// Records that bytes arrived.
     pub(crate) fn heard(&self, bytes: usize) {
         self.last_heard_ms.store(self.frontend.now_ms(), Relaxed);
         self.frontend.stats.bytes_received.fetch_add(bytes as u64, Relaxed);
     }
 
-    /// Notes that a request other than a ping arrived, so that its task stays for a while.
+    /// Records that a request other than a ping arrived, so that the connection keeps its task for a while.
     pub(crate) fn note_busy(self: &Arc<Self>) {
         if !self.busy.load(Relaxed) {
             self.busy.store(true, Relaxed);
@@ -198,28 +203,29 @@ impl Connection {
         }
     }
 
-    /// Whether its task is to stay although there may be nothing to do.
+    /// Whether it keeps its task even when there is nothing to do.
     pub(crate) fn is_busy(&self) -> bool {
         self.busy.load(Relaxed)
     }
 
-    /// Whether it has been silent for so long that it should rest.
+    /// Whether it has been idle long enough to be parked.
     pub(crate) fn is_silent(&self, now_ms: u64) -> bool {
         now_ms.saturating_sub(self.last_heard_ms.load(Relaxed)) > IDLE_AFTER_MS
     }
 
-    /// Lets the connection's task rest as soon as it can.
+    /// Lets the connection's task park as soon as it can.
     pub(crate) fn calm_down(&self) {
         self.busy.store(false, Relaxed);
         self.wake();
     }
 
-    /// Whether there is nothing on hand but perhaps a call.
+    /// Whether there is no pending work, other than possibly a wakeup.
     pub(crate) fn is_quiet(&self) -> bool {
         self.outbox.lock().is_quiet()
     }
 
-    /// Rests, if there is nothing on hand: from now on the door watches the socket, and there is no task. What can't rest is handed back.
+    /// Parks the connection if it has no pending work: the front end polls the socket, and the task ends. Otherwise the arguments
+    /// are returned.
     pub(crate) fn rest(
         &self,
         session: Session,
@@ -232,14 +238,14 @@ impl Connection {
         let Some(SessionInfo { timeout_ms, .. }) = outbox.stage.session() else {
             return Ok(Some((session, stream)));
         };
-        // A moment that calls it back waits for this lock, and finds it resting.
+        // A concurrent wakeup waits for this lock, and then finds the connection parked.
         self.frontend.resting.watch(&stream, self.id)?;
         outbox.work = None;
         outbox.stage = Stage::Resting(IdleConnection { session, timeout_ms, stream, called: false });
         Ok(None)
     }
 
-    /// Ends its rest: whoever gets something serves the connection. `None` if it doesn't rest.
+    /// Unparks the connection. The caller that gets the session and socket must serve it. Returns `None` if it is not parked.
     pub(crate) fn rise(&self) -> Option<(Session, TcpStream)> {
         let mut outbox = self.outbox.lock();
         let Stage::Resting(resting) = &outbox.stage else { return None };
@@ -250,7 +256,8 @@ impl Connection {
         }
     }
 
-    /// Waits until there is output, an answer or the end. If it is `unattended`, answers may leave without waking the connection's task.
+    /// Waits for output, a response or the close. If `unattended` is set, responses may be written without waking the
+    /// connection's task.
     pub(crate) async fn woken(&self, unattended: bool) {
         poll_fn(|context| {
             let mut outbox = self.outbox.lock();
@@ -268,7 +275,7 @@ impl Connection {
         .await;
     }
 
-    /// Calls whoever serves the connection to look for what there is to do; one that rests is called back.
+    /// Wakes the connection's task, or unparks the connection.
     fn call(&self, mut outbox: MutexGuard<'_, Outbox>) {
         if let Stage::Resting(resting) = &mut outbox.stage {
             let is_first = !std::mem::replace(&mut resting.called, true);
@@ -287,23 +294,23 @@ impl Connection {
         }
     }
 
-    /// Notes that there is an answer. Whether the connection's task sleeps and nobody has undertaken yet to see to it: then the
-    /// caller must, by one of the ways of [`Recipient`].
+    /// Records a new response. Returns true if the connection's task is asleep and no thread has yet taken responsibility for the
+    /// output. The caller must then use one of the methods of [`Recipient`].
     fn note_answer(&self) -> bool {
         self.outbox.lock().work().note_answer()
     }
 
-    /// Lets answers leave through this socket while the connection's task sleeps.
+    /// Lets responses be written directly to this socket while the connection's task is asleep.
     pub(crate) fn lend_socket(&self, socket: Arc<Writer>) {
         self.outbox.lock().work().socket = Some(socket);
     }
 
-    /// Ends what [`Connection::lend_socket`] began.
+    /// Reverts [`Connection::lend_socket`].
     pub(crate) fn return_socket(&self) {
         self.outbox.lock().work().socket = None;
     }
 
-    /// Its state for the four-letter words.
+    /// Its state for the four-letter commands.
     pub(crate) fn snapshot(&self) -> Snapshot {
         let outbox = self.outbox.lock();
         Snapshot {
@@ -316,12 +323,12 @@ impl Connection {
         }
     }
 
-    /// Forgets its numbers (`crst`).
+    /// Resets its statistics (`crst`).
     pub(crate) fn reset_stats(&self) {
         self.outbox.lock().stats = ConnectionStats::default();
     }
 
-    /// Says that it asked a four-letter word.
+    /// Records that it sent a four-letter command.
     pub(crate) fn set_word(&self) {
         self.outbox.lock().word = true;
     }
@@ -331,12 +338,12 @@ impl Connection {
         self.outbox.lock().stage.session()
     }
 
-    /// Says which session it has.
+    /// Sets its session.
     pub(crate) fn set_session(&self, session: SessionInfo) {
         self.outbox.lock().stage = Stage::Served(session);
     }
 
-    /// Adds proven identities; one that is there already is not added again. False if they would be too many.
+    /// Adds authenticated identities, skipping duplicates. Returns false if they would exceed the size limit.
     pub(crate) fn add_identities(&self, added: &[AuthId]) -> bool {
         let mut outbox = self.outbox.lock();
         let work = outbox.work();
@@ -353,12 +360,12 @@ impl Connection {
         fit
     }
 
-    /// Lets it end once its output is written.
+    /// Closes the connection once its output is written.
     pub(crate) fn finish(&self) {
         self.end(Ending::AfterOutput);
     }
 
-    /// Lets it end at once; nothing more is put out.
+    /// Closes the connection immediately, without further output.
     pub(crate) fn drop_now(&self) {
         self.end(Ending::Now);
     }
@@ -376,12 +383,12 @@ impl Connection {
         self.call(outbox);
     }
 
-    /// How it stands.
+    /// Whether and how it is closing.
     pub(crate) fn ending(&self) -> Ending {
         self.outbox.lock().ending
     }
 
-    /// Takes everything that is to be written, in exchange for an empty buffer. What was taken before must be written.
+    /// Swaps the output buffer for an empty one. The previously taken output must have been written.
     pub(crate) fn take_output(&self, empty: BytesMut) -> BytesMut {
         let mut outbox = self.outbox.lock();
         let Some(work) = &mut outbox.work else { return empty };
@@ -390,7 +397,7 @@ impl Connection {
         if work.buffer.is_empty() { empty } else { std::mem::replace(&mut work.buffer, empty) }
     }
 
-    /// Says how much of what was taken is still unwritten.
+    /// Records how much of the taken output is still unwritten.
     pub(crate) fn note_unwritten(&self, bytes: usize) {
         self.outbox.lock().work().taken = bytes;
     }
@@ -400,23 +407,23 @@ impl Connection {
         self.outbox.lock().unwritten() > OUTPUT_PAUSE_BYTES
     }
 
-    /// Requests that arrived and are not answered.
+    /// The number of received requests without a response.
     pub(crate) fn outstanding(&self) -> usize {
         self.outbox.lock().work.as_ref().map_or(0, |work| work.outstanding)
     }
 
-    /// Notes for `cons` whether its socket is being read.
+    /// Records for `cons` whether its socket is being read.
     pub(crate) fn set_throttled(&self, throttled: bool) {
         self.outbox.lock().work().throttled = throttled;
     }
 
-    /// Notes that a frame arrived that is no request.
+    /// Counts a received frame that is not a request.
     pub(crate) fn received(&self) {
         self.frontend.stats.received.fetch_add(1, Relaxed);
         self.outbox.lock().stats.received += 1;
     }
 
-    /// Notes that requests arrived, which hold so many bytes until they are answered.
+    /// Counts received requests, which hold this many bytes until they complete.
     pub(crate) fn requests_arrived(&self, count: usize, bytes: usize) {
         self.frontend.stats.received.fetch_add(count as u64, Relaxed);
         self.frontend.requests_arrived(count, bytes);
@@ -425,14 +432,14 @@ impl Connection {
         outbox.work().outstanding += count;
     }
 
-    /// Notes that a request will never be answered, because the connection ends.
+    /// Records that a request will get no response, because the connection is closing.
     pub(crate) fn abandoned(&self, asked: &RequestInfo) {
         self.outbox.lock().work().outstanding -= 1;
         self.frontend.request_done(asked.bytes);
     }
 
-    /// Puts up to so many writes in line. As many as are returned are then to be submitted, with the identities returned. `None` if the first
-    /// has to wait, or if the connection ends and it comes too late.
+    /// Queues up to `wanted` writes. Returns how many the caller must submit, and the identities to use. Returns `None` if the
+    /// first must wait or the connection is closing.
     pub(crate) fn line_up_writes(&self, wanted: usize) -> Option<(usize, Identities)> {
         let mut outbox = self.outbox.lock();
         let is_open = outbox.ending == Ending::Open;
@@ -447,7 +454,7 @@ impl Connection {
         is_in_line
     }
 
-    /// The same for a write that nothing may pass and that passes nothing; `None` unless everything before it is answered.
+    /// Queues a write that must not overlap with other requests. Returns `None` unless all earlier requests have completed.
     pub(crate) fn line_up_alone(&self) -> Option<Identities> {
         if !self.is_line_empty() {
             return None;
@@ -457,18 +464,18 @@ impl Connection {
         Some(identities)
     }
 
-    /// Whether a read has nothing before it and can be answered at once.
+    /// Whether no request is pending, so that a read can be served immediately.
     pub(crate) fn is_line_empty(&self) -> bool {
         let outbox = self.outbox.lock();
         outbox.work.as_ref().is_none_or(|work| work.line.is_empty() && !work.draining)
     }
 
-    /// Whether there is room in line.
+    /// Whether the request queue has room.
     pub(crate) fn has_line_room(&self) -> bool {
         self.outbox.lock().work().line.len() < LINE_MAX
     }
 
-    /// Puts a read in line, to be answered when everything before it is.
+    /// Queues a read, to be served after all earlier requests.
     pub(crate) fn line_up_read(&self, asked: RequestInfo, read: Read) {
         let mut outbox = self.outbox.lock();
         let work = outbox.work();
@@ -476,14 +483,14 @@ impl Connection {
         work.line.push_read(asked, read);
     }
 
-    /// Whether a read is first in line and may be answered now.
+    /// Whether a read is at the head of the queue and may be served now.
     pub(crate) fn has_read_first(&self) -> bool {
         let mut outbox = self.outbox.lock();
         outbox.work.as_deref().is_some_and(Work::has_read_to_begin) && outbox.may_drain()
     }
 
-    /// Takes the read that is first in line, if there is one and it may be answered now. Whoever got one asks again until there
-    /// is none: nobody else answers reads meanwhile.
+    /// Takes the read at the head of the queue, if there is one and it may be served now. A caller that gets one must call again
+    /// until it gets `None`, because no other thread serves reads meanwhile.
     pub(crate) fn next_read(&self) -> Option<(RequestInfo, Read)> {
         let mut outbox = self.outbox.lock();
         outbox.work().draining = false;
@@ -500,13 +507,14 @@ impl Connection {
         first
     }
 
-    /// Notes that the write at the head of the line got its outcome. [`Connection::answer`] or [`Connection::abandoned`] has accounted for it.
-    /// `drain` answers the reads behind it with [`Connection::next_read`], if there are any. Returns as [`Connection::note_answer`].
+    /// Records that the first queued write has completed. [`Connection::answer`] or [`Connection::abandoned`] has already
+    /// accounted for it. `drain` serves any reads after it with [`Connection::next_read`]. The return value is that of
+    /// [`Connection::note_answer`].
     pub(crate) fn write_done(&self, drain: impl FnOnce()) -> bool {
         let mut outbox = self.outbox.lock();
         let work = outbox.work();
         work.write_done();
-        // Who doesn't read his answers is looked at by `next_read`.
+        // `next_read` handles a client that does not read its responses.
         if !work.line.begins_with_read() && work.unwritten() <= OUTPUT_PAUSE_BYTES {
             work.draining = false;
             return work.note_answer();
@@ -516,7 +524,7 @@ impl Connection {
         self.note_answer()
     }
 
-    /// Forgets the reads in line, because the connection ends; writes are still answered, to nobody.
+    /// Drops the queued reads because the connection is closing. Writes still complete, and their responses are discarded.
     pub(crate) fn abandon_reads(&self) {
         let reads = self.outbox.lock().work().line.take_reads();
         for asked in &reads {
@@ -524,12 +532,12 @@ impl Connection {
         }
     }
 
-    /// Lets the connection's task look for what there is to do.
+    /// Wakes the connection's task.
     pub(crate) fn wake(&self) {
         self.call(self.outbox.lock());
     }
 
-    /// Puts a packet without a header, as the answer to a connect request or a four-letter word.
+    /// Appends a packet without a header, such as the response to a connect request or a four-letter command.
     pub(crate) fn put_raw(&self, body: impl FnOnce(&mut BytesMut)) {
         let mut outbox = self.outbox.lock();
         if outbox.ending != Ending::Open {
@@ -540,7 +548,7 @@ impl Connection {
         self.frontend.stats.sent.fetch_add(1, Relaxed);
     }
 
-    /// Puts the answer to a request. The body is written only if there is no error, or if it belongs to one.
+    /// Appends the response to a request. The body is written only on success, or if the error has one.
     pub(crate) fn answer(&self, asked: &RequestInfo, zxid: i64, err: i32, body: impl FnOnce(&mut BytesMut)) {
         let answered = Answered {
             operation: asked.op,
@@ -583,7 +591,7 @@ impl Outbox {
         self.work.as_ref().map_or(0, |work| work.unwritten())
     }
 
-    /// Whether a read may be answered: not beyond what the client reads, unless a write behind it can't be held back.
+    /// Whether a read may be served. Reads wait for a slow client, unless a later write cannot be held back.
     fn may_drain(&mut self) -> bool {
         if self.ending != Ending::Open {
             return false;
@@ -595,12 +603,12 @@ impl Outbox {
         !full || forced
     }
 
-    /// Whether nothing is on hand, so that it can rest.
+    /// Whether there is no pending work, so that the connection can be parked.
     fn is_quiet(&self) -> bool {
         self.ending == Ending::Open && self.work.as_ref().is_none_or(|work| work.is_done())
     }
 
-    /// Ends the connection at once and drops what it would have written.
+    /// Closes the connection immediately and discards its output.
     fn cut(&mut self) {
         self.ending = Ending::Now;
         self.work().buffer = BytesMut::new();
@@ -661,7 +669,7 @@ impl Subscriber for Connection {
 
     fn closed(&self, reason: Closed) {
         let mut outbox = self.outbox.lock();
-        // The client asked for the end itself and is owed the answer, after which the connection ends.
+        // The client requested the close and must get the response, after which the connection closes.
         let asked = outbox.work.as_ref().is_some_and(|work| work.closing_session);
         if reason == Closed::SessionEnded && asked && outbox.ending == Ending::Open {
             return;

@@ -1,22 +1,23 @@
-//! Cuts the byte stream of a connection into frames: a four-byte big-endian length, then that many bytes.
+//! Splits a connection's byte stream into frames: a four-byte big-endian length, then that many bytes.
 //!
-//! Invariants: a length is judged before anything is allocated for it; memory grows with bytes that have arrived, not with lengths
-//! that were claimed; one piece of memory is read into until it is half full, because a new one for each request would cost more
-//! than the request's own bytes; a client that sends much gets larger pieces. A connection that rests has no [`Frames`].
+//! Invariants: a length is validated before anything is allocated for it. Memory grows with the bytes received, not with the
+//! declared length. A buffer is reused until it is half full, because allocating one per request would cost more than the
+//! request's own bytes. A client that sends a lot gets larger buffers. A parked connection has no [`Frames`].
 use bytes::{Buf, Bytes, BytesMut};
 
-/// How large a piece of memory is at least and at most that bytes of the socket go to when no long frame is under way.
+/// The minimum and maximum size of a read buffer, unless a large frame is being received.
 const PIECE_BYTES: (usize, usize) = (8 * 1024, 64 * 1024);
-/// The first piece: most connections wake for one small request, and tens of thousands may do so at once.
+/// The size of the first buffer. Most connections wake for one small request, and tens of thousands may do so at once.
 const FIRST_PIECE_BYTES: usize = 512;
-/// A piece that took no more reads than the first is followed by a larger one, one that took as many as the second by a smaller.
+/// A buffer that lasted at most the first number of reads is followed by a larger one. One that lasted the second number is
+/// followed by a smaller one.
 const PIECE_READS: (u32, u32) = (2, 8);
-/// The most that is reserved ahead for a frame whose length is known but whose bytes have not arrived.
+/// The maximum space reserved for a frame whose length is known but whose bytes have not arrived.
 const READ_AHEAD_BYTES: usize = 256 * 1024;
 /// The length prefix.
 const LENGTH_BYTES: usize = 4;
 
-/// A length prefix that no request may have.
+/// An invalid length prefix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid frame length {length}; the allowed range is 0 to {max} (jute.maxbuffer)")]
 pub(crate) struct BadLength {
@@ -31,23 +32,23 @@ pub(crate) struct BadLength {
 pub(crate) struct Frames {
     buffer: BytesMut,
     max: u32,
-    /// How large the present piece was made, and how often it was offered to the socket.
+    /// The allocated size of the current buffer, and the number of reads into it.
     piece_bytes: usize,
     reads: u32,
 }
 
 impl Frames {
-    /// No bytes yet; frames may have up to `max` bytes.
+    /// An empty buffer for frames of up to `max` bytes.
     pub(crate) fn new(max: u32) -> Frames {
         Frames { buffer: BytesMut::new(), max, piece_bytes: FIRST_PIECE_BYTES, reads: 0 }
     }
 
-    /// Changes how many bytes a frame may have from now on.
+    /// Changes the maximum frame size.
     pub(crate) fn set_max(&mut self, max: u32) {
         self.max = max;
     }
 
-    /// Where the next bytes from the socket go: some room in any case.
+    /// The buffer for the next socket read. It always has spare capacity.
     pub(crate) fn room(&mut self) -> &mut BytesMut {
         let missing = match self.announced() {
             Some(length) => {
@@ -70,12 +71,13 @@ impl Frames {
         &mut self.buffer
     }
 
-    /// The first four bytes if they have arrived; on a fresh connection they may be a word (reference 3.23).
+    /// The first four bytes, if they have arrived. On a new connection they may be a four-letter command
+    /// (docs/compatibility/zookeeper.md, 3.23).
     pub(crate) fn first_four(&self) -> Option<[u8; LENGTH_BYTES]> {
         self.buffer.first_chunk::<LENGTH_BYTES>().copied()
     }
 
-    /// The next whole frame, without its length; `None` if it has not arrived in full.
+    /// The next complete frame, without its length prefix; `None` if it has not fully arrived.
     pub(crate) fn next_frame(&mut self) -> Result<Option<Bytes>, BadLength> {
         let Some(length) = self.announced() else { return Ok(None) };
         let size = u32::try_from(length).ok().filter(|size| *size <= self.max);
@@ -114,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_come_out_as_they_arrive() {
+    fn frames_are_returned_as_they_arrive() {
         let mut frames = frames(&[0, 0, 0, 2, 7]);
         assert_eq!(frames.next_frame(), Ok(None));
         frames.room().extend_from_slice(&[8, 0, 0, 0, 0, 0, 0]);
@@ -125,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn negative_and_huge_lengths_are_refused_before_their_bytes() {
+    fn negative_and_huge_lengths_are_rejected_before_the_payload_arrives() {
         for length in [-1, i32::MIN, 1001, i32::MAX] {
             let mut frames = frames(&length.to_be_bytes());
             assert_eq!(frames.next_frame(), Err(BadLength { length, max: 1000 }));
@@ -134,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_follows_arrived_bytes_not_claims() {
+    fn memory_grows_with_received_bytes_not_with_the_declared_length() {
         let mut frames = Frames::new(i32::MAX as u32);
         frames.room().extend_from_slice(&i32::MAX.to_be_bytes());
         assert_eq!(frames.next_frame(), Ok(None));
@@ -142,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn small_requests_share_a_piece_of_memory() {
+    fn small_requests_share_a_buffer() {
         let mut frames = frames(&[0, 0, 0, 1, 9]);
         let first = frames.next_frame().unwrap().unwrap();
         frames.room().extend_from_slice(&[0, 0, 0, 1, 8]);
@@ -151,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_always_room() {
+    fn the_buffer_always_has_spare_capacity() {
         let mut frames = Frames::new(1000);
         let mut held = Vec::new();
         for _ in 0..10_000 {
@@ -163,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_follow_how_much_arrives_at_once() {
+    fn the_buffer_size_adapts_to_the_read_size() {
         let mut frames = Frames::new(1_000_000);
         let mut held = Vec::new();
         let mut arrive = |frames: &mut Frames, bytes: u32, times: usize| {

@@ -32,35 +32,36 @@ use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tree::AuthId;
 
-/// The version of ZooKeeper that this door behaves as, then our own: tools read the numbers up to the first `-`. Metricbeat and Go's client fail
-/// without a date behind it, which is the version's and not a build's, so that builds can be repeated.
+/// The ZooKeeper version that this front end emulates, followed by Zoolog's. Tools parse the numbers up to the first `-`.
+/// Metricbeat and the Go client fail without a date after it. The date is that of the release rather than the build, so that
+/// builds are reproducible.
 pub const VERSION: &str =
     concat!("3.9.5-zoolog-", env!("CARGO_PKG_VERSION"), ", built on 2026-12-20 00:00 UTC");
 
-/// How long accepting rests after the kernel refused to give a connection, for instance for want of file descriptors.
+/// The backoff after `accept` fails, for example for lack of file descriptors.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// How long a stopping door waits for its connections to deliver what they have.
+/// How long a stopping front end waits for its connections to flush their output.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Bytes of unanswered requests of all connections beyond which a connection that has one is read no further.
+/// Above this many bytes of outstanding requests in total, connections with an outstanding request are not read.
 const REQUEST_BYTES_MAX: usize = 64 << 20;
 
-/// A server's part in the ensemble, in ZooKeeper's words.
+/// A server's role in the ensemble, in ZooKeeper's terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// It is alone.
+    /// It is the only server.
     Standalone,
-    /// It leads those that were counted.
+    /// It is the leader, with these follower counts.
     Leader(FollowerCounts),
-    /// It votes and follows.
+    /// It is a voter but not the leader.
     Follower,
-    /// It follows.
+    /// It replicates but does not vote.
     Observer,
-    /// It has no quorum and lets clients read.
+    /// It has no quorum and serves only reads.
     ReadOnly,
 }
 
 impl Role {
-    /// How `srvr` and `mntr` call it.
+    /// The name that `srvr` and `mntr` print.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Role::Standalone => "standalone",
@@ -72,7 +73,7 @@ impl Role {
     }
 }
 
-/// Everything that the connections of one door share.
+/// The state shared by all connections of a front end.
 pub(crate) struct Frontend {
     pub(crate) config: ZooKeeperConfig,
     pub(crate) world: World,
@@ -83,26 +84,26 @@ pub(crate) struct Frontend {
     addresses: Mutex<Addresses>,
     started_ms: u64,
     register: Mutex<Register>,
-    /// Whether clients are let in.
+    /// Whether clients are admitted.
     serving: AtomicBool,
     pub(crate) read_only: ReadOnly,
     pub(crate) throttle: Throttle,
     stopping: AtomicBool,
     stop: Notify,
-    /// Notified whenever a connection leaves while the door is stopping.
+    /// Notified whenever a connection closes while the front end is stopping.
     left: Notify,
     outstanding: AtomicUsize,
     request_bytes: AtomicUsize,
     /// The bytes that are available to requests above `jute.maxbuffer`.
     pub(crate) large_request_bytes: Arc<Semaphore>,
-    /// How many requests may be unanswered.
+    /// The maximum number of outstanding requests.
     outstanding_max: AtomicUsize,
 }
 
 #[derive(Default)]
 struct Register {
     next: u64,
-    /// By their numbers, which they know themselves.
+    /// Keyed by the ID that each connection stores.
     connections: HashTable<Arc<Connection>>,
     hasher: DefaultHashBuilder,
     per_address: HashMap<IpAddr, Visitors>,
@@ -130,25 +131,25 @@ impl Register {
 /// The connections from one address.
 struct Visitors {
     count: u32,
-    /// What the address alone proves; all of them share it.
+    /// The identity implied by the address, shared by all these connections.
     identities: Identities,
 }
 
-/// A running front end. It answers four-letter words, and lets clients in from [`RunningFrontend::serve`] on. Dropping it doesn't stop it;
-/// [`RunningFrontend::stop`] does.
+/// A running front end. It serves four-letter commands, and admits clients after [`RunningFrontend::serve`]. Dropping it does not
+/// stop it; [`RunningFrontend::stop`] does.
 pub struct RunningFrontend {
     frontend: Arc<Frontend>,
-    /// None without ports.
+    /// `None` if there are no ports.
     accepting: Option<JoinHandle<()>>,
     client_port: Option<ClientPort>,
-    /// They end with the door.
+    /// Background tasks, which end with the front end.
     tasks: Vec<JoinHandle<()>>,
 }
 
-/// Puts a server behind an open port. Until it serves, clients are sent to another one.
+/// Attaches a server to an open listener. Until it serves, clients are disconnected so that they try another server.
 ///
 /// # Errors
-/// The system gives no means to watch sockets.
+/// The poller for idle sockets cannot be created.
 pub async fn open(
     startup_listener: StartupListener,
     config: ZooKeeperConfig,
@@ -213,15 +214,15 @@ fn start(
     RunningFrontend { frontend, accepting: None, client_port: None, tasks }
 }
 
-/// A way through the door without a socket: the same bytes, and the same code behind them.
+/// Connects to the front end without a socket, using the same protocol and the same code.
 #[derive(Clone)]
 pub struct InProcess {
     frontend: Arc<Frontend>,
 }
 
 impl InProcess {
-    /// Connects somebody at `remote`; his end of the connection, which is closed if the door doesn't take him. It must be called inside the
-    /// node's runtime.
+    /// Connects a client that appears to be at `remote`, and returns the client's end. That end is closed if the front end
+    /// rejects the connection. Must be called inside the node's runtime.
     pub fn connect(&self, remote: SocketAddr) -> Stream {
         let [client, server] = Stream::pair();
         let frontend = self.frontend.clone();
@@ -237,7 +238,7 @@ impl InProcess {
 }
 
 impl RunningFrontend {
-    /// Lets clients in. The node must be ready.
+    /// Starts admitting clients. The node must be ready.
     pub fn serve(&self) {
         self.frontend.share_limit();
         if self.frontend.config.audits {
@@ -246,12 +247,12 @@ impl RunningFrontend {
         self.frontend.serving.store(true, Relaxed);
     }
 
-    /// Another way through this door, without a socket.
+    /// A connector for this front end that needs no socket.
     pub fn in_process(&self) -> InProcess {
         InProcess { frontend: self.frontend.clone() }
     }
 
-    /// What the AdminServer answers of this door.
+    /// The AdminServer commands of this front end.
     pub fn commands(&self) -> Commands {
         Commands::new(self.frontend.clone())
     }
@@ -266,17 +267,17 @@ impl RunningFrontend {
         self.client_port.clone()
     }
 
-    /// Where clients connect with TLS alone (`secureClientPort`).
+    /// The TLS-only address (`secureClientPort`).
     pub fn secure_addr(&self) -> Option<SocketAddr> {
         self.frontend.addresses().secure
     }
 
-    /// How many connections there are.
+    /// The number of connections.
     pub fn connection_count(&self) -> usize {
         self.frontend.connection_count()
     }
 
-    /// Closes the port, lets every connection deliver the replies it has, and returns when they are gone (or don't go).
+    /// Closes the ports, lets every connection flush its replies, and returns when all have closed or a timeout expires.
     pub async fn stop(self) {
         if self.frontend.config.audits {
             audit::server("serverStop", audit::Result::Invoked);
@@ -284,7 +285,7 @@ impl RunningFrontend {
         self.frontend.stopping.store(true, Relaxed);
         self.frontend.stop.notify_one();
         if let Some(accepting) = self.accepting {
-            // A panic of the accept loop has been reported by the runtime; the connections are told in any case.
+            // The runtime has already reported a panic of the accept loop. The connections must be closed either way.
             let _ = accepting.await;
         }
         for connection in self.frontend.connections() {
@@ -332,7 +333,7 @@ impl Frontend {
     /// Serves a new client, unless a limit is reached.
     fn admit(self: Arc<Self>, stream: TcpStream, remote: SocketAddr, greeting: &TlsMode) {
         let remote = SocketAddr::new(remote.ip().to_canonical(), remote.port());
-        // Replies are whole when they are written, so there is nothing that delaying could join.
+        // Replies are written whole, so Nagle's algorithm has nothing to coalesce.
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%remote, %error, "cannot set TCP_NODELAY");
         }
@@ -354,7 +355,7 @@ impl Frontend {
         });
     }
 
-    /// Serves a client again that rested; nothing happens if it doesn't rest.
+    /// Unparks a connection. Does nothing if it is not parked.
     pub(crate) fn rouse(self: &Arc<Self>, id: u64) {
         let Some(connection) = self.register.lock().get(id).cloned() else { return };
         let Some((session, stream)) = connection.rise() else { return };
@@ -418,12 +419,12 @@ impl Frontend {
         self.serving.load(Relaxed) && self.ensemble.is_serving()
     }
 
-    /// For how long there has been no quorum, as far as this server knows.
+    /// How long this server has been without a quorum.
     pub(crate) fn cut_off_for_ms(&self) -> u64 {
         self.ensemble.cut_off_for_ms().unwrap_or_else(|| self.uptime_ms())
     }
 
-    /// Whether the door has been told to stop.
+    /// Whether the front end is stopping.
     pub(crate) fn is_stopping(&self) -> bool {
         self.stopping.load(Relaxed)
     }
@@ -435,7 +436,7 @@ impl Frontend {
         connections
     }
 
-    /// How many connections there are.
+    /// The number of connections.
     pub(crate) fn connection_count(&self) -> usize {
         self.register.lock().connections.len()
     }
@@ -445,7 +446,7 @@ impl Frontend {
         *self.addresses.lock()
     }
 
-    /// How long the door has served.
+    /// The front end's uptime.
     pub(crate) fn uptime_ms(&self) -> u64 {
         self.now_ms().saturating_sub(self.started_ms)
     }
@@ -455,12 +456,13 @@ impl Frontend {
         self.world.clock.monotonic_ms()
     }
 
-    /// The wall-clock time of a monotonic reading, as the clock stands now.
+    /// Converts a monotonic time to wall-clock time, using the current offset between the clocks.
     pub(crate) fn to_wall_ms(&self, monotonic_ms: u64) -> i64 {
         self.world.clock.wall_ms() + monotonic_ms.cast_signed() - self.now_ms().cast_signed()
     }
 
-    /// The server's part in the ensemble. A leader whom nobody follows or could follow is a standalone server, unless it may be none.
+    /// The server's role in the ensemble. A leader without actual or potential followers is standalone, unless standalone mode is
+    /// disabled.
     pub(crate) async fn role(&self) -> Role {
         if self.read_only.is_on() {
             return Role::ReadOnly;
@@ -485,37 +487,37 @@ impl Frontend {
         self.ensemble.standing().0 == Mode::Observer
     }
 
-    /// Notes that requests have arrived, of so many bytes together.
+    /// Counts received requests and their total size.
     pub(crate) fn requests_arrived(&self, count: usize, bytes: usize) {
         self.outstanding.fetch_add(count, Relaxed);
         self.request_bytes.fetch_add(bytes, Relaxed);
     }
 
-    /// Notes that one was answered, or never will be.
+    /// Records that a request was completed or abandoned.
     pub(crate) fn request_done(&self, bytes: usize) {
         self.outstanding.fetch_sub(1, Relaxed);
         self.request_bytes.fetch_sub(bytes, Relaxed);
     }
 
-    /// Requests that arrived and are not answered.
+    /// The number of received requests without a response.
     pub(crate) fn outstanding(&self) -> usize {
         self.outstanding.load(Relaxed)
     }
 
-    /// Whether no further write is to be started for now (`request_throttle_max_requests`).
+    /// Whether new writes must wait (`request_throttle_max_requests`).
     pub(crate) fn is_stalled(&self) -> bool {
         let most = self.config.request_throttle_max as usize;
         most > 0 && self.ensemble.outstanding() >= most
     }
 
-    /// Whether a write that arrived then has waited for too long to be started (`throttled_op_wait_time`).
+    /// Whether a write that arrived at this time has waited too long to be started (`throttled_op_wait_time`).
     pub(crate) fn is_overdue(&self, arrived_ms: u64) -> bool {
         let most_ms = u64::from(self.config.throttled_op_wait_ms);
         most_ms > 0 && self.now_ms().saturating_sub(arrived_ms) > most_ms
     }
 
-    /// Works out this node's share of `globalOutstandingLimit`, which is meant for the voters together; an observer has the whole
-    /// (`getGlobalOutstandingLimit`).
+    /// Computes this node's share of `globalOutstandingLimit`, which is divided among the voters. An observer gets the whole
+    /// limit (`getGlobalOutstandingLimit`).
     pub(crate) fn share_limit(&self) {
         let whole = self.config.global_outstanding_limit as usize;
         let share = match self.ensemble.standing() {
@@ -525,7 +527,7 @@ impl Frontend {
         self.outstanding_max.store(share.max(1), Relaxed);
     }
 
-    /// Whether a connection that has unanswered requests should not be read any further; `count` requests of `bytes` are not noted yet.
+    /// Whether a connection with outstanding requests should stop being read. `count` requests of `bytes` are not counted yet.
     pub(crate) fn is_crowded(&self, count: usize, bytes: usize) -> bool {
         self.outstanding() + count > self.outstanding_max.load(Relaxed)
             || self.request_bytes.load(Relaxed) + bytes > REQUEST_BYTES_MAX

@@ -18,7 +18,7 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tree::{AuthId, SessionId, Zxid};
 
-/// The longest connect request; Apache's have 45 bytes.
+/// The maximum size of a connect request. Apache's clients send 45 bytes.
 const CONNECT_BYTES_MAX: u32 = 4096;
 
 /// The protocol version with which ClickHouse requests 64-bit xids.
@@ -28,13 +28,13 @@ const LONG_XID_PREFIX: [u8; 8] = [0, 0, 0, 45, 0, 0, 0, LONG_XID_VERSION];
 /// Its size, including the length and the flag.
 const LONG_XID_REQUEST_BYTES: usize = 4 + 45 + 1;
 
-/// What the first bytes were.
+/// What a connection's first bytes contain.
 enum First {
     Word(Word, u64),
     Connect(ConnectRequest),
 }
 
-/// Greets a client; `None` if he is not to be served.
+/// Performs the TLS handshake, if the port uses one. Returns `None` if the client must not be served.
 pub(crate) async fn greet(connection: &Connection, socket: TcpStream, greeting: TlsMode) -> Option<Stream> {
     let frontend = connection.frontend();
     let time_limit = Duration::from_millis(u64::from(frontend.config.sessionless_timeout_ms));
@@ -56,7 +56,7 @@ pub(crate) async fn greet(connection: &Connection, socket: TcpStream, greeting: 
     }
 }
 
-/// Notes who a client is by his certificate; `None` if he must not be served, because nobody knows.
+/// Authenticates a client by its certificate. Returns `None` if no identity can be derived and the client must not be served.
 pub(crate) fn identify(connection: &Connection, stream: &Stream) -> Option<Authentication> {
     let frontend = connection.frontend();
     connection.secure.store(stream.tls().is_some(), Relaxed);
@@ -79,7 +79,7 @@ pub(crate) fn identify(connection: &Connection, stream: &Stream) -> Option<Authe
     connection.add_identities(&identities).then(|| Authentication::new(frontend, &["ip", "x509"]))
 }
 
-/// Serves a connection until it has a session; `None` if it gets none and is to end once its output is written.
+/// Serves a connection until it has a session. Returns `None` if it gets none and must close once its output is written.
 pub(crate) async fn open(
     connection: &Arc<Connection>,
     stream: &Stream,
@@ -123,7 +123,7 @@ async fn first(connection: &Connection, stream: &Stream, frames: &mut Frames) ->
     frames.set_max(CONNECT_BYTES_MAX);
     loop {
         if let Some(word) = frames.first_four().and_then(Word::of_bytes) {
-            // The mask is waited for only if it is of use.
+            // Wait for the mask only if it will be used.
             if word != Word::Stmk || !connection.frontend().config.four_letter_words.contains(word) {
                 connection.received();
                 return Ok(First::Word(word, 0));

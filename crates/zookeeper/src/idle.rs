@@ -22,33 +22,33 @@ use std::time::Duration;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::Notify;
 
-/// How often the connections that are busy are looked at.
+/// How often busy connections are checked for idleness.
 const SWEEP_PAUSE: Duration = Duration::from_millis(100);
-/// Sockets that the system names in one call; more are named in the next.
+/// The maximum number of events per poll. The rest are returned by the next one.
 const EVENTS_AT_ONCE: usize = 256;
 
-/// What is left of a connection's service while it rests.
+/// The state of a parked connection.
 pub(crate) struct IdleConnection {
     pub(crate) session: Session,
     pub(crate) timeout_ms: i32,
     pub(crate) stream: TcpStream,
-    /// Whether it has been called back.
+    /// Whether it has been scheduled for unparking.
     pub(crate) called: bool,
 }
 
 impl IdleConnection {
-    /// Its session, for the four-letter words.
+    /// Its session, for the four-letter commands.
     pub(crate) fn session_info(&self) -> SessionInfo {
         SessionInfo { id: self.session.id(), timeout_ms: self.timeout_ms, watcher: self.session.watcher() }
     }
 }
 
-/// The sockets of resting connections, and those that rest only after a silence.
+/// The sockets of parked connections, and the busy connections that are parked only after an idle period.
 #[derive(Default)]
 pub(crate) struct IdlePoller {
-    /// None at a door without ports, where nobody rests.
+    /// `None` for a front end without ports, which parks no connections.
     registry: Option<Registry>,
-    /// The numbers of connections that something has arrived for, each at most once.
+    /// The IDs of connections to unpark, each at most once.
     called: Mutex<Vec<u64>>,
     calls: Notify,
     busy: Mutex<Vec<Arc<Connection>>>,
@@ -56,7 +56,7 @@ pub(crate) struct IdlePoller {
 }
 
 impl IdlePoller {
-    /// An empty one, and what [`watch`] polls.
+    /// Creates an empty poller, and the `Poll` for [`watch`].
     pub(crate) fn open() -> io::Result<(IdlePoller, Poll)> {
         let poll = Poll::new()?;
         let room = IdlePoller { registry: Some(poll.registry().try_clone()?), ..IdlePoller::default() };
@@ -67,24 +67,24 @@ impl IdlePoller {
         self.registry.as_ref().ok_or_else(|| io::ErrorKind::Unsupported.into())
     }
 
-    /// Watches a socket from now on, also for what has arrived before.
+    /// Registers a socket. Data that has already arrived is reported too.
     pub(crate) fn watch(&self, stream: &TcpStream, id: u64) -> io::Result<()> {
         let token = Token(usize::try_from(id).map_err(|_| io::ErrorKind::InvalidInput)?);
         self.registry()?.register(&mut SourceFd(&stream.as_raw_fd()), token, Interest::READABLE)
     }
 
-    /// Watches a socket no longer.
+    /// Deregisters a socket.
     pub(crate) fn forget(&self, stream: &TcpStream) -> io::Result<()> {
         self.registry()?.deregister(&mut SourceFd(&stream.as_raw_fd()))
     }
 
-    /// Calls a connection back. It may be called under any lock.
+    /// Schedules a connection for unparking. May be called under any lock.
     pub(crate) fn call(&self, id: u64) {
         self.called.lock().push(id);
         self.calls.notify_one();
     }
 
-    /// Notes that a connection is busy, until it is silent.
+    /// Tracks a busy connection until it is idle.
     pub(crate) fn note_busy(&self, connection: Arc<Connection>) {
         let mut busy = self.busy.lock();
         let is_first = busy.is_empty();
@@ -95,13 +95,14 @@ impl IdlePoller {
         }
     }
 
-    /// Those that have been silent for long enough; they are not looked at again unless they are noted anew.
+    /// Removes and returns the connections that have been idle long enough. They are tracked again only when they become busy
+    /// again.
     fn take_silent(&self, now_ms: u64) -> Vec<Arc<Connection>> {
         self.busy.lock().extract_if(.., |connection| connection.is_silent(now_ms)).collect()
     }
 }
 
-/// Brings connections back as something arrives for them.
+/// Unparks connections when they have input or output.
 pub(crate) async fn watch(frontend: Arc<Frontend>, poll: Poll) {
     let outcome = watch_sockets(&frontend, poll).await;
     if let Err(error) = outcome {
@@ -147,7 +148,8 @@ async fn rouse_called(frontend: &Arc<Frontend>) {
     }
 }
 
-/// Lets busy connections rest once they are silent, and keeps in step with the ensemble what they may ask for. There is no timer while nobody is busy.
+/// Parks busy connections once they are idle, and updates the outstanding request limit as the voters change. No timer runs while
+/// no connection is busy.
 pub(crate) async fn sweep(frontend: Arc<Frontend>) {
     loop {
         if frontend.resting.busy.lock().is_empty() {

@@ -20,13 +20,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use tree::{AclList, AuthId, NodeRef, Op, Options, Perms, Request, SessionId, Tree, TreeError, ZnodePath};
 
-/// Where guests come in.
+/// Authenticates and creates in-process clients.
 #[derive(Clone)]
 pub struct InternalConnector {
     frontend: Arc<Frontend>,
 }
 
-/// What somebody has proven besides his address.
+/// A user's authenticated identities, other than the IP address.
 #[derive(Clone, Debug, Default)]
 pub struct Credentials {
     identities: Vec<AuthId>,
@@ -34,7 +34,7 @@ pub struct Credentials {
     is_known: bool,
 }
 
-/// Somebody who was let in.
+/// An admitted in-process client.
 #[derive(Clone)]
 pub struct InternalClient {
     /// Set if it acts for a connection.
@@ -44,7 +44,7 @@ pub struct InternalClient {
     identities: Identities,
 }
 
-/// The tree at one moment, as a guest may see it.
+/// A consistent view of the tree, filtered by an in-process client's permissions.
 #[derive(Clone, Copy)]
 pub struct AuthorizedView<'a> {
     tree: &'a Tree,
@@ -59,34 +59,35 @@ pub struct Client {
     pub session: SessionId,
     /// That session's timeout.
     pub timeout_ms: i32,
-    /// Where it is.
+    /// Its address.
     pub remote: SocketAddr,
-    /// Since when it is connected, in milliseconds since 1970.
+    /// When it connected, in milliseconds since the Unix epoch.
     pub since_ms: i64,
     /// How many requests it has sent.
     pub requests: u64,
-    /// Its name in the table of watches.
+    /// Its ID in the watch table.
     pub watcher: WatcherId,
 }
 
-/// Why a guest's change was not made.
+/// Why an in-process client's write failed.
 #[derive(Debug, thiserror::Error)]
 pub enum WriteError {
-    /// No client could send it.
+    /// It exceeds the request size limit for clients.
     #[error("the change has {bytes} bytes, and jute.maxbuffer allows {most}")]
     TooLarge {
-        /// Its paths and data.
+        /// The size of its paths and data.
         bytes: usize,
         /// The limit.
         most: u32,
     },
-    /// The ensemble refused it.
+    /// The ensemble rejected it.
     #[error(transparent)]
     Refused(#[from] Refusal),
 }
 
 impl Credentials {
-    /// Whether the server knew the password. Anybody can make up a `digest`: it opens the znodes that name it, and says nothing about him.
+    /// Whether the server verified the password. Any client can present a `digest`: it grants access to the znodes whose ACLs
+    /// list it, but does not identify a known user.
     pub fn is_known(&self) -> bool {
         self.is_known
     }
@@ -96,7 +97,7 @@ impl Credentials {
         &self.identities
     }
 
-    /// Adds who he has proven to be at the other door.
+    /// Adds the identities that the user authenticated with on the Kafka front end.
     pub fn add(&mut self, subject: &Subject) {
         self.identities.extend(ensemble::proven_identities(subject));
     }
@@ -107,7 +108,7 @@ impl InternalConnector {
         InternalConnector { frontend }
     }
 
-    /// Whether clients from other machines must prove who they are.
+    /// Whether clients on other hosts must authenticate.
     pub fn demands_proof(&self) -> bool {
         let by_certificate = self.frontend.addresses().secure.is_some() && self.demands_certificates();
         !Authentication::new(&self.frontend, &["ip"]).is_settled()
@@ -118,14 +119,14 @@ impl InternalConnector {
         self.frontend.config.tls.as_ref().is_some_and(|tls| tls.client_auth == net::ClientAuth::Required)
     }
 
-    /// The addresses where one comes in without a certificate.
+    /// The addresses that accept clients without a certificate.
     fn ports(&self) -> impl Iterator<Item = IpAddr> {
         let addresses = self.frontend.addresses();
         let secure = addresses.secure.filter(|_| !self.demands_certificates());
         addresses.client.into_iter().chain(secure).map(|address| address.ip())
     }
 
-    /// What a name and a password prove: a login by SASL if the JAAS file has them, and a `digest` in any case.
+    /// The credentials for a user name and password: a SASL identity if they match the JAAS file, and always a `digest`.
     pub fn log_in(&self, name: &str, password: &Secret, remote: IpAddr) -> Credentials {
         let config = &self.frontend.config;
         let mut pass = self.digest(format!("{name}:{}", password.expose()).into(), remote);
@@ -139,7 +140,7 @@ impl InternalConnector {
         pass
     }
 
-    /// What `addauth digest` proves.
+    /// The credentials from `addauth digest`.
     pub fn digest(&self, credentials: Bytes, remote: IpAddr) -> Credentials {
         let packet = AuthPacket { auth_type: 0, scheme: "digest".into(), auth: Some(credentials) };
         let Some(identities) = auth::prove(&packet, remote, &self.frontend.config) else {
@@ -148,7 +149,7 @@ impl InternalConnector {
         Credentials { is_known: tree::is_super(&identities), identities, schemes: vec!["digest"] }
     }
 
-    /// What the certificate of this subject proves; nothing if no rule fits it.
+    /// The credentials for a certificate with this subject; `None` if no mapping rule matches.
     pub fn certificate(&self, subject: &str) -> Option<Credentials> {
         let subject = self
             .frontend
@@ -176,7 +177,8 @@ impl InternalConnector {
         may_enter.then(|| self.internal_client(pass, remote))
     }
 
-    /// The same for those whom not the gate judges but an ACL alone, as the AdminServer's snapshots.
+    /// Creates a client without enforcing the required schemes, for operations that only an ACL protects, such as the
+    /// AdminServer's snapshots.
     pub fn internal_client(&self, pass: &Credentials, remote: IpAddr) -> InternalClient {
         let address = AuthId::new("ip", &java_ip(remote));
         let identities = std::iter::once(address).chain(pass.identities.iter().cloned()).collect();
@@ -207,12 +209,12 @@ impl InternalClient {
         self.frontend.history.execute(self.identities.clone(), request, write, is_cancelled).await
     }
 
-    /// Whether reads are answered at the moment.
+    /// Whether reads are currently served.
     pub fn is_served(&self) -> bool {
         self.frontend.is_serving() || self.frontend.read_only.is_on()
     }
 
-    /// Whether no ACL binds him.
+    /// Whether the client bypasses ACLs.
     pub fn is_super(&self) -> bool {
         tree::is_super(&self.identities)
     }
@@ -223,7 +225,7 @@ impl InternalClient {
         perms.iter().all(|perm| tree::permits(acl, &self.identities, *perm, options))
     }
 
-    /// Himself as one whom no ACL binds. The audit log still names him.
+    /// The same client, bypassing ACLs. The audit log still shows its identity.
     pub fn above_acls(self) -> InternalClient {
         let identities = self.identities.iter().cloned().chain([AuthId::superuser()]).collect();
         InternalClient { identities: Arc::new(identities), ..self }
@@ -234,12 +236,12 @@ impl InternalClient {
         self.frontend.config.largest_request() as usize
     }
 
-    /// Whether the words are open to everybody that tell where clients are and what they watch.
+    /// Whether the four-letter commands that reveal client addresses and watches are whitelisted.
     pub fn are_clients_public(&self) -> bool {
         [Word::Cons, Word::Wchc].into_iter().all(|word| self.frontend.config.four_letter_words.contains(word))
     }
 
-    /// Looks at the tree. Writes wait meanwhile, so that it must be short.
+    /// Reads the tree. Writes are blocked meanwhile, so `read` must be short.
     pub fn read<R>(&self, read: impl FnOnce(AuthorizedView<'_>) -> R) -> R {
         let options = &self.frontend.ensemble.config().tree;
         self.frontend
@@ -247,15 +249,15 @@ impl InternalClient {
             .read(|view| read(AuthorizedView { tree: view.tree(), identities: &self.identities, options }))
     }
 
-    /// Makes changes as one transaction.
+    /// Executes the operations as one transaction.
     ///
     /// # Errors
-    /// Why none of them was made, or nobody knows.
+    /// None of them was executed, or the outcome is unknown.
     pub async fn write(&self, ops: Vec<Op>) -> Result<Vec<OpResult>, WriteError> {
         self.write_within(ops, self.frontend.config.jute_max_buffer).await
     }
 
-    /// The same for a snapshot restore, whose znodes may have been written through Keeper's extensions.
+    /// Writes for a snapshot restore, whose znodes may have been written through Keeper's extensions.
     ///
     /// # Errors
     /// As for [`InternalClient::write`].
@@ -271,7 +273,7 @@ impl InternalClient {
         if !self.frontend.is_serving() {
             return Err(Refusal::NotServing.into());
         }
-        // A multi can't carry the change of an ACL.
+        // A multi cannot contain a setACL.
         let request = match <[Op; 1]>::try_from(ops) {
             Ok([op]) => Request::Op(op),
             Err(ops) => Request::Multi(ops),
@@ -317,10 +319,10 @@ impl InternalClient {
 }
 
 impl<'a> AuthorizedView<'a> {
-    /// A znode whose data and children he may read.
+    /// A znode whose data and children the client may read.
     ///
     /// # Errors
-    /// There is none, or he may not.
+    /// The znode does not exist, or the client lacks permission.
     pub fn node(&self, path: &str) -> Result<NodeRef<'a>, TreeError> {
         permitted(self.tree, path, self.identities, Perms::READ, self.options).map_err(|error| match error {
             ErrorCode::NoAuth => TreeError::NoAuth,
@@ -328,23 +330,23 @@ impl<'a> AuthorizedView<'a> {
         })
     }
 
-    /// The ACL of a znode that he may read, as `getACL` shows it.
+    /// The ACL of a readable znode, as `getACL` returns it.
     pub fn acl(&self, node: NodeRef<'_>) -> AclList {
         tree::masked_for(node.acl(), self.identities, self.options)
     }
 
-    /// Whether he may know of a path: he can read his way down to it from the root, and may read what is there, if anything is.
+    /// Whether the client may see a path: it can read all its ancestors, and the znode itself if that exists.
     pub fn may_know(&self, path: &str) -> bool {
         let ancestors = path.match_indices('/').map(|(at, _)| &path[..at]);
         ancestors.chain([path]).all(|path| !matches!(self.node(path), Err(TreeError::NoAuth)))
     }
 
-    /// All sessions with their timeouts and how many ephemeral znodes they have, in the order of their ids.
+    /// All sessions in ID order, with their timeouts and their numbers of ephemeral znodes.
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, i32, usize)> + use<'a> {
         self.tree.sessions().map(|(id, session)| (id, session.timeout_ms, session.ephemeral_count()))
     }
 
-    /// The ephemeral znodes of a session that he may know of.
+    /// The ephemeral znodes of a session that the client may see.
     pub fn ephemerals(&self, session: SessionId) -> Vec<ZnodePath> {
         let mut paths = self.tree.ephemerals(session, "");
         paths.retain(|path| self.may_know(path));

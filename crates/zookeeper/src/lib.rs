@@ -7,8 +7,8 @@
 //! `frontend` holds the listener and its limits, `four_letter` the commands, `audit` the audit log and
 //! `internal_client` in-process clients. `keeper` has ClickHouse Keeper's extensions.
 //!
-//! This crate knows nothing of topics, offsets or the log. A comment such as `(reference 3.6)` refers to
-//! docs/compatibility/zookeeper.md.
+//! This crate knows nothing of topics, offsets or the log. Numbers such as 3.6 in comments and test names refer to the behaviours
+//! in docs/compatibility/zookeeper.md.
 mod audit;
 mod auth;
 mod authentication;

@@ -1,6 +1,6 @@
-//! What the statistics call an operation, and which operations go through the log.
+//! The names of operations in statistics, and which operations go through the log.
 //!
-//! Invariant: names are ZooKeeper's own, because dashboards are built on them.
+//! Invariant: the names are ZooKeeper's, because dashboards depend on them.
 use jute::OpCode;
 
 /// The name that `cons` shows as `lop`.

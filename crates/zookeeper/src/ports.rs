@@ -1,6 +1,6 @@
-//! The ports that clients connect to, `clientPort` and `secureClientPort`, and how they begin there: with TLS or without.
+//! The client ports, `clientPort` and `secureClientPort`, and their TLS modes.
 //!
-//! Invariant: a port that is for TLS alone never serves a client without.
+//! Invariant: a TLS-only port never serves a plaintext client.
 use crate::config::ZooKeeperConfig;
 use ensemble::{ClientPolicy, PortPolicy};
 use net::{Sockets, TlsMode, TlsServer};
@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-/// Connections that the kernel holds until they are accepted, if nothing is configured.
+/// The default length of the kernel's accept queue.
 const LISTEN_BACKLOG: u32 = 1024;
 
 /// A port could not be opened.
@@ -18,16 +18,16 @@ const LISTEN_BACKLOG: u32 = 1024;
     "cannot listen for ZooKeeper clients on {address}: {error}; choose another {setting} or {setting}Address"
 )]
 pub struct BindError {
-    /// What was asked for.
+    /// The configured address.
     pub address: String,
-    /// The setting that asked for it.
+    /// The setting that configured it.
     pub setting: &'static str,
-    /// Why not.
+    /// The cause.
     #[source]
     pub error: io::Error,
 }
 
-/// The ports that are this server's and not open yet.
+/// Ports that are bound but not yet listening.
 #[derive(Debug)]
 pub struct BoundPort {
     client: Option<Sockets<TcpSocket>>,
@@ -63,7 +63,7 @@ impl ZooKeeperConfig {
     }
 }
 
-/// Takes the configured ports.
+/// Binds the configured ports.
 pub async fn bind(config: &ZooKeeperConfig) -> Result<BoundPort, BindError> {
     let host = config.client_port_address.as_deref();
     let client = match config.has_client_port {
@@ -96,7 +96,7 @@ fn open_socket(address: SocketAddr) -> io::Result<TcpSocket> {
     Ok(socket)
 }
 
-/// The open ports.
+/// The listening ports.
 #[derive(Debug)]
 pub(crate) struct Listeners {
     client: Option<(Sockets<TcpListener>, TlsMode)>,
@@ -116,7 +116,7 @@ pub(crate) struct Addresses {
 }
 
 impl BoundPort {
-    /// Opens the ports.
+    /// Starts listening on the ports.
     pub(crate) fn listen(self, config: &ZooKeeperConfig) -> io::Result<Listeners> {
         let backlog = config.client_port_listen_backlog.unwrap_or(LISTEN_BACKLOG);
         let tls =
@@ -146,7 +146,7 @@ impl Listeners {
         Ok(())
     }
 
-    /// Where they are.
+    /// The addresses of the listeners.
     pub(crate) fn addresses(&self) -> io::Result<Addresses> {
         let address = |port: &Option<(Sockets<TcpListener>, TlsMode)>| {
             port.as_ref().map(|(sockets, _)| sockets.first().local_addr()).transpose()
@@ -154,7 +154,7 @@ impl Listeners {
         Ok(Addresses { client: address(&self.client)?, secure: address(&self.secure)? })
     }
 
-    /// The next connection to any of them, and how it begins. Can be dropped halfway.
+    /// Accepts the next connection on any port, and returns it with the port's TLS mode. Cancel safe.
     pub(crate) async fn accept(&self) -> io::Result<(TcpStream, SocketAddr, &TlsMode)> {
         match (&self.client, &self.secure) {
             (Some(port), None) | (None, Some(port)) => accept(port).await,

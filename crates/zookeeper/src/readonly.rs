@@ -1,7 +1,7 @@
-//! Read-only mode (`readonlymode.enabled`): what a server without a quorum does for clients that are content to read.
+//! Read-only mode (`readonlymode.enabled`): a server without a quorum serves reads to clients that accept this mode.
 //!
-//! Invariants: nothing is shown that isn't committed, as [`ensemble::Ensemble::recall`] promises; who came to read is let go as soon as the server
-//! serves everybody, which may know nothing of his session, and nobody comes in behind that.
+//! Invariants: only committed data is served, as [`ensemble::Ensemble::recall`] guarantees. Read-only clients are disconnected as
+//! soon as the server serves normally again, because the ensemble may not know their sessions. None is admitted after that.
 use crate::connection::{Connection, Ending};
 use crate::frontend::Frontend;
 use base::Mutex;
@@ -9,28 +9,28 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// How often the server looks whether it has a quorum.
+/// How often the server checks whether it has a quorum.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// How often a new client checks whether the quorum has been confirmed.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(10);
-/// How long it must have been without one, unless a tick is longer: most elections are over by then.
+/// How long the server must be without a quorum, unless a tick is longer. Most elections finish within this time.
 const TIMEOUT_MS: u64 = 2_000;
 
-/// Whether the mode is on, and for whom.
+/// Whether the mode is on, and its clients.
 #[derive(Default)]
 pub(crate) struct ReadOnly {
     is_on: AtomicBool,
-    /// Held while somebody comes in, and while the mode ends.
+    /// Locked while a client is admitted and while the mode ends.
     visitors: Mutex<Vec<Weak<Connection>>>,
 }
 
 impl ReadOnly {
-    /// Whether clients that only read are served.
+    /// Whether read-only clients are served.
     pub(crate) fn is_on(&self) -> bool {
         self.is_on.load(Relaxed)
     }
 
-    /// Lets a client in who only reads, if the mode is on.
+    /// Admits a read-only client if the mode is on.
     pub(crate) fn admits(&self, visitor: &Arc<Connection>) -> bool {
         let mut visitors = self.visitors.lock();
         let is_on = self.is_on();
@@ -40,7 +40,7 @@ impl ReadOnly {
         is_on
     }
 
-    /// Ends the mode, and the connections of those who came to read.
+    /// Ends the mode and closes the read-only connections.
     fn end(&self) {
         let visitors = {
             let mut visitors = self.visitors.lock();
@@ -53,7 +53,7 @@ impl ReadOnly {
         visitors.iter().filter_map(Weak::upgrade).for_each(|visitor| visitor.finish());
     }
 
-    /// Ends the connections of visitors that were silent for their timeout: no leader does that for them.
+    /// Closes the read-only connections that were inactive for their timeout, because no leader expires them.
     fn dismiss_silent(&self, now_ms: u64) {
         self.visitors.lock().retain(|visitor| {
             let Some(visitor) = visitor.upgrade() else { return false };
@@ -83,7 +83,7 @@ pub(crate) async fn confirm_quorum(connection: &Connection) {
     }
 }
 
-/// Turns the mode on and off, for as long as the door is open.
+/// Turns the mode on and off while the front end runs.
 pub(crate) async fn attend(frontend: Arc<Frontend>) {
     let time_limit_ms = frontend.ensemble.config().tick_ms.max(TIMEOUT_MS);
     let mode = &frontend.read_only;

@@ -1,7 +1,7 @@
-//! Answers reads from the tree at one moment.
+//! Serves reads from a consistent view of the tree.
 //!
-//! Invariants: everything here runs under the tree's read lock, so an answer and the watch that goes with it are of the same
-//! moment; a watch is registered before its answer is in the outbox, and nothing can fire in between.
+//! Invariants: everything here runs under the tree's read lock, so a response and its watch refer to the same state. A watch is
+//! registered before its response is in the outbox, and nothing can fire in between.
 use crate::auth::user_of;
 use crate::connection::Connection;
 use crate::keeper;
@@ -14,13 +14,13 @@ use jute::{ErrorCode, MultiOp, OpCode, put_buffer, put_count, put_text};
 use std::cell::Cell;
 use tree::{Acl, AuthId, EventKind, NodeRef, Options, Perms, SessionId, Stat, Tree, Zxid};
 
-/// The longest answer; a request for more ends its connection. Clients refuse far shorter ones (`jute.maxbuffer`).
+/// The maximum response size. A request for more closes its connection. Clients reject far smaller responses (`jute.maxbuffer`).
 const REPLY_BYTES_MAX: usize = 256 << 20;
-/// The longest answer to a multiRead, as in ZooKeeper since 3.9.7 (`zookeeper.multiRead.maxResponseBytes`): a short request can name a long
-/// znode many times.
+/// The maximum size of a multiRead response, as in ZooKeeper since 3.9.7 (`zookeeper.multiRead.maxResponseBytes`). A short
+/// request can list a large znode many times.
 pub(crate) const MULTI_READ_BYTES_MAX: usize = 64 << 20;
 
-/// One connection's reads at one moment.
+/// Serves one connection's reads from one view of the tree.
 pub(crate) struct Reader<'a> {
     connection: &'a Connection,
     session: SessionId,
@@ -30,7 +30,7 @@ pub(crate) struct Reader<'a> {
     view: &'a ReadView<'a>,
 }
 
-/// Answers the reads that are first in line, up to the next write.
+/// Serves the reads at the head of the queue, up to the next write.
 pub(crate) fn drain(connection: &Connection, view: &ReadView<'_>) {
     let Some(mut reader) = Reader::new(connection, view) else { return };
     while let Some((asked, read)) = connection.next_read() {
@@ -52,7 +52,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// Answers one read.
+    /// Serves one read.
     pub(crate) fn answer(&mut self, asked: &RequestInfo, read: Read) {
         let outcome = match read {
             Read::Ping => self.put(asked, |_| {}),
@@ -111,7 +111,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Puts a success; `body` may leave off when the answer gets too long, which ends the connection.
+    /// Appends a successful response. `body` may stop early if the response gets too large, which closes the connection.
     fn put(&self, asked: &RequestInfo, body: impl FnOnce(&mut BytesMut)) -> Result<(), ErrorCode> {
         let too_long = Cell::new(false);
         self.connection.answer(asked, self.view.last_zxid().0, 0, |out| {
@@ -139,7 +139,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The znode, if there is one and these identities may do one of `perms`.
+    /// The znode, if it exists and these identities have one of `perms`.
     fn node(&self, path: &str, perms: Perms) -> Result<NodeRef<'_>, ErrorCode> {
         permitted(self.view.tree(), path, &self.identities, perms, self.options)
     }
@@ -162,7 +162,7 @@ impl<'a> Reader<'a> {
         if path.contains('\0') {
             return Err(ErrorCode::BadArguments);
         }
-        // A missing znode is no reason not to wait for it (reference 3.9); a forbidden one is.
+        // A watch is set on a missing znode (docs/compatibility/zookeeper.md, 3.9), but not on an unreadable one.
         match self.node(path, Perms::READ) {
             Ok(node) => {
                 self.watch_if(watch, path, WatchKind::Data);
@@ -249,14 +249,14 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// multiRead: every operation has its own outcome (reference 3.4).
+    /// multiRead: every operation has its own result (docs/compatibility/zookeeper.md, 3.4).
     fn multi(&self, asked: &RequestInfo, ops: &[MultiOp]) -> Result<(), ErrorCode> {
         let mut results = BytesMut::new();
         for op in ops {
             let (path, is_children) = match op {
                 MultiOp::GetData(request) => (&request.path, false),
                 MultiOp::GetChildren(request) => (&request.path, true),
-                // Writes were refused when the request was parsed.
+                // Writes were rejected when the request was parsed.
                 _ => continue,
             };
             match self.node(path, Perms::READ) {
@@ -290,7 +290,7 @@ impl<'a> Reader<'a> {
         self.put(asked, |out| out.put_slice(&response.body))
     }
 
-    /// Sets watches again after a reconnect, or tells what they would have told meanwhile (reference 3.13).
+    /// Restores watches after a reconnect, or sends the events that they missed (docs/compatibility/zookeeper.md, 3.13).
     fn set_watches(&self, asked: &RequestInfo, request: &jute::SetWatches2Request) -> Result<(), ErrorCode> {
         let relative = Zxid(request.relative_zxid);
         for (paths, waits_for, kind) in [
@@ -314,8 +314,8 @@ impl<'a> Reader<'a> {
         self.put(asked, |_| {})
     }
 
-    /// Tells what a watch has missed, but only to those who may read the znode, as when an event fires; one that is gone has no ACL any more.
-    /// ZooKeeper 3.9.5 tells everybody (CVE-2026-59739).
+    /// Sends a missed event, but only if the client may read the znode, as for a live event. A deleted znode has no ACL to check.
+    /// ZooKeeper 3.9.5 omits this check (CVE-2026-59739).
     fn catch_up(&self, path: &str, kind: EventKind) {
         if !matches!(self.node(path, Perms::READ), Err(ErrorCode::NoAuth)) {
             self.connection.event(&WatchEvent { kind, path: path.into(), zxid: None });
@@ -323,7 +323,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The znode, if there is one and these identities may do one of `perms`.
+/// The znode, if it exists and these identities have one of `perms`.
 #[inline]
 pub(crate) fn permitted<'a>(
     tree: &'a Tree,

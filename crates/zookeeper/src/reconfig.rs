@@ -1,7 +1,7 @@
-//! The operation reconfig: the client's part of it. The ensemble judges it and carries it out, whichever server is asked.
+//! The client-facing part of reconfig. The ensemble validates and executes it, whichever server receives it.
 //!
-//! Invariant: it may take seconds and keeps its place all the same: it begins when everything before it is answered, and nothing that the client
-//! sent behind it begins before its answer.
+//! Invariant: a reconfig keeps its position in the request order although it may take seconds. It starts when all earlier
+//! requests have completed, and no later request starts before its response.
 use crate::audit::{self, Requester};
 use crate::connection::Connection;
 use crate::reply::put_stat;
@@ -11,7 +11,7 @@ use ensemble::{ReadView, ReconfigError};
 use jute::{ErrorCode, ReconfigRequest, put_buffer};
 use std::sync::Arc;
 
-/// Begins a reconfig; false if it has to wait.
+/// Starts a reconfig. Returns false if it must wait.
 pub(crate) fn start(connection: &Arc<Connection>, asked: RequestInfo, wanted: &ReconfigRequest) -> bool {
     let Some(identities) = connection.line_up_alone() else { return false };
     let (connection, wanted) = (connection.clone(), wanted.clone());
@@ -33,7 +33,7 @@ pub(crate) fn start(connection: &Arc<Connection>, asked: RequestInfo, wanted: &R
     true
 }
 
-/// Answers with the new list of the members, which this server's tree shows by now.
+/// Responds with the new member list, which this server's tree already contains.
 fn answer(
     connection: &Connection,
     asked: &RequestInfo,
@@ -49,7 +49,7 @@ fn answer(
         }),
         (Ok(()), None) => refuse(ErrorCode::NoNode),
         (Err(ReconfigError::Refused(error)), _) => refuse(error),
-        // As for a write that got lost with the leader, the client finds out by itself what became of it.
+        // As with a write that is lost in a leader change, the client must determine the outcome itself.
         (Err(ReconfigError::Unknown), _) => {
             connection.abandoned(asked);
             connection.finish();

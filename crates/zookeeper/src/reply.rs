@@ -1,13 +1,13 @@
-//! How answers and events are laid out: a frame, a reply header, a body.
+//! The encoding of responses and events: a frame, a reply header and a body.
 //!
-//! Invariant: what the tree has at hand as slices is written straight into the connection's buffer, without a record between.
+//! Invariant: slices from the tree are written directly into the connection's buffer, without an intermediate record.
 use bytes::{BufMut, BytesMut};
 use ensemble::{OpResult, WatchEvent};
 use jute::{ErrorCode, MultiHeader, OpCode, STATE_SYNC_CONNECTED, Wire, ZXID_NONE, put_frame, put_text, xid};
 use std::cmp::Ordering;
 use tree::Stat;
 
-/// Appends an answer. `body` is written in any case: an error's body is empty but for a few (reference 3.2).
+/// Appends a response. `body` is always called, because a few errors have a body (docs/compatibility/zookeeper.md, 3.2).
 pub(crate) fn put_reply(
     out: &mut BytesMut,
     has_long_xids: bool,
@@ -28,7 +28,8 @@ pub(crate) fn put_reply(
     });
 }
 
-/// Appends a watch event (reference 3.8): its header has the transaction's zxid, or -1 for a catch-up of setWatches.
+/// Appends a watch event (docs/compatibility/zookeeper.md, 3.8). Its header has the transaction's zxid, or -1 for a catch-up
+/// event from setWatches.
 pub(crate) fn put_event(out: &mut BytesMut, has_long_xids: bool, event: &WatchEvent) {
     let zxid = event.zxid.map_or(ZXID_NONE, |zxid| zxid.0);
     put_reply(out, has_long_xids, xid::WATCH_EVENT.into(), zxid, 0, |out| {
@@ -40,7 +41,7 @@ pub(crate) fn put_event(out: &mut BytesMut, has_long_xids: bool, event: &WatchEv
 
 /// Appends a stat.
 pub(crate) fn put_stat(out: &mut BytesMut, stat: &Stat) {
-    // In one piece: to ask the buffer for room takes longer than to write a number.
+    // Append it in one call, because the buffer's capacity check costs more than writing a number.
     let mut bytes = [0; jute::Stat::SIZE_MIN];
     let mut rest = &mut bytes[..];
     for long in [stat.czxid.0, stat.mzxid.0, stat.ctime_ms, stat.mtime_ms] {
@@ -56,7 +57,7 @@ pub(crate) fn put_stat(out: &mut BytesMut, stat: &Stat) {
     out.extend_from_slice(&bytes);
 }
 
-/// What the answer to a write looks like.
+/// The format of the response to a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Shape {
     /// The path of the created znode (create).
@@ -65,18 +66,18 @@ pub(crate) enum Shape {
     PathStat,
     /// The changed znode's stat (setData, setACL).
     Stat,
-    /// Nothing but the header (delete, closeSession).
+    /// Only the header (delete, closeSession).
     Header,
-    /// The path that was asked for (sync, createIfNotExists).
+    /// The path from the request (sync, createIfNotExists).
     Echo(jute::Text),
-    /// One result per operation (multi), each in the shape of its opcode.
+    /// One result per operation (multi), each in the format of its opcode.
     Multi(Vec<OpCode>),
     /// The same for a client of ClickHouse Keeper.
     KeeperMulti(Vec<(OpCode, Shape)>),
 }
 
 impl Shape {
-    /// Appends the body of a success.
+    /// Appends the body of a successful response.
     pub(crate) fn put_success(&self, out: &mut BytesMut, results: &[OpResult]) {
         match self {
             Shape::Header => {}
@@ -151,7 +152,7 @@ pub(crate) fn put_multi_failure(out: &mut BytesMut, count: usize, failed: usize,
     put_multi_end(out);
 }
 
-/// Appends what precedes one result of a multi.
+/// Appends the header of one result of a multi.
 pub(crate) fn put_multi_header(out: &mut BytesMut, op: i32, err: i32) {
     MultiHeader { op, done: false, err }.encode(out);
 }
@@ -182,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stat_is_laid_out_as_jute_has_it() {
+    fn a_stat_is_encoded_as_in_jute() {
         let stat = Stat {
             czxid: Zxid(1),
             mzxid: Zxid(2),
@@ -229,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn multi_results_are_what_the_codec_reads() {
+    fn multi_results_can_be_decoded_by_the_codec() {
         let stat = Stat { version: 3, ..Stat::default() };
         let ops = vec![OpCode::Create, OpCode::CreateTtl, OpCode::SetData, OpCode::Delete, OpCode::Check];
         let results = [

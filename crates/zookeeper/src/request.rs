@@ -1,6 +1,6 @@
-//! What a client's frame asks for: a write for the log, or a read of the tree at one moment.
+//! Decodes a client's frame into a write for the log or a read of the tree.
 //!
-//! Invariants: a request that can't be read is still answered in its place, with ZooKeeper's error; nothing here looks at the tree.
+//! Invariants: a malformed request still gets its response in order, with ZooKeeper's error code. Nothing here accesses the tree.
 use crate::authentication::Authentication;
 use crate::connection::Connection;
 use crate::keeper;
@@ -14,16 +14,16 @@ use jute::{
 use std::sync::atomic::Ordering::Relaxed;
 use tree::{Acl, AclList, AuthId, Create, CreateMode, Op, Perms, Request, ZnodePath};
 
-/// The head of a request, which its answer needs.
+/// The parts of a request that its response needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RequestInfo {
-    /// The xid of the answer.
+    /// The xid of the response.
     pub(crate) xid: i64,
     /// The operation; `None` for an unknown one.
     pub(crate) op: Option<OpCode>,
-    /// Monotonic milliseconds of its arrival.
+    /// Its arrival time in monotonic milliseconds.
     pub(crate) arrived_ms: u64,
-    /// Bytes of its frame.
+    /// The size of its frame.
     pub(crate) bytes: usize,
 }
 
@@ -34,12 +34,12 @@ pub(crate) struct Call {
     pub(crate) action: Action,
 }
 
-/// What is to be done.
+/// What a request does.
 #[derive(Debug)]
 pub(crate) enum Action {
-    /// Is submitted to the ensemble, which answers in the order of submission.
+    /// Submitted to the ensemble, which responds in submission order.
     Write(Write),
-    /// Is answered from the tree at one moment, once the connection's earlier writes are answered.
+    /// Served from the tree, once the connection's earlier writes have completed.
     Read(Read),
 }
 
@@ -48,17 +48,17 @@ pub(crate) enum Action {
 pub(crate) enum Write {
     /// Goes through the log.
     Change(Request, Shape),
-    /// Waits for everything before it.
+    /// Waits for all earlier writes.
     Sync(Text),
     /// Changes the members of the ensemble.
     Reconfig(ReconfigRequest),
     /// Reads or restores an earlier state.
     History(Box<jute::history::HistoryRequest>),
-    /// Ends the session.
+    /// Closes the session.
     Close,
 }
 
-/// A read, or an answer that is known already but has to keep its place.
+/// A read, or a response that is already known but must be sent in order.
 #[derive(Debug)]
 pub(crate) enum Read {
     Ping,
@@ -107,32 +107,32 @@ pub(crate) enum Read {
         of: WatcherType,
     },
     WhoAmI,
-    /// Proven identities to add; a step of a login by SASL has a body.
+    /// Authenticated identities to add. A SASL step has a response body.
     Auth {
         identities: Vec<AuthId>,
         body: Body,
     },
-    /// An error without a look at the tree.
+    /// An error that does not depend on the tree.
     Refused(Refused),
     /// Closes the connection without a response.
     Disconnect,
 }
 
-/// What follows the header of an answer that is known without a look at the tree.
+/// The body of a response that does not depend on the tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Body {
     /// Nothing.
     None,
-    /// An empty multi response (reference 3.2).
+    /// An empty multi response (docs/compatibility/zookeeper.md, 3.2).
     EmptyMulti,
     /// The results of a multi that is rejected because it has this many operations.
     OversizedMulti(usize),
-    /// What a login by SASL says to the client; a failed one says null.
+    /// The SASL token for the client; null if authentication failed.
     Token(Option<Bytes>),
 }
 
 impl Body {
-    /// Appends it.
+    /// Appends the body.
     pub(crate) fn put(&self, out: &mut BytesMut) {
         match self {
             Body::None => {}
@@ -143,38 +143,38 @@ impl Body {
     }
 }
 
-/// A refusal that is known before the tree is looked at.
+/// A rejection that does not depend on the tree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Refused {
     pub(crate) err: ErrorCode,
     /// The header's zxid; `None` is the last applied transaction.
     pub(crate) zxid: Option<i64>,
-    /// What follows the header.
+    /// The response body.
     pub(crate) body: Body,
-    /// Whether the connection ends after the answer.
+    /// Whether the connection closes after the response.
     pub(crate) then_close: bool,
 }
 
 impl Refused {
-    /// An ordinary error: header only, the connection goes on.
+    /// An ordinary error: the response is only a header, and the connection stays open.
     pub(crate) fn with(err: ErrorCode) -> Read {
         Read::Refused(Refused { err, zxid: None, body: Body::None, then_close: false })
     }
 
-    /// An error that ends the connection.
+    /// An error that closes the connection.
     pub(crate) fn and_close(err: ErrorCode, zxid: i64) -> Read {
         Read::Refused(Refused { err, zxid: Some(zxid), body: Body::None, then_close: true })
     }
 
-    /// Identities that can't be taken, which ends the connection.
+    /// An authentication failure, which closes the connection.
     pub(crate) fn of_auth() -> Refused {
         Refused { err: ErrorCode::AuthFailed, zxid: Some(0), body: Body::None, then_close: true }
     }
 }
 
 impl Call {
-    /// The same on a server that has no quorum: writes are refused. The end of a session is granted, because the session is known here alone or
-    /// lives on until its timeout.
+    /// Adapts the request for a server without a quorum: writes are rejected. closeSession succeeds, because the session is
+    /// either local or will expire after its timeout.
     pub(crate) fn without_writes(self) -> Call {
         let read = match self.action {
             Action::Read(read) => read,
@@ -186,7 +186,7 @@ impl Call {
         Call { action: Action::Read(read), ..self }
     }
 
-    /// Whether nothing that the client sends after it will be looked at.
+    /// Whether everything that the client sends after it is ignored.
     pub(crate) fn ends_connection(&self) -> bool {
         match &self.action {
             Action::Write(Write::Close) => true,
@@ -197,12 +197,12 @@ impl Call {
     }
 }
 
-/// A frame that has not even a request header: the connection is closed.
+/// A frame that is too short for a request header. The connection is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a frame of {0} bytes is too short for a request header")]
 pub(crate) struct NoHeader(usize);
 
-/// Reads a frame. What it proves opens the gate for those behind it.
+/// Parses a frame. Authentication in it takes effect for the following frames.
 pub(crate) fn parse(
     mut frame: Bytes,
     gate: &mut Authentication,
@@ -219,7 +219,7 @@ pub(crate) fn parse(
     let uses_keeper = connection.uses_keeper.load(Relaxed);
     let is_extended = uses_keeper && op.is_some_and(keeper::extends);
     let op = op.filter(|op| is_extended || (is_for_clients(*op) && !op.is_keeper_extension()));
-    // A ping is answered with its special xid, whatever the client sent.
+    // A ping response has its special xid, whatever the client sent.
     let xid = if op == Some(OpCode::Ping) { xid::PING.into() } else { xid };
     let asked = RequestInfo { xid, op, arrived_ms: now_ms, bytes };
     if let Some(refused) = gate.refusal(op) {
@@ -242,7 +242,7 @@ pub(crate) fn parse(
     Ok(Call { asked, action })
 }
 
-/// Whether a client may send it on its own (reference 3.5).
+/// Whether a client may send it as a top-level request (docs/compatibility/zookeeper.md, 3.5).
 fn is_for_clients(op: OpCode) -> bool {
     !matches!(op, OpCode::Notification | OpCode::Check | OpCode::CreateSession | OpCode::Error)
 }
@@ -352,7 +352,8 @@ enum CreateKind {
 
 fn create(request: CreateRequest, ttl_ms: Option<i64>, kind: CreateKind, shape: Shape) -> Action {
     match create_op(request, ttl_ms, kind) {
-        // Alone, a create with the container's flag makes a persistent znode in Apache (reference 3.3); a multi makes a container.
+        // In Apache, a plain create with the container flag makes a persistent znode, but a container inside a multi
+        // (docs/compatibility/zookeeper.md, 3.3).
         Ok(Op::Create(create)) if kind == CreateKind::Flags && create.mode == CreateMode::Container => {
             write(Op::Create(Create { mode: CreateMode::Persistent, ..create }), shape)
         }
@@ -407,7 +408,8 @@ pub(crate) fn multi_op(op: MultiOp) -> Result<Op, ErrorCode> {
     })
 }
 
-/// A multiRead; one of writes is refused with a body (reference 3.2). A mix was refused when it was decoded.
+/// A multiRead. One that contains only writes is rejected with a body (docs/compatibility/zookeeper.md, 3.2). A mix was already
+/// rejected during decoding.
 fn multi_read(ops: Vec<MultiOp>) -> Read {
     if ops.iter().all(MultiOp::is_read) {
         return Read::Multi(ops);
@@ -426,10 +428,10 @@ fn watcher_type(code: i32) -> Option<WatcherType> {
     })
 }
 
-/// An ACL as the tree knows it. An entry without a scheme is no valid ACL; one without an id can't be judged, but for `auth`,
-/// which has no use for an id: kazoo sends it as null.
+/// Converts an ACL to the tree's type. An entry without a scheme is invalid. So is one without an ID, except in the `auth`
+/// scheme, which ignores the ID; kazoo sends null there.
 fn acl_list(entries: &[jute::Acl]) -> Result<AclList, ErrorCode> {
-    // Nearly every znode has this one, which takes no memory.
+    // Nearly every znode has this ACL, which needs no allocation.
     if let [jute::Acl { perms, id }] = entries
         && (Perms(*perms), id.scheme.as_deref(), id.id.as_deref())
             == (Perms::ALL, Some("world"), Some("anyone"))

@@ -1,8 +1,9 @@
-//! The task of one connection: reads frames, starts requests in their order, writes what its outbox holds.
+//! The task of one connection: reads frames, starts requests in order, and writes the outbox.
 //!
-//! Invariants: requests of a connection take effect in the order in which they were sent (reference 3.6): a read that has nothing
-//! before it is answered at once, everything else goes in line; a connection is not read while it has enough on its hands; an
-//! idle one holds no buffer, and after a while its task ends until something arrives for it.
+//! Invariants: a connection's requests take effect in the order in which they were sent (docs/compatibility/zookeeper.md, 3.6). A
+//! read with no pending request before it is served immediately, and everything else is queued. A connection is not read while it
+//! has too much pending work. An idle connection holds no buffer, and after a while it is parked: its task ends until there is
+//! input or output.
 use crate::authentication::Authentication;
 use crate::connection::{Connection, Ending};
 use crate::frames::{BadLength, Frames};
@@ -25,27 +26,28 @@ use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-/// Requests that are parsed and not yet started; parsing them together lets reads share one look at the tree.
+/// The maximum number of parsed requests that have not started. Parsing them together lets reads share one acquisition of the
+/// tree lock.
 const CALLS_MAX: usize = 64;
-/// The same in bytes of their frames, exceeded by at most one request.
+/// The corresponding limit in bytes, which at most one request may exceed.
 const CALL_BYTES_MAX: usize = 1 << 20;
-/// How much is read at first of a connection that rested; the rest finds its way by the ordinary path.
+/// The size of the first read after unparking. The rest is read by the normal path.
 const PIECE_BYTES: usize = 1024;
-/// A buffer for answers is used again if it isn't larger.
+/// The maximum size of an output buffer that is reused.
 const OUTPUT_KEPT_BYTES: usize = 8 * 1024;
-/// How long a connection that has ended may take to accept its last output.
+/// How long a closing connection may take to accept its last output.
 const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long what a client still sends is thrown away after the last output, so that the output isn't lost to a reset.
+/// How long further input is discarded after the last output, so that a TCP reset does not destroy that output.
 const LINGER: Duration = Duration::from_millis(500);
-/// The same in bytes.
+/// The corresponding limit in bytes.
 const LINGER_BYTES_MAX: usize = 64 << 10;
 
-/// What became of a connection that was served.
+/// Why a connection's task ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Served {
-    /// It has nothing to do; the door brings it back when something arrives.
+    /// It is parked. The front end resumes it when there is input or output.
     Rests,
-    /// It is over.
+    /// It is closed.
     Ended,
 }
 
@@ -56,7 +58,7 @@ pub(crate) async fn open(connection: &Arc<Connection>, stream: Stream) -> Served
         return Served::Ended;
     };
     let mut frames = Frames::new(0);
-    // The opening is boxed so that the state of a served connection doesn't have to have room for it.
+    // Box the handshake, so that it does not enlarge the future of an established connection.
     let session = Box::pin(handshake::open(connection, &stream, &mut frames)).await;
     let Some(session) = session else {
         Box::pin(deliver(connection, stream, BytesMut::new())).await;
@@ -66,14 +68,14 @@ pub(crate) async fn open(connection: &Arc<Connection>, stream: Stream) -> Served
     serve(connection, session, stream, frames, gate).await
 }
 
-/// Serves a connection that rested.
+/// Serves a connection that was parked.
 pub(crate) async fn resume(
     connection: &Arc<Connection>,
     session: Session,
     stream: std::net::TcpStream,
 ) -> Served {
     let mut frames = Frames::new(0);
-    // The first bytes are read before the runtime watches the socket: a ping is answered without waiting for it to look.
+    // Read before registering the socket with the runtime, so that a ping is served without waiting for the next poll.
     let read =
         connection.frontend().resting.forget(&stream).and_then(|()| read_waiting(&stream, &mut frames));
     let stream = match read.and_then(|count| Ok((count, Stream::from(TcpStream::from_std(stream)?)))) {
@@ -93,11 +95,11 @@ pub(crate) async fn resume(
             return Served::Ended;
         }
     };
-    // Only those rest who have been let in.
+    // Only authenticated connections are parked.
     serve(connection, session, stream, frames, Authentication::open()).await
 }
 
-/// Reads what has arrived on a socket that doesn't block, up to one piece; 0 if that is nothing.
+/// Reads up to one buffer from a non-blocking socket. Returns 0 if nothing has arrived.
 fn read_waiting(mut stream: &std::net::TcpStream, frames: &mut Frames) -> io::Result<usize> {
     let mut piece = [0; PIECE_BYTES];
     match io::Read::read(&mut stream, &mut piece) {
@@ -111,7 +113,7 @@ fn read_waiting(mut stream: &std::net::TcpStream, frames: &mut Frames) -> io::Re
     }
 }
 
-/// A connection whose socket can't be watched is over.
+/// Closes a connection whose socket cannot be polled.
 fn lost(connection: &Connection, error: &io::Error) -> Served {
     tracing::warn!(remote = %connection.remote(), %error, "cannot poll a ZooKeeper client's socket; closing its connection");
     connection.drop_now();
@@ -172,7 +174,7 @@ async fn deliver(connection: &Connection, stream: Stream, mut unwritten: BytesMu
         return;
     }
     let shut = stream.finish().await;
-    // A node that stops doesn't wait for its clients; they lose their connection in any case.
+    // A stopping node does not wait for its clients, which lose their connection anyway.
     if shut.is_err() || connection.frontend().is_stopping() {
         return;
     }
@@ -192,19 +194,19 @@ async fn deliver(connection: &Connection, stream: Stream, mut unwritten: BytesMu
     let _ = tokio::time::timeout(LINGER, linger).await;
 }
 
-/// Puts the halves of a socket together again, of which nobody else must use one any more.
+/// Reunites the halves of a socket. No other thread may still use either.
 fn rejoin(connection: &Connection, reader: SocketReader, writer: Arc<Writer>) -> io::Result<Stream> {
     connection.return_socket();
     let writer = Arc::into_inner(writer).ok_or(io::ErrorKind::ResourceBusy)?;
     reader.reunite(writer)
 }
 
-/// Writes as much as the socket takes.
+/// Writes as much as the socket accepts.
 fn write(mut try_write: impl FnMut(&[u8]) -> io::Result<usize>, unwritten: &mut BytesMut) -> io::Result<()> {
     while !unwritten.is_empty() {
         match try_write(unwritten) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-            // Its memory serves again.
+            // Keep the allocation for reuse.
             Ok(count) if count == unwritten.len() => unwritten.clear(),
             Ok(count) => unwritten.advance(count),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
@@ -219,37 +221,37 @@ struct Serving {
     connection: Arc<Connection>,
     session: Session,
     reader: SocketReader,
-    /// Also lent to the connection.
+    /// Shared with the `Connection`, for direct writes.
     writer: Arc<Writer>,
     frames: Frames,
     gate: Authentication,
-    /// Requests that wait for their turn.
+    /// Parsed requests that have not started.
     calls: VecDeque<Call>,
     call_bytes: usize,
-    /// Whether the client said its last word; what it sends after is not looked at.
+    /// Whether the client has sent its final request. Later input is ignored.
     said_last: bool,
-    /// Whether the server has no quorum, and the connection came to read.
+    /// Whether this is a read-only connection to a server without a quorum.
     reads_only: bool,
-    /// Whether a write waits because too many of all connections are under way.
+    /// Whether a write is waiting because too many are in flight across all connections.
     stalled: bool,
     unwritten: BytesMut,
     throttled: bool,
     large: Option<Box<LargeRequest>>,
 }
 
-/// Whether there is more to do at once.
+/// Whether there is more to do immediately.
 #[derive(PartialEq, Eq)]
 enum Progress {
     Some,
     None,
 }
 
-/// Why a connection is served no further for now.
+/// Why the task stops serving a connection.
 #[derive(PartialEq, Eq)]
 enum Pause {
-    /// It is to end once its last output is delivered.
+    /// It closes once its last output is delivered.
     End,
-    /// It has nothing to do.
+    /// It is idle.
     Rest,
 }
 
@@ -283,7 +285,7 @@ impl Serving {
         }
     }
 
-    /// Serves until the connection is to end or to rest, or fails.
+    /// Serves the connection until it must close, can be parked, or fails.
     async fn serve(&mut self) -> io::Result<Pause> {
         loop {
             self.flush()?;
@@ -292,7 +294,7 @@ impl Serving {
             }
             let progress = self.parse()?;
             if self.start() == Progress::Some || progress == Progress::Some {
-                // Others get their turn between two rounds of a busy connection.
+                // Yield to other tasks between two rounds of a busy connection.
                 tokio::task::consume_budget().await;
                 continue;
             }
@@ -324,12 +326,12 @@ impl Serving {
         if is_readable { self.fill() } else { Ok(()) }
     }
 
-    /// Whether the door can watch the socket: a TLS session has to be kept where it is used.
+    /// Whether the connection can be parked. A TLS connection cannot, because its TLS state must stay with the task.
     fn can_rest(&self) -> bool {
         matches!(self.reader, SocketReader::Plain(_))
     }
 
-    /// Whether nothing of the client is held here.
+    /// Whether the task holds no input or output of the client.
     fn has_nothing(&self) -> bool {
         self.frames.buffered().is_empty()
             && self.calls.is_empty()
@@ -339,7 +341,7 @@ impl Serving {
             && self.gate.is_settled()
     }
 
-    /// Rests, unless something came up for the connection meanwhile; then everything is handed back.
+    /// Parks the connection, unless new work has arrived, in which case its parts are returned.
     fn rest(self) -> io::Result<Option<(Session, Stream, Frames, Authentication)>> {
         let Serving { connection, session, reader, writer, frames, gate, .. } = self;
         let socket = match rejoin(&connection, reader, writer)? {
@@ -352,7 +354,7 @@ impl Serving {
         }
     }
 
-    /// Ends: detaches from the session and hands back the socket with what is not yet written.
+    /// Detaches from the session and returns the socket with the unwritten output.
     fn leave(self) -> io::Result<(Stream, BytesMut)> {
         for call in &self.calls {
             self.connection.abandoned(&call.asked);
@@ -361,7 +363,7 @@ impl Serving {
         Ok((rejoin(&self.connection, self.reader, self.writer)?, self.unwritten))
     }
 
-    /// Writes what is there, as far as the socket takes it.
+    /// Writes as much pending output as the socket accepts.
     fn flush(&mut self) -> io::Result<()> {
         loop {
             if self.unwritten.is_empty() {
@@ -382,7 +384,7 @@ impl Serving {
         }
     }
 
-    /// Whether another request may be taken on.
+    /// Whether another request may be accepted.
     fn has_room(&self) -> bool {
         self.has_room_for_calls()
             && !(self.connection.frontend().is_crowded(0, 0) && self.connection.outstanding() > 0)
@@ -396,7 +398,7 @@ impl Serving {
             && self.large.as_deref().is_none_or(LargeRequest::is_receiving)
     }
 
-    /// Parses the frames that have arrived, and notes them all at once.
+    /// Parses the received frames, and counts them in one update.
     fn parse(&mut self) -> io::Result<Progress> {
         self.large.take_if(|large| {
             matches!(**large, LargeRequest::Running { .. }) && self.connection.outstanding() == 0
@@ -410,7 +412,7 @@ impl Serving {
         if count == 0 {
             return parsed.map(|()| Progress::None);
         }
-        // Also before a frame that is refused: whoever ends the connection takes back what was noted.
+        // Count them even if a frame was rejected, because closing the connection subtracts them.
         self.connection.requests_arrived(count, self.call_bytes - bytes);
         parsed.map(|()| Progress::Some)
     }
@@ -458,7 +460,7 @@ impl Serving {
         Ok(())
     }
 
-    /// Starts the requests whose turn it is.
+    /// Starts the requests that may run now.
     fn start(&mut self) -> Progress {
         let mut progress = Progress::None;
         if self.connection.has_read_first() {
@@ -484,7 +486,7 @@ impl Serving {
         Some(call)
     }
 
-    /// Answers the reads at the head of the queue in one look at the tree, or puts one in line; false if they have to wait.
+    /// Serves the reads at the head of the queue from one view of the tree, or queues one. Returns false if they must wait.
     fn start_read(&mut self) -> bool {
         if !self.connection.is_line_empty() {
             if !self.connection.has_line_room() {
@@ -512,7 +514,7 @@ impl Serving {
         true
     }
 
-    /// Submits the write at the head of the queue; false if it has to wait.
+    /// Submits the write at the head of the queue. Returns false if it must wait.
     fn start_write(&mut self) -> bool {
         let Some(Call { asked, action: Action::Write(next) }) = self.calls.front() else { return false };
         let ends_session = matches!(next, Write::Close);
@@ -543,10 +545,10 @@ impl Serving {
         self.pop_call().is_some()
     }
 
-    /// Submits the changes at the head of the queue together; false if they have to wait.
+    /// Submits the changes at the head of the queue together. Returns false if they must wait.
     fn start_changes(&mut self) -> bool {
         let is_change = |call: &&Call| matches!(call.action, Action::Write(Write::Change(..)));
-        // A throttle is asked before each write.
+        // With a throttle, the limit is checked before each write.
         let most = if self.connection.frontend().config.request_throttle_max > 0 { 1 } else { CALLS_MAX };
         let wanted = self.calls.iter().take_while(is_change).take(most).count();
         let Some((count, identities)) = self.connection.line_up_writes(wanted) else { return false };
@@ -562,12 +564,12 @@ impl Serving {
         true
     }
 
-    /// Waits until something can be done.
+    /// Waits until there is work.
     async fn wait(&mut self) -> io::Result<()> {
         if std::mem::take(&mut self.stalled) {
             let pause =
                 Duration::from_millis(self.connection.frontend().config.request_throttle_stall_ms.into());
-            // What is answered meanwhile is written at once.
+            // Responses that arrive meanwhile are written immediately.
             let _in_time = tokio::time::timeout(pause, self.connection.woken(false)).await;
             return Ok(());
         }
@@ -586,11 +588,11 @@ impl Serving {
             }
         };
         tokio::select! {
-            // In one order, so that a simulation runs the same twice. Whoever called is heard anyway, in the round that follows.
+            // A fixed order keeps simulations deterministic. A wakeup is not lost: the next round handles it.
             biased;
             ready = self.reader.ready(interest) => {
                 if !reads {
-                    // Its pings can't be read meanwhile; who takes his answers lives.
+                    // Its pings cannot be read meanwhile, so a client that consumes its responses counts as alive.
                     self.connection.heard(0);
                 }
                 if reads && ready?.is_readable() { self.fill() } else { Ok(()) }
@@ -599,7 +601,7 @@ impl Serving {
         }
     }
 
-    /// Reads what the socket has.
+    /// Reads the available bytes from the socket.
     fn fill(&mut self) -> io::Result<()> {
         match self.reader.try_read_buf(self.frames.room()) {
             Ok(0) => {

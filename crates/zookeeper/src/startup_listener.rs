@@ -21,25 +21,25 @@ use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
 
-/// How many are looked after at a time.
+/// The maximum number of concurrent connections.
 const STARTUP_CONNECTIONS_MAX: usize = 64;
-/// How long one of them may take.
+/// The time limit for one connection.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// More than a word and the end of its line is not read.
+/// The read limit, which is enough for a command and its line ending.
 const FIRST_BYTES_MAX: usize = 64;
 
 /// An open port without a server. Dropping it closes the port.
 pub struct StartupListener {
     addresses: Addresses,
     leave: Arc<Notify>,
-    /// One task, which ends with this.
+    /// The accept task, which is aborted when this is dropped.
     receiving: JoinSet<Listeners>,
 }
 
-/// Opens a port before there is a server. [`crate::open`] takes it over.
+/// Opens a port before the server has started. [`crate::open`] takes it over.
 ///
 /// # Errors
-/// Another process opened the same port meanwhile, or the server's key can't be used.
+/// Another process has opened the same port, or the server's TLS key is unusable.
 pub fn listen(port: BoundPort, config: &ZooKeeperConfig, world: &World) -> io::Result<StartupListener> {
     let listener = port.listen(config)?;
     let addresses = listener.addresses()?;
@@ -65,7 +65,7 @@ impl StartupListener {
         self.receiving.shutdown().await;
     }
 
-    /// Makes room for the server. Those who are being looked after are answered on.
+    /// Hands the listeners over to the server. Connections in progress still get their responses.
     pub(crate) async fn leave(mut self) -> io::Result<Listeners> {
         self.leave.notify_one();
         let left = self.receiving.join_next().await;
@@ -73,7 +73,7 @@ impl StartupListener {
     }
 }
 
-/// What visitors are answered from.
+/// What is needed to serve four-letter commands during startup.
 struct Words {
     allowed: Whitelist,
     disk: Arc<dyn Disk>,
@@ -91,7 +91,7 @@ async fn receive(listener: Listeners, words: Arc<Words>, leave: Arc<Notify>) -> 
                 let Ok(place) = room.clone().try_acquire_owned() else { continue };
                 let (words, greeting) = (words.clone(), greeting.clone());
                 tokio::spawn(async move {
-                    // Whoever asks too slowly, or has gone, is let go as well.
+                    // A client that is too slow or has disconnected is dropped too.
                     let _answered = tokio::time::timeout(TIMEOUT, answer(stream, &greeting, &words)).await;
                     drop(place);
                 });
@@ -112,12 +112,12 @@ async fn answer(socket: TcpStream, greeting: &TlsMode, words: &Words) -> io::Res
             return Ok(());
         }
     }
-    // Anything else is a client, who finds another server.
+    // Anything else is a ZooKeeper client, which will try another server.
     let Some(word) = first.first_chunk().and_then(|bytes| Word::of_bytes(*bytes)) else { return Ok(()) };
     let text = four_letter::answer_without_server(&words.allowed, &*words.disk, word);
     stream.write_all(text.as_bytes()).await?;
     stream.finish().await?;
-    // Bytes that nobody reads would cost the client the answer.
+    // Closing with unread input would reset the connection and lose the response.
     while stream.read_buf(&mut first).await? > 0 {
         first.clear();
     }

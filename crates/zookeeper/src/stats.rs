@@ -1,7 +1,7 @@
-//! What the door counts: per connection for `cons` and `stat`, per server for `srvr` and `mntr`.
+//! The front end's statistics: per connection for `cons` and `stat`, per server for `srvr` and `mntr`.
 //!
-//! Invariants: counting never blocks a request; latencies are milliseconds from the arrival of a request's frame to the encoding
-//! of its reply, as Apache measures them.
+//! Invariants: counting never blocks a request. Latencies are milliseconds from the arrival of a request's frame to the encoding
+//! of its reply, as in Apache.
 use crate::namespaces::NamespaceSizes;
 use crate::opcode::{is_write, short_name};
 use base::{Histogram, Mutex, Sizes, Tally};
@@ -9,13 +9,14 @@ use jute::OpCode;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Namespaces (first path elements) that refusals by quota are counted for; more share one line.
+/// The maximum number of namespaces (first path components) with their own count of quota rejections. Further ones share one
+/// count.
 const NAMESPACES_MAX: usize = 1000;
 
-/// What a reply tells the statistics.
+/// The data of a reply that the statistics need.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Answered {
-    /// The operation; `None` for one that the server doesn't know.
+    /// The operation; `None` for an unknown one.
     pub(crate) operation: Option<OpCode>,
     /// The request's xid.
     pub(crate) xid: i64,
@@ -27,13 +28,13 @@ pub(crate) struct Answered {
     pub(crate) now_ms: u64,
 }
 
-/// One connection's numbers, under its outbox's mutex.
+/// One connection's statistics, guarded by its outbox's mutex.
 #[derive(Clone, Debug)]
 pub(crate) struct ConnectionStats {
     pub(crate) received: u64,
     pub(crate) sent: u64,
     last_operation: Option<OpCode>,
-    /// -1 before the first.
+    /// -1 before the first reply.
     pub(crate) last_cxid: i64,
     pub(crate) last_zxid: i64,
     pub(crate) last_response_ms: u64,
@@ -63,12 +64,12 @@ impl Default for ConnectionStats {
 }
 
 impl ConnectionStats {
-    /// Notes a reply. Special xids don't replace the client's last real operation.
+    /// Records a reply. Special xids do not replace the client's last real operation.
     pub(crate) fn answered(&mut self, answered: &Answered) {
         if answered.xid >= 0 {
             self.last_cxid = answered.xid;
         }
-        // Nobody waits for 49 days.
+        // A `u32` holds 49 days, which no request takes.
         let latency = u32::try_from(answered.now_ms.saturating_sub(answered.arrived_ms)).unwrap_or(u32::MAX);
         self.last_zxid = answered.zxid;
         self.last_operation = answered.operation;
@@ -85,7 +86,7 @@ impl ConnectionStats {
         self.last_operation.map_or("NA", short_name)
     }
 
-    /// The shortest latency, 0 if nothing was answered.
+    /// The minimum latency; 0 before the first reply.
     pub(crate) fn min_latency(&self) -> u32 {
         if self.count == 0 { 0 } else { self.min_latency }
     }
@@ -96,7 +97,7 @@ impl ConnectionStats {
     }
 }
 
-/// The door's numbers since its start or the last `srst`.
+/// The front end's statistics since its start or the last `srst`.
 #[derive(Debug, Default)]
 pub(crate) struct ServerStats {
     pub(crate) received: AtomicU64,
@@ -137,7 +138,7 @@ impl Default for OperationCounts {
 }
 
 impl ServerStats {
-    /// Notes a reply.
+    /// Records a reply.
     pub(crate) fn answered(&self, answered: &Answered) {
         let latency = answered.now_ms.saturating_sub(answered.arrived_ms);
         self.latency.add(latency);
@@ -153,7 +154,7 @@ impl ServerStats {
         }
     }
 
-    /// Notes that a quota refused a write below `path` (reference 3.44).
+    /// Records that a quota rejected a write below `path` (docs/compatibility/zookeeper.md, 3.44).
     pub(crate) fn quota_refused(&self, path: &str) {
         let namespace = path.split('/').find(|element| !element.is_empty()).unwrap_or_default();
         let mut refusals = self.quota_refusals.lock();
@@ -164,17 +165,17 @@ impl ServerStats {
         }
     }
 
-    /// Refusals by quota per namespace.
+    /// Quota rejections per namespace.
     pub(crate) fn quota_refusals(&self) -> BTreeMap<String, u64> {
         self.quota_refusals.lock().clone()
     }
 
-    /// How many replies there were per operation.
+    /// The number of replies per operation.
     pub(crate) fn operation_counts(&self) -> impl Iterator<Item = (OpCode, u64)> {
         OpCode::ALL.iter().zip(&self.operations.0).map(|(operation, count)| (*operation, count.load(Relaxed)))
     }
 
-    /// Forgets everything (`srst`).
+    /// Resets all statistics (`srst`).
     pub(crate) fn reset(&self) {
         self.latency.reset();
         self.read_latency.reset();
@@ -223,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn zk_3_44_quota_refusals_are_counted_per_first_path_element() {
+    fn zk_3_44_quota_rejections_are_counted_per_first_path_component() {
         let stats = ServerStats::default();
         stats.quota_refused("/a/b");
         stats.quota_refused("/a");

@@ -1,38 +1,39 @@
-//! How many sessions may be opened or taken up again in a time (`connection_throttle_*`).
+//! Limits the rate at which sessions are opened or resumed (`connection_throttle_*`).
 //!
-//! A bucket of tokens fills with time, and each connect request takes some. With a freeze time, more and more requests are turned away by chance
-//! while the bucket stays empty, and fewer again once it has recovered, so that a crowd comes back spread out.
+//! Each connect request takes tokens from a token bucket. With a freeze time, requests are also dropped at random. The drop
+//! probability rises while the bucket stays empty and falls once it has recovered, which spreads out a wave of reconnects.
 use base::{Mutex, Random};
 
 /// The settings, with ZooKeeper's defaults: no throttling.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ConnectionThrottle {
-    /// `connection_throttle_tokens`: how many tokens the bucket holds; 0 is no throttling.
+    /// `connection_throttle_tokens`: the capacity of the bucket; 0 disables throttling.
     pub tokens: u32,
     /// `connection_throttle_fill_time`: how often tokens are added, in milliseconds.
     pub fill_ms: u32,
     /// `connection_throttle_fill_count`: how many are added each time.
     pub fill_count: u32,
-    /// `connection_throttle_freeze_time`: how often the chance to be turned away may change, in milliseconds; `None` (-1) is no such chance.
+    /// `connection_throttle_freeze_time`: how often the drop probability may change, in milliseconds. `None` (-1) disables random
+    /// drops.
     pub freeze_ms: Option<u32>,
-    /// `connection_throttle_drop_increase`: by how much the chance grows while the bucket is empty.
+    /// `connection_throttle_drop_increase`: the increase of the drop probability while the bucket is empty.
     pub drop_increase: f64,
-    /// `connection_throttle_drop_decrease`: by how much it shrinks once the bucket has recovered.
+    /// `connection_throttle_drop_decrease`: its decrease once the bucket has recovered.
     pub drop_decrease: f64,
-    /// `connection_throttle_decrease_ratio`: the share of tokens that may be missing for that.
+    /// `connection_throttle_decrease_ratio`: the fraction of tokens that may be missing from a bucket that counts as recovered.
     pub decrease_ratio: f64,
-    /// `connection_throttle_weight_enabled`: what a request takes, instead of one token.
+    /// `connection_throttle_weight_enabled`: the cost of each kind of request, instead of one token.
     pub weights: Option<Weights>,
 }
 
-/// What connect requests take.
+/// The cost of connect requests, in tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Weights {
     /// `connection_throttle_global_session_weight`: a new session.
     pub new: u32,
-    /// `connection_throttle_local_session_weight`: a new session that only its server knows.
+    /// `connection_throttle_local_session_weight`: a new local session.
     pub local: u32,
-    /// `connection_throttle_renew_session_weight`: a session that is taken up again.
+    /// `connection_throttle_renew_session_weight`: a resumed session.
     pub renewed: u32,
 }
 
@@ -57,7 +58,7 @@ impl Default for ConnectionThrottle {
     }
 }
 
-/// The bucket.
+/// The token bucket.
 pub(crate) struct Throttle {
     settings: ConnectionThrottle,
     level: Mutex<Level>,
@@ -66,13 +67,13 @@ pub(crate) struct Throttle {
 struct Level {
     tokens: u32,
     filled_ms: u64,
-    /// The chance to be turned away, from 0 to 1.
+    /// The drop probability, from 0 to 1.
     drop: f64,
     changed_ms: u64,
 }
 
 impl Throttle {
-    /// A full bucket, for a server whose new sessions are local or not.
+    /// A full bucket. `opens_local` is whether the server's new sessions are local.
     pub(crate) fn new(mut settings: ConnectionThrottle, opens_local: bool, now_ms: u64) -> Throttle {
         if let Some(weights) = settings.weights.as_mut().filter(|_| opens_local) {
             weights.new = weights.local;
@@ -81,7 +82,7 @@ impl Throttle {
         Throttle { settings, level: Mutex::new(level) }
     }
 
-    /// Whether a request for a session is heard.
+    /// Whether a connect request is admitted.
     pub(crate) fn admits(&self, is_new: bool, now_ms: u64, random: &dyn Random) -> bool {
         let settings = &self.settings;
         if settings.tokens == 0 {
@@ -101,7 +102,7 @@ impl Throttle {
         left.is_some()
     }
 
-    /// The chance to be turned away.
+    /// The current drop probability.
     pub(crate) fn drop_probability(&self) -> f64 {
         self.level.lock().drop
     }
@@ -130,7 +131,7 @@ impl Level {
     }
 }
 
-/// A number from 0 up to 1.
+/// A random number from 0 up to 1.
 fn chance(random: &dyn Random) -> f64 {
     let mut bytes = [0; 4];
     random.fill(&mut bytes);
@@ -141,7 +142,7 @@ fn chance(random: &dyn Random) -> f64 {
 mod tests {
     use super::*;
 
-    /// Always the same number.
+    /// A random source that always returns the same number.
     struct Fixed(u8);
 
     impl Random for Fixed {
@@ -151,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn so_many_are_heard_as_there_are_tokens() {
+    fn one_request_is_admitted_per_token() {
         let settings = ConnectionThrottle { tokens: 3, fill_ms: 100, ..Default::default() };
         let throttle = Throttle::new(settings, false, 0);
         let heard = |now_ms| (0..5).filter(|_| throttle.admits(true, now_ms, &Fixed(0))).count();
@@ -161,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_session_may_take_more_than_an_old_one() {
+    fn a_new_session_may_cost_more_than_a_resumed_one() {
         let settings =
             ConnectionThrottle { tokens: 5, weights: Some(Weights::default()), ..Default::default() };
         let throttle = Throttle::new(settings.clone(), false, 0);
@@ -172,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn who_finds_it_empty_for_long_is_turned_away_by_chance() {
+    fn requests_are_dropped_at_random_while_the_bucket_stays_empty() {
         let settings = ConnectionThrottle {
             tokens: 2,
             fill_ms: 1_000,

@@ -1,7 +1,7 @@
-//! Answers writes: what a request's outcome looks like to the client.
+//! Turns the outcome of a write into its response.
 //!
-//! Invariant: a completion runs under the tree's lock, so it only encodes into the connection's outbox: the write's own answer, then those
-//! of the reads behind it.
+//! Invariant: a completion runs under the tree lock, so it only encodes into the connection's outbox: first the write's response,
+//! then those of the reads after it.
 use crate::audit::{AuditedWrite, Requester};
 use crate::connection::Connection;
 use crate::namespaces;
@@ -12,7 +12,7 @@ use ensemble::{Completion, Identities, Outcome, ReadView, Refusal};
 use std::sync::Arc;
 use tree::{Op, Refused, Request, TreeError, ZnodePath};
 
-/// What to do with the outcome of a change of the tree, for quotas and the audit log, too.
+/// The completion for a change to the tree, which also handles quota statistics and the audit log.
 pub(crate) fn completion_of(
     connection: &Arc<Connection>,
     identities: &Identities,
@@ -32,7 +32,7 @@ pub(crate) fn completion_of(
     }
 }
 
-/// What to do with the outcome of a write. `ends_session` is for closeSession, whose answer is the connection's last.
+/// The completion for a write. `ends_session` is set for closeSession, whose response is the connection's last.
 pub(crate) fn completion(
     connection: Arc<Connection>,
     asked: RequestInfo,
@@ -49,14 +49,14 @@ pub(crate) fn completion(
     })
 }
 
-/// Behind the answer to a write: answers the reads that waited for it, and has all of it sent.
+/// After the response to a write, serves the reads that waited for it and schedules the output.
 pub(crate) fn conclude(connection: Arc<Connection>, view: &ReadView<'_>) {
     if connection.write_done(|| reads::drain(&connection, view)) {
         view.tell(connection);
     }
 }
 
-/// The paths that a refusal by quota is counted for, by operation (reference 3.44).
+/// The path of each operation, under which a quota rejection is counted (docs/compatibility/zookeeper.md, 3.44).
 fn quota_paths(request: &Request) -> Vec<ZnodePath> {
     let path = |op: &Op| op.path().clone();
     match request {
@@ -84,12 +84,12 @@ fn answer(
             }
             refuse(connection, asked, shape, zxid, error.code(), index);
         }
-        // The client tries elsewhere; whether its write was done is not known here (reference 3.19).
+        // The client retries elsewhere. Whether its write was executed is unknown here (docs/compatibility/zookeeper.md, 3.19).
         Err(Refusal::SessionMoved) => {
             connection.abandoned(asked);
             connection.drop_now();
         }
-        // The same, but the answers to what it asked before are still good.
+        // Likewise, but the responses to its earlier requests are still valid.
         Err(Refusal::NotServing) => {
             connection.abandoned(asked);
             connection.finish();
@@ -97,7 +97,7 @@ fn answer(
     }
 }
 
-/// A refusal is a header, or for a multi the result of each operation (reference 3.2).
+/// A rejection is only a header, or for a multi the result of each operation (docs/compatibility/zookeeper.md, 3.2).
 fn refuse(connection: &Connection, asked: &RequestInfo, shape: &Shape, zxid: i64, err: i32, failed: usize) {
     let count = match shape {
         Shape::Multi(ops) => ops.len(),

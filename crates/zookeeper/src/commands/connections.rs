@@ -1,4 +1,4 @@
-//! `connections`: each client with its numbers.
+//! `connections`: each client with its statistics.
 use super::{Fields, of};
 use crate::connection::{Connection, Snapshot};
 use crate::four_letter;
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Every connection, those with TLS apart; `brief` without what belongs to its session.
+/// All connections, with TLS connections listed separately. `brief` omits the session fields.
 pub(super) fn all(frontend: &Frontend, brief: bool) -> Fields {
     let (secure, plain): (Vec<_>, Vec<_>) =
         frontend.connections().into_iter().partition(|connection| connection.secure.load(Relaxed));

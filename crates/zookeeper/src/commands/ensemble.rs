@@ -1,4 +1,4 @@
-//! What a server knows of the others: who leads, who votes, who observes.
+//! Commands that describe the ensemble: its leader, voters and observers.
 use super::{Fields, of};
 use crate::frontend::{Frontend, Role};
 use ensemble::Mode;
@@ -21,7 +21,7 @@ pub(super) fn leader(frontend: &Frontend) -> (Fields, Option<String>) {
     (fields, None)
 }
 
-/// `observers`: how many keep up; who they are, `/zookeeper/config` tells.
+/// `observers`: the number of observers that are in sync. `/zookeeper/config` lists them.
 pub(super) async fn observers(frontend: &Frontend) -> Fields {
     let synced = match frontend.role().await {
         Role::Leader(census) => census.synced_observers,
@@ -30,7 +30,7 @@ pub(super) async fn observers(frontend: &Frontend) -> Fields {
     of([("synced_observers", synced.into()), ("observers", json!([]))])
 }
 
-/// `voting_view`: the members with a vote, as `/zookeeper/config` names them.
+/// `voting_view`: the voters listed in `/zookeeper/config`.
 pub(super) fn voting_view(frontend: &Frontend) -> Fields {
     let shown = frontend.ensemble.read(|view| view.tree().get(tree::CONFIG)?.data().map(<[u8]>::to_vec));
     let text = String::from_utf8(shown.unwrap_or_default()).unwrap_or_default();
@@ -38,7 +38,7 @@ pub(super) fn voting_view(frontend: &Frontend) -> Fields {
     of([("current_config", Value::Object(voters))])
 }
 
-/// Reads `server.1=host:2888:3888:participant;0.0.0.0:2181`.
+/// Parses `server.1=host:2888:3888:participant;0.0.0.0:2181`.
 fn voter(line: &str) -> Option<(String, Value)> {
     let (id, member) = line.strip_prefix("server.")?.split_once('=')?;
     let (member, client) = member.split_once(';').unwrap_or((member, ""));
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn voters_are_read_off_their_lines() {
+    fn voters_are_parsed_from_server_entries() {
         let (id, shown) = voter("server.1=zk1:2888:3888:participant;0.0.0.0:2181").expect("a voter");
         assert_eq!((id.as_str(), &shown["client_address"]), ("1", &json!("0.0.0.0:2181")));
         assert_eq!(shown["election_addresses"], json!(["zk1:3888"]));

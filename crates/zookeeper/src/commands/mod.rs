@@ -1,6 +1,7 @@
-//! What ZooKeeper's AdminServer answers, as JSON: the four-letter words with names and fields (`org.apache.zookeeper.server.admin.Commands`).
+//! The commands of ZooKeeper's AdminServer (`org.apache.zookeeper.server.admin.Commands`): JSON equivalents of the four-letter
+//! commands.
 //!
-//! Unlike a word, a command needs no whitelist: who may ask is a matter of the port that it comes through.
+//! Unlike four-letter commands, they need no whitelist: the HTTP listener controls access.
 mod connections;
 mod ensemble;
 mod server;
@@ -12,14 +13,14 @@ use crate::internal_client::InternalConnector;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
 
-/// The fields of an answer.
+/// The fields of a response.
 type Fields = Map<String, Value>;
 
-/// A command with its short names.
+/// A command's name and aliases.
 struct Named {
     name: &'static str,
     short: &'static [&'static str],
-    /// Whether it can be answered by a server that serves nobody at the moment.
+    /// Whether it is available while the server is not serving clients.
     always: bool,
 }
 
@@ -81,7 +82,7 @@ impl Command {
     }
 }
 
-/// The commands of a door.
+/// The AdminServer commands of a front end.
 #[derive(Clone)]
 pub struct Commands {
     frontend: Arc<Frontend>,
@@ -92,17 +93,17 @@ impl Commands {
         Commands { frontend }
     }
 
-    /// The main names of all commands.
+    /// The primary names of all commands.
     pub fn names() -> impl Iterator<Item = &'static str> {
         Command::ALL.iter().map(|command| command.named().name)
     }
 
-    /// The way in for guests.
+    /// The connector for in-process clients.
     pub fn internal_connector(&self) -> InternalConnector {
         InternalConnector::new(self.frontend.clone())
     }
 
-    /// Whether a command, by any of its names, tells paths of znodes or addresses of clients, or changes something.
+    /// Whether a command, by any of its names, reveals znode paths or client addresses, or changes state.
     pub fn is_private(name: &str) -> bool {
         use Command::{ConnectionStatReset, Connections, Dump, StatReset, Stats, Watches, WatchesByPath};
         let private = [ConnectionStatReset, Connections, Dump, StatReset, Stats, Watches, WatchesByPath];
@@ -114,12 +115,12 @@ impl Commands {
         self.frontend.is_serving()
     }
 
-    /// What `mntr` shows, whoever may ask it.
+    /// The output of `mntr`, regardless of the whitelist.
     pub async fn monitor(&self) -> String {
         four_letter::numbers(&self.frontend).await
     }
 
-    /// The answer of a command by any of its names, with the query of its URL; `None` if there is no such command.
+    /// Runs a command, by any of its names, with the query string of its URL. Returns `None` if there is no such command.
     pub async fn answer(&self, name: &str, query: &str) -> Option<Value> {
         let command = Command::called(name)?;
         let Named { name, always, .. } = command.named();
@@ -138,7 +139,7 @@ impl Commands {
     async fn fields(&self, command: Command, query: &str) -> (Fields, Option<String>) {
         let frontend = &self.frontend;
         let fields = match command {
-            // No numbers are kept of observers' connections.
+            // No statistics are kept for observer connections.
             Command::Ruok | Command::ObserverStatReset => Fields::new(),
             Command::Monitor => server::numbers(frontend).await,
             Command::ServerStats => server::stats(frontend).await,
@@ -155,7 +156,7 @@ impl Commands {
             Command::SetTraceMask => return server::trace_mask(query),
             Command::Dirs => server::folders(frontend).await,
             Command::Environment => server::environment(frontend),
-            // There are none: what they would say stands in the configuration.
+            // There are no system properties: their equivalents are in the configuration.
             Command::SystemProperties => Fields::new(),
             Command::GetTraceMask => of([("tracemask", four_letter::TRACE_MASK.into())]),
             // The tree keeps no history of digests.

@@ -1,4 +1,4 @@
-//! What a server says of itself: its numbers, its configuration and where it runs.
+//! Commands that describe the server: its statistics, configuration and environment.
 use super::{Fields, of};
 use crate::four_letter;
 use crate::frontend::{Frontend, Role, VERSION};
@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// `monitor`: what `mntr` shows, without its prefix.
+/// `monitor`: the metrics of `mntr`, without their prefix.
 pub(super) async fn numbers(frontend: &Arc<Frontend>) -> Fields {
     let text = four_letter::numbers(frontend).await;
     let pairs = text.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
@@ -102,14 +102,14 @@ pub(super) fn environment(frontend: &Frontend) -> Fields {
     pairs.map(|(key, value)| (key.to_owned(), value.into())).collect()
 }
 
-/// `last_snapshot`; Apache has -1 where there is none.
+/// `last_snapshot`. Like Apache, it reports -1 if there is none.
 pub(super) fn last_snapshot(frontend: &Frontend) -> Fields {
     let (zxid, seconds) =
         frontend.ensemble.last_snapshot().map_or((-1, -1), |(zxid, time_ms)| (zxid.0, time_ms / 1_000));
     of([("zxid", format!("{zxid:x}").into()), ("timestamp", seconds.into())])
 }
 
-/// `set_trace_mask`. Nothing is traced by it, here as with `stmk`.
+/// `set_trace_mask`. Like `stmk`, it has no effect.
 pub(super) fn trace_mask(query: &str) -> (Fields, Option<String>) {
     match query.split('&').find_map(|pair| pair.strip_prefix("traceMask=")?.parse::<i64>().ok()) {
         Some(mask) => (of([("tracemask", mask.into())]), None),

@@ -1,4 +1,4 @@
-//! `watches` in its three forms, and `dump`: who waits for what, and whose znodes go with him.
+//! The three forms of `watches`, and `dump`: the watches and ephemeral znodes of sessions.
 use super::{Fields, of};
 use crate::four_letter;
 use crate::frontend::Frontend;
@@ -41,7 +41,7 @@ fn each(frontend: &Frontend, mut note: impl FnMut(&str, SessionId)) {
     });
 }
 
-/// Sessions by the time at which they expire, and the ephemeral znodes of each.
+/// Sessions by expiry time, and the ephemeral znodes of each.
 pub(super) fn sessions(frontend: &Frontend) -> Fields {
     let by_expiry = frontend.ensemble.sessions_by_expiry().into_iter();
     let expiry: Map<String, Value> = by_expiry

@@ -5,7 +5,7 @@
 use crate::request::{Read, RequestInfo};
 use std::collections::VecDeque;
 
-/// The line.
+/// A connection's started requests, in order.
 #[derive(Default)]
 pub(super) struct RequestQueue {
     reads: VecDeque<WaitingRead>,
@@ -14,7 +14,7 @@ pub(super) struct RequestQueue {
 }
 
 struct WaitingRead {
-    /// Between it and the read before.
+    /// The number of writes between this read and the previous one.
     writes_before: usize,
     asked: RequestInfo,
     read: Read,
@@ -37,7 +37,7 @@ impl RequestQueue {
         !self.reads.is_empty()
     }
 
-    /// Whether identities wait to be added.
+    /// Whether an authentication request is queued.
     pub(super) fn has_auth(&self) -> bool {
         self.reads.iter().any(|waiting| matches!(waiting.read, Read::Auth { .. }))
     }
@@ -59,19 +59,19 @@ impl RequestQueue {
         });
     }
 
-    /// Takes out the read that it begins with.
+    /// Removes the first request if it is a read.
     pub(super) fn pop_read(&mut self) -> Option<(RequestInfo, Read)> {
         self.reads.pop_front_if(|first| first.writes_before == 0).map(|first| (first.asked, first.read))
     }
 
-    /// Takes out the first write. Reads are before it only if the connection has ended; they stay.
+    /// Removes the first write. Reads can precede it only if the connection has closed, and they stay queued.
     pub(super) fn pop_write(&mut self) {
         let mut counts = self.reads.iter_mut().map(|waiting| &mut waiting.writes_before);
         *counts.find(|count| **count > 0).unwrap_or(&mut self.last_writes) -= 1;
         self.writes -= 1;
     }
 
-    /// Takes out all reads.
+    /// Removes all reads.
     pub(super) fn take_reads(&mut self) -> Vec<RequestInfo> {
         self.last_writes = self.writes;
         self.reads.drain(..).map(|waiting| waiting.asked).collect()
@@ -82,7 +82,7 @@ impl RequestQueue {
 pub(super) mod tests {
     use super::*;
 
-    /// `w` is a write, a digit a read of that xid.
+    /// Builds a queue: `w` is a write, and a digit is a read with that xid.
     pub(in crate::connection) fn line(requests: &str) -> RequestQueue {
         let mut line = RequestQueue::default();
         for request in requests.chars() {
@@ -98,7 +98,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn requests_leave_in_the_order_in_which_they_came() {
+    fn requests_are_dequeued_in_arrival_order() {
         for requests in ["", "w", "1", "ww12w3ww", "1w2"] {
             let (mut line, mut left) = (line(requests), String::new());
             while !line.is_empty() {
@@ -116,7 +116,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_write_that_completes_after_the_end_takes_no_read_with_it() {
+    fn a_write_that_completes_after_the_close_removes_no_read() {
         let mut line = line("w1w2w");
         line.pop_write();
         line.pop_write();

@@ -1,4 +1,5 @@
-//! What a connection has on hand: its requests in line and its output. It lies under the connection's mutex, and several may do a part of it.
+//! A connection's pending work: its request queue and its output. It is guarded by the connection's mutex, because several
+//! threads process it.
 use super::LINE_MAX;
 use super::request_queue::RequestQueue;
 use bytes::{Buf as _, BytesMut};
@@ -6,34 +7,34 @@ use net::Writer;
 use std::sync::Arc;
 use std::task::Waker;
 
-/// More output than this is always written by the connection's task, because nothing can be put out meanwhile.
+/// Larger output is always written by the connection's task, because a direct write blocks further output.
 const DIRECT_WRITE_BYTES_MAX: usize = 8 << 10;
 
-/// A connection that rests has none.
+/// A connection's pending work. A parked connection has none.
 #[derive(Default)]
 pub(super) struct Work {
     pub(super) buffer: BytesMut,
-    /// Bytes that the connection's task has taken out and not yet written.
+    /// Bytes that the connection's task has taken but not yet written.
     pub(super) taken: usize,
     pub(super) line: RequestQueue,
     pub(super) outstanding: usize,
-    /// Whether somebody is answering the reads at the head of the line, or about to begin with them.
+    /// Whether a thread is serving the reads at the head of the queue, or is about to.
     pub(super) draining: bool,
-    /// Whether a read in line must be answered before the next write is judged (auth).
+    /// Whether a queued read (an auth request) must complete before the next write is validated.
     pub(super) barrier: bool,
-    /// Whether answers to reads between writes have once outrun the socket; from then on no write is submitted past a read.
+    /// Whether responses to reads between writes have ever outpaced the socket. From then on, no write is submitted past a read.
     pub(super) cautious: bool,
-    /// Whether the write in line takes a while, and nothing may pass it.
+    /// Whether the queued write is slow and must not be overtaken.
     pub(super) alone: bool,
-    /// Whether a write in line ends the session.
+    /// Whether a queued write closes the session.
     pub(super) closing_session: bool,
     pub(super) throttled: bool,
-    /// Whether there is something to do that the connection's task has not seen.
+    /// Whether there is work that the connection's task has not seen.
     pub(super) woken: bool,
     pub(super) waker: Option<Waker>,
-    /// Whether the connection's task sleeps with nothing to do but to write what is answered.
+    /// Whether the connection's task is asleep and would wake only to write responses.
     pub(super) unattended: bool,
-    /// The socket's other holder is the connection's task.
+    /// The socket, shared with the connection's task.
     pub(super) socket: Option<Arc<Writer>>,
 }
 
@@ -42,7 +43,8 @@ impl Work {
         self.buffer.len() + self.taken
     }
 
-    /// Writes what is in the buffer in the place of the connection's task; false if that has to see to it, or to something else.
+    /// Writes the buffer directly, on behalf of the connection's task. Returns false if the task must be woken, for this output
+    /// or other work.
     pub(super) fn write_unattended(&mut self) -> bool {
         let is_read_due = self.line.begins_with_read();
         let Some(socket) = self.socket.as_ref().filter(|_| self.unattended && !is_read_due) else {
@@ -61,40 +63,40 @@ impl Work {
                 self.buffer.advance(count);
                 false
             }
-            // The task meets the same and knows what it means.
+            // The task will get the same error and handle it.
             Err(_) => false,
         }
     }
 
-    /// Puts up to so many writes in line; how many.
+    /// Queues up to `wanted` writes, and returns how many were queued.
     pub(super) fn line_up_writes(&mut self, wanted: usize) -> usize {
-        // What lets the first pass lets those behind it.
+        // If the first write may pass the reads, so may the others.
         let count =
             if self.may_pass_reads() { wanted.min(LINE_MAX.saturating_sub(self.line.len())) } else { 0 };
         self.line.push_writes(count);
         count
     }
 
-    /// Takes out the write that is first in line. Whoever completed it answers the reads behind it, and nobody else begins with them
-    /// meanwhile: two would mix up the answers.
+    /// Removes the first write. The thread that completed it has the exclusive right to serve the reads after it, because two
+    /// threads would reorder the responses.
     pub(super) fn write_done(&mut self) {
         self.line.pop_write();
         self.alone = false;
         self.draining = true;
     }
 
-    /// Notes that there is an answer; whether somebody must see to it for the connection's task.
+    /// Records a new response. Returns whether the caller must deliver it or wake the connection's task.
     pub(super) fn note_answer(&mut self) -> bool {
         !std::mem::replace(&mut self.woken, true) && self.waker.is_some()
     }
 
-    /// Whether a read is first in line and nobody is at it.
+    /// Whether a read is at the head of the queue and no thread is serving it.
     pub(super) fn has_read_to_begin(&self) -> bool {
         !self.draining && self.line.begins_with_read()
     }
 
-    /// Whether a write may be submitted while there may be reads in line. Somebody must be sure to answer these before the write
-    /// is applied: the completion of a write before them, or who is at it already.
+    /// Whether a write may be submitted while reads may be queued. Those reads must be certain to be served before the write is
+    /// applied, either by the completion of an earlier write or by the thread that is already serving them.
     fn may_pass_reads(&self) -> bool {
         if self.alone {
             return false;
@@ -106,7 +108,7 @@ impl Work {
         will_be_drained && !self.cautious && !self.barrier
     }
 
-    /// Whether nothing is left to do, be it by the connection's task or by a write that is under way.
+    /// Whether no work is left, either for the connection's task or for an in-flight write.
     pub(super) fn is_done(&self) -> bool {
         self.unwritten() == 0
             && self.line.is_empty()
@@ -125,15 +127,15 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     #[test]
-    fn reads_behind_a_write_are_left_to_whoever_completes_it() {
+    fn reads_after_a_write_are_left_to_the_thread_that_completes_it() {
         let mut work = Work { line: line("w1"), ..Work::default() };
         assert!(!work.has_read_to_begin());
         work.write_done();
-        assert!(!work.has_read_to_begin(), "two would answer them in any order");
+        assert!(!work.has_read_to_begin(), "two threads could reorder the responses");
     }
 
     #[test]
-    fn writes_get_in_line_together_as_far_as_there_is_room_and_pass_no_read_that_nobody_answers() {
+    fn writes_are_queued_together_up_to_the_limit_and_pass_no_unserved_read() {
         let mut work = Work::default();
         assert_eq!([LINE_MAX - 2, 5, 1].map(|wanted| work.line_up_writes(wanted)), [LINE_MAX - 2, 2, 0]);
         assert_eq!(work.line.len(), LINE_MAX);
@@ -141,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_the_socket_does_not_take_is_left_to_the_task() {
+    async fn output_that_the_socket_does_not_accept_is_left_to_the_task() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("an address");
         let (client, accepted) = tokio::join!(TcpStream::connect(address), listener.accept());
@@ -170,7 +172,7 @@ mod tests {
         assert!(work.write_unattended());
         assert!(work.buffer.is_empty() && !work.woken);
         let mut answer = [0; 6];
-        client.read_exact(&mut answer).await.expect("the answer");
+        client.read_exact(&mut answer).await.expect("the response");
         assert_eq!(&answer, b"answer");
 
         work.buffer.extend_from_slice(b"answer");

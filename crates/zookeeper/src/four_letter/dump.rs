@@ -103,13 +103,13 @@ pub(super) fn watches_by_session(frontend: &Frontend) -> String {
     text
 }
 
-/// The sessions of those who watch.
+/// The session of each watcher.
 pub(crate) fn sessions_by_watcher(frontend: &Frontend) -> BTreeMap<WatcherId, SessionId> {
     let sessions = frontend.connections().into_iter().filter_map(|connection| connection.snapshot().session);
     sessions.map(|session| (session.watcher, session.id)).collect()
 }
 
-/// The session of a watcher; one whose connection has just ended shows as 0x0.
+/// The session of a watcher. One whose connection has just closed is shown as 0x0.
 fn session_of(sessions: &BTreeMap<WatcherId, SessionId>, watcher: WatcherId) -> SessionId {
     sessions.get(&watcher).copied().unwrap_or_default()
 }

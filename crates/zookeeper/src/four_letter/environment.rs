@@ -1,4 +1,4 @@
-//! `conf`, `dirs` and `envi`: what the server was started with and where it runs.
+//! `conf`, `dirs` and `envi`: the server's configuration and environment.
 use super::text::put;
 use crate::frontend::{Frontend, VERSION};
 use base::{Disk, OpenMode};
@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-/// How many levels of subfolders sizes are added up for.
+/// The maximum depth of subdirectories whose sizes are summed.
 const DIR_DEPTH_MAX: usize = 2;
-/// The most that is read of a file that the kernel makes up.
+/// The maximum number of bytes read from a kernel pseudo-file.
 const KERNEL_FILE_BYTES_MAX: usize = 4096;
-/// The only algorithm that a ZooKeeper has had since 3.6; a tool that asks expects its number.
+/// The only election algorithm in ZooKeeper since 3.6. Tools expect its number.
 const ELECTION_ALGORITHM: u8 = 3;
-/// What Java shows for a property that isn't set. Properties of a Java machine are kept for scripts that look for them.
+/// What Java prints for an unset property. JVM properties are listed for scripts that look for them.
 const NOT_AVAILABLE: &str = "<NA>";
 
 /// `conf`.
@@ -69,7 +69,7 @@ pub(crate) fn environment(disk: &dyn Disk) -> String {
     text
 }
 
-/// A short text that the kernel offers as a file; its length is not known before it is read.
+/// Reads a short kernel pseudo-file, whose length is not known in advance.
 pub(super) fn kernel_file(disk: &dyn Disk, path: &str) -> Option<String> {
     let file = disk.open(Path::new(path), OpenMode::Read).ok()?;
     let mut content = vec![0; KERNEL_FILE_BYTES_MAX];
@@ -78,7 +78,7 @@ pub(super) fn kernel_file(disk: &dyn Disk, path: &str) -> Option<String> {
     Some(String::from_utf8_lossy(&content).trim().to_owned())
 }
 
-/// The operating system's name as Java spells it.
+/// The operating system's name as Java reports it.
 fn os_name() -> &'static str {
     match std::env::consts::OS {
         "linux" => "Linux",
@@ -87,7 +87,7 @@ fn os_name() -> &'static str {
     }
 }
 
-/// The processor's name as Java spells it.
+/// The CPU architecture as Java reports it.
 fn os_architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -95,7 +95,7 @@ fn os_architecture() -> &'static str {
     }
 }
 
-/// The size of the data folder, where snapshots and log are together.
+/// The size of the data directory, which holds both the snapshots and the log.
 pub(crate) async fn data_bytes(frontend: &Arc<Frontend>) -> u64 {
     let frontend = frontend.clone();
     let size = tokio::task::spawn_blocking(move || {
@@ -104,7 +104,7 @@ pub(crate) async fn data_bytes(frontend: &Arc<Frontend>) -> u64 {
     size.await.unwrap_or_default()
 }
 
-/// Adds up the files of a folder. One that vanishes meanwhile counts as empty.
+/// Sums the file sizes in a directory. A file that is deleted concurrently counts as empty.
 fn folder_size(disk: &dyn Disk, folder: &Path, depth: usize) -> u64 {
     let Ok(entries) = disk.read_dir(folder) else { return 0 };
     let sizes = entries.iter().map(|entry| match (entry.is_dir, depth) {
@@ -121,8 +121,8 @@ mod tests {
     use base::SystemDisk;
 
     #[test]
-    fn folder_sizes_include_files_of_subfolders() {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+    fn directory_sizes_include_files_in_subdirectories() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
         std::fs::create_dir(folder.path().join("sub")).expect("a subfolder");
         std::fs::write(folder.path().join("a"), [0; 10]).expect("a file");
         std::fs::write(folder.path().join("sub/b"), [0; 100]).expect("a file");

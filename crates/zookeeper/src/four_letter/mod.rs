@@ -1,7 +1,7 @@
 //! Four-letter commands: the list, the whitelist and the dispatch.
 //!
-//! A command is the first four bytes of a new connection (reference 3.23). The response is plain text, after
-//! which the connection closes.
+//! A command is the first four bytes of a new connection (docs/compatibility/zookeeper.md, 3.23). The response is plain text,
+//! after which the connection closes.
 //!
 //! Invariant: a command that is not whitelisted reveals only that fact.
 mod dump;
@@ -24,24 +24,24 @@ use std::sync::Arc;
 
 macro_rules! words {
     ($(#[doc = $about:literal] $variant:ident = $name:literal;)*) => {
-        /// A four-letter word (`FourLetterCommands`).
+        /// A four-letter command (`FourLetterCommands`).
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub(crate) enum Word {
             $(#[doc = $about] $variant,)*
         }
 
         impl Word {
-            /// Every word.
+            /// All commands.
             const ALL: &'static [Word] = &[$(Word::$variant,)*];
 
-            /// The word's four letters.
+            /// The command's name.
             pub(crate) fn name(self) -> &'static str {
                 match self {
                     $(Word::$variant => $name,)*
                 }
             }
 
-            /// What the word answers.
+            /// A description of the command's output.
             fn about(self) -> &'static str {
                 match self {
                     $(Word::$variant => $about,)*
@@ -92,29 +92,29 @@ words! {
     Wchs = "wchs";
 }
 
-/// How many bytes follow the word `stmk`: the mask.
+/// The size of the mask that follows `stmk`.
 pub(crate) const TRACE_MASK_BYTES: usize = 8;
-/// The mask that `gtmk` answers: CLIENT_REQUEST, SESSION and EVENT_DELIVERY as in ZooKeeper's `ZooTrace`.
+/// The mask that `gtmk` returns: CLIENT_REQUEST, SESSION and EVENT_DELIVERY, as in ZooKeeper's `ZooTrace`.
 pub(crate) const TRACE_MASK: u64 = 306;
 
 impl Word {
-    /// How long a word is.
+    /// The length of a command.
     pub(crate) const BYTES: usize = 4;
 
-    /// The word that a connection's first four bytes are, if they are one.
+    /// The command in a connection's first four bytes, if they are one.
     pub(crate) fn of_bytes(bytes: [u8; 4]) -> Option<Word> {
         Word::ALL.iter().copied().find(|word| word.name().as_bytes() == bytes)
     }
 }
 
-/// Every four-letter word with what it answers.
+/// Every four-letter command with its description.
 pub fn four_letter_words() -> impl Iterator<Item = (&'static str, &'static str)> {
     Word::ALL.iter().map(|word| (word.name(), word.about().trim()))
 }
 
-/// Which words may be used (`4lw.commands.whitelist`). `srvr` always may, because `zkServer.sh` needs it, and `hist` for `zoolog status`.
-/// Without a list `ruok` may, too: the probes
-/// of Kubernetes' tutorial ask it, and its configuration is older than the list.
+/// The allowed commands (`4lw.commands.whitelist`). `srvr` is always allowed because `zkServer.sh` needs it, and `hist` because
+/// `zoolog status` does. Without a whitelist `ruok` is allowed too: the probes in the Kubernetes tutorial use it, and its
+/// configuration predates the whitelist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Whitelist(BTreeSet<Word>);
 
@@ -125,7 +125,7 @@ impl Default for Whitelist {
 }
 
 impl Whitelist {
-    /// Reads a list separated by commas; `*` is every word. Unknown words have no effect, as in ZooKeeper.
+    /// Parses a comma-separated list, in which `*` means all commands. Unknown commands are ignored, as in ZooKeeper.
     pub fn parse(list: &str) -> Whitelist {
         let mut words = BTreeSet::from([Word::Hist, Word::Srvr]);
         for entry in list.split(',').map(str::trim) {
@@ -137,18 +137,18 @@ impl Whitelist {
         Whitelist(words)
     }
 
-    /// Adds a word by its name, as `readonlymode.enabled` adds `isro`.
+    /// Allows a command by name, as `readonlymode.enabled` does for `isro`.
     pub fn allow(&mut self, name: &str) {
         self.0.extend(Word::ALL.iter().filter(|word| word.name() == name));
     }
 
-    /// Whether the word may be used.
+    /// Whether the command is allowed.
     pub(crate) fn contains(&self, word: Word) -> bool {
         self.0.contains(&word)
     }
 }
 
-/// The text that a word answers. `mask` is the argument of `stmk`.
+/// The output of a command. `mask` is the argument of `stmk`.
 pub(crate) async fn answer(frontend: &Arc<Frontend>, word: Word, mask: u64) -> String {
     if !frontend.config.four_letter_words.contains(word) {
         return refusal(word);
@@ -171,7 +171,7 @@ pub(crate) async fn answer(frontend: &Arc<Frontend>, word: Word, mask: u64) -> S
         Word::Isro => String::from(if is_read_only { "ro" } else { "rw" }),
         Word::Mntr => numbers(frontend).await,
         Word::Ruok => String::from("imok"),
-        // Accepted for the sake of scripts; what is traced is chosen by the node's log filter.
+        // Accepted for compatibility with scripts. The node's log filter controls tracing.
         Word::Stmk => mask.cast_signed().to_string(),
         Word::Srst => server::reset(frontend),
         Word::Srvr => server::server(frontend).await,
@@ -182,7 +182,7 @@ pub(crate) async fn answer(frontend: &Arc<Frontend>, word: Word, mask: u64) -> S
     }
 }
 
-/// Resets what one of the two words for it resets.
+/// Resets the statistics that `srst` or `crst` covers.
 pub(crate) fn reset(frontend: &Frontend, word: Word) {
     let _told = match word {
         Word::Crst => server::reset_connections(frontend),
@@ -190,7 +190,7 @@ pub(crate) fn reset(frontend: &Frontend, word: Word) {
     };
 }
 
-/// The text that a word answers before there is a server.
+/// The output of a command before the server has started.
 pub(crate) fn answer_without_server(allowed: &Whitelist, disk: &dyn Disk, word: Word) -> String {
     if !allowed.contains(word) {
         return refusal(word);
@@ -203,7 +203,7 @@ pub(crate) fn answer_without_server(allowed: &Whitelist, disk: &dyn Disk, word: 
     }
 }
 
-/// What a word answers on a node that serves nobody at the moment, if that differs (`AbstractFourLetterCommand`).
+/// The output of a command while the node is not serving clients, if it differs (`AbstractFourLetterCommand`).
 fn without_service(word: Word) -> Option<&'static str> {
     match word {
         Word::Envi | Word::Gtmk | Word::Ruok | Word::Stmk => None,
@@ -235,7 +235,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_word_is_recognised_by_its_bytes() {
+    fn every_command_is_recognised_by_its_bytes() {
         for word in Word::ALL {
             let bytes = word.name().as_bytes().first_chunk::<4>().copied().expect("words have four letters");
             assert_eq!(Word::of_bytes(bytes), Some(*word));
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_list_allows_what_it_names_and_srvr() {
+    fn a_whitelist_allows_its_entries_and_srvr() {
         let allowed =
             |list: &str| -> Vec<&str> { Whitelist::parse(list).0.iter().map(|word| word.name()).collect() };
         assert_eq!(allowed(""), ["hist", "srvr"]);
@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn the_refusal_has_the_exact_text() {
+    fn the_rejection_has_the_exact_text() {
         assert_eq!(refusal(Word::Ruok), "ruok is not executed because it is not in the whitelist.\n");
     }
 }

@@ -1,6 +1,6 @@
 //! `mntr`: metrics as lines of `zk_<key>\t<value>`.
 //!
-//! Invariant: a key of ZooKeeper's is printed only if its value is measured here; nothing is made up for the sake of a full list.
+//! Invariant: a ZooKeeper key is printed only if its value is really measured. No values are invented to complete the list.
 use super::environment::kernel_file;
 use super::text::{java_double, put};
 use crate::frontend::{Frontend, Role, VERSION};
@@ -40,7 +40,7 @@ pub(crate) async fn metrics(frontend: &Arc<Frontend>) -> String {
     text
 }
 
-/// What a member of an ensemble knows of it (`QuorumZooKeeperServer`, `LeaderZooKeeperServer`); `zk_followers` is of 3.4.
+/// The ensemble metrics of a member (`QuorumZooKeeperServer`, `LeaderZooKeeperServer`). `zk_followers` is from ZooKeeper 3.4.
 fn put_ensemble(text: &mut String, frontend: &Frontend, role: Role, voters: usize) {
     let state = match role {
         Role::Standalone | Role::ReadOnly => return,
@@ -55,7 +55,7 @@ fn put_ensemble(text: &mut String, frontend: &Frontend, role: Role, voters: usiz
     put_line(text, "followers", census.followers);
     put_line(text, "synced_followers", census.synced_followers);
     put_line(text, "synced_observers", census.synced_observers);
-    // Whoever has no vote observes, so that there is nobody between the two.
+    // Every non-voter is an observer, so there are no non-voting followers.
     put_line(text, "synced_non_voting_followers", 0);
     put_line(text, "pending_syncs", frontend.ensemble.pending_syncs());
     put_line(text, "leader_uptime", frontend.ensemble.led_for_ms());
@@ -65,7 +65,7 @@ fn put_ensemble(text: &mut String, frontend: &Frontend, role: Role, voters: usiz
     put_line(text, "max_proposal_size", max);
 }
 
-/// What the node measures of its part in the ensemble, and of its disk.
+/// The node's quorum and disk metrics.
 fn put_measures(text: &mut String, measures: &Metrics) {
     put_line(text, "commit_count", measures.commits.count());
     put_line(text, "proposal_count", measures.proposals.count());
@@ -78,7 +78,7 @@ fn put_measures(text: &mut String, measures: &Metrics) {
     put_tally(text, "snapshottime", measures.snapshot_ms.tally());
 }
 
-/// Limits and use of the subtrees with quotas, by the first part of their paths (`QuotaMetricsUtils`).
+/// Quota limits and usage, by the first path component (`QuotaMetricsUtils`).
 fn put_quotas(text: &mut String, frontend: &Frontend) {
     for (namespace, quota) in frontend.ensemble.read(|view| tree::quotas_by_namespace(view.tree())) {
         for (what, usage) in [("limit", quota.limit), ("usage", quota.usage)] {
@@ -169,14 +169,14 @@ fn put_line(text: &mut String, key: &str, value: impl std::fmt::Display) {
 /// How many files this process has open.
 pub fn open_files(disk: &dyn Disk) -> u64 {
     let folder = Path::new("/proc/self/fd");
-    // From 6.2 on Linux gives their number as the folder's size. Listing them takes a microsecond for each.
+    // Since Linux 6.2, the directory's size is the number of descriptors. Listing them takes a microsecond each.
     match disk.open(folder, OpenMode::Read).and_then(|folder| folder.length()) {
         Ok(count @ 1..) => count,
         _ => disk.read_dir(folder).map_or(0, |entries| entries.len() as u64),
     }
 }
 
-/// How many file descriptors the process has open, and how many it may have.
+/// The number of open file descriptors, and their limit.
 fn file_descriptors(frontend: &Frontend) -> (u64, u64) {
     let disk = frontend.world.disk.as_ref();
     let open = open_files(disk);

@@ -4,7 +4,7 @@ use crate::connection::{Connection, Snapshot};
 use crate::frontend::{Frontend, Role, VERSION};
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Read and write interest as Java's selection keys number them.
+/// Read and write interest, with the values of Java's `SelectionKey`.
 const INTEREST_READ: u8 = 1;
 const INTEREST_WRITE: u8 = 4;
 
@@ -90,7 +90,7 @@ fn put_numbers(text: &mut String, frontend: &Frontend, role: Role) {
     }
 }
 
-/// What the server waits for at a connection's socket.
+/// The interest set of a connection's socket.
 pub(crate) fn interest(connection: &Snapshot) -> u8 {
     if connection.word {
         return 0;

@@ -1,4 +1,4 @@
-//! How ZooKeeper's Java prints numbers, addresses and dates, because scripts parse them.
+//! Formats numbers, addresses and dates as Java does, because scripts parse them.
 use std::net::{IpAddr, SocketAddr};
 use time::{Duration, UtcDateTime};
 
@@ -21,7 +21,8 @@ pub(super) fn java_double(value: f64) -> String {
     format!("{value:?}")
 }
 
-/// An address as `InetAddress.getHostAddress` gives it, which is the id of the scheme `ip`: IPv6 without `::`.
+/// An address as `InetAddress.getHostAddress` returns it, with IPv6 not abbreviated by `::`. This is also the ID in the `ip`
+/// scheme.
 pub(crate) fn java_ip(ip: IpAddr) -> String {
     match ip {
         IpAddr::V4(ip) => ip.to_string(),

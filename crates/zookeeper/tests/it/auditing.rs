@@ -1,4 +1,4 @@
-//! What the audit log tells of requests. Its lines are events of tracing, which this program collects.
+//! Tests of the audit log. Its lines are `tracing` events, which this test binary collects.
 use jute::{MultiOp, MultiRequest, Request, SetAclRequest};
 use std::fmt;
 use std::sync::{Mutex, OnceLock};
@@ -9,7 +9,7 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 static LINES: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-/// Notes the audit log's lines of all nodes of this process.
+/// Collects the audit lines of all nodes in this process.
 struct Collector;
 
 impl<S: Subscriber> Layer<S> for Collector {
@@ -22,7 +22,7 @@ impl<S: Subscriber> Layer<S> for Collector {
 
 impl Visit for Collector {
     fn record_debug(&mut self, _: &Field, value: &dyn fmt::Debug) {
-        LINES.lock().expect("nobody panics with it").push(format!("{value:?}"));
+        LINES.lock().expect("the lock is not poisoned").push(format!("{value:?}"));
     }
 }
 
@@ -30,20 +30,20 @@ fn collect() {
     static COLLECTS: OnceLock<()> = OnceLock::new();
     COLLECTS.get_or_init(|| {
         let collector = tracing_subscriber::registry().with(Collector);
-        tracing::subscriber::set_global_default(collector).expect("nobody else collects");
+        tracing::subscriber::set_global_default(collector).expect("no other subscriber is set");
     });
 }
 
-/// What is told of a session, without the parts that say who it is.
+/// The audit lines of a session, without the fields that identify the client.
 fn told_of(session: i64) -> Vec<String> {
     let session = format!("session=0x{session:x}\t");
-    let lines = LINES.lock().expect("nobody panics with it");
+    let lines = LINES.lock().expect("the lock is not poisoned");
     let own = lines.iter().filter_map(|line| line.strip_prefix(&session));
     own.map(|line| line[line.find("operation=").expect("an operation")..].replace('\t', " ")).collect()
 }
 
 #[tokio::test]
-async fn every_kind_of_change_is_told_with_what_became_of_it() {
+async fn every_kind_of_change_is_logged_with_its_outcome() {
     collect();
     let node = node_with(|config, _| config.audits = true).await;
     let mut client = node.client().await;

@@ -1,4 +1,4 @@
-//! Four-letter words over a socket.
+//! Four-letter commands over a socket.
 use ensemble::{Coordinator, EmbeddedClient, EnsembleConfig, RunningEnsemble};
 use std::collections::BTreeMap;
 use testkit::zookeeper::{
@@ -7,10 +7,10 @@ use testkit::zookeeper::{
 use zookeeper::{Whitelist, ZooKeeperConfig};
 
 #[tokio::test]
-async fn zk_3_23_a_word_is_answered_on_the_client_port_and_the_connection_ends() {
+async fn zk_3_23_a_command_is_served_on_the_client_port_and_the_connection_closes() {
     let node = node().await;
     assert_eq!(ask(node.address, b"ruok").await, "imok");
-    // What nc and telnet send after the word does no harm.
+    // The line ending that nc and telnet send is ignored.
     assert_eq!(ask(node.address, b"ruok\r\n").await, "imok");
     assert_eq!(ask(node.address, b"isro").await, "rw");
     assert_eq!(ask(node.address, b"gtmk").await, "306");
@@ -22,7 +22,7 @@ async fn zk_3_23_a_word_is_answered_on_the_client_port_and_the_connection_ends()
 }
 
 #[tokio::test]
-async fn words_that_are_not_allowed_say_so() {
+async fn commands_that_are_not_whitelisted_report_that() {
     let node = node_with(|config, _| config.four_letter_words = zookeeper::Whitelist::parse("ruok")).await;
     assert_eq!(ask(node.address, b"ruok").await, "imok");
     assert_eq!(
@@ -37,7 +37,7 @@ async fn words_that_are_not_allowed_say_so() {
     node.stop().await;
 }
 
-/// What every word but a few answers while nobody is served.
+/// The output of most commands while the server is not serving.
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
 #[tokio::test]
@@ -57,15 +57,15 @@ async fn zk_3_40_the_port_is_open_before_there_is_a_server_and_before_it_serves(
         assert_eq!(ask(address, b"isro").await, "null");
         assert!(ask(address, b"envi").await.starts_with("Environment:\n"));
         assert_eq!(ask(address, b"cons").await, "cons is not executed because it is not in the whitelist.\n");
-        assert!(Client::connect_with(address, &connect_request()).await.is_none(), "no session, no answer");
+        assert!(Client::connect_with(address, &connect_request()).await.is_none(), "no session and no response");
     };
     check().await;
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let settings = EnsembleConfig::new(folder.path().to_owned(), 1, uuid::Uuid::from_u128(1));
     let running = RunningEnsemble::start(base::World::system(), settings, None).expect("the ensemble starts");
     running.ensemble().serving().await.expect("the ensemble serves");
     let frontend =
-        zookeeper::open(startup_listener, config, running.ensemble().clone()).await.expect("the door opens");
+        zookeeper::open(startup_listener, config, running.ensemble().clone()).await.expect("the front end opens");
     check().await;
     frontend.serve();
     assert!(ask(address, b"srvr").await.contains("Mode: standalone"));
@@ -93,7 +93,7 @@ async fn srvr_and_stat_have_their_lines_in_order() {
         "Node count",
     ];
     assert_eq!(keys, expected);
-    // Metricbeat and Go's client read the date behind the version.
+    // Metricbeat and the Go client parse the date after the version.
     let (_, built) = srvr.lines().next().and_then(|line| line.split_once(", built on ")).expect("a date");
     assert_eq!(built.len(), "2026-12-20 00:00 UTC".len(), "{built}");
     assert!(srvr.contains("Mode: standalone\nNode count: 5\n"), "{srvr}");
@@ -170,7 +170,7 @@ async fn cons_shows_a_connections_session_and_last_operation() {
 }
 
 #[tokio::test]
-async fn conf_dirs_and_envi_tell_where_it_runs() {
+async fn conf_dirs_and_envi_describe_the_environment() {
     let node = node().await;
     let conf = ask(node.address, b"conf").await;
     let keys: Vec<&str> = conf.lines().filter_map(|line| line.split('=').next()).collect();
@@ -201,7 +201,7 @@ async fn conf_dirs_and_envi_tell_where_it_runs() {
 }
 
 #[tokio::test]
-async fn dump_and_the_watch_words_show_sessions_ephemerals_and_watches() {
+async fn dump_and_the_watch_commands_show_sessions_ephemerals_and_watches() {
     let node = node().await;
     let mut client = node.client().await;
     let session = format!("0x{:x}", client.session.session_id);
@@ -217,7 +217,7 @@ async fn dump_and_the_watch_words_show_sessions_ephemerals_and_watches() {
     );
     let local = client.stream.local_addr().expect("an address");
     assert!(dump.contains(&format!("\tip: /{local} sessionId: {session}\n")), "{dump}");
-    // A watch on children alone is not shown, as in ZooKeeper.
+    // A child watch alone is not shown, as in ZooKeeper.
     client.call(get_children("/e", true)).await.expect_ok();
     client.call(get_children("/zookeeper", true)).await.expect_ok();
     assert_eq!(ask(node.address, b"wchs").await, "1 connections watching 2 paths\nTotal watches:2\n");
@@ -229,7 +229,7 @@ async fn dump_and_the_watch_words_show_sessions_ephemerals_and_watches() {
 }
 
 #[tokio::test]
-async fn the_servers_own_session_and_watches_are_not_its_clients() {
+async fn the_servers_internal_session_and_watches_are_not_counted_as_clients() {
     let node = node().await;
     let own = EmbeddedClient::connect(node.running.ensemble(), 60_000).await.expect("a session");
     let _events = own.watch("/").await.expect("a watch");
@@ -250,7 +250,7 @@ async fn the_servers_own_session_and_watches_are_not_its_clients() {
 }
 
 #[tokio::test]
-async fn mntr_shows_what_the_node_measures_of_its_own_work() {
+async fn mntr_shows_the_nodes_quorum_and_disk_metrics() {
     let node = node().await;
     let mut client = node.client().await;
     client.create("/a", 0).await;
@@ -260,7 +260,7 @@ async fn mntr_shows_what_the_node_measures_of_its_own_work() {
         line.unwrap_or_else(|| panic!("{name} is missing in {mntr}")).to_owned()
     };
     assert_ne!(value("zk_cnt_fsynctime"), "0");
-    // A server that is alone holds no elections, and nobody follows it.
+    // A standalone server holds no elections and has no followers.
     for name in ["commit_count", "diff_count", "snap_count", "looking_count", "revalidate_count"] {
         assert_eq!(value(&format!("zk_{name}")), "0", "{name}");
     }

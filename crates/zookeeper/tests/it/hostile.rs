@@ -1,4 +1,4 @@
-//! Bad input, silence and greed: that connection suffers, nobody else does.
+//! Malformed input, and idle or slow clients: only the offending connection is affected.
 use bytes::{BufMut, BytesMut};
 use jute::{Request, Response};
 use std::net::SocketAddr;
@@ -7,18 +7,18 @@ use testkit::zookeeper::{Client, add, create, get_data, node, node_with, read_fr
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Sends bytes on a fresh connection and asserts that the server ends it without a word.
+/// Sends bytes on a new connection and asserts that the server closes it without a response.
 async fn expect_dropped(address: SocketAddr, bytes: &[u8]) {
     let mut stream = TcpStream::connect(address).await.expect("a connection");
     stream.write_all(bytes).await.expect("a write");
     let mut answer = Vec::new();
-    // A reset is an end too.
+    // A reset also counts as a close.
     let _ = within(stream.read_to_end(&mut answer)).await;
     assert!(answer.is_empty(), "{answer:?}");
 }
 
 #[tokio::test]
-async fn negative_and_huge_lengths_end_the_connection() {
+async fn negative_and_huge_lengths_close_the_connection() {
     let node = node().await;
     for length in [-1, i32::MIN, i32::MAX, 0x0f_ffff + 1, 5000] {
         expect_dropped(node.address, &length.to_be_bytes()).await;
@@ -33,12 +33,12 @@ async fn negative_and_huge_lengths_end_the_connection() {
 }
 
 #[tokio::test]
-async fn what_is_no_connect_request_ends_the_connection() {
+async fn an_invalid_connect_request_closes_the_connection() {
     let node = node().await;
     expect_dropped(node.address, &[0, 0, 0, 0]).await;
     expect_dropped(node.address, b"\0\0\0\x08GARBAGE!").await;
     expect_dropped(node.address, b"GET / HTTP/1.1\r\n\r\n").await;
-    // A password length that the frame can't hold.
+    // A password length that exceeds the frame.
     let mut frame = BytesMut::new();
     frame.put_i32(28);
     frame.put_bytes(0, 24);
@@ -48,7 +48,7 @@ async fn what_is_no_connect_request_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn frames_without_a_header_end_the_connection() {
+async fn frames_without_a_header_close_the_connection() {
     let node = node().await;
     for bytes in [&[0, 0, 0, 0][..], &[0, 0, 0, 7, 1, 2, 3, 4, 5, 6, 7]] {
         let mut client = node.client().await;
@@ -59,7 +59,7 @@ async fn frames_without_a_header_end_the_connection() {
 }
 
 #[tokio::test]
-async fn every_operation_answers_every_truncation_and_lie_with_an_error() {
+async fn every_operation_returns_an_error_for_truncations_and_bad_lengths() {
     let node = node().await;
     let mut client = node.client().await;
     let mut xid = 0;
@@ -79,7 +79,7 @@ async fn every_operation_answers_every_truncation_and_lie_with_an_error() {
             client.send_raw(xid, op, body).await;
             let packet = client.packet().await;
             assert_eq!(packet.header.xid, xid);
-            // Some of these are whole requests of some operations, for instance for the path "".
+            // Some of these are valid requests for some operations, for example with the path "".
             if packet.header.err != 0 {
                 assert!([-5, -8, -101, -114, -121].contains(&packet.header.err), "{op}: {packet:?}");
             }
@@ -90,25 +90,25 @@ async fn every_operation_answers_every_truncation_and_lie_with_an_error() {
 }
 
 #[tokio::test]
-async fn a_client_that_never_sends_is_let_go() {
+async fn a_client_that_never_sends_is_disconnected() {
     let node = node_with(|config, _| config.sessionless_timeout_ms = 50).await;
-    // A client with a session may be silent for longer.
+    // A client with a session may be idle for longer.
     let mut client = node.client().await;
     expect_dropped(node.address, &[]).await;
     expect_dropped(node.address, &[0, 0]).await;
-    // Half a word is no word.
+    // An incomplete command times out too.
     expect_dropped(node.address, b"stmk\0\0").await;
     client.create("/fine", 0).await;
     node.stop().await;
 }
 
 #[tokio::test]
-async fn connections_beyond_a_limit_are_closed_and_room_is_given_back() {
+async fn connections_beyond_a_limit_are_closed_and_slots_are_released() {
     let node = node_with(|config, _| config.max_client_cnxns = 2).await;
     let (one, two) = (node.client().await, node.client().await);
     expect_dropped(node.address, &[]).await;
     one.close().await;
-    // The place is free once the server has seen the end of the connection.
+    // The slot is free once the server has noticed the close.
     let mut three = loop {
         if let Some(client) = Client::connect_with(node.address, &testkit::zookeeper::connect_request()).await
         {
@@ -136,7 +136,7 @@ async fn a_slow_reader_is_not_read_any_further_and_loses_nothing() {
     for _ in 0..READS {
         slow.send(&get_data("/big", false)).await;
     }
-    // Meanwhile others are served, and what waits for the slow one is bounded.
+    // Meanwhile other clients are served, and the slow client's output is bounded.
     let mut other = node.client().await;
     for round in 0..20 {
         other.create(&format!("/other-{round}"), 0).await;
@@ -151,16 +151,16 @@ async fn a_slow_reader_is_not_read_any_further_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn answers_that_a_slow_reader_holds_up_one_by_one_come_in_order() {
+async fn responses_delayed_one_by_one_by_a_slow_reader_arrive_in_order() {
     const ROUNDS: usize = 300;
     let node = node().await;
     let (mut slow, mut other) = (node.client().await, node.client().await);
     other.create("/n", 0).await;
-    // Long paths make the answers large.
+    // Long paths make the responses large.
     let path = |round: usize| format!("/{round}-{}", "n".repeat(6_000));
     for round in 0..ROUNDS {
         slow.send(&create(&path(round), b"", 0)).await;
-        // Answered after it, so that each answer leaves by itself until the socket takes no more.
+        // This completes after the create, so each response is written separately until the socket is full.
         other.set("/n", b"").await;
     }
     for round in 0..ROUNDS {
@@ -194,7 +194,7 @@ async fn a_client_that_never_reads_its_events_is_closed() {
 }
 
 #[tokio::test]
-async fn more_requests_than_may_be_in_flight_are_all_answered() {
+async fn requests_beyond_the_in_flight_limit_all_complete() {
     let node = node_with(|config, _| config.global_outstanding_limit = 10).await;
     let mut clients = vec![node.client().await, node.client().await, node.client().await];
     clients[0].create("/n", 0).await;
@@ -214,7 +214,7 @@ async fn more_requests_than_may_be_in_flight_are_all_answered() {
 }
 
 #[tokio::test]
-async fn requests_in_crumbs_are_put_together() {
+async fn fragmented_requests_are_reassembled() {
     let node = node().await;
     let mut client = node.client().await;
     let mut frame = BytesMut::new();
@@ -231,8 +231,8 @@ async fn requests_in_crumbs_are_put_together() {
 }
 
 #[tokio::test]
-async fn idle_connections_are_cheap_and_the_rest_is_served() {
-    // Ten thousand are tried by the bench; here as many as the usual limit of file descriptors has room for, both ends counted.
+async fn idle_connections_are_cheap_and_other_clients_are_served() {
+    // The benchmark uses ten thousand. This many fit in the usual file descriptor limit, counting both ends.
     const IDLE: usize = 300;
     let node = node_with(|config, _| config.max_client_cnxns = 0).await;
     let mut idle = Vec::new();
@@ -249,7 +249,7 @@ async fn idle_connections_are_cheap_and_the_rest_is_served() {
 }
 
 #[tokio::test]
-async fn a_client_that_vanishes_in_the_middle_of_a_frame_harms_nobody() {
+async fn a_client_that_disconnects_in_the_middle_of_a_frame_affects_no_other() {
     let node = node().await;
     let mut client = node.client().await;
     client.create("/n", 0).await;
@@ -270,7 +270,7 @@ async fn a_client_that_vanishes_in_the_middle_of_a_frame_harms_nobody() {
 }
 
 #[tokio::test]
-async fn noise_behind_any_opcode_is_answered_or_ends_that_connection_only() {
+async fn random_bytes_after_any_opcode_get_a_response_or_close_only_that_connection() {
     let node = node_with(|config, ensemble| {
         config.max_client_cnxns = 0;
         ensemble.tree.extended_types = true;
@@ -290,7 +290,7 @@ async fn noise_behind_any_opcode_is_answered_or_ends_that_connection_only() {
     let mut client = node.client().await;
     for xid in 1..3000 {
         let op = ops[random(ops.len() as u64) as usize];
-        // Small numbers make lengths and counts that often fit.
+        // Small numbers often make valid lengths and counts.
         let body: Vec<u8> = (0..random(40))
             .map(|index| {
                 if index % 4 == 3 {
@@ -316,7 +316,7 @@ async fn noise_behind_any_opcode_is_answered_or_ends_that_connection_only() {
 }
 
 #[tokio::test]
-async fn who_takes_large_answers_slowly_keeps_his_session() {
+async fn a_client_that_reads_large_responses_slowly_keeps_its_session() {
     const READS: i32 = 100;
     let node = node().await;
     let short = jute::ConnectRequest { timeout_ms: 1_000, ..testkit::zookeeper::connect_request() };

@@ -1,4 +1,4 @@
-//! Sessions that only their server knows (reference 3.36). The answers are those of ZooKeeper 3.9.5.
+//! Local sessions (docs/compatibility/zookeeper.md, 3.36). The expected responses are those of ZooKeeper 3.9.5.
 use bytes::Bytes;
 use jute::{ConnectRequest, MultiOp, MultiRequest, MultiResult, Request, Response};
 use testkit::zookeeper::{
@@ -13,7 +13,7 @@ async fn node(upgrades: bool) -> Node {
     .await
 }
 
-/// How many sessions `mntr` counts: local ones, and those that the whole ensemble knows.
+/// The numbers of local and global sessions in `mntr`.
 async fn counts(node: &Node) -> (String, String) {
     let mntr = ask(node.address, b"mntr").await;
     let value = |name: &str| {
@@ -36,7 +36,7 @@ fn results(response: Response) -> Vec<MultiResult> {
 }
 
 #[tokio::test]
-async fn zk_3_36_a_local_session_does_all_but_own_ephemerals() {
+async fn zk_3_36_a_local_session_can_do_everything_except_own_ephemerals() {
     let node = node(false).await;
     let mut client = node.client().await;
     let id = format!("0x{:x}", client.session.session_id);
@@ -63,7 +63,7 @@ async fn zk_3_36_a_local_session_does_all_but_own_ephemerals() {
 }
 
 #[tokio::test]
-async fn zk_3_36_a_client_comes_back_to_its_local_session() {
+async fn zk_3_36_a_client_reconnects_to_its_local_session() {
     let node = node(false).await;
     let mut old = node.client().await;
     let wrong = ConnectRequest {
@@ -71,7 +71,7 @@ async fn zk_3_36_a_client_comes_back_to_its_local_session() {
         password: Some(Bytes::from_static(&[1; 16])),
         ..connect_request()
     };
-    let refused = Client::connect_with(node.address, &wrong).await.expect("an answer");
+    let refused = Client::connect_with(node.address, &wrong).await.expect("a response");
     assert_eq!(refused.session.session_id, 0);
     let mut new = old.again(node.address, 0).await.expect("the session");
     assert_eq!(new.session.session_id, old.session.session_id);
@@ -82,24 +82,24 @@ async fn zk_3_36_a_client_comes_back_to_its_local_session() {
 }
 
 #[tokio::test]
-async fn zk_3_36_a_local_session_ends_when_its_client_is_silent() {
+async fn zk_3_36_a_local_session_expires_when_its_client_is_inactive() {
     let node = node(false).await;
     let short = ConnectRequest { timeout_ms: 300, ..connect_request() };
     let mut client = Client::connect_with(node.address, &short).await.expect("a session");
     client.create("/a", 0).await;
     client.expect_end().await;
     assert_eq!(counts(&node).await, ("0".to_owned(), "0".to_owned()));
-    assert_eq!(client.again(node.address, 0).await.expect("an answer").session.session_id, 0);
+    assert_eq!(client.again(node.address, 0).await.expect("a response").session.session_id, 0);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn zk_3_36_the_first_ephemeral_makes_a_session_known_to_all() {
+async fn zk_3_36_the_first_ephemeral_upgrades_a_session() {
     let node = node(true).await;
     let mut client = node.client().await;
     client.create("/a", 0).await;
     assert_eq!(counts(&node).await, ("1".to_owned(), "0".to_owned()));
-    // All of it is on its way before the session is known.
+    // All of these are sent before the session is upgraded.
     client.send(&set_data("/a", b"1", 0)).await;
     client.send(&multi([("/b", 0), ("/e", 1), ("/c", 0)])).await;
     client.send(&set_data("/e", b"2", 0)).await;

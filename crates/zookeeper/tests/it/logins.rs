@@ -1,4 +1,4 @@
-//! Logins by SASL, and what a client must have proven before it is served.
+//! SASL authentication, and enforced authentication schemes.
 use bytes::Bytes;
 use jute::{Request, Response, SaslToken};
 use md5::{Digest, Md5};
@@ -16,7 +16,7 @@ fn with_users(config: &mut ZooKeeperConfig) {
     config.subjects.sasl_super_users = ["boss".to_owned()].into();
 }
 
-/// A node whose clients can log in, and whose ACLs may say so.
+/// A node with SASL users, whose ACLs may refer to them.
 async fn node_with_users(adjust: impl FnOnce(&mut ZooKeeperConfig)) -> Node {
     node_with(|config, ensemble| {
         with_users(config);
@@ -41,7 +41,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What a client answers to the server's challenge (RFC 2831).
+/// A client's response to the server's challenge (RFC 2831).
 fn response_to(challenge: &[u8], user: &str, password: &str) -> Vec<u8> {
     let challenge = std::str::from_utf8(challenge).expect("text");
     let nonce = challenge.split("nonce=\"").nth(1).and_then(|rest| rest.split('"').next()).expect("a nonce");
@@ -56,7 +56,7 @@ fn response_to(challenge: &[u8], user: &str, password: &str) -> Vec<u8> {
     .into_bytes()
 }
 
-/// Logs in; the last answer of the server.
+/// Authenticates, and returns the server's last response.
 async fn log_in(client: &mut Client, user: &str, password: &str) -> Packet {
     let challenge = client.call(token(b"")).await.expect_ok();
     let challenge = token_in(challenge).expect("a challenge");
@@ -73,7 +73,7 @@ async fn who_am_i(client: &mut Client) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn who_logs_in_is_who_acls_name() {
+async fn acls_match_the_sasl_identity() {
     let node = node_with_users(|_| {}).await;
     let mut bob = node.client().await;
     let end = token_in(log_in(&mut bob, "bob", "secret").await.expect_ok()).expect("the server's own proof");
@@ -92,7 +92,7 @@ async fn who_logs_in_is_who_acls_name() {
 }
 
 #[tokio::test]
-async fn a_login_that_fails_ends_the_connection() {
+async fn failed_authentication_closes_the_connection() {
     let node = node_with_users(|_| {}).await;
     for (user, password) in [("bob", "wrong"), ("nobody", "secret"), ("nobody", "")] {
         let mut client = node.client().await;
@@ -142,7 +142,7 @@ async fn a_client_of_another_ensemble_is_disconnected_before_it_writes() {
 }
 
 #[tokio::test]
-async fn a_failed_login_may_be_forgiven() {
+async fn failed_authentication_can_be_tolerated() {
     let node = node_with_users(|config| config.keeps_failed_logins = true).await;
     let mut client = node.client().await;
     assert_eq!(token_in(log_in(&mut client, "bob", "wrong").await.expect_ok()), None);
@@ -153,7 +153,7 @@ async fn a_failed_login_may_be_forgiven() {
 }
 
 #[tokio::test]
-async fn an_enforced_login_comes_before_everything() {
+async fn enforced_authentication_must_precede_all_other_requests() {
     let node = node_with_users(|config| {
         config.required_schemes = vec!["sasl".to_owned()];
         config.keeps_failed_logins = true;
@@ -162,7 +162,7 @@ async fn an_enforced_login_comes_before_everything() {
     for request in [create("/a", b"", 0), exists("/", false), Request::Ping, Request::CloseSession] {
         let mut client = node.client().await;
         let xid = client.send(&request).await;
-        // What follows is not looked at.
+        // Later requests are ignored.
         client.send(&create("/b", b"", 0)).await;
         let refused = client.packet().await;
         refused.expect_error(REQUIRES_SASL);
@@ -173,7 +173,7 @@ async fn an_enforced_login_comes_before_everything() {
     assert_eq!(log_in(&mut client, "bob", "wrong").await.header.err, REQUIRES_SASL);
     client.expect_end().await;
 
-    // A digest is no login, but it is no harm either.
+    // A digest does not satisfy the requirement, but is accepted.
     let mut client = node.client().await;
     assert_eq!(client.auth("digest", "bob:secret").await.header.err, 0);
     client.call(exists("/", false)).await.expect_error(REQUIRES_SASL);
@@ -191,7 +191,7 @@ async fn one_of_the_enforced_schemes_is_enough() {
         node_with_users(|config| config.required_schemes = vec!["sasl".to_owned(), "digest".to_owned()])
             .await;
     let mut client = node.client().await;
-    // Requests that are sent together with the proof are served, too.
+    // Requests that are pipelined with the auth packet are served too.
     let proof =
         jute::AuthPacket { auth_type: 0, scheme: "digest".into(), auth: Some(Bytes::from_static(b"a:b")) };
     client.send_as(jute::xid::AUTH, &Request::Auth(proof)).await;

@@ -1,4 +1,4 @@
-//! The door over real sockets: a node in a temporary folder, raw frames, and one outside client.
+//! Tests of the front end over real sockets, with a node in a temporary directory, raw frames, and one third-party client.
 mod auditing;
 mod four_letter;
 mod hostile;

@@ -1,4 +1,4 @@
-//! Transactions of several operations, and several reads at once.
+//! Tests of multi and multiRead.
 use bytes::Bytes;
 use jute::{
     CreateTtlRequest, MultiOp, MultiRequest, MultiResult, PathVersionRequest, PathWatchRequest, Request,
@@ -75,7 +75,7 @@ async fn zk_3_3_all_operations_of_a_multi_share_one_zxid_and_see_each_other() {
 }
 
 #[tokio::test]
-async fn zk_3_2_a_failed_multi_answers_each_operation_and_zk_3_3_rolls_everything_back() {
+async fn zk_3_2_a_failed_multi_has_a_result_per_operation_and_zk_3_3_rolls_everything_back() {
     let node = node().await;
     let mut client = node.client().await;
     client.create("/m", 0).await;
@@ -85,7 +85,7 @@ async fn zk_3_2_a_failed_multi_answers_each_operation_and_zk_3_3_rolls_everythin
     let errors = [0, 0, -103, -2].map(MultiResult::Error);
     assert_eq!(results(packet), errors);
     client.call(exists("/m/x", false)).await.expect_error(-101);
-    // The sequential counter is as if nothing had happened.
+    // The sequential counter is unchanged.
     assert_eq!(client.create("/m/s-", 2).await, "/m/s-0000000000");
     node.stop().await;
 }
@@ -100,7 +100,7 @@ async fn zk_3_3_bad_flags_make_a_multi_malformed_and_create_makes_containers() {
     assert!(matches!(&made[0], MultiResult::Create(created) if created.path == "/k"));
     let ttl = CreateTtlRequest { path: "/t".into(), data: None, acl: open_acl(), flags: 5, ttl: 1000 };
     assert_eq!(run(&mut client, vec![MultiOp::CreateTtl(ttl)]).await, [MultiResult::Error(-6)]);
-    // A multi may be empty, or hold nothing but checks.
+    // A multi may be empty, or contain only checks.
     assert_eq!(run(&mut client, vec![]).await, []);
     assert_eq!(run(&mut client, vec![check("/k", 0)]).await, [MultiResult::Check]);
     assert_eq!(run(&mut client, vec![check("/k", 1)]).await, [MultiResult::Error(-103)]);
@@ -120,14 +120,14 @@ async fn zk_3_4_multi_read_reads_only_with_an_error_per_operation() {
     );
     assert_eq!(response.results[1], MultiResult::Error(-101));
     assert!(matches!(&response.results[2], MultiResult::GetChildren(list) if list.children == ["c"]));
-    // The watch flags of its operations mean nothing.
+    // The watch flags of its operations are ignored.
     client.set("/m", b"x").await;
     client.call(delete("/m/c", -1)).await.expect_ok();
     node.stop().await;
 }
 
 #[tokio::test]
-async fn zk_3_2_a_multi_read_of_writes_answers_with_an_empty_body() {
+async fn zk_3_2_a_multi_read_of_writes_returns_an_empty_body() {
     let node = node().await;
     let mut client = node.client().await;
     for op in [check("/", -1), make("/m", 0), remove("/m")] {
@@ -135,7 +135,7 @@ async fn zk_3_2_a_multi_read_of_writes_answers_with_an_empty_body() {
         assert_eq!(packet.header.err, -5);
         assert_eq!(packet.body[..], [0xff, 0xff, 0xff, 0xff, 1, 0xff, 0xff, 0xff, 0xff]);
     }
-    // A mix of reads and writes can't even be read.
+    // A mix of reads and writes fails to decode.
     let mix = vec![read("/"), make("/m", 0)];
     client.call(Request::MultiRead(MultiRequest { ops: mix.clone() })).await.expect_error(-5);
     client.call(multi(mix)).await.expect_error(-5);
@@ -145,7 +145,7 @@ async fn zk_3_2_a_multi_read_of_writes_answers_with_an_empty_body() {
 }
 
 #[tokio::test]
-async fn a_multi_read_of_a_long_znode_many_times_is_refused() {
+async fn a_multi_read_that_repeats_a_large_znode_many_times_is_rejected() {
     let node = node().await;
     let mut client = node.client().await;
     let big = create_request("/big", vec![7; 1_000_000].leak(), 0);

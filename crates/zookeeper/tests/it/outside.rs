@@ -1,4 +1,4 @@
-//! A client that isn't ours: the crate zookeeper-client.
+//! Tests with a third-party client, the `zookeeper-client` crate.
 use testkit::within;
 use testkit::zookeeper::node;
 use zookeeper_client::{Acls, AddWatchMode, Client, CreateMode, EventType, OneshotWatcher};

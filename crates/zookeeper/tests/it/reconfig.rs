@@ -1,4 +1,4 @@
-//! The operation reconfig as a client sees it. An ensemble of one is enough for that.
+//! reconfig as a client sees it. A single-server ensemble is enough for that.
 use ensemble::{Member, Membership};
 use jute::{ReconfigRequest, Request, Response};
 use testkit::zookeeper::{Node, create, get_data, node_with};
@@ -25,7 +25,7 @@ fn join(config_id: i64) -> Request {
 }
 
 #[tokio::test]
-async fn a_reconfig_answers_with_the_new_list_and_keeps_its_place() {
+async fn a_reconfig_returns_the_new_members_in_request_order() {
     let node = leader_of_one(false).await;
     let mut client = node.client().await;
     client.call(join(-1)).await.expect_error(-102);

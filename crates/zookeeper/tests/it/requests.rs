@@ -1,4 +1,4 @@
-//! Every operation on its own, reply headers, errors and order.
+//! Each individual operation, reply headers, errors and ordering.
 use bytes::Bytes;
 use jute::{
     Acl, CreateRequest, CreateTtlRequest, GetEphemeralsRequest, PathRequest, PathVersionRequest,
@@ -8,7 +8,7 @@ use testkit::zookeeper::{
     acl, create, create_request, delete, exists, get_children, get_data, node, node_with, open_acl, set_data,
 };
 
-/// What the password `user:secret` proves.
+/// The digest identity of `user:secret`.
 const USER_DIGEST: &str = "user:5w9W4eL3797Y4Wq8AcKUPPk8ha4=";
 
 fn set_acl(path: &str, acl: Vec<Acl>) -> Request {
@@ -103,7 +103,7 @@ async fn create_in_every_mode_and_read_back() {
 }
 
 #[tokio::test]
-async fn zk_3_5_check_alone_and_unknown_operations_end_the_connection() {
+async fn zk_3_5_a_top_level_check_and_unknown_operations_close_the_connection() {
     let node = node().await;
     let check = Request::Check(PathVersionRequest { path: "/".into(), version: -1 });
     let mut client = node.client().await;
@@ -123,7 +123,7 @@ async fn zk_3_5_check_alone_and_unknown_operations_end_the_connection() {
 }
 
 #[tokio::test]
-async fn zk_3_6_requests_of_a_session_are_answered_in_order_and_reads_see_its_writes() {
+async fn zk_3_6_requests_of_a_session_complete_in_order_and_reads_see_its_writes() {
     let node = node().await;
     let mut client = node.client().await;
     client.create("/n", 0).await;
@@ -142,7 +142,7 @@ async fn zk_3_6_requests_of_a_session_are_answered_in_order_and_reads_see_its_wr
 }
 
 #[tokio::test]
-async fn zk_3_37_a_ping_keeps_its_place() {
+async fn zk_3_37_a_ping_is_served_in_order() {
     let node = node().await;
     let mut client = node.client().await;
     let write = client.send(&create("/a", b"", 0)).await;
@@ -186,7 +186,7 @@ async fn zk_3_15_sequential_suffix_counts_creations() {
 }
 
 #[tokio::test]
-async fn zk_3_25_zk_3_43_containers_go_when_they_are_empty_again_and_zk_3_27_by_request() {
+async fn zk_3_25_zk_3_43_containers_are_deleted_when_empty_again_and_zk_3_27_by_request() {
     let node = node_with(|_, ensemble| ensemble.container_check_ms = 50).await;
     let mut client = node.client().await;
     for path in ["/k", "/fresh"] {
@@ -206,7 +206,7 @@ async fn zk_3_25_zk_3_43_containers_go_when_they_are_empty_again_and_zk_3_27_by_
 }
 
 #[tokio::test]
-async fn zk_3_3_alone_the_containers_flag_makes_a_persistent_node() {
+async fn zk_3_3_the_container_flag_outside_a_multi_makes_a_persistent_node() {
     let node = node_with(|_, ensemble| ensemble.container_check_ms = 20).await;
     let mut client = node.client().await;
     client.create("/flagged", 4).await;
@@ -225,7 +225,7 @@ async fn zk_3_3_alone_the_containers_flag_makes_a_persistent_node() {
 }
 
 #[tokio::test]
-async fn zk_3_26_zk_3_43_ttl_nodes_need_extended_types_and_go_in_time() {
+async fn zk_3_26_zk_3_43_ttl_nodes_need_extended_types_and_expire_in_time() {
     let plain = node().await;
     let mut client = plain.client().await;
     client.call(create_ttl("/t", 5, 100)).await.expect_error(-6);
@@ -240,7 +240,7 @@ async fn zk_3_26_zk_3_43_ttl_nodes_need_extended_types_and_go_in_time() {
     client.call(create_ttl("/kept", 5, 100)).await.expect_ok();
     client.create("/kept/child", 0).await;
     client.call(create_ttl("/t", 5, 100)).await.expect_ok();
-    // The watch must not come too late, so a node that went already counts as well.
+    // The znode may expire before the watch is set, which also passes.
     let seen = client.call(exists("/t", true)).await;
     if seen.header.err == 0 {
         let (_, kind, path) = client.event().await;
@@ -288,7 +288,7 @@ async fn zk_3_29_acls_are_checked_in_the_order_of_apache() {
     owner.call(Request::Create(closed)).await.expect_ok();
     owner.create("/closed/child", 0).await;
     let mut other = node.client().await;
-    // The parent's ACL comes before the question whether the node exists.
+    // The parent's ACL is checked before the znode's existence.
     other.call(create("/closed/child", b"", 0)).await.expect_error(-102);
     other.call(delete("/closed/child", -1)).await.expect_error(-102);
     other.call(set_data("/closed", b"", -1)).await.expect_error(-102);
@@ -300,7 +300,7 @@ async fn zk_3_29_acls_are_checked_in_the_order_of_apache() {
 }
 
 #[tokio::test]
-async fn zk_3_30_failed_auth_is_answered_and_ends_the_connection() {
+async fn zk_3_30_failed_auth_gets_a_response_and_closes_the_connection() {
     let node = node().await;
     for scheme in ["nope", "world", "sasl", "super"] {
         let mut client = node.client().await;
@@ -332,7 +332,7 @@ async fn identities_that_every_write_would_carry_are_limited() {
 }
 
 #[tokio::test]
-async fn the_superuser_may_do_everything_and_who_am_i_tells() {
+async fn the_superuser_may_do_everything_and_whoami_reports_it() {
     let digest = "super:D/InIHSb7yEEbrWz8b9l71RjZJU=".to_owned();
     let node = node_with(|config, _| config.super_digest = Some(digest)).await;
     let mut owner = node.client().await;
@@ -354,7 +354,7 @@ async fn the_superuser_may_do_everything_and_who_am_i_tells() {
 }
 
 #[tokio::test]
-async fn zk_3_31_paths_that_create_refuses() {
+async fn zk_3_31_paths_that_create_rejects() {
     let node = node().await;
     let mut client = node.client().await;
     client.create("/a", 0).await;
@@ -363,7 +363,7 @@ async fn zk_3_31_paths_that_create_refuses() {
     for path in bad {
         client.call(create(path, b"", 0)).await.expect_error(-8);
     }
-    // The parent is looked for before the path as a whole is judged.
+    // The parent is looked up before the whole path is validated.
     client.call(create("/a//b", b"", 0)).await.expect_error(-101);
     assert_eq!(client.create("/a/", 2).await, "/a/0000000000");
     assert_eq!(client.create("/a/.", 2).await, "/a/.0000000001");
@@ -374,7 +374,7 @@ async fn zk_3_31_paths_that_create_refuses() {
 }
 
 #[tokio::test]
-async fn zk_3_32_the_servers_own_nodes_stay() {
+async fn zk_3_32_system_znodes_cannot_be_deleted() {
     let node = node().await;
     let mut client = node.client().await;
     for path in ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"] {
@@ -431,10 +431,10 @@ async fn zk_3_35_sync_waits_for_what_was_written_before() {
 }
 
 #[tokio::test]
-async fn zk_3_39_a_refusal_waits_for_the_state_that_it_rests_on() {
+async fn zk_3_39_a_rejection_waits_for_the_state_that_it_depends_on() {
     let node = node().await;
     let mut client = node.client().await;
-    // The second create is refused because of the first, so its answer may not overtake it, nor name an older zxid.
+    // The second create is rejected because of the first, so its response must not overtake the first or carry an older zxid.
     client.send(&create("/a", b"", 0)).await;
     client.send(&create("/a", b"", 0)).await;
     let made = client.packet().await.expect_ok().header.zxid;
@@ -445,7 +445,7 @@ async fn zk_3_39_a_refusal_waits_for_the_state_that_it_rests_on() {
 }
 
 #[tokio::test]
-async fn zk_3_41_a_truncated_create_and_a_bad_ttl_are_refused_and_harm_nobody() {
+async fn zk_3_41_a_truncated_create_and_a_bad_ttl_are_rejected_and_affect_no_other_client() {
     let node = node_with(|_, ensemble| ensemble.tree.extended_types = true).await;
     let mut client = node.client().await;
     client.send_raw(1, 1, &[0, 0, 0, 2, b'/']).await;
@@ -472,7 +472,7 @@ async fn reconfig_is_disabled() {
 }
 
 #[tokio::test]
-async fn zk_3_33_zk_3_44_quota_refusals_show_in_mntr() {
+async fn zk_3_33_zk_3_44_quota_rejections_show_in_mntr() {
     let node = node_with(|_, ensemble| ensemble.tree.enforce_quota = true).await;
     let mut client = node.client().await;
     client.create("/app", 0).await;
@@ -492,7 +492,7 @@ async fn zk_3_33_zk_3_44_quota_refusals_show_in_mntr() {
 }
 
 #[tokio::test]
-async fn an_address_as_an_identity_opens_what_its_acl_allows() {
+async fn an_ip_identity_grants_what_the_acl_allows() {
     let node = node().await;
     let mut client = node.client().await;
     for (path, range, err) in [("/here", "127.0.0.0/8", 0), ("/there", "10.0.0.1", -102)] {
@@ -519,7 +519,7 @@ async fn zk_3_6_a_read_between_two_writes_sees_the_first_and_not_the_second() {
         client.packet().await.expect_ok();
         let Response::GetData(read) = client.packet().await.expect_ok().response(4) else { panic!() };
         assert_eq!((read.stat.version, read.data.as_deref()), (2 * round + 1, Some(&b"x"[..])));
-        // The watch that the read has left fires for the write behind it.
+        // The watch that the read set fires for the write after it.
         let (zxid, kind, path) = client.event().await;
         assert_eq!((kind, path.as_str()), (3, "/n"));
         assert_eq!(client.packet().await.expect_ok().header.zxid, zxid);
@@ -530,7 +530,7 @@ async fn zk_3_6_a_read_between_two_writes_sees_the_first_and_not_the_second() {
 }
 
 #[tokio::test]
-async fn zk_3_6_an_identity_counts_for_the_requests_sent_after_it_only() {
+async fn zk_3_6_an_identity_applies_only_to_later_requests() {
     let node = node().await;
     for round in 0..20 {
         let closed =
@@ -551,7 +551,7 @@ async fn zk_3_6_an_identity_counts_for_the_requests_sent_after_it_only() {
 }
 
 #[tokio::test]
-async fn large_answers_between_writes_come_in_order_however_slowly_they_are_read() {
+async fn large_responses_between_writes_arrive_in_order_however_slowly_they_are_read() {
     let node = node().await;
     let mut client = node.client().await;
     let data: &'static [u8] = vec![7; 300_000].leak();
@@ -572,7 +572,7 @@ async fn large_answers_between_writes_come_in_order_however_slowly_they_are_read
 }
 
 #[tokio::test]
-async fn a_write_does_not_overtake_large_answers_that_wait_for_the_client() {
+async fn a_write_does_not_overtake_large_responses_that_wait_for_the_client() {
     const READS: usize = 70;
     let node = node().await;
     let mut client = node.client().await;
@@ -584,7 +584,7 @@ async fn a_write_does_not_overtake_large_answers_that_wait_for_the_client() {
             client.send(&get_data("/big", false)).await;
         }
         if round == 0 {
-            // Once the first write is answered, only reads are in line, and the client doesn't take their answers.
+            // After the first write completes, only reads are queued, and the client does not consume their responses.
             client.packet().await.expect_ok();
         }
     }
@@ -601,9 +601,9 @@ async fn a_write_does_not_overtake_large_answers_that_wait_for_the_client() {
     node.stop().await;
 }
 
-/// Every operation that names a znode. The errors are those of ZooKeeper 3.9.5.
+/// Covers every operation that takes a path. The errors are those of ZooKeeper 3.9.5.
 #[tokio::test]
-async fn zk_3_31_names_in_latin_1_are_answered_and_not_refused_as_malformed() {
+async fn zk_3_31_names_in_latin_1_are_served_and_not_rejected_as_malformed() {
     let text = |bytes: &[u8]| [&(bytes.len() as i32).to_be_bytes()[..], bytes].concat();
     let acl =
         |id: &[u8]| [&1i32.to_be_bytes()[..], &31i32.to_be_bytes(), &text(b"digest"), &text(id)].concat();

@@ -1,4 +1,4 @@
-//! Connecting, coming back, moving and ending.
+//! Opening, resuming, moving and closing sessions.
 use bytes::{Bytes, BytesMut};
 use jute::{ConnectRequest, MultiOp, MultiRequest, Request, Wire, put_frame};
 use std::time::Duration;
@@ -22,7 +22,7 @@ async fn zk_3_22_the_read_only_byte_is_echoed_only_if_it_was_sent() {
 }
 
 #[tokio::test]
-async fn zk_3_21_ids_name_their_server_and_timeouts_are_clamped() {
+async fn zk_3_21_ids_encode_their_server_and_timeouts_are_clamped() {
     let node = node_with(|_, ensemble| {
         ensemble.session_timeout_min_ms = 4_000;
         ensemble.session_timeout_max_ms = 40_000;
@@ -38,7 +38,7 @@ async fn zk_3_21_ids_name_their_server_and_timeouts_are_clamped() {
 }
 
 #[tokio::test]
-async fn zk_3_21_who_comes_back_gets_the_timeout_that_he_asks_for_now() {
+async fn zk_3_21_a_reconnecting_client_gets_its_newly_requested_timeout() {
     let node = node().await;
     let mut first = node.client().await;
     first.create("/e", 1).await;
@@ -57,7 +57,7 @@ async fn zk_3_21_who_comes_back_gets_the_timeout_that_he_asks_for_now() {
 }
 
 #[tokio::test]
-async fn zk_3_17_a_client_that_has_seen_more_is_dropped_without_an_answer() {
+async fn zk_3_17_a_client_that_is_ahead_is_dropped_without_a_response() {
     let node = node().await;
     let mut client = node.client().await;
     let zxid = client.call(create("/a", b"", 0)).await.expect_ok().header.zxid;
@@ -77,14 +77,14 @@ async fn zk_3_17_a_client_of_another_ensemble_learns_that_its_session_is_gone() 
         last_zxid_seen: 0x5_0000_0123,
         ..connect_request()
     };
-    let mut refused = Client::connect_with(node.address, &stranger).await.expect("an answer");
+    let mut refused = Client::connect_with(node.address, &stranger).await.expect("a response");
     assert_eq!((refused.session.timeout_ms, refused.session.session_id), (0, 0));
     refused.expect_end().await;
     node.stop().await;
 }
 
 #[tokio::test]
-async fn zk_3_18_expired_sessions_and_bad_passwords_get_zeros_and_the_end() {
+async fn zk_3_18_expired_sessions_and_bad_passwords_get_zeros_and_are_disconnected() {
     let node = node().await;
     let client = node.client().await;
     let id = client.session.session_id;
@@ -94,7 +94,7 @@ async fn zk_3_18_expired_sessions_and_bad_passwords_get_zeros_and_the_end() {
     let unknown = [(id + 1, Some(right.clone())), (-1, Some(right))];
     for (session_id, password) in wrong.into_iter().map(|password| (id, password)).chain(unknown) {
         let request = ConnectRequest { session_id, password, ..connect_request() };
-        let mut refused = Client::connect_with(node.address, &request).await.expect("an answer");
+        let mut refused = Client::connect_with(node.address, &request).await.expect("a response");
         let answer = &refused.session;
         assert_eq!((answer.timeout_ms, answer.session_id), (0, 0));
         assert_eq!(answer.password.as_deref(), Some(&[0; 16][..]));
@@ -104,7 +104,7 @@ async fn zk_3_18_expired_sessions_and_bad_passwords_get_zeros_and_the_end() {
 }
 
 #[tokio::test]
-async fn zk_3_19_coming_back_moves_the_session_and_closes_the_old_connection() {
+async fn zk_3_19_reconnecting_moves_the_session_and_closes_the_old_connection() {
     let node = node().await;
     let mut old = node.client().await;
     old.create("/e", 1).await;
@@ -113,7 +113,7 @@ async fn zk_3_19_coming_back_moves_the_session_and_closes_the_old_connection() {
     assert_eq!(new.session.password, old.session.password);
     old.expect_end().await;
     assert_eq!(new.stat("/e").await.ephemeral_owner, new.session.session_id);
-    // The end of the old connection takes nothing from the new one.
+    // Closing the old connection does not affect the new one.
     new.create("/e2", 1).await;
     new.close().await;
     node.stop().await;
@@ -149,14 +149,14 @@ async fn an_expired_session_loses_its_connection_and_pings_keep_one_alive() {
     let mut silent = Client::connect_with(node.address, &short).await.expect("a session");
     let mut lively = Client::connect_with(node.address, &short).await.expect("a session");
     let mut ended = Box::pin(silent.expect_end());
-    // Only a pause is ever given up, never a ping whose answer is still to come.
+    // Only the pause is ever cancelled, never a ping that awaits its response.
     while tokio::time::timeout(Duration::from_millis(100), &mut ended).await.is_err() {
         lively.send_as(-2, &Request::Ping).await;
         assert_eq!(lively.packet().await.expect_ok().header.xid, -2);
     }
     drop(ended);
     lively.create("/still-here", 1).await;
-    assert_eq!(silent.again(node.address, 0).await.expect("an answer").session.session_id, 0);
+    assert_eq!(silent.again(node.address, 0).await.expect("a response").session.session_id, 0);
     node.stop().await;
 }
 
@@ -176,14 +176,14 @@ async fn a_quota_over_its_ephemerals_does_not_keep_an_expired_session_connected(
 }
 
 #[tokio::test]
-async fn zk_3_24_all_ephemerals_go_in_the_one_transaction_of_close_session() {
+async fn zk_3_24_all_ephemerals_are_deleted_in_the_one_transaction_of_close_session() {
     let node = node().await;
     let mut watcher = node.client().await;
     let mut client = node.client().await;
     client.create("/p", 0).await;
     client.create("/p/a", 1).await;
     watcher.call(add("/p", 1)).await.expect_ok();
-    // The second ephemeral is still on its way when the session closes.
+    // The second create is still in flight when the session closes.
     client.send(&create("/p/b", b"", 1)).await;
     client.send(&Request::CloseSession).await;
     let created = client.packet().await.expect_ok().header.zxid;
@@ -195,12 +195,12 @@ async fn zk_3_24_all_ephemerals_go_in_the_one_transaction_of_close_session() {
     assert_eq!(deleted, [(closed, 2, "/p/a".to_owned()), (closed, 2, "/p/b".to_owned())]);
     assert_eq!(watcher.stat("/p").await.num_children, 0);
     assert_eq!(watcher.stat("/p").await.pzxid, closed);
-    assert_eq!(client.again(node.address, 0).await.expect("an answer").session.session_id, 0);
+    assert_eq!(client.again(node.address, 0).await.expect("a response").session.session_id, 0);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn requests_after_close_session_are_not_looked_at() {
+async fn requests_after_close_session_are_ignored() {
     let node = node().await;
     let mut client = node.client().await;
     client.send(&Request::CloseSession).await;
@@ -223,13 +223,13 @@ async fn requests_may_follow_the_connect_request_at_once() {
     });
     stream.write_all(&out).await.expect("a write");
     read_frame(&mut stream).await.expect("a session");
-    let mut answer = read_frame(&mut stream).await.expect("an answer");
+    let mut answer = read_frame(&mut stream).await.expect("a response");
     assert_eq!(jute::ReplyHeader::decode(&mut answer).expect("a header").xid, 1);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn zk_3_40_a_stopped_door_refuses_and_its_clients_are_let_go() {
+async fn zk_3_40_a_stopped_front_end_refuses_connections_and_disconnects_its_clients() {
     let node = node().await;
     let address = node.address;
     let mut client = node.client().await;
@@ -242,7 +242,7 @@ async fn zk_3_40_a_stopped_door_refuses_and_its_clients_are_let_go() {
 
 #[tokio::test]
 async fn sessions_and_znodes_survive_a_restart() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let start = || async {
         let config = ensemble::EnsembleConfig::new(folder.path().to_owned(), 1, uuid::Uuid::from_u128(1));
         let running = ensemble::RunningEnsemble::start(base::World::system(), config, None)
@@ -280,7 +280,7 @@ async fn sessions_and_znodes_survive_a_restart() {
 }
 
 #[tokio::test]
-async fn zk_3_19_nothing_of_the_old_connection_comes_after_the_new_one_has_begun() {
+async fn zk_3_19_no_write_of_the_old_connection_follows_the_start_of_the_new_one() {
     let node = node().await;
     let mut old = node.client().await;
     old.create("/n", 0).await;

@@ -1,12 +1,12 @@
-//! Limits that spread a crowd over time.
+//! Connection and request throttling.
 use testkit::zookeeper::{Client, connect_request, create, node_with};
 use zookeeper::ConnectionThrottle;
 
-/// What a write is answered that had to wait for too long.
+/// The error for a write that waited too long.
 const THROTTLED_OP: i32 = -127;
 
 #[tokio::test]
-async fn so_many_sessions_are_opened_as_there_are_tokens() {
+async fn one_session_is_opened_per_token() {
     const LONG_MS: u32 = 3_600_000;
     let node = node_with(|config, _| {
         config.connection_throttle =
@@ -21,7 +21,7 @@ async fn so_many_sessions_are_opened_as_there_are_tokens() {
 }
 
 #[tokio::test]
-async fn writes_wait_until_few_enough_are_under_way() {
+async fn writes_wait_until_few_enough_are_in_flight() {
     let node = node_with(|config, _| {
         config.request_throttle_max = 1;
         config.request_throttle_stall_ms = 1;
@@ -38,7 +38,7 @@ async fn writes_wait_until_few_enough_are_under_way() {
 }
 
 #[tokio::test]
-async fn a_write_that_had_to_wait_for_too_long_is_refused_in_its_place() {
+async fn a_write_that_waited_too_long_is_rejected_in_order() {
     let node = node_with(|config, _| {
         config.request_throttle_max = 1;
         config.request_throttle_stall_ms = 20;
@@ -53,7 +53,7 @@ async fn a_write_that_had_to_wait_for_too_long_is_refused_in_its_place() {
     let mut refused = 0;
     for xid in 1..=sent {
         let packet = client.packet().await;
-        assert_eq!(packet.header.xid, xid, "answers come in order");
+        assert_eq!(packet.header.xid, xid, "responses arrive in order");
         assert!([0, THROTTLED_OP].contains(&packet.header.err), "{packet:?}");
         refused += i32::from(packet.header.err == THROTTLED_OP);
     }

@@ -1,4 +1,4 @@
-//! TLS at the door: the port that is for it alone, the port for both, and who a certificate makes of a client.
+//! TLS in the front end: the TLS-only port, the unified port, and identities from client certificates.
 use bytes::{Buf as _, Bytes, BytesMut};
 use jute::{ConnectResponse, ReplyHeader, Request, RequestHeader, Response, Wire, put_frame};
 use net::{ClientAuth, Store, StoreSource, Stream, TlsClient, TlsOptions};
@@ -12,9 +12,9 @@ use zookeeper::{SecurePort, ZooKeeperConfig};
 
 const WHO_AM_I: i32 = 107;
 
-/// A server's options, and those of a client with a certificate of the name `ann`.
+/// The TLS options of a server, and of a client with a certificate for `ann`.
 fn options() -> (TlsOptions, TlsOptions, tempfile::TempDir) {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let mut params = CertificateParams::new(Vec::new()).expect("no names");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key"));
@@ -39,7 +39,7 @@ fn options() -> (TlsOptions, TlsOptions, tempfile::TempDir) {
     (server, of(store("ann.pem", signed(&ann))), folder)
 }
 
-/// A client that speaks TLS if it has options for that.
+/// A client that uses TLS if it has TLS options.
 struct Caller(Stream);
 
 impl Caller {
@@ -62,7 +62,7 @@ impl Caller {
         Ok(())
     }
 
-    /// At least so many bytes, or all up to the end.
+    /// Reads at least this many bytes, or until the connection closes.
     async fn receive(&self, least: usize) -> io::Result<BytesMut> {
         let mut bytes = BytesMut::with_capacity(4096);
         while bytes.len() < least {
@@ -76,7 +76,7 @@ impl Caller {
         Ok(bytes)
     }
 
-    /// The answer to a frame; none if the connection ends.
+    /// Sends a frame and returns the response; `None` if the connection closes.
     async fn ask(&self, frame: impl FnOnce(&mut BytesMut)) -> Option<Bytes> {
         let mut out = BytesMut::new();
         put_frame(&mut out, frame);
@@ -93,7 +93,7 @@ impl Caller {
         Some(answer.freeze())
     }
 
-    /// Opens a session; who it is to the server.
+    /// Opens a session and returns the client's identities as the server reports them.
     async fn introduce(&self) -> Option<Vec<String>> {
         let mut session = self.ask(|out| connect_request().encode(out)).await?;
         assert_ne!(ConnectResponse::decode(&mut session).expect("a session").session_id, 0);
@@ -105,7 +105,7 @@ impl Caller {
             .await?;
         assert_eq!(ReplyHeader::decode(&mut answer).expect("a header").err, 0);
         let Ok(Response::WhoAmI(answer)) = Response::decode(WHO_AM_I, &mut answer) else {
-            panic!("no answer")
+            panic!("no response")
         };
         Some(answer.client_info.iter().map(|info| format!("{}:{}", info.auth_scheme, info.user)).collect())
     }
@@ -117,7 +117,7 @@ fn with_secure_port(config: &mut ZooKeeperConfig, tls: &TlsOptions) {
 }
 
 #[tokio::test]
-async fn a_certificate_is_who_acls_name() {
+async fn acls_match_the_certificate_identity() {
     let (server, ann, _folder) = options();
     let node = node_with(|config, _| {
         with_secure_port(config, &server);
@@ -132,11 +132,11 @@ async fn a_certificate_is_who_acls_name() {
 
     let caller = within(Caller::connect(secure, Some(&ann))).await.expect("a connection");
     within(caller.send(b"conf")).await.expect("it is sent");
-    let conf = within(caller.receive(usize::MAX)).await.expect("an answer");
+    let conf = within(caller.receive(usize::MAX)).await.expect("a response");
     let line = format!("clientPort={}\nsecureClientPort={}\n", node.address.port(), secure.port());
     assert!(String::from_utf8_lossy(&conf).starts_with(&line), "{conf:?}");
 
-    // The port without TLS proves nothing, and the one with it serves nobody without.
+    // The plaintext port gives no certificate identity, and the TLS port serves no plaintext client.
     let plain = within(Caller::connect(node.address, None)).await.expect("a connection");
     assert_eq!(
         plain.ask(|out| connect_request().encode(out)).await.map(|answer| answer.is_empty()),
@@ -155,7 +155,7 @@ async fn a_certificate_is_who_acls_name() {
 }
 
 #[tokio::test]
-async fn one_port_takes_clients_with_and_without_tls() {
+async fn a_unified_port_accepts_clients_with_and_without_tls() {
     let (server, ann, _folder) = options();
     let node = node_with(|config, _| {
         config.tls = Some(server);
@@ -169,7 +169,7 @@ async fn one_port_takes_clients_with_and_without_tls() {
         assert_eq!(caller.introduce().await.expect("a session"), who);
         let caller = within(Caller::connect(node.address, tls)).await.expect("a connection");
         within(caller.send(b"ruok")).await.expect("it is sent");
-        assert_eq!(&within(caller.receive(4)).await.expect("an answer")[..], b"imok");
+        assert_eq!(&within(caller.receive(4)).await.expect("a response")[..], b"imok");
     }
     node.stop().await;
 }

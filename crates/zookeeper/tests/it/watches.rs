@@ -1,4 +1,4 @@
-//! Who is told what, in which order.
+//! Which clients receive which watch events, and in which order.
 use jute::{
     AddWatchRequest, CreateRequest, PathWatcherTypeRequest, Request, Response, SetAclRequest,
     SetWatches2Request, SetWatchesRequest, Text,
@@ -28,7 +28,7 @@ fn texts(paths: &[&str]) -> Vec<Text> {
     paths.iter().map(|path| Text::from(*path)).collect()
 }
 
-/// The next events of a client until the answer to a ping, which comes after all that was there before.
+/// A client's events up to the response to a ping, which follows all earlier output.
 async fn events(client: &mut Client) -> Vec<(i32, String)> {
     client.send_as(-2, &Request::Ping).await;
     let mut events = Vec::new();
@@ -47,7 +47,7 @@ fn event(kind: i32, path: &str) -> (i32, String) {
 }
 
 #[tokio::test]
-async fn zk_3_7_an_event_precedes_the_answer_of_its_cause_and_every_read_of_the_new_state() {
+async fn zk_3_7_an_event_precedes_the_response_to_its_write_and_every_read_of_the_new_state() {
     let node = node().await;
     let mut client = node.client().await;
     let mut other = node.client().await;
@@ -59,7 +59,7 @@ async fn zk_3_7_an_event_precedes_the_answer_of_its_cause_and_every_read_of_the_
     assert_eq!((kind, path.as_str()), (CHANGED, "/a"));
     // zk_3_8: the event's header has the zxid of the transaction.
     assert_eq!((answer.header.xid, answer.header.zxid), (xid, zxid));
-    // What another session does is told before this one can read it.
+    // The event for another session's write arrives before this session can read the change.
     client.call(get_data("/a", true)).await.expect_ok();
     let changed = other.set("/a", b"y").await.mzxid;
     client.send(&get_data("/a", false)).await;
@@ -69,7 +69,7 @@ async fn zk_3_7_an_event_precedes_the_answer_of_its_cause_and_every_read_of_the_
 }
 
 #[tokio::test]
-async fn zk_3_9_only_exists_waits_for_a_missing_znode() {
+async fn zk_3_9_only_exists_sets_a_watch_on_a_missing_znode() {
     let node = node().await;
     let mut client = node.client().await;
     client.call(get_data("/d", true)).await.expect_error(-101);
@@ -85,7 +85,7 @@ async fn zk_3_9_only_exists_waits_for_a_missing_znode() {
 }
 
 #[tokio::test]
-async fn zk_3_10_one_deletion_is_told_once_then_to_the_parent() {
+async fn zk_3_10_a_deletion_fires_once_for_the_znode_then_for_the_parent() {
     let node = node().await;
     let mut client = node.client().await;
     let mut other = node.client().await;
@@ -97,14 +97,14 @@ async fn zk_3_10_one_deletion_is_told_once_then_to_the_parent() {
     client.call(get_children("/p", true)).await.expect_ok();
     other.call(delete("/p/c", -1)).await.expect_ok();
     assert_eq!(events(&mut client).await, [event(DELETED, "/p/c"), event(CHILDREN, "/p")]);
-    // One-shot watches are used up.
+    // One-shot watches are consumed.
     other.create("/p/c", 0).await;
     assert_eq!(events(&mut client).await, []);
     node.stop().await;
 }
 
 #[tokio::test]
-async fn zk_3_11_persistent_watches_stay_and_recursive_ones_hear_of_no_children_changes() {
+async fn zk_3_11_persistent_watches_stay_and_recursive_ones_get_no_children_events() {
     let node = node().await;
     let (mut plain, mut recursive, mut writer) =
         (node.client().await, node.client().await, node.client().await);
@@ -133,7 +133,7 @@ async fn zk_3_11_persistent_watches_stay_and_recursive_ones_hear_of_no_children_
 }
 
 #[tokio::test]
-async fn zk_3_12_delivery_is_filtered_by_read_permission_and_uses_the_watch_up() {
+async fn zk_3_12_delivery_is_filtered_by_read_permission_and_consumes_the_watch() {
     let node = node().await;
     let mut owner = node.client().await;
     let mut watcher = node.client().await;
@@ -153,7 +153,7 @@ async fn zk_3_12_delivery_is_filtered_by_read_permission_and_uses_the_watch_up()
 }
 
 #[tokio::test]
-async fn zk_3_13_set_watches_tells_what_was_missed_and_sets_the_rest() {
+async fn zk_3_13_set_watches_sends_missed_events_and_sets_the_rest() {
     let node = node().await;
     let mut old = node.client().await;
     let mut writer = node.client().await;
@@ -197,7 +197,7 @@ async fn zk_3_13_set_watches_tells_what_was_missed_and_sets_the_rest() {
 }
 
 #[tokio::test]
-async fn zk_3_13_set_watches_tells_nobody_of_a_znode_that_he_may_not_read() {
+async fn zk_3_13_set_watches_sends_no_event_for_an_unreadable_znode() {
     let node = node().await;
     let mut owner = node.client().await;
     owner.auth("digest", "user:secret").await.expect_ok();
@@ -211,7 +211,7 @@ async fn zk_3_13_set_watches_tells_nobody_of_a_znode_that_he_may_not_read() {
         child_watches: texts(&["/closed"]),
     };
     stranger.send_as(-8, &Request::SetWatches(request)).await;
-    // The answer comes first: no event precedes it.
+    // The response comes first, with no event before it.
     assert_eq!(stranger.packet().await.expect_ok().header.xid, -8);
     node.stop().await;
 }
