@@ -6,10 +6,11 @@ use net::{Lane, Peers};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How many connections of one kind lead to a broker at most. Each answers in order, and an answer waits for replicas.
+/// The maximum number of connections of one kind to a broker. Each returns responses in order, and a response waits for
+/// replication.
 const LANES: i32 = 8;
 
-/// How long a broker that lives may take for an answer that waits for its replicas.
+/// How long a live broker may take to respond to a request that waits for replication.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a waiting request checks that its broker is still registered.
 const REGISTRATION_CHECK: Duration = Duration::from_millis(250);
@@ -18,7 +19,7 @@ const REGISTRATION_CHECK: Duration = Duration::from_millis(250);
 #[derive(Clone)]
 pub(crate) struct Brokers {
     peer_brokers: Arc<PeerBrokers>,
-    /// None for a node that is alone.
+    /// None on a standalone node.
     peers: Option<Peers>,
 }
 
@@ -27,15 +28,15 @@ impl Brokers {
         Brokers { peer_brokers, peers }
     }
 
-    /// Whether a number is this node's, which is asked without a call.
+    /// Whether `broker` is this node, which is called directly instead of over the network.
     pub(crate) fn is_own(&self, broker: i32) -> bool {
         broker == self.peer_brokers.node_id()
     }
 
-    /// Sends a request that may be executed twice, in its newest version. Calls with the same `kind` of lane and the same `line` keep their order.
+    /// Sends an idempotent request in its latest version. Calls with the same `kind` and `line` stay in order.
     ///
     /// # Errors
-    /// `NETWORK_EXCEPTION` if the broker answers at none of its places, or loses its registration first.
+    /// `NETWORK_EXCEPTION` if the broker is unreachable at all its addresses, or loses its registration first.
     pub(crate) async fn call(
         &self,
         broker: i32,
@@ -53,7 +54,7 @@ impl Brokers {
                     Ok(result) => break result,
                     Err(_)
                         if registration.is_some() && self.peer_brokers.epoch_of(broker) == registration => {}
-                    // Its partitions have new leaders, which the caller can ask at once.
+                    // Its partitions have new leaders, so the caller can retry at once.
                     Err(_) => return Err(ErrorCode::NETWORK_EXCEPTION),
                 }
             };

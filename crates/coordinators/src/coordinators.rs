@@ -53,7 +53,7 @@ impl Coordinators {
         coordinators
     }
 
-    /// The records of share groups.
+    /// The record delivery for share groups.
     pub fn shares(&self) -> &Arc<Shares> {
         &self.shares
     }

@@ -2,18 +2,19 @@
 use super::machine::Machine;
 use broker::Guard;
 
-/// Records that become one batch, so that all of them are written or none; and what follows their commit.
+/// Records that are written atomically as one batch, and the actions that follow their commit.
 pub(crate) struct Effects<M: Machine> {
     /// Appended, and then applied.
     pub(crate) records: Vec<M::Record>,
-    /// Appended behind the others and not applied: they tell what memory has already. Only classic groups need this, whose members are
-    /// ahead of their record until the leader's SyncGroup.
+    /// Appended after `records` but not applied, because memory already reflects them. Only classic groups need this: their
+    /// in-memory members are ahead of the group record until the leader's SyncGroup.
     pub(crate) notes: Vec<M::Record>,
     /// The producer's transaction that the batch is part of.
     pub(crate) within: Option<OpenTransaction>,
-    /// Come back as [`Event::Written`](super::machine::Event::Written).
+    /// Returned to the entity as [`Event::Written`](super::machine::Event::Written).
     pub(crate) thens: Vec<M::Then>,
-    /// Begin once everything that the entity has written is committed, however long that takes, and end with the shard at the latest.
+    /// Background tasks. They start once all writes of the entity are committed, without a timeout, and are cancelled with the
+    /// shard.
     pub(crate) errands: Vec<M::Errand>,
 }
 
@@ -22,7 +23,7 @@ pub(crate) struct Effects<M: Machine> {
 pub(crate) struct OpenTransaction {
     pub(crate) producer_id: i64,
     pub(crate) producer_epoch: i16,
-    /// What the transaction's first batch in the partition needs.
+    /// The verification guard that the transaction's first batch in the partition needs.
     pub(crate) guard: Option<Guard>,
 }
 

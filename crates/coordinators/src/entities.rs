@@ -12,11 +12,11 @@ pub(crate) struct Entities<M> {
     /// The entities that each producer has written to in its open transaction.
     undecided: HashMap<i64, BTreeSet<Arc<str>>>,
     timers: BinaryHeap<Reverse<(u64, Arc<str>)>>,
-    /// The last offset about any entity that is gone: that it is gone is sure only when this is committed.
+    /// The last offset written for any removed entity. The removal is certain only once this offset is committed.
     last_removal: i64,
 }
 
-/// An entity with what the shard knows of it.
+/// An entity and the shard's bookkeeping for it.
 pub(super) struct Slot<M> {
     pub(super) machine: M,
     /// The offset of the last record about it.
@@ -37,18 +37,18 @@ impl<M> Default for Entities<M> {
 }
 
 impl<M: Machine> Entities<M> {
-    /// An entity, new if it is unknown.
+    /// Returns an entity, creating it if it is unknown.
     pub(super) fn slot(&mut self, key: &Arc<str>, now: Now) -> &mut Slot<M> {
         let new = || Slot { machine: M::new(key.clone(), now), last_write: self.last_removal, timer: None };
         self.by_key.entry(key.clone()).or_insert_with(new)
     }
 
-    /// The entities in no order.
+    /// The entities in arbitrary order.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &M> {
         self.by_key.values().map(|slot| &slot.machine)
     }
 
-    /// The keys in their order, so that the same entities write the same log.
+    /// The keys, sorted so that the same entities always produce the same log.
     pub(super) fn keys(&self) -> Vec<Arc<str>> {
         let mut keys: Vec<Arc<str>> = self.by_key.keys().cloned().collect();
         keys.sort_unstable();
@@ -77,7 +77,7 @@ impl<M: Machine> Entities<M> {
         }
     }
 
-    /// Forgets an entity that is vacant, and sets the timer of another. Says whether the earliest timer of all is a new one.
+    /// Removes the entity if it is vacant, and otherwise sets its timer. Returns whether the earliest of all timers changed.
     pub(super) fn settle(&mut self, key: &Arc<str>) -> bool {
         let Some(slot) = self.by_key.get_mut(key) else { return false };
         if slot.machine.is_vacant() {

@@ -9,8 +9,8 @@ use kafka_wire::{Response, Str};
 use net::Lane;
 use std::collections::HashMap;
 
-/// Asks the broker `leader`; a result for each question, in order. Questions about one topic must be adjacent. The end of the current epoch
-/// is the log end offset, and that of an unknown epoch is -1.
+/// Queries the broker `leader` and returns one result per query, in order. Queries for one topic must be adjacent. The end of the
+/// current epoch is the log end offset, and that of an unknown epoch is -1.
 pub(super) async fn epoch_ends(
     partitions: &Partitions,
     brokers: &Brokers,

@@ -11,7 +11,7 @@ pub struct NewTopic {
     pub name: &'static str,
     /// How many partitions it gets.
     pub partitions: i32,
-    /// How many replicas each gets; fewer if there are fewer brokers is for the creator to refuse.
+    /// The replication factor. The creator must reject the topic if there are fewer brokers.
     pub replication_factor: i16,
     /// Its settings.
     pub configs: Vec<(&'static str, String)>,
@@ -20,7 +20,7 @@ pub struct NewTopic {
 /// The outcome of a creation; a topic that exists already counts as created.
 pub type Created<'a> = Pin<Box<dyn Future<Output = Result<(), String>> + Send + 'a>>;
 
-/// Who creates topics: the controller.
+/// Creates topics. Implemented by the controller.
 pub trait InternalTopics: Send + Sync + 'static {
     /// Creates the topic.
     ///
@@ -29,7 +29,7 @@ pub trait InternalTopics: Send + Sync + 'static {
     fn create(&self, topic: NewTopic) -> Created<'_>;
 }
 
-/// How long an internal topic may take to show after its creation, in milliseconds.
+/// How long an internal topic may take to become visible after its creation, in milliseconds.
 const CREATION_TIMEOUT_MS: u64 = 10_000;
 
 impl InternalTopics for Controller {

@@ -15,7 +15,7 @@ use log::Compression;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What time it is, as the shard read it.
+/// The current time, as read by the shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Now {
     /// Monotonic milliseconds; timers run on it.
@@ -25,40 +25,41 @@ pub(crate) struct Now {
 }
 
 impl Now {
-    /// The monotonic time `ms` from now, at least one: a timer that is due at once would never let time pass.
+    /// The monotonic time `ms` from now, but at least 1 ms, because a timer that is due at once would cause a busy loop.
     pub(crate) fn plus(self, ms: i32) -> u64 {
         self.monotonic + u64::from(ms.max(1).unsigned_abs())
     }
 }
 
-/// What a machine may know of the world when it decides.
+/// The inputs that a state machine may use for a decision.
 #[derive(Clone, Copy)]
 pub(crate) struct Context<'a> {
     pub(crate) now: Now,
-    /// The newest picture of the cluster, with the settings.
+    /// The latest cluster view, including the settings.
     pub(crate) view: &'a ClusterView,
 }
 
-/// Where a record stands in the log.
+/// A record's position in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RecordPosition {
     pub(crate) offset: i64,
-    /// The producer in whose transaction it was written: it counts once that has committed.
+    /// The producer in whose transaction it was written. The record takes effect when that commits.
     pub(crate) producer_id: Option<i64>,
     /// When it is applied, which for a loaded record is long after it was written.
     pub(crate) now: Now,
 }
 
-/// What happens to an entity without anybody's request.
+/// An event that reaches an entity without a request.
 #[derive(Debug)]
 pub(crate) enum Event<Then> {
     /// All records have been applied; sessions begin now.
     Loaded,
-    /// [`Machine::deadline`] has come.
+    /// [`Machine::deadline`] has passed.
     Due,
-    /// The batch that this was to follow is committed, or has failed. After a failure its records may still be committed later.
+    /// The batch that this action depends on was committed or has failed. After a failure, its records may still be committed
+    /// later.
     Written(Then, Result<(), ErrorCode>),
-    /// This node coordinates the entity no longer. Nothing is written any more.
+    /// This node has stopped coordinating the entity. No further records are written.
     Unloaded,
 }
 
@@ -70,7 +71,7 @@ pub(crate) struct Encoded {
     pub(crate) value: Option<Bytes>,
 }
 
-/// What a record of a coordinator's topic says.
+/// A decoded record of a coordinator's topic.
 pub(crate) trait Record: Sized + Send {
     /// The key of the entity that it is about.
     fn entity(&self) -> Arc<str>;
@@ -84,16 +85,16 @@ pub(crate) trait Record: Sized + Send {
     /// Reads a record. None if it is of a kind that this version does not know.
     ///
     /// # Errors
-    /// Why the bytes are not what their version says.
+    /// The bytes do not match the schema of their version.
     fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<Self>, String>;
 }
 
-/// A coordinator's topic as the settings want it.
+/// The configuration of a coordinator's topic.
 pub(crate) struct StateTopic {
     /// How it is created.
     pub(crate) new: NewTopic,
     pub(crate) compression: Compression,
-    /// How long an answer waits for its records to be replicated.
+    /// How long a response waits for its records to be replicated.
     pub(crate) commit_timeout: Duration,
     /// How many bytes a load reads at a time.
     pub(crate) load_bytes: usize,
@@ -101,11 +102,11 @@ pub(crate) struct StateTopic {
 
 /// One entity. Requests are methods of its own, which [`Shard::step`](super::shard::Shard::step) calls with a context and effects.
 pub(crate) trait Machine: Sized + Send + 'static {
-    /// The topic that its records live in.
+    /// The topic that stores its records.
     const TOPIC: &'static str;
 
     type Record: Record;
-    /// What it wants to be reminded of when a batch is committed; see [`Event::Written`].
+    /// An action to run when a batch is committed; see [`Event::Written`].
     type Then: Send;
     /// Work outside of the shard, such as calls to other nodes.
     type Errand: Send;
@@ -113,13 +114,13 @@ pub(crate) trait Machine: Sized + Send + 'static {
     /// How the topic is made, written and read.
     fn topic(config: &BrokerConfig) -> StateTopic;
 
-    /// An entity of which nothing is known.
+    /// Creates an entity without state.
     fn new(key: Arc<str>, now: Now) -> Self;
 
-    /// Decides what follows from an event.
+    /// Handles an event.
     fn handle(&mut self, event: Event<Self::Then>, context: &Context<'_>, effects: &mut Effects<Self>);
 
-    /// Takes in a record. Compaction may have removed any earlier one whose key comes again.
+    /// Applies a record. Compaction may have removed any earlier record that has a successor with the same key.
     fn apply(&mut self, record: Self::Record, origin: RecordPosition);
 
     /// The transaction in which a producer wrote records of this entity has ended.
@@ -128,6 +129,6 @@ pub(crate) trait Machine: Sized + Send + 'static {
     /// When it next needs [`Event::Due`], in monotonic milliseconds.
     fn deadline(&self) -> Option<u64>;
 
-    /// Whether it is as good as new, so that the shard forgets it.
+    /// Whether it has no state, so that the shard can drop it.
     fn is_vacant(&self) -> bool;
 }

@@ -16,13 +16,13 @@ impl Pattern {
     /// Compiles an expression.
     ///
     /// # Errors
-    /// `INVALID_REGULAR_EXPRESSION` for what is no expression, or too large a one.
+    /// `INVALID_REGULAR_EXPRESSION` if the expression is invalid or too large.
     pub fn new(expression: &str) -> Result<Pattern, ErrorCode> {
         if expression.len() > EXPRESSION_BYTES_MAX {
             return Err(ErrorCode::INVALID_REGULAR_EXPRESSION);
         }
         let compile = |text: &str| RegexBuilder::new(text).size_limit(COMPILED_BYTES_MAX).build();
-        // By itself first, or `a)|(b` would get out of the brackets.
+        // Compile it without the enclosing group first, or `a)|(b` would escape the anchors.
         let whole = compile(expression).and_then(|_| compile(&format!(r"\A(?:{expression})\z")));
         whole.map(Pattern).map_err(|_| ErrorCode::INVALID_REGULAR_EXPRESSION)
     }
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_names_match_and_nonsense_is_refused() {
+    fn whole_names_match_and_invalid_expressions_are_rejected() {
         let pattern = Pattern::new(r"pay-\d+|x").expect("an expression");
         assert_eq!(
             ["pay-12", "x", "pay-12a", "ax"].map(|name| pattern.matches(name)),

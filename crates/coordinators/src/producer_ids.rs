@@ -9,7 +9,7 @@ use tokio::sync::Mutex;
 /// A block of ids, or why there is none.
 pub type ProducerIdBlock<'a> = Pin<Box<dyn Future<Output = Result<RangeInclusive<i64>, String>> + Send + 'a>>;
 
-/// Who hands out blocks of producer ids: the controller.
+/// Allocates blocks of producer ids. Implemented by the controller.
 pub trait ProducerIdBlocks: Send + Sync + 'static {
     /// A block that no other broker has or ever had. It is not empty.
     ///
@@ -51,10 +51,10 @@ impl ProducerIds {
         ProducerIds { blocks, left: Mutex::new(None) }
     }
 
-    /// An id that nobody has had.
+    /// Returns an id that has never been used.
     ///
     /// # Errors
-    /// `COORDINATOR_LOAD_IN_PROGRESS`, which clients try again, if no block can be had.
+    /// `COORDINATOR_LOAD_IN_PROGRESS`, which clients retry, if no block is available.
     pub(crate) async fn next(&self) -> Result<i64, ErrorCode> {
         let mut left = self.left.lock().await;
         loop {

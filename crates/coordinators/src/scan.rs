@@ -4,7 +4,7 @@ use kafka_wire::decode_prefixed;
 use kafka_wire::messages::ControlRecordTypeSchema;
 use log::{Batch, Log, ReadLimits, Scratch};
 
-/// What stands at an offset.
+/// The entry at an offset.
 pub(crate) enum Scanned<'a> {
     /// A record; with a producer id if it was written in a transaction.
     Record { producer_id: Option<i64>, key: Option<&'a [u8]>, value: Option<&'a [u8]> },

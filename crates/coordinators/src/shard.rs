@@ -28,14 +28,14 @@ const SWEEP_BATCH_RECORDS: usize = 1_000;
 /// How long the shard's task sleeps if nothing is due.
 const IDLE: Duration = Duration::from_secs(3_600);
 
-/// An errand under way.
+/// A running background task.
 pub(crate) type Running = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Who carries out the errand of an entity. What comes of it goes back through [`Shard::step`].
+/// Runs an entity's background task. Results return through [`Shard::step`].
 pub(crate) type TaskRunner<M> =
     Arc<dyn Fn(Arc<Shard<M>>, Arc<str>, <M as Machine>::Errand) -> Running + Send + Sync>;
 
-/// A decision that every entity makes, such as what of it has expired.
+/// An operation applied to every entity, such as expiry.
 pub(crate) type Sweep<M> = Arc<dyn Fn(&mut M, &Context<'_>, &mut Effects<M>) + Send + Sync>;
 
 /// One led partition.
@@ -50,7 +50,7 @@ pub(crate) struct Shard<M: Machine> {
     state: Mutex<State<M>>,
     /// Changes under the lock of `state`.
     phase: watch::Sender<Phase>,
-    /// Tells the shard's task to look at timers and pending writes again.
+    /// Wakes the shard's task to check timers and pending writes.
     kick: Notify,
 }
 
@@ -69,7 +69,7 @@ struct State<M: Machine> {
     deferred: Vec<Sweep<M>>,
 }
 
-/// An appended batch of whose commit an entity wants to hear.
+/// An appended batch whose commit must be reported to an entity.
 struct Pending<M: Machine> {
     last_offset: i64,
     deadline: u64,
@@ -77,7 +77,7 @@ struct Pending<M: Machine> {
     thens: Vec<M::Then>,
 }
 
-/// What an entity has decided, while the records that it rests on may be on their way.
+/// An entity's result, whose records may not be committed yet.
 #[must_use]
 pub(crate) struct PendingResponse<T> {
     value: T,
@@ -88,7 +88,7 @@ pub(crate) struct PendingResponse<T> {
 }
 
 impl<T> PendingResponse<T> {
-    /// The decision, once it can't be lost any more.
+    /// Waits for the commit and returns the result.
     ///
     /// # Errors
     /// `NOT_COORDINATOR` if this node stops leading, `COORDINATOR_NOT_AVAILABLE` if the replicas take too
@@ -103,7 +103,8 @@ impl<T> PendingResponse<T> {
         for_coordinator(outcome).map(|()| self.value)
     }
 
-    /// The decision without a wait, for what promises nothing: a heartbeat, a description, a reply that is parked anyway.
+    /// Returns the result without waiting, for responses that promise no durability: a heartbeat, a description, a reply that is
+    /// parked anyway.
     pub(crate) fn at_once(self) -> T {
         self.value
     }
@@ -135,7 +136,8 @@ impl<M: Machine> Shard<M> {
         self.epoch
     }
 
-    /// Has an entity decide, and carries that out. An unknown entity is a new one, which is forgotten again if it stays vacant.
+    /// Runs an operation on an entity and executes its effects. An unknown entity is created, and dropped again if it stays
+    /// vacant.
     ///
     /// # Errors
     /// `COORDINATOR_LOAD_IN_PROGRESS` while the shard is loading, `NOT_COORDINATOR` when it is closed; why
@@ -152,7 +154,7 @@ impl<M: Machine> Shard<M> {
         Ok(self.answer(value, last_write))
     }
 
-    /// Ends a producer's transaction in this partition and tells the entities that it has written to.
+    /// Ends a producer's transaction in this partition and notifies the entities that it has written to.
     ///
     /// # Errors
     /// `COORDINATOR_LOAD_IN_PROGRESS` while the shard is loading, `NOT_COORDINATOR` when it is closed; those
@@ -179,7 +181,8 @@ impl<M: Machine> Shard<M> {
         Ok(appended.inspect(|it| state.entities.decide(marker.producer_id, marker.commits, it.last_offset)))
     }
 
-    /// Has every entity decide; after the load if that is under way. The records of an entity may become several batches.
+    /// Runs an operation on every entity, after the load if one is in progress. The records of an entity may span several
+    /// batches.
     pub(crate) fn sweep(self: &Arc<Self>, sweep: &Sweep<M>) {
         let mut state = self.state.lock();
         let phase = *self.phase.borrow();
@@ -190,7 +193,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Shows every entity to `visit`.
+    /// Calls `visit` for every entity.
     ///
     /// # Errors
     /// `COORDINATOR_LOAD_IN_PROGRESS` while the shard is loading, `NOT_COORDINATOR` when it is closed.
@@ -206,7 +209,7 @@ impl<M: Machine> Shard<M> {
         self.reached(|phase| phase != Phase::Loading).await;
     }
 
-    /// Gives the entities away: everybody who waits is sent to the new coordinator.
+    /// Unloads the entities. All waiting requests are redirected to the new coordinator.
     pub(super) fn close(&self) {
         let mut state = self.state.lock();
         self.phase.send_replace(Phase::Closed);
@@ -251,7 +254,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Refuses to write if another node has led since the load: memory lacks what that one wrote.
+    /// Rejects writes if another node has been leader since the load, because memory lacks that node's records.
     fn check_epoch(&self) -> Result<(), ErrorCode> {
         if self.partition.leading_since() == self.epoch { Ok(()) } else { Err(ErrorCode::NOT_COORDINATOR) }
     }
@@ -300,7 +303,7 @@ impl<M: Machine> Shard<M> {
         Ok(())
     }
 
-    /// Does what is due, and says how long it is until something is due next; none when the shard is closed.
+    /// Runs due timers and completes pending writes. Returns the time until the next deadline, or `None` if the shard is closed.
     fn advance(self: &Arc<Self>, waiter: &Arc<Waiter>) -> Option<Duration> {
         let mark = self.partition.waiters().mark();
         let mut state = self.state.lock();
@@ -334,7 +337,7 @@ impl<M: Machine> Shard<M> {
     fn tell(self: &Arc<Self>, state: &mut State<M>, key: &Arc<str>, event: Event<M::Then>) {
         let ((), effects) =
             self.decide(state, key, |machine, context, effects| machine.handle(event, context, effects));
-        // Nobody waits for an answer, and a failure is in the diagnostics.
+        // No request waits for the result, and a failure is logged.
         let _last_write = self.carry_out(state, key, effects);
     }
 
@@ -347,12 +350,12 @@ impl<M: Machine> Shard<M> {
                     return;
                 }
             }
-            // The next sweep comes to the same decision.
+            // After a failure, the next sweep produces the same records.
             let _last_write = self.carry_out(state, &key, effects);
         }
     }
 
-    /// Appends and applies what an entity has decided; the offset that has to be committed before anybody is told.
+    /// Appends and applies an entity's effects. Returns the offset that must be committed before responding.
     fn carry_out(
         self: &Arc<Self>,
         state: &mut State<M>,
@@ -424,7 +427,7 @@ impl<M: Machine> Shard<M> {
         Ok(last_offset)
     }
 
-    /// Tells entities of their batches that are committed, and of those that took too long.
+    /// Notifies entities of their batches that were committed or timed out.
     fn finish_pending(self: &Arc<Self>, state: &mut State<M>, now: Now) {
         while let Some(first) = state.pending.front() {
             let outcome = match self.partition.commit_outcome(first.last_offset, self.epoch) {
@@ -439,7 +442,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Starts an errand behind the commit of `last_write`.
+    /// Starts a background task once `last_write` is committed.
     fn send_out(self: &Arc<Self>, key: Arc<str>, errand: M::Errand, last_write: i64) {
         let shard = self.clone();
         self.runtime.spawn(async move {
@@ -462,16 +465,16 @@ impl<M: Machine> Shard<M> {
     }
 }
 
-/// How the wait for a commit ended, as clients of a coordinator know it.
+/// Maps the outcome of a commit wait to the result for a coordinator's clients.
 fn for_coordinator(outcome: Result<(), ErrorCode>) -> Result<(), ErrorCode> {
     match outcome {
-        // The records are committed, if by fewer replicas than wished for.
+        // The records are committed, although with fewer in-sync replicas than required.
         Ok(()) | Err(ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND) => Ok(()),
         Err(error) => Err(coordinators_error(error)),
     }
 }
 
-/// The error of a partition as clients of a coordinator know it.
+/// Maps a partition error to the error for a coordinator's clients.
 fn coordinators_error(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::UNKNOWN_TOPIC_OR_PARTITION

@@ -19,7 +19,7 @@ const TOPIC_CREATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long FindCoordinator waits for a shard of this node to be loaded.
 const LOAD_WAIT: Duration = Duration::from_secs(1);
 
-/// One coordinator's part on this node.
+/// The shards of one coordinator on this node.
 pub(crate) struct Shards<M: Machine> {
     world: World,
     partitions: Arc<Partitions>,
@@ -41,7 +41,7 @@ impl<M: Machine> Shards<M> {
         Shards { world, partitions, topics, errands, led, creating }
     }
 
-    /// This node leads a partition of the topic: a new shard takes the place of the former one, and is loaded by its [`Shard::run`].
+    /// Installs a new shard for a partition that this node leads, replacing any previous one. [`Shard::run`] loads it.
     pub(crate) fn install(&self, partition: Arc<Partition>) -> Arc<Shard<M>> {
         let index = partition.index();
         let shard = Shard::new(partition, self.world.clone(), self.errands.clone());
@@ -60,7 +60,7 @@ impl<M: Machine> Shards<M> {
         }
     }
 
-    /// Ends the coordinator: everybody who waits is told to look for another one.
+    /// Stops the coordinator. All waiting requests are redirected to another one.
     pub(crate) fn close(&self) {
         let all = std::mem::take(&mut *self.led.write());
         all.values().for_each(|shard| shard.close());
@@ -85,7 +85,7 @@ impl<M: Machine> Shards<M> {
         shard.filter(|shard| shard.partition().may_serve()).ok_or(ErrorCode::NOT_COORDINATOR)
     }
 
-    /// Has an entity decide; see [`Shard::step`].
+    /// Runs an operation on an entity; see [`Shard::step`].
     pub(crate) fn step<T>(
         &self,
         key: &Arc<str>,
@@ -94,7 +94,8 @@ impl<M: Machine> Shards<M> {
         self.shard(self.partition_of(key))?.step(key, decide)
     }
 
-    /// Has an entity decide, and answers once that is committed. A refusal waits, too, and its effects are carried out.
+    /// Runs an operation on an entity and returns once it is committed. An error also waits for the commit, and its effects are
+    /// executed.
     pub(crate) async fn ask<T>(
         &self,
         key: &Arc<str>,
@@ -103,7 +104,8 @@ impl<M: Machine> Shards<M> {
         self.step(key, decide)?.committed().await?
     }
 
-    /// Has every entity decide; see [`Shard::sweep`]. It takes as long as there are entities, so it is for a worker.
+    /// Runs an operation on every entity; see [`Shard::sweep`]. The cost is linear in the number of entities, so call it on a
+    /// worker.
     pub(crate) fn sweep(
         &self,
         sweep: impl Fn(&mut M, &Context<'_>, &mut Effects<M>) + Send + Sync + 'static,
@@ -123,7 +125,7 @@ impl<M: Machine> Shards<M> {
         }
     }
 
-    /// Shows every entity that this node coordinates to `visit`.
+    /// Calls `visit` for every entity that this node coordinates.
     ///
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS while any shard is still being loaded, COORDINATOR_NOT_AVAILABLE if any may be out of date.
@@ -161,7 +163,7 @@ impl<M: Machine> Shards<M> {
             return Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
         }
         if let Ok(shard) = self.shard(index) {
-            // Sparing the client a round of COORDINATOR_LOAD_IN_PROGRESS; a long load is its own to wait for.
+            // Saves the client a retry on COORDINATOR_LOAD_IN_PROGRESS. If the load takes longer, the client retries.
             let _loading = tokio::time::timeout(LOAD_WAIT, shard.loaded()).await;
         }
         Ok(leader)

@@ -18,20 +18,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// What a ShareFetch wants.
+/// The parameters of a ShareFetch.
 #[derive(Clone, Debug)]
 pub struct ShareFetch {
     /// How long it may wait.
     pub max_wait: Duration,
-    /// How many bytes end the wait.
+    /// The number of available bytes that ends the wait.
     pub min_bytes: usize,
-    /// How many bytes it takes, but for a first batch that is larger.
+    /// The response size limit. The first batch may exceed it.
     pub max_bytes: usize,
-    /// How many records it takes.
+    /// The maximum number of records.
     pub max_records: i32,
     /// The preferred number of records in an acquired range; ranges end where stored batches do. 0 sets no limit.
     pub batch_size: i32,
-    /// Whether it takes no more than these, even if a batch has to be divided.
+    /// Whether `max_records` is a strict limit, even if that splits a batch.
     pub is_exact: bool,
     /// The partitions that leave the session.
     pub forgotten: Vec<PartitionId>,
@@ -41,13 +41,13 @@ pub struct ShareFetch {
 struct Slot {
     partition: PartitionId,
     live: Result<Arc<LoadedPartition>, ErrorCode>,
-    /// Whether there was news since the last look.
+    /// Whether the partition was notified since the last check.
     is_stale: bool,
-    /// How many bytes there were at the last look, if the fetch asks for more than any.
+    /// The bytes available at the last check, if the fetch has a minimum size.
     bytes_ready: usize,
 }
 
-/// A fetch under way. Dropping it takes its registrations back.
+/// A fetch in progress. Dropping it unregisters its waiters.
 struct Round<'a, F> {
     shares: &'a Arc<Shares>,
     key: &'a SessionKey,
@@ -57,7 +57,7 @@ struct Round<'a, F> {
     waiter: Arc<Waiter>,
 }
 
-/// Acquires records; the partitions that have some, or an error. `turn` counts the requests of the session.
+/// Acquires records and returns the partitions that have records or an error. `turn` counts the session's requests.
 pub(super) async fn fetch(
     shares: &Arc<Shares>,
     key: &SessionKey,
@@ -99,12 +99,12 @@ impl<F: Fn(Uuid) -> bool> Round<'_, F> {
             for woken in self.waiter.woken().await {
                 self.slots[woken.index].is_stale = true;
             }
-            // There may be news each time; the timeout has to get its turn.
+            // A notification may be ready on every iteration, so yield to let the timeout fire.
             tokio::task::yield_now().await;
         }
     }
 
-    /// Registers for the next news of the partitions that are about to be looked at.
+    /// Registers for the next notification of the partitions that are about to be checked.
     fn register(&mut self) {
         for (index, slot) in self.slots.iter_mut().enumerate().filter(|(_, slot)| slot.is_stale) {
             let Ok(live) = &slot.live else { continue };
@@ -118,7 +118,7 @@ impl<F: Fn(Uuid) -> bool> Round<'_, F> {
         }
     }
 
-    /// Whether it is worth acquiring now, by the bytes that the fetch waits for.
+    /// Whether enough bytes are available to satisfy the fetch's minimum.
     fn has_enough(&mut self) -> bool {
         let enough = self.wanted.min_bytes.min(self.wanted.max_bytes);
         if enough <= 1 {
@@ -136,7 +136,7 @@ impl<F: Fn(Uuid) -> bool> Round<'_, F> {
         has_enough
     }
 
-    /// Acquires what there is where there was news.
+    /// Acquires the available records of the partitions that were notified.
     fn take(&mut self) -> BTreeMap<PartitionId, SharedRecords> {
         let mut reply = BTreeMap::new();
         if !self.shares.sessions.lock().has(self.key) {
@@ -159,7 +159,7 @@ impl<F: Fn(Uuid) -> bool> Round<'_, F> {
             slot.is_stale = false;
             let taken = slot.live.as_ref().map_err(|error| *error).and_then(|live| {
                 live.check()?;
-                // What is taken away while a fetch waits is taken away.
+                // A permission that is revoked while the fetch waits applies to this fetch too.
                 if !(self.may_read)(slot.partition.0) {
                     return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
                 }

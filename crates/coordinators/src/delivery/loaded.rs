@@ -21,15 +21,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot, watch};
 
-/// For how long a share partition is kept that has no locks and is not fetched from.
+/// How long a share partition without locks or fetches stays loaded.
 const IDLE_MS: u64 = 60_000;
-/// The pause after a failure, so that neither the task nor a client that comes again at once spins.
+/// The backoff after a failure, so that neither the task nor a retrying client spins.
 const PAUSE: Duration = Duration::from_millis(200);
 /// ListOffsets' timestamps for the ends of a log.
 const LATEST: i64 = -1;
 const EARLIEST: i64 = -2;
 
-/// What an acknowledgement comes to, once it is written.
+/// The result of an acknowledgement, available once it is persisted.
 pub(super) type Settled = oneshot::Receiver<Result<(), ErrorCode>>;
 
 /// A share partition of this node.
@@ -42,11 +42,11 @@ pub(super) struct LoadedPartition {
     /// Locked after `inner`.
     pub(super) prefetch: Mutex<Prefetch>,
     pub(super) inner: Mutex<Inner>,
-    /// Fetches that wait for records to come back, or for room among those in flight.
+    /// Fetches that wait for records to be released, or for room in the in-flight window.
     pub(super) waiters: Waiters,
-    /// Tells the task to look again.
+    /// Wakes the task.
     pub(super) kick: Notify,
-    /// Once it is over, what those are told who still have it; no error if it was only idle. Changes under the lock of `inner`.
+    /// Once closed, the error for remaining holders; no error if it was closed for being idle. Changed under the lock of `inner`.
     over: watch::Sender<Option<ErrorCode>>,
 }
 
@@ -55,18 +55,18 @@ pub(super) struct LoadedPartition {
 pub(super) struct Inner {
     /// With its state epoch; none until it is loaded.
     loaded: Option<(SharePartition, i32)>,
-    /// How often somebody had reason to think that the state was set anew, and after how many of these it was last read.
+    /// The number of reload requests, and the value of that counter when the state was last read.
     doubts: u64,
     cleared: u64,
     /// Acknowledgements that wait for the next write.
     waiting: Vec<oneshot::Sender<Result<(), ErrorCode>>>,
     used_ms: u64,
-    /// How large the records were of late.
+    /// The recent record size.
     pub(super) record_bytes: usize,
 }
 
 impl Inner {
-    /// The records in flight, unless they have to be read first.
+    /// The in-flight records, unless they must be loaded first.
     pub(super) fn ready(&mut self) -> Option<&mut SharePartition> {
         self.loaded.as_mut().filter(|_| self.cleared == self.doubts).map(|(share, _)| share)
     }
@@ -104,13 +104,13 @@ impl LoadedPartition {
         self.store.world.clock.monotonic_ms()
     }
 
-    /// Whether it still serves this replica; if so, it is not idle.
+    /// Whether it still serves this replica. If so, resets the idle timer.
     pub(super) fn serves(&self, partition: &Arc<Partition>) -> bool {
         self.inner.lock().used_ms = self.now_ms();
         Arc::ptr_eq(&self.partition, partition) && self.check().is_ok()
     }
 
-    /// Refuses once it is over, or another node has led; with no error if it was only idle.
+    /// Fails once it is closed or another node has been leader. The code is no error if it was closed for being idle.
     pub(super) fn check(&self) -> Result<(), ErrorCode> {
         if let Some(error) = *self.over.borrow() {
             return Err(error);
@@ -123,14 +123,14 @@ impl LoadedPartition {
         }
     }
 
-    /// Has the state read again before anything more is handed out. Its start can be set, or the group deleted and made again, only while the
-    /// group is empty; whoever reads after that has a new session.
+    /// Forces a reload of the state before more records are delivered. The start offset can be reset, or the group deleted and
+    /// recreated, only while the group is empty, so any later fetch uses a new session.
     pub(super) fn doubt(&self) {
         self.inner.lock().doubts += 1;
         self.kick.notify_one();
     }
 
-    /// Takes what a member says of records; nothing to wait for if it counts already.
+    /// Applies a member's acknowledgements. Returns `None` if there is no write to wait for.
     ///
     /// # Errors
     /// `INVALID_RECORD_STATE` for a record that the member has not acquired.
@@ -152,7 +152,7 @@ impl LoadedPartition {
         Ok(Some(settled))
     }
 
-    /// Takes back the records of a member whose session is over.
+    /// Releases the records of a member whose session has ended.
     pub(super) fn release(&self, member: &str) {
         let view = self.partition.view();
         let config = view.group_config(&self.key.group);
@@ -162,7 +162,7 @@ impl LoadedPartition {
         }
     }
 
-    /// Ends it: whoever waits is told `error`.
+    /// Closes the share partition and fails all waiters with `error`.
     pub(super) fn end(&self, error: ErrorCode) {
         self.end_locked(&mut self.inner.lock(), error);
     }
@@ -173,7 +173,7 @@ impl LoadedPartition {
         self.waiters.changed();
     }
 
-    /// Works until it is over.
+    /// Runs until the share partition is closed.
     pub(super) async fn run(&self) {
         let mut over = self.over.subscribe();
         tokio::select! {
@@ -188,7 +188,7 @@ impl LoadedPartition {
             match self.next_turn() {
                 Err(error) => return error,
                 Ok(Turn::Load { doubts }) => {
-                    // A session that has come meanwhile may find a state that is there by now.
+                    // For a session that was opened in the meantime, the state may exist by now.
                     if let Err(error) = self.load(doubts).await
                         && self.recover(error).await
                         && self.inner.lock().doubts == doubts + 1
@@ -214,7 +214,8 @@ impl LoadedPartition {
         }
     }
 
-    /// Pauses after a failure. Whether it is one that lasts: then what is loaded is given up, and has to be read again.
+    /// Backs off after a failure. Returns whether the failure is persistent, in which case the loaded state is dropped and must
+    /// be reloaded.
     async fn recover(&self, error: ErrorCode) -> bool {
         // The high watermark of a new leader is about to catch up.
         let is_early = error == ErrorCode::OFFSET_NOT_AVAILABLE;
@@ -262,7 +263,7 @@ impl LoadedPartition {
         Ok(Turn::Sleep(Duration::from_millis(deadline.unwrap_or(idle_at).saturating_sub(now_ms).max(1))))
     }
 
-    /// Reads the state, and goes on from there unless it is the one that is loaded.
+    /// Reads the persisted state and resumes from it, unless it is the state that is already loaded.
     async fn load(&self, doubts: u64) -> Result<(), ErrorCode> {
         if self.inner.lock().loaded.is_none() {
             self.store.rewind_if_ahead(&self.key, &self.partition, self.epoch).await?;
@@ -292,7 +293,7 @@ impl LoadedPartition {
         Ok(())
     }
 
-    /// Where `share.auto.offset.reset` lets the group begin.
+    /// The group's initial start offset, according to `share.auto.offset.reset`.
     async fn first_start(&self) -> Result<i64, ErrorCode> {
         let at = |timestamp| {
             self.partition.list_offset(timestamp, -1, Isolation::ReadUncommitted).map(|listed| listed.offset)
@@ -301,7 +302,7 @@ impl LoadedPartition {
             ShareOffsetReset::Earliest => at(EARLIEST),
             ShareOffsetReset::Latest => at(LATEST),
             ShareOffsetReset::ByDuration(ms) => {
-                // The end first, so that no record comes between the two looks.
+                // Read the end offset first, so that no record appended between the two lookups is skipped.
                 let end = at(LATEST)?;
                 let (partition, since) =
                     (self.partition.clone(), self.store.world.clock.wall_ms().saturating_sub(ms).max(0));
@@ -320,11 +321,11 @@ impl LoadedPartition {
     }
 }
 
-/// An error of the state as members know it.
+/// Maps an error of the share state to the error that members receive.
 fn for_member(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::FENCED_LEADER_EPOCH | ErrorCode::FENCED_STATE_EPOCH => ErrorCode::NOT_LEADER_OR_FOLLOWER,
-        // The group has no state in the partition: it was never given it, or is deleted.
+        // The group has no state for the partition: it was never assigned, or the group was deleted.
         ErrorCode::INVALID_REQUEST | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
         }

@@ -13,7 +13,7 @@ use controller::config::GroupConfig;
 use kafka_wire::ErrorCode;
 use std::sync::Arc;
 
-/// What a member says of a record.
+/// A member's acknowledgement of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AcknowledgeType {
     /// There is no record at this offset.
@@ -21,11 +21,11 @@ pub(crate) enum AcknowledgeType {
     Accept,
     Release,
     Reject,
-    /// It is still at work on it.
+    /// The member is still processing the record.
     Renew,
 }
 
-/// Records that a member has got.
+/// A range of records that a member has acquired.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AcquiredRecords {
     /// The first offset.
@@ -36,17 +36,17 @@ pub struct AcquiredRecords {
     pub delivery_count: i16,
 }
 
-/// What one fetch takes.
+/// The records that one fetch acquires.
 #[derive(Debug)]
 pub(crate) struct Acquisition {
     pub(crate) member: Arc<str>,
     /// How many more records it wants.
     pub(crate) room: i64,
-    /// Whether it takes no more than that, even if a batch has to be divided.
+    /// Whether `room` is a strict limit, even if that splits a batch.
     pub(crate) is_exact: bool,
     /// A stored batch begins a new range once the previous range has this many records.
     pub(crate) batch_size: i64,
-    /// What it has got of the partition.
+    /// The ranges acquired from the partition.
     pub(crate) acquired: Vec<AcquiredRecords>,
 }
 
@@ -59,10 +59,10 @@ struct Lock {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Slot {
-    /// Available again, or done with.
+    /// Available again, or finished.
     Resting(Delivery),
     Locked(Lock),
-    /// Its member has spoken; `is_sent` once that is in the write under way.
+    /// Acknowledged but not yet persisted. `is_sent` is set once it is part of the write in flight.
     Settling {
         lock: Lock,
         fate: DeliveryState,
@@ -79,7 +79,7 @@ fn available(slot: Option<&Slot>) -> Option<i16> {
     }
 }
 
-/// The fate of a record that comes back after so many deliveries.
+/// The state of a record that is released after `count` deliveries.
 fn returned(count: i16, config: &GroupConfig) -> DeliveryState {
     if i32::from(count) >= config.share_delivery_count_limit {
         DeliveryState::Archived
@@ -94,14 +94,14 @@ pub(crate) struct SharePartition {
     start: i64,
     /// Offsets from the start on that are not in here were never delivered.
     slots: Spans<Slot>,
-    /// What counts already and is in no write yet.
+    /// Changes that are in effect but not yet part of a write.
     unwritten: Progress,
-    /// The start that is known to be written.
+    /// The start offset that is known to be persisted.
     written_start: i64,
 }
 
 impl SharePartition {
-    /// Goes on where the written progress ends.
+    /// Resumes from the persisted progress.
     pub(crate) fn new(progress: &Progress) -> SharePartition {
         let Progress { start, deliveries } = progress;
         let mut slots = Spans::default();
@@ -112,12 +112,12 @@ impl SharePartition {
         partition
     }
 
-    /// The start that is known to be written.
+    /// The start offset that is known to be persisted.
     pub(crate) fn written_start(&self) -> i64 {
         self.written_start
     }
 
-    /// The first offset that can be handed out; none while as many records are in flight as may be.
+    /// The first offset that can be delivered, or `None` while the in-flight limit is reached.
     pub(crate) fn next_offset(&self, config: &GroupConfig) -> Option<i64> {
         let mut next = self.start;
         for span in self.slots.iter() {
@@ -129,14 +129,14 @@ impl SharePartition {
         (next < self.window_end(config)).then_some(next)
     }
 
-    /// Where the offsets end that may be in flight.
+    /// The end of the in-flight window.
     fn window_end(&self, config: &GroupConfig) -> i64 {
         let end = self.slots.iter().next_back().map_or(self.start, |span| span.last + 1);
         end.max(self.start.saturating_add(i64::from(config.share_partition_max_record_locks)))
     }
 
-    /// Locks the available records of the batch from `first` to `last` for a member, as far as he may have them. False if the lot is to get no
-    /// more of this partition.
+    /// Locks the available records of the batch from `first` to `last` for a member, within its limits. Returns false if `lot`
+    /// must not get more records of this partition.
     pub(crate) fn acquire(
         &mut self,
         (first, last): (i64, i64),
@@ -190,7 +190,7 @@ impl SharePartition {
         }
     }
 
-    /// Is done with the available offsets from `first` to `last`: they are compacted away, aborted, or markers.
+    /// Marks the available offsets from `first` to `last` as finished: they are compacted away, aborted, or markers.
     pub(crate) fn pass_over(&mut self, first: i64, last: i64) {
         for span in self.slots.cover(first.max(self.start), last) {
             if let Some(count) = available(span.value.as_ref()) {
@@ -200,14 +200,14 @@ impl SharePartition {
         self.advance();
     }
 
-    /// The log begins at `offset` now: what lay before is done with, whoever has it.
+    /// Follows the log start offset: records before `offset` are finished, even if they are acquired.
     pub(crate) fn follow_log_start(&mut self, offset: i64) {
         self.start = self.start.max(offset);
         self.slots.cut_before(self.start);
         self.advance();
     }
 
-    /// Takes what a member says of records, all of it or nothing. Whether it counts only after a write.
+    /// Applies a member's acknowledgements atomically. Returns whether they take effect only after a write.
     ///
     /// # Errors
     /// INVALID_REQUEST for offsets beyond the records in flight; INVALID_RECORD_STATE if a record is not locked for the member.
@@ -224,7 +224,7 @@ impl SharePartition {
             if last_in_flight.is_some_and(|last| verdict.last > last) {
                 return Err(ErrorCode::INVALID_REQUEST);
             }
-            // Records before the start may have left the log while he had them.
+            // Records before the start offset may have been deleted from the log while the member held them.
             for span in self.slots.cover(verdict.first.max(self.start), verdict.last) {
                 let lock = match &span.value {
                     Some(Slot::Locked(lock)) if *lock.member == *member => lock.clone(),
@@ -243,7 +243,7 @@ impl SharePartition {
                 changes.push(span.with(Slot::Settling { lock, fate, is_sent: false }));
             }
         }
-        // Who accepts a record that he had long ago hears of success: that must hold after a crash too.
+        // Acknowledging a record before the start offset succeeds, so the start offset must be durable first.
         let relies_on_start =
             verdicts.iter().any(|verdict| verdict.first < self.start) && self.written_start < self.start;
         let settles = changes.iter().any(|change| matches!(change.value, Slot::Settling { .. }));
@@ -251,12 +251,12 @@ impl SharePartition {
         Ok(settles || relies_on_start)
     }
 
-    /// Takes back the records whose locks have run out; whether there were any.
+    /// Releases the records whose locks have expired. Returns whether there were any.
     pub(crate) fn expire(&mut self, now_ms: u64, config: &GroupConfig) -> bool {
         self.take_back(|lock| lock.until_ms <= now_ms, config)
     }
 
-    /// Takes back the records of a member that has gone; whether there were any.
+    /// Releases the records of a member that has left. Returns whether there were any.
     pub(crate) fn release(&mut self, member: &str, config: &GroupConfig) -> bool {
         self.take_back(|lock| *lock.member == *member, config)
     }
@@ -274,7 +274,7 @@ impl SharePartition {
         !meant.is_empty()
     }
 
-    /// When the next lock runs out.
+    /// When the next lock expires.
     pub(crate) fn deadline(&self) -> Option<u64> {
         let ends = self.slots.iter().filter_map(|span| match &span.value {
             Slot::Locked(lock) => Some(lock.until_ms),
@@ -283,12 +283,12 @@ impl SharePartition {
         ends.min()
     }
 
-    /// Whether something counts already that is in no write yet.
+    /// Whether there are changes in effect that are not yet part of a write.
     pub(crate) fn has_unwritten(&self) -> bool {
         self.start > self.written_start || self.unwritten.deliveries.iter().next().is_some()
     }
 
-    /// What is to be written next, if anything is. Its outcome goes to [`SharePartition::written`] before this is asked again.
+    /// The next write, if any. Its outcome must be passed to [`SharePartition::written`] before the next call.
     pub(crate) fn next_write(&mut self) -> Option<Progress> {
         let mut start = self.start;
         for span in self.slots.iter() {
@@ -313,7 +313,7 @@ impl SharePartition {
         is_news.then_some(write)
     }
 
-    /// Takes the outcome of a write.
+    /// Applies the outcome of a write.
     pub(crate) fn written(&mut self, write: &Progress, is_written: bool) {
         self.slots.change(|span| match &span.value {
             Slot::Settling { lock, fate, is_sent: true } if is_written => {
@@ -338,7 +338,7 @@ impl SharePartition {
         self.unwritten.note(span);
     }
 
-    /// Moves the start behind the records that are done with.
+    /// Advances the start offset past the finished records.
     fn advance(&mut self) {
         for span in self.slots.iter() {
             if span.first > self.start || !matches!(span.value, Slot::Resting(done) if done.is_done()) {
@@ -355,8 +355,9 @@ fn until(now_ms: u64, config: &GroupConfig) -> u64 {
     now_ms + u64::from(config.share_record_lock_duration_ms.unsigned_abs())
 }
 
-/// How many of `offsets` records go into one lot if they have come back so often that one of them may be what their consumers die of: ever
-/// fewer, and for its last try each is alone, so that the good ones are not given up with it. None for records that are under no suspicion.
+/// Limits how many of `offsets` records are acquired together if their delivery count suggests that one of them crashes
+/// consumers. The limit shrinks with each delivery, and is one for the last attempt, so that good records are not archived with
+/// the bad one. `None` if no limit applies.
 fn careful_lot(offsets: i64, count: i16, config: &GroupConfig) -> Option<i64> {
     let (count, limit) = (i32::from(count), config.share_delivery_count_limit);
     let suspect_from = ((limit + 1) / 2).max(2);

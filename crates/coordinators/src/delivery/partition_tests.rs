@@ -1,4 +1,4 @@
-//! Tests of the share partition by itself: single rules, and its promises under any order of events.
+//! Tests of the share partition state machine: individual rules, and its invariants under any order of events.
 use super::partition::{AcknowledgeType, AcquiredRecords, Acquisition, SharePartition};
 use crate::share::progress::Progress;
 use crate::share::spans::Span;
@@ -8,13 +8,13 @@ use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-/// The log of the tests has batches of so many records.
+/// The number of records per batch in the test log.
 const BATCH: i64 = 8;
 const LOCK_MS: u64 = 30_000;
 
 static DEFAULTS: LazyLock<GroupConfig> = LazyLock::new(|| BrokerConfig::default().group_defaults);
 
-/// A share partition with what is written of it.
+/// A share partition and its persisted state.
 struct Bench {
     partition: SharePartition,
     stored: Progress,
@@ -35,7 +35,7 @@ impl Bench {
         }
     }
 
-    /// What a member gets: first offset, last offset, count of deliveries.
+    /// Returns the acquired ranges as first offset, last offset and delivery count.
     fn fetch(&mut self, member: &str, room: i64, is_exact: bool) -> Vec<(i64, i64, i16)> {
         let mut lot =
             Acquisition { member: member.into(), room, is_exact, batch_size: i64::MAX, acquired: Vec::new() };
@@ -73,7 +73,7 @@ impl Bench {
 }
 
 #[test]
-fn members_get_whole_batches_unless_they_want_no_more_than_they_ask_for() {
+fn members_acquire_whole_batches_unless_the_record_limit_is_strict() {
     let mut bench = Bench::new(32);
     assert_eq!(bench.fetch("a", 9, false), [(0, 15, 1)]);
     assert_eq!(bench.fetch("b", 3, true), [(16, 18, 1)]);
@@ -81,7 +81,7 @@ fn members_get_whole_batches_unless_they_want_no_more_than_they_ask_for() {
 }
 
 #[test]
-fn each_verdict_has_its_consequence_once_it_is_written() {
+fn each_acknowledge_type_takes_effect_once_persisted() {
     let mut bench = Bench::new(8);
     bench.fetch("a", 8, false);
     for (first, verdict) in [
@@ -100,7 +100,7 @@ fn each_verdict_has_its_consequence_once_it_is_written() {
 }
 
 #[test]
-fn a_member_speaks_only_of_his_own_records_and_of_all_or_none() {
+fn a_member_acknowledges_only_its_own_records_and_atomically() {
     let mut bench = Bench::new(16);
     bench.fetch("a", 8, false);
     bench.fetch("b", 8, false);
@@ -137,7 +137,7 @@ fn a_write_that_fails_leaves_the_records_with_their_member() {
 }
 
 #[test]
-fn a_record_that_kills_its_consumers_is_given_up_alone() {
+fn a_poison_record_is_archived_without_its_neighbours() {
     let mut bench = Bench::new(8);
     let (mut accepted, mut tries) = (Vec::new(), 0);
     while let [(first, last, count)] = bench.fetch("a", 500, false)[..] {
@@ -167,7 +167,7 @@ fn no_more_records_are_in_flight_than_the_group_allows() {
 }
 
 #[test]
-fn what_is_not_in_the_log_is_passed_over() {
+fn offsets_missing_from_the_log_are_skipped() {
     let mut bench = Bench::new(1 << 50);
     bench.fetch("a", 8, false);
     bench.partition.pass_over(4, (1 << 40) - 1);
@@ -184,7 +184,7 @@ enum Event {
         room: i64,
         is_exact: bool,
     },
-    /// A member speaks of some of the records that he has ever got.
+    /// A member acknowledges some of the records that it has ever acquired.
     Say {
         member: usize,
         which: usize,
@@ -192,7 +192,7 @@ enum Event {
         verdict: AcknowledgeType,
     },
     BeginWrite,
-    /// A write ends: it is confirmed, or not; and then it may still arrive, at any later time.
+    /// A write completes. If it is not confirmed, it may still be applied at any later time.
     EndWrite {
         is_confirmed: bool,
     },
@@ -219,16 +219,16 @@ fn event() -> impl Strategy<Value = Event> {
     ]
 }
 
-/// What the members have seen and said.
+/// What the members have received and acknowledged.
 #[derive(Default)]
 struct Witness {
     got: [Vec<i64>; 3],
-    /// Who has a record, and until when.
+    /// The holder of each record, and when its lock expires.
     holders: BTreeMap<i64, (usize, u64)>,
     deliveries: BTreeMap<i64, i32>,
-    /// Records that somebody accepted or rejected, whether he was answered or not.
+    /// Records that a member accepted or rejected, whether or not it received a response.
     spoken: BTreeSet<i64>,
-    /// Those that wait for the next write, that are in the one under way, and that were confirmed.
+    /// Acknowledgements that wait for the next write, that are in the write in flight, and that were confirmed.
     waiting: Vec<i64>,
     sent: Vec<i64>,
     confirmed: BTreeSet<i64>,

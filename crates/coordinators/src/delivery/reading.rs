@@ -13,9 +13,9 @@ use log::{Batch, BatchHeader};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The fewest and the most bytes of one read. Between them it is as large as the wanted records are likely to be.
+/// The minimum and maximum size of one read. Within these bounds, it is the estimated size of the requested records.
 const READ_BYTES: (usize, usize) = (16 << 10, 1 << 20);
-/// How often one look at a partition reads; a long stretch of aborted records must not hold up a thread.
+/// The maximum number of reads per pass over a partition, so that a long range of aborted records cannot block a thread.
 const READS_MAX: usize = 16;
 
 /// The bytes of a response.
@@ -31,9 +31,9 @@ impl FetchBudget {
     }
 }
 
-/// Tells the batches of aborted transactions, from a read's first batch on.
+/// Identifies the batches of aborted transactions, starting at a read's first batch.
 struct Aborted {
-    /// Producer and first offset of those that have not begun, the last first.
+    /// Producer ID and first offset of the aborted transactions not yet reached, in reverse order.
     coming: Vec<(i64, i64)>,
     open: BTreeSet<i64>,
 }
@@ -44,7 +44,7 @@ impl Aborted {
         Aborted { coming, open: BTreeSet::new() }
     }
 
-    /// Whether the next batch is none for consumers.
+    /// Whether the next batch must be hidden from consumers.
     fn hides(&mut self, header: &BatchHeader) -> bool {
         while let Some((producer, _)) = self.coming.pop_if(|(_, first)| *first <= header.last_offset()) {
             self.open.insert(producer);
@@ -58,7 +58,7 @@ impl Aborted {
 }
 
 impl LoadedPartition {
-    /// Acquires records for a lot; the batches that hold them.
+    /// Acquires records for a fetch and returns the batches that contain them.
     ///
     /// # Errors
     /// Why the log cannot be read, if nothing was acquired before that.
@@ -84,7 +84,8 @@ impl LoadedPartition {
                 break;
             }
         }
-        // The task has to learn of a lock that ends first. What was passed over is written now, unless an acknowledgement is to come.
+        // Wake the task for an earlier lock deadline. Skipped offsets are persisted at once, unless an acknowledgement will
+        // follow.
         if share.deadline() != deadline || (records.is_empty() && share.has_unwritten()) {
             self.kick.notify_one();
         }
@@ -98,7 +99,7 @@ impl LoadedPartition {
         Ok(records)
     }
 
-    /// How many bytes there are to be had, as far as `enough` of them.
+    /// The number of available bytes, counted up to `enough`.
     pub(super) fn bytes_ready(self: &Arc<Self>, enough: usize, config: &GroupConfig) -> usize {
         let mut inner = self.inner.lock();
         let Some(share) = inner.ready() else { return 0 };
@@ -107,7 +108,7 @@ impl LoadedPartition {
             Ok(Some((_, read))) if read.next_offset.is_some_and(|next| next >= read.until) => {
                 read.records.len()
             }
-            // There is more behind it, or an error to be told.
+            // More data follows, or there is an error to report.
             _ => enough,
         }
     }
@@ -151,13 +152,13 @@ impl LoadedPartition {
         }
         match read {
             Ok(read) => Ok((!read.records.is_empty()).then_some((fetch_offset, read))),
-            // The group starts behind the log's end, or the log's start has just moved, which wakes whoever waits.
+            // The group's start is beyond the log end, or the log start offset has just moved, which wakes the waiters.
             Err(ErrorCode::OFFSET_OUT_OF_RANGE) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Goes through the batches that were read from `next` on; whether the lot wants more than these.
+    /// Acquires records from the batches that were read at `next`. Returns whether the fetch wants more.
     fn share_out(
         &self,
         share: &mut SharePartition,

@@ -20,7 +20,7 @@ pub(super) type SessionKey = (Arc<str>, Arc<str>);
 
 struct Session {
     connection: u64,
-    /// That of the next request.
+    /// The expected epoch of the next request.
     epoch: i32,
     partitions: BTreeSet<PartitionId>,
 }
@@ -30,7 +30,7 @@ struct Session {
 pub(super) struct Sessions(BTreeMap<SessionKey, Session>);
 
 impl Sessions {
-    /// Opens a session without partitions, in the place of the member's former one.
+    /// Opens a session without partitions, replacing the member's previous one.
     ///
     /// # Errors
     /// `SHARE_SESSION_LIMIT_REACHED` if there is no room.
@@ -48,7 +48,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// Takes the next request of a session, or its last.
+    /// Accepts the next or the final request of a session.
     ///
     /// # Errors
     /// `SHARE_SESSION_NOT_FOUND` if there is no session, `INVALID_SHARE_SESSION_EPOCH` if the request is not
@@ -63,7 +63,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// Adds and removes partitions; all that the session has now, each with whether it is new.
+    /// Adds and removes partitions. Returns all partitions of the session, each with whether it is new.
     ///
     /// # Errors
     /// `SHARE_SESSION_LIMIT_REACHED` if they are too many; then the session has none.
@@ -92,7 +92,7 @@ impl Sessions {
         self.0.contains_key(key)
     }
 
-    /// Ends the sessions of a connection; whose they were.
+    /// Closes the sessions of a connection and returns their keys.
     pub(super) fn disconnect(&mut self, connection: u64) -> Vec<SessionKey> {
         let mut ended = Vec::new();
         self.0.retain(|key, session| {

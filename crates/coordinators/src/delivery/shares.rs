@@ -23,7 +23,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use uuid::Uuid;
 
-/// What a member says of the offsets from `first` to `last`, in Kafka's numbers: one for all of them, or one for each.
+/// A member's acknowledgement of the offsets from `first` to `last`, with Kafka's type codes: one for the whole range, or one per
+/// offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acknowledgement {
     /// The first offset.
@@ -45,16 +46,16 @@ pub struct ShareRequest {
     pub epoch: i32,
     /// Whether locks may be renewed.
     pub is_renewal: bool,
-    /// The partitions that it names, with what it says of their records in the order of the offsets.
+    /// The partitions in the request, with their acknowledgements in offset order.
     pub partitions: BTreeMap<PartitionId, Vec<Acknowledgement>>,
 }
 
-/// What is answered of one partition.
+/// The response for one partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SharedRecords {
     /// Why nothing could be fetched.
     pub error: ErrorCode,
-    /// Why the acknowledgements don't count.
+    /// Why the acknowledgements failed.
     pub acknowledge_error: ErrorCode,
     /// The batches that hold the acquired records; they may hold others, too.
     pub records: Records,
@@ -62,7 +63,7 @@ pub struct SharedRecords {
     pub acquired: Vec<AcquiredRecords>,
 }
 
-/// The answer to a request.
+/// The response to a request.
 type Reply = BTreeMap<PartitionId, SharedRecords>;
 
 /// A client's connection. The sessions that were opened over it end when this is dropped.
@@ -94,14 +95,14 @@ impl Shares {
         Arc::new(Shares { store, lives, sessions, connections: AtomicU64::new(0) })
     }
 
-    /// Ends everything: whoever waits is told to look for another node.
+    /// Closes all share partitions. Waiters fail with `NOT_LEADER_OR_FOLLOWER`.
     pub(crate) fn close(&self) {
         let lives = self.lives.lock().take().unwrap_or_default();
         lives.values().for_each(|live| live.end(ErrorCode::NOT_LEADER_OR_FOLLOWER));
         self.store.shards.close();
     }
 
-    /// What a connection has to keep for as long as it lasts, if it fetches for share groups.
+    /// Returns the handle that a connection must hold for its lifetime if it fetches for share groups.
     pub fn connect(self: &Arc<Self>) -> ShareConnection {
         ShareConnection {
             shares: Arc::downgrade(self),
@@ -122,7 +123,7 @@ impl Shares {
         self.store.shards.find(&parsed().ok_or(ErrorCode::INVALID_REQUEST)?.text()).await
     }
 
-    /// Answers a request about the state that this node coordinates.
+    /// Handles a request for share state that this node coordinates.
     pub async fn serve<R: StateRequest>(&self, request: R) -> R::Response {
         let StateOperations { group, orders } = request.orders();
         let (mut outcomes, mut sound) = (Vec::new(), Vec::new());
@@ -137,7 +138,7 @@ impl Shares {
         R::response(Outcomes(outcomes))
     }
 
-    /// ShareAcknowledge. `may_read` says which topics are open to the client.
+    /// ShareAcknowledge. `may_read` checks whether the client is authorized to read a topic.
     ///
     /// # Errors
     /// `SHARE_SESSION_NOT_FOUND` and `INVALID_SHARE_SESSION_EPOCH` of the session.
@@ -156,7 +157,7 @@ impl Shares {
         Ok(settle(begun, named.collect()).await)
     }
 
-    /// ShareFetch: takes the acknowledgements, and acquires records of the session's partitions, waiting for them if need be.
+    /// ShareFetch: applies the acknowledgements and acquires records of the session's partitions, waiting if necessary.
     ///
     /// # Errors
     /// `INVALID_REQUEST` for acknowledgements that open a session; `SHARE_SESSION_NOT_FOUND`,
@@ -171,7 +172,7 @@ impl Shares {
         let key = (request.group.clone(), request.member.clone());
         let partitions = match self.enter(&key, connection, &request, &wanted) {
             Err(error @ ErrorCode::SHARE_SESSION_LIMIT_REACHED) => {
-                // The client asks again as soon as it is answered.
+                // Delay the error, because the client retries as soon as it gets the response.
                 tokio::time::sleep(wanted.max_wait).await;
                 return Err(error);
             }
@@ -185,7 +186,7 @@ impl Shares {
         Ok(settle(begun, reply).await)
     }
 
-    /// Takes a fetch into its session; the partitions to be read, each with whether it is new there.
+    /// Applies a fetch to its session. Returns the partitions to read, each with whether it is new to the session.
     fn enter(
         &self,
         key: &SessionKey,
@@ -205,7 +206,7 @@ impl Shares {
         sessions.change(key, request.partitions.keys().copied(), &wanted.forgotten, &view)
     }
 
-    /// Takes the acknowledgements of a request, and then gives back what is left if it closes its session.
+    /// Applies the acknowledgements of a request. If the request closes its session, releases the member's remaining records.
     fn begin_acknowledging(
         &self,
         request: &ShareRequest,
@@ -217,7 +218,7 @@ impl Shares {
             let led = self.led(partition, may_read)?;
             let key = ShareKey { group: request.group.clone(), partition };
             let live = self.lives.lock().as_ref().and_then(|lives| lives.get(&key).cloned());
-            // Locks don't outlive their leader.
+            // Locks do not survive a leader change.
             let live = live.filter(|live| live.serves(&led)).ok_or(ErrorCode::INVALID_RECORD_STATE)?;
             live.acknowledge(&request.member, &verdicts)
         };
@@ -240,12 +241,12 @@ impl Shares {
         }
         match self.store.partitions.source_for_client(&TopicKey::Id(topic), index)? {
             Source::Partition(partition) => partition.check_leader(-1).map(|_| partition),
-            // Each reader sees other records of it, by the ACLs of the znodes, so there is nothing to be shared.
+            // The znode ACLs give each reader different records, so the topic cannot be shared.
             Source::Znodes(_) => Err(ErrorCode::INVALID_TOPIC_EXCEPTION),
         }
     }
 
-    /// The share partition of a group, begun if there is none. One that there is reads its state again for a session that it `is_new` to.
+    /// Returns a group's share partition, creating it if needed. An existing one reloads its state if it `is_new` to the session.
     pub(super) fn live(
         self: &Arc<Self>,
         key: ShareKey,
@@ -277,7 +278,7 @@ impl Shares {
         Ok(live)
     }
 
-    /// Takes back whatever is locked for a member.
+    /// Releases all records that a member has acquired.
     fn release(&self, (group, member): &SessionKey) {
         let key = |partition| ShareKey { group: group.clone(), partition };
         let of_group = key((Uuid::nil(), i32::MIN))..=key((Uuid::max(), i32::MAX));
@@ -289,10 +290,10 @@ impl Shares {
     }
 }
 
-/// The acknowledgements of one partition, on their way.
+/// The pending acknowledgements of one partition.
 type Acknowledging = (PartitionId, Result<Option<Settled>, ErrorCode>);
 
-/// Waits for acknowledgements, and puts what came of them into the reply.
+/// Waits for the acknowledgements and adds their results to the reply.
 async fn settle(begun: Vec<Acknowledging>, mut reply: Reply) -> Reply {
     for (partition, begun) in begun {
         let outcome = match begun {
@@ -304,7 +305,7 @@ async fn settle(begun: Vec<Acknowledging>, mut reply: Reply) -> Reply {
     reply
 }
 
-/// What acknowledgements say, as ranges of equal verdicts.
+/// Converts acknowledgements into ranges of the same type.
 ///
 /// # Errors
 /// INVALID_REQUEST unless they ascend and have one type, or one for each offset; INVALID_RECORD_STATE for an offset that ends one range and

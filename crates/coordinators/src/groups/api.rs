@@ -17,7 +17,7 @@ pub struct JoinRequest {
     pub client_id: Arc<str>,
     /// The address of the client as Kafka writes it: `/127.0.0.1`.
     pub client_host: Arc<str>,
-    /// How long the member may be silent, in milliseconds.
+    /// The session timeout, in milliseconds.
     pub session_timeout_ms: i32,
     /// How long the group waits for it in a rebalance; none in v0, where the session timeout stands for it.
     pub rebalance_timeout_ms: Option<i32>,
@@ -29,32 +29,32 @@ pub struct JoinRequest {
     pub requires_known_member_id: bool,
     /// Whether the client understands `skip_assignment` (v9 on, KIP-814).
     pub supports_skip_assignment: bool,
-    /// Why the client says it joins (v8 on).
+    /// The client's reason for joining (v8 on).
     pub reason: Option<String>,
 }
 
 /// The reply to JoinGroup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinReply {
-    /// Success, or why not.
+    /// The error code.
     pub error: ErrorCode,
     /// The generation of the group; -1 in an error.
     pub generation: i32,
     /// The group's protocol type; none in an error.
     pub protocol_type: Option<Arc<str>>,
-    /// The chosen strategy; none in an error. Versions below 7 have no null and say "" instead.
+    /// The chosen strategy; none in an error. Versions below 7 have no null and use "" instead.
     pub protocol_name: Option<Arc<str>>,
     /// The member id of the leader; empty in an error.
     pub leader: Arc<str>,
     /// Whether the leader is to keep the assignment that exists (KIP-814).
     pub skip_assignment: bool,
-    /// The id of the member that is answered.
+    /// The member id of the recipient.
     pub member_id: Arc<str>,
     /// Every member with its metadata, for the leader; empty for the others.
     pub members: Vec<JoinedMember>,
 }
 
-/// A member as the leader is told of it.
+/// A member, as listed in the leader's JoinGroup response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct JoinedMember {
     /// Its id.
@@ -66,7 +66,7 @@ pub struct JoinedMember {
 }
 
 impl JoinReply {
-    /// A refusal.
+    /// An error response.
     pub(crate) fn refused(member_id: Arc<str>, error: ErrorCode) -> JoinReply {
         JoinReply {
             error,
@@ -96,14 +96,14 @@ pub struct SyncRequest {
     pub protocol_type: Option<Arc<str>>,
     /// What the member believes the chosen strategy to be (v5 on).
     pub protocol_name: Option<Arc<str>>,
-    /// The leader's decision: member id and assignment.
+    /// The leader's assignments, by member id.
     pub assignments: Vec<(Arc<str>, Bytes)>,
 }
 
 /// The reply to SyncGroup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SyncReply {
-    /// Success, or why not.
+    /// The error code.
     pub error: ErrorCode,
     /// The group's protocol type.
     pub protocol_type: Option<Arc<str>>,
@@ -114,7 +114,7 @@ pub struct SyncReply {
 }
 
 impl SyncReply {
-    /// A refusal.
+    /// An error response.
     pub(crate) fn refused(error: ErrorCode) -> SyncReply {
         SyncReply { error, protocol_type: None, protocol_name: None, assignment: Bytes::new() }
     }
@@ -133,7 +133,7 @@ pub struct HeartbeatRequest {
     pub instance_id: Option<Arc<str>>,
 }
 
-/// Who leaves, in LeaveGroup; and how that went, in the reply.
+/// A member in a LeaveGroup request or response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeavingMember {
     /// The member's id; empty when an administrator removes a static member by its instance id.
@@ -147,7 +147,7 @@ pub struct LeavingMember {
 pub struct LeaveReply {
     /// A failure of the whole request. Versions below 3, which name one member, report that member's error here.
     pub error: ErrorCode,
-    /// Each leaver with its own result.
+    /// Each leaving member with its own result.
     pub members: Vec<(LeavingMember, ErrorCode)>,
 }
 
@@ -173,7 +173,7 @@ pub struct CommitRequest {
 /// One offset of an OffsetCommit.
 #[derive(Clone, Debug)]
 pub struct OffsetToCommit {
-    /// The topic's name (the door resolves topic ids).
+    /// The topic's name (the front end resolves topic ids).
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
@@ -181,7 +181,7 @@ pub struct OffsetToCommit {
     pub offset: i64,
     /// The leader epoch of the last record that was read, or -1.
     pub leader_epoch: i32,
-    /// The client's own words, given back as they are; null becomes "".
+    /// Client metadata, returned unchanged; null becomes "".
     pub metadata: Option<Arc<str>>,
 }
 
@@ -190,9 +190,9 @@ pub struct OffsetToCommit {
 pub struct OffsetFetchRequest {
     /// The group; empty is legal here.
     pub group_id: Arc<str>,
-    /// The partitions asked for; none means all that the group has offsets of.
+    /// The requested partitions; none means all for which the group has offsets.
     pub partitions: Option<Vec<(Arc<str>, i32)>>,
-    /// Whether offsets of open transactions make the answer UNSTABLE_OFFSET_COMMIT (KIP-447).
+    /// Whether offsets of open transactions cause UNSTABLE_OFFSET_COMMIT (KIP-447).
     pub require_stable: bool,
 }
 
@@ -207,9 +207,9 @@ pub struct FetchedOffset {
     pub offset: i64,
     /// The leader epoch that was committed with it, or -1.
     pub leader_epoch: i32,
-    /// The client's own words.
+    /// The client metadata that was committed with it.
     pub metadata: Arc<str>,
-    /// Success, or why not.
+    /// The error code.
     pub error: ErrorCode,
 }
 
@@ -218,7 +218,7 @@ pub struct FetchedOffset {
 pub struct DescribedGroup {
     /// The group.
     pub group_id: Arc<str>,
-    /// GROUP_ID_NOT_FOUND for an unknown group: v6 says so, v0 to v5 report the state `Dead` without an error.
+    /// GROUP_ID_NOT_FOUND for an unknown group. v6 returns it; v0 to v5 report the state `Dead` without an error.
     pub error: ErrorCode,
     /// `Empty`, `PreparingRebalance`, `CompletingRebalance`, `Stable` or `Dead`.
     pub state: &'static str,

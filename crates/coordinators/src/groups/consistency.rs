@@ -2,7 +2,7 @@
 //!
 //! `__consumer_offsets`, `__share_group_state` and the topics reach the disk at different times, so a power loss can leave them in disagreement:
 //!
-//! - A committed offset lies beyond the end of its partition, and the group would skip the records that get those offsets next. This is logged
+//! - A committed offset is beyond the end of its partition, and the group would skip the records that get those offsets next. This is logged
 //!   and counted but not changed: clients may commit any offset, and those that commit leader epochs detect the truncation themselves (KIP-320).
 //! - A share group lists a partition as initialized whose state is gone, and would never get records from it. The state is initialized again.
 use super::coordinator::{Groups, OFFSETS_TOPIC};
@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// The time between a leader change and the check, and between two attempts.
 const DELAY: Duration = Duration::from_secs(1);
-/// How often a check is attempted while leaders don't answer. A later leader change starts it again.
+/// The maximum number of attempts while leaders don't respond. A later leader change restarts the check.
 const ATTEMPTS_MAX: u32 = 10;
 /// How many offsets one check logs; the rest are only counted.
 const WARNINGS_MAX: usize = 100;

@@ -55,10 +55,11 @@ impl Groups {
         tokio::spawn(self.install(partition).run());
     }
 
-    /// Puts a shard that is still to be loaded in the place of the partition's former one.
+    /// Replaces the partition's shard with a new one that is not yet loaded.
     pub(crate) fn install(&self, partition: Arc<Partition>) -> Arc<Shard<Entry>> {
         let shard = self.shards.install(partition);
-        // Topics may have been deleted while nobody led this partition. A later topic of the name must not be read from there on.
+        // Topics may have been deleted while the partition had no leader. Their offsets must not apply to a later topic of the
+        // same name.
         let forget: Sweep<Entry> = Arc::new(|entry, context, effects| {
             let view = context.view;
             entry.forget_topics(
@@ -75,7 +76,7 @@ impl Groups {
         self.shards.resign(index);
     }
 
-    /// Ends the coordinator: everybody who waits is told to look for another one.
+    /// Stops the coordinator. All waiting requests are redirected to another one.
     pub(crate) fn close(&self) {
         self.shards.close();
     }
@@ -93,7 +94,7 @@ impl Groups {
         self.shards.find(group_id).await
     }
 
-    /// JoinGroup: answered when the rebalance is through, or at once where none is needed.
+    /// JoinGroup. Returns when the join phase completes, or at once if no rebalance is needed.
     pub async fn join(&self, request: JoinRequest) -> JoinReply {
         let asked_as = request.member_id.clone();
         self.try_join(request).await.unwrap_or_else(|error| JoinReply::refused(asked_as, error))
@@ -118,7 +119,7 @@ impl Groups {
         self.reply(&group_id, |entry, context, effects| entry.join(request, fresh_id, context, effects)).await
     }
 
-    /// Has a group decide about a JoinGroup or a SyncGroup, and waits for the reply.
+    /// Passes a JoinGroup or SyncGroup to a group and waits for the reply.
     async fn reply<T>(
         &self,
         group_id: &Arc<str>,
@@ -141,8 +142,8 @@ impl Groups {
         Arc::from(format!("{name}-{unique}"))
     }
 
-    /// SyncGroup: answered when the leader's assignment is committed. A member that comes while the groups are being loaded has to join again:
-    /// its rebalance is forgotten, and Java's consumers give up at COORDINATOR_LOAD_IN_PROGRESS here.
+    /// SyncGroup. Returns when the leader's assignment is committed. While the groups are loading, the member is made to rejoin:
+    /// its rebalance is lost, and Java consumers treat COORDINATOR_LOAD_IN_PROGRESS as fatal here.
     pub async fn sync(&self, request: SyncRequest) -> SyncReply {
         match self.try_sync(request).await {
             Ok(reply) => reply,
@@ -194,7 +195,7 @@ impl Groups {
         committed.await.unwrap_or_else(|error| vec![error; count])
     }
 
-    /// One group of OffsetFetch: its offsets, those that were asked for in the order of the request.
+    /// OffsetFetch for one group. Requested offsets are returned in request order.
     ///
     /// # Errors
     /// `NOT_COORDINATOR` and `COORDINATOR_LOAD_IN_PROGRESS` for the whole group.
@@ -202,7 +203,7 @@ impl Groups {
         self.fetch_offsets_as(None, request).await
     }
 
-    /// The same for somebody who may name his member id and epoch (v9 on).
+    /// OffsetFetch with an optional member id and epoch (v9 on).
     ///
     /// # Errors
     /// Also `UNKNOWN_MEMBER_ID` and `STALE_MEMBER_EPOCH` if those are not the group's.
@@ -217,7 +218,7 @@ impl Groups {
             Ok(entry.fetch_offsets(request))
         });
         match fetched.await {
-            // Java's consumers before 3.9 give up at 15 where offsets are fetched.
+            // Java consumers before 3.9 treat COORDINATOR_NOT_AVAILABLE as fatal in OffsetFetch.
             Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) => Err(ErrorCode::NOT_COORDINATOR),
             fetched => fetched,
         }
@@ -328,7 +329,7 @@ impl Groups {
     }
 }
 
-/// Refuses the empty group id, which only offsets may have.
+/// Rejects the empty group id, which is valid only for offsets.
 fn named(group_id: &Arc<str>) -> Result<&Arc<str>, ErrorCode> {
     if group_id.is_empty() { Err(ErrorCode::INVALID_GROUP_ID) } else { Ok(group_id) }
 }

@@ -23,7 +23,8 @@ pub(crate) struct Entry {
     pub(super) id: Arc<str>,
     pub(super) kind: Kind,
     pub(super) offsets: Offsets,
-    /// Whether somebody has joined or committed since the group was last deleted. It stays a group without its offsets, until it expires.
+    /// Whether a member has joined or an offset was committed since the group was last deleted. The group then exists until it
+    /// expires, even without offsets.
     pub(super) is_founded: bool,
 }
 
@@ -111,13 +112,13 @@ impl Machine for Entry {
 }
 
 impl Entry {
-    /// The last record of the members is gone.
+    /// Handles the removal of the last membership record.
     fn end(&mut self, now: Now) {
         self.kind = Kind::new(self.id.clone(), now);
         self.is_founded = false;
     }
 
-    /// Refuses a request about a group that does not exist.
+    /// Rejects a request for a group that does not exist.
     pub(super) fn check_exists(&self, error: ErrorCode) -> Result<(), ErrorCode> {
         if self.is_vacant() { Err(error) } else { Ok(()) }
     }
@@ -129,7 +130,7 @@ impl Entry {
         context: &Context<'_>,
         effects: &mut Effects<Entry>,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
-        // Older versions cannot say that an epoch is stale.
+        // Older versions cannot report a stale epoch.
         if !request.knows_group_id_not_found && self.kind.has_modern_member(&request.member_id) {
             return Err(ErrorCode::UNSUPPORTED_VERSION);
         }
@@ -142,7 +143,7 @@ impl Entry {
         Ok(self.record_offsets(request, context, effects))
     }
 
-    /// Asks for the records of a commit that is admitted; a result for each offset, in order.
+    /// Emits the records of a validated commit. Returns a result for each offset, in order.
     pub(super) fn record_offsets(
         &self,
         request: CommitRequest,
@@ -172,7 +173,7 @@ impl Entry {
         results.collect()
     }
 
-    /// OffsetFetch: the offsets that were asked for in the order of the request, or all.
+    /// OffsetFetch: the requested offsets in request order, or all offsets.
     pub(super) fn fetch_offsets(&self, request: OffsetFetchRequest) -> Vec<FetchedOffset> {
         let all = || self.offsets.iter().map(|(topic, partition, _)| (topic.clone(), partition)).collect();
         let fetched = request.partitions.unwrap_or_else(all).into_iter().map(|(topic, partition)| {
@@ -235,7 +236,7 @@ impl Entry {
         }
     }
 
-    /// Asks for the tombstones of the members' records.
+    /// Emits the tombstones of the membership records.
     pub(super) fn record_end(&self, effects: &mut Effects<Entry>) {
         effects.records.extend(self.kind.tombstones(&self.id));
     }

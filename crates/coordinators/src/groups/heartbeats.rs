@@ -17,10 +17,11 @@ use kafka_wire::messages::{
 use std::sync::Arc;
 
 impl Groups {
-    /// ConsumerGroupHeartbeat. A member without an id is given one if it joins; `may_describe` says which topics its regular expression may match.
+    /// ConsumerGroupHeartbeat. A joining member without an id is given one. `may_describe` limits the topics that its regular
+    /// expression can match.
     ///
     /// # Errors
-    /// Why the member cannot be in the group, or not as it says; and the coordinator's own.
+    /// Why the group rejects the member or its request, and the coordinator's own errors.
     pub async fn consumer_heartbeat(
         &self,
         mut request: ConsumerGroupHeartbeatRequest,
@@ -54,7 +55,7 @@ impl Groups {
     /// StreamsGroupHeartbeat.
     ///
     /// # Errors
-    /// Why the member cannot be in the group, or not as it says; and the coordinator's own.
+    /// Why the group rejects the member or its request, and the coordinator's own errors.
     pub async fn streams_heartbeat(
         &self,
         request: &StreamsGroupHeartbeatRequest,
@@ -136,7 +137,7 @@ impl Groups {
     }
 }
 
-/// Refuses a protocol that the settings or the cluster's features have switched off.
+/// Rejects a protocol that the settings or the cluster's features disable.
 fn check_offered(protocol: &str, feature_level: i16, view: &ClusterView) -> Result<(), Refusal> {
     let why = match view.broker_config.groups.rebalance_protocols.iter().any(|offered| offered == protocol) {
         true if feature_level >= 1 => return Ok(()),
@@ -153,7 +154,7 @@ fn check_offered(protocol: &str, feature_level: i16, view: &ClusterView) -> Resu
 }
 
 impl Entry {
-    /// Who joins a classic group makes it a consumer group.
+    /// Handles a consumer heartbeat. Joining a classic group converts it to a consumer group.
     pub(super) fn consumer_heartbeat(
         &mut self,
         beat: Heartbeat<'_>,
@@ -186,7 +187,7 @@ impl Entry {
         Ok(beaten)
     }
 
-    /// Who joins a classic group without members makes it a streams group.
+    /// Handles a streams heartbeat. Joining an empty classic group converts it to a streams group.
     pub(super) fn streams_heartbeat(
         &mut self,
         request: &StreamsGroupHeartbeatRequest,
@@ -229,14 +230,15 @@ impl Entry {
     }
 }
 
-/// Asks for the records of a consumer group's decision. If only classic members are left by it, they are a classic group again.
+/// Emits the records of a consumer group's draft. If only classic members remain, the group is downgraded to a classic group.
 pub(super) fn record_consumers(
     group_id: &Arc<str>,
     mut draft: Draft<'_, ConsumerGroup>,
     context: &Context<'_>,
     effects: &mut Effects<Entry>,
 ) {
-    // A tick that wrote nothing must not try it: while appends fail, each try would bring the next tick at once.
+    // A tick that wrote nothing must not attempt the downgrade: while appends fail, each attempt would trigger the next tick at
+    // once.
     let classic = if draft.is_blank() { None } else { draft.downgrade(context) };
     effects
         .records

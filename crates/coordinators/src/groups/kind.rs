@@ -14,7 +14,7 @@ use crate::machine::{Context, Event, Now};
 use kafka_wire::ErrorCode;
 use std::sync::Arc;
 
-/// The members of a group, by the protocol that they speak. A group that only has offsets is a classic one that nobody has joined.
+/// The members of a group, by group protocol. A group that only has offsets is an empty classic group.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "every entry begins as a classic group")]
 pub(crate) enum Kind {
@@ -25,7 +25,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// That of a group that nobody has joined.
+    /// The kind of a group that has never had members.
     pub(super) fn new(group_id: Arc<str>, now: Now) -> Kind {
         Kind::Classic(Classic::new(Group::new(group_id, now)))
     }
@@ -59,7 +59,8 @@ impl Kind {
         }
     }
 
-    /// Takes in a record of a consumer group. A value makes the group one; a tombstone may be all that compaction has left of an earlier life.
+    /// Applies a consumer group record. A value makes this a consumer group; a tombstone may be all that compaction has left of
+    /// an earlier group.
     pub(super) fn apply_consumer(&mut self, record: ConsumerRecord) {
         if !matches!(self, Kind::Consumer(_)) && !record.is_tombstone() {
             *self = Kind::Consumer(Box::default());
@@ -93,7 +94,7 @@ impl Kind {
         }
     }
 
-    /// When a session or a rebalance next runs out.
+    /// The next session or rebalance deadline.
     pub(super) fn deadline(&self) -> Option<u64> {
         match self {
             Kind::Share(group) => group.deadline(),
@@ -103,7 +104,7 @@ impl Kind {
         }
     }
 
-    /// Whether the sender may commit offsets. A member that does is alive.
+    /// Validates the sender of an offset commit. A commit also renews the member's session.
     pub(super) fn admit_commit(
         &mut self,
         request: &CommitRequest,
@@ -138,7 +139,7 @@ impl Kind {
         }
     }
 
-    /// Whether somebody who names himself as a member with this epoch may fetch offsets.
+    /// Validates the member id and epoch of an OffsetFetch.
     pub(super) fn admit_fetch(&self, member_id: &str, epoch: i32) -> Result<(), ErrorCode> {
         match self {
             Kind::Share(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
@@ -148,7 +149,7 @@ impl Kind {
         }
     }
 
-    /// Whether OffsetDelete may pass; topics that are subscribed to are judged one by one.
+    /// Validates an OffsetDelete. Subscribed topics are checked separately.
     pub(super) fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
         match self {
             Kind::Share(_) => Err(ErrorCode::GROUP_ID_NOT_FOUND),
@@ -157,7 +158,7 @@ impl Kind {
         }
     }
 
-    /// Whether DeleteGroups may pass.
+    /// Validates a DeleteGroups.
     pub(super) fn validate_delete(&self) -> Result<(), ErrorCode> {
         match self {
             Kind::Share(group) => group.validate_delete(),
@@ -181,7 +182,7 @@ impl Kind {
     /// Whether it has no members and expects none.
     pub(super) fn is_deserted(&self) -> bool {
         match self {
-            // It never expires, and never makes way: its states say which records are still to be worked on.
+            // A share group never expires and is never replaced, because its state records which records are still unprocessed.
             Kind::Share(_) => false,
             Kind::Classic(Classic { group, .. }) => {
                 group.state == State::Empty && group.pending_joins.is_empty()
@@ -191,12 +192,12 @@ impl Kind {
         }
     }
 
-    /// From when on the retention of its offsets counts; none while its state forbids expiry.
+    /// When the retention period of its offsets starts; none while its state forbids expiry.
     pub(super) fn expiry_basis(&self) -> Option<ExpiryBasis> {
         match self {
             Kind::Share(_) => None,
             Kind::Classic(Classic { group, .. }) => match group.state {
-                // Nobody ever joined: the offsets are those of a client that assigns its partitions itself.
+                // The group never had members: the offsets belong to a client that assigns its partitions itself.
                 _ if group.protocol_type.is_none() => Some(ExpiryBasis::Commit),
                 State::Empty => Some(ExpiryBasis::EmptySince(group.state_since)),
                 State::Stable if group.uses_consumer_protocol() && group.subscribed.is_some() => {

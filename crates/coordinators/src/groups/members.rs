@@ -11,12 +11,12 @@ use kafka_wire::ErrorCode;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// How a JoinGroup or a SyncGroup is answered.
+/// How the response to a JoinGroup or SyncGroup is delivered.
 #[derive(Debug)]
 pub(super) enum Reply<T> {
-    /// By a classic group, when its rebalance has come so far.
+    /// A classic group sends it when its rebalance reaches that point.
     Parked(oneshot::Receiver<T>),
-    /// With this, once the group's records are committed.
+    /// This response is sent once the group's records are committed.
     Decided(T),
 }
 

@@ -49,7 +49,7 @@ impl Offsets {
         self.committed.is_empty() && self.staged.is_empty()
     }
 
-    /// Applies a record: an offset, or its removal, which takes the staged ones along.
+    /// Applies a record: an offset, or a tombstone, which also removes the staged offsets.
     pub(crate) fn apply(
         &mut self,
         topic: Arc<str>,
@@ -127,7 +127,7 @@ pub(crate) fn tombstone(group_id: &Arc<str>, topic: &Arc<str>, partition: i32) -
     GroupRecord::Offset { group_id: group_id.clone(), topic: topic.clone(), partition, value: None }
 }
 
-/// From when on an offset's retention counts (KIP-211).
+/// When an offset's retention period starts (KIP-211).
 pub(super) enum ExpiryBasis {
     /// From the time at which the group became empty, or its commit where that is unknown.
     EmptySince(Option<i64>),
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expiry_that_the_client_set_goes_before_the_retention() {
+    fn a_client_supplied_expiry_overrides_the_retention() {
         let offsets = offsets(&[("t", value(0, Some(50)))]);
         let empty = group(State::Empty, None, None);
         assert_eq!(offsets.expired(&"g".into(), &empty, 49, WEEK_MS).0.len(), 0);
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn the_later_record_holds_whenever_its_transaction_ends() {
+    fn the_later_record_wins_regardless_of_when_its_transaction_ends() {
         let mut offsets = Offsets::default();
         offsets.apply("t".into(), 0, Some(value(1, None)), origin(1, Some(7)));
         offsets.apply("t".into(), 1, Some(value(2, None)), origin(2, Some(7)));

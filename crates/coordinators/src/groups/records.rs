@@ -56,11 +56,11 @@ pub(crate) struct OffsetValue {
     pub(crate) metadata: Arc<str>,
     /// Milliseconds since the epoch.
     pub(crate) committed_at: i64,
-    /// When it expires whatever its group does; only where the client asked for that.
+    /// An expiry time that is independent of the group's state. Set only if the client requested a retention.
     pub(crate) expires_at: Option<i64>,
 }
 
-/// What a record says.
+/// A decoded record.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum GroupRecord {
     /// A group's state, or its end.
@@ -300,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_kinds_are_skipped_and_damaged_ones_reported() {
+    fn unknown_record_types_are_skipped_and_corrupt_records_reported() {
         assert_eq!(GroupRecord::decode(b"\0\x63\0\x01g", None), Ok(None));
         assert!(GroupRecord::decode(b"\0", None).is_err());
         assert!(GroupRecord::decode(b"\0\x01\0\x05g", None).is_err());

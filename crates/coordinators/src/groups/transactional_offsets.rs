@@ -64,7 +64,7 @@ impl Entry {
         context: &Context<'_>,
         effects: &mut Effects<Entry>,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
-        // A producer need not know its consumer: then its own epoch is all that fences it.
+        // A producer need not identify its consumer. It is then fenced only by its producer epoch.
         let names_member =
             request.generation >= 0 || !request.member_id.is_empty() || request.instance_id.is_some();
         let admitted = match self.is_vacant() {
@@ -74,11 +74,12 @@ impl Entry {
             _ => Ok(()),
         };
         match admitted {
-            // The member is of the newest generation. Whoever gets its partitions waits until these offsets are decided.
+            // The member is in the latest generation. The next owner of its partitions waits until these offsets are committed or
+            // aborted.
             Ok(()) | Err(ErrorCode::REBALANCE_IN_PROGRESS) => {
                 Ok(self.record_offsets(request, context, effects))
             }
-            // Producers know no other word for it.
+            // Producers only understand the classic error code.
             Err(ErrorCode::STALE_MEMBER_EPOCH) => Err(ErrorCode::ILLEGAL_GENERATION),
             Err(error) => Err(error),
         }
@@ -94,7 +95,7 @@ mod tests {
     use crate::machine::{Now, RecordPosition};
     use proptest::prelude::*;
 
-    /// What stands at an offset of the log.
+    /// The entry at an offset of the log.
     #[derive(Clone, Copy, Debug)]
     enum Written {
         Commit { partition: i32, producer_id: Option<i64> },

@@ -15,7 +15,7 @@ use kafka_wire::{Request, Response, Str};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What became of an order.
+/// The result of a state operation.
 pub(crate) type Outcome = Result<StateResult, ErrorCode>;
 
 /// A request about the state of a share group.
@@ -23,25 +23,25 @@ pub trait StateRequest {
     /// Its response.
     type Response;
 
-    /// What it asks; no order where its numbers make no sense.
+    /// The requested operations; `None` for a partition with invalid values.
     fn orders(&self) -> StateOperations;
 
-    /// The response that says this.
+    /// Builds the response from the outcomes.
     fn response(outcomes: Outcomes) -> Self::Response;
 
-    /// The response that refuses all of it.
+    /// The response that fails all partitions with `error`.
     fn refused(&self, error: ErrorCode) -> Self::Response {
         Self::response(Outcomes(self.orders().orders.into_iter().map(|(id, _)| (id, Err(error))).collect()))
     }
 }
 
-/// What a request asks.
+/// The operations of a request.
 pub struct StateOperations {
     pub(crate) group: Arc<str>,
     pub(crate) orders: Vec<(PartitionId, Option<StateOperation>)>,
 }
 
-/// What a response says.
+/// The outcomes in a response.
 pub struct Outcomes(pub(crate) Vec<(PartitionId, Outcome)>);
 
 /// Items by topic, in the order of the topics' ids.
@@ -84,7 +84,8 @@ macro_rules! progress {
     };
 }
 
-/// The end that answers. A row names the messages, makes an order of a request's partition, and lists the fields that say what was found.
+/// The server side. Each row names the messages, converts a request partition to an operation, and lists the response fields for
+/// the result.
 macro_rules! served {
     ($($module:ident::{$request:ident, $response:ident, $topic:ident}, |$it:pat_param| $order:expr,
        |$found:pat_param| { $($field:ident: $value:expr),* };)*) => {$(
@@ -143,7 +144,7 @@ served! {
         };
 }
 
-/// The request for those orders that are of the kind of the first.
+/// Builds the request for the operations of the same kind as the first.
 pub(crate) fn request(group: &str, orders: &[(PartitionId, StateOperation)]) -> Option<Request> {
     macro_rules! of {
         ($module:ident::{$request:ident, $topic:ident}, $order:pat => { $($field:ident: $value:expr),* }) => {{
@@ -163,7 +164,7 @@ pub(crate) fn request(group: &str, orders: &[(PartitionId, StateOperation)]) -> 
         }
         StateOperation::Read { .. } => of!(read::{ReadShareGroupStateRequest, ReadStateData},
             StateOperation::Read { leader_epoch } => { leader_epoch: *leader_epoch }),
-        // The coordinator counts for itself what is done with.
+        // The coordinator counts the finished records itself.
         StateOperation::Write { .. } => of!(write::{WriteShareGroupStateRequest, WriteStateData},
         StateOperation::Write { state_epoch, leader_epoch, change } => {
             state_epoch: *state_epoch,
@@ -181,7 +182,7 @@ pub(crate) fn request(group: &str, orders: &[(PartitionId, StateOperation)]) -> 
     Some(request)
 }
 
-/// What a response says of each partition.
+/// The outcome for each partition of a response.
 pub(crate) fn outcomes(response: &Response) -> BTreeMap<PartitionId, Outcome> {
     macro_rules! each {
         ($response:ident, |$it:pat_param| $found:expr) => {{

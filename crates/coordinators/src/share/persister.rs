@@ -26,25 +26,25 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// For how long an order is repeated while its coordinator moves or loads. Clients wait 30 s for the request that it is part of.
+/// How long an operation is retried while its coordinator moves or loads. Clients wait 30 s for the enclosing request.
 const TIMEOUT_MS: u64 = 10_000;
-/// The first pause before an order is repeated, and the longest.
+/// The initial and maximum retry backoff.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(320));
 /// ListOffsets' timestamp for the end of a log.
 const LATEST: i64 = -1;
 
-/// Where a share group stands in a partition.
+/// A share group's position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareOffset {
-    /// All records before it are done with; -1 if the group has not read the partition.
+    /// All records before it are finished; -1 if the group has not read the partition.
     pub start: i64,
     /// The epoch of the leader that has last read the state.
     pub leader_epoch: i32,
-    /// How many records are not done with; -1 if that is unknown.
+    /// The number of unfinished records; -1 if unknown.
     pub lag: i64,
 }
 
-/// Writes that wait for the call before them, by node and group.
+/// Writes that wait for the previous request to complete, by node and group.
 type Outbox = BTreeMap<(i32, Arc<str>), Vec<((PartitionId, StateOperation), oneshot::Sender<Outcome>)>>;
 
 /// The share coordinator, as this node sees it.
@@ -58,7 +58,7 @@ pub(crate) struct Persister {
     pub(crate) inconsistent: Counter,
 }
 
-/// Whether an order may go well when it is sent again. Another node may not have heard of a new partition yet.
+/// Whether an error is retriable. Another node may not know a new partition yet.
 pub(crate) fn is_passing(error: ErrorCode) -> bool {
     matches!(
         error,
@@ -98,7 +98,7 @@ impl Persister {
         self.shards.resign(index);
     }
 
-    /// Carries out orders as their coordinator; an outcome for each, in order.
+    /// Executes operations as their coordinator. Returns an outcome for each, in order.
     pub(crate) async fn serve(
         &self,
         group: &Arc<str>,
@@ -125,7 +125,7 @@ impl Persister {
         outcomes
     }
 
-    /// Has orders of one kind carried out by their coordinators.
+    /// Sends operations of one kind to their coordinators.
     pub(crate) async fn carry(
         self: &Arc<Self>,
         group: &Arc<str>,
@@ -158,7 +158,7 @@ impl Persister {
         }
     }
 
-    /// The same for one order.
+    /// The same for a single operation.
     pub(crate) async fn carry_one(self: &Arc<Self>, key: &ShareKey, order: StateOperation) -> Outcome {
         let mut outcomes = self.carry(&key.group, vec![(key.partition, order)]).await;
         outcomes.remove(&key.partition).unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
@@ -183,7 +183,7 @@ impl Persister {
         let [(_, StateOperation::Write { .. })] = orders[..] else {
             return self.call(node, group, &orders).await;
         };
-        // A connection answers one request after the other, so the writes that come meanwhile go together.
+        // A connection handles requests one at a time, so writes that arrive in the meantime are batched.
         let (sender, outcome) = oneshot::channel();
         let waiting = (orders.remove(0), sender);
         let address = (node, group.clone());
@@ -201,7 +201,8 @@ impl Persister {
             let (orders, senders): (Vec<_>, Vec<_>) = {
                 let mut outbox = self.outbox.lock();
                 let mut waiting = outbox.remove(&address).unwrap_or_default();
-                // Its partition may have another writer by now, and a response can't tell two of one partition apart.
+                // Drop abandoned writes: the partition may have another writer by now, and a response cannot distinguish two
+                // writes to one partition.
                 waiting.retain(|(_, sender)| !sender.is_closed());
                 if waiting.is_empty() {
                     return;
@@ -231,7 +232,7 @@ impl Persister {
         )
     }
 
-    /// Where a group stands in partitions.
+    /// A group's offsets in these partitions.
     pub(crate) async fn offsets(
         self: &Arc<Self>,
         group: &Arc<str>,
@@ -242,7 +243,7 @@ impl Persister {
             Some(_) => {
                 self.carry(group, partitions.map(|it| (it, StateOperation::Summarize)).collect()).await
             }
-            // Who only looks creates no topic.
+            // A read-only query does not create the topic.
             None => partitions.map(|partition| (partition, Ok(StateResult::default()))).collect(),
         };
         let begun =
@@ -259,7 +260,7 @@ impl Persister {
         offsets.collect()
     }
 
-    /// The high watermarks of those partitions whose leaders tell them.
+    /// The high watermarks of the partitions whose leaders respond.
     async fn log_ends(&self, partitions: Vec<PartitionId>) -> BTreeMap<PartitionId, i64> {
         let (view, mut ends) = (self.partitions.view(), BTreeMap::new());
         let mut by_leader: BTreeMap<i32, BTreeMap<&str, Vec<ListOffsetsPartition>>> = BTreeMap::new();
@@ -292,7 +293,7 @@ impl Persister {
         ends
     }
 
-    /// Shortens the logs that this node leads at `share.coordinator.state.topic.prune.interval.ms`, until the future is dropped.
+    /// Prunes the logs that this node leads at `share.coordinator.state.topic.prune.interval.ms`, until the future is dropped.
     pub(crate) async fn keep_short(self: Arc<Self>) {
         loop {
             let interval_ms = self.partitions.view().broker_config.share.prune_interval_ms;
@@ -316,7 +317,7 @@ impl Persister {
         let (epoch, log) = (partition.leading_since(), partition.log().clone());
         let mut states = 0;
         shard.visit(|_| states += 1)?;
-        // A log that is little more than snapshots is not written anew.
+        // A log that contains little more than snapshots is not rewritten.
         let is_long = log.log_end_offset() - log.log_start_offset() > 2 * states;
         let tidy: Sweep<ShareState> =
             Arc::new(move |state, context, effects| state.tidy(is_long, context, effects));
@@ -331,7 +332,7 @@ impl Persister {
         if needed <= log.log_start_offset() {
             return Ok(());
         }
-        // The snapshots that make the older records needless must not be lost any more, neither with this leader nor with the power.
+        // The snapshots that supersede the older records must first survive both a leader change and a power loss.
         partition.wait_for_commit(log.log_end_offset() - 1, epoch, self.write_timeout()).await?;
         let delete = move || {
             log.flush().map_err(|_| ErrorCode::KAFKA_STORAGE_ERROR)?;

@@ -7,18 +7,18 @@ use super::spans::{Span, Spans};
 /// The start of a group that has not read the partition yet.
 pub(crate) const NO_START: i64 = -1;
 
-/// What became of a record, with Kafka's numbers. That a member has it at the moment is never written.
+/// The delivery state of a record, with Kafka's codes. The acquired state is never persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum DeliveryState {
     /// It is to be delivered again.
     Available = 0,
     /// A member has accepted it.
     Acknowledged = 2,
-    /// It was rejected or given up, or is no record for consumers.
+    /// It was rejected, reached the delivery limit, or is not visible to consumers.
     Archived = 4,
 }
 
-/// A record's fate, and how often it was delivered.
+/// A record's delivery state and delivery count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Delivery {
     pub(crate) fate: DeliveryState,
@@ -31,18 +31,18 @@ impl Delivery {
         self.fate != DeliveryState::Available
     }
 
-    /// What is later in a record's life is greater.
+    /// Orders deliveries so that later stages are greater.
     fn rank(self) -> (bool, i16, DeliveryState) {
         (self.is_done(), self.count, self.fate)
     }
 }
 
 impl Span<Delivery> {
-    /// A batch as requests and records have it; none if its offsets are no range.
+    /// Converts a batch from a request or record; none if its offsets are not a valid range.
     pub(crate) fn from_wire(first: i64, last: i64, state: i8, count: i16) -> Option<Span<Delivery>> {
         let fate = match state {
             2 => DeliveryState::Acknowledged,
-            // 3 is a record on its way to the archive.
+            // 3 is Kafka's transient archiving state.
             3 | 4 => DeliveryState::Archived,
             _ => DeliveryState::Available,
         };
@@ -54,19 +54,19 @@ impl Span<Delivery> {
 /// The progress, or a change of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Progress {
-    /// All records before it are done with.
+    /// All records before it are finished.
     pub(crate) start: i64,
-    /// Records that are not in here were never delivered, as far as anybody knows.
+    /// Records that are absent have no known delivery.
     pub(crate) deliveries: Spans<Delivery>,
 }
 
 impl Progress {
-    /// That of a group that begins at `start`.
+    /// The progress of a group that starts at `start`.
     pub(crate) fn at(start: i64) -> Progress {
         Progress { start, deliveries: Spans::default() }
     }
 
-    /// That of a start with batches, which may overlap; none if the start is none, or one of the batches.
+    /// Builds the progress from a start offset and batches, which may overlap; none if the start or a batch is invalid.
     pub(crate) fn of(
         start: i64,
         batches: impl IntoIterator<Item = Option<Span<Delivery>>>,
@@ -78,14 +78,14 @@ impl Progress {
         (NO_START..i64::MAX).contains(&start).then_some(progress)
     }
 
-    /// Takes in a change.
+    /// Merges a change.
     pub(crate) fn merge(&mut self, change: &Progress) {
         self.start = self.start.max(change.start);
         self.deliveries.cut_before(self.start);
         change.deliveries.iter().for_each(|span| self.note(*span));
     }
 
-    /// Takes in what became of some records.
+    /// Merges the delivery state of a range.
     pub(crate) fn note(&mut self, new: Span<Delivery>) {
         for known in self.deliveries.cover(new.first.max(self.start), new.last) {
             if known.value.is_none_or(|known| known.rank() < new.value.rank()) {
@@ -94,7 +94,7 @@ impl Progress {
         }
     }
 
-    /// How many records behind the start are done with; -1 without a start.
+    /// The number of finished records after the start offset; -1 without a start offset.
     pub(crate) fn done_count(&self) -> i32 {
         let done = self.deliveries.iter().filter(|span| span.value.is_done());
         let count = i32::try_from(done.map(Span::offsets).sum::<i64>()).unwrap_or(i32::MAX);

@@ -10,7 +10,7 @@ use kafka_wire::messages::share_group_state::{
 use kafka_wire::{EncodeError, Message, Str, decode_prefixed, encode_prefixed};
 use std::sync::Arc;
 
-/// The versions of keys, which say what a record is.
+/// The key versions, which identify the record type.
 const SNAPSHOT: i16 = 0;
 const UPDATE: i16 = 1;
 
@@ -22,14 +22,14 @@ pub(crate) struct ShareKey {
 }
 
 impl ShareKey {
-    /// As FindCoordinator has it; its hash chooses the partition of the topic.
+    /// The key in FindCoordinator's format. Its hash selects the partition of the state topic.
     pub(crate) fn text(&self) -> Arc<str> {
         let (topic, index) = self.partition;
         format!("{}:{}:{index}", self.group, log::id::format_id(topic)).into()
     }
 }
 
-/// All that is kept of a share partition.
+/// The complete persistent state of a share partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Snapshot {
     /// Counts the snapshots.
@@ -41,7 +41,7 @@ pub(crate) struct Snapshot {
     pub(crate) progress: Progress,
 }
 
-/// What a record says.
+/// The content of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum StateChange {
     /// With the time at which it is written, in milliseconds since the epoch.

@@ -34,7 +34,7 @@ impl Persister {
         if progress.start <= inherited_end && !is_delivered_beyond {
             return Ok(());
         }
-        // Asked second, so that the progress above is known to be a former leader's.
+        // Queried second, so that the progress above is known to come from a former leader.
         if !(0..epoch).contains(&self.carry_one(key, StateOperation::Summarize).await?.leader_epoch) {
             return Ok(());
         }

@@ -99,7 +99,7 @@ impl<T: Clone + PartialEq> Spans<T> {
         self.0.range(..=offset).next_back().map(|(_, span)| span).filter(|span| span.last >= offset)
     }
 
-    /// Lets a range begin at `offset`, if one holds it.
+    /// Splits the range that contains `offset`, if any, so that a range starts there.
     fn split(&mut self, offset: i64) {
         let Some((_, span)) = self.0.range_mut(..offset).next_back() else { return };
         if span.last >= offset {
@@ -119,7 +119,7 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn spans_say_what_an_array_would(steps in prop::collection::vec((0..30usize, 0..10usize, 0..4u8), 0..30)) {
+        fn spans_behave_like_an_array(steps in prop::collection::vec((0..30usize, 0..10usize, 0..4u8), 0..30)) {
             let (mut spans, mut array) = (Spans::default(), [None; 40]);
             for (first, more, value) in steps {
                 if value == 0 {

@@ -20,21 +20,21 @@ pub(crate) use controller::view::SHARE_STATE_TOPIC as STATE_TOPIC;
 /// How many bytes a load reads at a time.
 const LOAD_BYTES: usize = 4 << 20;
 
-/// An epoch that fences nobody and is fenced by nothing.
+/// An epoch that neither fences nor is fenced.
 pub(crate) const ANY_EPOCH: i32 = -1;
 
 /// The leader epoch of a state that no leader has read yet.
 const UNREAD: i32 = -1;
 
-/// What is asked of the state.
+/// An operation on the state.
 #[derive(Clone, Debug)]
 pub(crate) enum StateOperation {
-    /// Makes it begin at `start`. Without a start it only makes sure that there is a state.
+    /// Sets the start offset to `start`. Without a start offset, only ensures that the state exists.
     Initialize {
         state_epoch: i32,
         start: i64,
     },
-    /// Reads it for a leader, and fences those before.
+    /// Reads it for a leader, and fences earlier leaders.
     Read {
         leader_epoch: i32,
     },
@@ -44,11 +44,11 @@ pub(crate) enum StateOperation {
         change: Progress,
     },
     Delete,
-    /// Reads it without the single records.
+    /// Reads it without the per-record states.
     Summarize,
 }
 
-/// What an order has found; orders that don't read find nothing.
+/// The result of an operation; empty for operations that don't read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StateResult {
     pub(crate) state_epoch: i32,
@@ -71,10 +71,10 @@ pub(crate) struct ShareState(Option<Kept>);
 #[derive(Debug)]
 struct Kept {
     key: ShareKey,
-    /// With the updates in it.
+    /// The snapshot with the updates applied.
     now: Snapshot,
     updates: i32,
-    /// Where the last snapshot stands in the log, and when it was applied.
+    /// The log offset of the last snapshot, and when it was applied.
     snapshot_offset: i64,
     snapshot_ms: u64,
 }
@@ -143,7 +143,7 @@ impl Machine for ShareState {
 }
 
 impl ShareState {
-    /// Carries out an order.
+    /// Executes an operation.
     ///
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION` for a partition that there isn't, `INVALID_REQUEST` before the state is
@@ -162,7 +162,7 @@ impl ShareState {
             (StateOperation::Delete, None) => {}
             (StateOperation::Delete, Some(_)) => record(StateChange::Removal),
             _ if !exists => return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
-            // The group may ask twice; the second time must not undo what members have done since.
+            // The group may send this twice. The repetition must not undo the members' progress.
             (StateOperation::Initialize { start: NO_START, .. }, Some(_))
             | (StateOperation::Summarize, None) => {}
             (&StateOperation::Initialize { state_epoch, start }, kept) => {
@@ -193,7 +193,8 @@ impl ShareState {
             }
             (StateOperation::Write { state_epoch, leader_epoch, change }, Some(kept)) => {
                 kept.check_leader(*leader_epoch)?;
-                // Epochs begin again with a group that is made anew, so they can't tell a leader that still has the deleted one's state.
+                // Epochs restart when a group is recreated, so they cannot identify a leader that still has the deleted group's
+                // state.
                 let is_unread = kept.now.leader_epoch == UNREAD && *leader_epoch != ANY_EPOCH;
                 if is_unread || ![ANY_EPOCH, kept.now.state_epoch].contains(state_epoch) {
                     return Err(ErrorCode::FENCED_STATE_EPOCH);
@@ -204,17 +205,18 @@ impl ShareState {
         Ok(StateResult::default())
     }
 
-    /// Where the log must go back to for this state's sake.
+    /// The earliest log offset that this state needs.
     pub(crate) fn snapshot_offset(&self) -> Option<i64> {
         self.0.as_ref().map(|kept| kept.snapshot_offset)
     }
 
-    /// Looks at a state whose snapshot is old: that of a deleted topic is removed; another gets a new snapshot if the log `is_long`.
+    /// Handles a state with an old snapshot: removes it if its topic was deleted, and otherwise writes a new snapshot if the log
+    /// `is_long`.
     pub(crate) fn tidy(&self, is_long: bool, context: &Context<'_>, effects: &mut Effects<ShareState>) {
         let cold_ms = context.view.broker_config.share.cold_snapshot_interval_ms.unsigned_abs();
         let is_cold = |kept: &&Kept| context.now.monotonic >= kept.snapshot_ms + u64::from(cold_ms);
         let Some(kept) = self.0.as_ref().filter(is_cold) else { return };
-        // Nobody knows the id of a topic whose znode makes no sense.
+        // The id of a topic with an unparsable znode is unknown, so nothing counts as deleted while one exists.
         let is_gone =
             context.view.topic_by_id(kept.key.partition.0).is_none() && context.view.unreadable.is_empty();
         let change = match (is_gone, is_long) {

@@ -77,7 +77,7 @@ impl Bench {
         self.step(|state, context, effects| state.tidy(is_long, context, effects));
     }
 
-    /// What another coordinator makes of the log from `start` on.
+    /// The state as another coordinator would load it from the log, starting at `start`.
     fn loaded_from(&self, start: usize) -> Bench {
         let mut loaded = Bench::new();
         for (offset, Encoded { key, value }) in (0..).zip(&self.log).skip(start) {
@@ -102,7 +102,7 @@ fn only_the_newest_leader_writes_and_only_what_it_has_read() {
     assert_eq!(bench.obey(&StateOperation::Read { leader_epoch: 4 }), Err(ErrorCode::FENCED_LEADER_EPOCH));
     bench.obey(&write(3, 5, 7)).unwrap();
     bench.obey(&StateOperation::Initialize { state_epoch: 4, start: NO_START }).unwrap();
-    assert_eq!(bench.read().unwrap().progress.start, 7, "being asked to begin twice undoes nothing");
+    assert_eq!(bench.read().unwrap().progress.start, 7, "a repeated initialization changes nothing");
     assert_eq!(
         bench.obey(&StateOperation::Initialize { state_epoch: 2, start: 0 }),
         Err(ErrorCode::FENCED_STATE_EPOCH)
@@ -127,7 +127,7 @@ fn a_leader_does_not_write_the_progress_of_a_deleted_group_into_a_new_one() {
 }
 
 #[test]
-fn a_cold_state_is_written_anew_if_that_helps_and_removed_with_its_topic() {
+fn a_cold_state_is_rewritten_if_that_helps_and_removed_with_its_topic() {
     let mut bench = Bench::new();
     bench.obey(&StateOperation::Initialize { state_epoch: 1, start: 0 }).unwrap();
     bench.tidy(true);
@@ -178,7 +178,7 @@ proptest! {
     }
 
     #[test]
-    fn writes_come_to_the_same_in_any_order(changes in prop::collection::vec(change(), 0..8)) {
+    fn writes_commute(changes in prop::collection::vec(change(), 0..8)) {
         let (mut forwards, mut backwards) = (Progress::at(0), Progress::at(0));
         changes.iter().for_each(|change| forwards.merge(change));
         changes.iter().rev().chain(&changes).for_each(|change| backwards.merge(change));

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Creates internal topics with as many replicas as are asked for.
+/// Creates internal topics with the requested replication factor.
 struct Maker(Arc<Shared>);
 
 impl InternalTopics for Maker {

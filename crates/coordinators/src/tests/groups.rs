@@ -1,4 +1,4 @@
-//! The group coordinator over a real `__consumer_offsets`: answers after commits, restarts, expiry.
+//! Tests of the group coordinator on a real `__consumer_offsets`: responses after commits, restarts, expiry.
 use super::{Node, Setup, loaded, node_with_groups};
 use crate::groups::OFFSETS_TOPIC;
 use crate::groups::Protocol;
@@ -74,7 +74,7 @@ fn offset_fetch(partitions: Option<&[(&str, i32)]>) -> OffsetFetchRequest {
     }
 }
 
-/// One member joins by way of 79, leads and is assigned everything.
+/// One member joins after `MEMBER_ID_REQUIRED`, becomes the leader and is assigned everything.
 async fn stable_member(node: &Node) -> (JoinReply, SyncReply) {
     let groups = node.groups();
     let told = groups.join(join_request("", None)).await;
@@ -118,14 +118,14 @@ async fn offsets_can_be_read_with_few_replicas_and_a_slow_one_is_no_fatal_error(
     loaded(&node).await;
     let fetched = groups.fetch_offsets(offset_fetch(Some(&[("t", 0)]))).await;
     assert_eq!(fetched.expect("it is committed")[0].offset, 42);
-    // Replica 1 is in sync and silent.
+    // Replica 1 is in the ISR but does not fetch.
     node.cluster.put_led(OFFSETS_TOPIC, led_by(0, &[0, 1], 2), &few[..1]);
     node.settle().await;
     loaded(&node).await;
     let late = groups.commit(commit_request("", -1, &[("t", 0, 43)])).await;
     assert_eq!(late, [ErrorCode::COORDINATOR_NOT_AVAILABLE]);
     let fetched = groups.fetch_offsets(offset_fetch(Some(&[("t", 0)]))).await;
-    assert_eq!(fetched, Err(ErrorCode::NOT_COORDINATOR), "clients of all ages ask again");
+    assert_eq!(fetched, Err(ErrorCode::NOT_COORDINATOR), "all client versions retry this error");
 }
 
 #[tokio::test(start_paused = true)]
@@ -152,12 +152,12 @@ async fn members_have_their_whole_session_after_a_slow_load() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_syncs_during_a_load_is_told_to_join_again() {
+async fn a_member_that_syncs_during_a_load_must_rejoin() {
     let node = node_with_groups(&[]).await;
     let groups = node.groups();
     let (joined, _) = stable_member(&node).await;
     let partition = node.broker.partition_for_test(OFFSETS_TOPIC, groups.partition_of("g"));
-    // Nobody runs it, so it stays as it is while it is being loaded.
+    // The shard is never run, so it stays in the loading phase.
     let _loading = groups.install(partition);
     assert_eq!(groups.heartbeat(&beat(&joined)), ErrorCode::NONE);
     let synced = groups.sync(sync_request(&joined, Vec::new())).await;
@@ -174,7 +174,7 @@ fn beat(joined: &JoinReply) -> HeartbeatRequest {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_consumer_joins_syncs_beats_commits_and_leaves() {
+async fn a_consumer_joins_syncs_heartbeats_commits_and_leaves() {
     let node = node_with_groups(&[]).await;
     let groups = node.groups();
     let begun = tokio::time::Instant::now();
@@ -224,7 +224,7 @@ async fn kafka_2_23_groups_and_offsets_survive_a_restart() {
     let node = Node::start(&setup).await;
     loaded(&node).await;
     let groups = node.groups();
-    assert_eq!(groups.heartbeat(&beat(&joined)), ErrorCode::NONE, "the member goes on");
+    assert_eq!(groups.heartbeat(&beat(&joined)), ErrorCode::NONE, "the member is still in the group");
     let described = groups.describe(&["g".into()]).remove(0);
     assert_eq!((described.state, described.members.len()), ("Stable", 1));
     assert_eq!(&described.members[0].assignment[..], b"everything");
@@ -240,7 +240,7 @@ async fn kafka_2_23_groups_and_offsets_survive_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn kafka_2_23_a_coordinator_answers_only_after_the_commit() {
+async fn kafka_2_23_a_coordinator_responds_only_after_the_commit() {
     let node = node_with_groups(&[]).await;
     let (joined, _) = stable_member(&node).await;
     let index = node.groups().partition_of("g");
@@ -417,7 +417,7 @@ async fn offsets_of_topics_in_use_cannot_be_deleted() {
 }
 
 #[tokio::test]
-async fn offsets_of_deleted_topics_go_with_them() {
+async fn offsets_of_deleted_topics_are_removed() {
     let node = node_with_groups(&[]).await;
     node.cluster.put("t", 1, &[]);
     node.settle().await;
@@ -435,7 +435,7 @@ async fn offsets_of_deleted_topics_go_with_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn offsets_of_topics_that_are_deleted_during_a_load_go_with_them() {
+async fn offsets_of_topics_deleted_during_a_load_are_removed() {
     let node = node_with_groups(&[]).await;
     node.cluster.put("t", 1, &[]);
     node.cluster.put("u", 1, &[]);
@@ -452,7 +452,7 @@ async fn offsets_of_topics_that_are_deleted_during_a_load_go_with_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn offsets_of_topics_that_went_while_nobody_led_the_group_go_with_the_load() {
+async fn offsets_of_topics_deleted_while_the_group_had_no_coordinator_are_removed_on_load() {
     let setup = Setup::new(&[("offsets.topic.num.partitions", "3")]);
     setup.cluster.put("t", 1, &[]);
     setup.cluster.put("u", 1, &[]);
@@ -470,7 +470,7 @@ async fn offsets_of_topics_that_went_while_nobody_led_the_group_go_with_the_load
 }
 
 #[tokio::test(start_paused = true)]
-async fn kafka_2_23_offsets_expire_and_then_the_group_goes() {
+async fn kafka_2_23_offsets_expire_and_then_the_group_is_deleted() {
     let node = node_with_groups(&[("offsets.retention.minutes", "10")]).await;
     let groups = node.groups();
     groups.commit(commit_request("", -1, &[("t", 0, 1)])).await;
@@ -507,7 +507,7 @@ async fn a_static_member_comes_back_after_its_new_id_is_committed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_fails_makes_the_coordinator_step_aside() {
+async fn a_disk_failure_makes_the_coordinator_resign() {
     let node = node_with_groups(&[]).await;
     *node.broken.lock() = Some(OFFSETS_TOPIC.to_owned());
     let errors = node.groups().commit(commit_request("", -1, &[("t", 0, 1)])).await;
@@ -516,7 +516,7 @@ async fn a_disk_that_fails_makes_the_coordinator_step_aside() {
 }
 
 #[tokio::test]
-async fn parked_members_are_answered_at_shutdown() {
+async fn parked_members_get_a_response_at_shutdown() {
     let node = node_with_groups(&[]).await;
     let groups = node.groups();
     let parked = tokio::spawn({

@@ -18,18 +18,19 @@ use net::Lane;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// A batch that wants to be part of a transaction.
+/// A transactional batch that awaits verification.
 pub(super) struct Candidate {
     pub(super) partition: Arc<Partition>,
     pub(super) producer: Producer,
     pub(super) first_sequence: i32,
 }
 
-/// What a batch brings to its append: a guard, or nothing if it needs none; or why it is refused.
+/// The guard for a batch's append, `None` if it needs none, or why it is rejected.
 type Admission = Result<Option<Guard>, ErrorCode>;
 
 impl Transactions {
-    /// The admission of each batch of a produce request, in order. Whatever is no transactional batch for an open partition is left to the append.
+    /// Verifies each batch of a produce request, in order. Anything other than a transactional batch for an open partition is
+    /// left to the append to validate.
     pub async fn admit_batches(
         &self,
         within: &InTransaction,
@@ -41,7 +42,7 @@ impl Transactions {
         let mut admissions = vec![Ok(None); batches.len()];
         for (place, admission) in places.into_iter().zip(self.admit(within, &candidates).await) {
             admissions[place] = match admission {
-                // Only clients of version 2 know that this is worth another try.
+                // Only clients of transaction version 2 retry this error.
                 Err(ErrorCode::CONCURRENT_TRANSACTIONS) if !within.is_v2 => {
                     Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)
                 }
@@ -51,7 +52,8 @@ impl Transactions {
         admissions
     }
 
-    /// Whether [`Transactions::admit_batches`] would let all of them pass as they are: they go on with one producer's open transaction.
+    /// Whether [`Transactions::admit_batches`] would accept all batches unchanged, because they continue one producer's open
+    /// transaction.
     pub fn are_within_open(&self, batches: &[ProducePartition]) -> bool {
         let mut first = None;
         batches.iter().filter_map(|batch| self.candidate(batch)).all(
@@ -75,8 +77,9 @@ impl Transactions {
         }
     }
 
-    /// The admission of each candidate, in order. One whose transaction is open in its partition passes without a question.
-    /// The refusals are 47, 49 and 120, those of the partition, and 15 or 51 for what is worth another try.
+    /// Verifies each candidate, in order. One whose transaction is already open in its partition needs no request to the
+    /// coordinator. The errors are `INVALID_PRODUCER_EPOCH`, `INVALID_PRODUCER_ID_MAPPING`, `TRANSACTION_ABORTABLE`, those of the
+    /// partition, and the retriable `COORDINATOR_NOT_AVAILABLE` and `CONCURRENT_TRANSACTIONS`.
     pub(super) async fn admit(&self, within: &InTransaction, candidates: &[Candidate]) -> Vec<Admission> {
         let Some(producer) = candidates.first().map(|first| first.producer) else { return Vec::new() };
         if !self.are_enabled() {
@@ -156,14 +159,14 @@ impl Transactions {
     }
 }
 
-/// A coordinator's refusal as the clients of a partition know it.
+/// Maps a coordinator error to the error for a partition's clients.
 fn for_partition(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::PRODUCER_FENCED => ErrorCode::INVALID_PRODUCER_EPOCH,
         ErrorCode::NETWORK_EXCEPTION
         | ErrorCode::COORDINATOR_LOAD_IN_PROGRESS
         | ErrorCode::NOT_COORDINATOR
-        // The coordinator has not yet heard of a new topic.
+        // The coordinator does not know a new topic yet.
         | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
         | ErrorCode::OPERATION_NOT_ATTEMPTED => ErrorCode::COORDINATOR_NOT_AVAILABLE,
         other => other,

@@ -8,7 +8,7 @@ pub type PartitionName = (Arc<str>, i32);
 /// The partitions of a transaction, by topic.
 pub type Topics = BTreeMap<Arc<str>, BTreeSet<i32>>;
 
-/// One life of a producer. A higher epoch fences the lower ones.
+/// One incarnation of a producer. A higher epoch fences the lower ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Producer {
     /// The producer id.
@@ -22,29 +22,30 @@ pub struct Producer {
 pub struct InTransaction {
     /// The transactional id.
     pub id: Arc<str>,
-    /// Whether the client speaks version 2: its partitions join with their first batch, and every end raises its epoch.
+    /// Whether the client uses transaction version 2: partitions are added with their first batch, and every EndTxn bumps the
+    /// epoch.
     pub is_v2: bool,
 }
 
-/// What AddPartitionsToTxn wants.
+/// The purpose of an AddPartitionsToTxn request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Joining {
     /// A client of version 1 announces partitions.
     Announce,
-    /// A partition's leader asks whether such a client has announced it.
+    /// A partition's leader verifies that such a client has announced it.
     Verify,
     /// A partition's leader adds it for a client of version 2.
     Add,
 }
 
-/// Where a transactional id stands. The numbers are those of the records.
+/// The state of a transactional id. The numbers are those of the records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionState {
     /// Its producer has not begun a transaction.
     Empty = 0,
     /// Partitions have joined.
     Ongoing = 1,
-    /// It is decided; the markers are on their way.
+    /// The commit is decided, and the markers are being written.
     PrepareCommit = 2,
     /// The same for an abort.
     PrepareAbort = 3,
@@ -52,7 +53,7 @@ pub enum TransactionState {
     CompleteCommit = 4,
     /// The same for an abort.
     CompleteAbort = 5,
-    /// Expired. Nobody writes this state, and no request shows it.
+    /// Expired. This state is never written or returned.
     Dead = 6,
     /// Kafka has this one in memory only; here the abort is the fence.
     PrepareEpochFence = 7,
@@ -83,7 +84,7 @@ impl TransactionState {
 /// A transactional id as it is stored and described.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Who may write.
+    /// The current producer.
     pub producer: Producer,
     /// The producer id before this one, right after its epochs were used up.
     pub previous_id: Option<i64>,
@@ -91,7 +92,7 @@ pub struct Status {
     pub next_id: Option<i64>,
     /// How long a transaction may stay open, in milliseconds.
     pub timeout_ms: i32,
-    /// Where it stands.
+    /// The transaction state.
     pub state: TransactionState,
     /// The partitions that have joined, until all of them have their marker.
     pub topics: Topics,

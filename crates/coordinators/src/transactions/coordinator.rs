@@ -73,7 +73,7 @@ impl Transactions {
         self.shards.resign(index);
     }
 
-    /// Ends the coordinator: everybody who waits is told to look for another one.
+    /// Stops the coordinator. All waiting requests are redirected to another one.
     pub(crate) fn close(&self) {
         self.shards.close();
     }
@@ -86,7 +86,8 @@ impl Transactions {
         self.shards.find(id).await
     }
 
-    /// InitProducerId with a transactional id: fences whoever had it, unless that is `known`, and aborts what is open.
+    /// InitProducerId with a transactional id: fences the previous producer, unless that is `known`, and aborts any open
+    /// transaction.
     pub(crate) async fn init(
         &self,
         id: &Arc<str>,
@@ -137,7 +138,8 @@ impl Transactions {
             };
             return partitions.iter().map(error).collect();
         }
-        // `__znodes` takes no part and needs no marker. Its batches are refused, by an answer that has room to say why.
+        // `__znodes` does not take part and needs no marker. Its batches are rejected by Produce, whose response can carry an
+        // error message.
         let taking_part: Vec<PartitionName> =
             partitions.iter().filter(|name| !is_znodes(name)).cloned().collect();
         let joined = self
@@ -152,7 +154,7 @@ impl Transactions {
         }
     }
 
-    /// EndTxn: answered once the decision is committed; the markers follow. Says who the producer is from now on.
+    /// EndTxn. Returns the producer's next id and epoch once the decision is committed. The markers are written afterwards.
     ///
     /// # Errors
     /// `INVALID_PRODUCER_ID_MAPPING` and `PRODUCER_FENCED` for another producer than the present one,
@@ -170,7 +172,8 @@ impl Transactions {
         ended.await
     }
 
-    /// TxnOffsetCommit, at the group's coordinator: a result for each offset, in order. They count once the transaction commits.
+    /// TxnOffsetCommit, at the group's coordinator: a result for each offset, in order. The offsets take effect when the
+    /// transaction commits.
     pub async fn commit_offsets(
         &self,
         within: &InTransaction,
@@ -234,7 +237,7 @@ impl Transactions {
         self.partitions.view().level >= ClusterLevel::TRANSACTIONS
     }
 
-    /// Asks a transactional id until nothing hinders it.
+    /// Runs an operation on a transactional id, retrying while it is blocked.
     async fn decide<T>(
         &self,
         id: &Arc<str>,

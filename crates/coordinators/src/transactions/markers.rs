@@ -30,10 +30,10 @@ use tokio::time::Instant;
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// How often the operator hears of a transaction that cannot end: it holds up readers of committed records.
+/// The interval between warnings about a transaction that cannot complete, which blocks `read_committed` consumers.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Carries markers to partitions, of this node and of others.
+/// Delivers markers to local and remote partitions.
 pub(super) struct Markers {
     pub(super) partitions: Arc<Partitions>,
     pub(super) groups: Arc<Groups>,
@@ -42,7 +42,7 @@ pub(super) struct Markers {
 }
 
 impl Markers {
-    /// The errand of a decision: tells every partition, and then the transaction that it is complete.
+    /// The background task of a decision: writes the marker to every partition, then completes the transaction.
     pub(super) async fn deliver(
         self: Arc<Self>,
         shard: Arc<Shard<Transaction>>,
@@ -120,7 +120,7 @@ impl Markers {
         join_all(attempts).await.into_iter().flatten().collect()
     }
 
-    /// Has another broker write a marker; a result for each partition, in order.
+    /// Sends a marker to another broker. Returns a result for each partition, in order.
     async fn ask(&self, leader: i32, marker: Marker, names: &[PartitionName], line: i32) -> Vec<ErrorCode> {
         let topics = names.chunk_by(|left, right| left.0 == right.0).map(|names| WritableTxnMarkerTopic {
             name: Str::from(&*names[0].0),

@@ -12,7 +12,7 @@ const KEY_VERSION: i16 = 0;
 /// The value of `client_transaction_version` from which on every end raises the epoch.
 const VERSION_2: i16 = 2;
 
-/// All that is known of a transactional id, or its end.
+/// The complete state of a transactional id, or its tombstone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct TransactionRecord {
     pub(super) id: Arc<str>,

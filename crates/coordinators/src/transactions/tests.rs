@@ -36,7 +36,7 @@ impl Story {
         }
     }
 
-    /// A story whose producer has this epoch.
+    /// A fixture whose producer has this epoch.
     fn at_epoch(epoch: i16) -> (Story, Producer) {
         let mut story = Story::new();
         let producer = Producer { epoch, ..story.init(None).expect("a new id") };
@@ -59,7 +59,7 @@ impl Story {
         result
     }
 
-    /// Asks as the coordinator does, but without waiting for markers.
+    /// Runs an operation as the coordinator does, but without waiting for markers.
     fn ask<T>(
         &mut self,
         decide: impl Fn(
@@ -135,7 +135,7 @@ fn after(producer: Producer) -> Producer {
 }
 
 #[test]
-fn version_1_keeps_its_epoch_and_takes_the_same_end_again() {
+fn version_1_keeps_its_epoch_and_accepts_a_retried_end() {
     let (mut story, producer) = Story::at_epoch(0);
     assert_eq!(story.end(producer, false, false), Err(INVALID), "nothing has begun");
     assert_eq!(story.join(producer, 0, Joining::Verify), ErrorCode::TRANSACTION_ABORTABLE);
@@ -159,7 +159,7 @@ fn version_1_keeps_its_epoch_and_takes_the_same_end_again() {
 }
 
 #[test]
-fn version_2_raises_the_epoch_and_tells_a_repetition_from_the_next_transaction() {
+fn version_2_bumps_the_epoch_and_distinguishes_a_retry_from_the_next_transaction() {
     let (mut story, first) = Story::at_epoch(0);
     assert_eq!(story.join(first, 0, Joining::Add), ErrorCode::NONE);
     assert_eq!(story.end(first, true, true), Ok(after(first)));
@@ -191,7 +191,7 @@ fn a_new_producer_aborts_what_is_open_and_the_old_one_can_do_nothing() {
 }
 
 #[test]
-fn a_producer_that_raises_its_own_epoch_gets_the_same_answer_twice() {
+fn a_retried_epoch_bump_gets_the_same_response() {
     let (mut story, producer) = Story::at_epoch(0);
     story.join(producer, 0, Joining::Announce);
     assert_eq!(story.init(Some(producer)), Err(ENDING));
@@ -209,7 +209,7 @@ fn a_late_transaction_is_aborted_under_a_new_epoch() {
     story.pass(1);
     assert_eq!(story.deliver(), Some((1, false)));
     assert_eq!(story.end(producer, true, false), Err(FENCED));
-    assert_eq!(story.init(Some(producer)), Ok(after(producer)), "nobody has taken its place");
+    assert_eq!(story.init(Some(producer)), Ok(after(producer)), "no other producer has replaced it");
 }
 
 #[test]
@@ -262,7 +262,8 @@ fn records_have_kafkas_own_schemas() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 200, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Whatever present and former producers ask: the loaded id equals the live one, and only the newest producer commits.
+    /// For any requests of current and former producers, the loaded state equals the live one, and only the latest producer
+    /// commits.
     #[test]
     fn a_loaded_id_equals_the_live_one(
         first_epoch in prop_oneof![Just(0), Just(EPOCH_MAX - 2)],

@@ -26,7 +26,7 @@ use tokio::sync::oneshot;
 /// The highest epoch that a client gets.
 pub(super) const EPOCH_MAX: i16 = i16::MAX - 1;
 
-/// How long an answer waits for the replicas of its record.
+/// How long a response waits for its record to be replicated.
 pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A transactional id.
@@ -34,7 +34,8 @@ pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(crate) struct Transaction {
     pub(super) id: Arc<str>,
     pub(super) status: Option<Status>,
-    /// What the present producer was before its epoch rose. It may not have heard of that, and may ask for its epoch under this name.
+    /// The current producer's id and epoch before the last bump. It may have missed the bump, and may use these in
+    /// InitProducerId.
     former: Option<Producer>,
     /// Since when this coordinator has known the transaction to be open, by its monotonic clock.
     open_since: Option<u64>,
@@ -42,7 +43,7 @@ pub(crate) struct Transaction {
     waiting: Vec<oneshot::Sender<()>>,
 }
 
-/// A decision that is to be carried to its partitions.
+/// A commit or abort decision to be written to its partitions.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Decision {
     pub(super) producer: Producer,
@@ -56,9 +57,9 @@ pub(crate) struct Decision {
 #[derive(Debug)]
 pub(super) enum RequestBlocked {
     Refused(ErrorCode),
-    /// It is to come again with a producer id that nobody has.
+    /// Retry with a newly allocated producer id.
     NeedsId,
-    /// It is to come again when the markers are written, which the receiver hears.
+    /// Retry when the receiver signals that the markers are written.
     Ending(oneshot::Receiver<()>),
 }
 
@@ -102,7 +103,7 @@ impl Machine for Transaction {
 
     fn handle(&mut self, event: Event<Infallible>, _: &Context<'_>, effects: &mut Effects<Transaction>) {
         if let Event::Loaded = event {
-            // Nobody knows which markers the last coordinator has written.
+            // It is unknown which markers the previous coordinator has written.
             effects.errands.extend(self.status.as_ref().and_then(decision));
         }
     }
@@ -112,7 +113,7 @@ impl Machine for Transaction {
         self.open_since = is_open.then(|| self.open_since.unwrap_or(origin.now.monotonic));
         self.status = record.status;
         if !self.is_ending() {
-            // Who waits hears that its sender is gone.
+            // Dropping the senders wakes the waiters.
             self.waiting = Vec::new();
         }
     }
@@ -127,7 +128,7 @@ impl Machine for Transaction {
 }
 
 impl Transaction {
-    /// InitProducerId: a new life for the producer that is `known`, or for one that takes its place. What is open is aborted first.
+    /// InitProducerId: a new epoch for the `known` producer, or for one that replaces it. An open transaction is aborted first.
     pub(super) fn init(
         &mut self,
         known: Option<Producer>,
@@ -207,7 +208,7 @@ impl Transaction {
         Ok(vec![ErrorCode::NONE; partitions.len()])
     }
 
-    /// EndTxn of version 1: the epoch stays, so that a repeated request can't be told from an end of nothing.
+    /// EndTxn of version 1. The epoch is unchanged, so a retry is indistinguishable from ending an empty transaction.
     pub(super) fn end_v1(
         &mut self,
         producer: Producer,
@@ -229,7 +230,7 @@ impl Transaction {
         Ok(producer)
     }
 
-    /// EndTxn of version 2; who the producer is in its next transaction.
+    /// EndTxn of version 2. Returns the producer id and epoch for the next transaction.
     pub(super) fn end_v2(
         &mut self,
         producer: Producer,
@@ -268,7 +269,7 @@ impl Transaction {
         Ok(next_id.map_or(raised, |id| Producer { id, epoch: 0 }))
     }
 
-    /// Every partition has its marker.
+    /// Completes the transaction once every partition has its marker.
     pub(super) fn complete(&self, context: &Context<'_>, effects: &mut Effects<Transaction>) {
         let Some(status) = self.status.as_ref().filter(|_| self.is_ending()) else { return };
         let next = Status {
@@ -282,7 +283,7 @@ impl Transaction {
         self.record(next, context, effects);
     }
 
-    /// Aborts a transaction that has been open for longer than its producer asked for.
+    /// Aborts a transaction that has exceeded its timeout.
     pub(super) fn abort_if_late(&mut self, context: &Context<'_>, effects: &mut Effects<Transaction>) {
         let Some(status) = self.status.as_ref().filter(|status| status.state == TransactionState::Ongoing)
         else {
@@ -298,7 +299,7 @@ impl Transaction {
                 status.timeout_ms,
                 "a transaction has timed out and is aborted"
             );
-            // Nobody has taken its place, so the producer may ask for a new epoch and go on.
+            // No other producer has replaced it, so it may request a new epoch and continue.
             self.former = Some(status.producer);
             self.fence(context, effects);
         }
@@ -316,7 +317,7 @@ impl Transaction {
         }
     }
 
-    /// Aborts the open transaction under the next epoch, so that the partitions take nothing more from its producer.
+    /// Aborts the open transaction under the next epoch, so that the partitions reject further writes from its producer.
     fn fence(&self, context: &Context<'_>, effects: &mut Effects<Transaction>) {
         let Some(status) = &self.status else { return };
         let next = Status {
@@ -328,7 +329,7 @@ impl Transaction {
         self.record(next, context, effects);
     }
 
-    /// Asks for the record of a new status, and for the markers if it is a decision.
+    /// Emits the record of a new status, and the marker task if it is a decision.
     fn record(&self, status: Status, context: &Context<'_>, effects: &mut Effects<Transaction>) {
         // Only their times tell apart the decisions of one epoch, so these increase even if the clock does not.
         let previous = self.status.as_ref().filter(|it| !status.is_v2 && it.producer == status.producer);
@@ -337,7 +338,7 @@ impl Transaction {
         let earliest = previous.map_or(i64::MIN, |it| it.updated_at.saturating_add(is_decision.into()));
         let status = Status { updated_at: context.now.wall.max(earliest), ..status };
         effects.errands.extend(decision(&status));
-        // The plain form has no place for what version 2 has to remember.
+        // The non-flexible format has no fields for the state of version 2.
         let is_flexible = status.is_v2 || context.view.features.transaction_version >= 1;
         let previous_id = status.previous_id.filter(|_| is_flexible);
         let status = Some(Status { previous_id, ..status });
@@ -370,7 +371,7 @@ impl Transaction {
     }
 }
 
-/// What the partitions have to be told in this status.
+/// The markers that this status requires, if any.
 fn decision(status: &Status) -> Option<Decision> {
     let commits = status.state == TransactionState::PrepareCommit;
     let Status { producer, is_v2, .. } = *status;
@@ -383,7 +384,7 @@ fn decision(status: &Status) -> Option<Decision> {
     })
 }
 
-/// Whether the last thing that happened is the end of this producer's transaction, by which its epoch rose to one that it may use.
+/// Whether the last event was the end of this producer's transaction, which bumped its epoch to one that it may use.
 fn has_just_ended(status: &Status, producer: Producer) -> bool {
     let before = match status.previous_id {
         Some(id) => Producer { id, epoch: EPOCH_MAX },

@@ -8,7 +8,7 @@
 //!   Empty ---------> PreparingRebalance ---------> CompletingRebalance ---------> Stable
 //!     ^                |   ^      ^                        |                        |
 //!     +----------------+   |      +------------------------+                        |
-//!        nobody left       +--------------------------------------------------------+
+//!        no members        +--------------------------------------------------------+
 //!                             a member joins, leaves, dies or changes its protocols
 //! ```
 //!
@@ -26,16 +26,17 @@ use std::sync::Arc;
 /// The protocol type of Kafka's own consumers, whose metadata the coordinator can read.
 pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 
-/// The longest a member that never finished a rebalance may keep its place, in milliseconds.
+/// How long a new member may wait for its first rebalance to complete, in milliseconds.
 pub(crate) const NEW_MEMBER_TIMEOUT_MS: u64 = 5 * 60 * 1000;
 
-/// The shortest wait for anybody of a group to join again once its time is up, in milliseconds. A client may ask for none.
+/// The minimum wait for any member to rejoin after the rebalance timeout, in milliseconds. A client may request a timeout of
+/// zero.
 pub(crate) const REJOIN_WAIT_MS_MIN: i32 = 1_000;
 
-/// The most members of one group that were given an id and have not come back with it.
+/// The maximum number of pending members per group: those that were given an id and have not yet joined with it.
 pub(crate) const PENDING_MEMBERS_MAX: usize = 10_000;
 
-/// The bounds that operators set on groups.
+/// The configured limits of groups.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     /// `group.max.size`.
@@ -53,7 +54,7 @@ pub(crate) enum State {
     PreparingRebalance,
     /// Waiting for the leader's assignment.
     CompletingRebalance,
-    /// Everybody has its assignment.
+    /// Every member has its assignment.
     Stable,
     /// This node does not coordinate the group any more.
     Dead,
@@ -72,7 +73,7 @@ impl State {
     }
 }
 
-/// What a step of the group asks the shell to do, in this order: write, then reply.
+/// What the caller must do after a step of the group, in this order: write, then reply.
 #[derive(Debug, Default)]
 pub(crate) struct Effects {
     /// JoinGroup replies that are due.
@@ -99,11 +100,11 @@ pub(crate) enum AfterCommit {
     Nothing,
     /// The leader's assignment takes effect.
     Assign { generation: i32, assignments: HashMap<Arc<str>, Bytes> },
-    /// A static member that came back under a new id keeps its place (and on failure its old id).
+    /// A static member that rejoined under a new id keeps its membership (and on failure its old id).
     StaticRejoin(Box<StaticRejoin>),
 }
 
-/// A static member's return, and what is needed to undo it.
+/// A static member's rejoin, and the state needed to undo it.
 #[derive(Debug)]
 pub(crate) struct StaticRejoin {
     pub(crate) instance_id: Arc<str>,
@@ -112,10 +113,10 @@ pub(crate) struct StaticRejoin {
     pub(crate) old_protocols: Vec<Protocol>,
     pub(crate) old_rebalance_timeout_ms: i32,
     pub(crate) old_session_timeout_ms: i32,
-    /// The leader before the return, as clients that don't know `skip_assignment` are told.
+    /// The leader before the rejoin, which is reported to clients that don't support `skip_assignment`.
     pub(crate) old_leader: Option<Arc<str>>,
     pub(crate) supports_skip_assignment: bool,
-    /// The generation that the member came back into. In a later one a rebalance has told the client its new id.
+    /// The generation that the member rejoined. In a later one, a rebalance has already given the client its new id.
     pub(crate) generation: i32,
 }
 
@@ -149,7 +150,7 @@ pub(crate) struct Group {
     pub(crate) members: BTreeMap<Arc<str>, Member>,
     /// Instance id to member id.
     pub(crate) static_members: HashMap<Arc<str>, Arc<str>>,
-    /// Ids that were given out and not yet used, with the time at which they lapse.
+    /// Ids that were issued but not yet used, with their expiry times.
     pub(crate) pending_joins: HashMap<Arc<str>, u64>,
     /// Members that have not sent SyncGroup in this generation.
     pub(crate) pending_syncs: BTreeSet<Arc<str>>,
@@ -158,14 +159,14 @@ pub(crate) struct Group {
     pub(crate) support: HashMap<Arc<str>, usize>,
     /// Topics that any member subscribes to; none if unknown.
     pub(crate) subscribed: Option<BTreeSet<Arc<str>>>,
-    /// Whether somebody joined during the current round of the initial delay.
+    /// Whether a member joined during the current round of the initial delay.
     pub(crate) newcomer: bool,
     pub(crate) join_timer: Option<JoinTimer>,
     pub(crate) sync_deadline: Option<u64>,
 }
 
 impl Group {
-    /// An empty group that nobody has joined yet.
+    /// A new, empty group.
     pub(crate) fn new(id: Arc<str>, now: Now) -> Group {
         Group {
             id,
@@ -252,7 +253,7 @@ impl Group {
         }
     }
 
-    /// The record of a group that has just come into being.
+    /// The record of a newly created group.
     pub(crate) fn to_empty_value(&self) -> GroupValue {
         GroupValue {
             protocol_type: Arc::from(""),
@@ -288,7 +289,7 @@ impl Group {
         }
     }
 
-    /// The longest that any member asks the group to wait for it.
+    /// The largest rebalance timeout of any member.
     pub(crate) fn rebalance_timeout_ms(&self) -> i32 {
         self.members.values().map(|member| member.rebalance_timeout_ms).max().unwrap_or(0)
     }
@@ -347,7 +348,8 @@ impl Group {
             .cloned()
     }
 
-    /// Checks that a request comes from who it says: 25 for a stranger, 82 for a static member that was replaced.
+    /// Validates the sender of a request: `UNKNOWN_MEMBER_ID` for a non-member, `FENCED_INSTANCE_ID` for a replaced static
+    /// member.
     pub(crate) fn validate_member(
         &self,
         member_id: &str,
@@ -366,7 +368,7 @@ impl Group {
         Ok(())
     }
 
-    /// Whether an OffsetCommit may pass.
+    /// Validates an OffsetCommit.
     pub(crate) fn validate_commit(
         &self,
         member_id: &str,
@@ -394,7 +396,7 @@ impl Group {
         Ok(())
     }
 
-    /// Whether OffsetDelete may pass; topics that are subscribed to are judged one by one.
+    /// Validates an OffsetDelete. Subscribed topics are checked separately.
     pub(crate) fn validate_offset_delete(&self) -> Result<(), ErrorCode> {
         match self.state {
             State::Dead => Err(ErrorCode::GROUP_ID_NOT_FOUND),
@@ -404,7 +406,7 @@ impl Group {
         }
     }
 
-    /// Whether DeleteGroups may pass.
+    /// Validates a DeleteGroups.
     pub(crate) fn validate_delete(&self) -> Result<(), ErrorCode> {
         match self.state {
             State::Dead => Err(ErrorCode::GROUP_ID_NOT_FOUND),
@@ -427,7 +429,7 @@ impl Group {
         self.members.insert(member.id.clone(), member);
     }
 
-    /// Takes a member out and answers what it waits for. Any other member may become the leader.
+    /// Removes a member and completes its parked requests. Any other member may become the leader.
     pub(crate) fn remove(&mut self, member_id: &str, effects: &mut Effects) {
         if let Some(member) = self.members.remove(member_id) {
             self.count_support(&member.protocols, false);
@@ -460,7 +462,7 @@ impl Group {
         }
     }
 
-    /// Parks a JoinGroup, answering one that the member had parked before (the client has reconnected since).
+    /// Parks a JoinGroup and completes any that the member parked earlier (the client has reconnected since).
     pub(crate) fn park_join(&mut self, member_id: &str, ticket: Option<Ticket>, effects: &mut Effects) {
         let Some(member) = self.members.get_mut(member_id) else { return };
         match std::mem::replace(&mut member.awaiting_join, ticket) {
@@ -473,7 +475,7 @@ impl Group {
         }
     }
 
-    /// Answers a parked JoinGroup; false if there is none.
+    /// Completes a parked JoinGroup. Returns false if there is none.
     pub(crate) fn answer_join(&mut self, member_id: &str, reply: JoinReply, effects: &mut Effects) -> bool {
         let Some(member) = self.members.get_mut(member_id) else { return false };
         let Some(ticket) = member.awaiting_join.take() else { return false };
@@ -482,7 +484,7 @@ impl Group {
         true
     }
 
-    /// The members as the group's leader is told of them.
+    /// The members, as listed in the leader's JoinGroup response.
     pub(crate) fn joined_members(&self) -> Vec<JoinedMember> {
         let protocol = self.protocol.as_deref().unwrap_or_default();
         self.members

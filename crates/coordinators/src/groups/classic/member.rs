@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use std::sync::Arc;
 
-/// Names a request whose reply is still owed; the shell maps it to the waiting connection.
+/// Identifies a request that awaits its reply. The caller maps it to the waiting connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Ticket(pub(crate) u64);
 
@@ -14,12 +14,12 @@ pub(crate) struct Ticket(pub(crate) u64);
 pub struct Protocol {
     /// The strategy's name, such as `range`.
     pub name: Arc<str>,
-    /// What the leader gets to see of this member under the strategy; opaque to the coordinator.
+    /// The member's metadata for this strategy, passed to the leader and opaque to the coordinator.
     pub metadata: Bytes,
 }
 
 impl Protocol {
-    /// A strategy with metadata of its own, copied out of the frame that it came in.
+    /// Creates a strategy, copying the metadata out of the request frame.
     pub fn new(name: &str, metadata: &[u8]) -> Protocol {
         Protocol { name: Arc::from(name), metadata: Bytes::copy_from_slice(metadata) }
     }
@@ -35,7 +35,7 @@ pub(crate) struct Member {
     pub(crate) client_host: Arc<str>,
     /// How long the group waits for this member to rejoin, in milliseconds.
     pub(crate) rebalance_timeout_ms: i32,
-    /// How long the member may be silent, in milliseconds.
+    /// The session timeout, in milliseconds.
     pub(crate) session_timeout_ms: i32,
     /// In the order of the member's preference.
     pub(crate) protocols: Vec<Protocol>,
@@ -44,9 +44,9 @@ pub(crate) struct Member {
     pub(crate) awaiting_join: Option<Ticket>,
     /// The SyncGroup request that is parked until the leader's assignment is stored.
     pub(crate) awaiting_sync: Option<Ticket>,
-    /// Whether it has joined but not yet lived through the end of a rebalance.
+    /// Whether it has joined but not yet completed a rebalance.
     pub(crate) is_new: bool,
-    /// When it is taken for dead (monotonic milliseconds); none while a parked request vouches for it.
+    /// When its session expires (monotonic milliseconds); none while a parked request keeps it alive.
     pub(crate) expires_at: Option<u64>,
 }
 
@@ -60,12 +60,12 @@ impl Member {
             .unwrap_or_default()
     }
 
-    /// Whether it needs no heartbeat now: a request of it is parked here, and it has been through a rebalance.
+    /// Whether it needs no heartbeat: it has a parked request and has completed a rebalance.
     pub(crate) fn vouched_for(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }
 
-    /// The first of its strategies that everybody supports.
+    /// The first of its strategies that all members support.
     pub(crate) fn vote(&self, everybody: impl Fn(&str) -> bool) -> Option<&Arc<str>> {
         self.protocols.iter().map(|protocol| &protocol.name).find(|name| everybody(name))
     }

@@ -86,7 +86,7 @@ impl Classic {
         });
     }
 
-    /// Makes a move, sends the replies that are due and hands on the records.
+    /// Runs one transition, sends the replies that are due and passes on the records to write.
     pub(super) fn step<T>(
         &mut self,
         context: &Context<'_>,
@@ -100,7 +100,7 @@ impl Classic {
         };
         let mut moves = group::Effects::default();
         let made = make(&mut self.group, context.now, &limits, &mut moves);
-        // A client that is gone does not matter.
+        // Replies to disconnected clients are dropped.
         for (ticket, reply) in moves.joins {
             if let Some(Parked::Join(sender)) = self.parked.remove(&ticket) {
                 let _gone = sender.send(reply);

@@ -182,7 +182,7 @@ impl Group {
         self.park_join(id, ticket, effects);
     }
 
-    /// Replaces what a member declared, and answers nothing.
+    /// Updates a member's protocols and timeouts without responding to its JoinGroup.
     fn set_member(
         &mut self,
         id: &Arc<str>,
@@ -203,7 +203,7 @@ impl Group {
         self.count_support(&protocols, true);
     }
 
-    /// Gives a static member's place to its new incarnation; whoever waits under the old id is fenced (82).
+    /// Replaces a static member with its new incarnation. Requests parked under the old id fail with `FENCED_INSTANCE_ID`.
     fn exchange_static(
         &mut self,
         instance_id: &Arc<str>,
@@ -231,7 +231,8 @@ impl Group {
         self.members.insert(new_id.clone(), member);
     }
 
-    /// A static member came back without its id: it keeps its place, and if the strategy stays, nobody rebalances.
+    /// Handles a static member that rejoins without its member id. No rebalance is needed if the selected strategy stays the
+    /// same.
     #[expect(clippy::too_many_arguments, reason = "a move's context and the two identities")]
     fn replace_static(
         &mut self,
@@ -281,7 +282,7 @@ impl Group {
         }
     }
 
-    /// Starts a rebalance: everybody has to join again, within the longest rebalance timeout.
+    /// Starts a rebalance: all members must rejoin within the largest rebalance timeout.
     pub(crate) fn prepare(&mut self, now: Now, limits: &Limits, effects: &mut Effects) {
         if self.state == State::CompletingRebalance {
             self.reset_assignments(now, ErrorCode::REBALANCE_IN_PROGRESS, effects);
@@ -291,7 +292,7 @@ impl Group {
         let initial = self.state == State::Empty;
         self.move_to(State::PreparingRebalance, now);
         if initial {
-            // The first member of an empty group waits a little, so that a fleet that starts together needs one rebalance.
+            // The first member of an empty group waits briefly, so that consumers that start together need only one rebalance.
             let delay_ms = limits.initial_delay_ms;
             let remaining_ms = self.rebalance_timeout_ms().saturating_sub(delay_ms).max(0);
             self.join_timer = Some(JoinTimer {
@@ -312,7 +313,7 @@ impl Group {
         }
     }
 
-    /// Ends the join phase: who did not join is out (static members stay), the rest form the next generation.
+    /// Ends the join phase. Dynamic members that did not rejoin are removed, and the rest form the next generation.
     fn complete_join(&mut self, now: Now, effects: &mut Effects) {
         self.join_timer = None;
         let absent: Vec<Arc<str>> = self
@@ -325,7 +326,7 @@ impl Group {
             self.remove(&id, effects);
         }
         if !self.elect_joined_leader() && !self.members.is_empty() {
-            // Only static members are left and none of them has come: wait for one.
+            // Only static members are left and none has rejoined: wait for one.
             let wait_ms = self.rebalance_timeout_ms().max(REJOIN_WAIT_MS_MIN);
             self.join_timer = Some(JoinTimer { at: now.plus(wait_ms), initial: None });
             return;
@@ -356,7 +357,7 @@ impl Group {
         self.sync_deadline = Some(now.plus(self.rebalance_timeout_ms()));
     }
 
-    /// Makes sure that the leader is a member that has joined; false if nobody has.
+    /// Ensures that the leader is a member that has rejoined. Returns false if none has.
     fn elect_joined_leader(&mut self) -> bool {
         let joined = |member: &Member| member.awaiting_join.is_some();
         let Some(leader) = &self.leader else { return false };
@@ -458,7 +459,7 @@ impl Group {
         }
     }
 
-    /// A record that the group asked for is committed, or has failed.
+    /// Handles the commit or failure of a group record.
     pub(crate) fn written(
         &mut self,
         now: Now,
@@ -507,7 +508,7 @@ impl Group {
         effects: &mut Effects,
     ) {
         let StaticRejoin { instance_id, old_id, new_id, old_protocols, .. } = rejoin;
-        // A client that knows its new id from a rebalance would be fenced, which is fatal to it, if its old one came back.
+        // Once a rebalance has given the client its new id, restoring the old id would fence it, which is fatal.
         if !self.members.contains_key(&new_id) || rejoin.generation != self.generation {
             return;
         }
@@ -544,7 +545,7 @@ impl Group {
         }
     }
 
-    /// Heartbeat: 27 tells the member to join again.
+    /// Heartbeat. `REBALANCE_IN_PROGRESS` tells the member to rejoin.
     pub(crate) fn heartbeat(&mut self, now: Now, request: &HeartbeatRequest) -> ErrorCode {
         if self.state == State::Dead {
             return ErrorCode::COORDINATOR_NOT_AVAILABLE;
@@ -563,14 +564,14 @@ impl Group {
         }
     }
 
-    /// Starts a member's session timeout anew.
+    /// Restarts a member's session timeout.
     pub(crate) fn renew(&mut self, now: Now, member_id: &str) {
         if let Some(member) = self.members.get_mut(member_id) {
             member.expires_at = Some(now.plus(member.session_timeout_ms));
         }
     }
 
-    /// Starts the session timeouts of all members anew.
+    /// Restarts the session timeouts of all members.
     pub(crate) fn renew_all(&mut self, now: Now) {
         self.members
             .values_mut()
@@ -620,7 +621,7 @@ impl Group {
         ErrorCode::NONE
     }
 
-    /// Lets time pass: silent members are out, rebalances end.
+    /// Handles timeouts: removes members whose sessions have expired, and ends rebalance phases.
     pub(crate) fn tick(&mut self, now: Now, limits: &Limits, effects: &mut Effects) {
         self.expire_pending(now, effects);
         self.expire_members(now, limits, effects);
@@ -652,7 +653,7 @@ impl Group {
         for id in due {
             let Some(member) = self.members.get_mut(&id) else { continue };
             if member.expires_at.is_none_or(|at| at > now.monotonic) {
-                // The removal of another member has answered this one and so renewed it.
+                // Removing another member completed this one's request, which renewed its session.
                 continue;
             }
             member.expires_at = None;
@@ -716,7 +717,7 @@ impl Group {
         }
     }
 
-    /// The group is about to become one of another kind: everybody who waits is told to join again.
+    /// Makes all members with parked requests rejoin, because the group is about to be converted to another type.
     pub(crate) fn send_back(&mut self, now: Now, effects: &mut Effects) {
         let ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
         for id in ids {
@@ -729,7 +730,7 @@ impl Group {
         self.renew_all(now);
     }
 
-    /// Another node coordinates the group now: everybody who waits is sent there.
+    /// Redirects all parked requests, because another node has become the group's coordinator.
     pub(crate) fn unload(&mut self, now: Now, effects: &mut Effects) {
         self.move_to(State::Dead, now);
         self.join_timer = None;
@@ -747,7 +748,7 @@ impl Group {
     }
 }
 
-/// The rebalance timeout that a request asks for; v0 has none and means the session timeout.
+/// The rebalance timeout of a request. v0 has none and uses the session timeout.
 fn rebalance_timeout_ms(request: &JoinRequest) -> i32 {
     request.rebalance_timeout_ms.unwrap_or(request.session_timeout_ms).max(0)
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 const LIMITS: Limits = Limits { max_size: usize::MAX, initial_delay_ms: 3_000 };
 
-/// A group, its clock, and what it has answered so far.
+/// A group, its clock, and its responses so far.
 struct Story {
     group: Group,
     now: Now,
@@ -66,10 +66,10 @@ impl Story {
         ticket
     }
 
-    /// A dynamic member joins by way of 79 and parks.
+    /// A dynamic member gets `MEMBER_ID_REQUIRED`, joins again with its id, and is parked.
     fn newcomer(&mut self) -> (Arc<str>, Ticket) {
         let first = self.join_as(request("", None));
-        let reply = self.joins.remove(&first).expect("answered at once");
+        let reply = self.joins.remove(&first).expect("an immediate response");
         assert_eq!(reply.error, ErrorCode::MEMBER_ID_REQUIRED);
         let ticket = self.join_as(request(&reply.member_id, None));
         (reply.member_id, ticket)
@@ -156,7 +156,7 @@ fn protocol(name: &str, metadata: &'static [u8]) -> Protocol {
 }
 
 #[test]
-fn kafka_2_22_a_new_member_is_told_its_id_and_comes_back_with_it() {
+fn kafka_2_22_a_new_member_receives_its_id_and_rejoins_with_it() {
     let mut story = Story::new();
     let (id, ticket) = story.newcomer();
     assert!(id.starts_with("client-"));
@@ -177,7 +177,7 @@ fn kafka_2_22_the_first_rebalance_waits_three_seconds_and_longer_while_members_c
     assert!(story.joins.is_empty());
     let (_, second) = story.newcomer();
     story.pass(1);
-    assert!(story.joins.is_empty(), "somebody came, so one more delay");
+    assert!(story.joins.is_empty(), "a new member extends the delay");
     story.pass(2_999);
     assert!(story.joins.is_empty());
     story.pass(1);
@@ -213,7 +213,7 @@ fn a_group_becomes_stable_when_the_leaders_assignment_is_committed() {
     story.pass(3_000);
     let follower = story.sync(&b, 1, &[]);
     let leader = story.sync(&a, 1, &[(&a, "A"), ("stranger", "X")]);
-    assert!(story.syncs.is_empty(), "nobody is answered before the record is committed");
+    assert!(story.syncs.is_empty(), "no response is sent before the record is committed");
     assert_eq!(story.writes.len(), 1);
     assert_eq!(story.writes[0].value.members.len(), 2);
     assert!(matches!(story.writes[0].then, AfterCommit::Assign { generation: 1, .. }));
@@ -227,7 +227,7 @@ fn a_group_becomes_stable_when_the_leaders_assignment_is_committed() {
 }
 
 #[test]
-fn an_assignment_that_cannot_be_stored_makes_everybody_join_again() {
+fn a_failed_assignment_write_makes_all_members_rejoin() {
     let mut story = Story::new();
     let (a, _) = story.newcomer();
     story.pass(3_000);
@@ -238,7 +238,7 @@ fn an_assignment_that_cannot_be_stored_makes_everybody_join_again() {
 }
 
 #[test]
-fn sync_errors_name_what_is_wrong() {
+fn invalid_sync_requests_get_specific_errors() {
     let (mut story, a, _) = Story::stable_pair();
     let mut check = |member: &str, generation, error| {
         let ticket = story.sync(member, generation, &[]);
@@ -268,7 +268,7 @@ fn a_third_member_makes_the_others_join_again() {
 }
 
 #[test]
-fn a_member_that_does_not_rejoin_in_time_is_out() {
+fn a_member_that_does_not_rejoin_in_time_is_removed() {
     let (mut story, a, b) = Story::stable_pair();
     let (c, third) = story.newcomer();
     for _ in 0..10 {
@@ -282,7 +282,7 @@ fn a_member_that_does_not_rejoin_in_time_is_out() {
 }
 
 #[test]
-fn a_silent_member_is_out_after_its_session_timeout() {
+fn a_member_without_heartbeats_is_removed_after_its_session_timeout() {
     let (mut story, a, b) = Story::stable_pair();
     story.pass(9_999);
     assert_eq!(story.heartbeat(&a, 1), ErrorCode::NONE);
@@ -306,7 +306,7 @@ fn a_parked_member_needs_no_heartbeat() {
 }
 
 #[test]
-fn a_member_that_never_syncs_is_out() {
+fn a_member_that_never_syncs_is_removed() {
     let mut story = Story::new();
     let (a, _) = story.newcomer();
     let (b, _) = story.newcomer();
@@ -319,7 +319,7 @@ fn a_member_that_never_syncs_is_out() {
         story.heartbeat(&a, 1);
         story.heartbeat(&b, 1);
     }
-    assert!(!story.group.members.contains_key(&b), "it beats but has not asked for its assignment");
+    assert!(!story.group.members.contains_key(&b), "it sends heartbeats but no SyncGroup");
     assert_eq!(story.group.state, State::PreparingRebalance);
 }
 
@@ -403,7 +403,7 @@ fn the_protocol_is_chosen_by_votes() {
 }
 
 #[test]
-fn group_max_size_turns_newcomers_away() {
+fn group_max_size_rejects_new_members() {
     let (mut story, ..) = Story::stable_pair();
     story.limits.max_size = 2;
     let ticket = story.join_as(request("", None));
@@ -412,7 +412,7 @@ fn group_max_size_turns_newcomers_away() {
 }
 
 #[test]
-fn an_id_that_is_not_used_lapses() {
+fn an_unused_member_id_expires() {
     let mut story = Story::new();
     let ticket = story.join_as(request("", None));
     let id = story.joins[&ticket].member_id.clone();
@@ -440,10 +440,10 @@ fn static_pair() -> (Story, Arc<str>, Arc<str>) {
 }
 
 #[test]
-fn kafka_2_22_a_static_member_keeps_its_place_and_its_old_self_is_fenced() {
+fn kafka_2_22_a_static_member_rejoins_and_its_old_id_is_fenced() {
     let (mut story, old, _) = static_pair();
     let ticket = story.join_as(request("", Some("i")));
-    assert!(!story.joins.contains_key(&ticket), "answered when the new id is recorded");
+    assert!(!story.joins.contains_key(&ticket), "the response is sent when the new id is recorded");
     story.commit_writes(Ok(()));
     let reply = story.joins[&ticket].clone();
     assert_eq!((reply.error, reply.generation), (ErrorCode::NONE, 1));
@@ -464,7 +464,7 @@ fn kafka_2_22_a_static_member_keeps_its_place_and_its_old_self_is_fenced() {
 }
 
 #[test]
-fn an_old_static_leader_is_not_told_that_it_leads() {
+fn a_static_leader_without_skip_assignment_is_not_reported_as_leader() {
     let (mut story, old, _) = static_pair();
     let mut rejoin = request("", Some("i"));
     rejoin.supports_skip_assignment = false;
@@ -475,7 +475,7 @@ fn an_old_static_leader_is_not_told_that_it_leads() {
 }
 
 #[test]
-fn a_static_return_that_cannot_be_recorded_is_undone() {
+fn a_static_rejoin_is_undone_if_its_write_fails() {
     let (mut story, old, _) = static_pair();
     let ticket = story.join_as(request("", Some("i")));
     story.commit_writes(Err(ErrorCode::NOT_COORDINATOR));
@@ -486,7 +486,7 @@ fn a_static_return_that_cannot_be_recorded_is_undone() {
 }
 
 #[test]
-fn a_static_return_that_a_rebalance_has_answered_is_not_undone() {
+fn a_static_rejoin_completed_by_a_rebalance_is_not_undone() {
     let (mut story, _, b) = static_pair();
     let back = story.join_as(request("", Some("i")));
     story.newcomer();
@@ -546,7 +546,7 @@ fn an_administrator_removes_a_static_member_by_its_instance() {
 }
 
 #[test]
-fn commits_are_judged_by_member_and_generation() {
+fn commits_are_validated_by_member_and_generation() {
     let (mut story, a, _) = Story::stable_pair();
     assert_eq!(story.group.validate_commit(&a, None, 1), Ok(()));
     assert_eq!(story.group.validate_commit(&a, None, 0), Err(ErrorCode::ILLEGAL_GENERATION));
@@ -571,7 +571,7 @@ fn commits_wait_for_the_assignment() {
 }
 
 #[test]
-fn a_stored_group_comes_back_as_it_was() {
+fn a_stored_group_is_restored_unchanged() {
     let (story, a, b) = Story::stable_pair();
     let value = story.group.to_value(None);
     let mut loaded = Group::from_value("g".into(), value.clone(), story.now);
@@ -588,7 +588,7 @@ fn a_stored_group_comes_back_as_it_was() {
 }
 
 #[test]
-fn unloading_sends_everybody_to_the_new_coordinator() {
+fn unloading_redirects_all_waiters_to_the_new_coordinator() {
     let mut story = Story::new();
     let (_, ticket) = story.newcomer();
     story.step(|group, now, _, effects| group.unload(now, effects));
@@ -597,7 +597,7 @@ fn unloading_sends_everybody_to_the_new_coordinator() {
 }
 
 #[test]
-fn a_second_join_of_the_same_member_answers_the_first() {
+fn a_second_join_of_the_same_member_completes_the_first() {
     let mut story = Story::new();
     let (a, first) = story.newcomer();
     let second = story.join_as(request(&a, None));
@@ -619,7 +619,7 @@ fn descriptions_show_metadata_only_when_stable() {
 }
 
 #[test]
-fn timeouts_of_zero_let_time_pass() {
+fn zero_timeouts_do_not_cause_a_busy_loop() {
     let mut story = Story::new();
     story.limits.initial_delay_ms = 0;
     let mut hasty = request("", Some("i"));

@@ -8,7 +8,8 @@ use kafka_wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How often `uniform` goes through the topics to even out members with different subscriptions. Each round leaves a valid target.
+/// The maximum number of passes in which `uniform` balances members with different subscriptions. Each pass leaves a valid
+/// target.
 const ROUNDS_MAX: usize = 32;
 
 /// A member as assignors see it.
@@ -21,7 +22,7 @@ pub(super) struct Subscriber {
     pub(super) before: Arc<Target<TopicId>>,
 }
 
-/// A way to share partitions.
+/// A partition assignment strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Assignor {
     /// Members get equally many partitions, as far as their subscriptions allow, and keep what they can.
@@ -75,7 +76,7 @@ fn audiences(
 }
 
 fn range(members: &[Subscriber]) -> Vec<Target<TopicId>> {
-    // Static members come first and by instance id, so that one that comes back under a new member id shifts nobody.
+    // Static members come first, ordered by instance id, so that rejoining under a new member id moves no partitions.
     let mut order: Vec<usize> = (0..members.len()).collect();
     order.sort_by_key(|member| (members[*member].instance_id.is_none(), &members[*member].instance_id));
     let mut targets = vec![Target::new(); members.len()];
@@ -93,7 +94,7 @@ fn range(members: &[Subscriber]) -> Vec<Target<TopicId>> {
 struct Pool {
     /// The subscribers, sorted.
     members: Vec<usize>,
-    /// What each of them has of the pool; what it got last is at the end.
+    /// Each member's partitions from the pool, most recently assigned last.
     shares: Vec<Vec<Unit<TopicId>>>,
     unowned: Vec<Unit<TopicId>>,
 }
@@ -114,7 +115,7 @@ fn uniform(members: &[Subscriber]) -> Vec<Target<TopicId>> {
     targets
 }
 
-/// The pools with what members keep of their last targets; those with the least choice first.
+/// Builds the pools with the partitions that members keep from their last targets. Pools with the fewest subscribers come first.
 fn pools(members: &[Subscriber], loads: &mut [usize]) -> Vec<Pool> {
     let mut topics: BTreeMap<Vec<usize>, Vec<(TopicId, usize)>> = BTreeMap::new();
     for (topic, audience) in audiences(members, 0..members.len()) {
@@ -136,7 +137,7 @@ fn pools(members: &[Subscriber], loads: &mut [usize]) -> Vec<Pool> {
                 None => pool.unowned.push(unit),
             }
         }
-        // A member gives from the end: so it gives of all its topics, not all of one.
+        // Partitions are taken from the end, so this order spreads the loss over all of a member's topics.
         pool.shares
             .iter_mut()
             .for_each(|share| share.sort_unstable_by_key(|(topic, index)| (*index, *topic)));
@@ -147,12 +148,12 @@ fn pools(members: &[Subscriber], loads: &mut [usize]) -> Vec<Pool> {
 }
 
 impl Pool {
-    /// The places of the members, each behind its load.
+    /// Pairs of load and member position, ordered by load.
     fn by_load(&self, loads: &[usize]) -> BTreeSet<(usize, usize)> {
         self.members.iter().enumerate().map(|(place, member)| (loads[*member], place)).collect()
     }
 
-    /// Gives each partition without an owner to the member that has least.
+    /// Assigns each unowned partition to the least loaded member.
     fn hand_out(&mut self, loads: &mut [usize]) {
         let mut takers = self.by_load(loads);
         for unit in std::mem::take(&mut self.unowned) {
@@ -163,7 +164,8 @@ impl Pool {
         }
     }
 
-    /// Moves partitions from those who have most to those who have least, while that is two or more apart. Returns how many moved.
+    /// Moves partitions from the most to the least loaded members while their loads differ by two or more. Returns the number
+    /// moved.
     fn even_out(&mut self, loads: &mut [usize]) -> usize {
         let mut takers = self.by_load(loads);
         let mut givers = takers.clone();
@@ -196,9 +198,9 @@ mod tests {
         TopicId::from_u128(number as u128 + 1)
     }
 
-    /// Members that subscribe to the topics whose bits they have, and had what `owners` says, partition by partition.
+    /// Builds members that subscribe to the topics in their bit masks. `owners` gives the previous owner of each partition.
     fn group(sizes: &[usize], masks: &[u8], owners: &[usize]) -> Vec<Subscriber> {
-        // Two partitions more than there are, as after a topic was made anew.
+        // Two more partitions than exist, as after a topic was recreated.
         let units = sizes
             .iter()
             .enumerate()

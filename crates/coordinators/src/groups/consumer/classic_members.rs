@@ -12,7 +12,7 @@ use kafka_wire::ErrorCode;
 use kafka_wire::Str;
 use std::sync::Arc;
 
-/// A classic member that is who it says, in the generation that it says.
+/// A classic member whose identity and generation have been validated.
 struct Sender {
     id: Str,
     profile: Arc<Profile>,
@@ -104,7 +104,7 @@ impl ConsumerGroup {
         self.index.strategies.of(strategy) == self.index.classic_members
     }
 
-    /// The strategy that a member is told: its first, unless the group becomes a classic one with this join.
+    /// The strategy returned to a member: its first, unless this join converts the group to a classic one.
     fn strategy_for(&self, first: &Arc<str>, protocols: &[Protocol]) -> Arc<str> {
         let common = self.common_strategy().filter(|_| self.index.classic_members == self.members.len());
         let own =
@@ -123,7 +123,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// Tells a member to join again, and waits for that no longer than its rebalance timeout.
+    /// Makes a member rejoin, and waits for it at most its rebalance timeout.
     fn call_back(&mut self, sender: &Sender, context: &Context<'_>) -> ErrorCode {
         self.timers.ensure(
             &sender.id,
@@ -146,7 +146,7 @@ impl ConsumerGroup {
             .find(|protocol| request.protocol_name.as_deref().is_none_or(|name| protocol.name == name))
             .filter(|_| request.protocol_type.as_deref().is_none_or(|kind| kind == CONSUMER_PROTOCOL_TYPE))
             .ok_or(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)?;
-        // A member that has to give something up must hear that first.
+        // A member that must revoke partitions has to do that first.
         if self.assignments.epoch() > holding.epoch && holding.progress != Progress::Unrevoked {
             return Err(self.call_back(&sender, context));
         }
@@ -184,7 +184,7 @@ impl ConsumerGroup {
                 self.assignments.target(id).iter().all(|partition| self.is_free(partition, id))
             }
         };
-        // Where no member of the consumer protocol is about, it takes a join to get the next target computed.
+        // Without members of the consumer protocol, only a join triggers the computation of the next target.
         let is_behind =
             holding.epoch < self.assignments.epoch() || self.awaits_target(&request.group_id, context);
         if has_a_step_to_take || is_behind { Err(self.call_back(&sender, context)) } else { Ok(()) }

@@ -19,7 +19,7 @@ use kafka_wire::messages::{ConsumerProtocolAssignment, ConsumerProtocolSubscript
 use kafka_wire::{Decoder, Field, Message, Str, encode_prefixed};
 use std::sync::Arc;
 
-/// Strategies that come with Kafka's clients. What they put beside an assignment is only their own memory of it.
+/// The strategies that ship with Kafka's clients. Their assignment user data only repeats the assignment.
 const STOCK_STRATEGIES: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
 /// Whether `group.consumer.migration.policy` allows `upgrade` or `downgrade`.
@@ -29,7 +29,7 @@ fn is_allowed(direction: &str, view: &ClusterView) -> bool {
 }
 
 impl Draft<'_, ConsumerGroup> {
-    /// Makes a new group the heir of a classic one with members.
+    /// Initializes a new consumer group from a non-empty classic group.
     pub(crate) fn upgrade(&mut self, group: &Group, view: &ClusterView) -> Result<(), Refusal> {
         let refusal = |why: &str| {
             let message =
@@ -64,7 +64,7 @@ impl Draft<'_, ConsumerGroup> {
         Ok(())
     }
 
-    /// Ends the group if all its members are classic ones, and returns the record of the classic group that they are then.
+    /// If all members use the classic protocol, deletes the group and returns the record of the equivalent classic group.
     pub(crate) fn downgrade(&mut self, context: &Context<'_>) -> Option<GroupValue> {
         let size_max = context.view.broker_config.groups.max_size.unsigned_abs() as usize;
         let fits = self.index.classic_members == self.members.len() && self.members.len() <= size_max;
@@ -92,7 +92,8 @@ impl Draft<'_, ConsumerGroup> {
     }
 }
 
-/// A classic group's record cannot say that a rebalance is due. A member whose session ends at once brings it about, also on the next coordinator.
+/// A classic group's record cannot express a pending rebalance. A placeholder member whose session expires at once triggers one,
+/// also on the next coordinator.
 fn reason_to_rebalance() -> MemberValue {
     MemberValue {
         member_id: Arc::from("(the consumer protocol)"),
@@ -107,13 +108,13 @@ fn reason_to_rebalance() -> MemberValue {
 }
 
 impl ConsumerGroup {
-    /// Of the first member's strategies the first that all classic members have.
+    /// The first of the first member's strategies that all classic members support.
     pub(super) fn common_strategy(&self) -> Option<&Str> {
         let own = &classic(self.members.values().next()?)?.supported_protocols;
         own.iter().map(|protocol| &protocol.name).find(|name| self.is_common(name))
     }
 
-    /// A classic member as its own kind of group stores it.
+    /// Converts a classic member to the form in which a classic group stores it.
     fn bequeath(
         &self,
         id: &Str,
@@ -140,7 +141,7 @@ impl ConsumerGroup {
     }
 }
 
-/// A member of a classic group as one of a consumer group, with its partitions; or why it can't be that.
+/// Converts a member of a classic group, with its partitions, to a consumer group member, or returns why that is impossible.
 fn inherit(
     member: &Member,
     strategy: Option<&str>,
@@ -152,7 +153,7 @@ fn inherit(
     let protocol = chosen.or(member.protocols.first()).ok_or(MALFORMED)?;
     let subscription = read_subscription(&protocol.metadata).ok_or(MALFORMED)?;
     let partitions = if member.assignment.is_empty() {
-        // In the middle of a rebalance a cooperative member goes on with what it had.
+        // During a rebalance, a cooperative member keeps the partitions that it owns.
         named_partitions(subscription.owned_partitions.iter().map(|it| (&it.topic, &it.partitions)), view)
     } else {
         let assignment: ConsumerProtocolAssignment = read(&member.assignment).ok_or(MALFORMED)?;
@@ -173,7 +174,7 @@ fn inherit(
     Ok((profile, partitions))
 }
 
-/// What a classic member's strategies say of it. Their metadata is in memory of its own already.
+/// Builds a classic member's profile from its strategies. Their metadata has already been copied out of the request.
 pub(super) fn classic_profile(
     subscription: &ConsumerProtocolSubscription,
     session_timeout_ms: i32,
@@ -207,7 +208,7 @@ fn read<M: Message>(bytes: &Bytes) -> Option<M> {
     M::decode(&mut decoder, version.min(M::VERSIONS.max)).ok()
 }
 
-/// Those of the partitions of named topics that exist.
+/// The listed partitions that exist, given topic names.
 pub(super) fn named_partitions<'a>(
     topics: impl Iterator<Item = (&'a Str, &'a Vec<i32>)>,
     view: &ClusterView,

@@ -26,7 +26,7 @@ pub(crate) struct ConsumerGroup {
     pub(super) looks: BTreeMap<Str, PatternRefresh>,
 }
 
-/// What follows from the members and the regular expressions.
+/// State derived from the members and the regular expressions.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Index {
     /// Subscribed topics, whether they exist or not.
@@ -40,10 +40,10 @@ pub(super) struct Index {
     pub(super) strategies: Tally<Str>,
 }
 
-/// The last look at the topics of a regular expression. Times are monotonic milliseconds.
+/// The last evaluation of a regular expression. Times are monotonic milliseconds.
 #[derive(Debug)]
 pub(super) struct PatternRefresh {
-    /// What was found. The look counts only if this is what the group has: its append may have failed.
+    /// The matching topics. The evaluation is valid only if the group has the same matches, because the append may have failed.
     pub(super) matches: Arc<Matches>,
     pub(super) matched_at: u64,
     /// The hash of all topics of the cluster then.
@@ -57,7 +57,7 @@ pub(super) fn pattern_of(profile: &Profile) -> Option<&Str> {
     profile.subscribed_topic_regex.as_ref().filter(|pattern| !pattern.is_empty())
 }
 
-/// What a member of the classic protocol has beyond the others.
+/// The additional metadata of a member that uses the classic protocol.
 pub(super) fn classic(profile: &Profile) -> Option<&ClassicMemberMetadata> {
     profile.classic_member_metadata.0.as_ref()
 }
@@ -114,7 +114,7 @@ impl Recorded for ConsumerGroup {
     }
 }
 
-/// Groups are equal if what lasts of them is.
+/// Groups are equal if their persistent state is.
 impl PartialEq for ConsumerGroup {
     fn eq(&self, other: &ConsumerGroup) -> bool {
         (&self.epoch, self.has_obsolete_record) == (&other.epoch, other.has_obsolete_record)
@@ -178,7 +178,7 @@ impl ConsumerGroup {
         first.filter(|(found, _)| found == instance).map(|(_, member)| member)
     }
 
-    /// The member that a request names: 25 for a stranger, 82 for a static member that was replaced.
+    /// Looks up the member of a request: `UNKNOWN_MEMBER_ID` for a non-member, `FENCED_INSTANCE_ID` for a replaced static member.
     pub(super) fn identify(
         &self,
         id: &str,
@@ -223,14 +223,14 @@ impl ConsumerGroup {
         if self.assignments.holding(&id).may_commit(epoch, units) { Ok(()) } else { Err(stale(&profile)) }
     }
 
-    /// Whether somebody who says that he is this member may fetch offsets.
+    /// Validates the member id and epoch of an OffsetFetch.
     pub(crate) fn check_fetch(&self, member_id: &str, epoch: i32) -> Result<(), ErrorCode> {
         let (id, profile) = self.identify(member_id, None)?;
         if self.assignments.holding(&id).epoch == epoch { Ok(()) } else { Err(stale(&profile)) }
     }
 }
 
-/// How a member is told that it has named another epoch than its own.
+/// The error for a request with the wrong member epoch.
 fn stale(profile: &Profile) -> ErrorCode {
     if classic(profile).is_some() { ErrorCode::ILLEGAL_GENERATION } else { ErrorCode::STALE_MEMBER_EPOCH }
 }

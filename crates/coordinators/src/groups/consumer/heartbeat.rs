@@ -18,27 +18,28 @@ use kafka_wire::messages::{
 };
 use std::sync::Arc;
 
-/// How long a regular expression goes without a look for new topics, in milliseconds. The look takes time for each topic of the cluster.
+/// The interval at which a regular expression is matched against new topics, in milliseconds. The cost is linear in the cluster's
+/// topics.
 const PATTERN_REFRESH_MS: i32 = 1000;
 
-/// A valid request with what else is known of it.
+/// A validated request and its context.
 #[derive(Clone, Copy)]
 pub(crate) struct Heartbeat<'a> {
     pub(crate) request: &'a Request,
     pub(crate) client: Client<'a>,
-    /// The topics of the member's regular expression, once the group has asked for them.
+    /// The topics that match the member's regular expression, once the group has requested them.
     pub(crate) matched: Option<&'a Matched>,
 }
 
-/// What becomes of a heartbeat.
+/// The outcome of a heartbeat.
 #[derive(Debug)]
 pub(crate) enum HeartbeatResult {
     Answered(Response),
-    /// Nothing yet: it is to come again with the topics that match this regular expression.
+    /// The caller must retry with the topics that match this regular expression.
     Unmatched(Str),
 }
 
-/// Refuses what is wrong with a request whatever its group is like.
+/// Performs the validation that does not depend on the group's state.
 pub(crate) fn validate(request: &Request, view: &ClusterView) -> Result<(), Refusal> {
     require_name("MemberId", Some(&request.member_id))?;
     require_name("GroupId", Some(&request.group_id))?;
@@ -76,7 +77,7 @@ pub(crate) fn validate(request: &Request, view: &ClusterView) -> Result<(), Refu
 }
 
 impl Draft<'_, ConsumerGroup> {
-    /// Decides about a heartbeat. Unless it is answered, the draft is to be given up.
+    /// Processes a heartbeat. Unless the result is a response, the draft must be discarded.
     pub(crate) fn heartbeat(
         &mut self,
         beat: Heartbeat<'_>,
@@ -147,7 +148,7 @@ impl Draft<'_, ConsumerGroup> {
         }
     }
 
-    /// Finds a place for a member that joins: its own, a new one, or that of the static member before it.
+    /// Admits a joining member: as an existing member, as a new one, or as the replacement of a static member.
     fn admit(&mut self, request: &Request, context: &Context<'_>) -> Result<Str, Refusal> {
         let id = request.member_id.detached();
         let instance = request.instance_id.as_deref();
@@ -158,7 +159,7 @@ impl Draft<'_, ConsumerGroup> {
         if old == id {
             return Ok(id);
         }
-        // A classic member doesn't say that it leaves.
+        // A classic static member does not announce that it leaves.
         let is_classic = self.members.get(&old).is_some_and(|old| classic(old).is_some());
         if !(is_classic || self.assignments.holding(&old).epoch == STATIC_LEAVE_EPOCH)
             || self.members.contains_key(&id)
@@ -186,7 +187,7 @@ impl Draft<'_, ConsumerGroup> {
         Ok(Response { member_id: Some(id), member_epoch: request.member_epoch, ..Default::default() })
     }
 
-    /// Whether a regular expression has to be matched: it is new, topics came or went, or rights may have changed.
+    /// Whether a regular expression must be matched: it is new, topics were created or deleted, or ACLs may have changed.
     fn is_due(&mut self, pattern: &Str, context: &Context<'_>) -> bool {
         let known = self.patterns.get(pattern).cloned();
         let counts =
@@ -201,7 +202,7 @@ impl Draft<'_, ConsumerGroup> {
             || look.all_topics != topics_hash(context.view.topics.values().map(|topic| &**topic))
     }
 
-    /// Writes the topics of a regular expression. True if they are others than before.
+    /// Writes the topics that match a regular expression. Returns true if they changed.
     fn take_matches(&mut self, pattern: &Str, matched: &Matched, context: &Context<'_>) -> bool {
         let known = self.patterns.get(pattern).filter(|known| known.topics == matched.topics).cloned();
         let is_new = known.is_none();
@@ -220,14 +221,14 @@ impl Draft<'_, ConsumerGroup> {
     }
 }
 
-/// Whether a member says everything, as it does after an error; it is told everything then.
+/// Whether this is a full heartbeat, as a member sends after an error. It gets a full response.
 fn is_full(request: &Request) -> bool {
     request.rebalance_timeout_ms != -1
         && (request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some())
         && request.topic_partitions.is_some()
 }
 
-/// What is known of a member with what it says now; none if it says nothing. What it leaves out stays as it was.
+/// The member's profile updated from the heartbeat, or `None` if the heartbeat sets no fields. Omitted fields keep their values.
 fn changed_profile(known: Option<&Profile>, beat: Heartbeat<'_>) -> Result<Option<Profile>, Refusal> {
     let Heartbeat { request, client, .. } = beat;
     let says_nothing = |known: &Profile| {
@@ -241,7 +242,7 @@ fn changed_profile(known: Option<&Profile>, beat: Heartbeat<'_>) -> Result<Optio
     if known.is_some_and(says_nothing) {
         return Ok(None);
     }
-    // A member that joins says everything, and inherits nothing that it doesn't say.
+    // A joining member sends all fields, so omitted ones are not inherited.
     let instance_id = request.instance_id.clone().or_else(|| known?.instance_id.clone());
     let known = known.filter(|_| request.member_epoch != JOINING).cloned().unwrap_or_default();
     let mut profile = Profile {
@@ -261,7 +262,7 @@ fn changed_profile(known: Option<&Profile>, beat: Heartbeat<'_>) -> Result<Optio
         server_assignor: request.server_assignor.clone().or(known.server_assignor),
         classic_member_metadata: Tagged(None),
     };
-    // Kafka's loader takes no null here.
+    // Kafka's loader does not accept null here.
     profile.subscribed_topic_regex.get_or_insert_default();
     sort(&mut profile.subscribed_topic_names);
     detached(&profile).map(Some)

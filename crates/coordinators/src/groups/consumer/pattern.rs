@@ -11,7 +11,7 @@ use regex::bytes::{Regex, RegexBuilder};
 /// The most memory that one compiled expression takes.
 const COMPILED_BYTES_MAX: usize = 1024 * 1024;
 
-/// How many names are matched before other work gets its turn.
+/// The number of names matched before yielding to other tasks.
 const NAMES_AT_ONCE: usize = 64;
 
 /// Replaces every character beyond ASCII. No topic name contains either.
@@ -34,7 +34,7 @@ pub(crate) struct Matched {
 }
 
 impl Matched {
-    /// Finds the topics that match and that the member may know of. The znode log is for those who name it.
+    /// Finds the matching topics that the member may describe. The znode log can be subscribed to only by name.
     pub(crate) async fn find(
         pattern: Str,
         view: &ClusterView,
@@ -64,7 +64,7 @@ impl Matched {
 fn compile(pattern: &str) -> Result<Regex, regex::Error> {
     let build = |text: &str| RegexBuilder::new(text).unicode(false).size_limit(COMPILED_BYTES_MAX).build();
     let translated = translate(pattern).map_err(|reason| regex::Error::Syntax(reason.to_owned()))?;
-    // Alone first, or `a)(b` would pass between the brackets.
+    // Compile it without the enclosing group first, or `a)(b` would be accepted.
     build(&translated)?;
     build(&format!(r"\A(?:{translated})\z"))
 }

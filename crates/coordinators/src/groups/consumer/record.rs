@@ -31,9 +31,9 @@ const PATTERN: i16 = 16;
 pub(crate) enum ConsumerRecord {
     /// The group's epoch, and the hash of its topics then.
     Epoch(Option<Epoch>),
-    /// Whether there is a record of what Kafka 4.0 knew of the group's topics. Only its tombstone is ever written.
+    /// Whether a Kafka 4.0 record of the group's topic metadata exists. Only its tombstone is ever written.
     Obsolete(bool),
-    /// What a member says of itself.
+    /// A member's metadata and subscription.
     Member(Str, Option<Arc<Profile>>),
     /// The topics that match a regular expression.
     Pattern(Str, Option<Arc<Matches>>),
@@ -112,7 +112,7 @@ impl ConsumerRecord {
     }
 }
 
-/// Brings a list of topics into the form that records have.
+/// Sorts and deduplicates a list of topics, as records require.
 pub(super) fn sort(topics: &mut Vec<Str>) {
     topics.sort_unstable();
     topics.dedup();

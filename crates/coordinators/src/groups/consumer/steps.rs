@@ -11,11 +11,11 @@ use crate::machine::Context;
 use kafka_wire::Str;
 use std::sync::Arc;
 
-/// How long a group that doesn't change goes without a look at its topics, in milliseconds. The look takes time for each of them.
+/// The interval at which an unchanged group checks its topics, in milliseconds. The cost is linear in their number.
 const TOPICS_REFRESH_MS: i32 = 1000;
 
 impl ConsumerGroup {
-    /// The assignor that most members ask for, else the server's first.
+    /// The assignor that most members request, or else the first configured one.
     pub(super) fn assignor(&self, context: &Context<'_>) -> Assignor {
         let offered = || context.view.broker_config.groups.consumer_assignors.iter();
         let votes = |assignor: &Assignor| self.index.assignors.of(assignor.name());
@@ -26,7 +26,7 @@ impl ConsumerGroup {
             .unwrap_or(Assignor::Uniform)
     }
 
-    /// Refuses one more member than the group may have.
+    /// Rejects a new member if the group is full.
     pub(super) fn check_room(&self, id: &str, context: &Context<'_>) -> Result<(), Refusal> {
         let size_max = context.view.broker_config.groups.consumer_max_size.unsigned_abs() as usize;
         match self.members.len() < size_max || self.members.contains_key(id) {
@@ -35,7 +35,7 @@ impl ConsumerGroup {
         }
     }
 
-    /// When a member that has just been heard is taken for dead.
+    /// The session deadline of a member that has just sent a heartbeat.
     pub(super) fn session_end(group_id: &str, profile: &Profile, context: &Context<'_>) -> u64 {
         let of_group = || context.view.group_config(group_id).consumer_session_timeout_ms;
         context.now.plus(classic(profile).map_or_else(of_group, |classic| classic.session_timeout_ms))
@@ -77,7 +77,7 @@ impl ConsumerGroup {
 }
 
 impl Draft<'_, ConsumerGroup> {
-    /// Writes what a member says of itself. True if that calls for a new target.
+    /// Writes a member's profile. Returns true if a new target is needed.
     pub(super) fn describe_member(&mut self, id: &Str, profile: Profile) -> bool {
         let before = self.members.get(id).cloned();
         if before.as_deref() == Some(&profile) {
@@ -93,7 +93,7 @@ impl Draft<'_, ConsumerGroup> {
         matters
     }
 
-    /// Gives the place of a static member, with all that it has, to its successor.
+    /// Transfers a static member's state to its successor.
     pub(super) fn succeed(&mut self, old: &Str, new: &Str) {
         let (profile, target) = (self.members.get(old).cloned(), self.assignments.target(old));
         let holding = CurrentAssignment { epoch: JOINING, ..self.assignments.holding(old).left_behind() };
@@ -104,7 +104,7 @@ impl Draft<'_, ConsumerGroup> {
         self.write(Change::Holding(new.clone(), Some(Arc::new(holding))));
     }
 
-    /// Takes a member out. The caller raises the epoch.
+    /// Removes a member. The caller bumps the epoch.
     pub(super) fn remove(&mut self, id: &Str) {
         let profile = self.members.get(id).cloned();
         self.write_all(Assignments::removal(id));
@@ -120,7 +120,7 @@ impl Draft<'_, ConsumerGroup> {
         }
     }
 
-    /// Begins the group's next epoch.
+    /// Bumps the group epoch.
     pub(super) fn raise_epoch(&mut self, context: &Context<'_>) {
         let epoch =
             Epoch { epoch: self.epoch().saturating_add(1), metadata_hash: self.topics_hash(context.view) };
@@ -130,7 +130,8 @@ impl Draft<'_, ConsumerGroup> {
         }
     }
 
-    /// Brings the epoch and the target up to date, and a member one step nearer to the target. `has_changed` says that subscriptions have.
+    /// Updates the epoch and the target, and moves a member one step towards the target. `has_changed` means that subscriptions
+    /// changed.
     pub(super) fn advance(
         &mut self,
         (group_id, id): (&str, &Str),
@@ -170,7 +171,7 @@ impl Draft<'_, ConsumerGroup> {
         self.epoch.as_ref().is_none_or(|epoch| epoch.metadata_hash != self.topics_hash(context.view))
     }
 
-    /// Starts the timers of members that have none, and removes those whose time is up.
+    /// Starts the timers of members that have none, and removes the members whose timers have expired.
     pub(crate) fn tick(&mut self, group_id: &str, context: &Context<'_>) {
         for id in self.timers.take_noted() {
             let Some(profile) = self.members.get(&id).cloned() else {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 pub(crate) use kafka_wire::messages::consumer_group_records::ConsumerGroupTargetAssignmentMetadataValue as TargetEpoch;
 
-/// What one member is to have.
+/// The target assignment of one member.
 pub(crate) type Target<K> = BTreeSet<Unit<K>>;
 
 /// A record about assignments; without a value it is a tombstone.
@@ -24,13 +24,13 @@ impl<K> Change<K> {
     }
 }
 
-/// The targets and holdings of a group's members.
+/// The target and current assignments of a group's members.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Assignments<K> {
     epoch: Option<TargetEpoch>,
     targets: BTreeMap<Str, Arc<Target<K>>>,
     holdings: BTreeMap<Str, Arc<CurrentAssignment<K>>>,
-    /// Each unit with whoever has it or is giving it up.
+    /// Each unit with the members that own it or are revoking it.
     holders: BTreeSet<(Unit<K>, Str)>,
     /// The epochs of the members that are stable.
     settled: Tally<i32>,
@@ -49,7 +49,7 @@ impl<K> Default for Assignments<K> {
 }
 
 impl<K: Ord + Clone> Assignments<K> {
-    /// Takes a record in, and returns the one that undoes it.
+    /// Applies a record and returns its inverse.
     pub(crate) fn apply(&mut self, change: Change<K>) -> Change<K> {
         match change {
             Change::TargetEpoch(epoch) => Change::TargetEpoch(std::mem::replace(&mut self.epoch, epoch)),
@@ -95,7 +95,7 @@ impl<K: Ord + Clone> Assignments<K> {
         self.holdings.get(member).cloned().unwrap_or_default()
     }
 
-    /// The members other than this one that have a unit or are giving it up.
+    /// The other members that own a unit or are revoking it.
     pub(crate) fn other_holders(&self, unit: &Unit<K>, member: &str) -> impl Iterator<Item = &Str> {
         let from = self.holders.range((unit.clone(), Str::default())..);
         let holders = from.take_while(move |(held, _)| held == unit).map(|(_, holder)| holder);
@@ -116,7 +116,8 @@ impl<K: Ord + Clone> Assignments<K> {
         group_epoch <= self.epoch() && self.settled.of(&self.epoch()) >= members
     }
 
-    /// Whether the last target is old enough for the next. One from the future is, so that a clock that was set back holds nothing up.
+    /// Whether the assignment interval has passed since the last target. A timestamp in the future counts as passed, so a clock
+    /// that was set back causes no delay.
     pub(crate) fn has_rested(&self, now: Now, interval_ms: i32) -> bool {
         let age_ms = self.epoch.as_ref().map(|epoch| now.wall.saturating_sub(epoch.assignment_timestamp));
         age_ms.is_none_or(|age_ms| !(0..i64::from(interval_ms)).contains(&age_ms))

@@ -1,7 +1,7 @@
 //! A member's current assignment and its reconciliation with the target (Kafka's `CurrentAssignmentBuilder`).
 //!
 //! ```text
-//!            has too much                     has let go                  all of its target is free
+//!            must revoke                      has revoked                 all of its target is free
 //!   Stable ---------------> Unrevoked --------------------> Unreleased ----------------------------> Stable
 //!                           (in its old epoch)              (in the target's epoch)
 //! ```
@@ -11,23 +11,23 @@ use super::{JOINING, Refusal, STATIC_LEAVE_EPOCH};
 use kafka_wire::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What is handed out: a partition of a topic, or a task of a subtopology.
+/// The unit of assignment: a partition of a topic, or a task of a subtopology.
 pub(crate) type Unit<K> = (K, i32);
 
-/// How far a member has come.
+/// A member's reconciliation state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Progress {
     /// It has all of its epoch's target.
     #[default]
     Stable,
-    /// It has to give something up.
+    /// It must revoke some units.
     Unrevoked,
-    /// It waits for something that another member has.
+    /// It waits for another member to release units.
     Unreleased,
 }
 
 impl Progress {
-    /// The progress with this number. With one that a later Kafka wrote, the member is looked at again.
+    /// Decodes the stored number. An unknown one, written by a later Kafka, causes the member to be reconciled again.
     pub(crate) fn from_number(number: i8) -> Progress {
         match number {
             0 => Progress::Stable,
@@ -37,7 +37,7 @@ impl Progress {
     }
 }
 
-/// What a member has, each unit with the epoch in which it got it.
+/// A member's current assignment, each unit with the epoch in which it was assigned.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CurrentAssignment<K> {
     pub(crate) epoch: i32,
@@ -68,7 +68,8 @@ impl<K: Ord + Clone> CurrentAssignment<K> {
         self.progress == Progress::Stable && self.epoch == epoch
     }
 
-    /// Fences a member that claims another epoch. The one before passes if it owns nothing else: an answer may have been lost.
+    /// Fences a member that sends another epoch. The previous epoch is accepted if the member owns no other units, because a
+    /// response may have been lost.
     pub(crate) fn check_epoch(&self, epoch: i32, owned: Option<&BTreeSet<Unit<K>>>) -> Result<(), Refusal> {
         let owns_nothing_else =
             || owned.is_some_and(|owned| owned.iter().all(|unit| self.assigned.contains_key(unit)));
@@ -83,7 +84,8 @@ impl<K: Ord + Clone> CurrentAssignment<K> {
         Err(Refusal::new(ErrorCode::FENCED_MEMBER_EPOCH, message))
     }
 
-    /// Whether a commit in this epoch counts: it is the member's, or the member has had all these units since then (KIP-1251).
+    /// Whether a commit in this epoch is valid: it is the member's epoch, or the member has owned all these units since then
+    /// (KIP-1251).
     pub(crate) fn may_commit(&self, epoch: i32, mut units: impl Iterator<Item = Option<Unit<K>>>) -> bool {
         let since = |unit: Unit<K>| self.assigned.get(&unit).or(self.revoking.get(&unit)).copied();
         epoch == self.epoch
@@ -97,8 +99,8 @@ impl<K: Ord + Clone> CurrentAssignment<K> {
         CurrentAssignment { epoch: STATIC_LEAVE_EPOCH, assigned, ..CurrentAssignment::default() }
     }
 
-    /// The next step towards a target. `owned` is what the member says it has, if it says so; `is_allowed` whether it may have a unit at all,
-    /// and `is_free` whether the others let it.
+    /// The next step towards a target. `owned` is what the member reports that it owns, if anything. `is_allowed` checks whether
+    /// it may own a unit at all, and `is_free` whether the other members have released it.
     pub(crate) fn next(
         &self,
         (target_epoch, target): (i32, &BTreeSet<Unit<K>>),
@@ -109,7 +111,7 @@ impl<K: Ord + Clone> CurrentAssignment<K> {
         let owns_any = |units: &BTreeMap<Unit<K>, i32>| {
             !units.is_empty() && owned.is_none_or(|owned| units.keys().any(|unit| owned.contains(unit)))
         };
-        // While the member is busy with one revocation, it is told of no other, unless it has asked for that itself.
+        // While one revocation is in progress, no other starts, unless the member's own subscription change requires it.
         let is_busy = owns_any(&self.revoking);
         let mut assigned = self.assigned.clone();
         let goes = |unit: &Unit<K>| !is_allowed(unit) || !(is_busy || target.contains(unit));

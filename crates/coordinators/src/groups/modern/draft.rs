@@ -8,7 +8,7 @@ use std::ops::{Deref, DerefMut};
 pub(crate) trait Recorded {
     type Record: Clone;
 
-    /// Takes a record in, and returns the one that undoes it.
+    /// Applies a record and returns its inverse.
     fn apply(&mut self, record: Self::Record) -> Self::Record;
 }
 
@@ -60,7 +60,7 @@ impl<G: Recorded> Deref for Draft<'_, G> {
     }
 }
 
-/// For what doesn't last, such as timers.
+/// For transient state, such as timers.
 impl<G: Recorded> DerefMut for Draft<'_, G> {
     fn deref_mut(&mut self) -> &mut G {
         self.group

@@ -26,7 +26,7 @@ use kafka_wire::messages::consumer_group_records::{GroupKey, GroupPartKey};
 use kafka_wire::{DecodeError, EncodeError, Message, Str, decode_prefixed, encode_prefixed};
 use std::collections::BTreeMap;
 
-/// The epoch of a group and of its target before anybody has joined.
+/// The epoch of a group and of its target before the first member joins.
 pub(super) const FIRST_EPOCH: i32 = 1;
 /// The epoch with which a member joins.
 pub(super) const JOINING: i32 = 0;
@@ -41,7 +41,7 @@ pub(super) const NAME_BYTES_MAX: usize = 32_767;
 /// How often the members of a small group send heartbeats while it changes, in milliseconds.
 const REBALANCE_HEARTBEAT_MS_MIN: usize = 250;
 
-/// Who sends a heartbeat.
+/// The client that sends a heartbeat.
 #[derive(Clone, Copy, Debug)]
 pub struct Client<'a> {
     /// The client id of the request's header.
@@ -50,12 +50,12 @@ pub struct Client<'a> {
     pub host: &'a str,
 }
 
-/// Why a request is refused.
+/// Why a request is rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     /// Kafka's code.
     pub code: ErrorCode,
-    /// What happened, for people.
+    /// The error message.
     pub message: String,
 }
 
@@ -83,12 +83,12 @@ impl From<ErrorCode> for Refusal {
     }
 }
 
-/// Refuses a request of which something doesn't hold.
+/// Rejects the request unless the condition holds.
 pub(super) fn require(holds: bool, message: &str) -> Result<(), Refusal> {
     if holds { Ok(()) } else { Err(Refusal::new(ErrorCode::INVALID_REQUEST, message)) }
 }
 
-/// Refuses a name that is there and blank or too long.
+/// Rejects a name that is present but blank or too long.
 pub(super) fn require_name(field: &str, name: Option<&str>) -> Result<(), Refusal> {
     let problem = match name {
         Some(name) if name.trim().is_empty() => format!("{field} can't be empty."),
@@ -100,13 +100,14 @@ pub(super) fn require_name(field: &str, name: Option<&str>) -> Result<(), Refusa
     Err(Refusal::new(ErrorCode::INVALID_REQUEST, problem))
 }
 
-/// The heartbeat interval for a group that changes. A partition passes from one member to the next in two heartbeats, so those come sooner,
-/// but no more than a thousand a second.
+/// The heartbeat interval during a rebalance. Moving a partition between members takes two heartbeats, so the interval is
+/// shortened, up to a total of a thousand heartbeats per second.
 pub(super) fn hurried_ms(interval_ms: i32, members: usize) -> i32 {
     interval_ms.min(i32::try_from(members.max(REBALANCE_HEARTBEAT_MS_MIN)).unwrap_or(i32::MAX))
 }
 
-/// A number that changes when one of these topics comes, goes or grows. It is stored, so it must be the same on every node.
+/// A hash that changes when one of these topics is created, deleted or expanded. It is stored, so it must be the same on every
+/// node.
 pub(super) fn topics_hash<'a>(topics: impl Iterator<Item = &'a TopicView>) -> i64 {
     let of = |topic: &TopicView| {
         let (high, low) = topic.id.as_u64_pair();
@@ -154,12 +155,12 @@ pub(super) fn value<M: Message>(message: Option<&M>) -> Result<Option<Bytes>, En
     message.map(|message| encode_prefixed(message, 0)).transpose()
 }
 
-/// Reads a value into memory of its own: its texts would keep all that was read with it alive.
+/// Decodes a value from a copy, because its strings would otherwise keep the whole read buffer alive.
 pub(super) fn read_value<M: Message>(value: Option<&[u8]>) -> Result<Option<M>, DecodeError> {
     value.map(|value| Ok(decode_prefixed(Bytes::copy_from_slice(value))?.1)).transpose()
 }
 
-/// A value in memory of its own, as a load would find it: its texts would keep the request's frame alive.
+/// Copies a value as if it had been loaded, because its strings would otherwise keep the request frame alive.
 pub(super) fn detached<M: Message>(message: &M) -> Result<M, Refusal> {
     let unfit = |error: String| {
         Refusal::new(ErrorCode::INVALID_REQUEST, format!("Cannot store the group metadata: {error}."))

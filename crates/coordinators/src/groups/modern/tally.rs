@@ -3,7 +3,7 @@ use std::borrow::Borrow;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
-/// How often each key is there. Keys that are not there take no room.
+/// A count per key. Keys with a count of zero are not stored.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Tally<K>(BTreeMap<K, usize>);
 
@@ -14,7 +14,7 @@ impl<K> Default for Tally<K> {
 }
 
 impl<K: Ord> Tally<K> {
-    /// Counts keys that come, or that go.
+    /// Increments or decrements the counts of keys.
     pub(crate) fn count(&mut self, keys: impl IntoIterator<Item = K>, come: bool) {
         for key in keys {
             match (self.0.entry(key), come) {

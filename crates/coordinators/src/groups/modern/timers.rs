@@ -5,19 +5,19 @@
 use kafka_wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a member owes.
+/// What the coordinator expects from a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Wait {
     /// Any heartbeat.
     Heartbeat,
-    /// The word that it has given up what it was told to; of a classic member, a JoinGroup.
+    /// The confirmation of a revocation; from a classic member, a JoinGroup.
     Rebalance,
     /// A classic member's SyncGroup.
     Sync,
 }
 
 impl Wait {
-    /// What a member did that let it run out.
+    /// Describes what the member failed to do before the timer expired.
     pub(crate) fn missed(self) -> &'static str {
         match self {
             Wait::Heartbeat => "it sent no heartbeat within its session timeout",
@@ -38,7 +38,7 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    /// Starts a timer anew, or stops it.
+    /// Restarts or stops a timer.
     pub(crate) fn set(&mut self, member: &Str, wait: Wait, at: Option<u64>) {
         let times = self.by_member.entry(member.clone()).or_default();
         if let Some(before) = std::mem::replace(&mut times[wait as usize], at) {
@@ -50,7 +50,7 @@ impl Timers {
         self.by_time.extend(at.map(|at| (at, member.clone(), wait)));
     }
 
-    /// Starts a timer unless it runs.
+    /// Starts a timer unless it is already running.
     pub(crate) fn ensure(&mut self, member: &Str, wait: Wait, at: u64) {
         if self.by_member.get(member).is_none_or(|times| times[wait as usize].is_none()) {
             self.set(member, wait, Some(at));
@@ -62,7 +62,7 @@ impl Timers {
         WAITS.into_iter().for_each(|wait| self.set(member, wait, None));
     }
 
-    /// Notes that a member came or went.
+    /// Records that a member joined or left.
     pub(crate) fn note(&mut self, member: &Str) {
         self.noted.insert(member.clone());
     }
@@ -71,7 +71,7 @@ impl Timers {
         std::mem::take(&mut self.noted)
     }
 
-    /// Takes out the next member whose time is up.
+    /// Removes and returns the next expired timer.
     pub(crate) fn take_late(&mut self, now: u64) -> Option<(Str, Wait)> {
         let (_, member, wait) = self.by_time.first().filter(|(at, ..)| *at <= now)?.clone();
         self.forget(&member);

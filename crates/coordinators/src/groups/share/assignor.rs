@@ -15,7 +15,7 @@ pub(super) struct Subscriber<'a> {
     pub(super) had: &'a Assignment,
 }
 
-/// A member's assignment in the making.
+/// A member's assignment while it is being computed.
 #[derive(Clone, Default)]
 struct Hand {
     partitions: Assignment,
@@ -42,7 +42,7 @@ impl Hand {
     }
 }
 
-/// Divides `partitions` among the members, in whose order the assignments come.
+/// Distributes `partitions` among the members. Returns the assignments in member order.
 pub(super) fn assign(members: &[Subscriber<'_>], partitions: &Assignment) -> Vec<Assignment> {
     let mut hands = vec![Hand::default(); members.len()];
     let choice = |member: &Subscriber<'_>| {
@@ -84,14 +84,15 @@ pub(super) fn assign(members: &[Subscriber<'_>], partitions: &Assignment) -> Vec
     hands.into_iter().map(|hand| hand.partitions).collect()
 }
 
-/// How many members share each partition of a topic, whose subscribers have so many partitions each to choose from: enough for each to get one.
+/// How many members must share each partition of a topic so that every subscriber gets one. `choices` is the number of partitions
+/// available to each subscriber.
 fn sharing(choices: impl Iterator<Item = usize>) -> usize {
     const WHOLE: u64 = 1 << 40;
     let demand: u64 = choices.map(|choice| WHOLE / choice.max(1) as u64).sum();
     demand.div_ceil(WHOLE) as usize
 }
 
-/// Moves partitions from who has most to who has at least two fewer, until nobody can.
+/// Moves partitions from the most loaded members to members with at least two fewer, until no move is possible.
 fn balance(hands: &mut [Hand], members: &[Subscriber<'_>]) {
     let mut by_count: BTreeSet<(usize, usize)> = hands.iter().map(|hand| hand.count).zip(0..).collect();
     while let Some((count, giver)) = by_count.pop_last() {
@@ -125,7 +126,7 @@ mod tests {
         assignment.iter().flat_map(|(topic, all)| all.iter().map(|one| (*topic, *one))).collect()
     }
 
-    /// The assignments of members who all subscribe to everything, and had these.
+    /// The assignments of members that all subscribe to every topic, given their previous assignments.
     fn alike(had: &[Assignment], partitions: &Assignment) -> Vec<Assignment> {
         let member = |had| Subscriber { topics: partitions.keys().copied().collect(), had };
         assign(&had.iter().map(member).collect::<Vec<_>>(), partitions)
@@ -135,7 +136,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 100, failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn members_who_come_one_by_one_are_even_and_take_no_more_than_their_part(
+        fn members_joining_one_by_one_stay_balanced_and_move_only_their_share(
             sizes in prop::collection::vec(1..9i32, 1..4),
         ) {
             let (partitions, mut had) = (topics(&sizes), Vec::new());
@@ -157,7 +158,7 @@ mod tests {
         }
 
         #[test]
-        fn whatever_members_subscribe_to_all_of_it_is_read_and_nobody_is_idle(
+        fn every_subscribed_partition_is_assigned_and_no_member_is_idle(
             sizes in prop::collection::vec(1..6i32, 4),
             wishes in prop::collection::vec(prop::collection::btree_set(0..4u128, 1..4), 1..12),
         ) {

@@ -18,11 +18,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// What lasts of a group.
+/// The persistent state of a group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct PersistedGroup {
     pub(super) epoch: i32,
-    /// Of the partitions that there were to be assigned in this epoch.
+    /// The hash of the assignable partitions in this epoch.
     pub(super) hash: i64,
     /// For which epoch the targets were computed, and when, in milliseconds since 1970.
     pub(super) target_epoch: i32,
@@ -39,9 +39,9 @@ pub(super) struct PersistedGroup {
 pub(crate) struct ShareGroup {
     pub(super) id: Arc<str>,
     pub(super) lasting: PersistedGroup,
-    /// When each member's session runs out.
+    /// When each member's session expires.
     pub(super) sessions: BTreeMap<Arc<str>, u64>,
-    /// When chores that were begun and are not done may be begun again.
+    /// When unfinished state tasks may be retried.
     pub(super) retry_ms: u64,
 }
 
@@ -65,13 +65,13 @@ pub struct ShareMember {
     pub id: Arc<str>,
     /// Its epoch.
     pub epoch: i32,
-    /// What it says of itself.
+    /// Its metadata and subscription.
     pub profile: Profile,
-    /// What it reads.
+    /// Its assigned partitions.
     pub assignment: Assignment,
 }
 
-/// Takes a share group's record into its entry. A tombstone may be all that compaction has left of a former group of this id.
+/// Applies a share group record to its entry. A tombstone may be all that compaction has left of an earlier group with this id.
 pub(crate) fn apply(entry: &mut Entry, record: ShareRecord, now: Now) {
     match (&mut entry.kind, record) {
         (Kind::Share(_), ShareRecord::Epoch(None)) => {
@@ -118,7 +118,7 @@ impl ShareGroup {
         ShareGroup { id, lasting: PersistedGroup::default(), sessions: BTreeMap::new(), retry_ms: 0 }
     }
 
-    /// The share group of an entry; a new one if there is no group and one `may_begin`.
+    /// The share group of an entry. Creates it if there is no group and `may_begin` is set.
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND` if there is no group, or one of another kind.
@@ -142,19 +142,19 @@ impl ShareGroup {
         }
     }
 
-    /// Asks for the next epoch, and says which that is.
+    /// Emits the record of the next epoch and returns that epoch.
     pub(super) fn record_epoch(&self, hash: i64, effects: &mut Effects<Entry>) -> i32 {
         let epoch = self.lasting.epoch.saturating_add(1);
         self.record(ShareRecord::Epoch(Some((epoch, hash))), effects);
         epoch
     }
 
-    /// Notes that chores are begun, so that nobody begins them again for a while.
+    /// Marks the state tasks as started, which delays their retry.
     pub(super) fn begin_chores(&mut self, context: &Context<'_>) {
         self.retry_ms = context.now.plus(context.view.broker_config.share.initialize_retry_ms);
     }
 
-    /// Takes note of the chores that are done.
+    /// Records the state tasks that have completed.
     pub(super) fn finish_chores(&mut self, done: &StateTasks, effects: &mut Effects<Entry>) {
         let mut topics = self.lasting.topics.clone();
         done.initialize.keys().for_each(|partition| topics.finish(*partition));
@@ -186,7 +186,7 @@ impl ShareGroup {
             }
         }
         if !chores.is_empty() {
-            // A new state epoch fences the leaders that still go by the former start.
+            // A new state epoch fences the leaders that still use the previous start offset.
             chores.state_epoch = self.record_epoch(self.lasting.hash, effects);
             self.record_topics(topics, effects);
             self.begin_chores(context);
@@ -194,7 +194,7 @@ impl ShareGroup {
         Ok(chores)
     }
 
-    /// Begins to delete the states in the topics that are meant, and goes on with what is left of earlier deletions.
+    /// Starts deleting the state of the selected topics, and resumes unfinished deletions.
     ///
     /// # Errors
     /// `NON_EMPTY_GROUP` while it has members.
@@ -215,7 +215,7 @@ impl ShareGroup {
         Ok(chores)
     }
 
-    /// Whether DeleteGroups may pass: its states go first, and a member may have come meanwhile.
+    /// Validates a DeleteGroups. The share state is deleted first, and a member may have joined in the meantime.
     pub(crate) fn validate_delete(&self) -> Result<(), ErrorCode> {
         self.check_empty()?;
         if self.lasting.topics.ids().next().is_none() { Ok(()) } else { Err(ErrorCode::NON_EMPTY_GROUP) }

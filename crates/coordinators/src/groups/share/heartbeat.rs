@@ -21,10 +21,10 @@ use std::sync::Arc;
 const JOINING: i32 = 0;
 const LEAVING: i32 = -1;
 
-/// How soon a member is to come again while its assignment is about to change, in milliseconds.
+/// The heartbeat interval while a member's assignment is about to change, in milliseconds.
 const REBALANCE_HEARTBEAT_MS: i32 = 250;
 
-/// How soon the removal of a silent member is tried again if it could not be written, in milliseconds.
+/// The delay before retrying the removal of an expired member after a failed write, in milliseconds.
 const REMOVAL_RETRY_MS: i32 = 1_000;
 
 /// ShareGroupHeartbeat.
@@ -34,9 +34,9 @@ pub struct ShareHeartbeat {
     pub group_id: Arc<str>,
     /// The member, by the id that it has chosen.
     pub member_id: Arc<str>,
-    /// 0 to join, -1 to leave, else what it was last told.
+    /// 0 to join, -1 to leave, otherwise the last epoch that it received.
     pub epoch: i32,
-    /// Where it is, if that has changed.
+    /// Its rack, if that has changed.
     pub rack: Option<Arc<str>>,
     /// What it subscribes to, if that has changed.
     pub topics: Option<BTreeSet<Arc<str>>>,
@@ -46,18 +46,18 @@ pub struct ShareHeartbeat {
     pub client_host: Arc<str>,
 }
 
-/// What a member is told.
+/// The response to a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareHeartbeatReply {
     /// Its epoch.
     pub epoch: i32,
-    /// When it is to come again.
+    /// The heartbeat interval.
     pub interval_ms: i32,
-    /// What it reads, unless it knows that.
+    /// Its assignment, unless it already has it.
     pub assignment: Option<Assignment>,
 }
 
-/// Answers a heartbeat.
+/// Handles a heartbeat.
 ///
 /// # Errors
 /// `GROUP_ID_NOT_FOUND` if there is no share group to be joined, `UNKNOWN_MEMBER_ID` for an unknown member,
@@ -87,7 +87,7 @@ impl ShareGroup {
             }
             (_, JOINING) | (true, LEAVING) => Ok(()),
             (false, _) => Err(ErrorCode::UNKNOWN_MEMBER_ID),
-            // With the previous epoch it has missed an answer.
+            // The previous epoch means that the member missed a response.
             (true, epoch) if current.is_some_and(|it| [it.epoch, it.previous_epoch].contains(&epoch)) => {
                 Ok(())
             }
@@ -163,14 +163,14 @@ impl ShareGroup {
         hasher.finish() as i64
     }
 
-    /// Whether the last assignment is long enough ago, or gave nobody anything.
+    /// Whether the assignment interval has passed, or the last assignment was empty.
     fn may_assign(&self, interval_ms: i32, context: &Context<'_>) -> bool {
         let elapsed_ms = context.now.wall.saturating_sub(self.lasting.target_ms);
         !(0..i64::from(interval_ms)).contains(&elapsed_ms)
             || self.lasting.targets.values().all(Assignment::is_empty)
     }
 
-    /// Computes the targets for an epoch, and asks for the records of those that change.
+    /// Computes the targets for an epoch, and emits records for those that change.
     fn assign(
         &self,
         epoch: i32,
@@ -201,8 +201,8 @@ impl ShareGroup {
         targets
     }
 
-    /// Has states made in the wanted partitions that lack one, forgets deleted topics, and begins again what has taken too long. Whether any
-    /// state is awaited.
+    /// Initializes state for the subscribed partitions that lack it, drops deleted topics, and retries overdue tasks. Returns
+    /// whether any initialization is pending.
     fn tend_states(
         &mut self,
         epoch: i32,
@@ -215,7 +215,7 @@ impl ShareGroup {
             .iter()
             .flat_map(|topic| known.lacking(topic).into_iter().map(|index| (*topic, index)))
             .collect();
-        // Nobody knows the id of a topic whose znode makes no sense.
+        // The id of a topic with an unparsable znode is unknown, so nothing counts as deleted while one exists.
         let gone: Vec<_> =
             known.ids().filter(|id| view.topic_by_id(*id).is_none() && view.unreadable.is_empty()).collect();
         if lacking.is_empty() && gone.is_empty() && known.initializing.is_empty() && known.deleting.is_empty()
@@ -253,7 +253,7 @@ impl ShareGroup {
         self.record_epoch(self.lasting.hash, effects);
     }
 
-    /// Begins the sessions after a load, and removes members whose sessions have run out.
+    /// Starts the sessions after a load, and removes members whose sessions have expired.
     pub(crate) fn handle<Then>(
         &mut self,
         event: &Event<Then>,
@@ -283,7 +283,7 @@ impl ShareGroup {
         }
     }
 
-    /// When a session next runs out.
+    /// The next session deadline.
     pub(crate) fn deadline(&self) -> Option<u64> {
         self.sessions.values().min().copied()
     }

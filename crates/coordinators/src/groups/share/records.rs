@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// The versions of keys, which say what a record is.
+/// The key versions, which identify the record type.
 const PROFILE: i16 = 10;
 const EPOCH: i16 = 11;
 const TARGET_EPOCH: i16 = 12;
@@ -17,10 +17,10 @@ const TARGET: i16 = 13;
 const CURRENT: i16 = 14;
 const TOPICS: i16 = 15;
 
-/// What a member says of itself.
+/// A member's metadata and subscription.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Profile {
-    /// Where it is.
+    /// Its rack.
     pub rack: Option<Arc<str>>,
     /// Its `client.id`.
     pub client_id: Arc<str>,
@@ -30,7 +30,7 @@ pub struct Profile {
     pub topics: BTreeSet<Arc<str>>,
 }
 
-/// What a member was last told.
+/// The assignment and epoch last sent to a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Current {
     pub(super) epoch: i32,
@@ -38,7 +38,7 @@ pub(crate) struct Current {
     pub(super) partitions: Assignment,
 }
 
-/// What a record says; a tombstone has no value.
+/// A decoded record. A tombstone has no value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ShareRecord {
     Profile(Arc<str>, Option<Profile>),
@@ -119,10 +119,10 @@ impl ShareRecord {
         }
     }
 
-    /// Reads a record whose key has this version: its group and what it says. None if it is not a share group's.
+    /// Decodes a record with this key version into its group and content. None if it is not a share group record.
     ///
     /// # Errors
-    /// Why the bytes are not what their version says.
+    /// The bytes do not match the schema of their version.
     pub(crate) fn decode(
         version: i16,
         key: Bytes,

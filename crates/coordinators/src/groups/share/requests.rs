@@ -17,10 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// What went wrong with chores, by partition.
+/// The errors of state tasks, by partition.
 type Failures = BTreeMap<PartitionId, ErrorCode>;
 
-/// Carries out chores and tells the group of those that are done.
+/// Executes state tasks and reports the completed ones to the group.
 async fn carry_out(
     shard: &Arc<Shard<Entry>>,
     store: &Arc<Persister>,
@@ -53,7 +53,7 @@ async fn carry_out(
     Ok(failures)
 }
 
-/// Carries out the chores that a heartbeat has found.
+/// Executes the state tasks that a heartbeat has produced.
 pub(crate) async fn tend(
     shard: Arc<Shard<Entry>>,
     store: Arc<Persister>,
@@ -89,7 +89,7 @@ impl Groups {
             .at_once()
     }
 
-    /// One group of DescribeShareGroupOffsets: where it stands in these partitions, or in all that it has a state in.
+    /// DescribeShareGroupOffsets for one group: its offsets in these partitions, or in all for which it has state.
     ///
     /// # Errors
     /// Without partitions `GROUP_ID_NOT_FOUND` if there is no such share group; the coordinator's own.
@@ -105,7 +105,7 @@ impl Groups {
         Ok(self.share_store.offsets(group_id, partitions).await)
     }
 
-    /// AlterShareGroupOffsets: lets a group, which is made if there is none, start anew in partitions; an outcome for each.
+    /// AlterShareGroupOffsets: resets a group's start offsets, creating the group if needed. Returns an outcome per partition.
     ///
     /// # Errors
     /// `NON_EMPTY_GROUP` while it has members, `GROUP_ID_NOT_FOUND` for a group of another kind, and the
@@ -115,7 +115,7 @@ impl Groups {
         group_id: &Arc<str>,
         starts: &BTreeMap<PartitionId, i64>,
     ) -> Result<BTreeMap<PartitionId, ErrorCode>, ErrorCode> {
-        // What is left of an earlier deletion would take the new states along.
+        // Finish any earlier deletion first, or it would delete the new state too.
         self.with_chores(group_id, true, |group, context, effects| {
             group.begin_deleting(|_| false, context, effects)
         })
@@ -169,7 +169,7 @@ impl Groups {
         }
     }
 
-    /// Has a share group decide on chores, and carries them out.
+    /// Lets a share group choose state tasks, and executes them.
     async fn with_chores(
         &self,
         group_id: &Arc<str>,

@@ -1,4 +1,4 @@
-//! Tests of a share group's members, without a shard: single rules, and that its compacted log says all of it.
+//! Tests of share group membership without a shard: individual rules, and that the compacted log restores the whole state.
 use super::group::{PersistedGroup, ShareGroup};
 use super::heartbeat::{ShareHeartbeat, ShareHeartbeatReply, heartbeat};
 use super::topics::StateTasks;
@@ -20,7 +20,7 @@ static CONFIG: LazyLock<Arc<BrokerConfig>> =
 
 const T: Uuid = Uuid::from_u128(1);
 
-/// A group with its log, and the chores that it has asked for.
+/// A group with its log and the state tasks that it has requested.
 struct Bench {
     entry: Entry,
     log: Vec<Encoded>,
@@ -98,7 +98,7 @@ impl Bench {
         ShareGroup::of(&mut self.entry, false).ok().map(|group| group.lasting.clone())
     }
 
-    /// What another coordinator makes of the log, of which the first `cleaned` records are compacted.
+    /// The group as another coordinator would load it, with the first `cleaned` records compacted.
     fn loaded(&self, cleaned: usize, keeps_tombstones: bool) -> Bench {
         let last: BTreeMap<_, _> =
             self.log[..cleaned].iter().enumerate().map(|(at, one)| (&one.key, at)).collect();
@@ -125,7 +125,7 @@ fn a_partition_is_assigned_once_the_group_has_a_state_in_it() {
     assert_eq!((assigned.assignment.unwrap()[&T].len(), assigned.interval_ms), (2, 5000));
     let written = bench.log.len();
     assert_eq!(bench.beat("a", assigned.epoch, &[]).unwrap().assignment, None);
-    assert!(bench.beat("a", joined.epoch, &[]).unwrap().assignment.is_some(), "it has missed an answer");
+    assert!(bench.beat("a", joined.epoch, &[]).unwrap().assignment.is_some(), "it missed a response");
     assert_eq!(bench.log.len(), written, "a heartbeat that changes nothing writes nothing");
     bench.view = view_of(&CONFIG, &[("t", 1, 3)]);
     bench.wait(1000);
@@ -136,7 +136,7 @@ fn a_partition_is_assigned_once_the_group_has_a_state_in_it() {
 }
 
 #[test]
-fn chores_that_nobody_reports_are_begun_again_also_by_the_next_coordinator() {
+fn unreported_state_tasks_are_retried_also_by_the_next_coordinator() {
     let mut bench = Bench::new();
     let (epoch, _) = bench.reads("a", 0);
     bench.wait(29_999);
@@ -150,7 +150,7 @@ fn chores_that_nobody_reports_are_begun_again_also_by_the_next_coordinator() {
 }
 
 #[test]
-fn members_are_refused_as_by_kafka() {
+fn members_are_rejected_as_in_kafka() {
     let mut bench = Bench::new();
     assert_eq!(bench.beat("a", 1, &[]), Err(ErrorCode::GROUP_ID_NOT_FOUND));
     let (epoch, _) = bench.reads("a", 0);
@@ -167,7 +167,7 @@ fn members_are_refused_as_by_kafka() {
 }
 
 #[test]
-fn the_partitions_of_a_silent_member_go_to_the_others() {
+fn the_partitions_of_an_expired_member_are_reassigned() {
     let mut bench = Bench::new();
     bench.reads("a", 0);
     bench.reads("b", 0);
@@ -184,7 +184,7 @@ fn the_partitions_of_a_silent_member_go_to_the_others() {
 }
 
 #[test]
-fn a_topic_is_not_begun_again_before_its_states_are_deleted() {
+fn a_topic_is_not_reinitialized_before_its_state_is_deleted() {
     let mut bench = Bench::new();
     bench.reads("a", 0);
     bench.finish_chores();

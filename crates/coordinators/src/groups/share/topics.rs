@@ -16,7 +16,7 @@ pub(crate) struct Named {
     pub(super) partitions: BTreeSet<i32>,
 }
 
-/// The three lists of a group.
+/// A group's initializing, initialized and deleting partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Topics {
     pub(super) initializing: BTreeMap<Uuid, Named>,
@@ -24,13 +24,13 @@ pub(crate) struct Topics {
     pub(super) deleting: BTreeMap<Uuid, Arc<str>>,
 }
 
-/// What is to be done with the states of a group.
+/// Pending operations on a group's share state.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StateTasks {
     pub(super) state_epoch: i32,
-    /// Partitions with where the group is to start in them.
+    /// The partitions to initialize, with their start offsets.
     pub(super) initialize: BTreeMap<PartitionId, i64>,
-    /// Topics with how many partitions they have.
+    /// The topics to delete, with their partition counts.
     pub(super) delete: BTreeMap<Uuid, i32>,
 }
 
@@ -54,7 +54,7 @@ fn add(list: &mut BTreeMap<Uuid, Named>, (topic, index): PartitionId, name: &Arc
     list.entry(topic).or_insert_with(new).partitions.insert(index);
 }
 
-/// Takes a partition out of a list; its topic's name if it was there.
+/// Removes a partition from a list. Returns its topic's name if it was present.
 fn take(list: &mut BTreeMap<Uuid, Named>, (topic, index): PartitionId) -> Option<Arc<str>> {
     let named = list.get_mut(&topic)?;
     let name = named.partitions.remove(&index).then(|| named.name.clone());
@@ -77,7 +77,7 @@ impl Topics {
         topics.iter().filter_map(ready).collect()
     }
 
-    /// The partitions of a topic for which nothing is under way.
+    /// The partitions of a topic that have no state and no operation in progress.
     pub(super) fn lacking(&self, topic: &TopicView) -> Vec<i32> {
         let is_whole =
             self.initialized.get(&topic.id).is_some_and(|it| it.partitions.len() >= topic.partitions.len());
@@ -88,26 +88,26 @@ impl Topics {
         (0..).take(topic.partitions.len()).filter(|index| is_lacking((topic.id, *index))).collect()
     }
 
-    /// Notes that the state of a partition is being made, or made anew.
+    /// Marks the state of a partition as being initialized or reinitialized.
     pub(super) fn begin(&mut self, topic: &TopicView, index: i32) {
         take(&mut self.initialized, (topic.id, index));
         add(&mut self.initializing, (topic.id, index), &topic.name);
     }
 
-    /// Notes that the state of a partition is made, unless it is to be deleted by now.
+    /// Marks the state of a partition as initialized, unless its deletion has started.
     pub(super) fn finish(&mut self, partition: PartitionId) {
         if let Some(name) = take(&mut self.initializing, partition) {
             add(&mut self.initialized, partition, &name);
         }
     }
 
-    /// Notes that the states in a topic are being deleted, if there are any.
+    /// Marks a topic's state, if any, as being deleted.
     pub(super) fn condemn(&mut self, topic: Uuid) {
         let had = self.initializing.remove(&topic).into_iter().chain(self.initialized.remove(&topic));
         self.deleting.extend(had.map(|named| (topic, named.name)));
     }
 
-    /// Forgets a topic that is deleted. Its states go by themselves.
+    /// Forgets a deleted topic. The share coordinator removes its state independently.
     pub(super) fn forget(&mut self, topic: Uuid) {
         self.condemn(topic);
         self.deleting.remove(&topic);

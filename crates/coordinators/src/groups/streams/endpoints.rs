@@ -20,7 +20,7 @@ type Served = BTreeSet<Unit<(Role, Str)>>;
 /// The endpoints of a group with their partitions.
 #[derive(Debug, Default)]
 pub(super) struct Directory {
-    /// What members name to say which list they have; 0 for none.
+    /// The version of the list, which members send back; 0 for none.
     pub(super) epoch: i32,
     pub(super) entries: Vec<EndpointToPartitions>,
 }

@@ -26,15 +26,15 @@ pub(crate) struct StreamsGroup {
     pub(super) endpoints: usize,
     pub(super) timers: Timers,
     gathering: Gathering,
-    /// The last plan, behind the hash of the topics that it is for.
+    /// The last plan, with the hash of the topics that it was computed for.
     plan: Option<(i64, Arc<Plan>)>,
-    /// None when it has to be made anew.
+    /// None when it must be rebuilt.
     pub(super) directory: Option<Directory>,
-    /// The member that has asked all to shut down. That holds until all have left.
+    /// The member that requested an application shutdown. The request stands until all members have left.
     pub(super) shutdown_by: Option<Str>,
 }
 
-/// The wait for more members that follows the first.
+/// The initial rebalance delay, which starts when the first member joins.
 #[derive(Clone, Copy, Debug, Default)]
 enum Gathering {
     #[default]
@@ -77,7 +77,7 @@ impl Recorded for StreamsGroup {
     }
 }
 
-/// Groups are equal if what lasts of them is.
+/// Groups are equal if their persistent state is.
 impl PartialEq for StreamsGroup {
     fn eq(&self, other: &StreamsGroup) -> bool {
         (&self.epoch, &self.topology, &self.members) == (&other.epoch, &other.topology, &other.members)
@@ -131,7 +131,7 @@ impl StreamsGroup {
         self.assignments.tombstones().map(StreamsRecord::from).chain(members).chain(last).collect()
     }
 
-    /// Its members came long ago, if only now to this node.
+    /// Skips the initial rebalance delay, because the members of a loaded group joined earlier.
     pub(crate) fn loaded(&mut self) {
         self.gathering = Gathering::Over;
     }
@@ -145,7 +145,7 @@ impl StreamsGroup {
         matches!(self.gathering, Gathering::Until(end) if context.now.monotonic < end)
     }
 
-    /// The plan for the cluster as it is, behind the hash of the topics that matter.
+    /// The plan for the current cluster metadata, with the hash of the relevant topics.
     pub(super) fn plan(&mut self, view: &ClusterView) -> (i64, Arc<Plan>) {
         let hash = topics_hash(
             topics(self.subtopologies()).filter_map(|name| view.topic(name)).map(|topic| &**topic),
@@ -179,7 +179,7 @@ impl StreamsGroup {
         is_current.then_some(()).ok_or(ErrorCode::STALE_MEMBER_EPOCH)
     }
 
-    /// Whether somebody who says that he is this member may fetch offsets.
+    /// Validates the member id and epoch of an OffsetFetch.
     pub(crate) fn check_fetch(&self, member_id: &str, epoch: i32) -> Result<(), ErrorCode> {
         self.members.get(member_id).ok_or(ErrorCode::UNKNOWN_MEMBER_ID)?;
         (self.assignments.holding(member_id).epoch == epoch)

@@ -22,16 +22,17 @@ const STALE_TOPOLOGY: i8 = 0;
 const SHUTDOWN_APPLICATION: i8 = 4;
 const ASSIGNMENT_DELAYED: i8 = 5;
 
-/// The answer to a heartbeat.
+/// The result of a heartbeat.
 #[derive(Debug, Default)]
 pub struct StreamsReply {
-    /// What the member is told. If topics are missing, its last status says so.
+    /// The response. If topics are missing, its last status reports them.
     pub response: Response,
-    /// The internal topics that the application waits for. They are to be created with the member's rights.
+    /// The internal topics that the application waits for. They must be created with the member's permissions.
     pub missing: Vec<TopicInfo>,
 }
 
-/// Refuses what is wrong with a request whatever its group is like, and what Kafka 4.3 doesn't do either.
+/// Performs the validation that does not depend on the group's state, and rejects features that Kafka 4.3 does not support
+/// either.
 pub(crate) fn validate(request: &Request) -> Result<(), Refusal> {
     require(request.instance_id.is_none(), "Static membership is not yet supported.")?;
     require(request.task_offsets.is_none(), "TaskOffsets are not supported yet.")?;
@@ -57,7 +58,7 @@ pub(crate) fn validate(request: &Request) -> Result<(), Refusal> {
 }
 
 impl Draft<'_, StreamsGroup> {
-    /// Decides about a valid heartbeat.
+    /// Processes a validated heartbeat.
     pub(crate) fn heartbeat(
         &mut self,
         request: &Request,
@@ -90,7 +91,7 @@ impl Draft<'_, StreamsGroup> {
             || request.member_epoch == JOINING
             || !holding.assigned.keys().eq(before.assigned.keys())
             || owned.is_some_and(|owned| !holding.assigned.keys().eq(&owned));
-        // Members measure their patience with missing topics in heartbeats, so those keep their pace then.
+        // Members count their timeout for missing topics in heartbeats, so the interval must not be shortened then.
         let is_calm =
             plan.obstacle.is_some() || self.assignments.is_settled(self.epoch(), self.members.len());
         let interval_ms = settings.streams_heartbeat_interval_ms;
@@ -116,7 +117,7 @@ impl Draft<'_, StreamsGroup> {
         Ok(StreamsReply { response, missing: plan.missing.clone() })
     }
 
-    /// The id of the member that a request comes from, who is known or may join.
+    /// The id of the request's sender, which must be a member or be allowed to join.
     fn sender(&self, request: &Request, context: &Context<'_>) -> Result<Str, Refusal> {
         let size_max = context.view.broker_config.groups.streams_max_size.unsigned_abs() as usize;
         match self.members.get_key_value(&request.member_id) {
@@ -142,7 +143,7 @@ impl Draft<'_, StreamsGroup> {
         StreamsReply { response, missing: Vec::new() }
     }
 
-    /// The first member's topology is the group's. Later ones must have the same, or say that theirs is older.
+    /// The first member's topology becomes the group's. Later members must have the same one, or an older topology epoch.
     fn take_topology(&mut self, request: &Request) -> Result<(), Refusal> {
         let Some(brought) = &request.topology else { return Ok(()) };
         let brought = sorted(Topology { epoch: brought.epoch, subtopologies: brought.subtopologies.clone() });
@@ -157,7 +158,7 @@ impl Draft<'_, StreamsGroup> {
         Ok(())
     }
 
-    /// Writes what a member says of itself; what it leaves out stays as it was. True if anything is new.
+    /// Writes a member's profile. Omitted fields keep their values. Returns true if anything changed.
     fn describe_member(&mut self, id: &Str, request: &Request, client: Client<'_>) -> Result<bool, Refusal> {
         let before = self.members.get(id).cloned();
         let known = before.as_deref().cloned().unwrap_or_default();
@@ -201,7 +202,7 @@ impl Draft<'_, StreamsGroup> {
         plan
     }
 
-    /// Computes the target of the epoch, or says why that has to wait.
+    /// Computes the target of the epoch, or returns why it is delayed.
     fn update_target(&mut self, group_id: &str, plan: &Plan, context: &Context<'_>) -> Option<Status> {
         let settings = context.view.group_config(group_id);
         if self.epoch() <= self.assignments.epoch() {
@@ -252,7 +253,7 @@ impl Draft<'_, StreamsGroup> {
         }
     }
 
-    /// A task runs in one place, and a process has one folder for its state.
+    /// Whether a task can be assigned. It is active on only one member, and a process has only one state directory for it.
     fn is_free(&self, ((role, subtopology), index): &Unit<Duty>, id: &Str) -> bool {
         let process = |member: &Str| self.members.get(member).map(|profile| &profile.process_id);
         [Role::Active, Role::Standby].into_iter().all(|held_as| {
@@ -264,7 +265,7 @@ impl Draft<'_, StreamsGroup> {
         })
     }
 
-    /// Runs a member's timer for as long as it has something to give up.
+    /// Keeps a member's rebalance timer running while it has tasks to revoke.
     fn watch_revocation(&mut self, id: &Str, context: &Context<'_>) {
         let is_revoking = self.assignments.holding(id).progress == Progress::Unrevoked;
         match self.members.get(id).filter(|_| is_revoking).map(|profile| profile.rebalance_timeout_ms) {
@@ -273,7 +274,7 @@ impl Draft<'_, StreamsGroup> {
         }
     }
 
-    /// What a member is told of the other members.
+    /// The statuses that inform a member about the other members.
     fn statuses(&self, id: &Str) -> impl Iterator<Item = Status> + use<> {
         let epochs = self
             .members
@@ -297,7 +298,7 @@ impl Draft<'_, StreamsGroup> {
         stale.into_iter().chain(shutdown)
     }
 
-    /// Takes a member out. The caller raises the epoch.
+    /// Removes a member. The caller bumps the epoch.
     fn remove(&mut self, id: &Str) {
         self.write_all(Assignments::removal(id));
         self.write(StreamsRecord::Member(id.clone(), None));
@@ -308,7 +309,7 @@ impl Draft<'_, StreamsGroup> {
         self.write(StreamsRecord::Epoch(Some(epoch)));
     }
 
-    /// Starts the timers of members that have none, and removes those whose time is up.
+    /// Starts the timers of members that have none, and removes the members whose timers have expired.
     pub(crate) fn tick(&mut self, group_id: &str, context: &Context<'_>) {
         self.is_gathering(group_id, context);
         let session_end = context.now.plus(context.view.group_config(group_id).streams_session_timeout_ms);

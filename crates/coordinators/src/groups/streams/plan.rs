@@ -20,7 +20,7 @@ const NAMED_MAX: usize = 3;
 /// Numbers of partitions by topic.
 type Counts = BTreeMap<Str, i32>;
 
-/// A topology on a cluster.
+/// A topology resolved against the cluster's topics.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Plan {
     /// Why it cannot run yet.
@@ -94,10 +94,11 @@ impl Plan {
     }
 }
 
-/// The partitions of repartition topics: as many as the application asks for, else as the largest input of the first subtopology that writes there.
+/// The partition counts of repartition topics: as requested by the application, or else that of the largest input of the first
+/// subtopology that writes to the topic.
 ///
 /// # Errors
-/// Of which topic that cannot be told.
+/// Names the topic whose count cannot be determined.
 pub(super) fn repartition_counts(
     subtopologies: &[Subtopology],
     existing: impl Fn(&str) -> Option<i32>,
@@ -131,7 +132,7 @@ pub(super) fn repartition_counts(
     }
 }
 
-/// Gives topics that are joined the same number of partitions. Only repartition topics without a number of their own can yield.
+/// Gives copartitioned topics the same number of partitions. Only repartition topics without an explicit count can be adjusted.
 fn align(subtopology: &Subtopology, group: &CopartitionGroup, partitions: &mut Counts) -> Result<(), Status> {
     let place = |at: &i16| usize::try_from(*at).ok();
     let sources = group.source_topics.iter().filter_map(|at| subtopology.source_topics.get(place(at)?));
@@ -203,7 +204,7 @@ mod tests {
         TopicInfo { name: name.into(), partitions, ..Default::default() }
     }
 
-    /// `a` is keyed anew and joined with `b`, into a store.
+    /// `a` is rekeyed and joined with `b` into a store.
     fn join(fixed: i32) -> Vec<Subtopology> {
         let joined = CopartitionGroup {
             source_topics: vec![0],
@@ -272,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn topologies_that_can_never_work_are_refused() {
+    fn invalid_topologies_are_rejected() {
         assert_eq!(check(0, &join(0)), Ok(()));
         let breaks: [fn(&mut Vec<Subtopology>); 8] = [
             |it| it[1].repartition_sink_topics.clear(),

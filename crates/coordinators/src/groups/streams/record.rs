@@ -29,11 +29,11 @@ const TOPOLOGY: i16 = 23;
 /// A record of a streams group; without a value it is a tombstone.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum StreamsRecord {
-    /// The group's epoch, with what it rests on.
+    /// The group's epoch and the inputs that it is based on.
     Epoch(Option<Epoch>),
     /// With its subtopologies sorted.
     Topology(Option<Arc<Topology>>),
-    /// What a member says of itself.
+    /// A member's metadata.
     Member(Str, Option<Arc<Profile>>),
     Assignment(Change<Duty>),
 }
@@ -98,7 +98,7 @@ impl StreamsRecord {
     }
 }
 
-/// Of sorted tasks those in one role, as messages list them.
+/// The sorted tasks that have one role, in the form that messages use.
 pub(super) fn listed<'a>(role: Role, tasks: impl IntoIterator<Item = &'a Unit<Duty>>) -> Vec<TaskIds> {
     let lists = by_key(tasks).filter(|((of, _), _)| *of == role);
     lists.map(|((_, subtopology_id), partitions)| TaskIds { subtopology_id, partitions }).collect()

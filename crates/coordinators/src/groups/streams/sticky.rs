@@ -1,7 +1,7 @@
 //! The assignor of streams groups: tasks stay where their state is, as far as balance allows.
 //!
-//! Invariants: each task is active on exactly one member, and members run equally many, give or take one. No process has a task twice, in whatever
-//! role. A task with state has as many standbys as are asked for, if there are processes for them.
+//! Invariants: each task is active on exactly one member, and the members' numbers of active tasks differ by at most one. No
+//! process has a task twice, in any role. A stateful task has the configured number of standbys, if there are enough processes.
 use super::plan::Tasks;
 use super::{Duty, Role};
 use crate::groups::modern::{Target, Unit};
@@ -31,13 +31,13 @@ impl Task<'_> {
     }
 }
 
-/// Members with what they have got so far.
+/// The members and their assignments so far.
 struct Crew<'a> {
     workers: &'a [Worker],
-    /// Who had which task.
+    /// The previous owners of each task.
     before: BTreeMap<&'a Unit<Duty>, Vec<usize>>,
     targets: Vec<Target<Duty>>,
-    /// Each member's place within its process: among members with equal loads the processes take turns.
+    /// Each member's index within its process, so that ties in load alternate between processes.
     ranks: Vec<usize>,
     /// Load, rank and member.
     by_load: BTreeSet<(usize, usize, usize)>,
@@ -88,13 +88,13 @@ impl<'a> Crew<'a> {
         task.holders.push(member);
     }
 
-    /// Of those who had a task in this role and whose process hasn't got it yet, the one who has least.
+    /// The least loaded member that had the task in this role and whose process does not have it yet.
     fn former(&self, task: &Task<'_>, role: Role) -> Option<usize> {
         let had = self.before.get(&task.unit(role))?.iter().copied();
         had.filter(|member| self.is_apart(task, *member)).min_by_key(|member| self.targets[*member].len())
     }
 
-    /// Of all whose process hasn't got a task yet, the one who has least.
+    /// The least loaded member whose process does not have the task yet.
     fn idlest(&self, task: &Task<'_>) -> Option<usize> {
         self.by_load.iter().map(|(.., member)| *member).find(|member| self.is_apart(task, *member))
     }
@@ -117,7 +117,7 @@ impl<'a> Crew<'a> {
                 }
             }
         }
-        // The rest goes round, so that each subtopology is spread.
+        // The rest is assigned round-robin, so that each subtopology is spread.
         tasks.sort_by_key(|task| (!task.of.have_state, &task.of.subtopology));
         for task in tasks.iter_mut().filter(|task| task.holders.is_empty()) {
             if let Some(member) = self.idlest(task) {
@@ -185,7 +185,7 @@ mod tests {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn tasks_are_balanced_apart_and_move_only_to_newcomers(
+        fn tasks_are_balanced_across_processes_and_move_only_to_new_members(
             sizes in vec((1..9, any::<bool>()), 1..4), processes in vec(0..4u8, 2..9), standbys in 0..3usize,
         ) {
             let tasks = subtopologies(&sizes);

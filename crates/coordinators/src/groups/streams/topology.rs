@@ -23,7 +23,7 @@ pub(super) fn inputs(subtopology: &Subtopology) -> impl Iterator<Item = &Str> {
     subtopology.source_topics.iter().chain(subtopology.repartition_source_topics.iter().map(|it| &it.name))
 }
 
-/// The topics that a subtopology needs for itself.
+/// The internal topics of a subtopology.
 pub(super) fn internals(subtopology: &Subtopology) -> impl Iterator<Item = &TopicInfo> {
     subtopology.repartition_source_topics.iter().chain(&subtopology.state_changelog_topics)
 }
@@ -38,7 +38,7 @@ pub fn topics(subtopologies: &[Subtopology]) -> impl Iterator<Item = &Str> {
     })
 }
 
-/// Refuses a topology that cannot work with any topics.
+/// Rejects a topology that is invalid regardless of the cluster's topics.
 pub(super) fn check(epoch: i32, subtopologies: &[Subtopology]) -> Result<(), Refusal> {
     let has_no_patterns = subtopologies.iter().all(|it| it.source_topic_regex.is_empty());
     require(has_no_patterns, "Regular expressions for source topics are not supported yet.")?;

@@ -13,7 +13,7 @@ use uuid::Uuid;
 
 pub(super) type Partitions = BTreeSet<(Uuid, i32)>;
 
-/// A client as Kafka's behave.
+/// A client that behaves like Kafka's consumer.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Consumer {
     pub(super) id: String,
@@ -22,14 +22,14 @@ pub(super) struct Consumer {
     pub(super) pattern: &'static str,
     pub(super) assignor: Option<&'static str>,
     pub(super) epoch: i32,
-    /// What it was last told to have.
+    /// The assignment that it last received.
     pub(super) told: Partitions,
-    /// What it reads: it takes at once, and lets go when it is ready.
+    /// The partitions that it consumes. It takes new ones at once, and revokes when it is ready.
     pub(super) owned: Partitions,
 }
 
 impl Bench {
-    /// A heartbeat, as `Groups` carries it. Only the member `root` may know of topics whose names end in `secret`.
+    /// Sends a heartbeat as `Groups` does. Only the member `root` may describe topics whose names end in `secret`.
     pub(super) fn beat(&mut self, request: &Request) -> Result<Response, ErrorCode> {
         validate(request, &self.view).map_err(|refusal| refusal.code)?;
         let mut matched = None;
@@ -58,7 +58,7 @@ impl Consumer {
         Consumer { id: id.to_owned(), topics: topics.to_vec(), ..Consumer::default() }
     }
 
-    /// A request that says everything.
+    /// A full request.
     pub(super) fn request(&self) -> Request {
         let owned = self
             .owned
@@ -78,7 +78,7 @@ impl Consumer {
         }
     }
 
-    /// A request that says that nothing has changed.
+    /// A request without changes.
     fn brief(&self) -> Request {
         Request {
             group_id: GROUP.into(),
@@ -90,7 +90,7 @@ impl Consumer {
 
     pub(super) fn beat(&mut self, bench: &mut Bench) -> Result<(), ErrorCode> {
         let response = bench.beat(&self.request())?;
-        let topics = response.assignment.expect("a full request gets a full answer").topic_partitions;
+        let topics = response.assignment.expect("a full request gets a full response").topic_partitions;
         self.told =
             topics.iter().flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect();
         self.owned.extend(&self.told);
@@ -111,7 +111,7 @@ impl Consumer {
     }
 }
 
-/// Lets members follow until the group is stable.
+/// Sends heartbeats until the group is stable.
 pub(super) fn settle(bench: &mut Bench, members: &mut [&mut Consumer]) {
     for _ in 0..4 {
         for member in members.iter_mut() {
@@ -123,7 +123,7 @@ pub(super) fn settle(bench: &mut Bench, members: &mut [&mut Consumer]) {
     bench.assert_loads_alike();
 }
 
-/// `a` has all four partitions of `t`, and has been told to give two of them to `b`.
+/// `a` owns all four partitions of `t` and must revoke two of them for `b`.
 fn handing_over(settings: &[(&str, &str)]) -> (Bench, Consumer, Consumer) {
     let mut bench = Bench::new(settings);
     bench.topic("t", 4);
@@ -135,7 +135,7 @@ fn handing_over(settings: &[(&str, &str)]) -> (Bench, Consumer, Consumer) {
 }
 
 #[test]
-fn a_partition_moves_only_after_its_owner_has_let_go() {
+fn a_partition_moves_only_after_its_owner_has_revoked_it() {
     let (mut bench, mut a, mut b) = handing_over(&[]);
     assert_eq!((a.epoch, a.indexes(), b.epoch, b.indexes()), (2, vec![0, 1], 3, vec![]));
     let waiting = bench.beat(&b.brief()).unwrap();
@@ -145,7 +145,7 @@ fn a_partition_moves_only_after_its_owner_has_let_go() {
     );
     bench.beat(&a.brief()).unwrap();
     b.beat(&mut bench).unwrap();
-    assert_eq!(b.indexes(), [0; 0], "who doesn't say what he has, has it still");
+    assert_eq!(b.indexes(), [0; 0], "a member that omits its owned partitions still owns them");
     a.let_go();
     a.beat(&mut bench).unwrap();
     b.beat(&mut bench).unwrap();
@@ -157,7 +157,7 @@ fn a_partition_moves_only_after_its_owner_has_let_go() {
 }
 
 #[test]
-fn a_lost_answer_is_forgiven_and_any_other_epoch_is_fenced() {
+fn a_lost_response_is_tolerated_and_any_other_epoch_is_fenced() {
     let (mut bench, mut a, _) = handing_over(&[]);
     let greedy = a.clone();
     a.let_go();
@@ -178,7 +178,7 @@ fn a_lost_answer_is_forgiven_and_any_other_epoch_is_fenced() {
 }
 
 #[test]
-fn who_doesnt_let_go_or_is_silent_is_removed_also_by_the_next_coordinator() {
+fn a_member_that_misses_a_revocation_or_heartbeat_is_removed_also_after_failover() {
     for fails_over in [false, true] {
         let (mut bench, mut a, mut b) = handing_over(&[]);
         if fails_over {
@@ -256,7 +256,7 @@ fn subscriptions_follow_the_topics_of_the_cluster() {
 }
 
 #[test]
-fn members_with_one_pattern_and_different_rights_come_to_rest() {
+fn members_with_one_pattern_and_different_permissions_converge() {
     let mut bench = Bench::new(&[]);
     ["open", "secret"].into_iter().for_each(|name| _ = bench.topic(name, 2));
     let [mut a, mut root] = ["a", "root"].map(|id| Consumer { pattern: ".*", ..Consumer::new(id, &[]) });
@@ -282,7 +282,7 @@ fn a_topic_that_could_not_be_recorded_is_found_again() {
 }
 
 #[test]
-fn the_assignor_is_the_one_that_members_ask_for() {
+fn the_group_uses_the_assignor_that_members_request() {
     let mut bench = Bench::new(&[]);
     ["t", "u"].into_iter().for_each(|name| _ = bench.topic(name, 1));
     let (mut a, mut b) = (Consumer::new("a", &["t", "u"]), Consumer::new("b", &["t", "u"]));
@@ -296,7 +296,7 @@ fn the_assignor_is_the_one_that_members_ask_for() {
 }
 
 #[test]
-fn offsets_are_committed_by_the_epoch_in_which_a_partition_came() {
+fn commits_are_validated_by_the_partitions_assignment_epoch() {
     let (mut bench, mut a, mut b) = handing_over(&[]);
     assert_eq!(bench.commit("a", 2, "t", 3), Ok(()), "before it lets go");
     a.let_go();
@@ -312,7 +312,7 @@ fn offsets_are_committed_by_the_epoch_in_which_a_partition_came() {
 }
 
 #[test]
-fn a_group_ends_without_a_trace_when_it_is_deleted_or_has_expired() {
+fn a_deleted_or_expired_group_leaves_no_records() {
     const WEEK_MS: u64 = 7 * 24 * 3_600_000;
     for expires in [false, true] {
         let (mut bench, a, b) = handing_over(&[]);
@@ -336,7 +336,7 @@ fn a_group_ends_without_a_trace_when_it_is_deleted_or_has_expired() {
 }
 
 #[test]
-fn requests_that_make_no_sense_found_no_group() {
+fn invalid_requests_do_not_create_a_group() {
     let mut bench = Bench::new(&[]);
     let join = Consumer::new("a", &["t"]).request();
     for wrong in [

@@ -11,7 +11,7 @@ use kafka_wire::{Bytes, decode_prefixed, encode_prefixed};
 use std::sync::Arc;
 use tokio::sync::oneshot::error::TryRecvError;
 
-/// A classic consumer of the topic `t` that gives up everything before it joins.
+/// A classic consumer of the topic `t` that revokes all partitions before it joins.
 #[derive(Debug, Default)]
 pub(super) struct Classic {
     pub(super) id: Arc<str>,
@@ -31,7 +31,7 @@ enum Phase {
     Reading,
 }
 
-/// A reply once it has come; it is given back as long as it hasn't.
+/// Returns the reply if it has arrived, and otherwise the pending reply as the error.
 fn arrived<T>(reply: Reply<T>) -> Result<Option<T>, Reply<T>> {
     match reply {
         Reply::Decided(reply) => Ok(Some(reply)),
@@ -103,7 +103,7 @@ impl Classic {
         reply.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?.map(Phase::Joining)
     }
 
-    /// A leader deals the partitions out in turn.
+    /// Sends SyncGroup. A leader assigns the partitions round-robin.
     fn sync(&mut self, joined: JoinReply, bench: &mut Bench) -> Result<Phase, ErrorCode> {
         if matches!(joined.error, ErrorCode::NONE | ErrorCode::MEMBER_ID_REQUIRED) {
             (self.id, self.generation) = (joined.member_id, joined.generation);
@@ -153,7 +153,7 @@ impl Classic {
     }
 }
 
-/// Lets all members follow for a while, and returns how many partitions each has then.
+/// Polls all members for a while, and returns the number of partitions of each.
 fn settle(bench: &mut Bench, classics: &mut [&mut Classic], consumers: &mut [&mut Consumer]) -> Vec<usize> {
     for _ in 0..20 {
         classics.iter_mut().for_each(|member| _ = member.poll(bench));
@@ -202,7 +202,7 @@ fn a_running_group_changes_its_protocol_and_back_and_keeps_its_members_and_offse
 }
 
 #[test]
-fn a_parked_join_is_sent_back_when_the_group_changes() {
+fn a_parked_join_must_rejoin_when_the_group_is_converted() {
     let (mut bench, mut a, mut b) = classic_group(&[], "range");
     let mut late = Classic::default();
     (0..4).for_each(|_| _ = late.poll(&mut bench));
@@ -226,7 +226,7 @@ fn a_classic_static_member_that_replaces_the_last_other_one_needs_no_rebalance()
 }
 
 #[test]
-fn a_classic_member_that_doesnt_come_back_when_it_is_called_is_removed() {
+fn a_classic_member_that_does_not_rejoin_is_removed() {
     let (mut bench, mut a, mut b) = classic_group(&[], "range");
     let mut new = Consumer::new("new", &["t"]);
     new.beat(&mut bench).unwrap();
@@ -258,7 +258,7 @@ fn the_policy_and_custom_assignors_keep_a_group_as_it_is() {
 }
 
 #[test]
-fn a_group_without_members_takes_the_kind_of_who_joins_whatever_the_policy() {
+fn an_empty_group_takes_the_joining_members_protocol_regardless_of_policy() {
     let (mut bench, mut a, mut b) = classic_group(&[("group.consumer.migration.policy", "disabled")], "mine");
     a.leave(&mut bench);
     b.leave(&mut bench);

@@ -24,7 +24,7 @@ const CLIENT: Client<'static> = Client { id: "client", host: "/127.0.0.1" };
 const SESSION_MS: u64 = 45_000;
 const REBALANCE_MS: i32 = 20_000;
 
-/// Targets are computed at once unless a test says otherwise.
+/// Targets are computed at once unless a test overrides these settings.
 const AT_ONCE: [(&str, &str); 4] = [
     ("group.consumer.assignment.interval.ms", "0"),
     ("group.streams.assignment.interval.ms", "0"),
@@ -37,7 +37,7 @@ struct Bench {
     view: ClusterView,
     now: Now,
     log: Vec<Encoded>,
-    /// Whether the log refuses what is appended.
+    /// Whether appends fail.
     is_broken: bool,
     ids_made: u128,
 }
@@ -109,7 +109,7 @@ impl Bench {
         self.step(|_, _, _| ());
     }
 
-    /// The entry that the log makes when its first records, so many, are compacted, with or without their tombstones.
+    /// Loads the entry from the log with its first `compacted` records compacted, with or without their tombstones.
     fn load(&self, compacted: usize, keeps_tombstones: bool) -> Entry {
         let (head, tail) = self.log.split_at(compacted);
         let mut seen = HashSet::new();
@@ -145,7 +145,7 @@ impl Bench {
         }
     }
 
-    /// Its kind and its state, as ListGroups says them.
+    /// Its type and state, as ListGroups reports them.
     fn state(&self) -> (&'static str, &'static str) {
         let listed = self.entry.kind.list(&self.entry.id);
         (listed.group_type, listed.state)

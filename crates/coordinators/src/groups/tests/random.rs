@@ -13,12 +13,12 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use std::collections::BTreeSet;
 
-/// What happens, to which of four clients, and a number for the details.
+/// Each step is an action, one of four clients, and a parameter.
 fn steps() -> impl Strategy<Value = Vec<(u8, usize, usize)>> {
     vec((0..32u8, 0..4usize, 0..60usize), 20..120)
 }
 
-/// What happens around the clients, whatever their kind.
+/// Applies an event that is independent of the clients' protocol.
 fn disturb(bench: &mut Bench, what: u8, detail: usize) {
     match what {
         27 | 28 => bench.pass([1, 400, 1000, 15_000, 30_000][detail % 5]),
@@ -32,7 +32,7 @@ fn is_thrown_out(error: ErrorCode) -> bool {
     error != ErrorCode::COORDINATOR_NOT_AVAILABLE
 }
 
-/// A heartbeat, after which a client that is thrown out begins anew.
+/// Sends a heartbeat. A client that was removed from the group resets its state.
 fn follow(consumer: &mut Consumer, bench: &mut Bench) {
     if consumer.beat(bench).is_err_and(is_thrown_out) {
         (consumer.epoch, consumer.told, consumer.owned) = Default::default();
@@ -99,7 +99,7 @@ proptest! {
                 consumer.let_go();
             }
             (0..3).for_each(|_| classics.iter_mut().for_each(|classic| _ = classic.poll(&mut bench)));
-            // Members that vanished without a word time out.
+            // Members that vanished without leaving time out.
             bench.pass(if round < 12 { SESSION_MS / 8 } else { 300 });
         }
         prop_assert_eq!((bench.state(), consumers_in(&bench).len()), (("consumer", "Stable"), 6));

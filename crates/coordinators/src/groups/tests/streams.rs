@@ -17,7 +17,7 @@ pub(super) struct Thread {
     pub(super) id: String,
     pub(super) process: u16,
     pub(super) epoch: i32,
-    /// Active and standby tasks, as it was last told and as it has them.
+    /// Active and standby tasks, as last assigned and as owned.
     pub(super) told: [Tasks; 2],
     pub(super) owned: [Tasks; 2],
     directory_epoch: i32,
@@ -155,7 +155,7 @@ fn the_first_assignment_waits_for_more_members_but_not_again_on_the_next_coordin
 }
 
 #[test]
-fn a_standby_takes_over_and_members_learn_where_state_lies() {
+fn a_standby_takes_over_and_members_learn_the_state_endpoints() {
     let mut bench = Bench::new(&[("group.streams.num.standby.replicas", "1")]);
     bench.word_count_topics(2);
     let (mut a, mut b) = (Thread::new("a", 1), Thread::new("b", 2));
@@ -188,7 +188,7 @@ fn a_standby_takes_over_and_members_learn_where_state_lies() {
 }
 
 #[test]
-fn offsets_are_committed_by_the_epoch_in_which_a_task_came() {
+fn commits_are_validated_by_the_tasks_assignment_epoch() {
     let mut bench = Bench::new(&[]);
     bench.word_count_topics(2);
     let (mut a, mut b) = (Thread::new("a", 1), Thread::new("b", 2));
@@ -204,7 +204,7 @@ fn offsets_are_committed_by_the_epoch_in_which_a_task_came() {
 }
 
 #[test]
-fn a_shutdown_reaches_everybody_and_ends_with_the_last_member() {
+fn a_shutdown_reaches_all_members_and_ends_with_the_last_one() {
     let mut bench = Bench::new(&[("group.streams.max.size", "2")]);
     bench.word_count_topics(1);
     let (mut a, mut b) = (Thread::new("a", 1), Thread::new("b", 2));

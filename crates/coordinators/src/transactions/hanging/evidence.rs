@@ -1,4 +1,4 @@
-//! What the records of `__transaction_state` say about a transaction that is open in a partition. No I/O.
+//! Determines from the records of `__transaction_state` the outcome of a transaction that is open in a partition. No I/O.
 //!
 //! Invariant: a transaction is committed only on a recorded decision to commit it, and aborted without a decision only once its producer can no
 //! longer commit it.

@@ -4,12 +4,12 @@
 //! batches the partition still has, or the partition may have lost a marker that the coordinator considers written. The last stable offset
 //! would then never move again, so the partition's leader checks every transaction that holds it for a whole interval:
 //!
-//! 1. It asks the coordinators (`queries`). If one has the transaction, nothing is done. This is the normal case.
+//! 1. It queries the coordinators (`queries`). If one has the transaction, nothing is done. This is the normal case.
 //! 2. Otherwise it reads `__transaction_state` itself, because an absence in a ListTransactions response proves nothing: the response silently
 //!    omits ids that are moving or that the authorizer hides, whereas a fetch is either complete or fails. `evidence` decides from the records.
 //!
 //! Invariants: nothing is written without a complete read that began after the transaction was seen open. A marker is appended only if the
-//! producer's state in the partition is still the one that was seen then. Only requests that every release with transactions answers are sent.
+//! producer's state in the partition is still the one that was seen then. Only requests that every release with transactions supports are sent.
 mod evidence;
 mod queries;
 
@@ -28,7 +28,7 @@ use tokio::sync::Notify;
 
 /// The shortest time between two checks when a producer waits for one.
 const URGENT_INTERVAL: Duration = Duration::from_millis(250);
-/// How often the operator is told that transactions can't be checked.
+/// The interval between warnings that transactions cannot be checked.
 const WARNING_INTERVAL_MS: u64 = 60_000;
 /// How many offsets before a transaction are searched for the producer's previous marker at first; the range doubles until it is found.
 const SEARCH_OFFSETS: i64 = 256;

@@ -1,4 +1,4 @@
-//! What a partition's leader asks the transaction coordinators, on this broker or on others, about transactions that may hang.
+//! The queries about possibly hanging transactions that a partition's leader sends to local and remote transaction coordinators.
 //!
 //! Invariant: a read of `__transaction_state` that succeeds has seen every record that was committed when it began, or a later record of the
 //! same transactional id. Every refusal, leader change and missing response is an error.
@@ -30,12 +30,12 @@ const EARLIEST: i64 = -2;
 /// How long a fetch waits for records that are appended and not committed yet.
 const FETCH_WAIT_MS: i32 = 200;
 
-/// What the coordinators say of some producer ids.
+/// The coordinators' responses for some producer ids.
 #[derive(Default)]
 pub(super) struct Listed {
     /// The transactional id and its status. One from another broker lacks the fields that DescribeTransactions doesn't have.
     pub(super) by_producer: BTreeMap<i64, (Arc<str>, Status)>,
-    /// Why a coordinator gave no answer, if one didn't.
+    /// The error of a coordinator that did not respond, if any.
     pub(super) failure: Option<ErrorCode>,
 }
 
@@ -49,7 +49,7 @@ struct Source {
 }
 
 impl Transactions {
-    /// Asks every coordinator for the transactional ids of these producer ids.
+    /// Queries every coordinator for the transactional ids of these producer ids.
     pub(super) async fn list_everywhere(&self, producers: BTreeSet<i64>) -> Listed {
         let view = self.partitions.view();
         let partitions = view.topic(TRANSACTIONS_TOPIC).into_iter().flat_map(|topic| &topic.partitions);
