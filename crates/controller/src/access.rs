@@ -1,7 +1,7 @@
-//! Who may log in and who may do what, as znodes say it: `/config/users`, `/kafka-acl` and `/kafka-acl-extended`.
+//! Credentials and Kafka ACLs, read from `/config/users`, `/kafka-acl` and `/kafka-acl-extended`.
 //!
-//! Invariant: what makes no sense gives no access. Kafka ACLs that can't be read close what they cover, and a credential that can't be read lets
-//! nobody in; each is reported.
+//! Invariant: invalid data grants no access. Unparsable Kafka ACLs deny access to the resources that they cover, and an
+//! unparsable credential authenticates no client. Both are logged.
 use crate::config::{AccessSettings, ConfigMap};
 use crate::layout::{self, ConfigEntity, UsersSecret};
 use crate::tokens::DelegationToken;
@@ -12,7 +12,7 @@ use security::sasl::scram::ScramCredential;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The picture.
+/// The credentials, tokens and ACLs of a cluster view.
 #[derive(Clone, Debug, Default)]
 pub struct AccessView {
     /// Kafka's ACLs.
@@ -27,19 +27,19 @@ pub struct AccessView {
 type Credentials = BTreeMap<ScramMechanism, ScramCredential>;
 
 impl AccessView {
-    /// Nobody has rights or credentials yet, but for what the settings say.
+    /// Creates a view without ACLs or credentials, with the defaults from the settings.
     pub(crate) fn new(settings: &AccessSettings) -> AccessView {
         let mut view = AccessView::default();
         view.authorizer.allow_everyone_if_no_acl_found = settings.allow_everyone_if_no_acl_found;
         view
     }
 
-    /// By what a user is recognized who logs in with this mechanism.
+    /// A user's credential for this mechanism.
     pub fn credential(&self, mechanism: ScramMechanism, user: &str) -> Option<&ScramCredential> {
         self.credentials.get(user)?.get(&mechanism)
     }
 
-    /// What the salts are made of that unknown users are shown, the same on all nodes.
+    /// The secret from which the fake salts of unknown users are derived. It is the same on all nodes.
     pub fn salt_secret(&self) -> &[u8] {
         &self.salt_secret
     }
@@ -54,7 +54,7 @@ impl AccessView {
         self.tokens.values()
     }
 
-    /// Takes in the znode of a delegation token; `None` if it is gone.
+    /// Applies the znode of a delegation token; `None` if it was deleted.
     pub(crate) fn set_token(&mut self, id: &str, data: Option<&[u8]>) {
         match data.map(|data| DelegationToken::decode(id, data)) {
             Some(Ok(token)) => drop(self.tokens.insert(id.to_owned(), Arc::new(token))),
@@ -66,11 +66,11 @@ impl AccessView {
         }
     }
 
-    /// Takes in the data of the znode above the users.
+    /// Applies the data of `/config/users`.
     pub(crate) fn set_users(&mut self, data: Option<&[u8]>) {
         let decode = |data| layout::decode::<UsersSecret>("SCRAM secret", layout::USERS, data);
         let secret = data.filter(|data| !data.is_empty()).map(decode).transpose();
-        // Without it nobody is kept out or let in; unknown users can be told from known ones.
+        // Authentication works without the secret, but clients can then distinguish unknown users from known ones.
         let secret = secret.unwrap_or_else(|error| {
             tracing::warn!(%error, "clients can discover which users have SCRAM credentials; clear the znode's data and restart to regenerate it");
             None
@@ -87,7 +87,7 @@ impl AccessView {
         })
     }
 
-    /// Takes in the znode of a user's configuration; `None` if it is gone.
+    /// Applies the znode of a user's configuration; `None` if it was deleted.
     pub(crate) fn set_user(&mut self, name: &str, data: Option<&[u8]>) {
         let path = layout::config_path(&format!("users/{name}"));
         let Some(user) = layout::desanitized(name) else {
@@ -124,7 +124,7 @@ impl AccessView {
         }
     }
 
-    /// Takes in the znode of a pattern's Kafka ACLs; `None` if it is gone.
+    /// Applies the znode of a pattern's Kafka ACLs; `None` if it was deleted.
     pub(crate) fn set_acls(&mut self, pattern: &ResourcePattern, data: Option<&[u8]>) {
         match payload::decode(data.unwrap_or_default()) {
             Ok(entries) => self.authorizer.set(pattern, entries),

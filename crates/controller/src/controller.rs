@@ -1,8 +1,8 @@
-//! The node's part in Kafka's metadata: registers the broker, stands for election as controller, follows the tree, and does the
-//! controller's duties while it is elected.
+//! The node's role in Kafka metadata: registers the broker, takes part in controller elections, follows the tree, and performs
+//! the controller's duties while elected.
 //!
-//! Invariants: acts only by writing znodes; what others see of the cluster is the published [`ClusterView`] and nothing else; when
-//! the coordination session is lost, everything starts over with a new one.
+//! Invariants: it acts only by writing znodes. Other components see the cluster only through the published [`ClusterView`]. When
+//! the coordination session is lost, everything restarts with a new one.
 use crate::balancer::BalancerShared;
 use crate::config::{BrokerConfig, Listener};
 use crate::event_loop::Command;
@@ -30,21 +30,21 @@ pub type Connecting = Pin<Box<dyn Future<Output = Option<Arc<dyn Coordinator>>> 
 
 /// The pause before coordination is tried again.
 const RETRY_MS: u64 = 200;
-/// How many requests to the controller may wait for their turn.
+/// The maximum number of queued requests to the controller.
 const COMMANDS_MAX: usize = 64;
-/// How many sessions that were given up are remembered; an older one has long run out.
+/// The number of abandoned sessions that are remembered. Older ones have long expired.
 const GIVEN_UP_MAX: usize = 16;
-/// How long a stop waits for the tree to take the end of the registrations, which otherwise end by the session's timeout.
+/// How long shutdown waits for the deletion of the registrations, which otherwise expire with the session.
 const WITHDRAWAL_MS: u64 = 1_000;
 
-/// What the node knows of itself at start.
+/// The node's startup parameters.
 #[derive(Clone)]
 pub struct ControllerOptions {
     /// Clock and randomness.
     pub world: World,
     /// The settings of the configuration file.
     pub config: BrokerConfig,
-    /// The addresses that clients are told, with hosts and ports filled in.
+    /// The advertised listeners, with hosts and ports filled in.
     pub advertised: Vec<Listener>,
     /// The cluster's id if the node was in a cluster before (`meta.properties`).
     pub cluster_id: Option<String>,
@@ -59,9 +59,9 @@ pub(crate) struct Shared {
     pub(crate) view: watch::Sender<Arc<ClusterView>>,
     pub(crate) coordinator: ArcSwapOption<Arc<dyn Coordinator>>,
     pub(crate) commands: mpsc::Sender<Command>,
-    /// Why this broker can't take its place, if it can't.
+    /// Why this broker cannot register, if so.
     pub(crate) failure: watch::Sender<Option<String>>,
-    /// The sessions that this node gave up and that may still be alive, the newest last.
+    /// The sessions that this node abandoned and that may still be alive, newest last.
     pub(crate) given_up: Mutex<VecDeque<SessionId>>,
     /// How many brokers the configuration names.
     pub(crate) brokers_expected: AtomicUsize,
@@ -82,7 +82,7 @@ pub(crate) struct Shared {
     pub(crate) balancer: BalancerShared,
     /// Becomes true when the node stops.
     stopping: watch::Sender<bool>,
-    /// Becomes true when nothing acts for this broker any more.
+    /// Becomes true when the controller task has ended.
     stopped: watch::Sender<bool>,
 }
 
@@ -93,7 +93,7 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// Starts to follow and to act; ends with [`Controller::stop`], or abruptly when the returned task is aborted.
+    /// Starts the controller task. It ends with [`Controller::stop`], or abruptly when the returned task is aborted.
     pub fn start(
         options: ControllerOptions,
         connect: Connector,
@@ -124,8 +124,8 @@ impl Controller {
         (Controller { shared }, task)
     }
 
-    /// Ends this broker's part at once: what is under way is dropped, and its registrations are removed, so that the others see it
-    /// go without waiting for its session to time out.
+    /// Stops at once. Work in progress is dropped and the registrations are deleted, so that other nodes need not wait for the
+    /// session to time out.
     pub async fn stop(&self) {
         self.shared.stopping.send_replace(true);
         let mut stopped = self.shared.stopped.subscribe();
@@ -133,7 +133,7 @@ impl Controller {
         let _ = stopped.wait_for(|stopped| *stopped).await;
     }
 
-    /// Waits until this broker can't take its place among the others, and says why: its id is taken.
+    /// Waits until this broker fails to register because its ID is in use, and returns the reason.
     pub async fn failed(&self) -> String {
         let mut failure = self.shared.failure.subscribe();
         // The sender lives in `self.shared`, so waiting can't fail.
@@ -151,12 +151,12 @@ impl Controller {
         self.view().controller
     }
 
-    /// Tells how many brokers the configuration names, so that internal topics wait for as many as they need.
+    /// Sets the number of configured brokers, so that the creation of internal topics waits for as many as it needs.
     pub fn expect_brokers(&self, count: usize) {
         self.shared.brokers_expected.store(count, Ordering::Relaxed);
     }
 
-    /// Tells the others which replicas this broker can't serve, so that nobody elects it for them and clients see it.
+    /// Publishes the replicas that this broker cannot serve, so that they are not elected and clients see them as offline.
     pub fn report_offline(&self, replicas: OfflineReplicas) {
         self.shared.offline.send_if_modified(|known| {
             let is_new = *known != replicas;
@@ -175,12 +175,12 @@ impl Controller {
         &self.shared.options.advertised
     }
 
-    /// The picture as of now.
+    /// The current view.
     pub fn view(&self) -> Arc<ClusterView> {
         self.shared.view.borrow().clone()
     }
 
-    /// Changes with every new picture.
+    /// Subscribes to new views.
     pub fn subscribe(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.shared.view.subscribe()
     }
@@ -190,7 +190,7 @@ impl Controller {
         self.shared.options.config.node_id
     }
 
-    /// Waits until the picture shows this broker and the znode log, and the broker has a lease.
+    /// Waits until the view contains this broker and the znode log, and the broker has a lease.
     pub async fn ready(&self) {
         let id = self.node_id();
         let mut views = self.subscribe();
@@ -206,9 +206,9 @@ impl Controller {
 }
 
 impl Shared {
-    /// Lives through one session after the other until the node stops.
+    /// Runs one session after another until the node stops.
     async fn run(self: Arc<Shared>, connect: Connector, mut commands: mpsc::Receiver<Command>) {
-        // If this ends in any way, nobody waits for it any more.
+        // Releases the waiters however this task ends.
         let ended = Ended(self.clone());
         let mut stopping = self.stopping.subscribe();
         tokio::select! {

@@ -1,9 +1,9 @@
-//! Who leads a partition and who is in sync, judged from a picture alone.
+//! Computes the leader and the ISR of a partition from a cluster view.
 //!
-//! Invariants: pure. The in-sync set is never emptied, because only its members can lead without loss. A broker that came back is
-//! another incarnation: what it acknowledged before may be gone with its disk, so while members are left that never went away, it leaves
-//! the in-sync set and neither leads nor counts until it has caught up. If no such member is left, the partition has no leader until its
-//! replicas have reported their logs: see `recovery`.
+//! Invariants: pure. The ISR is never emptied, because only its members can lead without data loss. A restarted broker is a new
+//! incarnation, and may have lost acknowledged records with its disk. While the ISR has members that never restarted, it
+//! therefore leaves the ISR, and neither leads nor counts until it has caught up. If no such member is left, the partition has no
+//! leader until its replicas have reported their logs: see `recovery`.
 use crate::evidence::{Evidence, IsrTransition};
 use crate::layout::PartitionState;
 use crate::level::ClusterLevel;
@@ -12,11 +12,11 @@ use crate::view::{BrokerView, ClusterView, PartitionView, TopicView};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What elections are judged from.
+/// The inputs of an election.
 #[derive(Clone, Copy)]
 pub(crate) struct ElectionContext<'a> {
     pub(crate) view: &'a ClusterView,
-    /// Live brokers that are about to stop: they lead only what nobody else can.
+    /// Live brokers that are shutting down. They lead only partitions that no other broker can.
     pub(crate) leaving: &'a BTreeSet<i32>,
 }
 
@@ -29,7 +29,7 @@ pub(crate) struct NextState {
     pub(crate) state: PartitionState,
 }
 
-/// Whether the state that is there says the same.
+/// Whether the partition already has this state.
 fn says(state: &PartitionState, partition: &PartitionView) -> bool {
     state.leader == partition.leader
         && state.leader_epoch == partition.leader_epoch
@@ -52,28 +52,28 @@ fn evidence_after(partition: &PartitionView, isr: &[i32], stays_eligible: impl F
 /// Why a requested election has nothing to write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoElection {
-    /// The partition is led as wanted already.
+    /// The partition already has the requested leader.
     NotNeeded,
     /// No replica can be elected.
     NoCandidate,
 }
 
-/// What a broker that is about to stop leaves behind.
+/// The result of planning a broker's controlled shutdown.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Departure {
-    /// Leaderships that move and in-sync sets that it leaves.
+    /// The states that move its leaderships and remove it from ISRs.
     pub(crate) states: Vec<NextState>,
-    /// Replicated partitions that nobody else can lead.
+    /// Replicated partitions that no other broker can lead.
     pub(crate) remaining: Vec<(Arc<str>, i32)>,
 }
 
 impl ElectionContext<'_> {
-    /// Whether the broker lives and can serve its replica.
+    /// Whether the broker is alive and can serve its replica.
     fn is_live(&self, id: i32, partition: &PartitionView) -> bool {
         self.view.brokers.contains_key(&id) && !partition.offline.contains(&id)
     }
 
-    /// Whether the broker lives in the incarnation that the state was written for, and can serve its replica.
+    /// Whether the broker is alive in the incarnation that the state was written for, and can serve its replica.
     fn is_steady(&self, id: i32, partition: &PartitionView) -> bool {
         let is_same = |broker: &Arc<BrokerView>| broker.epoch < partition.state_zxid;
         // A state that waits for reports was written for no incarnation.
@@ -112,7 +112,7 @@ impl ElectionContext<'_> {
                 || !partition.evidence.elr.is_empty()
                 || partition.isr.iter().any(has_restarted));
         let evidence = match &*topic.name == ensemble::ZNODES_TOPIC {
-            // The quorum decides who has the znode log.
+            // The quorum tracks the replicas of the znode log.
             true => Evidence::default(),
             false => evidence_after(partition, &isr, |id| keeps_elr && !partition.offline.contains(&id)),
         };
@@ -154,8 +154,8 @@ impl ElectionContext<'_> {
         }
     }
 
-    /// The state after an unclean election: the longest reported log leads, else any live replica. The new leader may lack acknowledged
-    /// records and says so until it has recovered (KIP-704).
+    /// The state after an unclean election: the longest reported log leads, or else any live replica. The new leader may lack
+    /// acknowledged records, and is marked as recovering until it reports recovery (KIP-704).
     fn unclean_state(&self, partition: &PartitionView) -> Option<PartitionState> {
         let reported = Recovery::new(self.view, partition).longest_reported();
         let leader = reported.or_else(|| self.any_replica(partition))?;
@@ -179,7 +179,7 @@ impl ElectionContext<'_> {
         ids.iter().copied().min_by_key(|id| (self.leaving.contains(id), self.drawbacks(*id, partition)))
     }
 
-    /// The members of the in-sync set that can stay in it, in its order.
+    /// The ISR members that can stay in the ISR, in ISR order.
     pub(crate) fn members(&self, partition: &PartitionView) -> Vec<i32> {
         let live: Vec<i32> =
             partition.isr.iter().filter(|id| self.is_live(**id, partition)).copied().collect();
@@ -193,7 +193,7 @@ impl ElectionContext<'_> {
     /// The state that a partition should have instead of its present one.
     pub(crate) fn next_state(&self, topic: &TopicView, partition: &PartitionView) -> Option<PartitionState> {
         if partition.partition_epoch < 0 && partition.leader_epoch >= 0 {
-            // The state was removed or makes no sense: what it said last tells who is in sync. Brokers take it in a later epoch only.
+            // The state was deleted or is unparsable, so use the last known ISR. Brokers accept it only with a higher epoch.
             let state = match &*topic.name == ensemble::ZNODES_TOPIC {
                 true => self.next_state_of_znodes(&PartitionView { leader: -1, ..partition.clone() })?,
                 false => {
@@ -253,7 +253,7 @@ impl ElectionContext<'_> {
         Some(self.successor(topic, partition, (leader, epoch), members))
     }
 
-    /// Who of the members is to lead, in the order of the assignment.
+    /// Selects the leader among the members, in assignment order.
     fn candidate(&self, partition: &PartitionView, members: &[i32]) -> Option<i32> {
         let ordered: Vec<i32> =
             partition.replicas.iter().filter(|id| members.contains(id)).copied().collect();
@@ -296,7 +296,7 @@ impl ElectionContext<'_> {
             return Err(NoElection::NotNeeded);
         }
         let members = self.members(partition);
-        // A state that is missing is written anew first.
+        // A missing state must be rewritten first.
         let may_lead = partition.partition_epoch >= 0
             && members.contains(&preferred)
             && self.is_steady(preferred, partition)

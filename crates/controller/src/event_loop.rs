@@ -24,35 +24,35 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-/// The pause before a session that is out of reach is tried again.
+/// The backoff before retrying while the session is disconnected.
 const RETRY_MS: u64 = 50;
 /// The pause before a pending controller election or resignation is attempted.
 const ELECTION_CHECK_MS: u64 = 500;
 /// The first check for imbalance follows the election by this time, as Kafka has it.
 const FIRST_BALANCE_CHECK_MS: u64 = 5_000;
-/// How often a controlled shutdown is judged anew before what is left is reported.
+/// The number of rounds of a controlled shutdown before the remaining partitions are reported.
 const SHUTDOWN_ROUNDS: usize = 5;
-/// How long one of these rounds waits for its own writes to come back.
+/// How long each round waits for its writes to appear in the view.
 const SHUTDOWN_ROUND_MS: u64 = 50;
 
 /// How many of a broker's partitions others may lead, in percent.
 const IMBALANCE_KEY: &str = "leader.imbalance.per.broker.percentage";
 
-/// How often duties are tried that come back unchanged.
+/// The maximum number of attempts at duties that recur unchanged.
 const ATTEMPTS_MAX: usize = 5;
 
 /// Partitions by topic and number.
 pub(crate) type Partitions = Vec<(Arc<str>, i32)>;
 
-/// What the controller is asked for and nobody else can do.
+/// A request that only the active controller can handle.
 pub(crate) enum Command {
     /// A broker is about to stop.
     ControlledShutdown {
         /// The broker.
         broker: i32,
-        /// Its epoch, or -1 if it doesn't say.
+        /// Its epoch, or -1 if unspecified.
         epoch: i64,
-        /// Gets what it still leads.
+        /// Receives the partitions that it still leads.
         reply: oneshot::Sender<Result<Partitions, AdminError>>,
     },
 }
@@ -64,13 +64,13 @@ struct EventLoop<'a> {
     follower: ViewBuilder,
     /// The version of /controller_epoch under which this node was elected.
     elected: Option<i32>,
-    /// What changed and duties were not judged for yet.
+    /// The changes for which duties have not been computed yet.
     scope: Scope,
-    /// Brokers that are about to stop, with the epochs in which they are.
+    /// Brokers that are shutting down, with their broker epochs.
     leaving: BTreeMap<i32, i64>,
     /// The nodes that were draining or in maintenance in the last turn.
     inactive: Vec<i32>,
-    /// Whether pictures are published. The first ones still have leaders of earlier sessions.
+    /// Whether views are published. The first ones still show leaders from earlier sessions.
     publishes: bool,
     next_balance_check: Instant,
     /// When to look for delegation tokens that have expired.
@@ -83,7 +83,7 @@ struct EventLoop<'a> {
 }
 
 impl Shared {
-    /// Lives through one session.
+    /// Runs one session until it ends.
     pub(crate) async fn live(
         &self,
         coordinator: Arc<dyn Coordinator>,
@@ -97,14 +97,14 @@ impl Shared {
         tokio::select! {
             ended = live.run(commands) => ended,
             never = self.keep_lease(&*session) => match never {},
-            // Whatever is under way in an ended session is of no use any more.
+            // Work in progress is useless once the session has ended.
             () = session.closed() => Err(CoordinatorError::SessionExpired),
         }
     }
 }
 
 impl<'a> EventLoop<'a> {
-    /// Takes this broker's place, again while the session is only out of reach: every step finds what an earlier try has done.
+    /// Registers this broker, retrying while the session is only disconnected. Every step is idempotent.
     async fn start(
         shared: &'a Shared,
         coordinator: Arc<dyn Coordinator>,
@@ -170,7 +170,7 @@ impl<'a> EventLoop<'a> {
                 Ok(true) => {}
                 Ok(false) => return Ok(()),
                 Err(CoordinatorError::ConnectionLost) => {
-                    // What was under way may be written or not; the tree tells.
+                    // The outcome of the writes in flight is unknown, so recompute everything from the tree.
                     self.scope = Scope::All;
                     tokio::time::sleep(Duration::from_millis(RETRY_MS)).await;
                 }
@@ -179,7 +179,7 @@ impl<'a> EventLoop<'a> {
         }
     }
 
-    /// Does what is to be done and waits for the next thing. False if the session is over.
+    /// Performs pending work and waits for the next event. Returns false if the session has ended.
     async fn turn(&mut self, commands: &mut mpsc::Receiver<Command>) -> Result<bool, CoordinatorError> {
         self.keep_places().await?;
         if self.work_off().await? == Done::Deposed {
@@ -193,7 +193,7 @@ impl<'a> EventLoop<'a> {
         let has_tokens = self.elected.is_some() && self.follower.picture().access.tokens().next().is_some();
         tokio::select! {
             followed = self.follower.follow() => return followed,
-            // The sender lives in `shared`, so waiting can't fail; the next turn tells the others.
+            // The sender lives in `shared`, so waiting can't fail. The next iteration publishes the change.
             _ = self.offline.changed() => {}
             _ = self.full.changed() => {}
             // The event that requires an election or a resignation may have been consumed during this turn.
@@ -208,7 +208,7 @@ impl<'a> EventLoop<'a> {
         Ok(true)
     }
 
-    /// Registers anew if somebody removed the registration, and stands for election if nobody is the controller.
+    /// Registers again if the registration was deleted, and runs for controller if there is none.
     async fn keep_places(&mut self) -> Result<(), CoordinatorError> {
         let node_id = self.shared.options.config.node_id;
         if !self.follower.picture().brokers.contains_key(&node_id) {
@@ -235,7 +235,7 @@ impl<'a> EventLoop<'a> {
                     self.be_elected(None);
                 }
             }
-            // Nobody is, or this node is and does not know it: the answer to its election was lost.
+            // There is no controller, or this node was elected but the response was lost.
             _ => {
                 let elected = self.shared.stand_for_election(&*self.coordinator).await?;
                 if elected != self.elected {
@@ -283,7 +283,7 @@ impl<'a> EventLoop<'a> {
         }
     }
 
-    /// Publishes the picture and, as the controller, does what is to be done in it, until nothing is left or it is the controller no more.
+    /// Publishes the view and, as the controller, performs its duties until none are left or this node is deposed.
     async fn work_off(&mut self) -> Result<Done, CoordinatorError> {
         let (mut last, mut attempts) = ((Vec::new(), -1), 0);
         loop {
@@ -292,7 +292,8 @@ impl<'a> EventLoop<'a> {
             let leaving = self.leaving();
             let scope = std::mem::replace(&mut self.scope, Scope::nothing());
             let todo = if self.elected.is_some() { duties(&view, &leaving, &scope) } else { Vec::new() };
-            // A duty that comes back unchanged was refused. It may have met another write, so it is tried again, but not for ever.
+            // A duty that recurs unchanged was rejected. It may have conflicted with another write, so it is retried a limited
+            // number of times.
             let judged = (todo, view.registrations);
             attempts = if judged == last { attempts + 1 } else { 1 };
             let is_done = judged.0.is_empty() || attempts > ATTEMPTS_MAX;
@@ -321,8 +322,8 @@ impl<'a> EventLoop<'a> {
         }
     }
 
-    /// Shows the picture to everyone. The first one of a session has to wait until this broker leads only what was given to its present
-    /// incarnation, so that partitions are led once per start; the controller's first one, until its duties are done.
+    /// Publishes the view. The first view of a session is delayed until this broker leads only partitions that were given to its
+    /// current incarnation, so that it becomes leader once per start. On the controller, it is delayed until the duties are done.
     fn publish(&mut self, view: &Arc<ClusterView>, is_done: bool) {
         let is_controller = self.elected.is_some();
         if !self.publishes {
@@ -344,7 +345,7 @@ impl<'a> EventLoop<'a> {
         Some(Executor { guarded, random: &*self.shared.options.world.random })
     }
 
-    /// The brokers that are about to stop; one that has registered anew is not.
+    /// The brokers that are shutting down, except those that have registered again.
     fn leaving(&mut self) -> BTreeSet<i32> {
         let brokers = &self.follower.picture().brokers;
         self.leaving.retain(|id, epoch| brokers.get(id).is_some_and(|broker| broker.epoch == *epoch));
@@ -359,7 +360,7 @@ impl<'a> EventLoop<'a> {
         self.next_balance_check = Instant::now() + Duration::from_secs(interval);
         let leaving = self.leaving();
         let electorate = ElectionContext { view: &view, leaving: &leaving };
-        // The key is one of Kafka 3; from 4.0 on every partition goes back. Who has set it means it.
+        // This is a Kafka 3 key. Kafka 4.0 moves every partition back, so the percentage applies only if it is set explicitly.
         let tolerated = match view.broker_config.file_value(IMBALANCE_KEY) {
             Some(_) => settings.leader_imbalance_per_broker_percentage,
             None => 0,
@@ -373,7 +374,7 @@ impl<'a> EventLoop<'a> {
         self.follower.catch_up().await
     }
 
-    /// Removes delegation tokens that have expired. Nobody can log in with them in any case.
+    /// Removes expired delegation tokens. They already cannot be used to authenticate.
     async fn check_tokens(&mut self) -> Result<(), CoordinatorError> {
         let view = self.follower.view();
         let interval_ms = match view.broker_config.value("delegation.token.expiry.check.interval.ms") {
@@ -394,7 +395,7 @@ impl<'a> EventLoop<'a> {
         let answer = match self.controlled_shutdown(broker, epoch).await {
             Ok(answer) => answer,
             Err(error) => {
-                // Nobody waits any more if the asker was dropped; the same holds below.
+                // The send fails only if the caller has stopped waiting; the same holds below.
                 let _ = reply.send(Err(AdminError::from(error.clone())));
                 return Err(error);
             }
@@ -443,7 +444,7 @@ impl<'a> EventLoop<'a> {
                 return Ok(Err(AdminError::NotController));
             }
             let round = Duration::from_millis(SHUTDOWN_ROUND_MS);
-            // The next round judges by what came back until then.
+            // The next round uses the view as it is by then.
             let _ = tokio::time::timeout(round, self.follower.follow()).await;
         }
         tracing::info!(

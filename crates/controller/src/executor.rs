@@ -1,7 +1,7 @@
-//! Carries out the controller's duties as znode transactions: few large ones where duties are independent of each other, so that the
-//! loss of a broker with thousands of leaderships is a matter of a handful of flushes.
+//! Executes the controller's duties as znode transactions. Independent duties are combined into a few large transactions, so that
+//! losing a broker with thousands of leaderships costs only a few fsyncs.
 //!
-//! Invariant: everything goes through [`FencedSession`], so that a controller that lost its place changes nothing.
+//! Invariant: every write goes through [`FencedSession`], so a deposed controller changes nothing.
 use crate::election::NextState;
 use crate::fenced_writes::{Done, FencedSession, WRITES_MAX};
 use crate::layout;
@@ -20,7 +20,7 @@ pub(crate) struct Executor<'a> {
 }
 
 impl Executor<'_> {
-    /// Does all duties, states of partitions first. What meets another write is left to the next picture.
+    /// Executes all duties, partition states first. Conflicting writes are retried with the next view.
     pub(crate) async fn execute(
         &self,
         view: &ClusterView,
@@ -79,7 +79,7 @@ impl Executor<'_> {
         if self.guarded.as_of(view).each(elections).await? == Done::Deposed {
             return Ok(Done::Deposed);
         }
-        // A state that is written anew vouches for its in-sync replicas, too.
+        // A rewritten state also asserts that its replicas are in sync, so it needs the same fencing.
         let anew = Executor { guarded: self.guarded.as_of(view), random: self.random };
         for (topic, states) in new {
             if anew.create_states(topic, &states).await? == Done::Deposed {
@@ -89,7 +89,7 @@ impl Executor<'_> {
         Ok(Done::Settled)
     }
 
-    /// Writes the first states of partitions, with the znodes that they lie in.
+    /// Writes the initial states of partitions, and their parent znodes.
     async fn create_states(&self, topic: &str, states: &[&NextState]) -> Result<Done, CoordinatorError> {
         let coordinator = &self.guarded.coordinator;
         let parent = layout::partitions_path(topic);
@@ -105,7 +105,7 @@ impl Executor<'_> {
                 writes.push(create(layout::partition_path(topic, next.partition), None));
                 writes.push(create(path, Some(layout::encode(&next.state))));
             } else if coordinator.get(&path).await?.is_some() {
-                // A state that is there and makes no sense is written over.
+                // An existing but unparsable state is overwritten.
                 writes.push(set(next));
             } else {
                 writes.push(create(path, Some(layout::encode(&next.state))));
@@ -232,7 +232,7 @@ pub(crate) async fn collect_subtree(
     Ok(found)
 }
 
-/// The write of a state that is there already.
+/// The write that updates an existing state.
 pub(crate) fn set(next: &NextState) -> Write {
     Write::Set {
         path: layout::state_path(&next.topic, next.partition),

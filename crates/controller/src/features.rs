@@ -5,7 +5,7 @@ use crate::level::ClusterLevel;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The features with the highest level that this program has of each, by name. The lowest is 0.
+/// The supported features, by name, with their highest levels. The lowest level is 0.
 pub const SUPPORTED: [(&str, i16); 4] =
     [("group.version", 1), ("share.version", 1), ("streams.version", 1), ("transaction.version", 2)];
 
@@ -13,7 +13,7 @@ pub const SUPPORTED: [(&str, i16); 4] =
 /// the cluster level governs the formats.
 pub const METADATA_VERSION: (&str, i16) = ("metadata.version", 30);
 
-/// The levels that hold.
+/// The effective feature levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Features {
     /// 1: consumer groups of KIP-848.
@@ -58,7 +58,7 @@ impl Features {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct FeatureLevels {
     version: i32,
-    /// 1; with 0 no level counts.
+    /// 1 if the levels are in effect, 0 if not.
     status: i32,
     features: BTreeMap<String, Level>,
 }
@@ -69,7 +69,7 @@ struct Level {
 }
 
 impl Default for FeatureLevels {
-    /// What holds without the znode.
+    /// The levels that apply without the znode.
     fn default() -> FeatureLevels {
         let features =
             SUPPORTED.map(|(name, max_version_level)| (name.to_owned(), Level { max_version_level }));
@@ -93,7 +93,7 @@ impl FeatureLevels {
         };
     }
 
-    /// What holds on this node. Of a level that it doesn't have, it takes the nearest.
+    /// The effective levels on this node. An unsupported level is clamped to the nearest supported one.
     pub(crate) fn features(&self, epoch: i64) -> Features {
         let levels = SUPPORTED.map(|(name, highest)| {
             let level = self.level(name);

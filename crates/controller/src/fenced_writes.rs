@@ -29,7 +29,7 @@ pub(crate) struct FencedSession {
 pub(crate) enum Done {
     /// It was written.
     Settled,
-    /// Somebody changed the znodes meanwhile; the next picture decides anew.
+    /// The znodes were changed concurrently. The write is recomputed from the next view.
     Conflict,
     /// Another controller was elected.
     Deposed,
@@ -48,7 +48,7 @@ impl FencedSession {
         }))
     }
 
-    /// For writes that were judged by this picture of the brokers.
+    /// Fences writes on the broker registrations in this view.
     pub(crate) fn as_of(&self, view: &ClusterView) -> FencedSession {
         FencedSession { registrations: view.registrations, ..self.clone() }
     }
@@ -62,7 +62,7 @@ impl FencedSession {
         })
     }
 
-    /// Writes what can be written: the writes are independent of each other. Conflicts are left to the next picture.
+    /// Writes independent writes, skipping those that conflict. They are recomputed from the next view.
     pub(crate) async fn each(&self, writes: Vec<Write>) -> Result<Done, CoordinatorError> {
         let mut waiting = writes.into_iter().peekable();
         let mut under_way: JoinSet<Result<Done, CoordinatorError>> = JoinSet::new();
@@ -86,7 +86,7 @@ impl FencedSession {
         }
     }
 
-    /// Writes a chunk in one transaction, again without whatever is refused.
+    /// Writes a chunk in one transaction, and retries without any write that is rejected.
     async fn each_of_chunk(&self, mut chunk: Vec<Write>) -> Result<Done, CoordinatorError> {
         let mut done = Done::Settled;
         while !chunk.is_empty() {
@@ -148,7 +148,7 @@ enum Attempt {
     Written,
     /// The write of this index was refused, so nothing was written.
     Refused(usize),
-    /// Brokers have registered since the picture that the writes were judged by.
+    /// Brokers have registered since the view that the writes were computed from.
     Outdated,
     Deposed,
 }

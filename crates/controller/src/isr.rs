@@ -1,9 +1,9 @@
-//! Changes of in-sync replicas by the leaders of partitions: compare-and-set of the state's znode, as ZooKeeper-mode Kafka does it
-//! (`ReplicationUtils.updateLeaderAndIsr`), from any node.
+//! ISR changes by partition leaders: a compare-and-set of the state znode from any node, as in ZooKeeper-mode Kafka
+//! (`ReplicationUtils.updateLeaderAndIsr`).
 //!
-//! Invariants: a change takes effect only on the very state that the leader judged, because the partition epoch is the znode's
-//! version; the leader stays, unless it leaves itself out because its disk has failed: then the controller elects another one of the
-//! in-sync replicas; others change nothing but their own place among them; changes are independent, so one that fails takes no other with it.
+//! Invariants: a change applies only to the exact state that it was based on, because the partition epoch is the znode's version.
+//! The leader stays, unless it removes itself after a disk failure; the controller then elects another in-sync replica. A
+//! follower can only remove itself. Changes are independent, so a failed one does not affect the others.
 use crate::controller::Controller;
 use crate::evidence::{Evidence, IsrTransition};
 use crate::layout::{self, PartitionState};
@@ -20,7 +20,7 @@ const CHANGES_PER_WRITE: usize = 100;
 /// How many transactions are under way at once at most.
 const WRITES_IN_FLIGHT: usize = 8;
 
-/// A change that the leader of a partition asks for.
+/// An ISR change that a partition's leader requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IsrChange {
     /// The topic.
@@ -29,14 +29,14 @@ pub struct IsrChange {
     pub partition: i32,
     /// The epoch in which this broker leads.
     pub leader_epoch: i32,
-    /// The partition epoch of the state that the change was judged on.
+    /// The partition epoch of the state that the change is based on.
     pub partition_epoch: i32,
-    /// The in-sync replicas from now on: the leader among them, or some of the others if it can't lead any more. A broker that doesn't lead may
-    /// leave out itself and nobody else.
+    /// The new ISR. It includes the leader, unless that can no longer lead. A follower may only remove itself.
     pub isr: Vec<i32>,
-    /// The broker epochs that followers fetched with, as far as they named any: whom the leader judged (KIP-903).
+    /// The broker epochs in the followers' fetches, where present. They identify the incarnations that the leader evaluated
+    /// (KIP-903).
     pub broker_epochs: BTreeMap<i32, i64>,
-    /// Whether to write the state even if it says the same already, so that no attempt on the state before takes effect any more.
+    /// Whether to write the state even if it is unchanged, which fences earlier attempts on the previous state.
     pub settles: bool,
     /// Whether the leader has recovered from its unclean election (KIP-704). False leaves the mark as it is.
     pub recovered: bool,
@@ -51,8 +51,7 @@ pub enum IsrError {
     /// The broker leads the partition no more, or in a later epoch only.
     #[error("the broker does not lead the partition in this epoch any more")]
     Fenced,
-    /// The partition's state changed meanwhile, or a replica in the change is not alive or is another incarnation: the next picture shows
-    /// what to judge anew.
+    /// The partition's state has changed, or a replica in the change is dead or a new incarnation. Retry with the next view.
     #[error("the partition state has changed, or a proposed ISR member is offline or has a new broker epoch")]
     Conflict,
     /// Coordination can't be reached at the moment; whether the change was made is unknown.
@@ -62,7 +61,7 @@ pub enum IsrError {
 
 /// A change that passed the checks, with the payload to write.
 struct Checked {
-    /// Its place in the request.
+    /// Its index in the request.
     place: usize,
     path: String,
     data: bytes::Bytes,
@@ -72,8 +71,8 @@ struct Checked {
 type Results = Vec<(usize, Result<i32, IsrError>)>;
 
 impl Controller {
-    /// Changes the in-sync replicas of partitions that this broker leads, or takes this broker out of them. Gives each its new partition epoch, in the order of the
-    /// changes; a change that says what is there already succeeds with the present one.
+    /// Changes the ISR of partitions that this broker leads, or removes this broker from it. Returns the new partition epoch of
+    /// each, in order. A change that matches the current state succeeds with the current epoch.
     pub async fn alter_isr(&self, changes: Vec<IsrChange>) -> Vec<Result<i32, IsrError>> {
         let mut results = vec![Err(IsrError::Unavailable); changes.len()];
         let Ok(coordinator) = self.coordinator() else { return results };
@@ -112,11 +111,11 @@ impl Controller {
 
 enum Prepared {
     Write(Checked),
-    /// The state is as wanted already; its partition epoch.
+    /// The state already matches. Contains its partition epoch.
     IsSo(i32),
 }
 
-/// Judges a change against the local tree.
+/// Validates a change against the local tree.
 async fn prepare(
     coordinator: &dyn Coordinator,
     view: &ClusterView,
@@ -134,7 +133,7 @@ async fn prepare(
     if stat.version != change.partition_epoch || state.leader_epoch != change.leader_epoch {
         return Err(IsrError::Conflict);
     }
-    // Writing the state vouches for the incarnations of now, so they must be the ones that were judged.
+    // Writing the state declares the current incarnations in sync, so they must be the ones that the leader evaluated.
     let is_eligible = |id: &i32| match (view.brokers.get(id), change.broker_epochs.get(id)) {
         (None, _) => state.isr.contains(id),
         (Some(broker), Some(judged)) => broker.epoch == *judged,
@@ -188,7 +187,7 @@ pub(crate) async fn read_state(
 ) -> Result<Option<(PartitionState, Stat)>, IsrError> {
     let found = coordinator.get(path).await.map_err(|_| IsrError::Unavailable)?;
     let Some((data, stat)) = found else { return Ok(None) };
-    // A state that makes no sense is the controller's to write over.
+    // Only the controller overwrites an unparsable state.
     let state = layout::decode("partition state", path, &data.unwrap_or_default());
     state.map(|state| Some((state, stat))).map_err(|_| IsrError::Conflict)
 }
@@ -197,7 +196,7 @@ pub(crate) async fn read_state(
 struct Writer {
     coordinator: Arc<dyn Coordinator>,
     node_id: i32,
-    /// The version of /brokers/ids that the changes were judged by.
+    /// The version of `/brokers/ids` that the changes were validated against.
     registrations: i32,
     changes: Arc<[IsrChange]>,
 }
@@ -225,7 +224,7 @@ impl Writer {
         }
     }
 
-    /// The writes of changes, if no broker has registered since they were judged.
+    /// The writes of the changes, conditional on no broker having registered since they were validated.
     fn guarded(&self, changes: &[Checked]) -> Vec<Write> {
         let check = Write::Check { path: layout::BROKER_IDS.to_owned(), version: self.registrations };
         std::iter::once(check).chain(changes.iter().map(write_of)).collect()
@@ -239,8 +238,8 @@ impl Writer {
         }
     }
 
-    /// Why the tree refused a change, as far as this node can see. The refusal may come from a state that has not arrived here
-    /// yet; then it is a conflict, and the state that arrives tells the rest.
+    /// Why the tree rejected a change, according to the local state. If the cause has not been replicated here yet, this reports
+    /// a conflict, and the next view shows the details.
     async fn reason(&self, checked: &Checked) -> IsrError {
         match read_state(&*self.coordinator, &checked.path).await {
             Ok(None) => IsrError::Fenced,

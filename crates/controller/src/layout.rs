@@ -1,7 +1,7 @@
 //! Kafka's metadata as znodes: every path and every payload, in the layout of Kafka 3.9 (`ZkData`).
 //!
-//! Invariants: what is written is what Kafka's own tools of 3.x read; what is read may come from anyone's hand, so a payload
-//! that makes no sense is an error with its path, never a panic; fields that are unknown here are ignored.
+//! Invariants: everything written can be read by the tools of Kafka 3.x. Any client may have written what is read, so an invalid
+//! payload is an error that names its path, never a panic. Unknown fields are ignored.
 use crate::config::ConfigMap;
 use crate::evidence::Evidence;
 use crate::level::ClusterLevel;
@@ -41,7 +41,7 @@ pub const PERSISTENT_PATHS: [&str; 22] = [
     "/delegation_token",
 ];
 
-/// What others may not write where Kafka's znodes are closed. They may write /consumers, as very old consumers do.
+/// The subtrees that only nodes may write when Kafka's znodes are protected. `/consumers` stays writable for very old consumers.
 pub const CLOSED_ROOTS: [&str; 15] = [
     "/admin",
     "/brokers",
@@ -84,10 +84,11 @@ pub fn closed_parents() -> impl Iterator<Item = String> {
     above.into_iter().map(str::to_owned).chain(of_types)
 }
 
-/// What holds passwords, or what follows from them: nobody but nodes may read it.
+/// The subtrees that hold passwords or values derived from them. Only nodes may read them.
 const SECRET_ROOTS: [&str; 3] = ["/config/users", "/config/brokers", "/delegation_token/tokens"];
 
-/// The ACL of a znode that a node creates where Kafka's znodes are closed (`ZkData.defaultAcls`). Nodes need none: they may do everything.
+/// The ACL of a znode that a node creates when Kafka's znodes are protected (`ZkData.defaultAcls`). Nodes need no entry, because
+/// they bypass ACLs.
 pub fn closed_acl(path: &str) -> AclList {
     let is_below = |roots: &[&str]| {
         let rest = |root: &&str| path.strip_prefix(*root);
@@ -128,7 +129,7 @@ pub const CLUSTER_LEVEL: &str = "/cluster/level";
 pub const INCARNATIONS: &str = "/cluster/incarnations";
 /// The levels of features.
 pub const FEATURES: &str = "/feature";
-/// Parent of the settings of users. Its data is the secret that salts of unknown users are made of.
+/// Parent of the settings of users. Its data is the secret from which the salts of unknown users are derived.
 pub const USERS: &str = "/config/users";
 /// Parent of the delegation tokens.
 pub const TOKENS: &str = "/delegation_token/tokens";
@@ -159,7 +160,7 @@ pub fn topic_path(topic: &str) -> String {
     format!("{TOPICS}/{topic}")
 }
 
-/// The path below which a topic's partitions lie.
+/// The parent path of a topic's partitions.
 pub fn partitions_path(topic: &str) -> String {
     format!("{TOPICS}/{topic}/partitions")
 }
@@ -249,7 +250,7 @@ pub fn acl_pattern(path: &str) -> Option<ResourcePattern> {
 
 /// The name of a user or client id as znodes have it: URL-encoded as by Kafka's `Sanitizer`.
 pub fn sanitized(name: &str) -> String {
-    // These would be no names of znodes, and Kafka leaves them as they are.
+    // These are not valid znode names, and Kafka does not encode them.
     if matches!(name, "." | "..") {
         return name.replace('.', "%2E");
     }
@@ -291,15 +292,15 @@ pub fn group_of_entity(name: &str) -> String {
     desanitized(name).filter(|id| group_entity(id) == name).unwrap_or_else(|| name.to_owned())
 }
 
-/// A payload that makes no sense.
+/// An invalid payload.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the znode {path} contains no valid {what}: {reason}")]
 pub struct LayoutError {
     /// The znode.
     pub path: String,
-    /// What it should hold.
+    /// The expected content.
     pub what: &'static str,
-    /// Why it does not.
+    /// Why it is invalid.
     pub reason: String,
 }
 
@@ -327,7 +328,7 @@ pub struct BrokerRegistration {
     /// Supported features.
     #[serde(default)]
     pub features: BTreeMap<String, BTreeMap<String, i16>>,
-    /// Replicas that the broker was given and can't serve. Kafka's tools pass over it.
+    /// Assigned replicas that the broker cannot serve. Kafka's tools ignore this field.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", default)]
     pub offline_replicas: OfflineReplicas,
     /// Replicas that have no space for new records. Written from [`ClusterLevel::FULL_REPLICAS`] on.
@@ -341,7 +342,7 @@ pub struct BrokerRegistration {
     pub software_version: Option<String>,
 }
 
-/// Partition numbers by topic: replicas whose records a broker can't get at, because a disk has failed or a folder has gone.
+/// Partition numbers by topic: the replicas that a broker cannot access, because a disk has failed or a directory is missing.
 pub type OfflineReplicas = BTreeMap<String, BTreeSet<i32>>;
 
 /// `/brokers/topics/T`, version 3.
@@ -418,7 +419,7 @@ pub struct PartitionState {
 pub struct ControllerRegistration {
     /// 2.
     pub version: i32,
-    /// Who it is.
+    /// The controller's broker ID.
     pub brokerid: i32,
     /// Since when, milliseconds as text.
     pub timestamp: String,
@@ -450,7 +451,7 @@ pub struct ConfigEntity {
 pub struct UsersSecret {
     /// 1.
     pub version: i32,
-    /// What the salts are made of that unknown users are shown.
+    /// The secret from which the fake salts of unknown users are derived.
     pub salt_secret: String,
 }
 
@@ -468,7 +469,7 @@ pub struct ConfigChange {
 pub struct PreferredElectionRequest {
     /// 1.
     pub version: i32,
-    /// The partitions that are meant.
+    /// The partitions to elect leaders for.
     pub partitions: Vec<NamedPartition>,
 }
 
@@ -602,7 +603,7 @@ mod tests {
     }
 
     #[test]
-    fn closed_znodes_are_read_by_all_but_for_secrets() {
+    fn protected_znodes_are_world_readable_except_for_secrets() {
         for (path, acl) in [
             ("/brokers/topics/orders", "world:anyone:r"),
             ("/config/users", "world:anyone:0"),

@@ -17,7 +17,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the confirmation of leader epochs waits for the quorum.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The time for which a broker may answer clients from its view.
+/// The period during which a broker may serve clients from its view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lease {
     /// The cluster has no other broker that could take over.
@@ -50,7 +50,7 @@ impl Controller {
         self.shared.lease.subscribe()
     }
 
-    /// Asks the quorum whether each of these partitions is still in this leader epoch. False for all if it does not answer.
+    /// Checks with the quorum whether each partition is still in this leader epoch. False for all if the quorum does not respond.
     pub async fn confirm_leader_epochs(&self, partitions: &[(Arc<str>, i32, i32)]) -> Vec<bool> {
         let mut confirmed = vec![false; partitions.len()];
         let Ok(coordinator) = self.coordinator() else { return confirmed };

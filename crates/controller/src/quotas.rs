@@ -1,13 +1,13 @@
-//! How much users, client ids and addresses may do, as the znodes below `/config/users`, `/config/clients` and `/config/ips` say it.
+//! Quotas of users, client ids and addresses, read from the znodes below `/config/users`, `/config/clients` and `/config/ips`.
 //!
-//! Invariant: what makes no sense changes nothing. It is reported, and what held before goes on to hold.
+//! Invariant: invalid data changes nothing. It is logged, and the previous quotas stay in effect.
 use crate::config::ConfigMap;
 use crate::layout::{self, ConfigEntity, DEFAULT_ENTITY};
 use security::quota::{BadLimit, ClientQuotaType, ClientQuotas, Entity, IpQuotas, Limits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Whom a quota is set for.
+/// The entity that a quota applies to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum QuotaEntity {
     /// A user.
@@ -21,7 +21,7 @@ pub enum QuotaEntity {
 }
 
 impl QuotaEntity {
-    /// The place of its configuration below `/config`, such as `users/ann/clients/app`.
+    /// The path of its configuration below `/config`, such as `users/ann/clients/app`.
     pub fn path(&self) -> String {
         match self {
             QuotaEntity::User(user) => format!("users/{}", encoded(user)),
@@ -35,7 +35,7 @@ impl QuotaEntity {
         }
     }
 
-    /// The entity whose configuration has this place.
+    /// The entity whose configuration has this path.
     pub fn at(path: &str) -> Option<QuotaEntity> {
         let parts: Vec<&str> = path.split('/').collect();
         Some(match parts[..] {
@@ -66,7 +66,7 @@ fn encoded(entity: &Entity) -> String {
     }
 }
 
-/// Another spelling of a name is none: two znodes for one entity would contradict each other.
+/// Decodes a name. Non-canonical encodings are rejected, because two znodes for one entity would conflict.
 fn decoded(name: &str) -> Option<Entity> {
     match name {
         DEFAULT_ENTITY => Some(Entity::Default),
@@ -77,10 +77,10 @@ fn decoded(name: &str) -> Option<Entity> {
 /// The limits that are set for an entity, by key.
 pub type QuotaValues = Vec<(&'static str, f64)>;
 
-/// The picture.
+/// The quotas of a cluster view.
 #[derive(Clone, Debug, Default)]
 pub struct QuotaView {
-    /// What holds for users and client ids.
+    /// The quotas of users and client ids.
     pub clients: ClientQuotas,
     /// `connection_creation_rate` by address, or by name of a host as it was given.
     pub ips: BTreeMap<Entity, f64>,
@@ -116,7 +116,7 @@ impl QuotaView {
         of_clients.chain(of_ips)
     }
 
-    /// Sets what a configuration says, which may hold other things.
+    /// Sets an entity's quotas from its configuration, which may also contain other keys.
     pub(crate) fn set(&mut self, entity: &QuotaEntity, config: &ConfigMap) -> Result<(), BadLimit> {
         let value = |key: &str| config.get(key).map(String::as_str);
         if let QuotaEntity::Ip(ip) = entity {
@@ -146,7 +146,7 @@ pub(crate) fn values_in(entity: &QuotaEntity, config: &ConfigMap) -> Result<Quot
     Ok(alone.values(entity))
 }
 
-/// Takes the znode of a configuration into the picture; no data if it is gone. The picture is left as it is, and shared, unless a quota has changed.
+/// Applies a configuration znode to the view; no data if it was deleted. The view stays shared unless a quota has changed.
 pub(crate) fn take_in(quotas: &mut Arc<QuotaView>, path: &str, data: Option<&[u8]>) {
     let at = layout::config_path(path);
     let Some(entity) = QuotaEntity::at(path) else {
@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entities_have_kafkas_places() {
+    fn entities_have_kafkas_paths() {
         let named = |name: &str| Entity::Named(name.to_owned());
         for (path, entity) in [
             ("users/ann", QuotaEntity::User(named("ann"))),
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_znode_that_makes_no_sense_changes_nothing() {
+    fn an_invalid_znode_changes_nothing() {
         let mut quotas = Arc::new(QuotaView::default());
         let mut take = |data: &str| {
             let before = quotas.clone();

@@ -1,8 +1,8 @@
-//! Moving the replicas of partitions (KIP-455), judged from a picture alone.
+//! Computes the steps of partition reassignments (KIP-455) from a cluster view.
 //!
-//! A partition that is being moved has all its replicas, old and new, in its assignment; `adding` and `removing` tell which. As in KRaft, the
-//! old replicas go once every new one is in the ISR, and the leadership with them if one of them had it. Only a reassignment that lowers the
-//! replication factor also waits for the replicas that stay (KAFKA-19975).
+//! During a reassignment, the assignment contains both the old and the new replicas, marked by `removing` and `adding`. As in
+//! KRaft, the old replicas are removed once every new one is in the ISR, and the leadership moves if one of them had it. Only a
+//! reassignment that lowers the replication factor also waits for the replicas that stay (KAFKA-19975).
 //!
 //! Invariant: pure; and a partition that is being moved never has fewer in-sync replicas on record than can take over from it.
 use crate::admin::AdminError;
@@ -81,7 +81,7 @@ impl Assignment {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Completion {
     pub(crate) partition: i32,
-    /// The assignment that was judged; another one means that the reassignment was changed meanwhile.
+    /// The assignment that this was computed from. A different one means that the reassignment has been changed since.
     pub(crate) from: Assignment,
     /// The replicas that stay.
     pub(crate) replicas: Vec<i32>,
@@ -102,8 +102,8 @@ pub(crate) enum RequestStep {
     Finish,
 }
 
-/// Whether the replicas make a target: different brokers, at least one, that are known or have the partition already (`origin`). A known one
-/// that is away copies the partition once it is back.
+/// Validates a target: at least one broker, no duplicates, and each known or already a replica (`origin`). A known broker that is
+/// down replicates the partition when it returns.
 pub(crate) fn check_target(view: &ClusterView, origin: &[i32], target: &[i32]) -> Result<(), AdminError> {
     let refuse = |why: String| Err(AdminError::InvalidReplicaAssignment(why));
     if target.is_empty() {
@@ -126,7 +126,7 @@ pub(crate) fn check_target(view: &ClusterView, origin: &[i32], target: &[i32]) -
     }
 }
 
-/// Whether the reassignment of a partition is complete, and what that makes of it.
+/// The completion of a partition's reassignment, if it can be completed.
 pub(crate) fn completion(
     electorate: &ElectionContext<'_>,
     topic: &TopicView,
@@ -137,7 +137,7 @@ pub(crate) fn completion(
         return None;
     }
     let target = partition.target_replicas();
-    // Who is on record as in sync may be gone since, or back with an emptied disk.
+    // A recorded ISR member may have died since, or restarted with an empty disk.
     let members = electorate.members(partition);
     let required =
         if partition.removing.len() > partition.adding.len() { &target } else { &partition.adding };
@@ -163,11 +163,11 @@ pub(crate) fn completion(
     })
 }
 
-/// Judges a request that was written under `/admin/reassign_partitions`. What it asks for and can't be is left out.
+/// Computes the next step of a request in `/admin/reassign_partitions`. Invalid entries are skipped.
 pub(crate) fn request_step(view: &ClusterView, request: &[WantedReplicas]) -> RequestStep {
     let mut starts: BTreeMap<Arc<str>, BTreeMap<i32, Vec<i32>>> = BTreeMap::new();
     let mut under_way = false;
-    // What a request says last of a partition counts, as for Kafka. What it said before would undo that, and so on for ever.
+    // The last entry for a partition wins, as in Kafka. Otherwise its entries would undo each other forever.
     let named = request.iter().map(|wanted| ((&wanted.topic, wanted.partition), wanted));
     for wanted in BTreeMap::from_iter(named).into_values() {
         let Some(topic) = view.topic(&wanted.topic).filter(|topic| !view.deleting.contains(&topic.name))

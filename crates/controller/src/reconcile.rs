@@ -13,7 +13,7 @@ use std::sync::Arc;
 use tree::{AclList, CreateMode};
 use uuid::Uuid;
 
-/// One thing to do.
+/// A controller action.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     /// The topic was written without an id.
@@ -23,19 +23,19 @@ pub(crate) enum Action {
     },
     /// The partition's state needs to be written.
     Write(NextState),
-    /// The topic, or a request to delete a topic that is not there, is to go.
+    /// Deletes the topic, or the deletion request for a topic that does not exist.
     Delete {
         /// The topic.
         topic: Arc<str>,
     },
-    /// Deletion is switched off, or the topic must stay: only the request goes.
+    /// Deletion is disabled or the topic must stay, so only the request is deleted.
     RefuseDeletion {
         /// The topic.
         topic: Arc<str>,
     },
     /// The replicas of the znode log change, because a broker has registered or is drained.
     AssignZnodes {
-        /// All who have it.
+        /// All its replicas.
         replicas: Vec<i32>,
     },
     /// Partitions are to get other replicas.
@@ -59,7 +59,7 @@ pub(crate) enum Action {
     },
 }
 
-/// Which topics may have changed since duties were judged last.
+/// The topics that may have changed since duties were last computed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
     /// Any.
@@ -84,7 +84,7 @@ impl Scope {
     }
 }
 
-/// Everything to do in this picture for the topics in scope, and what concerns no single topic.
+/// All actions that this view requires for the topics in scope, and those that concern no single topic.
 pub(crate) fn duties(view: &ClusterView, leaving: &BTreeSet<i32>, scope: &Scope) -> Vec<Action> {
     let electorate = ElectionContext { view, leaving };
     let mut duties = Vec::new();
@@ -184,7 +184,7 @@ pub(crate) fn create(path: String, data: Option<Bytes>) -> Write {
     Write::Create { path, data, mode: CreateMode::Persistent, acl: None }
 }
 
-/// A persistent znode for the server and super users alone.
+/// A persistent znode that only the server and super users can access.
 pub(crate) fn create_closed(path: String, data: Option<Bytes>) -> Write {
     Write::Create { path, data, mode: CreateMode::Persistent, acl: Some(AclList::closed()) }
 }

@@ -1,5 +1,5 @@
-//! What a node writes of itself: the paths that Kafka's layout begins with, the cluster's id, the broker's registration, the
-//! candidacy as controller, and at a stop the end of both.
+//! The znodes that a node writes for itself: the initial paths of Kafka's layout, the cluster ID, and the broker and controller
+//! registrations, which it deletes at shutdown.
 //!
 //! Invariant: a registration is this node's exactly if this session owns its znode.
 use crate::config::Listener;
@@ -16,9 +16,9 @@ use uuid::Uuid;
 
 /// Notifications of changed configs are removed after this time, as Kafka does.
 const CONFIG_CHANGE_EXPIRY_MS: i64 = 15 * 60 * 1000;
-/// The pause before a taken broker id is looked at again.
+/// The backoff before checking a broker ID that is in use again.
 const TAKEN_RETRY_MS: u64 = 200;
-/// What a foreign session gets beyond the session timeout to show that it lives, for the expiry's own rhythm.
+/// How long beyond the session timeout another session must last to count as alive, allowing for the expiry interval.
 const TAKEN_SLACK_MS: u64 = 4_000;
 
 impl Shared {
@@ -36,8 +36,8 @@ impl Shared {
         create_quietly(coordinator, layout::CLUSTER_ID, Some(layout::encode(&payload))).await
     }
 
-    /// Registers the broker under its id. If another session has it, this waits for that session to end; when it has outlived its
-    /// timeout it lives, and the id is taken: that is told as the node's failure, and the wait goes on.
+    /// Registers the broker under its ID. If another session holds the ID, waits for that session to end. A session that outlasts
+    /// its timeout is alive, so the ID conflict is reported as the node's failure, and the wait continues.
     pub(crate) async fn register_broker(
         &self,
         coordinator: &dyn Coordinator,
@@ -55,7 +55,7 @@ impl Shared {
                 acl: None,
             };
             let touch = Write::Set { path: path.clone(), data: data.clone(), version: 0 };
-            // Whoever judged without this incarnation must not count it in: see `Guarded::as_of`.
+            // Fences writes that were computed before this incarnation registered: see `FencedSession::as_of`.
             let tell = Write::Set { path: layout::BROKER_IDS.to_owned(), data: None, version: -1 };
             let incarnation = self.incarnation_write(coordinator).await?;
             match coordinator.multi(vec![take, touch, tell, incarnation]).await {
@@ -82,7 +82,7 @@ impl Shared {
         }
     }
 
-    /// Writes the registration of this session again, as it should be by now.
+    /// Rewrites this session's registration with the current values.
     pub(crate) async fn renew_registration(
         &self,
         coordinator: &dyn Coordinator,
@@ -90,7 +90,7 @@ impl Shared {
         let path = layout::broker_path(self.options.config.node_id);
         let data = Some(layout::encode(&self.registration()));
         match coordinator.multi(vec![Write::Set { path, data, version: -1 }]).await {
-            // It was removed; who registers anew says the same.
+            // It was deleted. The next registration will have the same content.
             Err(CoordinatorError::Refused { .. }) => Ok(()),
             other => other.map(|_| ()),
         }
@@ -198,8 +198,8 @@ impl Shared {
         }
     }
 
-    /// The version of /controller_epoch if this session holds /controller already: an election whose answer was lost. A place that an
-    /// earlier session of this node left behind is cleared for the next try.
+    /// The version of `/controller_epoch` if this session already holds `/controller`, after an election whose response was lost.
+    /// A `/controller` left by an earlier session of this node is deleted for the next attempt.
     async fn place_held(&self, coordinator: &dyn Coordinator) -> Result<Option<i32>, CoordinatorError> {
         let Some((_, stat)) = coordinator.get(layout::CONTROLLER).await? else { return Ok(None) };
         if stat.ephemeral_owner != coordinator.session().0 {
@@ -247,13 +247,13 @@ impl Shared {
     }
 }
 
-/// Whether a registration was written by somebody else than a node of this cluster: foreign programs may use the znodes of Kafka's layout by
-/// right, but nobody can be told to act for them.
+/// Whether a registration was written by a client that is not a node of this cluster. Other applications may legitimately use
+/// Kafka's znode layout, but no node acts on their behalf.
 pub(crate) fn is_foreign(stat: &Stat) -> bool {
     stat.ephemeral_owner == 0 || !ensemble::is_of_a_node(SessionId(stat.ephemeral_owner))
 }
 
-/// Removes an ephemeral of a session that nobody acts in any more, so that its successor need not wait for its timeout.
+/// Deletes an ephemeral znode of an abandoned session, so that its successor need not wait for the timeout.
 async fn remove_left_behind(
     coordinator: &dyn Coordinator,
     path: &str,
@@ -261,7 +261,7 @@ async fn remove_left_behind(
 ) -> Result<(), CoordinatorError> {
     let delete = Write::Delete { path: path.to_owned(), version: stat.version };
     match coordinator.multi(vec![delete]).await {
-        // It changed hands meanwhile; the next look at it tells. The pause keeps a tree that lags behind from being asked in a loop.
+        // Its owner has changed, which the next read will show. The pause prevents a busy loop while the local tree lags.
         Err(CoordinatorError::Refused { .. }) => {
             tokio::time::sleep(Duration::from_millis(TAKEN_RETRY_MS)).await;
             Ok(())

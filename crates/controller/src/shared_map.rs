@@ -1,4 +1,5 @@
-//! An ordered map whose copies share what they have in common, so that a new picture of the cluster costs what has changed, not what there is.
+//! An ordered map whose clones share unchanged data, so that the cost of a new cluster view depends on the changes and not on the
+//! cluster's size.
 //!
 //! Invariant: no leaf is empty, and keys rise through each leaf and from one to the next.
 use hashbrown::HashSet;
@@ -65,7 +66,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.get_key_value(key).map(|(_, value)| value)
     }
 
-    /// The same, to change it in this map alone.
+    /// The same, copied on write so that clones are unaffected.
     pub fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
@@ -162,7 +163,7 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 32, failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn it_is_a_map_and_its_copies_stay_as_they_were(changes in prop::collection::vec((0..3_u8, 0..KEYS, 1..2 * LEAF_MAX), 1..12)) {
+        fn it_behaves_like_a_map_and_clones_are_unaffected_by_changes(changes in prop::collection::vec((0..3_u8, 0..KEYS, 1..2 * LEAF_MAX), 1..12)) {
             let (mut map, mut model) = (SharedMap::default(), BTreeMap::new());
             for (round, (kind, first, count)) in changes.into_iter().enumerate() {
                 let (before, model_before) = (map.clone(), model.clone());

@@ -1,7 +1,8 @@
 //! Delegation tokens as znodes: `/delegation_token/tokens/ID`, in the layout of Kafka 3.9 (`DelegationTokenManager`).
 //!
-//! Invariants: what owners log in with is in no znode, it follows from the id and a secret in the files; nobody but the server and super users
-//! gets at these znodes, or he could give himself somebody else's token.
+//! Invariants: a token's HMAC is not stored in any znode; it is derived from the token ID and a secret in the configuration
+//! files. Only the server and super users can access these znodes, because any other client could then obtain another user's
+//! token.
 use crate::layout;
 use security::sasl::ScramMechanism;
 use security::sasl::scram::ScramCredential;
@@ -14,19 +15,19 @@ use std::sync::OnceLock;
 pub struct DelegationToken {
     /// Its id.
     pub id: String,
-    /// Whom it acts for.
+    /// The principal that it authenticates as.
     pub owner: Principal,
-    /// Who asked for it.
+    /// The principal that requested it.
     pub requester: Principal,
-    /// Who may renew and expire it besides its owner.
+    /// The principals that may renew and expire it, besides its owner.
     pub renewers: Vec<Principal>,
     /// When it was made, in milliseconds since 1970.
     pub issued_ms: i64,
     /// Until when it can be renewed.
     pub max_ms: i64,
-    /// Until when it is good.
+    /// When it expires.
     pub expires_ms: i64,
-    /// By what logins with it are recognized, once there was one.
+    /// The SCRAM credentials derived from it, cached on first use.
     credentials: [OnceLock<ScramCredential>; 2],
 }
 
@@ -37,7 +38,7 @@ struct Payload {
     version: i32,
     /// URL-encoded, as the principals below.
     owner: String,
-    /// Older versions lack it: the owner asked.
+    /// Absent in older versions, where the owner is the requester.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     token_requester: Option<String>,
     #[serde(default)]
@@ -49,7 +50,7 @@ struct Payload {
 }
 
 impl DelegationToken {
-    /// A token that is good until `expires_ms`, and can be renewed until `max_ms`.
+    /// A token that expires at `expires_ms` and can be renewed until `max_ms`.
     pub fn new(
         id: String,
         [owner, requester]: [Principal; 2],
@@ -60,22 +61,22 @@ impl DelegationToken {
         DelegationToken { id, owner, requester, renewers, issued_ms, max_ms, expires_ms, credentials }
     }
 
-    /// The same token, good until another moment.
+    /// The same token with another expiry time.
     pub(crate) fn until(self, expires_ms: i64) -> DelegationToken {
         DelegationToken { expires_ms, ..self }
     }
 
-    /// Whether somebody owns it or may renew it.
+    /// Whether the principal is its owner or a renewer.
     pub fn is_of(&self, principal: &Principal) -> bool {
         self.owner == *principal || self.renewers.contains(principal)
     }
 
-    /// Whether it is good no longer.
+    /// Whether it has expired.
     pub fn has_expired(&self, now_ms: i64) -> bool {
         self.expires_ms < now_ms || self.max_ms < now_ms
     }
 
-    /// By what a login with it is recognized.
+    /// The SCRAM credential that authenticates this token.
     pub fn credential(
         &self,
         mechanism: ScramMechanism,
@@ -105,7 +106,7 @@ impl DelegationToken {
         })
     }
 
-    /// Reads the data of the znode of a token; an error says what is wrong.
+    /// Decodes the data of a token's znode. The error describes what is invalid.
     pub fn decode(id: &str, data: &[u8]) -> Result<DelegationToken, String> {
         let path = layout::token_path(id);
         let payload: Payload =

@@ -1,4 +1,4 @@
-//! An immutable picture of Kafka's metadata at one moment, made from znodes and shared by everyone who asks.
+//! An immutable snapshot of Kafka metadata, built from znodes and shared by all readers.
 use crate::access::AccessView;
 use crate::config::{BrokerConfig, ConfigMap, GroupConfig, TopicConfig};
 use crate::evidence::Evidence;
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// The picture. Entities that did not change are shared with the picture before.
+/// The cluster metadata. Unchanged entities are shared with the previous view.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterView {
     /// `/cluster/id`.
@@ -30,21 +30,22 @@ pub struct ClusterView {
     pub features: Features,
     /// The live brokers.
     pub brokers: BTreeMap<i32, Arc<BrokerView>>,
-    /// The version of `/brokers/ids`, which every registration raises: no broker has registered since unseen as long as it is the same.
+    /// The version of `/brokers/ids`, which every registration increments. While it is unchanged, the view has missed no
+    /// registration.
     pub registrations: i32,
     /// The topics.
     pub topics: SharedMap<Arc<str>, Arc<TopicView>>,
     /// Topic names by id.
     pub topic_names: SharedMap<Uuid, Arc<str>>,
-    /// Topics whose assignment doesn't say their id; the controller writes it there.
+    /// Topics whose assignment has no topic id. The controller adds it.
     pub without_id: BTreeSet<Arc<str>>,
-    /// Topics of which there is a znode, but none that ever made sense here: what brokers have of them is not deleted.
+    /// Topics whose znode exists but has never been parsable on this node. Brokers do not delete their logs.
     pub unreadable: BTreeSet<Arc<str>>,
     /// Topics that are being deleted.
     pub deleting: BTreeSet<Arc<str>>,
-    /// What `/admin/preferred_replica_election` asks for, if it is there.
+    /// The request in `/admin/preferred_replica_election`, if any.
     pub preferred_election: Option<Arc<[NamedPartition]>>,
-    /// What `/admin/reassign_partitions` asks for, if it is there.
+    /// The request in `/admin/reassign_partitions`, if any.
     pub reassignment_request: Option<Arc<[WantedReplicas]>>,
     /// Node states, the balance request and replica counts.
     pub placement: Arc<PlacementView>,
@@ -58,9 +59,9 @@ pub struct ClusterView {
     pub groups: Arc<BTreeMap<String, GroupView>>,
     /// The effective settings of this broker.
     pub broker_config: Arc<BrokerConfig>,
-    /// Who may log in and who may do what.
+    /// Credentials and ACLs.
     pub access: Arc<AccessView>,
-    /// How much clients may do.
+    /// Client quotas.
     pub quotas: Arc<QuotaView>,
 }
 
@@ -127,7 +128,7 @@ pub struct BrokerView {
     pub endpoints: Vec<Endpoint>,
     /// `broker.rack`.
     pub rack: Option<String>,
-    /// The replicas that it can't serve although it lives.
+    /// The replicas that it cannot serve although it is alive.
     pub offline: OfflineReplicas,
     /// Its replicas that have no space for new records.
     pub full: OfflineReplicas,
@@ -184,8 +185,9 @@ impl TopicView {
         usize::try_from(partition).ok().and_then(|index| self.partitions.get(index))
     }
 
-    /// Whether clients are told that it is internal. The znode log is that in a list of all topics, by which consumers find what a pattern like
-    /// `.*` means: they leave internal topics out. Whoever asks for it by name may produce to it, which kafka-python refuses for an internal one.
+    /// Whether the topic is reported to clients as internal. The znode log is internal in a list of all topics, so that patterns
+    /// like `.*` exclude it. It is not when requested by name, because clients may produce to it and kafka-python rejects
+    /// producing to internal topics.
     pub fn is_internal(&self, among_all: bool) -> bool {
         is_internal_topic(&self.name) && (among_all || &*self.name != ensemble::ZNODES_TOPIC)
     }
@@ -214,7 +216,7 @@ pub struct PartitionView {
     pub state_zxid: i64,
     /// The transaction that created the partition: the czxid of its state's znode, or -1 while there is none.
     pub created_zxid: i64,
-    /// Whether the leader was elected uncleanly and has yet to say that it has recovered (KIP-704).
+    /// Whether the leader was elected uncleanly and has not yet reported recovery (KIP-704).
     pub recovering: bool,
     /// Live brokers that can't serve their replica of it.
     pub offline: Vec<i32>,

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedReceiver;
 use uuid::Uuid;
 
-/// The subtrees that Kafka's metadata lies in.
+/// The subtrees that contain Kafka metadata.
 const ROOTS: [&str; 10] = [
     "/brokers",
     "/config",
@@ -49,7 +49,7 @@ enum Dirty {
     Users,
     /// By the name of its znode.
     User(String),
-    /// By the place of its znode below `/config`.
+    /// By the path of its znode below `/config`.
     Quota(String),
     Acls(ResourcePattern),
     Token(String),
@@ -67,19 +67,19 @@ enum Dirty {
     Remote(RemoteItem),
 }
 
-/// The picture in the making.
+/// Builds the view and keeps it up to date.
 pub(crate) struct ViewBuilder {
     node_id: i32,
     static_config: BrokerConfig,
     supported_level: ClusterLevel,
-    /// What `/feature` says; the view has what the cluster level allows of it.
+    /// The content of `/feature`. The view has these levels limited by the cluster level.
     features: Features,
     coordinator: Arc<dyn Coordinator>,
     events: Vec<UnboundedReceiver<WatchEvent>>,
     view: ClusterView,
     /// What has to be read again. An item stays until it has been read, so that nothing is lost when following is interrupted.
     dirty: BTreeSet<Dirty>,
-    /// What changed since it was asked for last.
+    /// What has changed since the last call of `take_changed`.
     changed: Scope,
     /// The transactions that created the topics' znodes: a znode that was created again is another topic's.
     created: BTreeMap<Arc<str>, i64>,
@@ -162,12 +162,12 @@ impl ViewBuilder {
         Ok(follower)
     }
 
-    /// The picture as it is.
+    /// A snapshot of the current view.
     pub(crate) fn view(&self) -> Arc<ClusterView> {
         Arc::new(self.view.clone())
     }
 
-    /// The picture as it is, to look at.
+    /// A reference to the current view.
     pub(crate) fn picture(&self) -> &ClusterView {
         &self.view
     }
@@ -202,8 +202,8 @@ impl ViewBuilder {
         }
     }
 
-    /// Reads how often brokers have registered, and then looks for what happened until then: the picture must never show a
-    /// number without the brokers that it counts.
+    /// Reads the registration count, and then applies the events up to that point. The view must never show a count without the
+    /// brokers that it includes.
     async fn refresh_registrations(&mut self) -> Result<(), CoordinatorError> {
         while self.dirty.contains(&Dirty::Registrations) {
             let found = self.coordinator.get(layout::BROKER_IDS).await?;
@@ -364,7 +364,7 @@ impl ViewBuilder {
         self.view.features = self.features.limited_to(level);
     }
 
-    /// Remembers whom a change concerns.
+    /// Adds a change to the scope of changed topics.
     fn note(&mut self, item: &Dirty) {
         match item {
             Dirty::Topic(topic)
@@ -507,7 +507,7 @@ impl ViewBuilder {
         assignment: &TopicAssignment,
         last: Option<&PartitionView>,
     ) -> Result<PartitionView, CoordinatorError> {
-        // As in `refresh_state`: a state that is gone or makes no sense leaves what the last one said.
+        // As in `refresh_state`, a deleted or unparsable state leaves the last known values.
         let mut partition = match last {
             Some(last) => PartitionView { replicas: replicas.to_vec(), partition_epoch: -1, ..last.clone() },
             None => PartitionView::unelected(replicas.to_vec()),
@@ -523,13 +523,13 @@ impl ViewBuilder {
     /// Reads one state again and leaves the rest of the topic as it is.
     async fn refresh_state(&mut self, name: &str, index: i32) -> Result<(), CoordinatorError> {
         let Some(before) = self.view.partition(name, index) else { return Ok(()) };
-        // A state that is gone or makes no sense leaves what the last one said, and the controller writes it anew.
+        // A deleted or unparsable state leaves the last known values, and the controller rewrites it.
         let mut partition = PartitionView { partition_epoch: -1, ..before.clone() };
         self.read_state(name, index, &mut partition).await?;
         if let Some(topic) = self.view.topics.get_mut(name)
             && let Some(place) = usize::try_from(index).ok().filter(|index| *index < topic.partitions.len())
         {
-            // The topic is copied once per published picture, however many of its states change between two.
+            // The topic is copied once per published view, however many of its states change in between.
             Arc::make_mut(topic).partitions[place] = partition;
         }
         Ok(())
@@ -646,8 +646,8 @@ impl ViewBuilder {
         Arc::new(config)
     }
 
-    /// An entity's settings. What is there and makes no sense leaves those that are `known`: with the defaults alone a topic would lose records
-    /// that it is to keep.
+    /// An entity's settings. If the znode is unparsable, the `known` settings are kept, because with only the defaults a topic
+    /// could delete records that it must retain.
     async fn overrides(
         &self,
         entity: &str,
@@ -665,7 +665,7 @@ impl ViewBuilder {
         Ok(self.coordinator.children(path).await?.unwrap_or_default())
     }
 
-    /// Reads and decodes a znode; one that is missing, empty or makes no sense is none.
+    /// Reads and decodes a znode. Returns `None` if it is missing, empty or unparsable.
     async fn read<T: serde::de::DeserializeOwned>(
         &self,
         what: &'static str,
@@ -687,8 +687,8 @@ fn report(error: &LayoutError) {
     tracing::warn!(%error, "ignoring an invalid Kafka metadata znode until it is corrected");
 }
 
-/// What a change of this znode makes necessary to read again.
-/// Notes what an event is about. A registration is counted in its own transaction, so that the two are read together.
+/// Marks what must be read again after a change of this znode. A registration increments the count in the same transaction, so
+/// the two are read together.
 fn mark(dirty: &mut BTreeSet<Dirty>, path: &str) {
     let item = dirty_of(path);
     if let Some(Dirty::Broker(_)) = item {

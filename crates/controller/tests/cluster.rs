@@ -1,4 +1,4 @@
-//! Stories of one broker: Kafka's metadata is znodes, whoever writes them.
+//! Tests of one broker: Kafka metadata is stored in znodes, and any client can write them.
 use base::World;
 use controller::admin::{AdminError, ConfigChanges, ConfigResource, NewTopic};
 use controller::config::{AlterOperation, Alteration, BrokerConfig};
@@ -148,7 +148,7 @@ async fn a_created_topic_is_znodes_and_a_deleted_one_is_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn znodes_written_by_hand_make_change_and_end_topics() {
+async fn znodes_written_by_hand_create_change_and_delete_topics() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &[]).await;
     node.write("/brokers/topics/hand", Some(r#"{"version":1,"partitions":{"0":[0],"1":[0]}}"#)).await;
@@ -180,7 +180,7 @@ async fn znodes_written_by_hand_make_change_and_end_topics() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nonsense_in_znodes_is_survived() {
+async fn invalid_znodes_are_tolerated() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &[]).await;
     for (path, data) in [
@@ -299,7 +299,7 @@ async fn producer_ids_are_never_given_out_twice() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_of_in_sync_replicas_are_compared_and_set_one_by_one() {
+async fn isr_changes_are_independent_compare_and_sets() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &[]).await;
     node.controller.create_topic(&topic("t", 3), false, TIMEOUT_MS).await.unwrap();
@@ -337,9 +337,9 @@ async fn changes_of_in_sync_replicas_are_compared_and_set_one_by_one() {
     assert_eq!(results, [Ok(2), conflict, fenced, Ok(2), fenced, conflict]);
     let state: PartitionState = node.json("/brokers/topics/t/partitions/2/state").await;
     assert_eq!((state.leader, state.leader_epoch, state.leader_recovery_state), (0, 0, 0));
-    // Saying what is there already is no change.
+    // An unchanged ISR causes no write.
     assert_eq!(node.controller.alter_isr(vec![change("t", 0, 0, 2)]).await, [Ok(2)]);
-    // Two changes of one state in one request: the second meets the first.
+    // Two changes of one state in one request: the second conflicts with the first.
     let twice = vec![change("t", 1, 0, 1), change("t", 1, 0, 1)];
     assert_eq!(node.controller.alter_isr(twice).await, [Ok(2), conflict]);
     node.stop().await;
@@ -361,14 +361,14 @@ async fn kafka_14190_a_topic_keeps_its_id_when_an_old_tool_writes_its_assignment
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn settings_that_make_no_sense_leave_the_last_good_ones() {
+async fn invalid_settings_leave_the_last_valid_ones() {
     let dir = tempfile::tempdir().unwrap();
     let node = Node::start(dir.path(), &[]).await;
     let mut wanted = topic("t", 1);
     wanted.configs = vec![("retention.ms".into(), Some("-1".into()))];
     node.controller.create_topic(&wanted, false, TIMEOUT_MS).await.unwrap();
     node.write("/config/topics/t", Some("no json")).await;
-    // A view that shows this has taken in what was written before it.
+    // A view that shows this write includes all earlier ones.
     node.write("/config/brokers/<default>", Some(r#"{"version":1,"config":{"log.retention.ms":"88"}}"#))
         .await;
     node.until(|view| view.topic("__znodes").is_some_and(|topic| topic.config.retention_ms == 88)).await;
@@ -424,7 +424,7 @@ async fn kafka_acls_are_znodes() {
     let view = node.until(|view| may_read(view, "ann", "orders") && may_read(view, "bob", "payments")).await;
     assert!(!may_read(&view, "bob", "orders") && !may_read(&view, "ann", "others"));
 
-    // Whoever changes a znode changes what holds.
+    // Changing the znode directly changes the effective ACLs.
     node.write("/kafka-acl/Topic/payroll", Some(&acls("User:bob", "Deny"))).await;
     let view = node.until(|view| !may_read(view, "bob", "payroll")).await;
     assert!(may_read(&view, "ann", "payroll") && may_read(&view, "bob", "payments"));
@@ -438,7 +438,7 @@ async fn kafka_acls_are_znodes() {
     node.until(|view| may_read(view, "ann", "payroll") && may_read(view, "bob", "payroll")).await;
     node.stop().await;
 
-    // They are there before anybody is served after a restart.
+    // After a restart, the ACLs are loaded before any client is served.
     let node = Node::start(dir.path(), &[]).await;
     let view = node.controller.view();
     assert!(
@@ -465,9 +465,9 @@ async fn scram_credentials_are_znodes() {
     let users: Vec<_> =
         view.access.scram_users().map(|(user, known)| (user.to_owned(), known.count())).collect();
     assert_eq!(users, [("a b*c".to_owned(), 1)]);
-    assert!(!format!("{view:?}").contains("dY8eCBew"), "no picture shows a key");
+    assert!(!format!("{view:?}").contains("dY8eCBew"), "the view's debug output contains no key");
 
-    // A broken credential lets nobody in, not even with the old password.
+    // An invalid credential authenticates no client, not even with the old password.
     node.write("/config/users/a%20b%2Ac", Some(&config(r#""SCRAM-SHA-256":"salt=x""#))).await;
     node.until(|view| has(view, ScramMechanism::Sha256).is_none()).await;
     node.write("/config/users/a%20b%2Ac", Some(&good)).await;

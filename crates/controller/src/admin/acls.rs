@@ -1,7 +1,7 @@
-//! Creating and deleting Kafka's ACLs: entries in the znodes of patterns.
+//! Creates and deletes Kafka ACLs, which are entries in one znode per resource pattern.
 //!
-//! Invariants: a znode is changed by compare-and-set, so that nobody's change gets lost; one without entries is removed; one that makes no sense is
-//! left to whoever wrote it, because a Deny may be in it.
+//! Invariants: a znode is changed by compare-and-set, so no concurrent change is lost. A znode without entries is deleted. An
+//! unparsable znode is left unchanged, because it may contain a Deny.
 use super::AdminError;
 use crate::controller::Controller;
 use crate::layout;
@@ -15,19 +15,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tree::TreeError;
 
-/// What was written about a pattern, for whoever waits until that counts.
+/// A written change of a pattern, used to wait until it takes effect.
 struct Change {
     pattern: ResourcePattern,
-    /// What this node's picture showed, and what the znode had.
+    /// The previous entries in this node's view and in the znode.
     before: [Entries; 2],
     now: Entries,
 }
 
-/// The entries of a pattern in the order of the picture; `None` if they make no sense.
+/// The entries of a pattern, ordered as in the view; `None` if they are unparsable.
 type Entries = Option<Vec<AccessControlEntry>>;
 
 impl Controller {
-    /// Adds Kafka ACLs. The results come in their order.
+    /// Adds Kafka ACLs. Returns the results in the same order.
     pub async fn create_acls(
         &self,
         bindings: Vec<AclBinding>,
@@ -60,8 +60,8 @@ impl Controller {
         bindings.iter().map(outcome).collect()
     }
 
-    /// Removes the Kafka ACLs that any of the filters means. The results come in the order of the filters: what was removed, each with the first
-    /// filter that means it.
+    /// Deletes the Kafka ACLs that match any of the filters. Returns the deleted ACLs per filter, in order, each under the first
+    /// filter that matches it.
     pub async fn delete_acls(
         &self,
         filters: &[AclBindingFilter],
@@ -102,12 +102,12 @@ impl Controller {
         }
     }
 
-    /// Has this node's tree catch up with what was changed through other nodes.
+    /// Syncs this node's tree, so that it includes changes made through other nodes.
     async fn see_all_acls(&self) -> Result<(), AdminError> {
         Ok(self.coordinator()?.sync().await?)
     }
 
-    /// The patterns with a znode that any of the filters means.
+    /// The patterns that have a znode and match any of the filters.
     async fn acl_patterns(&self, filters: &[AclBindingFilter]) -> Result<Vec<ResourcePattern>, AdminError> {
         self.see_all_acls().await?;
         let coordinator = self.coordinator()?;
@@ -120,7 +120,7 @@ impl Controller {
         Ok(patterns)
     }
 
-    /// Changes the entries of a pattern, again and again if others do the same.
+    /// Changes the entries of a pattern, retrying on conflicts.
     async fn change_acls(
         &self,
         pattern: &ResourcePattern,
@@ -168,7 +168,7 @@ impl Controller {
         }
     }
 
-    /// Waits until the changes count here, or what others have made of them since.
+    /// Waits until the local view shows the changes, or later ones.
     async fn wait_for_acls(&self, changes: Vec<Change>, timeout_ms: u64) -> Result<(), AdminError> {
         let is_shown = |view: &ClusterView, Change { pattern, before, now }: &Change| {
             let shown = shown_entries(view, pattern);
@@ -185,14 +185,14 @@ fn shown_entries(view: &ClusterView, pattern: &ResourcePattern) -> Entries {
     view.access.authorizer.entries(pattern).map(<[_]>::to_vec)
 }
 
-/// Entries as a picture has them.
+/// Sorts and deduplicates entries as the view does.
 fn in_order(mut entries: Vec<AccessControlEntry>) -> Entries {
     entries.sort_unstable();
     entries.dedup();
     Some(entries)
 }
 
-/// Creates what is missing above a znode.
+/// Creates the missing ancestors of a znode.
 async fn create_parents(coordinator: &dyn Coordinator, path: &str) -> Result<(), CoordinatorError> {
     for (at, _) in path.match_indices('/').skip(1) {
         create_quietly(coordinator, &path[..at], None).await?;

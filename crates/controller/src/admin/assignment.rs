@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn replicas_lie_in_different_racks() {
+    fn replicas_are_in_different_racks() {
         let brokers = brokers(&[Some("a"), Some("a"), Some("b"), Some("b"), Some("c"), Some("c")]);
         for replicas in assign(&brokers, 0, 30, 3, 1).unwrap().values() {
             let racks: BTreeSet<_> = replicas.iter().map(|id| brokers[id].rack.clone()).collect();
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn assignments_by_hand_are_checked() {
+    fn manual_assignments_are_validated() {
         let two = ClusterView { brokers: brokers(&[None, None]), ..ClusterView::default() };
         let good = check(&two, 0, &[(1, vec![1, 0]), (0, vec![0, 1])], None).unwrap();
         assert_eq!(good.len(), 2);

@@ -1,4 +1,4 @@
-//! Taking a broker out for good.
+//! Permanent removal of a broker.
 use super::{AdminError, WantedReassignment};
 use crate::controller::Controller;
 use crate::election::{ElectionContext, NextState};
@@ -9,7 +9,7 @@ use crate::view::ClusterView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How often a change of the assignment that met another one is judged anew.
+/// The maximum number of attempts at an assignment change that conflicts with other writes.
 const ATTEMPTS_MAX: usize = 5;
 /// How long an attempt waits for the view to show the change that it conflicted with, in milliseconds.
 const ATTEMPT_WAIT_MS: u64 = 200;
@@ -32,8 +32,8 @@ impl Controller {
         Ok(())
     }
 
-    /// Forgets a broker that is gone and won't come back: others take its place in the partitions that they have copies of, the znode log is no longer
-    /// assigned to it, and nobody waits for it any more. A broker that starts again is registered again.
+    /// Unregisters a broker that will not return. Other brokers replace it in its partitions, it is removed from the assignment
+    /// of the znode log, and the cluster stops waiting for it. If it does start again, it registers again.
     ///
     /// # Errors
     /// Those of [`Controller::check_gone`].

@@ -12,16 +12,16 @@ use ensemble::{Coordinator, CoordinatorError, Write};
 use std::sync::Arc;
 use tree::{CreateMode, TreeError};
 
-/// Whose settings are meant.
+/// The resource that settings belong to.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ConfigResource {
-    /// Those of a subscription to clients' metrics.
+    /// A client metrics subscription.
     ClientMetrics(String),
-    /// A topic's.
+    /// A topic.
     Topic(String),
-    /// One broker's, or with `None` the defaults of all.
+    /// One broker, or with `None` the cluster-wide defaults.
     Broker(Option<i32>),
-    /// A group's.
+    /// A group.
     Group(String),
 }
 
@@ -75,7 +75,7 @@ impl Controller {
         loop {
             let view = self.view();
             let (kind, entity, shown) = self.altered(&view, resource)?;
-            // The picture may be older than a change that somebody has just made, which must not be undone by this one.
+            // Read the znode, because the view may lack a recent change that this one must not undo.
             let stored = stored_configs(&*coordinator, &entity, &shown).await?;
             let (current, broker) = (&stored.configs, &view.broker_config);
             let wanted = match &changes {
@@ -109,7 +109,7 @@ impl Controller {
                 crate::tiering::discard_remaining(&*coordinator, topic).await?;
             }
             tell_of_idle(kind, &entity, current, &wanted);
-            // The next change may be made before this one is shown.
+            // A later change may overwrite this one before the view shows it.
             let is_passed = |now: &ConfigMap| *now != *shown && *now != *current;
             let is_shown = |now: &ConfigMap| *now == wanted || is_passed(now);
             return self
@@ -184,7 +184,7 @@ impl Controller {
     }
 }
 
-/// The settings of a subscription to clients' metrics, which are none unless somebody has made it.
+/// The settings of a client metrics subscription; empty if it does not exist.
 fn subscription(view: &ClusterView, name: &str) -> Result<Arc<ConfigMap>, AdminError> {
     if name.is_empty() || name.contains('/') || !tree::is_valid_path(&format!("/{name}")) {
         return Err(AdminError::InvalidRequest(format!(
@@ -194,7 +194,7 @@ fn subscription(view: &ClusterView, name: &str) -> Result<Arc<ConfigMap>, AdminE
     Ok(view.client_metrics.get(name).cloned().unwrap_or_default())
 }
 
-/// Names settings that were taken and do nothing: an answer to the request has no place for that.
+/// Logs settings that were accepted but have no effect, because the response cannot carry a warning.
 pub(super) fn tell_of_idle(kind: AlteredResource, entity: &str, before: &ConfigMap, now: &ConfigMap) {
     for warning in idle_overrides(kind, before, now) {
         tracing::warn!("settings of {entity}: {warning}");
@@ -208,7 +208,7 @@ struct Stored {
     version: Option<i32>,
 }
 
-/// Reads an entity's settings. What makes no sense counts as what is shown, the last that did.
+/// Reads an entity's settings. If the znode is unparsable, uses the last valid settings from the view.
 async fn stored_configs(
     coordinator: &dyn Coordinator,
     entity: &str,
@@ -223,8 +223,8 @@ async fn stored_configs(
     Ok(Stored { configs, version: Some(stat.version) })
 }
 
-/// Writes the settings and, as Kafka does, a notification for whoever waits for those. False if somebody else has changed them since
-/// `version`, or if one of the writes in `also` conflicts.
+/// Writes the settings and, as Kafka does, a change notification. Returns false if the settings have changed since `version`, or
+/// if one of the writes in `also` conflicts.
 async fn store_configs(
     coordinator: &dyn Coordinator,
     entity: &str,
@@ -232,7 +232,7 @@ async fn store_configs(
     version: Option<i32>,
     also: Vec<Write>,
 ) -> Result<bool, AdminError> {
-    /// Which of the writes is the settings'.
+    /// The index of the settings write.
     const SETTINGS: usize = 0;
     /// The first write of `also`.
     const ALSO: usize = 2;
@@ -261,7 +261,7 @@ async fn store_configs(
     }
 }
 
-/// Tells whoever waits for changes of settings of this one, as Kafka does.
+/// The write that creates a config change notification, as Kafka does.
 pub(super) fn notification(entity: &str) -> Write {
     let change = ConfigChange { version: 2, entity_path: entity.to_owned() };
     Write::Create {

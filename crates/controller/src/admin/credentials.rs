@@ -1,7 +1,7 @@
-//! Who can log in by SCRAM: the credentials in the znodes of users.
+//! SCRAM credentials, stored in the znodes of users.
 //!
-//! Invariant: nobody but the server and super users gets at these znodes from before there is a credential in them. Whoever reads one can try
-//! passwords as fast as his machine can, and whoever writes one can log in as anybody.
+//! Invariant: these znodes are restricted to the server and super users before a credential is stored in them. Read access would
+//! allow an offline password attack, and write access would allow impersonating any user.
 use super::AdminError;
 use super::configs::notification;
 use crate::controller::Controller;
@@ -14,7 +14,7 @@ use security::sasl::scram::ScramCredential;
 use std::fmt::Write as _;
 use tree::{AclList, TreeError};
 
-/// How many random bytes the secret of unknown users' salts has.
+/// The length in bytes of the secret from which unknown users' salts are derived.
 const SECRET_BYTES: usize = 32;
 
 /// A change of a user's credentials: the mechanism with its new credential, or with none.
@@ -24,7 +24,7 @@ impl Controller {
     /// Changes credentials of a user, all of them or none.
     ///
     /// # Errors
-    /// [`AdminError::UnknownCredential`] if one is to go that there isn't.
+    /// [`AdminError::UnknownCredential`] if a credential to be deleted does not exist.
     pub async fn alter_credentials(
         &self,
         user: &str,
@@ -72,7 +72,7 @@ impl Controller {
             writes.push(notification(&entity));
             match coordinator.multi(writes).await {
                 Ok(_) => {}
-                // Somebody else has changed the user meanwhile.
+                // The user was changed concurrently.
                 Err(error)
                     if matches!(
                         error.refused(),
@@ -87,7 +87,7 @@ impl Controller {
             let was = |mechanism: &ScramMechanism| {
                 before.get(mechanism.name()).and_then(|text| ScramCredential::parse(*mechanism, text).ok())
             };
-            // The next change may be made before this one is shown.
+            // A later change may overwrite this one before the view shows it.
             let is_shown = |(mechanism, wanted): &CredentialChange, now: Option<&ScramCredential>| {
                 now == wanted.as_ref() || now != was(mechanism).as_ref()
             };
@@ -100,8 +100,8 @@ impl Controller {
     }
 }
 
-/// Closes the znodes of users to all others, and gives the cluster the secret that the salts of unknown users are made of. Znodes whose ACL
-/// somebody has chosen keep it.
+/// Restricts the ACLs of the users' znodes, and creates the secret from which unknown users' salts are derived. Znodes whose ACL
+/// was set explicitly keep it.
 pub(crate) async fn close_users(
     coordinator: &dyn Coordinator,
     random: &dyn Random,
@@ -125,7 +125,7 @@ pub(crate) async fn close_users(
             return Ok(());
         }
         match coordinator.multi(writes).await {
-            // Another node does the same, or a user has just gone.
+            // Another node is doing the same, or a user was just deleted.
             Err(error) if matches!(error.refused(), Some(TreeError::BadVersion | TreeError::NoNode)) => {
                 coordinator.sync().await?;
             }

@@ -8,7 +8,7 @@ use crate::view::ClusterView;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How long one attempt waits for the tree to show what it met, in milliseconds.
+/// How long one attempt waits for the view to show a conflicting write, in milliseconds.
 const ATTEMPT_WAIT_MS: u64 = 200;
 
 /// Which leader is wanted.
@@ -58,7 +58,7 @@ impl Controller {
             for key in std::mem::take(&mut open) {
                 match judge(&view, kind, &key) {
                     Ok(state) => states.push(state),
-                    // What an earlier attempt has written is no election that was not needed.
+                    // An election that an earlier attempt wrote is a success, not `ELECTION_NOT_NEEDED`.
                     Err(AdminError::ElectionNotNeeded) if written.contains_key(&key) => {
                         results.insert(key, Ok(()));
                     }
@@ -79,7 +79,7 @@ impl Controller {
                 }
                 open.insert(key);
             }
-            // Whether it was this election or another write: the picture shows it.
+            // Wait until the view shows the new epoch, whether this election or another write caused it.
             let shows = |view: &Arc<ClusterView>| {
                 open.iter().all(|key| match (view.partition(&key.0, key.1), written.get(key)) {
                     (Some(partition), Some(epoch)) => partition.leader_epoch >= *epoch,

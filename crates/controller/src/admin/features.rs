@@ -8,7 +8,7 @@ use ensemble::Write;
 use std::collections::HashSet;
 use tree::TreeError;
 
-/// How often a change that met another one is judged anew.
+/// The maximum number of attempts at a change that conflicts with other writes.
 const ATTEMPTS_MAX: usize = 5;
 
 /// A level that a feature is to have.
@@ -18,7 +18,7 @@ pub struct FeatureUpdate {
     pub name: String,
     /// The level; 0 switches it off.
     pub level: i16,
-    /// Whether whoever asks means to lower it.
+    /// Whether the caller intends a downgrade.
     pub is_downgrade: bool,
 }
 
@@ -26,7 +26,7 @@ impl Controller {
     /// Changes all of these levels or none.
     ///
     /// # Errors
-    /// `INVALID_UPDATE_VERSION` for a level that there is not, or that lies in the other direction;
+    /// `INVALID_UPDATE_VERSION` for an unsupported level, or a change in the wrong direction;
     /// `INVALID_REQUEST` for a feature that is named twice.
     pub async fn update_features(
         &self,
@@ -84,7 +84,7 @@ fn check(update: &FeatureUpdate, current: i16) -> Result<(), AdminError> {
     let FeatureUpdate { name, level, is_downgrade } = update;
     let reason = match SUPPORTED.iter().find(|(known, _)| known == name) {
         None if name == METADATA_VERSION.0 => format!("It is fixed at {}.", METADATA_VERSION.1),
-        // What somebody else has written there can be taken out.
+        // An unknown feature that another writer has stored can be removed.
         None if *level != 0 => format!("Supported features: {}.", SUPPORTED.map(|(name, _)| name).join(", ")),
         Some((_, highest)) if !(0..=*highest).contains(level) => {
             format!("Supported levels are 0 to {highest}.")

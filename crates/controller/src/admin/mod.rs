@@ -1,6 +1,6 @@
 //! Kafka's administrative requests, as writes of znodes.
 //!
-//! Invariant: a request is answered once the local picture shows what it did, so that the client's next request sees it.
+//! Invariant: a request completes once the local view shows its effect, so that the client's next request sees it.
 mod acls;
 mod assignment;
 mod brokers;
@@ -36,10 +36,10 @@ pub use topics::{CreatedTopic, NewTopic};
 use crate::config::ConfigError;
 use ensemble::CoordinatorError;
 
-/// Why an administrative request was refused.
+/// Why an administrative request was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdminError {
-    /// There is such a topic.
+    /// The topic already exists.
     #[error("Topic '{0}' already exists.")]
     TopicExists(String),
     /// There is no such topic.
@@ -54,10 +54,10 @@ pub enum AdminError {
     /// The number of partitions is not allowed.
     #[error("{0}")]
     InvalidPartitions(String),
-    /// There are not enough brokers, or the number makes no sense.
+    /// There are not enough brokers, or the replication factor is invalid.
     #[error("{0}")]
     InvalidReplicationFactor(String),
-    /// The assignment given by hand makes no sense.
+    /// The manual assignment is invalid.
     #[error("{0}")]
     InvalidReplicaAssignment(String),
     /// There is no such partition.
@@ -66,7 +66,7 @@ pub enum AdminError {
     /// The partition's replicas are not being moved.
     #[error("No reassignment of the partition is in progress.")]
     NoReassignmentInProgress,
-    /// The partition is led as wanted already.
+    /// The partition already has the requested leader.
     #[error("Leader election not needed for the partition.")]
     ElectionNotNeeded,
     /// The preferred leader is not alive or not in sync.
@@ -78,7 +78,7 @@ pub enum AdminError {
     /// Another broker is the controller.
     #[error("This is not the correct controller for this cluster.")]
     NotController,
-    /// The broker has registered anew since.
+    /// The broker has registered again since that epoch.
     #[error("The broker epoch {given} is stale: broker {broker} has registered with epoch {registered}.")]
     StaleBrokerEpoch {
         /// The broker.
@@ -91,7 +91,7 @@ pub enum AdminError {
     /// The broker is not registered.
     #[error("The broker {0} is not available.")]
     BrokerNotAvailable(i32),
-    /// No broker with this id has ever registered, or it was taken out.
+    /// No broker with this id has ever registered, or it was unregistered.
     #[error("Broker ID {0} is not currently registered")]
     BrokerNotRegistered(i32),
     /// A new topic is given settings without a value.
@@ -100,7 +100,7 @@ pub enum AdminError {
     /// A setting is not allowed.
     #[error(transparent)]
     InvalidConfig(#[from] ConfigError),
-    /// The request contradicts itself, or asks for what this server never does.
+    /// The request is inconsistent or unsupported.
     #[error("{0}")]
     InvalidRequest(String),
     /// A feature can't have this level.
@@ -112,7 +112,7 @@ pub enum AdminError {
     /// Deletion is switched off.
     #[error("Topic deletion is disabled.")]
     TopicDeletionDisabled,
-    /// The change was written, but the picture does not show it yet.
+    /// The change was written, but the view does not show it yet.
     #[error("the change was written, but was not visible everywhere within {0} ms")]
     RequestTimedOut(u64),
     /// The tree can't be written at the moment.

@@ -1,10 +1,10 @@
 //! Which names a topic may have (`org.apache.kafka.common.internals.Topic`).
 use super::AdminError;
 
-/// The longest topic name: with a partition number behind it, it must fit a folder's name.
+/// The maximum length of a topic name. With the partition suffix, it must fit in a directory name.
 const NAME_BYTES_MAX: usize = 249;
 
-/// Refuses a name that no topic may have.
+/// Rejects an invalid topic name.
 pub fn validate_topic_name(name: &str) -> Result<(), AdminError> {
     let refuse = |why: String| Err(AdminError::InvalidTopicName(why));
     if name.is_empty() {
@@ -37,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_kafkas() {
+    fn topic_names_are_validated_as_in_kafka() {
         for good in ["a", "a.b-c_D9", "__consumer_offsets", &"x".repeat(249)] {
             assert_eq!(validate_topic_name(good), Ok(()), "{good}");
         }

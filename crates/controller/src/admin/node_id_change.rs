@@ -18,22 +18,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// What a registration gets beyond its session's timeout to show that somebody lives, in milliseconds.
+/// How long beyond the session timeout a registration must last to prove that its broker is alive, in milliseconds.
 const REGISTRATION_SLACK_MS: u64 = 4_000;
-/// How long one attempt waits for the tree to show what it met, in milliseconds.
+/// How long one attempt waits for the view to show a conflicting write, in milliseconds.
 const ATTEMPT_WAIT_MS: u64 = 200;
-/// How often what met other writes is judged anew.
+/// The maximum number of attempts after conflicts with other writes.
 const ATTEMPTS_MAX: usize = 100;
 
-/// The logs in a broker's folders: partitions by topic, with the topic's id if the folder knows it.
+/// The logs in a broker's directories: partitions by topic, with the topic id if the directory records it.
 pub type HeldLogs = BTreeMap<String, BTreeMap<i32, Option<Uuid>>>;
 
-/// A partition that changes hands.
+/// A partition that is transferred to this broker.
 type Heirloom = (Arc<str>, i32);
 
 impl Controller {
-    /// Takes the place of the broker `former` in the partitions whose logs are held here. Waits for the end of its registration; a broker that lives
-    /// keeps everything. Returns how many partitions there were, once the local picture shows them.
+    /// Replaces the broker `former` in the partitions whose logs this broker holds. Waits for its registration to expire; a live
+    /// broker keeps its partitions. Returns the number of partitions once the local view shows them.
     ///
     /// # Errors
     /// If the tree can't be written.
@@ -80,7 +80,7 @@ impl Controller {
         )))
     }
 
-    /// Writes this broker's number in the place of `former` into some partitions of a topic. What meets another write is left to the next picture.
+    /// Replaces `former` with this broker's ID in some partitions of a topic. Conflicting writes are retried with the next view.
     async fn take_place(
         &self,
         view: &Arc<ClusterView>,
@@ -146,7 +146,7 @@ fn assignment_of(partition: &PartitionView) -> Assignment {
     }
 }
 
-/// The partition with another broker in the place of `former`, on record, too.
+/// The partition with `former` replaced by another broker, also in its recorded state.
 fn with_heir(partition: &PartitionView, former: i32, heir: i32) -> PartitionView {
     let renamed = |ids: &[i32]| {
         let mut renamed: Vec<i32> = Vec::with_capacity(ids.len());

@@ -9,7 +9,7 @@ use ensemble::{Coordinator, CoordinatorError, Write};
 use security::quota::{ClientQuotaType, IpQuotas};
 use tree::{CreateMode, TreeError};
 
-/// A key with its new value, or none to take it away.
+/// A key with its new value, or none to remove it.
 pub type QuotaChange<'a> = (&'a str, Option<f64>);
 
 impl Controller {
@@ -43,10 +43,11 @@ impl Controller {
                 coordinator.sync().await?;
                 continue;
             }
-            // Who wrote nonsense by hand into other keys of the entity finds it in the log: the picture stays as it is then.
+            // If other keys of the entity were set to invalid values by hand, that is logged and the view stays unchanged, so
+            // don't wait.
             let Ok(wanted) = values_in(entity, &wanted) else { return Ok(()) };
             let before = values_in(entity, &stored.config).unwrap_or_default();
-            // The next change may be made before this one is shown.
+            // A later change may overwrite this one before the view shows it.
             return self
                 .wait_until(timeout_ms, |view| {
                     let now = view.quotas.values(entity);
@@ -107,7 +108,7 @@ impl Stored {
             return Ok(Stored { place, config: ConfigMap::new(), version: None });
         };
         let config = match data.filter(|data| !data.is_empty()) {
-            // It may hold a user's passwords, too, so that it is not to be written over.
+            // It may also hold a user's credentials, so it must not be overwritten.
             Some(data) => match layout::decode::<ConfigEntity>("configuration", &path, &data) {
                 Ok(entity) => entity.config,
                 Err(error) => {
@@ -119,8 +120,8 @@ impl Stored {
         Ok(Stored { place, config, version: Some(stat.version) })
     }
 
-    /// Writes other settings and, as Kafka does, a notification for whoever waits for those. False if somebody else has changed something
-    /// since this was read.
+    /// Writes the new settings and, as Kafka does, a change notification. Returns false if the znode has changed since it was
+    /// read.
     async fn replace(
         &self,
         coordinator: &dyn Coordinator,
@@ -171,8 +172,8 @@ impl Stored {
         Ok(writes)
     }
 
-    /// Takes the znode away, and those above it that were there for its sake alone: client ids come and go, and their znodes would only
-    /// ever become more.
+    /// Deletes the znode, and the ancestors that existed only for it. Client ids are short-lived, so their znodes would otherwise
+    /// accumulate.
     async fn removal(
         &self,
         coordinator: &dyn Coordinator,
@@ -201,7 +202,7 @@ impl Stored {
     }
 }
 
-/// The znodes above an entity's that are not there from the start, the nearest first.
+/// The ancestors of an entity's znode that are not part of the initial layout, nearest first.
 fn parents(entity: &QuotaEntity) -> Vec<String> {
     match entity {
         QuotaEntity::UserClient(user, _) => {
@@ -218,7 +219,7 @@ mod tests {
     use security::quota::Entity;
 
     #[test]
-    fn values_are_judged_as_by_kafka() {
+    fn values_are_validated_as_in_kafka() {
         let (user, ip) = (QuotaEntity::User(Entity::Default), QuotaEntity::Ip(Entity::Default));
         for (entity, key, value, text) in [
             (&user, "producer_byte_rate", 1024.0, "1024"),

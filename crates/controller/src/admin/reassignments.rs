@@ -1,5 +1,5 @@
-//! Starting, cancelling and listing reassignments of partitions (KIP-455), from any node: a reassignment is what the topic's
-//! assignment says, and the controller completes it.
+//! Starts, cancels and lists partition reassignments (KIP-455), from any node. A reassignment is recorded in the topic's
+//! assignment, and the controller completes it.
 use super::AdminError;
 use crate::controller::Controller;
 use crate::fenced_writes::{Done, FencedSession};
@@ -10,10 +10,10 @@ use ensemble::{Coordinator, CoordinatorError, Write};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// How often a change of an assignment that met another one is judged anew.
+/// The maximum number of attempts at an assignment change that conflicts with other writes.
 const ATTEMPTS_MAX: usize = 5;
 
-/// What a partition is to become.
+/// A requested reassignment of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WantedReassignment {
     /// The topic.
@@ -31,7 +31,7 @@ pub struct ReassignmentResult {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// Whether the assignment says now what was asked for.
+    /// Whether the requested assignment was written.
     pub result: Result<(), AdminError>,
 }
 
@@ -46,13 +46,13 @@ pub struct OngoingReassignment {
     pub replicas: Vec<i32>,
     /// The new ones.
     pub adding: Vec<i32>,
-    /// The ones that go.
+    /// The replicas being removed.
     pub removing: Vec<i32>,
 }
 
 impl Controller {
-    /// Starts or cancels reassignments. Without `may_change_factor` a partition keeps its number of replicas (KIP-860). Answers once
-    /// the local picture shows them; the moving itself goes on.
+    /// Starts or cancels reassignments. Without `may_change_factor`, a partition must keep its replication factor (KIP-860).
+    /// Returns once the local view shows them; the data movement continues in the background.
     pub async fn alter_partition_reassignments(
         &self,
         wanted: Vec<WantedReassignment>,
@@ -127,7 +127,7 @@ impl Controller {
         found
     }
 
-    /// Writes one topic's assignment; gives what it says now of each partition.
+    /// Writes one topic's assignment. Returns the resulting assignment of each partition.
     async fn reassign_topic(
         &self,
         topic: &Arc<str>,
@@ -158,7 +158,7 @@ impl Controller {
                 return Ok(results);
             }
             if results.is_empty() {
-                // There is no such topic, or its assignment makes no sense.
+                // The topic does not exist, or its assignment is unparsable.
                 let unknown = || Err(AdminError::UnknownTopic(topic.to_string()));
                 return Ok(wanted.iter().map(|one| (one.partition, unknown())).collect());
             }
@@ -170,7 +170,8 @@ impl Controller {
     }
 }
 
-/// What takes these partitions out of a request under /admin/reassign_partitions, which would start its own reassignments again.
+/// The write that removes these partitions from a request in `/admin/reassign_partitions`, which would otherwise restart its
+/// reassignments.
 async fn request_without(
     coordinator: &dyn Coordinator,
     view: &ClusterView,

@@ -5,8 +5,8 @@ use crate::event_loop::{Command, Partitions};
 use tokio::sync::oneshot;
 
 impl Controller {
-    /// Moves every leadership of a broker to another in-sync replica and takes it out of the in-sync sets in which others remain.
-    /// Works on the node that is the controller. Gives the replicated partitions that nobody else can lead.
+    /// Moves every leadership of a broker to another in-sync replica, and removes the broker from each ISR that has other
+    /// members. Must be called on the controller. Returns the replicated partitions that no other broker can lead.
     ///
     /// `broker_epoch` is the epoch in which the broker registered, or -1 if it is not known.
     pub async fn controlled_shutdown(

@@ -1,4 +1,4 @@
-//! Creating, renewing and removing delegation tokens. Who may do that is for the caller to say.
+//! Creates, renews and removes delegation tokens. The caller is responsible for authorization.
 use super::AdminError;
 use crate::controller::Controller;
 use crate::layout;
@@ -9,12 +9,12 @@ use log::id::{format_id, random_id};
 use std::sync::Arc;
 use tree::{AclList, CreateMode, TreeError};
 
-/// What becomes of a token.
+/// A change to a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TokenChange {
-    /// It is good until then, in milliseconds since 1970.
+    /// Sets the expiry time, in milliseconds since 1970.
     Until(i64),
-    /// It is gone.
+    /// Deletes the token.
     Removed,
 }
 
@@ -39,7 +39,7 @@ impl Controller {
         self.wait_until(timeout_ms, |view| view.access.token(&token.id).is_some()).await
     }
 
-    /// Changes a token as `judge` says, which sees it as it is now. `None` if there is no such token.
+    /// Applies the change that `judge` returns for the token's current state. `None` if there is no such token.
     pub async fn change_token<E>(
         &self,
         id: &str,
@@ -81,7 +81,7 @@ impl Controller {
     }
 }
 
-/// Whoever may write below it could make a token for anybody.
+/// Restricts the ACL of the tokens' parent znode, because write access would allow forging a token for any user.
 async fn close_parent(coordinator: &dyn Coordinator) -> Result<(), CoordinatorError> {
     if coordinator.get(layout::TOKENS).await?.is_none_or(|(_, stat)| stat.aversion > 0) {
         return Ok(());
@@ -94,7 +94,7 @@ async fn close_parent(coordinator: &dyn Coordinator) -> Result<(), CoordinatorEr
     }
 }
 
-/// Removes tokens that have expired; how many.
+/// Removes expired tokens and returns their number.
 pub(crate) async fn remove_expired<'a>(
     coordinator: &dyn Coordinator,
     tokens: impl Iterator<Item = &'a Arc<DelegationToken>>,

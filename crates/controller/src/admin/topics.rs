@@ -22,7 +22,7 @@ pub(crate) const INTERNAL_REPLICATION_KEYS: [(&str, &str); 3] = [
     ("__transaction_state", "transaction.state.log.replication.factor"),
     ("__share_group_state", "share.coordinator.state.topic.replication.factor"),
 ];
-/// More partitions than this in one topic are refused: each is a folder and a znode of its own.
+/// The maximum number of partitions per topic. Each needs its own directory and znode.
 const PARTITIONS_MAX: i32 = 10_000;
 
 /// A topic to create.
@@ -130,7 +130,8 @@ impl Controller {
         match coordinator.multi(vec![is_there, create(layout::delete_topic_path(name), None)]).await {
             Ok(_) => {}
             Err(error) if error.refused() == Some(TreeError::NodeExists) => {}
-            // Another deletion is through and the picture doesn't show it yet: a mark now would take the next topic of this name.
+            // Another deletion has completed but is not in the view yet. A deletion mark would now delete the next topic of this
+            // name.
             Err(error) if error.refused() == Some(TreeError::NoNode) => {
                 return Err(unknown());
             }
@@ -313,7 +314,7 @@ impl Controller {
         .await
     }
 
-    /// Waits until the picture is as wanted.
+    /// Waits until the view satisfies `wanted`.
     pub(crate) async fn wait_until(
         &self,
         timeout_ms: u64,
@@ -325,8 +326,8 @@ impl Controller {
     }
 }
 
-/// Adds partitions behind those that there are. False if these have changed since the new ones were assigned: replicas that hold records would
-/// be replaced.
+/// Appends partitions. Returns false if the existing ones have changed since the new ones were assigned, because replicas that
+/// hold records would then be replaced.
 fn grow(assignment: &mut TopicAssignment, added: BTreeMap<i32, Vec<i32>>) -> bool {
     let present = assignment.partitions.len() as i32;
     let fits = added.keys().next() == Some(&present);

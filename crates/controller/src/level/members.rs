@@ -56,7 +56,7 @@ impl MemberLevel {
     }
 }
 
-/// What the tree says about the levels of the members.
+/// The members' levels as recorded in the tree.
 #[derive(Clone, Debug, Default)]
 pub struct MemberLevels {
     /// What each broker's last registration reported.

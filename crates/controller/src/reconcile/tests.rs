@@ -10,7 +10,7 @@ use crate::layout::{NamedPartition, PartitionState, WantedReplicas};
 use crate::reassignment::Assignment;
 use crate::view::{BrokerView, PartitionView};
 
-/// The transaction that wrote the states of these tests, unless they say otherwise.
+/// The default zxid at which the states in these tests were written.
 const WRITTEN: i64 = 100;
 /// A registration before it.
 const BEFORE: i64 = 50;
@@ -76,7 +76,7 @@ fn judged(view: &ClusterView) -> Vec<Action> {
     duties(view, &BTreeSet::new(), &Scope::All)
 }
 
-/// Leader, leader epoch, in-sync set and recovery of the only state that is to be written.
+/// Leader, leader epoch, ISR and recovery state of the only state to be written.
 fn only_state(view: &ClusterView) -> (i32, i32, Vec<i32>, i8) {
     let duties = judged(view);
     let [Action::Write(next)] = duties.as_slice() else { panic!("one state is expected: {duties:?}") };
@@ -88,13 +88,13 @@ fn only_state(view: &ClusterView) -> (i32, i32, Vec<i32>, i8) {
 const THREE: [(i32, i64); 3] = [(0, BEFORE), (1, BEFORE), (2, BEFORE)];
 
 #[test]
-fn a_picture_in_order_gives_no_duty() {
+fn a_consistent_view_needs_no_action() {
     let view = view(&THREE, &[("t", vec![led(1, &[1, 0, 2], &[0, 1, 2]), led(0, &[0], &[0, 1])])]);
     assert_eq!(judged(&view), []);
 }
 
 #[test]
-fn a_gone_leader_is_followed_by_the_first_in_sync_replica() {
+fn a_dead_leader_is_replaced_by_the_first_in_sync_replica() {
     let view = view(&[(1, BEFORE), (2, BEFORE)], &[("t", vec![led(0, &[0, 2, 1], &[0, 1, 2])])]);
     assert_eq!(only_state(&view), (1, 4, vec![2, 1], 0));
 }
@@ -107,7 +107,7 @@ fn a_live_broker_leads_nothing_that_it_cant_serve() {
     };
     assert_eq!(only_state(&view(led(0, &[0, 2, 1], &[0, 1, 2]))), (1, 4, vec![2, 1], 0));
     assert_eq!(only_state(&view(led(1, &[0, 1], &[0, 1, 2]))), (1, 3, vec![1], 0));
-    assert_eq!(only_state(&view(led(0, &[0], &[0]))), (-1, 4, vec![0], 0), "who had it last stays on record");
+    assert_eq!(only_state(&view(led(0, &[0], &[0]))), (-1, 4, vec![0], 0), "the last ISR member stays recorded");
     assert_eq!(judged(&view(led(-1, &[0], &[0]))), [], "it waits until the records are back");
 }
 
@@ -118,7 +118,7 @@ fn an_out_of_sync_replica_is_not_elected() {
 }
 
 #[test]
-fn a_gone_follower_leaves_the_in_sync_set_in_the_same_epoch() {
+fn a_dead_follower_leaves_the_isr_in_the_same_epoch() {
     let view = view(&[(0, BEFORE), (2, BEFORE)], &[("t", vec![led(0, &[0, 1, 2], &[0, 1, 2])])]);
     assert_eq!(only_state(&view), (0, 3, vec![0, 2], 0));
 }
@@ -171,7 +171,7 @@ fn a_new_partition_is_led_by_its_first_live_replica() {
 }
 
 #[test]
-fn only_topics_in_scope_are_judged() {
+fn only_topics_in_scope_are_reconciled() {
     let partitions = vec![led(0, &[0, 1], &[0, 1])];
     let view = view(&[(1, BEFORE)], &[("a", partitions.clone()), ("b", partitions)]);
     assert_eq!(judged(&view).len(), 2);
@@ -245,7 +245,7 @@ fn imbalance_is_counted_per_preferred_broker() {
 }
 
 #[test]
-fn a_departing_broker_leaves_leaderships_and_in_sync_sets() {
+fn a_departing_broker_leaves_leaderships_and_isrs() {
     let partitions = vec![
         led(0, &[0, 1, 2], &[0, 1, 2]),
         led(1, &[1, 0], &[0, 1]),
@@ -262,11 +262,11 @@ fn a_departing_broker_leaves_leaderships_and_in_sync_sets() {
         .map(|next| (next.partition, next.state.leader, next.state.leader_epoch, next.state.isr.clone()))
         .collect();
     assert_eq!(states, [(0, 1, 4, vec![1, 2]), (1, 1, 3, vec![1])]);
-    assert_eq!(departure.remaining, [(Arc::from("t"), 2)], "a partition with one replica is nobody else's");
+    assert_eq!(departure.remaining, [(Arc::from("t"), 2)], "a partition with one replica has no other candidate");
 }
 
 #[test]
-fn a_departing_broker_is_elected_only_where_nobody_else_can_be() {
+fn a_departing_broker_is_elected_only_as_a_last_resort() {
     let view = view(&THREE[..2], &[("t", vec![led(2, &[2, 0, 1], &[0, 1, 2]), led(2, &[2, 0], &[0, 2])])]);
     let duties = duties(&view, &BTreeSet::from([0]), &Scope::All);
     let leaders: Vec<_> = duties
@@ -332,7 +332,7 @@ fn kafka_19975_a_broker_that_is_down_delays_only_a_reassignment_to_fewer_replica
 }
 
 #[test]
-fn replicas_that_left_the_assignment_leave_the_in_sync_set() {
+fn replicas_that_left_the_assignment_leave_the_isr() {
     let cancelled = view(&THREE, &[("t", vec![led(2, &[2, 0], &[0, 1])])]);
     assert_eq!(only_state(&cancelled), (0, 4, vec![0], 0));
     let nobody_else = view(&THREE, &[("t", vec![led(2, &[2], &[0, 1])])]);
@@ -377,7 +377,7 @@ fn a_written_request_for_reassignments_lasts_until_they_are_complete() {
 }
 
 #[test]
-fn a_reassignment_is_not_complete_by_a_replica_that_went_away() {
+fn a_dead_replica_does_not_complete_a_reassignment() {
     let moving = PartitionView { adding: vec![2], removing: vec![0], ..led(0, &[0, 2], &[2, 0]) };
     for brokers in [&[(0, BEFORE)][..], &[(0, BEFORE), (2, AFTER)]] {
         let view = view(brokers, &[("t", vec![moving.clone()])]);
@@ -386,7 +386,7 @@ fn a_reassignment_is_not_complete_by_a_replica_that_went_away() {
 }
 
 #[test]
-fn a_partition_that_a_request_names_twice_goes_where_it_says_last() {
+fn the_last_entry_wins_if_a_request_lists_a_partition_twice() {
     let wanted = |replicas: &[i32]| WantedReplicas {
         topic: "t".to_owned(),
         partition: 0,

@@ -1,4 +1,4 @@
-//! Brokers whose data was another one's, which is gone.
+//! Tests of brokers that start on the data of another broker ID that is gone.
 use super::Cluster;
 use controller::admin::HeldLogs;
 use controller::layout::{self, PartitionState, TopicAssignment};
@@ -10,7 +10,7 @@ fn held(topics: &[&str]) -> HeldLogs {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_several_heirs_gets_the_partitions() {
+async fn one_of_several_successors_gets_the_partitions() {
     let cluster = Cluster::start().await;
     let first = cluster.broker(0).await;
     first.create("t", &[0]).await;
@@ -41,7 +41,7 @@ async fn one_of_several_heirs_gets_the_partitions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn where_others_stayed_in_sync_an_heir_catches_up_first() {
+async fn a_successor_catches_up_first_if_others_stayed_in_sync() {
     let cluster = Cluster::start().await;
     let [first, second] = cluster.brokers().await;
     first.create("t", &[0, 1]).await;
@@ -55,7 +55,7 @@ async fn where_others_stayed_in_sync_an_heir_catches_up_first() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_topic_of_the_same_name_and_a_broker_that_lives_keep_theirs() {
+async fn a_recreated_topic_and_a_live_broker_keep_their_partitions() {
     let cluster = Cluster::start().await;
     let first = cluster.broker(0).await;
     first.create("t", &[0]).await;

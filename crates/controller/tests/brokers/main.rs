@@ -1,4 +1,4 @@
-//! Stories of several brokers over one tree: elections, in-sync sets, reassignment, controlled shutdown, failover of the controller.
+//! Tests of several brokers on one tree: elections, ISR changes, reassignment, controlled shutdown, controller failover.
 mod inheritance;
 mod levels;
 mod offline;
@@ -73,7 +73,7 @@ impl Cluster {
         (held, Broker { controller, task, session: Arc::default() })
     }
 
-    /// A broker that is registered and in the picture.
+    /// Starts a broker and waits until it is registered and in the view.
     async fn broker(&self, id: i32) -> Broker {
         let broker = self.candidate(id, &[]);
         broker.controller.ready().await;
@@ -88,7 +88,7 @@ impl Cluster {
         for broker in &brokers {
             broker.until(|view| view.brokers.len() == N).await;
         }
-        brokers.try_into().ok().expect("as many as asked for")
+        brokers.try_into().ok().expect("the requested number of brokers")
     }
 
     /// A broker that may never be registered.
@@ -213,7 +213,7 @@ impl Broker {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_loss_of_controller_and_leader_is_followed_by_the_others() {
+async fn the_other_brokers_take_over_from_a_lost_controller_and_leader() {
     let cluster = Cluster::start().await;
     let [first, second, third] = cluster.brokers().await;
     assert!(first.controller.is_active());
@@ -228,7 +228,7 @@ async fn the_loss_of_controller_and_leader_is_followed_by_the_others() {
     assert_eq!((view.controller_epoch, view.brokers.len()), (2, 2));
     let state: PartitionState = cluster.json("/brokers/topics/t/partitions/0/state").await;
     assert_eq!(state.controller_epoch, 2);
-    // It comes back as another incarnation: no leader, and in sync only once the leader says so.
+    // It restarts as a new incarnation: it does not lead, and is in sync only once the leader adds it.
     let first = cluster.broker(0).await;
     let view = first.controller.view();
     let back = view.partition("t", 0).unwrap();
@@ -254,7 +254,7 @@ async fn only_one_of_two_changes_of_one_state_is_made() {
     assert!(made >= 1, "{shrunk:?} {same:?}");
     let state: PartitionState = cluster.json("/brokers/topics/t/partitions/0/state").await;
     assert_eq!((state.isr.as_slice(), state.leader_epoch), (&[0][..], 0));
-    // The leadership moves while the old leader still believes in it.
+    // The leadership moves before the old leader notices.
     first.until_partition("t", |partition| partition.isr == [0]).await;
     assert_eq!(first.set_isr("t", &[0, 1]).await, Ok(2));
     let late = first.controller.view();
@@ -277,7 +277,7 @@ async fn only_one_of_two_changes_of_one_state_is_made() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_leaves_itself_out_is_followed_by_an_in_sync_replica() {
+async fn a_leader_that_leaves_the_isr_is_replaced_by_an_in_sync_replica() {
     let cluster = Cluster::start().await;
     let [first, second] = cluster.brokers().await;
     first.create("t", &[0, 1]).await;
@@ -372,7 +372,7 @@ async fn kip_455_replicas_move_when_the_new_ones_are_in_sync() {
     assert!(!moved.is_reassigning());
     third.until_partition("t", |partition| !partition.is_reassigning()).await;
     assert!(third.controller.list_partition_reassignments(None).is_empty());
-    // Cancelled: the old replicas stay, the new one leaves the in-sync set again.
+    // After the cancellation, the old replicas stay and the new one leaves the ISR.
     assert_eq!(first.reassign("t", Some(&[0])).await, Ok(()));
     assert_eq!(second.reassign("t", None).await, Ok(()));
     let kept = third.until_partition("t", |partition| !partition.is_reassigning()).await;
@@ -408,7 +408,7 @@ async fn reassignments_written_as_a_znode_are_started_and_the_request_removed_at
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_controlled_shutdown_leaves_nothing_to_be_missed() {
+async fn a_controlled_shutdown_moves_all_leaderships() {
     let cluster = Cluster::start().await;
     let [first, second, third] = cluster.brokers().await;
     first.create("t", &[1, 0]).await;
@@ -452,7 +452,7 @@ async fn a_removed_registration_and_a_removed_controller_come_back() {
         })
         .await;
     second.create("t", &[0, 1]).await;
-    // A generation that somebody wrote by hand counts, and the controller goes on in it.
+    // A controller epoch that was written by hand is valid, and the controller continues with it.
     let data = Some(bytes::Bytes::from_static(b"9"));
     let write = Write::Set { path: "/controller_epoch".to_owned(), data, version: -1 };
     cluster.client.multi(vec![write]).await.unwrap();
@@ -462,12 +462,12 @@ async fn a_removed_registration_and_a_removed_controller_come_back() {
     cluster.stop().await;
 }
 
-/// A session with troubles of its own.
+/// A session with injected faults.
 struct Troubled {
     client: EmbeddedClient,
-    /// It says that it is closed while the tree still has it.
+    /// Makes it report itself closed while the tree still has it.
     cut: Option<tokio::sync::watch::Receiver<bool>>,
-    /// Its writes of partitions' states are on their way for as long as this holds.
+    /// Delays its writes of partition states while this holds.
     held: Option<Arc<Held>>,
 }
 
@@ -522,7 +522,7 @@ impl Coordinator for Troubled {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_that_was_judged_before_a_registration_does_not_vouch_for_it() {
+async fn a_state_computed_before_a_registration_does_not_keep_that_broker_in_sync() {
     let cluster = Cluster::start().await;
     let (held, _controller) = cluster.held_controller().await;
     let leader = cluster.broker(1).await;
@@ -530,7 +530,7 @@ async fn a_state_that_was_judged_before_a_registration_does_not_vouch_for_it() {
     leader.until(|view| view.brokers.len() == 4).await;
     leader.create("t", &[1, 2, 3]).await;
     leader.until_partition("t", |partition| partition.isr == [1, 2, 3]).await;
-    // The controller is about to write [1, 2] when 2 goes and comes back, maybe without what it had.
+    // The controller is about to write [1, 2] when broker 2 restarts, possibly without its data.
     held.holds.send_replace(true);
     leaving.die().await;
     tokio::time::timeout(Duration::from_millis(TIMEOUT_MS), held.reached.notified()).await.unwrap();
@@ -543,7 +543,7 @@ async fn a_state_that_was_judged_before_a_registration_does_not_vouch_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kip_903_a_change_of_in_sync_replicas_names_the_incarnations_that_were_judged() {
+async fn kip_903_an_isr_change_is_fenced_by_broker_epochs() {
     let cluster = Cluster::start().await;
     let [first, second] = cluster.brokers().await;
     first.create("t", &[0, 1]).await;
@@ -567,7 +567,7 @@ async fn kip_903_a_change_of_in_sync_replicas_names_the_incarnations_that_were_j
     assert_eq!(first.controller.alter_isr(vec![change(judged)]).await, [Err(IsrError::Conflict)]);
     let now = view.brokers[&1].epoch;
     assert_eq!(first.controller.alter_isr(vec![change(now)]).await, [Ok(alone.partition_epoch + 1)]);
-    // What is there already needs no new state, unless an attempt on the old one may be under way.
+    // An unchanged ISR needs no write, unless an attempt on the old state may be in flight.
     let again = IsrChange { partition_epoch: alone.partition_epoch + 1, ..change(now) };
     assert_eq!(first.controller.alter_isr(vec![again.clone()]).await, [Ok(alone.partition_epoch + 1)]);
     let settling = IsrChange { settles: true, ..again };
@@ -577,7 +577,7 @@ async fn kip_903_a_change_of_in_sync_replicas_names_the_incarnations_that_were_j
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_session_takes_over_what_the_given_up_one_left_behind() {
+async fn a_new_session_takes_over_the_znodes_of_the_abandoned_one() {
     let cluster = Cluster::start().await;
     let cut = tokio::sync::watch::Sender::new(false);
     let (ensemble, receiver) = (cluster.running.ensemble().clone(), cut.subscribe());
@@ -624,7 +624,7 @@ async fn a_broker_id_that_is_taken_is_a_clear_failure() {
     let second = cluster.candidate(0, &[("zookeeper.session.timeout.ms", "1")]);
     let reason = second.controller.failed().await;
     assert!(reason.contains("another live broker is registered with the id 0"), "{reason}");
-    // It takes the place once that is free.
+    // It registers once the ID is free.
     first.die().await;
     second.controller.ready().await;
     cluster.stop().await;
@@ -683,7 +683,7 @@ async fn topics_of_three_replicas_are_created_while_one_of_three_brokers_is_away
     first.until(|view| view.brokers.len() == 2).await;
     first.controller.create_topic(&topic("v", 3), false, TIMEOUT_MS).await.expect("a topic");
     let partition = first.until_partition("v", |partition| partition.leader >= 0).await;
-    assert_eq!(partition.replicas[2], 2, "who holds nothing may have left for good");
+    assert_eq!(partition.replicas[2], 2, "a broker without replicas may have left permanently");
     cluster.stop().await;
 }
 
@@ -716,7 +716,7 @@ async fn thousands_of_leaderships_move_in_a_handful_of_transactions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_that_was_removed_is_written_anew_and_brings_nobody_in_sync() {
+async fn a_deleted_state_is_rewritten_without_expanding_the_isr() {
     let cluster = Cluster::start().await;
     let [first, _second] = cluster.brokers().await;
     first.create("t", &[0, 1]).await;
@@ -730,7 +730,7 @@ async fn a_state_that_was_removed_is_written_anew_and_brings_nobody_in_sync() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_that_is_removed_while_its_topic_changes_brings_nobody_in_sync() {
+async fn a_state_deleted_while_its_topic_changes_does_not_expand_the_isr() {
     let cluster = Cluster::start().await;
     let [first, _second] = cluster.brokers().await;
     first.create("t", &[0, 1]).await;
@@ -824,7 +824,7 @@ async fn an_internal_topic_without_a_factor_gets_the_default_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_comes_new_knows_of_topics_whose_znode_makes_no_sense() {
+async fn a_new_broker_knows_of_topics_with_an_unparsable_znode() {
     let cluster = Cluster::start().await;
     let [first] = cluster.brokers().await;
     first.create("t", &[0]).await;

@@ -1,4 +1,4 @@
-//! Brokers that live and can't serve some of their replicas: a disk has failed, or a folder has gone. And brokers that are gone for good.
+//! Tests of live brokers with offline replicas, after a disk failure or a missing directory, and of permanently removed brokers.
 use super::{BTreeMap, Cluster, IsrChange, IsrError, TIMEOUT_MS};
 use controller::admin::AdminError;
 use controller::layout::{BrokerRegistration, OfflineReplicas};
@@ -22,7 +22,7 @@ async fn a_replica_that_cant_be_served_is_shown_and_not_elected() {
     assert_eq!(second.controller.view().partition("u", 0).map(|partition| partition.leader), Some(0));
     let registration: BrokerRegistration = cluster.json("/brokers/ids/0").await;
     assert_eq!(registration.offline_replicas, replica_of_t());
-    // The only one that is in sync is not replaced by nobody.
+    // The last ISR member stays in the ISR.
     second.controller.report_offline(replica_of_t());
     let state = first.until_partition("t", |partition| partition.leader == -1).await;
     assert_eq!(state.isr, [1]);
@@ -30,7 +30,7 @@ async fn a_replica_that_cant_be_served_is_shown_and_not_elected() {
     second.report(0).await;
     let state = first.until_partition("t", |partition| partition.leader == 1).await;
     assert_eq!((state.isr, state.offline), (vec![1], vec![0]));
-    // A new session says it again.
+    // A new session reports the offline replicas again.
     let before = second.controller.view().brokers[&0].epoch;
     let session = first.session.lock().take().expect("a session");
     session.close().await;
@@ -40,7 +40,7 @@ async fn a_replica_that_cant_be_served_is_shown_and_not_elected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_may_take_itself_out_of_the_isr_and_nobody_else() {
+async fn a_follower_may_remove_only_itself_from_the_isr() {
     let cluster = Cluster::start().await;
     let [first, second, _third] = cluster.brokers().await;
     first.create("t", &[0, 1, 2]).await;
@@ -67,7 +67,7 @@ async fn a_follower_may_take_itself_out_of_the_isr_and_nobody_else() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kafka_a_broker_that_wont_come_back_is_taken_out_for_good() {
+async fn kafka_a_broker_that_will_not_return_can_be_unregistered() {
     let cluster = Cluster::start().await;
     let [first, second, third] = cluster.brokers().await;
     first.until_partition("__znodes", |partition| partition.isr.len() == 3).await;
