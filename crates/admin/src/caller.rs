@@ -14,19 +14,19 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long somebody waits to hear that his password is wrong.
+/// The delay before a failed authentication is reported.
 const REFUSAL_DELAY: Duration = Duration::from_millis(250);
 
-/// Somebody who asks.
+/// The client of an HTTP request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller {
     connection: ConnectionInfo,
     site: Result<(), ForeignSite>,
-    /// Whether he is at this machine.
+    /// Whether the client is on this host.
     pub(crate) is_local: bool,
 }
 
-/// What somebody has proven with a name and a password.
+/// The identities established by a user name and password.
 #[derive(Clone, Debug)]
 pub(crate) struct Login {
     pub(crate) name: String,
@@ -35,19 +35,19 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    /// Whether a door knew the password.
+    /// Whether a protocol front end verified the password.
     pub(crate) fn is_known(&self) -> bool {
         self.kafka.is_some() || self.zookeeper.is_known()
     }
 }
 
-/// Somebody as the doors have let him in.
+/// The caller's in-process clients of the front ends that admitted it.
 pub(crate) struct InternalClients {
     pub(crate) kafka: Option<Arc<kafka::InternalClient>>,
     pub(crate) zookeeper: Option<zookeeper::InternalClient>,
 }
 
-/// Whether clients must prove who they are at one of the doors.
+/// Whether either front end requires authentication.
 pub(crate) fn demands_proof(sources: &Sources) -> bool {
     sources.internal_connector.as_ref().is_some_and(kafka::InternalConnector::demands_proof)
         || sources.zookeeper.as_ref().is_some_and(|frontend| frontend.internal_connector().demands_proof())
@@ -78,7 +78,8 @@ impl Caller {
         })
     }
 
-    /// His address, as ACLs see it. That of a proxy on this machine must not lend him what ACLs give to this machine.
+    /// The caller's address for ACL checks. A request through a local proxy must not get the permissions that ACLs grant to this
+    /// host.
     pub(crate) fn address(&self) -> SocketAddr {
         match self.site.is_err() || (self.connection.remote.ip().is_loopback() && !self.is_local) {
             true => SocketAddr::from(([0, 0, 0, 0], 0)),
@@ -86,7 +87,7 @@ impl Caller {
         }
     }
 
-    /// Whether he could connect to a port of this node that has this address.
+    /// Whether the caller could connect to a listener of this node that is bound to this address.
     fn reaches(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         self.is_local
@@ -94,7 +95,8 @@ impl Caller {
             || (address == self.connection.local && !address.is_loopback())
     }
 
-    /// Shows a name and a password to both doors. Where neither knows them he has proven a digest at most, and waits for the answer.
+    /// Authenticates with both front ends. If neither knows the user, the result is at most a digest identity, and the response
+    /// is delayed.
     pub(crate) async fn log_in(self, shown: &AdminState, name: String, password: Secret) -> Option<Login> {
         let turn = shown.passwords.acquire().await.ok()?;
         let kafka = shown.sources.internal_connector.clone();
@@ -137,7 +139,7 @@ impl Caller {
         self.log_in(shown, name, password).await.is_some_and(|login| login.is_known())
     }
 
-    /// Lets him through the doors that he may pass.
+    /// Creates internal clients for the front ends that the caller may access.
     pub(crate) fn admit(&self, sources: &Sources, login: Option<&Login>) -> InternalClients {
         let reaches = |address| self.reaches(address);
         let (kafka, zookeeper) = (
@@ -154,7 +156,8 @@ impl Caller {
         let mut identities = ensemble::address_identity(self.address().ip());
         Arc::make_mut(&mut identities).extend_from_slice(pass.identities());
         let identities = ensemble::with_transport(identities, self.connection.is_encrypted);
-        // An open listener beside one with logins is for the nodes or their administrator, who often may do everything there.
+        // An unauthenticated listener beside an authenticated one is meant for nodes or administrators, and often has full
+        // permissions.
         let may_be_nobody = self.is_local || (!kafka_demands && (is_trusted || !zookeeper_demands));
         let kafka = kafka.and_then(|frontend| {
             let own = login.and_then(|login| login.kafka.clone());
@@ -165,7 +168,7 @@ impl Caller {
     }
 }
 
-/// What stands in the header `Authorization` behind a scheme.
+/// The value of the `Authorization` header after the given scheme.
 pub(crate) fn credentials<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
     let (named, rest) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     named.eq_ignore_ascii_case(scheme).then(|| rest.trim())
@@ -195,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_reaches_a_port_here_that_he_could_not_connect_to() {
+    fn console_respects_listener_reachability() {
         let ports = ["0.0.0.0", "::", "10.0.0.1", "192.168.0.1", "127.0.0.1"];
         let reached = |visitor: Caller| ports.map(|port| visitor.reaches(port.parse().expect("an address")));
         assert_eq!(reached(visitor("127.0.0.1", "127.0.0.1", None)), [true; 5]);

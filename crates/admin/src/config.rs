@@ -2,7 +2,7 @@
 use crate::http::Https;
 use std::time::Duration;
 
-/// Where it listens and what it answers.
+/// The settings of the admin server.
 #[derive(Clone, Debug)]
 pub struct AdminConfig {
     /// `admin.serverAddress`; none is every address of the machine.
@@ -11,11 +11,11 @@ pub struct AdminConfig {
     pub port: u16,
     /// `admin.commandURL`: the path below which the AdminServer's commands are.
     pub commands_path: String,
-    /// Whether nobody asked for the port: if it is taken, the node does without it.
+    /// Whether the port was not configured explicitly. If it is then in use, the node starts without it.
     pub is_default: bool,
-    /// `admin.idleTimeout`: how long a request may take to arrive, a piece of an answer to be taken, and a connection may rest.
+    /// `admin.idleTimeout`: the timeout for receiving a request, for sending a chunk of a response, and for an idle connection.
     pub time_limit: Duration,
-    /// How TLS is spoken, if it is.
+    /// The TLS settings, if TLS is enabled.
     pub https: Option<Https>,
     /// `admin.console.enabled`
     pub has_console: bool,
@@ -27,7 +27,7 @@ pub struct AdminConfig {
     pub has_restore: bool,
     /// `admin.rateLimiterIntervalInMS`
     pub backup_interval_ms: u64,
-    /// Whether this is the port of `metricsProvider.httpPort`, which was opened for Prometheus and tells it everything.
+    /// Whether this is the `metricsProvider.httpPort` port, which is meant for Prometheus and exposes all metrics.
     pub is_for_metrics: bool,
     /// Whether this is one of `schema.registry.listeners`, which serves nothing else.
     pub is_schema_registry: bool,

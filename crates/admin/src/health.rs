@@ -1,4 +1,4 @@
-//! Whether the node is of use to clients.
+//! Health checks: whether the node can serve clients.
 use crate::state::AdminState;
 
 /// A node that has lost its quorum still knows the leader of its last epoch, but stops serving.

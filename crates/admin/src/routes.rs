@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 /// How many pages of metrics and commands are made at a time; further ones wait. Health checks never do.
 const WORKERS: usize = 2;
-/// Prometheus 3 refuses any other.
+/// The content type of the metrics. Prometheus 3 rejects any other.
 const METRICS: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// What a path leads to.
@@ -170,7 +170,7 @@ impl Router {
         page.map(Either::Left)
     }
 
-    /// A command of the AdminServer. Its errors stand in the answer, whose status is 200.
+    /// Runs an AdminServer command. Errors are reported in the response body, with status 200.
     async fn command(&self, visitor: Caller, name: &str, head: &Parts) -> Page {
         let shown = &*self.shown;
         let Some(commands) = &shown.sources.zookeeper else { return nothing() };
@@ -208,7 +208,7 @@ fn readiness(reasons: &[String]) -> Page {
     }
 }
 
-/// What of a path lies below another one.
+/// The part of a path below `parent`.
 fn below<'a>(parent: &str, path: &'a str) -> Option<&'a str> {
     let rest = path.strip_prefix(parent.trim_end_matches('/'))?;
     (rest.is_empty() || rest.starts_with('/')).then(|| rest.trim_matches('/'))
@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_stand_below_their_path_wherever_that_is() {
+    fn commands_are_served_below_any_configured_path() {
         for (parent, path, name) in [
             ("/commands", "/commands", Some("")),
             ("/commands", "/commands/", Some("")),

@@ -84,12 +84,12 @@ impl RunningAdmin {
         self.shown.config.is_schema_registry.then(|| format!("{scheme}://{}", self.address))
     }
 
-    /// Shows partitions, too, from now on.
+    /// Adds the broker as a data source.
     pub fn show_broker(&self, node: kafka::Node) {
         *self.shown.kafka.lock() = Some(node);
     }
 
-    /// Closes the port with its connections and lets go of what was shown.
+    /// Closes the port and its connections, and releases the data sources.
     pub fn stop(&self) {
         self.accepting.abort();
         self.sampling.iter().for_each(JoinHandle::abort);

@@ -5,7 +5,7 @@ use ensemble::Ensemble;
 use net::Peers;
 use tokio::sync::Semaphore;
 
-/// What is shown.
+/// The data sources of the admin server.
 #[derive(Clone)]
 pub struct Sources {
     /// Clock and files.
@@ -14,13 +14,13 @@ pub struct Sources {
     pub broker_runtime: tokio::runtime::Handle,
     /// The coordination side.
     pub ensemble: Ensemble,
-    /// The door for ZooKeeper clients, if there is one.
+    /// The ZooKeeper front end, if there is one.
     pub zookeeper: Option<zookeeper::Commands>,
-    /// The door of the Kafka protocol.
+    /// The metrics of the Kafka front end.
     pub kafka: kafka::FrontendMetrics,
-    /// Where guests come through that door; none if there is to be no broker.
+    /// Creates internal Kafka clients; none if the node has no broker.
     pub internal_connector: Option<kafka::InternalConnector>,
-    /// How other brokers are asked, if there are any.
+    /// The connections to other brokers, if there are any.
     pub peers: Option<Peers>,
     /// The transport to the quorum leader, if there are other nodes.
     pub quorum_peers: Option<Peers>,
@@ -32,9 +32,9 @@ pub struct Sources {
 pub(crate) struct AdminState {
     pub(crate) sources: Sources,
     pub(crate) config: AdminConfig,
-    /// The half of the node that is Kafka's, once it serves.
+    /// The node's Kafka side, once it serves.
     pub(crate) kafka: Mutex<Option<kafka::Node>>,
-    /// Passwords are looked at one after the other, which keeps guessing from taking more than one processor.
+    /// Serializes password checks, so that password guessing cannot use more than one CPU.
     pub(crate) passwords: Semaphore,
     pub(crate) begun_ms: u64,
 }

@@ -1,17 +1,17 @@
-// Calls to the node, and asking again while a page is looked at.
+// API calls to the node, and polling while a page is visible.
 
 const TOKEN = "zoolog-token";
 
-/** Who we are to the node, as it has last said. */
+/** The current user, as last reported by the node. */
 export const me = {};
 
-/** Makes a call; an error has the node's sentence and the status. */
+/** Makes a call; an error has the node's message and the HTTP status. */
 export async function call(name, body = {}) {
   // The node asks for a confirmation only if the request has this field.
   return answerOf(await post(`api/${name}`, { ...body, confirm: body.confirm ?? "" }));
 }
 
-/** Makes a call whose answer is lines of JSON, and gives them as they come, some at a time. Large whole numbers keep their digits. */
+/** Makes a call whose response is JSON lines, and yields them in batches as they arrive. Large integers keep their digits. */
 export async function* lines(path, body, signal) {
   const response = await post(path, body, signal);
   if (!response.ok) await answerOf(response);
@@ -39,7 +39,7 @@ async function answerOf(response) {
   throw Object.assign(new Error(answer.error), { status: response.status });
 }
 
-/** Becomes somebody else, or nobody. The token lives as long as the tab. */
+/** Switches to another user, or logs out. The token lives as long as the tab. */
 export function setToken(token) {
   if (token) sessionStorage.setItem(TOKEN, token);
   else sessionStorage.removeItem(TOKEN);
@@ -47,8 +47,8 @@ export function setToken(token) {
 }
 
 /**
- * Calls `load` and gives its answer to `draw`, again and again until `signal` ends it: never while the tab is hidden, and the more seldom the longer
- * the node takes. Returns a function that does it at once; an answer that was under way then is dropped.
+ * Polls `load` and passes its result to `draw` until `signal` aborts. Pauses while the tab is hidden, and slows down when
+ * the node is slow. Returns a function that refreshes at once and discards any response in flight.
  */
 export function poll(signal, pauseMs, load, draw, fail) {
   let timer;

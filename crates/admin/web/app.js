@@ -1,4 +1,4 @@
-// The frame around the pages: which one is shown, who is logged in, the keys, and light or dark.
+// The application shell: routing, the current user, keyboard shortcuts and the colour theme.
 import { call, me, setToken } from "./api.js";
 import { balancingPage } from "./balancing.js";
 import { changesPage } from "./changes.js";
@@ -19,7 +19,7 @@ import { topicsPage } from "./topics.js";
 import { button, card, facts, notice, problem } from "./widgets.js";
 import { znodesPage } from "./znodes.js";
 
-/** Each page with its key behind `g`, its heading in the menu, and the protocol that it needs. */
+/** Each page with its shortcut key after `g`, its heading in the menu, and the protocol that it needs. */
 const PAGES = [
   ["overview", "Overview", "o", null, null, overviewPage],
   ["topics", "Topics", "t", "Kafka", "kafka", topicsPage],
@@ -127,7 +127,7 @@ async function begin() {
     Object.assign(me, await call("me"));
     route();
   } catch (error) {
-    // A login that has ended begins anew by itself.
+    // An expired session restarts the login automatically.
     if (error.status !== 401) main.replaceChildren(problem(error));
   }
 }

@@ -1,4 +1,4 @@
-// The topic __znodes, read as what it is: every change of the tree.
+// The topic __znodes, shown as the list of changes to the tree.
 import { h, link } from "./dom.js";
 import { inline, number, time } from "./format.js";
 import { feed, pause } from "./records.js";
@@ -37,14 +37,14 @@ const columns = (withPath) => [
   ["History", comparison, "tight"],
 ];
 
-/** The changes that a filter lets through, newest first and live. */
+/** The changes that match a filter, newest first and live. */
 export function changes(signal, filter, options) {
   const records = feed(signal, columns(!filter.key), { nothing: "No changes.", ...options });
   records.read({ topic: TOPIC, filter });
   return records;
 }
 
-/** What became of one path, back to where it was created. */
+/** The history of one path, back to its creation. */
 export const history = (signal, key) => changes(signal, { key }, { isLast: (row) => ["create", "node"].includes(headerOf(row, "op")) });
 
 export function changesPage(signal) {

@@ -1,4 +1,4 @@
-// What lies above a page: questions, details, and news of what was done.
+// Overlays: dialogs, detail views and notifications.
 import { h } from "./dom.js";
 import { button, problem } from "./widgets.js";
 
@@ -61,7 +61,7 @@ export function form(content, buttons, submit) {
   return element;
 }
 
-/** Asks for values and has `submit` do something with them; the sentence that it returns is told. */
+/** Prompts for values and passes them to `submit`. The message that it returns is shown as a notification. */
 export function ask(title, verb, content, submit, kind = "primary") {
   const buttons = [button("Cancel", () => element.close()), h(`button.${kind}`, verb)];
   const element = dialog(title, "", form(content, buttons, async (values) => {

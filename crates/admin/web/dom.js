@@ -10,7 +10,7 @@ export function h(name, ...rest) {
   return fill(element, rest);
 }
 
-/** The same for a drawing. */
+/** The same for an SVG element. */
 export function svg(tag, ...rest) {
   return fill(document.createElementNS(SVG, tag), rest);
 }
@@ -29,7 +29,7 @@ function present(children) {
   return children.flat(Infinity).filter((child) => child !== false && child != null);
 }
 
-/** Gives an element these children and changes no more than differs, so that focus, selection and scrolling stay. */
+/** Sets an element's children with minimal changes, which preserves focus, selection and scroll position. */
 export function show(parent, ...children) {
   const wanted = present(children).map((child) => (child instanceof Node ? child : new Text(child)));
   const keyed = new Map([...parent.children].filter(keyOf).map((child) => [keyOf(child), child]));

@@ -1,8 +1,8 @@
-// Numbers, times and bytes for people.
+// Formats numbers, times and bytes for display.
 import { h } from "./dom.js";
 
 const UNKNOWN = "–";
-/** A value beyond this is shown without colours. */
+/** A larger value is shown without syntax highlighting. */
 const COLOURED_MAX = 50_000;
 
 export const number = (value) => (value == null ? UNKNOWN : value.toLocaleString("en-US"));
@@ -40,7 +40,7 @@ export function inline(blob, absent = "null") {
   return blob.hex ? h("code.faint", pairs(blob.hex.slice(0, 200))) : h("code", /^\s*(\{\s*"|\[\s*["{[\d])/.test(blob.text) ? coloured(blob.text.slice(0, 300)) : blob.text);
 }
 
-/** All that is known of a value: JSON with its lines and colours, other bytes as digits. */
+/** The full view of a value: JSON indented and highlighted, binary data as hex. */
 export function whole(blob) {
   if (!blob?.size) return h("pre.value", inline(blob));
   const rest = blob.cut && h("span.faint", `\n… ${bytes(blob.size)} in total`);
@@ -48,7 +48,7 @@ export function whole(blob) {
   return h("pre.value", blob.size < COLOURED_MAX && isJson(blob.text) ? coloured(indented(blob.text)) : blob.text, rest);
 }
 
-/** What somebody edits of a value. */
+/** The editable text of a value. */
 export const editable = (blob) => (blob?.hex ? pairs(blob.hex) : (blob?.text ?? ""));
 
 function isJson(text) {
@@ -60,7 +60,7 @@ function isJson(text) {
 }
 
 const TOKEN = /"(?:[^"\\]|\\.)*"?|[{}[\],:]|[^\s"{}[\],:]+|\s+/g;
-/** Deeper values stand at this depth. */
+/** The maximum indentation depth. */
 const DEPTH_MAX = 20;
 
 /** Lays JSON out by its tokens: parsing it would round large numbers. */

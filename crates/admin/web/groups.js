@@ -1,4 +1,4 @@
-// Groups of consumers: how far they are behind, and moving where they go on.
+// Consumer groups: lag and offset resets.
 import { call } from "./api.js";
 import { chart } from "./charts.js";
 import { ask, confirm, field } from "./dialogs.js";

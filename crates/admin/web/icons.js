@@ -1,4 +1,4 @@
-// Small drawings, each a path on a square of 24.
+// Icons, each an SVG path on a 24 by 24 grid.
 import { svg } from "./dom.js";
 
 const PATHS = {

@@ -1,4 +1,4 @@
-// Who holds which lock, leads which election, and is a member of what: ephemeral znodes by their parents.
+// Lock holders, election leaders and group members: ephemeral znodes grouped by parent.
 import { h, link } from "./dom.js";
 import { ago, count, inline, number } from "./format.js";
 import { childOf } from "./tree.js";

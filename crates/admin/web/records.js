@@ -1,4 +1,4 @@
-// Records of a topic: page by page, searched, and as they come.
+// Records of a topic: paging, search and live updates.
 import { call, poll } from "./api.js";
 import { details, toast } from "./dialogs.js";
 import { h, link, parameters, setParameters, show } from "./dom.js";
@@ -8,9 +8,9 @@ import { copy, download, taskButton } from "./transfer.js";
 import { button, empty, facts, notice, opening, problem, search, select, table } from "./widgets.js";
 
 const PAUSE_MS = 700;
-/** How many rows stay on the page while new ones come, unless somebody has asked for more. */
+/** How many rows stay on the page while new ones arrive, unless the user has loaded more. */
 const ROWS_MAX = 500;
-/** How many calls a search makes by itself before it waits to be told to go on. */
+/** How many calls a search makes automatically before it waits for the user to continue. */
 const CALLS_MAX = 20;
 const ENOUGH = 50;
 
@@ -18,8 +18,8 @@ const keyOf = (row) => `${row.partition}:${row.offset}`;
 const hasAny = (object) => Object.keys(object).length > 0;
 
 /**
- * An element with the records of a query, drawn by `columns`. While it reads from the newest on and is live, new ones come in on top. `isLast` says
- * of a record that nothing before it is looked for unasked.
+ * An element with the records of a query, drawn by `columns`. When it is live and starts at the newest record, new ones appear on top. `isLast` marks
+ * a record at which the automatic search for older ones stops.
  */
 export function feed(signal, columns, { rowsMax, isLast = () => false, nothing = "No records." } = {}) {
   const element = h("div.stack.feed");
@@ -61,7 +61,7 @@ export function feed(signal, columns, { rowsMax, isLast = () => false, nothing =
     if (own === state) draw();
   };
 
-  /** Puts what is new on top. Where more has come than a page holds, the list begins anew, so that it never has a gap. */
+  /** Prepends new records. If more than a page has arrived, the list restarts, so that it never has a gap. */
   const add = (own, { rows, left, ends, silent }) => {
     const all = hasAny(left) ? rows : [...rows, ...own.rows];
     const dropped = hasAny(left) ? [] : all.splice(rowsMax ?? Math.max(ROWS_MAX, own.rows.length));
@@ -93,7 +93,7 @@ export function feed(signal, columns, { rowsMax, isLast = () => false, nothing =
   return element;
 }
 
-/** The button that stops a feed and lets it go on. */
+/** The button that pauses and resumes a feed. */
 export function pause(records) {
   const element = button("Live", () => {
     records.isPaused = !records.isPaused;

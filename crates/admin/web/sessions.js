@@ -1,4 +1,4 @@
-// ZooKeeper's sessions, with what goes when they end and what they watch.
+// ZooKeeper sessions, with their ephemeral znodes and watches.
 import { call, me } from "./api.js";
 import { h, link } from "./dom.js";
 import { ago, number } from "./format.js";

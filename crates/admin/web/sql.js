@@ -1,4 +1,4 @@
-// SQL: an editor, and the rows of its answer as they come.
+// SQL: an editor, and the result rows as they arrive.
 import { lines } from "./api.js";
 import { details } from "./dialogs.js";
 import { h, link, show } from "./dom.js";
@@ -16,7 +16,7 @@ const text = (value, indent) => (typeof value === "string" ? value : JSON.string
 /** A button that leads to the newest records of a topic in the editor. */
 export const askAbout = (topic) => button("Query with SQL", () => (location.hash = link("sql", topic)));
 
-/** A link only ever fills the editor: nothing runs before its reader says so. */
+/** A link only ever fills the editor: nothing runs until the user starts it. */
 export function sqlPage(signal, { name }) {
   const editor = h("textarea", { rows: 5, spellcheck: "false", "aria-label": "Statement", placeholder: newest("orders") });
   const [tools, answer] = [h("div.tools"), h("div.stack")];

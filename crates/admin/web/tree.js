@@ -1,4 +1,4 @@
-// The tree of znodes as it is at the moment: what is unfolded is asked for again and again, a page of children at a time.
+// The live znode tree. Expanded znodes are polled, one page of children at a time.
 import { call, poll } from "./api.js";
 import { h, show } from "./dom.js";
 import { number } from "./format.js";
@@ -6,17 +6,17 @@ import { icon } from "./icons.js";
 import { problem } from "./widgets.js";
 
 const PAUSE_MS = 1000;
-/** How many znodes stay unfolded; the one that was unfolded first is folded for another. */
+/** The maximum number of expanded znodes. Beyond it, the one expanded first is collapsed. */
 const OPEN_MAX = 40;
 
 export const childOf = (parent, name) => `${parent === "/" ? "" : parent}/${name}`;
 export const parentOf = (path) => path.slice(0, path.lastIndexOf("/")) || "/";
 export const ancestry = (path) => (path === "/" ? ["/"] : [...ancestry(parentOf(path)), path]);
 
-/** An element with the tree, which tells `chosen` the path that somebody picks. */
+/** An element with the tree, which calls `chosen` with the path that the user selects. */
 export function tree(signal, chosen) {
   const element = h("div.tree", { role: "tree", "aria-label": "Znodes" });
-  /** What is unfolded: by path, which children are wanted and what the node has told of them. */
+  /** The expanded znodes by path, each with its query for children and the last response. */
   const open = new Map();
   let selected = "/";
   let revealed = "/";
@@ -61,7 +61,7 @@ export function tree(signal, chosen) {
       h("span.twist"), label);
     if (error) return line(depth, { "data-key": `error ${path}`, class: "step" }, problem(error));
     if (!page) return null;
-    // What is chosen is shown, also where it lies on another page.
+    // The selected znode is shown even if it is on another page.
     const toward = ancestry(selected).find((other) => other !== "/" && parentOf(other) === path)?.split("/").at(-1);
     const isElsewhere = toward && !search && page.total > page.rows.length && !page.rows.some((row) => row.name === toward);
     const rows = isElsewhere ? [{ name: toward, children: open.get(childOf(path, toward))?.page?.total }, ...page.rows] : page.rows;
@@ -94,7 +94,7 @@ export function tree(signal, chosen) {
     if (act) (event.preventDefault(), act());
   };
 
-  /** Marks a path and unfolds the way to it; with `unfolds` the znode itself, too. */
+  /** Selects a path and expands its ancestors; with `unfolds` the znode itself, too. */
   element.select = (path, unfolds) => {
     selected = path;
     const closed = ancestry(path).filter((other) => !open.has(other) && (unfolds || other !== path));

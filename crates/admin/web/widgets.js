@@ -1,4 +1,4 @@
-// What pages are made of.
+// The components that pages are built from.
 import { call, me, poll } from "./api.js";
 import { h, parameters, setParameters, show, svg } from "./dom.js";
 import { count, number } from "./format.js";
@@ -18,7 +18,7 @@ export const empty = (text) => h("p.empty", text);
 export const problem = (error) => h("p.problem", { role: "alert" }, error.message);
 export const notice = (text) => h("p.notice", text);
 export const button = (label, onclick, kind = "") => h(`button.${kind}`, { type: "button", onclick }, label);
-/** A button that changes something, for those who may. */
+/** A button that changes something, for users with permission. */
 export const action = (label, onclick, kind) => me.may_write && button(label, onclick, kind);
 export const creation = (label, onclick) => action([icon("plus"), label], onclick, "primary");
 export const card = (title, ...content) => h("section.card", title && h("h2", title), content);
@@ -89,7 +89,7 @@ export function meter(value, most, label = number(value), tone = "") {
   return h(`span.metered.${tone}`, bar, h("span", label));
 }
 
-/** An element that shows what `load` gives, and goes on doing so. */
+/** An element that shows the result of `load` and keeps it up to date. */
 export function live(signal, pauseMs, load, draw) {
   const element = h("div.stack", h("p.empty", "Loading…"));
   element.refresh = poll(signal, pauseMs, load, (answer) => show(element, draw(answer)), (error) => show(element, problem(error)));

@@ -10,7 +10,7 @@ import { ancestry, childOf, parentOf, tree } from "./tree.js";
 import { action, badge, button, card, creation, facts, header, live, search } from "./widgets.js";
 
 const OPEN = "world:anyone:cdrwa";
-/** How long the choice must rest before the log is searched for its history. */
+/** How long the selection must stay unchanged before the log is searched for its history. */
 const RESTING_MS = 250;
 
 export function znodesPage(signal, { name = "/", tab, search: text }) {
@@ -72,7 +72,7 @@ function create(parent, go) {
 }
 
 function edit(path, { data, version }, refresh) {
-  // A field for text would turn the ends of lines into others.
+  // A text field would normalize the line endings.
   const asDigits = Boolean(data?.hex) || Boolean(data?.text.includes("\r"));
   const digits = () => [...new TextEncoder().encode(data.text)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
   const value = editable(asDigits && !data.hex ? { hex: digits() } : data);

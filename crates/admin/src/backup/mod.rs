@@ -32,7 +32,7 @@ type Refusal = (StatusCode, String);
 impl Command {
     pub(crate) const ALL: [Command; 2] = [Command::Restore, Command::Snapshot];
 
-    /// The one that has this among its names.
+    /// Looks up a command by any of its names.
     pub(crate) fn called(name: &str) -> Option<Command> {
         // The short names have four letters.
         Command::ALL.into_iter().find(|command| name == command.name() || name == &command.name()[..4])
@@ -64,7 +64,7 @@ impl Command {
         })
     }
 
-    /// Notes that it is begun, unless it is switched off or was begun a short while ago.
+    /// Records the start of the command, unless it is disabled or rate limited.
     fn take_turn(self, shown: &AdminState, turns: &LastStarted, is_super: bool) -> Result<(), Refusal> {
         let (config, name) = (&shown.config, self.name());
         let is_on = match self {

@@ -1,7 +1,7 @@
-//! `restore`: the cluster's tree becomes that of the snapshot in the request's body, by ordinary transactions.
+//! `restore`: replaces the cluster's tree with the snapshot in the request body, using ordinary transactions.
 //!
-//! Invariants: nothing is read of the body before its sender is known, and nothing is written before all of it is judged; what is begun goes on if
-//! the client leaves.
+//! Invariants: the body is not read before the sender is authenticated, and nothing is written before all of it is validated.
+//! Once started, a restore continues even if the client disconnects.
 use super::authorization::{ALL_PERMISSIONS, Authorized, authorize, not_authorized};
 use super::{Command, LastStarted, Refusal};
 use crate::caller::Caller;
@@ -22,7 +22,7 @@ const BODY_BYTES_MAX: usize = 2 << 30;
 /// How many operations and bytes one transaction has at most. Other writes wait while it is validated and applied.
 const OPS_MAX: usize = 10_000;
 const TRANSACTION_BYTES_MAX: usize = 4 << 20;
-/// How many paths an answer names.
+/// The maximum number of skipped paths that a response lists.
 const LEFT_OUT_MAX: usize = 100;
 
 pub(super) async fn answer(

@@ -1,4 +1,4 @@
-//! `snapshot`: the tree at one moment, handed out or kept in the node's folder.
+//! `snapshot`: a point-in-time copy of the tree, streamed to the client or stored in the node's data directory.
 use super::authorization::{authorize, not_authorized};
 use super::{Command, LastStarted, Refusal};
 use crate::caller::Caller;
@@ -35,7 +35,7 @@ fn failed(reason: String) -> Refusal {
     (StatusCode::INTERNAL_SERVER_ERROR, format!("The snapshot failed: {reason}"))
 }
 
-/// The tree as Apache's file, without the sessions that nodes have for themselves.
+/// The tree in Apache ZooKeeper's snapshot format, without the nodes' internal sessions.
 fn stream(ensemble: &Ensemble, internal_client: &InternalClient) -> Result<Page, Refusal> {
     let (mut znodes, mut has_secrets) = (Znodes::default(), false);
     let last = ensemble.copy_tree(|view| {
@@ -66,7 +66,7 @@ fn may_read(internal_client: &InternalClient, acl: &AclList) -> bool {
         && (internal_client.is_granted(acl, &[Perms::ADMIN]) || tree::masked(acl) == *acl)
 }
 
-/// A snapshot that stays in the node's folder.
+/// Writes a snapshot to the node's data directory.
 fn keep(ensemble: &Ensemble) -> Result<Page, Refusal> {
     let (last, size) = ensemble.write_snapshot().map_err(failed)?;
     let answer = http::pretty(&json!({ "command": "snapshot", "error": null }));

@@ -1,10 +1,10 @@
-//! Bytes of users in JSON: as text where they are that, else as hexadecimal digits.
+//! Encodes user data for JSON: as text if it is text, and otherwise as hexadecimal digits.
 use super::problem::Problem;
 use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// How much of a value is shown by itself.
+/// The maximum number of bytes shown when a single value is requested.
 pub(super) const WHOLE_BYTES_MAX: usize = 1 << 20;
 
 /// Bytes in a request: a string, or an object as [`show`] returns it.
@@ -49,7 +49,7 @@ pub(super) fn show(bytes: Option<&[u8]>, most: usize) -> Value {
     let (size, cut) = (bytes.len(), bytes.len() > most);
     let shown = &bytes[..size.min(most)];
     let text = match std::str::from_utf8(shown) {
-        // The cut went through a letter.
+        // The truncation split a character.
         Err(error) if cut && error.error_len().is_none() => {
             std::str::from_utf8(&shown[..error.valid_up_to()]).ok()
         }
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_cut_between_letters_and_other_bytes_are_digits() {
+    fn text_is_truncated_between_characters_and_binary_data_is_hex() {
         assert_eq!(show(Some("aä".as_bytes()), 2), json!({ "size": 3, "cut": true, "text": "a" }));
         assert_eq!(show(Some(b"a\xc3"), 2), json!({ "size": 2, "cut": false, "hex": "61c3" }));
         assert_eq!(show(Some(b"\0\n"), 9)["hex"], "000a");

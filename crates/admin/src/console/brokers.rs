@@ -15,7 +15,7 @@ pub(super) struct Brokers<'a> {
     pub(super) own: i32,
 }
 
-/// A partition with the node that is asked about it.
+/// A partition and the node to query for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place<'a> {
     pub(super) topic: &'a str,

@@ -1,4 +1,4 @@
-//! Which calls there are, and which of them change something.
+//! The table of console API calls, and which of them modify data.
 use super::problem::{Answer, Problem};
 use super::{Asker, groups, locks, logins, nodes, records, schemas, sessions, settings, topics, znodes};
 use hyper::StatusCode;
@@ -9,7 +9,7 @@ macro_rules! calls {
         /// The names of all calls.
         pub(crate) const CALLS: &[&str] = &[$( $name ),+];
 
-        /// Has a call answered by its handler.
+        /// Dispatches a call to its handler.
         pub(super) async fn carry_out(asker: &Asker<'_>, name: &str, body: &[u8]) -> Answer {
             match name {
                 $( $name => {
@@ -74,7 +74,7 @@ calls! {
     read "locks" => locks::list;
 }
 
-/// A place among those who work.
+/// A worker permit.
 type Turn<'a> = Result<Option<tokio::sync::SemaphorePermit<'a>>, Problem>;
 
 async fn at_once<'a>(_: &Asker<'a>) -> Turn<'a> {

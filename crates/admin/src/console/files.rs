@@ -1,9 +1,10 @@
-//! The files of `web/`, which are part of the program.
+//! The files of `web/`, which are embedded in the binary.
 use crate::http::{self, Page};
 use hyper::StatusCode;
 use hyper::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY};
 
-/// A page loads and calls nothing but its own node, runs no script that stands in it, can't make markup of text, and is in nobody's frame.
+/// The content security policy: a page loads from and connects to only its own node, runs no inline scripts, cannot turn text
+/// into markup, and cannot be framed.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
@@ -19,7 +20,7 @@ const FILES: &[(&str, &str)] = files! {
     "charts.js" "partitions.js" "problems.js" "security.js" "transfer.js" "tree-search.js"
 };
 
-/// The file of a name; the page itself has none.
+/// Looks up a file by name. The index page has the empty name.
 pub(crate) fn file(name: &str) -> Option<Page> {
     let name = if name.is_empty() { "index.html" } else { name };
     let (_, content) = FILES.iter().find(|(known, _)| *known == name)?;

@@ -1,4 +1,4 @@
-//! Groups of consumers: who is in them, how far they are behind, and where they go on.
+//! Consumer groups: members, lag, and offset resets.
 use super::Asker;
 use super::brokers::{Brokers, Place};
 use super::paging::{Paging, ROWS};
@@ -28,7 +28,7 @@ async fn all(brokers: Brokers<'_>) -> Result<(Vec<ListedGroup>, Vec<i32>), Probl
     Ok((groups, silent))
 }
 
-/// The ends of these partitions.
+/// The end offsets of these partitions.
 async fn ends(brokers: Brokers<'_>, wanted: BTreeSet<(&str, i32)>) -> Result<Offsets, Problem> {
     let mut names: Vec<&str> = wanted.iter().map(|(topic, _)| *topic).collect();
     names.dedup();
@@ -38,7 +38,7 @@ async fn ends(brokers: Brokers<'_>, wanted: BTreeSet<(&str, i32)>) -> Result<Off
     Ok(brokers.offsets(&places, LATEST).await)
 }
 
-/// How far a group is behind altogether, if every leader has told.
+/// A group's total lag, if every leader has responded.
 fn lag(committed: &GroupOffsets, ends: &Offsets) -> Option<i64> {
     let behind = |((topic, partition), offset): (&(String, i32), &i64)| {
         Some((ends.get(topic, *partition)? - offset).max(0))
@@ -179,7 +179,7 @@ pub(super) async fn show(asker: &Asker<'_>, Named { name, member_order, paging }
     }))
 }
 
-/// Where a group is to go on.
+/// The target of an offset reset.
 #[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Target {
@@ -198,7 +198,7 @@ pub(super) struct Seek {
     to: Target,
 }
 
-/// Commits offsets for a group without members, each within what its partition has.
+/// Commits offsets for an empty group, each clamped to its partition's offset range.
 pub(super) async fn seek(asker: &Asker<'_>, Seek { name, topic, partition, to }: Seek) -> Answer {
     let brokers = asker.brokers()?;
     let (node, described) = (coordinator(brokers, &name).await?, brokers.topic(&topic).await?);

@@ -1,4 +1,4 @@
-//! Who holds what: the znodes that have ephemeral children, read as the recipes of ZooKeeper's clients mean them.
+//! Locks, elections and memberships: znodes with ephemeral children, interpreted according to the ZooKeeper client recipes.
 //!
 //! Children with a sequence number are a queue, in which the first holds the lock or leads, and readers hold it together up to the first writer.
 //! Children without one are each held by their session.
@@ -15,11 +15,11 @@ use zookeeper::{AuthorizedView, Client};
 
 /// How many children of one znode are shown.
 const SHOWN_MAX: usize = 20;
-/// How much of their data, which often says who they are.
+/// How much of their data is shown. It often identifies the holder.
 const DATA_BYTES_MAX: usize = 200;
 /// The digits of a sequence number.
 const DIGITS: usize = 10;
-/// What kazoo and Curator have in the names of readers.
+/// The markers that kazoo and Curator put in the names of read locks.
 const READERS: [&str; 2] = ["__rlock__", "__READ__"];
 
 fn sequence(name: &str) -> Option<u64> {
@@ -59,7 +59,7 @@ pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
 fn show(sight: AuthorizedView<'_>, parent: &str, clients: &HashMap<SessionId, Client>) -> Option<Value> {
     let children = sight.node(parent).ok()?.children().take(EPHEMERALS_MAX + 1);
     let is_whole = children.len() <= EPHEMERALS_MAX;
-    // One that can't be read has its place in the queue all the same.
+    // An unreadable child still has its position in the queue.
     let takes_part = |name: &&str| match sight.node(&child_of(parent, name)) {
         Ok(child) => child.owner().is_ephemeral(),
         Err(_) => sequence(name).is_some(),

@@ -62,7 +62,7 @@ impl Logins {
     }
 }
 
-/// Who the caller is, and what there is for him.
+/// The caller's identity and the features available to it.
 pub(super) async fn me(asker: &Asker<'_>, _: Nothing) -> Answer {
     let sources = &asker.shown.sources;
     Ok(json!({
@@ -83,7 +83,7 @@ pub(super) async fn me(asker: &Asker<'_>, _: Nothing) -> Answer {
 pub(super) struct Credentials {
     name: String,
     password: String,
-    /// Whether it is enough that they make a digest, as with `addauth`.
+    /// Whether an unverified digest identity is sufficient, as with `addauth`.
     #[serde(default)]
     digest: bool,
 }
@@ -115,7 +115,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn logins_that_anybody_can_make_up_take_bounded_room() {
+    fn unverified_logins_use_bounded_memory() {
         let (logins, world) = (Logins::default(), World::system());
         let made_up =
             || Login { name: "ann".to_owned(), kafka: None, zookeeper: zookeeper::Credentials::default() };

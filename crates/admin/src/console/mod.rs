@@ -1,9 +1,10 @@
-//! The console: the files that a browser loads, and the calls that they make, each a `POST /console/api/NAME` with JSON both ways.
+//! The web console: its static files and its API calls, each a `POST /console/api/NAME` with a JSON request and response.
 //!
-//! `calls` lists them. `guard` keeps other sites out, `logins` remembers who has logged in, and each other file answers for one noun.
+//! `calls` lists the calls, `guard` rejects cross-site requests, and `logins` stores console sessions. Each other file handles
+//! one kind of resource.
 //!
-//! Invariants: a call accesses data only through the internal clients of its [`Asker`], or after checking their permissions; a change needs a local or authenticated user;
-//! every list is a page; what users wrote goes out as JSON strings and nothing else.
+//! Invariants: a call accesses data only through the internal clients of its [`Asker`], or after checking their permissions. A
+//! change requires a local or authenticated user. Every list is paginated. User data is returned only as JSON strings.
 mod access;
 mod balancer;
 mod blob;
@@ -60,12 +61,12 @@ const BODY_BYTES_MAX: usize = 4 << 20;
 /// How many calls are worked on at a time; further ones wait.
 const CALLS_AT_A_TIME: usize = 4;
 
-/// What the console remembers between calls.
+/// The console's state between calls.
 pub(crate) struct Console {
     logins: logins::Logins,
-    /// Apart from those for metrics, which must not wait for a call that waits for another node.
+    /// Separate from the metrics workers, which must not queue behind a call that waits for another node.
     workers: Semaphore,
-    /// The places of SQL queries.
+    /// The permits for SQL queries.
     queries: Arc<Semaphore>,
     timeline: timeline::Timeline,
     disks: crate::metrics::Collector,
@@ -83,7 +84,7 @@ impl Default for Console {
     }
 }
 
-/// Who calls.
+/// The context of one call.
 struct Asker<'a> {
     shown: &'a AdminState,
     console: &'a Console,
@@ -94,7 +95,7 @@ struct Asker<'a> {
     kafka: Option<client::kafka::Kafka>,
 }
 
-/// Answers a call.
+/// Handles a call.
 pub(crate) async fn answer(
     shown: &AdminState,
     console: &Console,
@@ -163,7 +164,7 @@ impl<'a> Asker<'a> {
         self.visitor.is_local || self.login.as_deref().is_some_and(Login::is_known)
     }
 
-    /// The brokers, if the door for Kafka clients has let him in.
+    /// The brokers, if the Kafka front end has admitted the caller.
     fn brokers(&self) -> Result<Brokers<'_>, Problem> {
         let sources = &self.shown.sources;
         let admitted = self.internal_clients.kafka.as_ref().zip(self.kafka.as_ref());
@@ -172,7 +173,7 @@ impl<'a> Asker<'a> {
         Ok(Brokers { internal_client, kafka, own: sources.ensemble.config().node_id })
     }
 
-    /// The tree, if the door for ZooKeeper clients has let him in.
+    /// The tree, if the ZooKeeper front end has admitted the caller.
     fn tree(&self) -> Result<&zookeeper::InternalClient, Problem> {
         let has_frontend = self.shown.sources.zookeeper.is_some();
         let internal_client = self

@@ -1,4 +1,4 @@
-//! The cluster at a glance, its nodes, and who was elected when.
+//! The cluster overview, its nodes, and the election history.
 use super::Asker;
 use super::brokers::{Brokers, Place};
 use super::liveness::{self, Liveness, TIMEOUT};
@@ -27,7 +27,7 @@ const PROBLEMS_MAX: usize = 10;
 /// The type of the control record with which a leader begins.
 const LEADER_CHANGE: [u8; 2] = 2_i16.to_be_bytes();
 
-/// Refuses somebody whom neither door has let in.
+/// Rejects a caller that neither front end has admitted.
 fn check_internal_client(asker: &Asker<'_>) -> Result<(), Problem> {
     match asker.internal_clients.kafka.is_some() || asker.internal_clients.zookeeper.is_some() {
         true => Ok(()),
@@ -111,7 +111,7 @@ fn partitions(asker: &Asker<'_>, metadata: &Cluster, now_ms: u64) -> Value {
     })
 }
 
-/// What is known of each node, by its number.
+/// The information about each node, by node ID.
 type Rows = BTreeMap<i32, Value>;
 
 fn row(rows: &mut Rows, id: i32) -> &mut Value {
@@ -222,7 +222,7 @@ async fn storage(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<(i32, Sto
     join_all(requests).await.into_iter().flatten().flatten().collect()
 }
 
-/// Reads the lines `server.1=host:2888:3888:participant;0.0.0.0:2181`.
+/// Parses server entries such as `server.1=host:2888:3888:participant;0.0.0.0:2181`.
 fn add_members(rows: &mut Rows, config: &str) {
     for (id, line) in config.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('=')) {
         let Ok(id) = id.parse() else { continue };

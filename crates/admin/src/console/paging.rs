@@ -14,7 +14,7 @@ pub(super) struct Nothing {}
 #[derive(Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Paging {
-    /// A part of the names, in any case.
+    /// A case-insensitive substring of the names.
     search: String,
     /// How many rows come before the page.
     skip: usize,

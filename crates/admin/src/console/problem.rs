@@ -1,4 +1,4 @@
-//! Why a call has no answer, in a sentence for the person who made it.
+//! The error of a call, with a message for the user.
 use client::Error;
 use hyper::StatusCode;
 use kafka_wire::ErrorCode;
@@ -30,7 +30,7 @@ impl Problem {
         Problem::new(StatusCode::SERVICE_UNAVAILABLE, text)
     }
 
-    /// What the tree says about a path.
+    /// Converts a tree error for a path.
     pub(super) fn of_znode(path: &str, error: TreeError) -> Problem {
         let status = match error {
             TreeError::NoNode => StatusCode::NOT_FOUND,

@@ -1,6 +1,7 @@
-//! The records of a topic: a page of those that somebody looks for, across partitions.
+//! Searches the records of a topic across partitions, one page at a time.
 //!
-//! A page says which offsets are left of each partition. Given back, they lead to the next page; its `ends` lead to what is written later.
+//! A page includes the remaining offsets of each partition. Passing them back yields the next page, and passing its `ends` yields
+//! newer records.
 use super::Asker;
 use super::blob::{Blob, WHOLE_BYTES_MAX};
 use super::brokers::{Brokers, Place};
@@ -26,10 +27,10 @@ const PARTITIONS_MAX: usize = 100;
 const BUDGET_BYTES: usize = 16 << 20;
 /// How much of keys and values a page shows.
 const SHOWN_BYTES: usize = 1024;
-/// How long a text may be that is looked for: a search takes its length times that of the records at worst.
+/// The maximum length of a search text. In the worst case, a search costs its length times the size of the records.
 const TEXT_BYTES_MAX: usize = 256;
 
-/// Where somebody begins to read.
+/// Where reading starts.
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Start {
@@ -50,9 +51,9 @@ pub(super) struct Query {
     start: Start,
     #[serde(default)]
     filter: Filter,
-    /// What the page before has left.
+    /// The remaining offsets from the previous page.
     left: Option<BTreeMap<i32, Range<i64>>>,
-    /// The ends that a page before has told; only what came since is wanted.
+    /// The end offsets from an earlier page. Only newer records are returned.
     #[serde(default)]
     since: BTreeMap<i32, i64>,
 }
@@ -103,7 +104,7 @@ pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
     let rows = merge(&mut scanned, scan.is_backwards);
     let mut still: BTreeMap<i32, Range<i64>> =
         scanned.iter().map(|it| (it.partition, it.rest(scan.is_backwards))).collect();
-    // A partition without a leader keeps its place for the next page.
+    // A partition without a leader keeps its position for the next page.
     still.extend(left.into_iter().flatten().filter(|(partition, _)| silent.contains(partition)));
     still.retain(|_, range| !range.is_empty());
     Ok(
@@ -111,7 +112,7 @@ pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
     )
 }
 
-/// The offsets from a start to the end, of those partitions whose leaders tell them.
+/// The offsets from a start to the end, for the partitions whose leaders respond.
 async fn ranges(brokers: Brokers<'_>, places: &[Place<'_>], start: Start) -> BTreeMap<i32, Range<i64>> {
     let time = if let Start::Time(time) = start { time.max(0) } else { EARLIEST };
     let (firsts, ends) = tokio::join!(brokers.offsets(places, time), brokers.offsets(places, LATEST));
@@ -162,7 +163,7 @@ pub(super) struct Position {
     pub(super) offset: i64,
 }
 
-/// One record with all of its value that a browser can take.
+/// One record, with as much of its value as a browser can handle.
 pub(super) async fn show(asker: &Asker<'_>, Position { topic: name, partition, offset }: Position) -> Answer {
     let brokers = asker.brokers()?;
     let topic = brokers.topic(&name).await?;

@@ -1,8 +1,8 @@
-//! Asks the cluster for the process of a query, as the guests of whoever sent it. `sql/src/relay.rs` is the other end, and says what the
-//! messages are.
+//! Relays the requests of a query process to the cluster, through the internal clients of the user who sent the query.
+//! `sql/src/relay.rs` is the other end and defines the messages.
 //!
-//! Invariants: the process gets nothing that its asker wouldn't get at the console; it changes something only if he may; of the tree it
-//! reaches `/streams` alone.
+//! Invariants: the process can read only what its user could read in the console, and can write only if that user may. In the
+//! tree, it can access only `/streams`.
 use super::Asker;
 use super::problem::Problem;
 use super::schemas::registry_of;
@@ -19,17 +19,17 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tree::{ANY_VERSION, Create, CreateMode, Op, TreeError};
 
-/// How long a question may be: the largest znode, written as JSON.
+/// The maximum size of a request: the largest znode, encoded as JSON.
 const RELAYED_REQUEST_BYTES_MAX: usize = 4 << 20;
-/// How many children of a znode are told.
+/// The maximum number of children returned for a znode.
 const CHILDREN_MAX: usize = 100_000;
-/// The size in front of a frame.
+/// The length of a frame's size prefix.
 const SIZE_BYTES: usize = 4;
-/// The question that is a request of Kafka's protocol.
+/// The frame type of a Kafka protocol request.
 const KAFKA: u8 = 0;
 /// A GET request to the schema registry. The statement has this kind if there is a registry.
 const REGISTRY: u8 = 2;
-/// The answers.
+/// The frame types of responses.
 const ANSWERED: u8 = 0;
 const UNREACHABLE: u8 = 1;
 const REFUSED: u8 = 2;
@@ -44,7 +44,7 @@ enum ZnodeQuestion {
     Delete(String),
 }
 
-/// Somebody's guests, for as long as his query runs.
+/// A user's internal clients, held while the query runs.
 pub(super) struct Relay {
     own: i32,
     kafka: Arc<kafka::InternalClient>,
@@ -76,7 +76,7 @@ impl Relay {
         })
     }
 
-    /// Sends the statement, and answers until the process has gone.
+    /// Sends the statement, and serves requests until the process exits.
     pub(super) async fn serve(&self, mut socket: UnixStream, statement: &str) -> io::Result<()> {
         send(&mut socket, if self.registry.is_some() { REGISTRY } else { ANSWERED }, statement.as_bytes())
             .await?;
@@ -150,7 +150,8 @@ impl Relay {
         Ok(Bytes::from(response.to_frame(header.version, 0).map_err(senseless)?.concat()).slice(SIZE_BYTES..))
     }
 
-    /// Gives each broker its number as its host, by which the process then names it. Every node has the znode log itself.
+    /// Replaces each broker's host with its node ID, by which the process then addresses it. Every node has the znode log
+    /// locally.
     fn name_by_numbers(&self, response: &mut Response) {
         match response {
             Response::FindCoordinator(found) => found.host = found.node_id.to_string().into(),
@@ -178,7 +179,7 @@ impl Relay {
             (Ok(_), _) => {
                 return Err(Problem::unavailable("This node is not currently serving ZooKeeper clients."));
             }
-            // A node that is a Kafka alone knows no declarations.
+            // A Kafka-only node has no declarations.
             (Err(problem), Get(_)) if problem.status == StatusCode::NOT_FOUND => return Ok(Value::Null),
             (Err(problem), _) => return Err(Problem::new(problem.status, &problem.text)),
         };

@@ -1,7 +1,7 @@
-//! Looks through one partition for records, forwards or backwards.
+//! Searches one partition for records, forwards or backwards.
 //!
-//! Invariants: a scan ends when it has enough or has used up its bytes, and has then moved on by one offset at least; it says where the next one
-//! begins, so that no record is found twice or left out; control batches are no records.
+//! Invariants: a scan ends when it has enough records or has used its byte budget, and always advances by at least one offset. It
+//! returns where the next scan starts, so that no record is repeated or skipped. Control batches are not returned.
 use super::blob;
 use super::brokers::{Brokers, Place};
 use super::paging::contains;
@@ -15,9 +15,9 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// How much one fetch asks for.
+/// The size of one fetch.
 const FETCH_BYTES: i32 = 256 << 10;
-/// What a fetch counts for at least, so that few of them are made however little they bring.
+/// The minimum cost of a fetch against the budget, which limits the number of small fetches.
 const FETCH_COST_MIN: usize = 32 << 10;
 /// By how much the span that is looked at may grow from one fetch to the next.
 const GROWTH: i64 = 4;
@@ -30,17 +30,17 @@ const HEADER_BYTES_MAX: usize = 512;
 const JSON_BYTES_MAX: usize = 4 << 20;
 const BATCH_JSON_BYTES_MAX: usize = 64 << 20;
 
-/// Which records somebody wants: those of which all that he says holds.
+/// A record filter. All of its conditions must hold.
 #[derive(Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub(super) struct Filter {
-    /// What stands in the key, the value or a header.
+    /// A substring of the key, the value or a header.
     pub(super) text: String,
     /// The whole key.
     key: Option<String>,
     /// How the key begins.
     prefix: String,
-    /// A field of the value, which is JSON, such as `order.items.0.id`, and what it is.
+    /// A field path in a JSON value, such as `order.items.0.id`, and its expected value.
     field: Option<(String, String)>,
 }
 
@@ -70,7 +70,7 @@ fn has_field(value: Option<&[u8]>, path: &str, wanted: &str) -> bool {
     })
 }
 
-/// A record that is wanted.
+/// A matching record.
 pub(super) struct Found {
     pub(super) offset: i64,
     pub(super) timestamp: i64,
@@ -95,11 +95,11 @@ pub(super) struct Scan {
     pub(super) empty_at: Option<i64>,
 }
 
-/// What one fetch has brought.
+/// The result of one fetch.
 struct Piece {
     /// Oldest first; where there are too many, those that the scan comes to first.
     found: VecDeque<Found>,
-    /// The offset behind its last batch; none if nothing was there.
+    /// The offset after its last batch; none if it was empty.
     next: Option<i64>,
     cost: usize,
 }
@@ -135,7 +135,7 @@ impl Scan {
                 range.start = next.min(range.end);
                 found.extend(piece.found);
             } else if next < range.end {
-                // One fetch doesn't hold the span. What it held tells how long the next one may be.
+                // The span does not fit in one fetch. Size the next span from what did fit.
                 span = ((next - from) * 3 / 4).clamp(1, range.end - from - 1);
                 continue;
             } else {
@@ -163,7 +163,7 @@ impl Scan {
         let batches = fetch(brokers, place, range.start, FETCH_BYTES).await?;
         self.load_schemas(place.topic, batches.clone()).await;
         let (scan, partition) = (self.clone(), place.partition);
-        // Unpacking and searching can take long, which the doors' threads must not.
+        // Decompressing and searching can be slow, so they must not block the front ends' threads.
         let sifted = tokio::task::spawn_blocking(move || scan.sift(batches, partition, &range)).await;
         let sifted = sifted.unwrap_or_else(|error| Err(error.to_string()));
         sifted.map_err(|reason| {
@@ -256,7 +256,7 @@ impl Scan {
         Found { offset: record.offset, timestamp: record.timestamp, shown }
     }
 
-    /// What of a range lies behind an offset, in the order of the scan.
+    /// The part of a range that follows an offset in scan order.
     pub(super) fn behind(&self, offset: i64, range: &Range<i64>) -> Range<i64> {
         if self.is_backwards { range.start..offset } else { offset + 1..range.end }
     }

@@ -1,7 +1,8 @@
-//! ZooKeeper's sessions: whose they are, what goes with them, and what they watch.
+//! ZooKeeper sessions: their clients, ephemeral znodes and watches.
 //!
-//! Every node knows all sessions, as every reader of `__znodes` does; where a client is and what it watches only the node knows that it is connected
-//! to. That is told to those who could ask the node for it in other ways, and paths only as far as ACLs let them be known.
+//! Every node knows all sessions, as does every reader of `__znodes`. A client's address and watches are known only to the node
+//! that it is connected to. They are shown only to callers that could also get them from that node in other ways, and paths only
+//! as far as ACLs allow.
 use super::Asker;
 use super::paging::{Paging, ROWS};
 use super::problem::{Answer, Problem};
@@ -22,7 +23,7 @@ pub(super) fn id_text(id: i64) -> String {
     format!("0x{id:x}")
 }
 
-/// The clients that are connected here, if the asker may know them.
+/// The clients connected to this node, if the caller may see them.
 pub(super) fn clients(
     asker: &Asker<'_>,
     internal_client: &InternalClient,

@@ -1,4 +1,4 @@
-//! The settings of a topic, of one broker, and of all brokers. Brokers never tell a password.
+//! The settings of a topic, of one broker, and of all brokers. Brokers never return passwords.
 use super::Asker;
 use super::brokers::Brokers;
 use super::problem::{Answer, about};
@@ -104,7 +104,7 @@ async fn zookeeper_rows(asker: &Asker<'_>) -> Option<Vec<Value>> {
     Some(rows.collect())
 }
 
-/// Without a value the setting is taken away.
+/// A change of one setting. Without a value, the setting is removed.
 #[derive(Deserialize)]
 pub(super) struct Change {
     of: Owner,

@@ -1,7 +1,8 @@
-//! `POST /sql`: a statement is given to a process of `zoolog-sql`, whose lines are the answer. `relay` asks the cluster for it.
+//! `POST /sql`: runs a statement in a `zoolog-sql` process and streams its output lines as the response. `relay` forwards the
+//! process's requests to the cluster.
 //!
-//! Invariants: no query is computed in the node; few run at a time; the process ends with the connection; the last line of an answer is
-//! `end` or `error`, however the process has ended.
+//! Invariants: no query runs inside the node. Concurrency is limited. The process ends with the connection. The last line of a
+//! response is `end` or `error`, however the process has ended.
 use super::problem::Problem;
 use super::relay::Relay;
 use super::{Asker, Console, guard, read};
@@ -26,23 +27,23 @@ use tokio::net::UnixStream;
 use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 
-/// What somebody is told who asks for SQL where the program is missing.
+/// The error message for a SQL request when the binary is missing.
 pub const SQL_IS_MISSING: &str = "SQL requires the zoolog-sql binary, which is not installed. Run \
                                   `cargo xtask build` in the source tree. It takes about 15 minutes on two cores. Then \
                                   copy target/release/zoolog-sql to the directory that contains zoolog";
 /// How many queries run at a time; further ones are refused.
 pub(super) const QUERIES_MAX: usize = 4;
-/// The bounds of a query. They hold for one that follows, too.
+/// The limits of a query. They also apply to a query that follows a topic.
 const LIMITS: [&str; 3] = ["--max-seconds=30", "--max-rows=10000", "--max-read=1024"];
-/// When a process is killed that hasn't ended by its own limit, as its client takes the answer too slowly.
+/// When a process is killed that has outlived its own limit because its client reads the response too slowly.
 const LIFETIME: Duration = Duration::from_secs(60);
-/// How much is passed on at once, and how much is kept of what a process says on its standard error.
+/// The chunk size for forwarding output, and how much of a process's standard error is kept.
 const PIECE_BYTES: usize = 32 << 10;
 const STDERR_BYTES_MAX: u64 = 2 << 10;
-/// How the two last lines begin.
+/// The prefixes of the two kinds of final line.
 const LAST: [&[u8]; 2] = [b"{\"end\"", b"{\"erro"];
 
-/// Where the program is, if it is there.
+/// The path of the `zoolog-sql` binary, if it is installed.
 pub fn sql_program() -> Option<PathBuf> {
     Some(std::env::current_exe().ok()?.with_file_name("zoolog-sql")).filter(|path| path.is_file())
 }
@@ -52,7 +53,7 @@ struct Question {
     sql: String,
 }
 
-/// Answers a statement.
+/// Handles a statement.
 pub(crate) async fn answer(
     shown: &AdminState,
     console: &Console,
@@ -105,7 +106,7 @@ async fn begin(
     tokio::spawn(async move {
         let mut passing = Passing { child, to: &sender, head: Vec::new(), is_within_line: false };
         let relaying = async {
-            // The process says by itself what has become of it.
+            // The process reports its own outcome.
             let _ended = relay.serve(socket, &sql).await;
             std::future::pending().await
         };
@@ -124,7 +125,7 @@ async fn begin(
     Ok(pieces)
 }
 
-/// Who has logged in: at the console, or with this request as HTTP's `Basic` has it.
+/// The authenticated user, from a console session or from this request's HTTP `Basic` credentials.
 async fn login(
     shown: &AdminState,
     console: &Console,
@@ -160,7 +161,7 @@ struct Passing<'a> {
 }
 
 impl Passing<'_> {
-    /// Passes everything on, and gives what the process has to say about its end.
+    /// Forwards all output, and returns the process's error message.
     async fn pass_on(&mut self) -> String {
         let (Some(mut output), Some(errors)) = (self.child.stdout.take(), self.child.stderr.take()) else {
             return String::new();
@@ -191,7 +192,7 @@ impl Passing<'_> {
         }
     }
 
-    /// What has to follow where the process has not ended its answer.
+    /// The final line to append if the process did not finish its response.
     fn last_line(&self, reason: String) -> Option<String> {
         match self.is_within_line {
             true => Some(format!("\n{}", line(&reason))),

@@ -9,10 +9,11 @@ use client::kafka::{Size, Sizes, Topic};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-/// Of how many partitions one page asks for offsets and sizes; further topics are shown without, unless the list is sorted by them.
+/// The maximum number of partitions whose offsets and sizes one page queries. Further topics are shown without them, unless the
+/// list is sorted by them.
 const MEASURED_MAX: usize = 20_000;
 
-/// What leaders have told of partitions.
+/// The offsets and sizes that leaders have reported.
 #[derive(Default)]
 struct Measures {
     starts: Offsets,
@@ -30,7 +31,7 @@ impl Measures {
         Measures { starts, ends, sizes }
     }
 
-    /// A sum is null unless every partition has told its part.
+    /// A sum is null unless every partition has been reported.
     fn summary(&self, topic: &Topic, health: &Health) -> Value {
         let name = &topic.name;
         let numbers = || topic.partitions.iter().map(|partition| partition.index);
@@ -122,7 +123,7 @@ pub(super) async fn grow(asker: &Asker<'_>, PartitionCount { name, count }: Part
     Ok(json!({}))
 }
 
-/// What isn't said is as the brokers' settings have it.
+/// A topic to create. Omitted fields use the brokers' defaults.
 #[derive(Deserialize)]
 pub(super) struct NewTopic {
     name: String,

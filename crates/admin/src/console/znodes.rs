@@ -1,6 +1,6 @@
 //! The tree: children a page at a time, one znode, and changes.
 //!
-//! Invariant: the tree is held for one pass over one znode's children at most, which is what `getChildren` takes.
+//! Invariant: the tree is locked for at most one pass over one znode's children, as for `getChildren`.
 use super::Asker;
 use super::blob::{self, Blob, WHOLE_BYTES_MAX};
 use super::confirmation::{self, Write, kafka_losses};
@@ -21,14 +21,14 @@ const CHILDREN: usize = 200;
 const SUBTREE_MAX: usize = 5_000;
 /// How many bytes of data and paths an export has.
 const EXPORT_BYTES_MAX: usize = 1 << 20;
-/// How long a part of a name may be that is looked for.
+/// The maximum length of a name search.
 pub(super) const SEARCH_BYTES_MAX: usize = 256;
 
 pub(super) fn child_of(parent: &str, name: &str) -> String {
     format!("{}/{name}", parent.trim_end_matches('/'))
 }
 
-/// The first so many by their order, in one pass.
+/// The `count` smallest items, found in one pass.
 pub(super) fn smallest<T: Ord>(items: impl Iterator<Item = T>, count: usize) -> Vec<T> {
     let mut kept = BinaryHeap::with_capacity(count + 1);
     for item in items {
@@ -53,7 +53,7 @@ pub(super) struct Listing {
     after: String,
     #[serde(default)]
     search: String,
-    /// The `pzxid` and the names of a page that the caller has. While no child has come or gone, these are looked up and no others.
+    /// The `pzxid` and the names of a page that the caller has. While the children are unchanged, only these names are looked up.
     known: Option<(i64, Vec<String>)>,
 }
 
@@ -96,7 +96,7 @@ fn acl_text(acl: &AclList) -> Vec<String> {
     acl.entries().iter().map(|entry| format!("{}:{}", entry.id, entry.perms)).collect()
 }
 
-/// Reads entries as zkCli does: `scheme:id:perms`. None are `world:anyone:cdrwa`.
+/// Parses entries as zkCli does: `scheme:id:perms`. The default is `world:anyone:cdrwa`.
 fn acl_of(entries: Option<&[String]>) -> Result<AclList, Problem> {
     let Some(entries) = entries else { return Ok(AclList::open()) };
     let entry = |text: &String| {
@@ -283,7 +283,7 @@ pub(super) async fn delete(
     Ok(json!({ "deleted": write(internal_client, changes.collect()).await?.len() }))
 }
 
-/// The znodes that last, from a path down, each with its path below the parent of that.
+/// Exports the non-ephemeral znodes of a subtree, with paths relative to the subtree's parent.
 pub(super) async fn export(asker: &Asker<'_>, At { path: top }: At) -> Answer {
     let parent_bytes = top.rfind('/').unwrap_or(0);
     let znodes = asker.tree()?.read(|sight| {
@@ -329,7 +329,7 @@ fn imported(parent: &str, entry: &Value) -> Result<(ZnodePath, Op), Problem> {
     NewZnode { path: child_of(parent, znode.path.trim_start_matches('/')), ..znode }.into_change()
 }
 
-/// Creates what was exported below a path: all of it or nothing.
+/// Atomically creates exported znodes below a path.
 pub(super) async fn import(asker: &Asker<'_>, Import { path, znodes, confirm }: Import) -> Answer {
     if !(1..=SUBTREE_MAX).contains(&znodes.len()) || znodes.len() * path.len() > EXPORT_BYTES_MAX {
         return Err(Problem::bad(format!(

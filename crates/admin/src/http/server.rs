@@ -18,15 +18,15 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
 /// How long the head of a request may be.
 const HEAD_BYTES_MAX: usize = 16 << 10;
-/// How long accepting rests after the kernel refused to give a connection.
+/// The backoff after `accept` fails.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// TLS at the port.
+/// The TLS settings of the port.
 #[derive(Clone, Debug)]
 pub struct Https {
     /// The keys of `ssl.quorum.*`, and `admin.needClientAuth`.
     pub options: TlsOptions,
-    /// `admin.forceHttps`: whether nobody is answered without it.
+    /// `admin.forceHttps`: whether plaintext requests are rejected.
     pub is_forced: bool,
 }
 
@@ -137,7 +137,7 @@ async fn serve_connection(
         .max_buf_size(HEAD_BYTES_MAX)
         .half_close(true)
         .serve_connection(TokioIo::new(theirs), service);
-    // The end of HTTP's half is what ends the other, so that it must be dropped as soon as it is done.
+    // The transport task ends only when the HTTP side is dropped, so drop that as soon as it is done.
     let answering = async move {
         if let Err(error) = http.await {
             tracing::debug!(%remote, %error, "HTTP request failed");

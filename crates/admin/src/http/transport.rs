@@ -6,14 +6,14 @@ use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf};
 
-/// How much lies between the socket and HTTP in each direction. A client must take so much within its patience.
+/// The buffer size between the socket and HTTP in each direction. A client must read this much within the timeout.
 pub(crate) const PIECE_BYTES: usize = 32 << 10;
 
-/// Carries until HTTP has let go of its end and all that it wrote is sent.
+/// Copies data until the HTTP side is dropped and all its output is sent.
 pub(crate) async fn carry(stream: Stream, http: DuplexStream, time_limit: Duration) -> io::Result<()> {
     let (answers, requests) = tokio::io::split(http);
     let receiving = async {
-        // What was answered is still sent, however this ends.
+        // Pending response data is still sent, however this ends.
         let _ended = receive(&stream, requests).await;
         std::future::pending().await
     };
@@ -66,7 +66,7 @@ mod tests {
     use tokio::net::{TcpListener, TcpStream};
 
     #[tokio::test]
-    async fn who_takes_no_answer_loses_his_connection() {
+    async fn a_client_that_does_not_read_its_response_is_disconnected() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let _client =
             TcpStream::connect(listener.local_addr().expect("an address")).await.expect("connected");

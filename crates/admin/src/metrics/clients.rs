@@ -1,4 +1,4 @@
-//! The metrics that Kafka clients have pushed to this node (KIP-714), each with the labels that say whose it is.
+//! The metrics that Kafka clients have pushed to this node (KIP-714), each with labels that identify the client.
 use super::exposition::{Exposition, Kind, Label};
 use kafka::telemetry::{CLIENT_LABELS, Reading, TelemetryMetrics};
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ pub(super) fn put(out: &mut Exposition, numbers: &TelemetryMetrics) {
         }
     }
     for (name, samples) in families {
-        // Clients may disagree about what a metric is.
+        // Clients may disagree about a metric's type.
         let kind =
             if samples.iter().all(|(_, reading)| reading.is_counter) { Kind::Counter } else { Kind::Gauge };
         out.family(kind, name, samples.into_iter().map(|(labels, reading)| (labels, Number(reading.value))));

@@ -1,9 +1,9 @@
-//! The cluster as a whole, which its controller tells; the others say 0, because boards add the nodes up.
+//! Cluster-wide metrics. Only the controller reports them; other nodes report 0, because dashboards sum over the nodes.
 use super::exposition::{Exposition, Kind};
 use controller::ClusterView;
 use controller::view::PartitionView;
 
-/// `BrokerState`: what boards fill their menus from.
+/// The values of `BrokerState`, from which dashboards populate their selectors.
 const STARTING: u8 = 1;
 const RUNNING: u8 = 3;
 

@@ -1,6 +1,6 @@
 //! Collects metrics that need a file system or a lock that is held during disk I/O.
 //!
-//! Invariant: if the disk hangs, a scrape goes on without these metrics, and a collector blocks one thread at most.
+//! Invariant: if the disk hangs, a scrape continues without these metrics, and a collector blocks one thread at most.
 use base::Workers;
 use std::sync::Arc;
 use std::time::Duration;

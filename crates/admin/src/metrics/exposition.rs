@@ -1,9 +1,9 @@
 //! Prometheus' text format, version 0.0.4.
 //!
-//! It is written by hand because half of the names here are counters without the `_total` that libraries put behind every counter.
+//! It is written by hand because half of the counters here lack the `_total` suffix that libraries append to every counter.
 use std::fmt::{Display, Write as _};
 
-/// What a family of samples is.
+/// The type of a metric family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Gauge,
@@ -21,7 +21,7 @@ impl Kind {
     }
 }
 
-/// The text while it grows.
+/// The output being built.
 #[derive(Debug, Default)]
 pub(crate) struct Exposition {
     text: String,
@@ -75,7 +75,7 @@ impl Exposition {
         self.text.push_str(&other.text);
     }
 
-    /// A text that leaves out what tells of single topics, groups and znodes, and says so.
+    /// An output that omits metrics of individual topics, groups and znodes, and starts with a notice about that.
     pub(crate) fn without_names() -> Exposition {
         let text =
             "# This node requires authentication. Configure basic_auth to include topic and group metrics.\n";
@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn samples_stand_below_their_type_and_names_stay_names() {
+    fn samples_follow_their_type_line_and_labels_are_escaped() {
         let mut out = Exposition::default();
         out.one(Kind::Gauge, "up", 1);
         out.family(Kind::Counter, "bytes", [([("topic", "a\"b\\c\nd")], 7), ([("topic", "e")], 8)]);

@@ -1,4 +1,4 @@
-//! Consumer groups, each told by the node that coordinates it: how many there are, and how far they are behind.
+//! Consumer group counts and lag. Each group is reported by its coordinator.
 use super::exposition::{Exposition, Kind};
 use broker::{Broker, ErrorCode, PartitionMetrics};
 use client::kafka::list_offsets as offsets;

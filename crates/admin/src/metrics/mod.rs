@@ -1,7 +1,7 @@
-//! `/metrics`: the names and labels that boards and alerts for Apache ZooKeeper and Apache Kafka ask for.
+//! `/metrics`, with the names and labels that dashboards and alerts for Apache ZooKeeper and Apache Kafka expect.
 //!
-//! Invariants: boards add up what the nodes say, so that each thing is said by one node: a partition by its leader, a group by its coordinator, the
-//! cluster by its controller; counters of topics have no total beside them.
+//! Invariants: dashboards sum over the nodes, so each value is reported by one node: a partition by its leader, a group by its
+//! coordinator, the cluster by its controller. Per-topic counters have no additional total.
 mod backup;
 mod balancer;
 mod clients;
@@ -31,7 +31,7 @@ pub(crate) struct Collectors {
     space: Collector,
 }
 
-/// The whole page; without names of topics and groups for somebody who may not know them.
+/// The whole page. Topic and group names are omitted for a caller that may not see them.
 pub(crate) async fn text(shown: &AdminState, collectors: &Collectors, with_names: bool) -> String {
     let empty = if with_names { Exposition::default } else { Exposition::without_names };
     let mut out = empty();

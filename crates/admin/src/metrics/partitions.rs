@@ -1,4 +1,4 @@
-//! What went through this node's partitions, and how the replicas of those that it leads do.
+//! The throughput of this node's partitions, and the replica state of those that it leads.
 use super::exposition::{Exposition, Kind, Named};
 use broker::{Broker, ErrorCode, PartitionMetrics, TrafficMetrics};
 use controller::ClusterView;
@@ -10,7 +10,7 @@ struct Led<'a> {
     named: Cow<'a, Named>,
     state: &'a PartitionView,
     min_in_sync: usize,
-    /// Up to where consumers read, and from where.
+    /// The bounds of the offsets that consumers can read.
     offsets: Option<(i64, i64)>,
 }
 
@@ -135,7 +135,7 @@ fn put_traffic(out: &mut Exposition, numbers: &[PartitionMetrics]) {
     }
     put("failedproducerequests_total", &|traffic| traffic.failed_produces);
     put("failedfetchrequests_total", &|traffic| traffic.failed_fetches);
-    // No format but the newest is taken or given, so that nothing is ever converted.
+    // Only the latest record format is accepted and served, so there are never conversions.
     put("producemessageconversionspersec", &|_| 0);
     put("fetchmessageconversionspersec", &|_| 0);
     for (name, value) in [("isrshrinkspersec", all.isr_shrinks), ("isrexpandspersec", all.isr_expands)] {

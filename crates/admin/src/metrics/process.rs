@@ -1,21 +1,21 @@
-//! The process, as the system sees it.
+//! Process metrics from the kernel.
 use super::exposition::{Exposition, Kind};
 use base::{Disk, OpenMode, World};
 use std::path::Path;
 
-/// The most that is read of a file that the kernel makes up.
+/// The maximum number of bytes read from a `/proc` file.
 const FILE_BYTES_MAX: usize = 4096;
-/// Ticks of the clock in which Linux tells processor time to every program (`USER_HZ`).
+/// The clock ticks per second in which Linux reports CPU time (`USER_HZ`).
 const TICKS_PER_SECOND: f64 = 100.0;
-/// The place of processor time in `/proc/self/stat`, behind the name: the user's, then the system's.
+/// The index of the user CPU time in `/proc/self/stat`, counted after the name. The system CPU time follows it.
 const USER_TIME: usize = 11;
-/// The kernel tells memory in KiB there.
+/// The kernel reports memory in KiB.
 const KIB: u64 = 1024;
 
 pub(super) fn put(out: &mut Exposition, world: &World, begun_ms: u64) {
     let disk = &*world.disk;
     let stat = read(disk, "/proc/self/stat");
-    // The name may hold anything, also blanks and brackets.
+    // The name may contain any character, including spaces and parentheses.
     let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
     let ticks = |at: usize| fields.get(at).and_then(|text| text.parse::<f64>().ok()).unwrap_or(0.0);
     let seconds = (ticks(USER_TIME) + ticks(USER_TIME + 1)) / TICKS_PER_SECOND;
@@ -45,7 +45,7 @@ fn read(disk: &dyn Disk, path: &str) -> String {
     String::from_utf8_lossy(&content.unwrap_or_default()).into_owned()
 }
 
-/// The first number behind a line's beginning.
+/// The first number after a line's prefix.
 fn number_behind(text: &str, key: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(key))?.split_whitespace().next()?.parse().ok()
 }
@@ -55,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn this_process_has_used_something_of_everything() {
+    fn process_metrics_are_nonzero() {
         let mut out = Exposition::default();
         put(&mut out, &World::system(), 0);
         let text = out.into_text();

@@ -1,10 +1,10 @@
-//! What Apache ZooKeeper's Prometheus provider shows, and what boards made for its JMX beans ask for: the same numbers as `mntr`.
+//! The `mntr` values, under the names of Apache ZooKeeper's Prometheus provider and those that JMX-based dashboards expect.
 use super::exposition::{Exposition, Kind};
 use base::Histogram;
 use ensemble::{Ensemble, Mode};
 use std::collections::BTreeMap;
 
-/// What only grows. The provider gives these no `_total`.
+/// The counters. The provider does not add `_total` to them.
 const COUNTERS: [&str; 15] = [
     "bytes_received_count",
     "commit_count",
@@ -35,7 +35,7 @@ const SUMMARIES: [&str; 6] = [
 const SUMMARY_SETS: [&str; 2] = ["read_per_namespace", "write_per_namespace"];
 /// How `mntr` calls quantiles.
 const QUANTILES: [(&str, &str); 4] = [("p50", "0.5"), ("p95", "0.95"), ("p99", "0.99"), ("p999", "0.999")];
-/// Names by which boards know some of them from JMX.
+/// The JMX names that dashboards use for some of them.
 const BEANS: [(&str, &str); 8] = [
     ("zookeeper_outstandingrequests", "outstanding_requests"),
     ("zookeeper_numaliveconnections", "num_alive_connections"),
@@ -92,7 +92,7 @@ fn is_summary(name: &str) -> bool {
     SUMMARIES.contains(&name) || matches!(name, "fsynctime" | "snapshottime" | "election_time")
 }
 
-/// A name that Prometheus takes: quotas are named after paths of the user's own.
+/// Converts a key to a valid Prometheus name. Quota metrics contain user-defined paths.
 fn name(key: &str) -> String {
     let mut name: String = key
         .chars()
@@ -104,7 +104,7 @@ fn name(key: &str) -> String {
     name
 }
 
-/// What the node measures of its part in the ensemble.
+/// Writes the node's ensemble metrics.
 pub(super) fn put_measures(out: &mut Exposition, ensemble: &Ensemble) {
     let measures = ensemble.measures();
     for (name, histogram) in [
