@@ -1,4 +1,4 @@
-//! Who somebody is to ZooKeeper: a scheme and what it makes of him, as ACLs of znodes name him.
+//! A ZooKeeper identity: a scheme and an ID, as used in znode ACLs.
 
 use std::fmt;
 
@@ -20,12 +20,12 @@ impl Id {
         Id { scheme, id: id.into() }
     }
 
-    /// The identity that no ACL of a znode binds.
+    /// The identity that bypasses all znode ACLs.
     pub(crate) fn superuser() -> Id {
         Id::new("super", "")
     }
 
-    /// What `addauth digest NAME:PASSWORD` proves, too: `NAME:base64(sha1(NAME:PASSWORD))`.
+    /// The identity that `addauth digest NAME:PASSWORD` yields: `NAME:base64(sha1(NAME:PASSWORD))`.
     pub(crate) fn digest(name: &str, password: &str) -> Id {
         let hash = Sha1::new().chain_update(name).chain_update(":").chain_update(password).finalize();
         // ZooKeeper takes the name up to the first colon, so that this is the same identity in both ways.
@@ -34,7 +34,7 @@ impl Id {
     }
 }
 
-/// Hides the hash of a digest as getACL does: the password could be guessed by it.
+/// Hides the hash of a digest as getACL does, because it would allow an offline password attack.
 impl fmt::Debug for Id {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.id.split_once(':') {

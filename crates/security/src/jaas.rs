@@ -3,13 +3,13 @@
 //! There are two forms of it. Kafka's `sasl.jaas.config` is one module, `CLASS required name="value" ...;`. A file, such as Java's
 //! `java.security.auth.login.config` names, has sections of such modules, `NAME { ... };`. Values may be without quotes.
 //!
-//! Invariant: errors name the place and keys, never a value, because most values are secret.
+//! Invariant: errors contain positions and keys, but never a value, because most values are secret.
 
 use std::collections::BTreeMap;
 
 use crate::secret::{Passwords, Secret};
 
-/// What stands before the user's name where a module lists users.
+/// The prefix of the options that define users.
 const USER_PREFIX: &str = "user_";
 
 /// The login modules that are known here.
@@ -74,7 +74,7 @@ impl LoginModule {
         self.options.get(name)
     }
 
-    /// The users who may log in at a server: `user_NAME="password"` each.
+    /// The users that a server accepts, from the options `user_NAME="password"`.
     pub fn users(&self) -> Passwords {
         let named = |(key, password): (&String, &Secret)| {
             key.strip_prefix(USER_PREFIX).map(|name| (name.to_owned(), password.clone()))
@@ -82,7 +82,7 @@ impl LoginModule {
         self.options.iter().filter_map(named).collect()
     }
 
-    /// `username` and `password`, by which a client logs in.
+    /// The `username` and `password` with which a client authenticates.
     pub fn login(&self) -> Option<(&str, &Secret)> {
         Some((self.option("username")?.expose(), self.option("password")?))
     }
@@ -135,14 +135,14 @@ impl JaasFile {
         self.0.get(name).map(Vec::as_slice)
     }
 
-    /// The modules for a Kafka listener: those of `LISTENER.KafkaServer`, with the listener's name in small letters, or else of `KafkaServer`.
+    /// The modules for a Kafka listener: those of `LISTENER.KafkaServer`, with the listener's name in lower case, or else of `KafkaServer`.
     pub fn listener(&self, listener: &str) -> Option<&[LoginModule]> {
         let own = format!("{}.KafkaServer", listener.to_lowercase());
         self.section(&own).or_else(|| self.section("KafkaServer"))
     }
 }
 
-/// A text that is no JAAS configuration.
+/// A JAAS syntax error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid JAAS configuration in line {line}: {reason}")]
 pub struct JaasError {
@@ -268,7 +268,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Text without quotes, up to a blank or one of the signs.
+    /// Unquoted text, up to whitespace or a delimiter.
     fn bare(&mut self, is_end: impl Fn(char) -> bool) -> String {
         let rest = self.rest();
         let end = rest.find(|c: char| c.is_whitespace() || is_end(c)).unwrap_or(rest.len());

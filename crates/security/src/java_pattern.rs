@@ -1,4 +1,4 @@
-//! A regular expression of Java's that a whole text must match, as `Matcher.matches` asks.
+//! A Java regular expression that must match the whole text, as with `Matcher.matches`.
 use crate::java_regex;
 use regex::{Regex, RegexBuilder};
 
@@ -13,7 +13,7 @@ impl JavaPattern {
     /// Compiles a pattern.
     ///
     /// # Errors
-    /// What is wrong with it, or what of it would mean something else here.
+    /// The pattern is invalid, or uses a construct that would behave differently here.
     pub fn new(pattern: &str) -> Result<JavaPattern, String> {
         let translated = java_regex::translate(pattern).map_err(|error| error.to_string())?;
         let compile = |pattern: &str| {
@@ -21,7 +21,7 @@ impl JavaPattern {
             // The first lines of the crate's errors point into the translated text.
             compiled.map_err(|error| error.to_string().lines().last().unwrap_or_default().to_owned())
         };
-        // By itself first: `a)(b` is no pattern, though it would be one between parentheses.
+        // Compile it without the enclosing group first, or `a)(b` would be accepted.
         compile(&translated)?;
         compile(&format!(r"\A(?:{translated})\z")).map(JavaPattern)
     }

@@ -1,6 +1,6 @@
-//! Java's regular expressions as those of the crate `regex`, which has no backtracking and some other meanings.
+//! Translates Java regular expressions for the crate `regex`, which has no backtracking and partly different semantics.
 //!
-//! Invariant: a pattern means here what it means in Java, or it is refused: a wrong match would be a wrong identity.
+//! Invariant: a pattern matches exactly what it matches in Java, or it is rejected. A wrong match would yield a wrong identity.
 
 use std::iter::Peekable;
 use std::str::Chars;
@@ -8,7 +8,7 @@ use std::str::Chars;
 /// What `.` matches in Java: no end of a line.
 const ANY: &str = r"[^\n\r\u{85}\u{2028}\u{2029}]";
 
-/// Why a pattern can't be taken.
+/// Why a pattern cannot be translated.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("`{0}` is not supported")]
 pub(crate) struct Unsupported(String);
@@ -123,7 +123,7 @@ impl Translator<'_> {
     fn escape(&mut self) -> Result<(), Unsupported> {
         let Some(next) = self.rest.next() else { return Err(Unsupported("\\".to_owned())) };
         let plain = match next {
-            // Java's classes are of ASCII alone.
+            // Java's character classes are ASCII only.
             'd' => "[0-9]",
             'D' => "[^0-9]",
             'w' => "[0-9A-Za-z_]",
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn patterns_mean_what_they_mean_in_java() {
-        // What java.util.regex of OpenJDK 17 says to `text.matches(pattern)`.
+        // The results of `text.matches(pattern)` on OpenJDK 17.
         for (java, text, wanted) in [
             ("CN=(.*?),.*", "CN=ann,OU=x", true),
             ("CN=.*", "CN=a\nb", false),
@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_mean_something_else_is_refused() {
+    fn patterns_with_different_semantics_are_rejected() {
         for java in [
             "(?=a)b",
             "(?!a)b",

@@ -1,14 +1,14 @@
 //! Which name a Kerberos principal gets: Kafka's `sasl.kerberos.principal.to.local.rules` and ZooKeeper's `security.auth_to_local`.
 //!
-//! `DEFAULT` takes the first part of a principal of the default realm. `RULE:[N:format](pattern)s/from/to/g/L` is for principals of N parts: it writes
-//! them as the format says (`$0` is the realm), fits if the pattern fits all of that, and replaces in it; all behind the format may be missing.
-//! The first rule that fits decides.
+//! `DEFAULT` takes the first component of a principal in the default realm. `RULE:[N:format](pattern)s/from/to/g/L` applies to
+//! principals with N components: it formats them (`$0` is the realm), matches if the pattern matches the whole result, and then
+//! applies the substitution. Everything after the format is optional. The first matching rule wins.
 
 use std::str::FromStr;
 
 use crate::mapping::{Letters, Replace};
 
-/// The rules of a door.
+/// The rules of one protocol front end.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LocalRules(Vec<Rule>);
 
@@ -24,17 +24,17 @@ struct Format {
     /// Texts, each with the number of the part that follows it.
     pieces: Vec<(String, Option<usize>)>,
     pattern: Option<Replace>,
-    /// With whether everything that is found is replaced, or the first.
+    /// The substitution, and whether it replaces all matches or only the first.
     substitution: Option<(Replace, bool)>,
     letters: Letters,
 }
 
-/// How principals become names at a door.
+/// How a front end maps principals to names.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Naming {
-    /// As the rules say; whom none fits is refused.
+    /// By the rules. A principal that matches no rule is rejected.
     Kafka(LocalRules),
-    /// As the rules say, with more behind it; whom none fits keeps his whole principal.
+    /// By the rules, optionally followed by host and realm. A principal that matches no rule is used unchanged.
     ZooKeeper {
         /// `security.auth_to_local`
         rules: LocalRules,
@@ -45,7 +45,7 @@ pub enum Naming {
     },
 }
 
-/// A text that is no list of rules.
+/// An invalid list of rules.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid rule `{rule}`: {reason}")]
 pub struct LocalRuleError {
@@ -60,7 +60,8 @@ impl Naming {
     pub fn name(&self, principal: &str, default_realm: &str) -> Option<String> {
         let (who, realm) = principal.split_once('@')?;
         let parts: Vec<&str> = std::iter::once(realm).chain(who.split('/')).collect();
-        // A backslash hides an @ or a /, by which one principal would look like another. The realm is that of those who prove nothing (RFC 8062).
+        // A backslash escapes `@` or `/`, which could make one principal look like another. That realm denotes anonymous clients
+        // (RFC 8062).
         let is_strange = principal.contains('\\') || realm.contains('@') || realm == "WELLKNOWN:ANONYMOUS";
         if is_strange || parts.len() > 3 || parts.contains(&"") {
             return None;
@@ -91,7 +92,7 @@ impl LocalRules {
 impl FromStr for LocalRules {
     type Err = LocalRuleError;
 
-    /// Kafka has commas between rules, ZooKeeper blanks.
+    /// Kafka separates rules with commas, ZooKeeper with spaces.
     fn from_str(text: &str) -> Result<LocalRules, LocalRuleError> {
         let is_between = |c: char| c.is_whitespace() || c == ',';
         let mut rules = Vec::new();
@@ -154,7 +155,7 @@ impl Format {
     }
 }
 
-/// Takes a format apart.
+/// Parses a format.
 fn pieces(mut format: &str, parts: usize) -> Result<Vec<(String, Option<usize>)>, String> {
     let mut pieces = Vec::new();
     while let Some((text, behind)) = format.split_once('$') {

@@ -1,7 +1,7 @@
 //! `ssl.principal.mapping.rules`: which name the subject of a certificate gets.
 //!
-//! The value is a list of `DEFAULT`, which takes the subject as it is, and of `RULE:pattern/replacement/`, with `L` or `U` behind it for
-//! small or capital letters. The first whose pattern fits the whole subject decides.
+//! The value is a list of `DEFAULT`, which keeps the subject unchanged, and `RULE:pattern/replacement/`, optionally followed by
+//! `L` or `U` for lower or upper case. The first rule whose pattern matches the whole subject wins.
 
 use std::str::FromStr;
 
@@ -53,7 +53,7 @@ pub(crate) enum Letters {
 }
 
 impl Letters {
-    /// What the end of a rule asks for, and the rest of the text.
+    /// Parses the case suffix of a rule. Returns it with the rest of the text.
     pub(crate) fn read(text: &str) -> (Letters, &str) {
         match text.split_at_checked(1) {
             Some(("L", rest)) => (Letters::Lower, rest),
@@ -71,7 +71,7 @@ impl Letters {
     }
 }
 
-/// A value of `ssl.principal.mapping.rules` that can't be taken.
+/// An invalid value of `ssl.principal.mapping.rules`.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("ssl.principal.mapping.rules: invalid rule `{rule}`: {reason}")]
 pub struct MappingRuleError {
@@ -89,7 +89,7 @@ impl Default for MappingRules {
 }
 
 impl MappingRules {
-    /// The name for a certificate's subject; `None` if no rule fits, and then nobody may use the certificate.
+    /// The name for a certificate's subject. `None` if no rule matches, in which case the certificate must be rejected.
     pub fn name(&self, subject: &str) -> Option<String> {
         self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(subject.to_owned()),
@@ -165,12 +165,12 @@ impl Replace {
         Ok(Replace { whole, part, replacement, letters })
     }
 
-    /// Whether the pattern fits the whole subject.
+    /// Whether the pattern matches the whole subject.
     pub(crate) fn fits(&self, subject: &str) -> bool {
         self.whole.is_match(subject)
     }
 
-    /// What Java's `replaceAll` or `replaceFirst` makes of the subject: behind a match it may find an empty one at the same place.
+    /// The result of Java's `replaceAll` or `replaceFirst`, which can find an empty match directly after another match.
     pub(crate) fn replace(&self, subject: &str, all: bool) -> String {
         let mut name = String::with_capacity(subject.len());
         let (mut from, mut copied) = (0, 0);
@@ -202,7 +202,7 @@ impl Replace {
     }
 }
 
-/// Takes a replacement apart: `$1`, `${name}`, and a backslash before what is meant literally.
+/// Parses a replacement: `$1`, `${name}`, and backslash escapes.
 fn pieces(replacement: &str, pattern: &Regex) -> Result<Vec<Piece>, String> {
     let groups = pattern.captures_len() - 1;
     let mut pieces = Vec::new();
@@ -232,7 +232,7 @@ fn pieces(replacement: &str, pattern: &Regex) -> Result<Vec<Piece>, String> {
                     if groups == 0 {
                         return Err(format!("the pattern has no group {first}"));
                     }
-                    // Kafka takes a group that isn't there for text.
+                    // Kafka treats a reference to a missing group as literal text.
                     text.push('$');
                     continue;
                 }

@@ -1,13 +1,13 @@
-//! Who somebody is to Kafka: a type and a name, written `User:ann` (`KafkaPrincipal`).
+//! A Kafka identity: a type and a name, written `User:ann` (`KafkaPrincipal`).
 
 use std::collections::HashSet;
 use std::fmt;
 use std::str::FromStr;
 
-/// The type of everybody who logs in. Others can stand in a Kafka ACL and fit nobody.
+/// The type of all authenticated principals. Kafka ACLs may contain other types, which match no client.
 const USER_TYPE: &str = "User";
 
-/// Who somebody is to Kafka.
+/// A Kafka identity.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Principal {
     principal_type: Box<str>,
@@ -20,12 +20,12 @@ impl Principal {
         Principal { principal_type: USER_TYPE.into(), name: name.into() }
     }
 
-    /// `User:ANONYMOUS`: who has proven nothing.
+    /// `User:ANONYMOUS`, the principal of unauthenticated clients.
     pub fn anonymous() -> Principal {
         Principal::user("ANONYMOUS")
     }
 
-    /// `User`, as a rule.
+    /// The type, usually `User`.
     pub fn principal_type(&self) -> &str {
         &self.principal_type
     }
@@ -47,7 +47,7 @@ impl fmt::Display for Principal {
     }
 }
 
-/// A text is no principal.
+/// The text is not a valid principal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid principal {0:?}: expected type:name, such as User:ann")]
 pub struct ParsePrincipalError(String);
@@ -65,7 +65,7 @@ impl FromStr for Principal {
 /// The value of `super.users`: principals with `;` between them, because a certificate's name has commas.
 ///
 /// # Errors
-/// A part that is no principal.
+/// An element is not a valid principal.
 pub fn parse_super_users(text: &str) -> Result<HashSet<Principal>, ParsePrincipalError> {
     text.split(';').map(str::trim).filter(|part| !part.is_empty()).map(str::parse).collect()
 }

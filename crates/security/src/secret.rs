@@ -1,4 +1,4 @@
-//! Passwords: nothing that is printed shows them, and comparing one takes the same time wherever it differs.
+//! Passwords, which are never printed and are compared in constant time.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +11,7 @@ use subtle::ConstantTimeEq;
 pub struct Secret(Box<str>);
 
 impl Secret {
-    /// The text itself, for those who compute with it.
+    /// The plain text of the secret.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -62,7 +62,7 @@ impl Passwords {
         self.0.extend(other.0);
     }
 
-    /// Who has a password.
+    /// The names of all users.
     pub fn users(&self) -> impl Iterator<Item = &str> {
         self.0.keys().map(String::as_str)
     }
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_password_itself_fits_and_nothing_shows_it() {
+    fn only_the_exact_password_matches_and_it_is_never_printed() {
         let users: Passwords =
             [("ann", Secret::from("pw-1")), ("bob", Secret::from(""))].into_iter().collect();
         assert!(users.fit("ann", "pw-1") && users.fit("bob", ""));

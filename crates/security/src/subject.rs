@@ -1,4 +1,4 @@
-//! Who somebody is, for both doors: what a connection has proven, and what follows from it.
+//! A client's identity in both protocols, derived from how its connection authenticated.
 
 use std::collections::HashSet;
 
@@ -6,12 +6,12 @@ use crate::id::Id;
 use crate::mapping::MappingRules;
 use crate::principal::Principal;
 
-/// What a connection has proven about its client.
+/// How a connection has authenticated its client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// Nothing: no login, and no certificate.
+    /// Unauthenticated: no SASL and no certificate.
     Nothing,
-    /// A certificate with this subject, written as RFC 2253 says.
+    /// A certificate with this subject, in the format of RFC 2253.
     Certificate {
         /// Such as `CN=ann,OU=payments`.
         subject: String,
@@ -20,7 +20,7 @@ pub enum Proof {
     Password {
         /// The name.
         name: String,
-        /// What the password proves to ZooKeeper besides.
+        /// The ZooKeeper digest identity that the password also yields.
         digest: Id,
     },
     /// A name, by another mechanism of SASL.
@@ -55,13 +55,13 @@ pub struct SubjectRules {
     pub x509_super_user: Option<String>,
 }
 
-/// No rule fits the certificate, so that nobody knows who its holder is.
+/// No mapping rule matches the certificate, so its holder has no principal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no rule in ssl.principal.mapping.rules matches the certificate subject {0}")]
 pub struct NoRuleFits(pub String);
 
 impl SubjectRules {
-    /// Who it is that has proven this.
+    /// The subject for this proof.
     ///
     /// # Errors
     /// [`NoRuleFits`]: the connection must be refused.
@@ -85,7 +85,8 @@ impl SubjectRules {
         };
         let is_super =
             self.super_users.contains(&principal) || ids.iter().any(|id| self.is_zookeepers_super(id));
-        // `super.users=User:ANONYMOUS` is how brokers without logins trust each other. It must not open the tree to everybody.
+        // Brokers without authentication trust each other through `super.users=User:ANONYMOUS`. That must not open the tree to
+        // all clients.
         if is_super && *proof != Proof::Nothing {
             ids.insert(0, Id::superuser());
         }
@@ -102,7 +103,7 @@ impl SubjectRules {
     }
 }
 
-/// Who somebody is.
+/// A client's Kafka principal and ZooKeeper identities.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
     principal: Principal,
@@ -112,27 +113,27 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// Somebody who has proven nothing, where nobody is a super user.
+    /// An unauthenticated client that is not a super user.
     pub fn anonymous() -> Subject {
         Subject { principal: Principal::anonymous(), ids: Vec::new(), is_super: false, by_token: false }
     }
 
-    /// Who it is to Kafka.
+    /// The Kafka principal.
     pub fn principal(&self) -> &Principal {
         &self.principal
     }
 
-    /// Who it is to ZooKeeper, besides the `ip` of the connection and what `addauth` proves later.
+    /// The ZooKeeper identities, excluding the connection's `ip` and those that `addauth` adds later.
     pub fn ids(&self) -> &[Id] {
         &self.ids
     }
 
-    /// Whether no Kafka ACL binds it.
+    /// Whether it bypasses all Kafka ACLs.
     pub fn is_super(&self) -> bool {
         self.is_super
     }
 
-    /// Whether it logged in with a delegation token, which can't be used to get another one.
+    /// Whether it authenticated with a delegation token, which can't be used to get another one.
     pub fn is_token_authenticated(&self) -> bool {
         self.by_token
     }

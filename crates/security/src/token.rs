@@ -1,4 +1,5 @@
-//! Delegation tokens: who has one can log in as its owner, by SCRAM with the token's id and what the cluster's secret makes of that.
+//! Delegation tokens. The holder authenticates as the token's owner by SCRAM, with the token ID and its HMAC under the cluster's
+//! secret.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -20,20 +21,20 @@ impl TokenSecret {
         (!secret.expose().is_empty()).then_some(TokenSecret(secret))
     }
 
-    /// What the owner of a token gets: its id, signed.
+    /// The HMAC of a token ID, which is given to the token's owner.
     pub fn sign(&self, id: &str) -> Vec<u8> {
         let hmac = Hmac::<Sha512>::new_from_slice(self.0.expose().as_bytes());
         let hmac = hmac.expect("HMAC takes a key of any length").chain_update(id);
         hmac.finalize().into_bytes().to_vec()
     }
 
-    /// Whether this is the id, signed.
+    /// Whether `signature` is the HMAC of the ID.
     pub fn has_signed(&self, id: &str, signature: &[u8]) -> bool {
         self.sign(id).ct_eq(signature).into()
     }
 
-    /// By what a login with the token is recognized. `salt_secret` is that of unknown users, so that nobody can tell which tokens there are. It takes
-    /// milliseconds to compute.
+    /// The SCRAM credential of a token. `salt_secret` is the one used for unknown users, so that clients cannot discover which
+    /// tokens exist. It takes milliseconds to compute.
     pub fn credential(&self, mechanism: ScramMechanism, id: &str, salt_secret: &[u8]) -> ScramCredential {
         let salt = ScramCredential::made_up_salt(mechanism, id, salt_secret);
         ScramCredential::from_password(mechanism, &STANDARD.encode(self.sign(id)), &salt, ITERATIONS_MIN)

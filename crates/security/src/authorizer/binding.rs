@@ -1,4 +1,4 @@
-//! What a Kafka ACL is made of: a pattern of resources, and who may do what with them from where.
+//! The parts of a Kafka ACL: a resource pattern, and an entry with principal, host, operation and permission type.
 //!
 //! Names are those of Kafka's tools and znodes, numbers those of its protocol.
 
@@ -6,7 +6,7 @@ use std::fmt;
 
 use crate::principal::Principal;
 
-/// The number that stands for every value in filters.
+/// The code that matches every value in filters.
 const ANY: i8 = 1;
 
 /// The only name of a [`ResourceType::Cluster`].
@@ -15,11 +15,11 @@ pub const CLUSTER_NAME: &str = "kafka-cluster";
 /// The name that means every resource of a type, in a literal pattern.
 pub const WILDCARD: &str = "*";
 
-/// A number that means nothing here.
+/// An unknown enum code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("unknown {what} {code}")]
 pub struct UnknownCode {
-    /// What it should be.
+    /// The name of the enum.
     pub what: &'static str,
     /// The number.
     pub code: i8,
@@ -45,7 +45,7 @@ macro_rules! kafka_enum {
                 }
             }
 
-            /// The value of a name, in small or capital letters.
+            /// Parses a name, ignoring case.
             pub fn from_name(name: &str) -> Option<$name> {
                 $name::VALUES.iter().copied().find(|value| value.name().eq_ignore_ascii_case(name))
             }
@@ -64,7 +64,7 @@ macro_rules! kafka_enum {
                 known.ok_or(UnknownCode { what: $what, code })
             }
 
-            /// What a filter wants that has this number; `None` is every value.
+            /// Decodes the code in a filter; `None` matches every value.
             ///
             /// # Errors
             /// [`UnknownCode`].
@@ -100,17 +100,17 @@ kafka_enum! {
 }
 
 kafka_enum! {
-    /// How the name in a pattern is meant.
+    /// How the name in a pattern is matched.
     PatternType, "pattern type" {
         /// The whole name, or `*` for all.
         Literal = 3,
-        /// Its beginning.
+        /// A prefix of the name.
         Prefixed = 4,
     }
 }
 
 kafka_enum! {
-    /// What somebody does with a resource.
+    /// An operation on a resource.
     AclOperation, "operation" {
         /// Everything.
         All = 2,
@@ -154,12 +154,12 @@ kafka_enum! {
 }
 
 impl AclOperation {
-    /// Whether who is denied this operation is denied the other one.
+    /// Whether denying this operation also denies the other one.
     pub(super) fn denies(self, other: AclOperation) -> bool {
         self == AclOperation::All || self == other
     }
 
-    /// Whether who is allowed this operation is allowed the other one.
+    /// Whether allowing this operation also allows the other one.
     pub(super) fn allows(self, other: AclOperation) -> bool {
         use AclOperation::{Alter, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
         self.denies(other)
@@ -169,7 +169,7 @@ impl AclOperation {
 }
 
 impl ResourceType {
-    /// The operations that there are for it, which clients can ask about.
+    /// The operations that apply to this resource type, which clients can query.
     pub fn operations(self) -> &'static [AclOperation] {
         use AclOperation::{
             Alter, AlterConfigs, ClusterAction, Create, CreateTokens, Delete, Describe, DescribeConfigs,
@@ -195,9 +195,9 @@ impl ResourceType {
 pub struct ResourcePattern {
     /// Their type.
     pub resource_type: ResourceType,
-    /// How the name is meant.
+    /// How the name is matched.
     pub pattern_type: PatternType,
-    /// Their name, or its beginning.
+    /// Their name, or its prefix.
     pub name: String,
 }
 
@@ -213,7 +213,7 @@ pub enum BadPattern {
 }
 
 impl ResourcePattern {
-    /// Whether there can be a Kafka ACL for it; CreateAcls has to ask.
+    /// Validates the pattern. CreateAcls must call this.
     ///
     /// # Errors
     /// [`BadPattern`].
@@ -228,16 +228,16 @@ impl ResourcePattern {
     }
 }
 
-/// Who may or may not do what, from where.
+/// Allows or denies an operation to a principal from a host.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct AccessControlEntry {
-    /// Who; `User:*` is everybody.
+    /// The principal; `User:*` matches all users.
     pub principal: Principal,
     /// The address of the client, or `*`.
     pub host: String,
-    /// What.
+    /// The operation.
     pub operation: AclOperation,
-    /// Whether he may.
+    /// Allow or Deny.
     pub permission_type: AclPermissionType,
 }
 
@@ -246,6 +246,6 @@ pub struct AccessControlEntry {
 pub struct AclBinding {
     /// For which resources.
     pub pattern: ResourcePattern,
-    /// What holds for them.
+    /// The entry that applies to them.
     pub entry: AccessControlEntry,
 }

@@ -1,11 +1,11 @@
-//! Which Kafka ACLs a DescribeAcls or DeleteAcls request means.
+//! The filters of DescribeAcls and DeleteAcls requests.
 
 use super::binding::{
     AccessControlEntry, AclOperation, AclPermissionType, PatternType, ResourcePattern, ResourceType,
     UnknownCode, WILDCARD,
 };
 
-/// How a filter looks at patterns.
+/// How a filter matches patterns.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PatternFilter {
     /// Patterns of every type, by their own name.
@@ -31,7 +31,7 @@ impl PatternFilter {
     }
 }
 
-/// Which Kafka ACLs are meant. `None` is every value, and so is [`AclBindingFilter::default`].
+/// A filter for Kafka ACLs. `None` matches every value, and [`AclBindingFilter::default`] matches every ACL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AclBindingFilter {
     /// The type of the resources.
@@ -40,7 +40,7 @@ pub struct AclBindingFilter {
     pub name: Option<String>,
     /// Which patterns.
     pub pattern: PatternFilter,
-    /// The principal, as text: `User:*` means only the entries for everybody.
+    /// The principal, as text. `User:*` matches only the wildcard entries.
     pub principal: Option<String>,
     /// The host, as text.
     pub host: Option<String>,
@@ -51,7 +51,7 @@ pub struct AclBindingFilter {
 }
 
 impl AclBindingFilter {
-    /// Whether it means Kafka ACLs of this pattern.
+    /// Whether the filter matches this pattern.
     pub fn fits_pattern(&self, pattern: &ResourcePattern) -> bool {
         let is_type = self.resource_type.is_none_or(|wanted| wanted == pattern.resource_type);
         let name = self.name.as_ref();
@@ -68,7 +68,7 @@ impl AclBindingFilter {
             }
     }
 
-    /// Whether it means this entry, if it means its pattern.
+    /// Whether the filter matches this entry, regardless of its pattern.
     pub fn fits_entry(&self, entry: &AccessControlEntry) -> bool {
         self.principal.as_ref().is_none_or(|principal| *principal == entry.principal.to_string())
             && self.host.as_ref().is_none_or(|host| *host == entry.host)

@@ -1,9 +1,9 @@
-//! Who may do what with which resource: Kafka's ACLs, and the answer to a request.
+//! The Kafka authorizer: stores ACLs and decides whether a request is allowed.
 //!
-//! A pattern covers a resource if it is the resource's name, `*`, or a beginning of the name. All that cover one count together: one Deny
-//! that fits decides, else one Allow. Nothing binds super users.
+//! A pattern covers a resource if it is the resource's name, `*`, or a prefix of the name. All covering patterns are evaluated
+//! together: any matching Deny wins, and otherwise one matching Allow suffices. Super users bypass all ACLs.
 //!
-//! Invariant: what can't be read denies. A pattern whose entries make no sense is closed to all but super users.
+//! Invariant: it fails closed. A pattern with unparsable entries denies access to all but super users.
 
 mod binding;
 mod filter;
@@ -23,7 +23,7 @@ pub use filter::{AclBindingFilter, PatternFilter};
 use crate::principal::Principal;
 use crate::subject::Subject;
 
-/// Kafka's ACLs with what follows from them. Cloning shares the entries.
+/// Kafka's ACLs, indexed for authorization. Cloning shares the entries.
 #[derive(Clone, Debug, Default)]
 pub struct Authorizer {
     /// `allow.everyone.if.no.acl.found`: whether resources that no pattern with an entry covers are open.
@@ -38,16 +38,16 @@ struct Patterns {
     prefixed: BTreeMap<Arc<str>, Entries>,
 }
 
-/// What holds for a pattern.
+/// The entries of a pattern.
 #[derive(Clone, Debug)]
 enum Entries {
-    /// Each once, by principal.
+    /// Deduplicated and sorted by principal.
     Known(Arc<[AccessControlEntry]>),
     Unreadable,
 }
 
 impl Authorizer {
-    /// Sets the entries of a pattern. Without any, it is as if it had never been.
+    /// Sets the entries of a pattern. An empty list removes the pattern.
     pub fn set(&mut self, pattern: &ResourcePattern, mut entries: Vec<AccessControlEntry>) {
         entries.sort_unstable();
         entries.dedup();
@@ -55,7 +55,7 @@ impl Authorizer {
         self.put(pattern, entries);
     }
 
-    /// Closes what a pattern covers, because its entries make no sense.
+    /// Denies access to everything that a pattern covers, because its entries are unparsable.
     pub fn set_unreadable(&mut self, pattern: &ResourcePattern) {
         self.put(pattern, Some(Entries::Unreadable));
     }
@@ -72,7 +72,7 @@ impl Authorizer {
         };
     }
 
-    /// Whether somebody at this address may do this with the resource of this name.
+    /// Whether a subject at this address may perform the operation on the named resource.
     pub fn is_allowed(
         &self,
         subject: &Subject,
@@ -102,7 +102,7 @@ impl Authorizer {
         is_allowed || !is_covered && self.allow_everyone_if_no_acl_found
     }
 
-    /// Whether somebody may do this with any resource of a type, be it one that doesn't exist yet.
+    /// Whether a subject may perform the operation on any resource of a type, including one that doesn't exist yet.
     pub fn is_allowed_on_any(
         &self,
         subject: &Subject,
@@ -121,7 +121,7 @@ impl Authorizer {
             || patterns.prefixed.keys().any(|prefix| is_allowed(&format!("{prefix}{UNUSED}")))
     }
 
-    /// The operations that somebody may do with a resource, as the bits that Metadata and the Describe requests show.
+    /// The operations that a subject may perform on a resource, as the bit field of Metadata and the Describe responses.
     pub fn authorized_operations(
         &self,
         subject: &Subject,
@@ -134,7 +134,7 @@ impl Authorizer {
         resource_type.operations().iter().filter(allowed).map(|operation| 1 << operation.code()).sum()
     }
 
-    /// The entries of a pattern; `None` if they make no sense.
+    /// The entries of a pattern; `None` if they are unparsable.
     pub fn entries(&self, pattern: &ResourcePattern) -> Option<&[AccessControlEntry]> {
         let names = self.types.get(&pattern.resource_type).map(|patterns| match pattern.pattern_type {
             PatternType::Literal => &patterns.literal,
@@ -147,7 +147,7 @@ impl Authorizer {
         }
     }
 
-    /// The Kafka ACLs that a filter means, in the order of their resources.
+    /// The Kafka ACLs that match a filter, ordered by resource.
     pub fn bindings<'a>(&'a self, filter: &'a AclBindingFilter) -> impl Iterator<Item = AclBinding> + 'a {
         let patterns = self.types.iter().flat_map(|(resource_type, patterns)| {
             let literal = patterns.literal.iter().map(|named| (PatternType::Literal, named));
@@ -185,7 +185,7 @@ fn prefixes<'a, V>(keys: &'a BTreeMap<Arc<str>, V>, name: &'a str) -> impl Itera
     std::iter::from_fn(move || {
         loop {
             let name = rest?;
-            // No key between this one and `name` is a beginning of `name`, nor is one that is longer than what both have in common.
+            // No key between this one and `name` is a prefix of `name`, nor is any key longer than their common prefix.
             let before = (Bound::Unbounded, Bound::Included(name));
             let (key, value) = keys.range::<str, _>(before).next_back()?;
             let common = name.char_indices().zip(key.chars()).find(|((_, one), other)| one != other);
@@ -201,7 +201,7 @@ fn prefixes<'a, V>(keys: &'a BTreeMap<Arc<str>, V>, name: &'a str) -> impl Itera
     })
 }
 
-/// The entries for a principal and for everybody.
+/// The entries for a principal and for the wildcard principal.
 fn for_principal<'a>(
     entries: &'a [AccessControlEntry],
     principal: &'a Principal,
@@ -216,7 +216,7 @@ fn for_principal<'a>(
     for_all.iter().chain(of(principal))
 }
 
-/// Whether an entry's host means this address. A name of a host means none, as in Kafka.
+/// Whether an entry's host matches this address. A host name never matches, as in Kafka.
 fn fits_host(wanted: &str, host: IpAddr) -> bool {
     wanted == WILDCARD
         || wanted.parse::<IpAddr>().is_ok_and(|wanted| wanted.to_canonical() == host.to_canonical())

@@ -23,15 +23,15 @@ struct Entry {
     operation: String,
 }
 
-/// The data of a znode are no Kafka ACLs.
+/// The data of a znode is not a valid list of Kafka ACLs.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid Kafka ACL data: {0}")]
 pub struct BadAcls(String);
 
-/// Reads the entries of a znode. No data are no entries.
+/// Decodes the entries of a znode. Empty data means no entries.
 ///
 /// # Errors
-/// Data that can't be understood whole: to leave out a part could leave out a Deny.
+/// Any part of the data is invalid. Skipping that part could drop a Deny.
 pub fn decode(data: &[u8]) -> Result<Vec<AccessControlEntry>, BadAcls> {
     if data.is_empty() {
         return Ok(Vec::new());

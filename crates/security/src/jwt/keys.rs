@@ -1,6 +1,7 @@
-//! The public keys of an OAuth service (a JSON Web Key Set, RFC 7517), and the signatures that they check (RFC 7518, RFC 8037).
+//! The public keys of an OAuth provider (a JSON Web Key Set, RFC 7517), and signature verification (RFC 7518, RFC 8037).
 //!
-//! Invariant: the key decides which algorithms there are. No token chooses one that its key wasn't made for, and none that needs a shared secret.
+//! Invariant: the key determines the allowed algorithms. A token cannot select one that does not fit its key, nor one that uses a
+//! shared secret.
 
 use aws_lc_rs::signature::{self as ways, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey};
 use serde::Deserialize;
@@ -9,7 +10,7 @@ use super::BadToken;
 
 /// How many keys a set may have. A token without `kid` is tried with each.
 const KEYS_MAX: usize = 64;
-/// In front of the two coordinates of a point (SEC 1).
+/// The prefix of an uncompressed point (SEC 1).
 const WHOLE_POINT: u8 = 4;
 
 /// The keys of a service. The default has none.
@@ -19,7 +20,7 @@ pub struct KeySet(Vec<Key>);
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Key {
     id: Option<String>,
-    /// The only one that it is for, if it says so.
+    /// The only algorithm that the key may be used with, if specified.
     algorithm: Option<String>,
     numbers: Numbers,
 }
@@ -30,7 +31,7 @@ enum Numbers {
     Curve { name: String, point: Vec<u8> },
 }
 
-/// A key as it is written.
+/// A key in its JSON form.
 #[derive(Deserialize)]
 struct Written {
     kty: String,
@@ -46,13 +47,13 @@ struct Written {
     y: Option<String>,
 }
 
-/// Why a text is no set of keys.
+/// Why a text is not a usable key set.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KeySetError {
-    /// It is something else.
+    /// It cannot be parsed.
     #[error("expected JSON of the form {{\"keys\":[...]}}")]
     Unreadable,
-    /// Nothing in it is of use.
+    /// It contains no usable key.
     #[error("it has no RSA, EC or OKP signing key")]
     NoKey,
     /// There are too many.
@@ -61,7 +62,7 @@ pub enum KeySetError {
 }
 
 impl KeySet {
-    /// Reads a set. Keys that check no signatures, or are of an unknown kind, are passed over, as the RFC wants it.
+    /// Parses a key set. Keys that are not for signatures or have an unknown type are skipped, as the RFC requires.
     ///
     /// # Errors
     /// [`KeySetError`].
@@ -80,7 +81,7 @@ impl KeySet {
         }
     }
 
-    /// Whether the holder of the key with this id, or of any key, has signed the message.
+    /// Verifies the signature with the key that has this id, or without an id with any key.
     pub(super) fn check(
         &self,
         id: Option<&str>,

@@ -1,7 +1,7 @@
-//! Tokens of an OAuth service (JSON Web Tokens, RFC 7519): whether one is good, and for whom.
+//! Validation of OAuth tokens (JSON Web Tokens, RFC 7519).
 //!
-//! Invariants: no claim is looked at before the signature is checked; where there are keys a token without a signature is never good; a reason
-//! holds nothing of the token.
+//! Invariants: no claim is read before the signature is verified. If keys are configured, an unsigned token is never valid.
+//! Errors contain no part of the token.
 
 mod keys;
 
@@ -12,16 +12,16 @@ use serde_json::{Map, Value};
 
 pub use keys::{KeySet, KeySetError};
 
-/// Whose word a token must be.
+/// The signature that a token must have.
 #[derive(Clone, Copy, Debug)]
 pub enum Signer<'a> {
-    /// That of the holder of one of these keys.
+    /// A signature by one of these keys.
     Keys(&'a KeySet),
-    /// Nobody's: everybody writes his own, as for Kafka's `OAuthBearerUnsecuredValidatorCallbackHandler`.
+    /// None: clients create their own tokens, as with Kafka's `OAuthBearerUnsecuredValidatorCallbackHandler`.
     Nobody,
 }
 
-/// What a token must say.
+/// The claims that a token must have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenRules {
     /// The claim that names the user.
@@ -30,7 +30,7 @@ pub struct TokenRules {
     pub scope_claim: String,
     /// The scopes of which it must have all.
     pub required_scopes: Vec<String>,
-    /// Who must have issued it.
+    /// The required issuer.
     pub issuer: Option<String>,
     /// The audiences of which it must name one. If there are none, a signed token must have no `aud`.
     pub audiences: Vec<String>,
@@ -38,7 +38,7 @@ pub struct TokenRules {
     pub skew_ms: i64,
 }
 
-/// Whom a good token is for.
+/// The identity in a valid token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bearer {
     /// The user.
@@ -47,28 +47,28 @@ pub struct Bearer {
     pub expires_ms: i64,
 }
 
-/// Why a token is not good.
+/// Why a token is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BadToken {
-    /// It is something else.
+    /// It cannot be parsed.
     #[error("it is not a JSON Web Token")]
     Unreadable,
     /// The service may have a new key.
     #[error("its key ID is unknown")]
     UnknownKey,
-    /// It was changed, or written by somebody else.
+    /// The signature is wrong: the token was modified or forged.
     #[error("its signature is invalid")]
     Signature,
     /// There are no keys to check it with.
     #[error("it is signed, but this listener accepts only unsecured tokens")]
     Signed,
-    /// What every token has.
+    /// A required claim is missing.
     #[error("it has no valid {0}")]
     Lacks(&'static str),
-    /// Its time is over.
+    /// It has expired.
     #[error("it has expired")]
     Expired,
-    /// Its time has not come.
+    /// It is not valid yet.
     #[error("it is not valid yet")]
     Early,
     /// `iss`
@@ -86,15 +86,15 @@ pub enum BadToken {
 struct Header {
     alg: String,
     kid: Option<String>,
-    /// What must be understood, of which nothing is here.
+    /// Critical extensions, none of which are supported.
     crit: Option<Value>,
 }
 
 impl TokenRules {
-    /// Whom a token is for at this moment.
+    /// Validates a token at the given time and returns its identity.
     ///
     /// # Errors
-    /// It isn't good.
+    /// The token is invalid.
     pub fn judge(&self, token: &str, signer: Signer<'_>, now_ms: i64) -> Result<Bearer, BadToken> {
         let claims = claims(token, signer)?;
         let expires_ms = self.end(&claims, signer, now_ms)?;
@@ -124,7 +124,7 @@ impl TokenRules {
         }
     }
 
-    /// Until when a token is good, if it is now.
+    /// The expiry time of a token that is currently valid.
     fn end(&self, claims: &Map<String, Value>, signer: Signer<'_>, now_ms: i64) -> Result<i64, BadToken> {
         // Seconds, perhaps with a fraction. What is too large for a number becomes the largest.
         let moment = |claim: &str| match claims.get(claim) {
@@ -142,13 +142,13 @@ impl TokenRules {
         if issued_ms.into_iter().chain(moment("nbf")?).any(|from_ms| from_ms > latest_ms) {
             return Err(BadToken::Early);
         }
-        // What is taken only because clocks differ is good for as long as they may.
+        // A token that is accepted only because of the allowed clock skew expires when the skew is used up.
         let ends = [expires_ms, expires_ms.saturating_add(self.skew_ms)];
         ends.into_iter().find(|end_ms| *end_ms > now_ms).ok_or(BadToken::Expired)
     }
 }
 
-/// What a token says, if it is the signer who says it.
+/// Verifies the signature and returns the claims.
 fn claims(token: &str, signer: Signer<'_>) -> Result<Map<String, Value>, BadToken> {
     let (signed, signature) = token.rsplit_once('.').ok_or(BadToken::Unreadable)?;
     let (header, claims) = signed.split_once('.').ok_or(BadToken::Unreadable)?;
@@ -171,7 +171,7 @@ fn json<T: serde::de::DeserializeOwned>(part: &str) -> Result<T, BadToken> {
     decode(part).and_then(|bytes| serde_json::from_slice(&bytes).ok()).ok_or(BadToken::Unreadable)
 }
 
-/// Base64 for URLs. It is to have no padding, but some write it.
+/// Decodes base64url. It should have no padding, but some issuers add it.
 fn decode(text: &str) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
 }

@@ -1,8 +1,9 @@
-//! Tokens that come in at a steady rate and are taken for changes of topics and partitions (`controller_mutation_rate`).
+//! A token bucket that limits changes of topics and partitions (`controller_mutation_rate`).
 
 use super::Windows;
 
-/// A bucket that holds what comes in during all windows. A request that finds any token is carried out whole, so the bucket can owe some.
+/// A bucket whose capacity is the tokens of all windows. A request that finds any token is executed in full, so the level can
+/// become negative.
 #[derive(Clone, Debug)]
 pub struct TokenBucket {
     windows: Windows,
@@ -33,17 +34,17 @@ impl TokenBucket {
         self.filled_ms = Some(now_ms);
     }
 
-    /// Whether it is full again, so that a new one would do the same.
+    /// Whether it is full, and thus equivalent to a new one.
     pub fn is_full(&self, limit: f64, now_ms: u64) -> bool {
         self.level(limit, now_ms) >= self.room(limit)
     }
 
-    /// How long until it owes nothing, in milliseconds.
+    /// The time until the level is no longer negative, in milliseconds.
     fn throttle_ms(&self, limit: f64) -> u64 {
         if self.tokens < 0.0 { (-self.tokens / limit * 1000.0).round() as u64 } else { 0 }
     }
 
-    /// Takes tokens unless it owes some. For clients that know THROTTLING_QUOTA_EXCEEDED.
+    /// Takes tokens unless the level is negative. For clients that support THROTTLING_QUOTA_EXCEEDED.
     ///
     /// # Errors
     /// After how many milliseconds the client may try again.
@@ -56,7 +57,7 @@ impl TokenBucket {
         Ok(())
     }
 
-    /// Takes tokens in any case. Returns for how many milliseconds the client must be kept quiet.
+    /// Takes tokens unconditionally. Returns the throttle time in milliseconds.
     pub fn take(&mut self, tokens: f64, limit: f64, now_ms: u64) -> u64 {
         self.fill(limit, now_ms);
         self.tokens -= tokens;

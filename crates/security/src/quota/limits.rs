@@ -1,6 +1,7 @@
-//! Which limit holds for whom.
+//! Resolves which quota applies to a client.
 //!
-//! Limits are set for a user, for a client id, or for a client id of a user, each by name or as the default. The most exact one holds.
+//! Limits are set for a user, for a client id, or for a client id of a user, each by name or as the default. The most specific
+//! one applies.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -38,11 +39,11 @@ impl ClientQuotaType {
     }
 }
 
-/// The limits that are set in one place.
+/// The limits of one entity.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Limits([Option<f64>; ClientQuotaType::ALL.len()]);
 
-/// A limit that is no number above 0.
+/// A limit that is not a positive number.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key} is {value:?}, but must be a positive number")]
 pub struct BadLimit {
@@ -77,12 +78,12 @@ fn number(key: &'static str, value: &str) -> Result<f64, BadLimit> {
     number.ok_or_else(|| BadLimit { key, value: value.to_owned() })
 }
 
-/// For which name something is set; `<default>` in znodes.
+/// The name that a limit is set for, or the default (`<default>` in znodes).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Entity {
-    /// For all that have nothing of their own.
+    /// Applies to all names without a limit of their own.
     Default,
-    /// For one.
+    /// Applies to one name.
     Named(String),
 }
 
@@ -100,7 +101,7 @@ impl<T: Default> Default for ByName<T> {
 }
 
 impl<T: Default + PartialEq> ByName<T> {
-    /// Changes a value. One that says nothing any more is not kept.
+    /// Changes a value, and removes it if it becomes empty.
     fn change(&mut self, entity: &Entity, change: impl FnOnce(&mut T)) {
         match entity {
             Entity::Default => change(&mut self.default),
@@ -122,7 +123,7 @@ impl<T: Default + PartialEq> ByName<T> {
         }
     }
 
-    /// Everything that says something.
+    /// All non-empty values.
     fn entries(&self) -> impl Iterator<Item = (Entity, &T)> {
         let default = Some((Entity::Default, &self.default)).filter(|(_, value)| **value != T::default());
         self.named.iter().map(|(name, value)| (Entity::Named(name.clone()), value)).chain(default)
@@ -154,19 +155,19 @@ pub struct ClientQuotas {
     clients: ByName<Limits>,
 }
 
-/// A limit, and whose doings count together under it.
+/// A limit, and which clients share it.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct ClientQuota {
     /// How much per second.
     pub limit: f64,
-    /// Whether each user counts for himself. A default gives every user the same limit, and not one to share.
+    /// Whether each user is metered separately. A default gives every user the same limit, not a shared one.
     pub per_user: bool,
-    /// Whether each client id counts for itself.
+    /// Whether each client id is metered separately.
     pub per_client_id: bool,
 }
 
 impl ClientQuotas {
-    /// Sets what holds for a user, a client id, or a client id of a user. No limits are as if they had never been.
+    /// Sets the limits of a user, a client id, or a client id of a user. Empty limits remove the entry.
     pub fn set(&mut self, user: Option<&Entity>, client_id: Option<&Entity>, limits: Limits) {
         match (user, client_id) {
             (Some(user), Some(client_id)) => {
@@ -200,7 +201,7 @@ impl ClientQuotas {
         of_users.chain(self.clients.entries().map(|(id, limits)| (None, Some(id), *limits)))
     }
 
-    /// Whether anybody has a limit of this kind.
+    /// Whether any entity has a limit of this kind.
     pub fn has(&self, quota: ClientQuotaType) -> bool {
         let is_set = |limits: &Limits| limits.get(quota).is_some();
         self.clients.values().any(is_set)

@@ -1,7 +1,7 @@
-//! Client quotas of Kafka: how much a user and a client id may do on one node, and how long who does more must wait.
+//! Kafka client quotas: the limits of users and client ids on one node, and the throttle time for exceeding them.
 //!
-//! [`ClientQuotas`] says which limit holds, and who counts together; [`Rate`] and [`TokenBucket`] count. Quotas of znodes are another thing and
-//! belong to the crate `tree`.
+//! [`ClientQuotas`] resolves which limit applies and which clients share it. [`Rate`] and [`TokenBucket`] measure usage. Znode
+//! quotas are unrelated and belong to the crate `tree`.
 
 mod bucket;
 mod limits;
@@ -38,8 +38,8 @@ impl Windows {
         u64::from(self.count).saturating_mul(self.length_ms)
     }
 
-    /// The most that one request should be given under a limit: what is allowed in the full windows. An answer of more would exceed the limit
-    /// by itself.
+    /// The most that one request should be given under a limit: the allowance of the full windows. A larger response would exceed
+    /// the limit by itself.
     pub fn most_at_once(self, limit: f64) -> f64 {
         limit * self.full_ms() as f64 / 1000.0
     }

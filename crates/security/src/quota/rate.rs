@@ -1,14 +1,14 @@
-//! How much happened per second lately, and the wait that brings it back under a limit.
+//! A sliding-window rate, and the throttle time that brings it back under a limit.
 
 use std::collections::VecDeque;
 
 use super::Windows;
 
-/// A counter of what happens. Moments are milliseconds of any clock that doesn't go back.
+/// A rate meter. Times are milliseconds of any monotonic clock.
 #[derive(Clone, Debug)]
 pub struct Rate {
     windows: Windows,
-    /// The oldest first. They are as many as there are windows and one more, because each begins with what it counts.
+    /// Oldest first. There is one more sample than windows, because each starts at its first event.
     samples: VecDeque<Sample>,
 }
 
@@ -25,7 +25,7 @@ impl Rate {
         Rate { windows, samples: VecDeque::new() }
     }
 
-    /// Counts something. A negative amount takes back what was counted and then not done.
+    /// Records an amount. A negative amount cancels one that was recorded but not used.
     pub fn record(&mut self, amount: f64, now_ms: u64) {
         while self.samples.front().is_some_and(|sample| self.is_over(sample, now_ms)) {
             self.samples.pop_front();
@@ -41,7 +41,7 @@ impl Rate {
         }
     }
 
-    /// Whether nothing counts any more, so that a new one would say the same.
+    /// Whether all samples have expired, so that it is equivalent to a new one.
     pub fn is_silent(&self, now_ms: u64) -> bool {
         self.samples.iter().all(|sample| self.is_over(sample, now_ms))
     }
@@ -54,7 +54,7 @@ impl Rate {
     fn measure(&self, now_ms: u64) -> (f64, f64) {
         let mut counting = self.samples.iter().filter(|sample| !self.is_over(sample, now_ms)).peekable();
         let elapsed = counting.peek().map_or(0, |oldest| now_ms.saturating_sub(oldest.start_ms));
-        // Who has just begun is measured as if he had been quiet before: he may exceed the limit for a moment.
+        // A new client is measured as if it had been idle before, so it may briefly exceed the limit.
         let full = self.windows.full_ms();
         let length = self.windows.length_ms.max(1);
         let window = if elapsed < full { full + elapsed % length } else { elapsed };

@@ -1,10 +1,10 @@
-//! The client's side of a login, for nodes that call each other.
+//! The client side of SASL, for connections between nodes.
 
 use super::scram::ScramClient;
 use super::{Mechanism, RANDOM_BYTES, SaslError, plain};
 use crate::secret::Secret;
 
-/// One login at another node.
+/// One authentication exchange with another node.
 #[derive(Debug)]
 pub struct SaslClient(State);
 
@@ -16,7 +16,7 @@ enum State {
 }
 
 impl SaslClient {
-    /// Begins a login: the machine, and the first message.
+    /// Starts an exchange. Returns the state machine and the first message.
     pub fn new(
         mechanism: Mechanism,
         name: &str,
@@ -32,7 +32,7 @@ impl SaslClient {
         }
     }
 
-    /// Takes the server's answer. Returns the next message, or `None`: the login has succeeded.
+    /// Processes the server's response. Returns the next message, or `None` if authentication has succeeded.
     ///
     /// # Errors
     /// [`SaslError::ServerNotProven`] if the server doesn't know the password, [`SaslError::Malformed`], [`SaslError::Over`].

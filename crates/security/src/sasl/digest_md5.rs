@@ -1,6 +1,6 @@
-//! SASL DIGEST-MD5 (RFC 2831) as ZooKeeper uses it: its one realm, `md5-sess`, and no protection of what follows.
+//! SASL DIGEST-MD5 (RFC 2831) as ZooKeeper uses it: a fixed realm, `md5-sess`, and no integrity or confidentiality layer.
 //!
-//! MD5 is broken for much else; a login by it is as good as its password is hard to guess for somebody who has listened.
+//! MD5 is broken for many other purposes. Here, security depends on the password resisting an offline attack by an eavesdropper.
 
 use md5::{Digest, Md5};
 use subtle::ConstantTimeEq;
@@ -10,13 +10,13 @@ use crate::secret::Passwords;
 use crate::subject::Proof;
 
 const NAME: &str = "DIGEST-MD5";
-/// Both sides know the realm and the service, whatever the server is called.
+/// The realm and the service are fixed, regardless of the server's name.
 const REALM: &str = "zk-sasl-md5";
 const DIGEST_URI: &str = "zookeeper/zk-sasl-md5";
 /// A nonce is used once, so this is always the count.
 const NONCE_COUNT: &str = "00000001";
 
-/// One login of a ZooKeeper client.
+/// One authentication exchange with a ZooKeeper client.
 #[derive(Debug)]
 pub struct DigestMd5Server(State);
 
@@ -28,7 +28,7 @@ enum State {
 }
 
 impl DigestMd5Server {
-    /// Begins a login.
+    /// Starts an exchange.
     pub fn new(random: &[u8; RANDOM_BYTES]) -> DigestMd5Server {
         DigestMd5Server(State::First { nonce: nonce(random) })
     }
@@ -56,7 +56,7 @@ fn malformed(reason: &'static str) -> SaslError {
     SaslError::Malformed { mechanism: NAME, reason }
 }
 
-/// What a client answers: `name=value` or `name="value"`, with commas between them.
+/// A client's response: comma-separated `name=value` or `name="value"`.
 #[derive(Default)]
 struct Response {
     username: Option<Vec<u8>>,
@@ -177,7 +177,7 @@ impl Response {
     }
 }
 
-/// The value at the beginning, and what is behind it.
+/// Parses the leading value. Returns it with the rest of the text.
 fn value(text: &[u8]) -> Result<(Vec<u8>, &[u8]), SaslError> {
     let Some(quoted) = text.strip_prefix(b"\"") else {
         let end = text.iter().position(|byte| *byte == b',').unwrap_or(text.len());
@@ -210,7 +210,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn javas_clients_log_in_and_get_the_proof_that_they_want() {
+    fn java_clients_authenticate_and_get_the_expected_rspauth() {
         // Client and server of OpenJDK 17 with each other, as ZooKeeper's classes start them.
         for (name, password, nonce, cnonce, response, end) in [
             (
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn kazoos_client_logs_in() {
+    fn kazoos_client_authenticates() {
         // pure-sasl 0.6.2, which kazoo uses: it names no character set and no authorization id.
         let mut server = DigestMd5Server(State::Final { nonce: "bm9uY2Utb2YtdGhlLXNlcnZlcg".to_owned() });
         let message = br#"qop=auth,realm="zk-sasl-md5",username="bob",nonce="bm9uY2Utb2YtdGhlLXNlcnZlcg",cnonce="03347899374955343",nc=00000001,digest-uri="zookeeper/zk-sasl-md5",response=8203ede122196acdd15e00f7d58ddf95"#;

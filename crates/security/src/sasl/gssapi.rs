@@ -1,8 +1,9 @@
-//! SASL GSSAPI (RFC 4752): a client shows a Kerberos ticket, and both sides agree that nothing protects what follows; TLS is there for that.
+//! SASL GSSAPI (RFC 4752): the client presents a Kerberos ticket, and no security layer is negotiated. Use TLS to protect the
+//! traffic.
 //!
-//! Tickets are checked by the system's Kerberos library, which only some builds have: it comes in as a [`Service`].
+//! Tickets are verified by the system's Kerberos library, which only some builds include. It is injected as a [`Service`].
 //!
-//! Invariant: a client is who its ticket says, whoever else it asks to act as.
+//! Invariant: a client's identity is that of its ticket, regardless of the authorization ID that it requests.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,7 +15,7 @@ use crate::subject::Proof;
 
 /// The mechanism's name.
 pub const NAME: &str = "GSSAPI";
-/// What to tell somebody who asks a build without the library for Kerberos.
+/// The error for enabling Kerberos in a build without the library.
 pub const NOT_BUILT: &str =
     "this build does not support Kerberos; build with `cargo build --release -p zoolog --features gssapi`";
 /// The longest message. Tickets of Active Directory have up to 64 KiB.
@@ -22,37 +23,37 @@ const MESSAGE_BYTES_MAX: usize = 128 << 10;
 /// The bit for "no security layer", and the size of its buffers.
 const NO_LAYER: [u8; 4] = [1, 0, 0, 0];
 
-/// Finds the key that a `Krb5LoginModule` names, or says why not.
+/// Loads the key that a `Krb5LoginModule` specifies, or returns the reason for the failure.
 pub type OpenService = fn(&LoginModule) -> Result<Arc<dyn Service>, String>;
 
-/// Whom clients bring tickets for.
+/// The Kerberos service that clients present tickets for.
 pub trait Service: fmt::Debug + Send + Sync {
     /// The realm of principals that name none.
     fn default_realm(&self) -> &str;
-    /// Begins with a client.
+    /// Creates the security context for a client.
     fn context(&self) -> Box<dyn Context>;
 }
 
-/// What the library knows of one client. Errors are in its words.
+/// The library's security context for one client. Errors are the library's messages.
 pub trait Context: fmt::Debug + Send + Sync {
-    /// Takes a token: the answer, which may be empty, and the client's principal once that is proven.
+    /// Processes a token. Returns the response, which may be empty, and the client's principal once it is authenticated.
     fn accept(&mut self, token: &[u8]) -> Result<(Vec<u8>, Option<String>), String>;
     /// Signs a message for the client.
     fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, String>;
-    /// What the client has signed.
+    /// Verifies and unwraps a message from the client.
     fn open(&mut self, message: &[u8]) -> Result<Vec<u8>, String>;
 }
 
-/// How clients log in by Kerberos at a door.
+/// The Kerberos configuration of a front end.
 #[derive(Clone, Debug)]
 pub struct Kerberos {
-    /// Who checks their tickets.
+    /// Verifies tickets.
     pub service: Arc<dyn Service>,
-    /// What they are called.
+    /// Maps principals to names.
     pub naming: Arc<Naming>,
 }
 
-/// One login of a client.
+/// One authentication exchange with a client.
 #[derive(Debug)]
 pub struct GssapiServer {
     at: Kerberos,
@@ -62,17 +63,17 @@ pub struct GssapiServer {
 
 #[derive(Debug)]
 enum State {
-    /// Tokens come until the principal is proven.
+    /// Tokens are exchanged until the principal is authenticated.
     Accepting,
-    /// The client is to say that it has the last token.
+    /// Waiting for the client to acknowledge the last token.
     Accepted(String),
-    /// It is to choose a layer.
+    /// Waiting for the client to choose a security layer.
     Offered(String),
     Over,
 }
 
 impl GssapiServer {
-    /// Begins a login.
+    /// Starts an exchange.
     pub fn new(at: &Kerberos) -> GssapiServer {
         GssapiServer { at: at.clone(), context: at.service.context(), state: State::Accepting }
     }

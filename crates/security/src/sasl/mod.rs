@@ -1,10 +1,11 @@
-//! Logins by SASL, as exchanges of bytes. Each is a machine that takes the other side's message and says what to answer.
+//! SASL authentication. Each mechanism is a state machine that takes the peer's message and returns the response.
 //!
-//! Invariants: a message of more than [`MESSAGE_BYTES_MAX`] is refused before it is looked at; a failure ends the exchange and tells neither
-//! whether the user exists nor anything that the client sent; secrets are compared in constant time.
+//! Invariants: a message larger than [`MESSAGE_BYTES_MAX`] is rejected before it is parsed. A failure ends the exchange, and
+//! reveals neither whether the user exists nor anything that the client sent. Secrets are compared in constant time.
 //!
-//! [`SaslServer`] serves the mechanisms with passwords of Kafka listeners, [`DigestMd5Server`] ZooKeeper's. [`SaslClient`] is the other side, for nodes
-//! that call each other. [`oauthbearer`] is for tokens of OAuth, [`gssapi`] for tickets of Kerberos; their messages may be longer.
+//! [`SaslServer`] implements the password mechanisms of Kafka listeners, and [`DigestMd5Server`] that of ZooKeeper.
+//! [`SaslClient`] is the client side, for connections between nodes. [`oauthbearer`] handles OAuth tokens and [`gssapi`] Kerberos
+//! tickets; their messages may be longer.
 
 mod client;
 mod digest_md5;
@@ -30,10 +31,10 @@ pub const MESSAGE_BYTES_MAX: usize = 16 << 10;
 /// The random bytes that an exchange needs.
 pub const RANDOM_BYTES: usize = 24;
 
-/// A mechanism with passwords of a Kafka listener (`sasl.enabled.mechanisms`).
+/// A password mechanism of a Kafka listener (`sasl.enabled.mechanisms`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Mechanism {
-    /// The password itself; it wants TLS.
+    /// Sends the password in clear text, so it should be used with TLS.
     Plain,
     /// A proof of the password, by one of two hashes.
     Scram(ScramMechanism),
@@ -76,58 +77,58 @@ impl FromStr for Mechanism {
     }
 }
 
-/// How an exchange goes on after a client's message.
+/// The next step of an exchange after a client's message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Send this, and give the exchange what comes back.
+    /// Send this, and pass the client's reply to the exchange.
     Continue(Vec<u8>),
-    /// The client has proven who it is.
+    /// The client is authenticated.
     Done(Login),
 }
 
-/// A login that has succeeded.
+/// A successful authentication.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Login {
-    /// What the client is still to be sent; it may be empty.
+    /// The final message to the client; it may be empty.
     pub answer: Vec<u8>,
-    /// Who it is.
+    /// The authenticated identity.
     pub proof: Proof,
     /// When the credential ends, in milliseconds since 1970, if it does.
     pub expires_ms: Option<i64>,
 }
 
-/// A login that has failed. The text may be sent to the other side: it holds no secret.
+/// An authentication failure. The message contains no secret and may be sent to the peer.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SaslError {
-    /// A message that is none of the mechanism's.
+    /// A message that is invalid for the mechanism.
     #[error("Authentication failed: the {mechanism} message is malformed, {reason}")]
     Malformed {
-        /// Whose message it should be.
+        /// The mechanism's name.
         mechanism: &'static str,
         /// What is wrong with it.
         reason: &'static str,
     },
-    /// A wrong password, or a user that there isn't.
+    /// A wrong password or an unknown user.
     #[error("Authentication failed: invalid credentials with SASL mechanism {0}")]
     InvalidCredentials(&'static str),
-    /// A token of OAuth that isn't good.
+    /// An invalid OAuth token.
     #[error("Authentication failed: the token is not accepted, {0}")]
     Token(BadToken),
-    /// A ticket of Kerberos that isn't good, or whose principal gets no name.
+    /// An invalid Kerberos ticket, or a principal that no rule maps to a name.
     #[error("Authentication failed with SASL mechanism GSSAPI: {0}")]
     Kerberos(String),
-    /// A client wants to act as somebody else than who it proves to be.
+    /// The authorization ID differs from the authenticated identity.
     #[error("Authentication failed: the authorization id is not the user name")]
     OtherAuthorizationId,
-    /// A message behind the end of the exchange.
+    /// A message after the end of the exchange.
     #[error("Authentication failed: the SASL exchange is already complete")]
     Over,
-    /// To a client: the server doesn't know the password that it should check.
+    /// On the client: the server failed to prove that it knows the password.
     #[error("Authentication failed: invalid server signature")]
     ServerNotProven,
 }
 
-/// The bytes of a message as text, if there aren't too many.
+/// Decodes a message as text, if it is within the size limit.
 fn text<'a>(message: &'a [u8], mechanism: &'static str) -> Result<&'a str, SaslError> {
     let malformed = |reason| SaslError::Malformed { mechanism, reason };
     if message.len() > MESSAGE_BYTES_MAX {
@@ -136,7 +137,7 @@ fn text<'a>(message: &'a [u8], mechanism: &'static str) -> Result<&'a str, SaslE
     std::str::from_utf8(message).map_err(|_| malformed("it is not valid UTF-8"))
 }
 
-/// A nonce: characters that every mechanism lets through.
+/// A nonce of characters that every mechanism allows.
 fn nonce(random: &[u8; RANDOM_BYTES]) -> String {
     use base64::Engine;
     base64::engine::general_purpose::STANDARD_NO_PAD.encode(random)

@@ -1,4 +1,4 @@
-//! SASL OAUTHBEARER (RFC 7628): the messages around a token. Whether the token is good is for the caller to find out.
+//! SASL OAUTHBEARER (RFC 7628): the messages that carry a token. The caller validates the token.
 
 use std::collections::BTreeMap;
 
@@ -13,21 +13,21 @@ use crate::subject::Proof;
 pub const NAME: &str = "OAUTHBEARER";
 /// `sasl.server.max.receive.size`: tokens may be long.
 const MESSAGE_BYTES_MAX: usize = 512 << 10;
-/// Between the parts of a message, and all that a client says to a refusal.
+/// Separates the parts of a message. It is also the client's entire reply to an error.
 const SEPARATOR: char = '\x01';
 
-/// One login of a client.
+/// One authentication exchange with a client.
 #[derive(Debug, Default)]
 pub struct OAuthBearerServer {
-    /// What becomes of the next message, unless it is the first.
+    /// The error for the next message, unless that is the first.
     end: Option<SaslError>,
 }
 
 impl OAuthBearerServer {
-    /// Takes the client's next message; `judge` says whom a token is for.
+    /// Processes the client's next message. `judge` validates the token and returns its identity.
     ///
     /// # Errors
-    /// [`SaslError::Token`] after the client was told so, [`SaslError::Malformed`], [`SaslError::OtherAuthorizationId`], [`SaslError::Over`].
+    /// [`SaslError::Token`] after the error was sent to the client, [`SaslError::Malformed`], [`SaslError::OtherAuthorizationId`], [`SaslError::Over`].
     pub fn step(
         &mut self,
         message: &[u8],
@@ -52,14 +52,14 @@ impl OAuthBearerServer {
     }
 }
 
-/// A client's first message: `n,[a=authzid],` and, each with a `\x01` behind it, `auth=Bearer TOKEN` and extensions.
+/// A client's first message: `n,[a=authzid],`, then `auth=Bearer TOKEN` and extensions, each followed by `\x01`.
 #[derive(Clone, Debug)]
 pub struct BearerToken {
-    /// The token. Who has it can act for its user.
+    /// The token. Its holder can act as its user.
     pub token: Secret,
-    /// Who the client wants to act as: it must be the user of the token. Empty if the client doesn't say.
+    /// The requested authorization ID, which must be the token's user. Empty if unspecified.
     pub authorization_id: String,
-    /// What the client says besides; nothing of it is proven.
+    /// The client's extensions. They are not authenticated.
     pub extensions: BTreeMap<String, String>,
 }
 
@@ -110,7 +110,8 @@ impl BearerToken {
     }
 }
 
-/// The answer to a token that isn't good, such as `{"status":"invalid_token"}`. The client says `\x01` to that and has failed.
+/// The response to an invalid token, such as `{"status":"invalid_token"}`. The client replies with `\x01`, and the exchange
+/// fails.
 pub fn refusal(status: &str, scope: Option<&str>) -> Vec<u8> {
     #[derive(Serialize)]
     struct Refusal<'a> {

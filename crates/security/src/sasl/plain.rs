@@ -7,7 +7,7 @@ use crate::subject::Proof;
 
 pub(super) const NAME: &str = "PLAIN";
 
-/// Who the message proves its sender to be.
+/// Verifies a message and returns the sender's identity.
 pub(super) fn check(message: &[u8], passwords: &Passwords) -> Result<Proof, SaslError> {
     let malformed = |reason| SaslError::Malformed { mechanism: NAME, reason };
     let mut parts = text(message, NAME)?.split('\0');

@@ -1,21 +1,22 @@
-//! The server's side of a login on a Kafka listener.
+//! The server side of SASL on a Kafka listener.
 
 use super::scram::{ScramAccount, ScramServer, ScramUser};
 use super::{Login, Mechanism, RANDOM_BYTES, SaslError, ScramMechanism, Step, plain};
 use crate::secret::Passwords;
 
-/// What logins are checked against at this moment.
+/// The current credentials that clients are authenticated against.
 #[derive(Clone, Copy)]
 pub struct Accounts<'a> {
     /// For PLAIN: `user_NAME="password"` of the listener's JAAS configuration.
     pub passwords: &'a Passwords,
     /// For SCRAM: finds a user's credential, or that of a delegation token that has not expired.
     pub scram: &'a dyn Fn(ScramMechanism, &ScramUser) -> Option<ScramAccount>,
-    /// For SCRAM: unknown users are shown a salt that is made of this. It must be secret, and the same on all nodes and after a restart.
+    /// For SCRAM: the secret from which the fake salts of unknown users are derived. It must be the same on all nodes and after a
+    /// restart.
     pub salt_secret: &'a [u8],
 }
 
-/// One login of a client.
+/// One authentication exchange with a client.
 #[derive(Debug)]
 pub struct SaslServer(State);
 
@@ -27,7 +28,7 @@ enum State {
 }
 
 impl SaslServer {
-    /// Begins a login.
+    /// Starts an exchange.
     pub fn new(mechanism: Mechanism, random: &[u8; RANDOM_BYTES]) -> SaslServer {
         SaslServer(match mechanism {
             Mechanism::Plain => State::Plain,
@@ -40,7 +41,7 @@ impl SaslServer {
     /// # Errors
     /// Any of [`SaslError`] but [`SaslError::ServerNotProven`]. The exchange is over then, and the connection should be, too.
     pub fn step(&mut self, message: &[u8], accounts: &Accounts<'_>) -> Result<Step, SaslError> {
-        // Whatever happens, nothing of this message's state is left unless the exchange goes on.
+        // The state becomes `Over` unless this step explicitly continues the exchange.
         match std::mem::replace(&mut self.0, State::Over) {
             State::Plain => {
                 let proof = plain::check(message, accounts.passwords)?;

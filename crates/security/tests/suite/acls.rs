@@ -1,4 +1,4 @@
-//! Owns the tests of Kafka's ACLs: who may do what, against a naive model; the znodes' JSON, as Kafka 3.9 writes it; filters of requests.
+//! Tests of Kafka ACLs: decisions against a naive model, the znode JSON of Kafka 3.9, and request filters.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -51,7 +51,7 @@ fn authorizer(acls: &[(ResourcePattern, AccessControlEntry)]) -> Authorizer {
 }
 
 #[test]
-fn patterns_cover_by_name_by_beginning_and_all() {
+fn patterns_match_by_name_prefix_and_wildcard() {
     let authorizer = authorizer(&[
         (pattern(Topic, Literal, "orders"), entry("User:ann", Allow, Read, "*")),
         (pattern(Topic, Prefixed, "pay"), entry("User:bob", Allow, Write, "10.0.0.1")),
@@ -103,7 +103,7 @@ fn hosts_are_addresses_however_they_are_written() {
 }
 
 #[test]
-fn nothing_binds_super_users_and_what_nobody_named_can_be_open() {
+fn super_users_bypass_acls_and_resources_without_acls_can_be_open() {
     let rules = SubjectRules {
         super_users: parse_super_users("User:root").expect("it is good"),
         ..SubjectRules::default()
@@ -116,16 +116,16 @@ fn nothing_binds_super_users_and_what_nobody_named_can_be_open() {
         authorizer.is_allowed(who, at("::1"), Read, Topic, name)
     };
     assert!(may(&authorizer, &root, "t") && !may(&authorizer, &somebody("ann"), "t"));
-    assert!(!may(&authorizer, &somebody("bob"), "other"), "what nobody named is closed");
+    assert!(!may(&authorizer, &somebody("bob"), "other"), "a resource without ACLs is denied");
     authorizer.allow_everyone_if_no_acl_found = true;
     assert!(may(&authorizer, &somebody("bob"), "other") && may(&authorizer, &Subject::anonymous(), "other"));
-    assert!(!may(&authorizer, &somebody("bob"), "xyz"), "an entry for somebody else closes it");
+    assert!(!may(&authorizer, &somebody("bob"), "xyz"), "an entry for another principal denies access");
     authorizer.set(&pattern(Topic, Prefixed, "x"), Vec::new());
     assert!(may(&authorizer, &somebody("bob"), "xyz"), "a pattern without entries is none");
 }
 
 #[test]
-fn what_makes_no_sense_is_closed_to_all_but_super_users() {
+fn unparsable_acls_deny_all_but_super_users() {
     let rules = SubjectRules {
         super_users: parse_super_users("User:root").expect("it is good"),
         ..SubjectRules::default()
@@ -146,7 +146,7 @@ fn what_makes_no_sense_is_closed_to_all_but_super_users() {
 }
 
 #[test]
-fn clients_are_told_what_they_may_do() {
+fn authorized_operations_are_reported() {
     let authorizer = authorizer(&[
         (pattern(Topic, Literal, "t"), entry("User:ann", Allow, Write, "*")),
         (pattern(Group, Literal, "*"), entry("User:*", Allow, All, "*")),
@@ -263,7 +263,7 @@ fn filters_find_by_pattern_and_entry() {
 }
 
 #[test]
-fn ten_thousand_entries_answer_like_few() {
+fn ten_thousand_entries_give_the_same_decisions_as_few() {
     let mut authorizer = Authorizer::default();
     for number in 0..5_000 {
         let user = format!("User:u{number}");
@@ -285,7 +285,7 @@ fn ten_thousand_entries_answer_like_few() {
     assert_eq!(authorizer.bindings(&AclBindingFilter::default()).count(), 10_000);
 }
 
-/// Few names that share beginnings, few principals, few hosts, so that entries meet.
+/// Few names with common prefixes, few principals and few hosts, so that entries overlap.
 fn any_acl() -> impl Strategy<Value = (ResourcePattern, AccessControlEntry)> {
     let names = prop::sample::select(vec!["a", "ab", "aba", "abb", "b", "bä", "ä", "äb", "*"]);
     let operations = vec![All, Read, Write, Describe, Alter, DescribeConfigs, AlterConfigs, Create];
@@ -305,7 +305,7 @@ fn any_acl() -> impl Strategy<Value = (ResourcePattern, AccessControlEntry)> {
     )
 }
 
-/// What the documentation of Kafka says, acl by acl.
+/// The rules from Kafka's documentation, evaluated ACL by ACL.
 fn naive(
     acls: &[(ResourcePattern, AccessControlEntry)],
     is_open: bool,

@@ -1,4 +1,4 @@
-//! Owns the tests of who somebody is: names from certificates, and one subject for both doors.
+//! Tests of identities: names from certificates, and one subject for both protocols.
 
 use security::{MappingRules, NoRuleFits, Principal, Proof, Subject, SubjectRules, parse_super_users};
 
@@ -29,7 +29,7 @@ fn the_first_rule_that_fits_the_whole_subject_names_the_user() {
 
 #[test]
 fn replacements_are_javas() {
-    // What Kafka 3.9's SslPrincipalMapper answers on OpenJDK 17.
+    // The results of Kafka 3.9's SslPrincipalMapper on OpenJDK 17.
     for (text, subject, wanted) in [
         ("RULE:.*/x/", "abc", "xx"),
         ("RULE:.+/x/", "abc", "x"),
@@ -57,7 +57,7 @@ fn blanks_and_empty_rules_do_not_count() {
 }
 
 #[test]
-fn what_is_no_rule_is_refused_and_named() {
+fn invalid_rules_are_rejected_and_named() {
     for (text, part) in [
         ("default", "neither DEFAULT nor RULE:"),
         ("DEFAULT/L", "expected a comma"),
@@ -94,7 +94,7 @@ fn certificate(subject: &str) -> Proof {
 }
 
 #[test]
-fn each_proof_makes_one_subject_for_both_doors() {
+fn each_proof_yields_one_subject_for_both_protocols() {
     let rules = SubjectRules { mapping: rules("RULE:^CN=(.*?),.*$/$1/"), ..SubjectRules::default() };
     let nobody = subject(&rules, &Proof::Nothing);
     assert_eq!(nobody, Subject::anonymous());
@@ -120,7 +120,7 @@ fn each_proof_makes_one_subject_for_both_doors() {
 }
 
 #[test]
-fn a_super_user_of_one_world_is_one_of_the_other() {
+fn a_super_user_of_one_protocol_is_one_of_the_other() {
     let rules = SubjectRules {
         super_users: parse_super_users("User:CN=node,O=x;User:root;User:ANONYMOUS").expect("they are good"),
         sasl_super_users: ["zk".to_owned()].into(),
@@ -140,7 +140,7 @@ fn a_super_user_of_one_world_is_one_of_the_other() {
 }
 
 #[test]
-fn nobody_is_never_the_superuser_of_the_tree() {
+fn anonymous_is_never_the_superuser_of_the_tree() {
     let super_users = parse_super_users("User:ANONYMOUS").expect("they are good");
     let rules = SubjectRules { super_users, ..SubjectRules::default() };
     let nobody = subject(&rules, &Proof::Nothing);

@@ -1,4 +1,4 @@
-//! Owns the tests of JAAS configuration: what people have in their files and properties is read as Java reads it.
+//! Tests that JAAS files and properties are parsed as Java parses them.
 
 use security::Passwords;
 use security::jaas::{JaasFile, LoginModule, LoginModuleKind};
@@ -32,7 +32,7 @@ fn a_listeners_property_has_its_users() {
 
 #[test]
 fn options_are_what_java_reads() {
-    // What Kafka 3.9.1's JaasContext says on OpenJDK 17; where it refuses, the text itself is taken.
+    // The results of Kafka 3.9.1's JaasContext on OpenJDK 17. Where it rejects the input, the text is taken literally.
     for (text, wanted) in [
         (r#"a=b c="d e" 'f'='g'"#, ["b", "d e", "g"]),
         (r#"a="x\n\"\101\q\4477""#, ["x\n\"Aq$77", "-", "-"]),
@@ -75,7 +75,7 @@ sasl_ssl.KafkaServer { m.Z required; }; // for one listener
 }
 
 #[test]
-fn errors_name_the_place_and_no_secret() {
+fn errors_contain_the_position_and_no_secret() {
     for (text, part) in [
         ("", "a login module class is missing"),
         ("m.X", "is missing"),

@@ -1,4 +1,4 @@
-//! Names of Kerberos principals, and the exchange around a library that stands in for the system's.
+//! Tests of Kerberos principal mapping, and of the exchange with a mock Kerberos library.
 
 use security::Proof;
 use security::kerberos::{LocalRules, Naming};
@@ -38,7 +38,7 @@ fn the_first_rule_that_fits_names_a_principal() {
 }
 
 #[test]
-fn zookeeper_keeps_host_and_realm_unless_it_is_told_not_to() {
+fn zookeeper_keeps_host_and_realm_by_default() {
     for (keeps_host, keeps_realm, name) in [
         (true, true, "app/h@OURS.ORG"),
         (false, true, "app@OURS.ORG"),
@@ -47,13 +47,13 @@ fn zookeeper_keeps_host_and_realm_unless_it_is_told_not_to() {
     ] {
         let naming = Naming::ZooKeeper { rules: rules("DEFAULT"), keeps_host, keeps_realm };
         assert_eq!(naming.name("app/h@OURS.ORG", REALM).as_deref(), Some(name));
-        assert_eq!(naming.name("app/h@ELSE", REALM).as_deref(), Some("app/h@ELSE"), "he is not our app");
+        assert_eq!(naming.name("app/h@ELSE", REALM).as_deref(), Some("app/h@ELSE"), "a principal of another realm is not our app");
         assert_eq!(naming.name("WELLKNOWN/ANONYMOUS@WELLKNOWN:ANONYMOUS", REALM), None);
     }
 }
 
 #[test]
-fn what_is_no_rule_is_refused() {
+fn invalid_rules_are_rejected() {
     for bad in [
         "default",
         "DEFAULTS",
@@ -71,7 +71,7 @@ fn what_is_no_rule_is_refused() {
     }
 }
 
-/// A ticket is `ticket:PRINCIPAL`, or `mutual:PRINCIPAL` if it wants an answer; what is signed has an `!` in front.
+/// A mock library. A ticket is `ticket:PRINCIPAL`, or `mutual:PRINCIPAL` if it expects a response. Signed data starts with `!`.
 #[derive(Debug)]
 struct Library;
 
@@ -103,7 +103,7 @@ impl Context for Library {
     }
 }
 
-/// What the server says to each message.
+/// The server's response to each message.
 fn exchange(messages: &[&[u8]]) -> Vec<Result<Step, SaslError>> {
     let at = Kerberos { service: Arc::new(Library), naming: Arc::new(Naming::Kafka(rules("DEFAULT"))) };
     let mut server = GssapiServer::new(&at);
@@ -111,7 +111,7 @@ fn exchange(messages: &[&[u8]]) -> Vec<Result<Step, SaslError>> {
 }
 
 #[test]
-fn a_client_is_who_its_ticket_says_once_it_wants_no_layer() {
+fn a_client_gets_its_tickets_identity_once_it_selects_no_security_layer() {
     let offer = Ok(Step::Continue(b"!\x01\0\0\0".to_vec()));
     let short = exchange(&[b"ticket:ann@OURS.ORG", b"!\x01\0\0\0admin", b""]);
     let long = exchange(&[b"mutual:ann@OURS.ORG", b"", b"!\x01\0\0\0", b""]);
@@ -123,7 +123,7 @@ fn a_client_is_who_its_ticket_says_once_it_wants_no_layer() {
 }
 
 #[test]
-fn a_login_by_kerberos_fails_at_any_step_and_stays_failed() {
+fn a_kerberos_exchange_can_fail_at_any_step_and_stays_failed() {
     let (ticket, long) = (b"ticket:ann@OURS.ORG", [b"ticket:".as_slice(), &[b'a'; 200_000]].concat());
     let failing: [&[&[u8]]; 7] = [
         &[b"none"],

@@ -1,5 +1,5 @@
-//! Owns the tests of logins: each mechanism with right and wrong passwords, with clients of the RFCs and with our own, and with bytes that
-//! are no login at all.
+//! Tests of SASL: each mechanism with right and wrong passwords, with RFC reference clients and our own, and with arbitrary
+//! bytes.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -23,11 +23,11 @@ const SCRAM: [Mechanism; 2] =
 fn credential(mechanism: ScramMechanism, password: &str) -> ScramCredential {
     static KNOWN: Mutex<BTreeMap<(ScramMechanism, String), ScramCredential>> = Mutex::new(BTreeMap::new());
     let key = (mechanism, password.to_owned());
-    if let Some(known) = KNOWN.lock().expect("nobody panics with it").get(&key) {
+    if let Some(known) = KNOWN.lock().expect("the lock is not poisoned").get(&key) {
         return known.clone();
     }
     let credential = ScramCredential::from_password(mechanism, password, b"salt", 4096);
-    KNOWN.lock().expect("nobody panics with it").insert(key, credential.clone());
+    KNOWN.lock().expect("the lock is not poisoned").insert(key, credential.clone());
     credential
 }
 
@@ -66,7 +66,7 @@ impl Server {
         self.step(&mut SaslServer::new(mechanism, &RANDOM), message)
     }
 
-    /// A whole login of the RFC's client.
+    /// A complete exchange with the RFC reference client.
     fn scram(
         &self,
         mechanism: ScramMechanism,
@@ -167,7 +167,7 @@ fn unknown_users_look_like_known_ones() {
         };
         let bob = challenge("bob");
         assert!(bob.starts_with("r=x") && bob.ends_with(",i=4096"), "{bob}");
-        assert_eq!(challenge("bob"), bob, "who asks twice learns nothing");
+        assert_eq!(challenge("bob"), bob, "a repeated attempt reveals nothing");
         assert_ne!(challenge("carl"), bob);
     }
 }
@@ -249,7 +249,7 @@ fn credentials_are_read_and_refused_without_showing_them() {
 }
 
 #[test]
-fn nodes_log_in_at_each_other() {
+fn nodes_authenticate_with_each_other() {
     let server = Server::knowing(&[("broker", "a=b, c")]);
     for mechanism in Mechanism::ALL {
         let talk = |name: &str, password: &str| {
@@ -257,7 +257,7 @@ fn nodes_log_in_at_each_other() {
             let mut exchange = SaslServer::new(mechanism, &RANDOM);
             loop {
                 match server.step(&mut exchange, &message)? {
-                    Step::Continue(answer) => message = client.step(&answer)?.expect("there is more to say"),
+                    Step::Continue(answer) => message = client.step(&answer)?.expect("a further message"),
                     Step::Done(login) => {
                         assert_eq!(client.step(&login.answer), Ok(None));
                         assert_eq!(client.step(&login.answer), Err(SaslError::Over));
@@ -276,7 +276,7 @@ fn nodes_log_in_at_each_other() {
 }
 
 #[test]
-fn a_client_believes_no_server_that_does_not_know_its_password() {
+fn a_client_rejects_a_server_that_does_not_know_its_password() {
     let begin = || SaslClient::new(SCRAM[0], "ann", &"pw".into(), &RANDOM);
     let (_, first) = begin();
     let nonce = String::from_utf8(first).expect("text").rsplit("r=").next().expect("a nonce").to_owned();
@@ -301,7 +301,7 @@ fn a_client_believes_no_server_that_does_not_know_its_password() {
 }
 
 #[test]
-fn zookeepers_clients_log_in_by_digest() {
+fn zookeeper_clients_authenticate_with_digest_md5() {
     let passwords = Server::knowing(&[("bob", "pw"), ("super", "x y")]).passwords;
     let talk = |name: &str, password: &str, from: &str, to: &str| {
         let mut exchange = DigestMd5Server::new(&RANDOM);
@@ -393,7 +393,7 @@ fn long_messages_are_refused_unread() {
     assert!(refused(exchange.step(&long, &server.passwords)));
 }
 
-/// Pieces of messages, so that some get far.
+/// Fragments of valid messages, so that some inputs get past the first checks.
 fn any_message() -> impl Strategy<Value = Vec<u8>> {
     let piece = prop::sample::select(vec![
         "n,",
@@ -425,7 +425,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 600, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn no_bytes_log_in_or_panic(messages in prop::collection::vec(any_message(), 1..3)) {
+    fn arbitrary_bytes_neither_authenticate_nor_panic(messages in prop::collection::vec(any_message(), 1..3)) {
         let server = Server::knowing(&[("ann", "a password that is no piece")]);
         for mechanism in Mechanism::ALL {
             let mut exchange = SaslServer::new(mechanism, &RANDOM);
@@ -447,7 +447,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 3, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn any_name_and_password_log_in(name in "[^\0]{1,8}", password in "[^\0]{1,40}", guess in "[^\0]{1,40}") {
+    fn any_name_and_password_can_authenticate(name in "[^\0]{1,8}", password in "[^\0]{1,40}", guess in "[^\0]{1,40}") {
         let server = Server::knowing(&[(&name, &password)]);
         let plain = |password: &str| server.first(Mechanism::Plain, format!("\0{name}\0{password}").as_bytes());
         prop_assert!(plain(&password).is_ok());

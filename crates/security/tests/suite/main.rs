@@ -1,5 +1,5 @@
-//! Owns the tests of the crate through its public face: what the originals answer, exchanges with clients that know only the RFCs, and
-//! what holds against naive models.
+//! Tests of the crate's public API: results recorded from the Apache implementations, exchanges with RFC reference clients, and
+//! comparisons with naive models.
 
 mod acls;
 mod identities;

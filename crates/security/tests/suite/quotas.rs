@@ -1,4 +1,4 @@
-//! Owns the tests of client quotas: which limit holds, and the arithmetic of Kafka's counters.
+//! Tests of client quotas: which limit applies, and the arithmetic of Kafka's rate meters.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +19,8 @@ fn named(name: &str) -> Entity {
 }
 
 #[test]
-fn the_most_exact_limit_holds() {
-    // From the last to the first that counts, each with who counts for himself under it.
+fn the_most_specific_limit_applies() {
+    // In order of increasing precedence, each with whether users and client ids are metered separately.
     let places = [
         (None, Some(Entity::Default), (false, true)),
         (None, Some(named("app")), (false, true)),
@@ -57,7 +57,7 @@ fn the_most_exact_limit_holds() {
 }
 
 #[test]
-fn limits_are_numbers_above_nothing() {
+fn limits_must_be_positive_numbers() {
     let all = limits(&[
         ("producer_byte_rate", "1024"),
         ("request_percentage", " 12.5 "),
@@ -113,7 +113,7 @@ fn addresses_have_limits_too() {
 }
 
 #[test]
-fn who_is_silent_can_be_forgotten() {
+fn an_idle_rate_can_be_dropped() {
     let (mut rate, mut bucket) = (Rate::new(Windows::default()), TokenBucket::new(Windows::default()));
     assert!(rate.is_silent(0) && bucket.is_full(2.0, 0));
     rate.record(5.0, 100_000);
@@ -123,7 +123,7 @@ fn who_is_silent_can_be_forgotten() {
 }
 
 #[test]
-fn waits_are_kafkas() {
+fn throttle_times_match_kafkas() {
     // Kafka 3.9.1's Rate with a quota of 500 per second: the moment, what was recorded, the wait.
     let mut rate = Rate::new(Windows::default());
     for (now_ms, amount, wait_ms) in [
@@ -167,13 +167,13 @@ fn a_bucket_lets_one_request_exceed_it() {
     ] {
         assert_eq!(bucket.try_take(tokens, 2.0, now_ms), answer, "at {now_ms}");
     }
-    // Who doesn't know the error is served and kept quiet afterwards.
+    // A client that does not support the error is served, and throttled afterwards.
     assert_eq!(bucket.take(1.0, 2.0, 200_000), 1000);
     assert_eq!(bucket.take(1.0, 2.0, 201_500), 0);
 }
 
 #[test]
-fn clocks_that_stand_still_or_go_back_harm_nothing() {
+fn a_clock_that_stops_or_goes_back_is_tolerated() {
     let (mut rate, mut bucket) =
         (Rate::new(Windows { count: 1, length_ms: 0 }), TokenBucket::new(Windows::default()));
     for now_ms in [5, 5, 3, 0, u64::MAX, 0] {

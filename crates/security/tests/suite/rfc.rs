@@ -1,5 +1,5 @@
-//! Owns clients that are written by the RFCs alone and share no code with the crate: SCRAM (RFC 5802, with RFC 2104's HMAC) and DIGEST-MD5
-//! (RFC 2831).
+//! Reference clients written only from the RFCs, which share no code with the crate: SCRAM (RFC 5802, with RFC 2104's HMAC) and
+//! DIGEST-MD5 (RFC 2831).
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -47,7 +47,7 @@ fn xor(one: &[u8], other: &[u8]) -> Vec<u8> {
     one.iter().zip(other).map(|(one, other)| one ^ other).collect()
 }
 
-/// What a SCRAM client says and expects.
+/// What a SCRAM client sends and expects.
 pub(crate) struct ScramTalk {
     pub(crate) proof: String,
     pub(crate) end: String,
@@ -93,7 +93,7 @@ fn hex_md5(text: &[u8]) -> String {
     Md5::digest(text).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// A DIGEST-MD5 client's answer to a challenge, and the `rspauth` that it expects. For names and passwords of ASCII.
+/// A DIGEST-MD5 client's response to a challenge, and the `rspauth` that it expects. Only for ASCII names and passwords.
 pub(crate) fn digest_talk(name: &str, password: &str, challenge: &str) -> (String, String) {
     let part = |name: &str| {
         let start = challenge.find(name).unwrap_or_else(|| panic!("{name} in {challenge}")) + name.len();

@@ -1,4 +1,4 @@
-//! Tokens of an OAuth service: which are good, and the exchange that brings them.
+//! Tests of OAuth token validation and of the OAUTHBEARER exchange.
 
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeySize;
@@ -29,7 +29,7 @@ fn rules() -> TokenRules {
     }
 }
 
-/// Good claims with changes; null takes one away.
+/// Valid claims with changes applied; null removes a claim.
 fn claims(changes: &Value) -> Value {
     let mut claims = json!({"sub": "ann", "iat": 900, "exp": 2000.5});
     let all = claims.as_object_mut().expect("an object");
@@ -72,7 +72,7 @@ impl Service {
 fn keys_of_every_kind_check_their_own_algorithms() {
     let (random, good) = (SystemRandom::new(), claims(&json!({})));
     let rsa = RsaKeyPair::generate(KeySize::Rsa2048).expect("a key");
-    // With the nought in front that some services write.
+    // With the leading zero that some providers write.
     let der = rsa.public_key().as_ref();
     let modulus = &der[8..8 + 257];
     let rsa_key = json!({"kty": "RSA", "n": text(modulus), "e": "AQAB"});
@@ -120,7 +120,7 @@ fn keys_of_every_kind_check_their_own_algorithms() {
 }
 
 #[test]
-fn only_the_service_writes_good_tokens() {
+fn only_tokens_signed_by_the_provider_are_valid() {
     let (service, other, nothing) = (Service::new(), Service::new(), json!({}));
     let keys = set(&[other.key("old"), service.key("new")]);
     let header = json!({"alg": "EdDSA", "kid": "new"});
@@ -154,7 +154,7 @@ fn only_the_service_writes_good_tokens() {
 }
 
 #[test]
-fn a_token_is_good_for_its_time_issuer_audience_and_scope() {
+fn a_token_is_validated_by_time_issuer_audience_and_scope() {
     let service = Service::new();
     let keys = set(&[service.key("k")]);
     let judge = |rules: &TokenRules, changes: Value| {
@@ -221,7 +221,7 @@ fn a_set_has_keys_for_signatures_and_not_too_many() {
 }
 
 #[test]
-fn a_client_whose_token_is_not_good_is_told_so_and_then_fails() {
+fn a_client_with_an_invalid_token_gets_an_error_and_then_fails() {
     let judge = |token: &str| match token {
         "good" => Ok(Bearer { name: "ann".to_owned(), expires_ms: 7 }),
         "narrow" => Err(BadToken::Scope),

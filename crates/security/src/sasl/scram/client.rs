@@ -12,10 +12,10 @@ use crate::secret::Secret;
 /// The header of a client without channel binding and authorization id.
 const GS2_HEADER: &str = "n,,";
 
-/// The most iterations that a server may ask for: about a second of work.
+/// The maximum iteration count accepted from a server: about a second of work.
 const ACCEPTED_ITERATIONS_MAX: u32 = 1_000_000;
 
-/// One login. It is over when a step fails or gives nothing.
+/// One exchange. It ends when a step fails or returns nothing.
 #[derive(Debug)]
 pub(in crate::sasl) struct ScramClient {
     mechanism: ScramMechanism,

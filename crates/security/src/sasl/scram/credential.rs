@@ -1,4 +1,4 @@
-//! What a server keeps of a password: a salt, and two keys by which nobody can log in.
+//! The stored form of a password: a salt, and two keys that are not sufficient to authenticate.
 
 use std::fmt;
 
@@ -18,7 +18,7 @@ pub struct ScramCredential {
     pub(super) iterations: u32,
 }
 
-/// A text that is no credential. It doesn't repeat the text.
+/// An invalid credential. The error does not include its text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "a {mechanism} credential must have the form salt=...,stored_key=...,server_key=...,iterations=...: {reason}"
@@ -98,7 +98,7 @@ impl ScramCredential {
         Ok(credential)
     }
 
-    /// The text that [`parse`](ScramCredential::parse) reads. It is for the user's znode and for nobody's eyes.
+    /// The text that [`parse`](ScramCredential::parse) reads. It is only for the user's znode and must never be displayed.
     pub fn to_text(&self) -> String {
         format!(
             "salt={},stored_key={},server_key={},iterations={}",
@@ -114,18 +114,18 @@ impl ScramCredential {
         self.iterations
     }
 
-    /// The salt that a client is shown who claims to be somebody without a credential.
+    /// The fake salt sent to a client that names a user without a credential.
     pub fn made_up_salt(mechanism: ScramMechanism, user: &str, secret: &[u8]) -> Vec<u8> {
         let drawn = mechanism.hmac(secret, [mechanism.name(), "\0", user].concat().as_bytes());
         let mut number = [0; SALT_NUMBER_BYTES];
         number.copy_from_slice(&drawn[..SALT_NUMBER_BYTES]);
-        // Kafka's tools draw 130 bits and write the number down to the base of 36.
+        // Kafka's tools generate 130 random bits and write them in base 36.
         number[0] &= 0b11;
         base36(number)
     }
 
-    /// What a client is shown that claims to be a user without a credential: always the same, and of the form that Kafka's tools give to salts,
-    /// so that nobody learns who has one. No password fits.
+    /// The fake credential for a user that has none. It is deterministic and its salt looks like those of Kafka's tools, so that
+    /// clients cannot discover which users exist. No password matches it.
     pub(super) fn made_up(mechanism: ScramMechanism, user: &str, secret: &[u8]) -> ScramCredential {
         ScramCredential {
             salt: ScramCredential::made_up_salt(mechanism, user, secret),
@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn made_up_salts_look_like_those_of_kafkas_tools_and_stay() {
+    fn fake_salts_are_stable_and_look_like_those_of_kafkas_tools() {
         for mechanism in ScramMechanism::ALL {
             let salt = |user: &str, secret: &[u8]| ScramCredential::made_up(mechanism, user, secret).salt;
             for user in (0..200).map(|number| format!("user-{number}")) {

@@ -14,7 +14,7 @@ pub(super) struct ClientFirst<'a> {
     /// The user, or the id of a delegation token.
     pub(super) name: String,
     pub(super) nonce: &'a str,
-    /// Whether Kafka's extension `tokenauth=true` says that the name is a delegation token.
+    /// Whether Kafka's extension `tokenauth=true` marks the name as a delegation token ID.
     pub(super) is_token: bool,
 }
 
@@ -22,7 +22,7 @@ impl<'a> ClientFirst<'a> {
     pub(super) fn parse(mechanism: ScramMechanism, message: &'a str) -> Result<ClientFirst<'a>, SaslError> {
         let malformed = |reason| SaslError::Malformed { mechanism: mechanism.name(), reason };
         let (binding, rest) = message.split_once(',').ok_or_else(|| malformed("it has no header"))?;
-        // `y` is said by clients that could bind the login to a TLS channel and saw that no such mechanism is offered.
+        // Clients send `y` if they support TLS channel binding but saw no such mechanism offered.
         if !matches!(binding, "n" | "y") {
             return Err(malformed("channel binding is not offered"));
         }
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_escaped_and_back() {
+    fn name_escaping_round_trips() {
         for (name, text) in [("ann", "ann"), ("a=b,c", "a=3Db=2Cc"), ("=2C", "=3D2C"), ("ä,", "ä=2C")] {
             assert_eq!(escaped(name), text);
             assert_eq!(sasl_name(text).as_deref(), Some(name));

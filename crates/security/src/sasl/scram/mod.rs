@@ -82,7 +82,7 @@ impl ScramMechanism {
         }
     }
 
-    /// What the password becomes before keys are made of it. It takes milliseconds, on purpose.
+    /// The salted password from which the keys are derived. It deliberately takes milliseconds.
     pub fn salted_password(self, password: &str, salt: &[u8], iterations: u32) -> Vec<u8> {
         let mut salted = vec![0; self.key_bytes()];
         let password = password.as_bytes();
@@ -95,7 +95,7 @@ impl ScramMechanism {
     }
 }
 
-/// Both bytes for bytes; the shorter one decides the length.
+/// Bytewise XOR, with the length of the shorter input.
 fn xor(one: &[u8], other: &[u8]) -> Vec<u8> {
     one.iter().zip(other).map(|(one, other)| one ^ other).collect()
 }

@@ -11,7 +11,7 @@ use crate::principal::Principal;
 use crate::sasl::{Accounts, Login, RANDOM_BYTES, SaslError, Step, nonce, text};
 use crate::subject::Proof;
 
-/// Who a client says that it is.
+/// The identity that a client claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ScramUser {
     /// A user by name.
@@ -23,13 +23,13 @@ pub enum ScramUser {
 /// What is known of a [`ScramUser`].
 #[derive(Clone, Debug)]
 pub struct ScramAccount {
-    /// By what it is recognized.
+    /// The credential that authenticates it.
     pub credential: ScramCredential,
-    /// Whom it acts for, if it is a delegation token.
+    /// The owner, if it is a delegation token.
     pub token: Option<TokenOwner>,
 }
 
-/// Whom a delegation token acts for.
+/// The owner and expiry time of a delegation token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenOwner {
     /// The owner.
@@ -38,7 +38,7 @@ pub struct TokenOwner {
     pub expires_ms: i64,
 }
 
-/// One login. It is over when a step fails or is done.
+/// One exchange. It ends when a step fails or completes it.
 #[derive(Debug)]
 pub(in crate::sasl) struct ScramServer {
     mechanism: ScramMechanism,
@@ -51,19 +51,19 @@ enum State {
     Final(Box<Challenge>),
 }
 
-/// What was asked of the client.
+/// The challenge that was sent to the client.
 #[derive(Debug)]
 struct Challenge {
     credential: ScramCredential,
-    /// What the login proves; `None` if the credential is made up.
+    /// The identity on success; `None` if the credential is fake.
     proof: Option<Proof>,
     expires_ms: Option<i64>,
     gs2_header: String,
-    /// The nonces of both sides.
+    /// The combined client and server nonce.
     nonce: String,
     /// The length of the client's part of `nonce`.
     client_nonce_bytes: usize,
-    /// What has been said so far and is signed, with a comma behind it.
+    /// The messages so far, which are signed, with a trailing comma.
     transcript: String,
 }
 
@@ -98,7 +98,7 @@ impl ScramServer {
         if !client.authorization_id.is_empty() && client.authorization_id != client.name {
             return Err(SaslError::OtherAuthorizationId);
         }
-        // This is computed for known users as well, so that the time tells nothing.
+        // Computed for known users too, so that the timing reveals nothing.
         let made_up = ScramCredential::made_up(self.mechanism, &client.name, accounts.salt_secret);
         let user =
             if client.is_token { ScramUser::Token(client.name) } else { ScramUser::Named(client.name) };
@@ -165,7 +165,7 @@ mod tests {
     use crate::sasl::scram::ScramClient;
     use crate::secret::Passwords;
 
-    /// A login that others have had with each other: the server's nonce, the credential, and the four messages.
+    /// An exchange recorded from other implementations: the server's nonce, the credential, and the four messages.
     struct Transcript {
         mechanism: ScramMechanism,
         nonce: &'static str,
@@ -229,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn kafkas_own_logins_succeed_here() {
+    fn exchanges_recorded_from_kafka_succeed() {
         TRANSCRIPTS.iter().for_each(replay);
     }
 
@@ -253,13 +253,13 @@ mod tests {
     }
 
     #[test]
-    fn the_client_says_what_rfc_7677_has_it_say() {
+    fn the_client_sends_the_messages_of_rfc_7677() {
         let mut client =
             ScramClient::with_nonce(ScramMechanism::Sha256, "user", &"pencil".into(), "rOprNGfwEbeRWgbNEkqO");
         assert_eq!(client.1, b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO");
         let challenge =
             b"r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,s=W22ZaJ0SNY7soEsUEjb6gQ==,i=4096";
-        let proof = client.0.step(challenge).expect("a challenge").expect("there is more to say");
+        let proof = client.0.step(challenge).expect("a challenge").expect("a further message");
         let wanted = "c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
         assert_eq!(String::from_utf8_lossy(&proof), wanted);
         assert_eq!(client.0.step(b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4="), Ok(None));
