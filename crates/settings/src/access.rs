@@ -1,26 +1,26 @@
-//! Who may do what, as far as the configuration file says it. Kafka's ACLs themselves are znodes.
+//! The authorization settings of the configuration file. Kafka ACLs themselves are stored in znodes.
 //!
-//! Invariant: a class that nobody here knows stops the start. To go on without it would open what it protects.
+//! Invariant: an unknown class prevents startup, because running without it would expose what it protects.
 use super::error::ConfigError;
 use super::layers::Layers;
 use super::support::ConfigWarning;
 use security::{MappingRules, Principal, SubjectRules, parse_super_users};
 use std::collections::{BTreeMap, HashSet};
 
-/// Kafka's own authorizers, of ZooKeeper mode and of KRaft. Both keep the same promise.
+/// Kafka's built-in authorizers, for ZooKeeper mode and for KRaft. Both have the same semantics.
 const AUTHORIZERS: [&str; 2] =
     ["kafka.security.authorizer.AclAuthorizer", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"];
 
 /// The settings of authorization.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct AccessSettings {
-    /// Whether Kafka's ACLs bind anybody: `authorizer.class.name` names one of Kafka's authorizers.
+    /// Whether Kafka ACLs are enforced: `authorizer.class.name` names one of Kafka's authorizers.
     pub has_authorizer: bool,
     /// Whether nodes alone may write the znodes of Kafka's metadata: with an authorizer, or by `zookeeper.set.acl`.
     pub closes_znodes: bool,
     /// `allow.everyone.if.no.acl.found`
     pub allow_everyone_if_no_acl_found: bool,
-    /// `super.users`: whom no ACL binds, and who may act as a node.
+    /// `super.users`: principals that bypass ACLs and may act as a node.
     pub super_users: HashSet<Principal>,
     /// `ssl.principal.mapping.rules`
     pub mapping: MappingRules,
@@ -29,7 +29,7 @@ pub struct AccessSettings {
 }
 
 impl AccessSettings {
-    /// The warning about settings under which nobody could ever be given a right.
+    /// Warns about settings under which no permission could ever be granted.
     pub(super) fn warning(&self) -> Option<ConfigWarning> {
         let is_closed =
             self.has_authorizer && self.super_users.is_empty() && !self.allow_everyone_if_no_acl_found;
@@ -79,7 +79,7 @@ impl AccessSettings {
         self.listener_mappings.get(&listener.to_lowercase()).unwrap_or(&self.mapping)
     }
 
-    /// Who somebody is who has proven something.
+    /// The rules that map an authenticated client to a subject.
     pub fn subject_rules(&self) -> SubjectRules {
         SubjectRules {
             mapping: self.mapping.clone(),

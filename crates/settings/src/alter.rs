@@ -110,7 +110,8 @@ pub fn replace_all(
     Ok(configs)
 }
 
-/// What there is to say about new overrides that do nothing. Whoever copies a topic sends all of its settings, so defaults are passed over.
+/// Warnings about new overrides that have no effect. Default values are skipped, because tools that copy a topic send all of its
+/// settings.
 pub fn idle_overrides(resource: AlteredResource, before: &ConfigMap, now: &ConfigMap) -> Vec<ConfigWarning> {
     let new = now.iter().filter(|(key, value)| before.get(*key) != Some(*value));
     let idle = |(key, value): (&String, &String)| match row(resource, key) {
@@ -161,7 +162,7 @@ fn validate_overrides(
     }
 }
 
-/// Kafka answers a refused broker update with INVALID_REQUEST, whatever is wrong with it.
+/// Kafka responds to every rejected broker update with INVALID_REQUEST, whatever the cause.
 enum InvalidBrokerUpdate {
     /// An error that has that code.
     Itself(ConfigError),
@@ -190,7 +191,7 @@ fn validate_broker_overrides(
         _ => DynamicScope::Broker,
     };
     for (key, value) in configs {
-        // A key that nobody knows is a plug-in's (`DynamicConfig.Broker.validate`).
+        // An unknown key is assumed to belong to a plug-in (`DynamicConfig.Broker.validate`).
         check_dynamic(key, value, scope)?;
         if is_static_here(key) {
             return Err(ConfigError::NotDynamic { key: key.clone() }.into());

@@ -1,4 +1,4 @@
-//! The bounds that the broker sets to what groups may ask for (GroupCoordinatorConfig, ShareGroupConfig, GroupConfig).
+//! The broker's bounds on group settings (GroupCoordinatorConfig, ShareGroupConfig, GroupConfig).
 use super::error::ConfigError;
 use super::layers::{ConfigMap, FromValue, Layers};
 use super::registry::group_config;
@@ -54,7 +54,7 @@ const SESSIONS: &[(&str, &str)] = &[
     ("streams.session.timeout.ms", "streams.heartbeat.interval.ms"),
 ];
 
-/// What contradicts what among the broker's own group settings.
+/// Finds contradictions among the broker's own group settings.
 pub(super) fn check_group_bounds(layers: &Layers) -> Vec<ConfigError> {
     let mut conflicts = Vec::new();
     for bound in BOUNDS {

@@ -27,13 +27,13 @@ use super::value::ConfigValue;
 #[derive(Clone, Debug, PartialEq)]
 pub struct BrokerConfig {
     layers: Layers,
-    /// The number of this node: `node.id`, or `broker.id` if only that is set.
+    /// The node ID: `node.id`, or `broker.id` if only that is set.
     pub node_id: i32,
     /// `broker.rack`
     pub rack: Option<String>,
     /// Every address to listen on, in the order of `listeners`.
     pub listeners: Vec<Listener>,
-    /// The addresses that clients are told: `advertised.listeners`, or `listeners` without the controller's. A host that
+    /// The advertised addresses: `advertised.listeners`, or `listeners` without the controller's. A host that
     /// is `None` and a port that is 0 are only known once the listener is open.
     pub advertised_listeners: Vec<Listener>,
     /// The listeners of `listeners` that only nodes use among each other (`controller.listener.names`), in upper case.
@@ -42,7 +42,7 @@ pub struct BrokerConfig {
     pub inter_broker_listener_name: String,
     /// What each listener name stands for.
     pub listener_protocols: Vec<(String, SecurityProtocol)>,
-    /// The folders for partitions, at least one: `log.dirs`, or `log.dir`.
+    /// The log directories, at least one: `log.dirs`, or `log.dir`.
     pub log_dirs: Vec<String>,
     /// `metadata.log.dir`
     pub metadata_log_dir: Option<String>,
@@ -50,13 +50,13 @@ pub struct BrokerConfig {
     pub quorum_voters: Vec<QuorumVoter>,
     /// `max.connections.per.ip.overrides`: host or address, and its limit.
     pub max_connections_per_ip_overrides: Vec<(String, i32)>,
-    /// Who may do what.
+    /// Authorization.
     pub access: AccessSettings,
     /// Connections, sockets and requests.
     pub network: NetworkSettings,
     /// Creation and deletion of topics.
     pub topics: TopicSettings,
-    /// Work on all logs.
+    /// Log management.
     pub log: LogSettings,
     /// Replication between brokers.
     pub replication: ReplicationSettings,
@@ -74,7 +74,7 @@ pub struct BrokerConfig {
     pub transactions: TransactionSettings,
     /// Share groups.
     pub share: ShareSettings,
-    /// The consensus of nodes.
+    /// The quorum.
     pub quorum: QuorumSettings,
     /// Quotas of clients.
     pub quotas: QuotaSettings,
@@ -144,8 +144,8 @@ impl BrokerConfig {
 
     /// The same file with other dynamic settings, those of `/config/brokers/<default>` and of `/config/brokers/<id>`.
     ///
-    /// Never fails, because anybody may write those znodes by hand: a value that is not allowed is left out, settings
-    /// that contradict each other leave the dynamic settings as they were; each is reported.
+    /// Never fails, because these znodes can be written by hand. An invalid value is skipped, and contradictory settings leave
+    /// the previous dynamic settings in effect. Both are reported.
     pub fn with_dynamic(
         &self,
         cluster_default: &ConfigMap,
@@ -169,12 +169,12 @@ impl BrokerConfig {
         self.layers.value(key)
     }
 
-    /// Whether clients log in at any listener.
+    /// Whether any listener uses SASL.
     pub fn has_logins(&self) -> bool {
         self.listeners.iter().any(|listener| listener.protocol.has_logins())
     }
 
-    /// The value of a key for one listener: what `listener.name.LISTENER.KEY` says, else what the key says for all.
+    /// The value of a key for one listener: `listener.name.LISTENER.KEY`, or else the key itself.
     pub fn of_listener(&self, listener: &str, key: &str) -> Option<ConfigValue> {
         let own = format!("listener.name.{}.{key}", listener.to_lowercase());
         self.value(&own).or_else(|| self.value(key))
@@ -261,7 +261,7 @@ impl BrokerConfig {
         if conflicts.is_empty() { Ok(config) } else { Err(conflicts) }
     }
 
-    /// What contradicts what (`KafkaConfig.validateValues`).
+    /// Finds contradictory settings (`KafkaConfig.validateValues`).
     fn conflicts(&self) -> Vec<ConfigError> {
         let layers = &self.layers;
         let mut conflicts = Vec::new();
@@ -332,7 +332,7 @@ impl BrokerConfig {
     }
 }
 
-/// Where the broker listens and what it tells others about that.
+/// The broker's listeners and advertised listeners.
 struct Addresses {
     listeners: Vec<Listener>,
     advertised: Vec<Listener>,
@@ -454,7 +454,7 @@ fn parse_overrides(layers: &Layers) -> Result<Vec<(String, i32)>, ConfigError> {
 }
 
 /// Gives broker.id the value of node.id and the other way round, if only one is set (`AbstractKafkaConfig.populateSynonyms`).
-/// A broker.id of -1, with which ZooKeeper-mode brokers asked for a number, is none.
+/// A `broker.id` of -1, with which ZooKeeper-mode brokers requested a generated ID, counts as unset.
 fn with_both_ids(mut file: ConfigMap) -> ConfigMap {
     if file.get("broker.id").is_some_and(|id| id.trim() == "-1") {
         file.remove("broker.id");
@@ -467,7 +467,7 @@ fn with_both_ids(mut file: ConfigMap) -> ConfigMap {
     file
 }
 
-/// Whose dynamic settings are meant.
+/// The scope of dynamic settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DynamicScope {
     /// Those of one broker.

@@ -7,7 +7,7 @@ use super::tables::CLIENT_METRICS_KEYS;
 use super::value::{ConfigValue, parse_value};
 use security::JavaPattern;
 
-/// What clients can be told apart by, in `match`.
+/// The client properties that `match` can select on.
 pub const CLIENT_PROPERTIES: [&str; 6] = [
     "client_instance_id",
     "client_id",
@@ -24,18 +24,18 @@ pub struct MetricsSubscription {
     pub prefixes: Vec<String>,
     /// `interval.ms`
     pub interval_ms: i32,
-    /// `match`: a place in [`CLIENT_PROPERTIES`], and what must match there.
+    /// `match`: an index into [`CLIENT_PROPERTIES`], and the pattern for that property.
     patterns: Vec<(usize, JavaPattern)>,
 }
 
 impl MetricsSubscription {
-    /// How often clients push, or ask again for what to push, unless a subscription says otherwise.
+    /// The default interval at which clients push metrics or refresh their subscription.
     pub const DEFAULT_INTERVAL_MS: i32 = 300_000;
 
     /// The subscription that these settings make.
     ///
     /// # Errors
-    /// A key that there isn't, or a value that is not allowed.
+    /// An unknown key or an invalid value.
     pub fn new(configs: &ConfigMap) -> Result<MetricsSubscription, ConfigError> {
         let mut subscription = MetricsSubscription {
             prefixes: Vec::new(),
@@ -59,7 +59,7 @@ impl MetricsSubscription {
         Ok(subscription)
     }
 
-    /// Whether it means the client that has these [`CLIENT_PROPERTIES`].
+    /// Whether it matches a client with these [`CLIENT_PROPERTIES`].
     pub fn means(&self, properties: &[&str; CLIENT_PROPERTIES.len()]) -> bool {
         self.patterns.iter().all(|(property, pattern)| pattern.matches(properties[*property]))
     }
@@ -79,7 +79,7 @@ pub(super) fn row(key: &str) -> Option<&'static ConfigDef> {
     CLIENT_METRICS_KEYS.iter().find(|def| def.name == key)
 }
 
-/// What DescribeConfigs says about each key of a subscription.
+/// The DescribeConfigs entries of a subscription.
 pub(super) fn entries(configs: &ConfigMap) -> impl Iterator<Item = ConfigEntry> {
     CLIENT_METRICS_KEYS.iter().map(|def| {
         let own = configs.get(def.name);

@@ -69,7 +69,7 @@ pub enum Validator {
     Any,
     /// Integers from a smallest one on.
     AtLeast(i64),
-    /// Integers, of which smaller ones count as this one.
+    /// Integers. Smaller values are raised to this one.
     RaisedTo(i32),
     /// Integers of a closed range.
     Between(i64, i64),
@@ -115,7 +115,7 @@ pub enum UpdateMode {
     ClusterWide,
 }
 
-/// Which server reads a key, and with that what a value does that it can't read.
+/// Which server reads a key. This determines how an invalid value is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
     /// Kafka 4.3: a value that is not allowed stops the start.
@@ -132,12 +132,12 @@ pub enum Origin {
     ZooKeeperProperty,
 }
 
-/// When DescribeConfigs names a key.
+/// When DescribeConfigs lists a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listing {
-    /// Always, with its default if nobody set it.
+    /// Always, with its default if it is not set.
     Always,
-    /// Only where somebody set it: internal, dynamic-only and ZooKeeper-mode keys.
+    /// Only if it is set: internal, dynamic-only and ZooKeeper-mode keys.
     WhenSet,
 }
 
@@ -170,17 +170,17 @@ pub struct ConfigDef {
     pub origin: Origin,
     /// The type of its value.
     pub config_type: ConfigType,
-    /// The value when nobody set one, as text; `None` is Kafka's null.
+    /// The default value, as text; `None` is Kafka's null.
     pub default: Option<&'static str>,
     /// Which values are allowed.
     pub validator: Validator,
     /// Whether it can change at run time. Topic and group keys always can.
     pub update_mode: UpdateMode,
-    /// When DescribeConfigs names it.
+    /// When DescribeConfigs lists it.
     pub listing: Listing,
     /// The server keys that give a topic or group key its default, the first that is set wins. Empty for server keys.
     pub synonyms: &'static [ServerSynonym],
-    /// One or two sentences for people: what the key is for.
+    /// One or two sentences that describe the key.
     pub documentation: &'static str,
     /// What it does in this server.
     pub effect: Effect,

@@ -1,5 +1,4 @@
-//! What DescribeConfigs says about a resource: every key with its value, where that comes from, and all values that it
-//! won against.
+//! The DescribeConfigs entries of a resource: every key with its value, its source, and the values that it overrides.
 use super::bounds::group_value;
 use super::broker::BrokerConfig;
 use super::def::{CONFIG_TYPE_CODE_UNKNOWN, ConfigDef, Listing};
@@ -24,7 +23,7 @@ pub enum ConfigSource {
     DynamicDefaultBroker = 3,
     /// The configuration file.
     StaticBroker = 4,
-    /// Nobody set it.
+    /// The key is not set.
     Default = 5,
     /// The level of a logger.
     DynamicBrokerLogger = 6,
@@ -52,7 +51,7 @@ pub struct ConfigSynonym {
     pub source: ConfigSource,
 }
 
-/// What DescribeConfigs says about one key.
+/// The DescribeConfigs entry of one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigEntry {
     /// The key.
@@ -67,7 +66,7 @@ pub struct ConfigEntry {
     pub read_only: bool,
     /// The type's code; 0 for a key that no table knows.
     pub config_type: i8,
-    /// One or two sentences for people; `None` for a key that no table knows.
+    /// A short description; `None` for a key that is in no table.
     pub documentation: Option<&'static str>,
     /// The values of all layers, the winning one first.
     pub synonyms: Vec<ConfigSynonym>,
@@ -121,7 +120,7 @@ pub fn describe(
     }
 }
 
-/// The keys that are always listed and those that somebody set, sorted.
+/// The keys that are always listed and those that are set, sorted.
 fn listed<'a>(rows: &'static [ConfigDef], set: &'a ConfigMap) -> impl Iterator<Item = &'a str> {
     let always = rows.iter().filter(|row| row.listing == Listing::Always).map(|row| row.name);
     let names: std::collections::BTreeSet<&str> = always.chain(set.keys().map(String::as_str)).collect();

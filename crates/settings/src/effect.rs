@@ -1,26 +1,26 @@
 //! What a key does in this server, as opposed to in the server that it comes from.
 //!
-//! Invariant: whoever sets a key that doesn't act is told so at the start, together with what to use instead.
+//! Invariant: a key that is set but has no effect is reported at startup, with what to use instead.
 
 /// What a key does here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effect {
-    /// What its documentation says.
+    /// It behaves as documented.
     Acts,
-    /// What its documentation says, but for the difference that the text tells.
+    /// It behaves as documented, except for the difference described in the text.
     Differs(&'static str),
-    /// Nothing. The text says why, and what to use instead.
+    /// It has no effect. The text explains why, and what to use instead.
     Nothing(&'static str),
-    /// With one of these values it says what the server does anyway. Any other value does nothing, for the reason that the text tells.
+    /// These values describe the server's fixed behaviour. Any other value has no effect, for the reason in the text.
     Only(&'static [&'static str], &'static str),
-    /// `true`, or any text for a key that is no Boolean, stops the start: the server would not keep what it promises.
+    /// `true`, or any value of a non-Boolean key, prevents startup, because the server cannot provide what it promises.
     Refused(&'static str),
-    /// Any value except these stops the start, because ignoring it would change who may connect.
+    /// Any other value prevents startup, because ignoring it would change which clients may connect.
     RefusedUnless(&'static [&'static str], &'static str),
 }
 
 impl Effect {
-    /// Why a value does nothing; `None` if it acts or only says what the server does anyway.
+    /// Why a value has no effect; `None` if it has one, or matches the server's fixed behaviour.
     pub fn idle_reason(self, value: &str) -> Option<&'static str> {
         let value = value.trim();
         match self {

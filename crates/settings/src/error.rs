@@ -36,7 +36,7 @@ pub enum ConfigError {
         /// What is missing.
         reason: &'static str,
     },
-    /// An append to or subtract from a key that is no list.
+    /// An APPEND or SUBTRACT on a key that is not a list.
     #[error("Can't {operation} to key {key} because its type is not LIST.")]
     NotAList {
         /// `APPEND` or `SUBTRACT`.
@@ -98,7 +98,7 @@ const INVALID_REQUEST: i16 = 42;
 
 impl ConfigError {
     /// The error code of the Kafka protocol: 40 INVALID_CONFIG for topics and groups, 42 INVALID_REQUEST for malformed
-    /// requests and for every refused broker update (KAFKA-13609 says why Kafka keeps that).
+    /// requests and for every refused broker update (KAFKA-13609 explains why Kafka keeps that).
     pub fn code(&self) -> i16 {
         match self {
             ConfigError::InvalidValue { .. }

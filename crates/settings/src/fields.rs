@@ -72,7 +72,7 @@ settings! {
 }
 
 settings! {
-    /// Connections, sockets and requests of the Kafka door.
+    /// Connections, sockets and requests of the Kafka front end.
     NetworkSettings {
         socket_send_buffer_bytes: i32 = "socket.send.buffer.bytes",
         socket_receive_buffer_bytes: i32 = "socket.receive.buffer.bytes",
@@ -108,7 +108,7 @@ settings! {
 }
 
 settings! {
-    /// Work on all logs of the broker. What single topics can set is in `TopicConfig`.
+    /// Log management for the whole broker. Per-topic settings are in `TopicConfig`.
     LogSettings {
         retention_check_interval_ms: i64 = "log.retention.check.interval.ms",
         flush_scheduler_interval_ms: i64 = "log.flush.scheduler.interval.ms",
@@ -261,7 +261,7 @@ settings! {
 }
 
 settings! {
-    /// The consensus of nodes and its snapshots.
+    /// The quorum and its snapshots.
     QuorumSettings {
         election_timeout_ms: i32 = "controller.quorum.election.timeout.ms",
         election_backoff_max_ms: i32 = "controller.quorum.election.backoff.max.ms",
@@ -283,7 +283,7 @@ settings! {
 }
 
 settings! {
-    /// What quotas of clients look back on.
+    /// The measurement windows of client quotas.
     QuotaSettings {
         windows: i32 = "quota.window.num",
         window_seconds: i32 = "quota.window.size.seconds",

@@ -20,11 +20,11 @@ pub(super) struct Layers {
     pub(super) cluster_default: ConfigMap,
     /// From /config/brokers/<id>.
     pub(super) per_broker: ConfigMap,
-    /// What results, without defaults.
+    /// The merged settings, without defaults.
     effective: ConfigMap,
 }
 
-/// Names the keys that somebody set. Their values may be passwords.
+/// Prints only the keys that are set, because values may be passwords.
 impl fmt::Debug for Layers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.effective.keys()).finish()
@@ -32,7 +32,7 @@ impl fmt::Debug for Layers {
 }
 
 impl Layers {
-    /// Puts the layers above one another. A value hides what lower layers say about the same setting in other units.
+    /// Merges the layers. A value also hides the same setting in other units in lower layers.
     pub(super) fn new(file: ConfigMap, cluster_default: ConfigMap, per_broker: ConfigMap) -> Layers {
         let mut effective = file.clone();
         for (key, value) in cluster_default.iter().chain(&per_broker) {
@@ -44,17 +44,17 @@ impl Layers {
         Layers { file, cluster_default, per_broker, effective }
     }
 
-    /// What results, without defaults.
+    /// The merged settings, without defaults.
     pub(super) fn effective(&self) -> &ConfigMap {
         &self.effective
     }
 
-    /// Whether somebody set the key.
+    /// Whether the key is set.
     pub(super) fn is_set(&self, name: &str) -> bool {
         self.effective.contains_key(name)
     }
 
-    /// The value of a key: what somebody set, else the default. `None` is null, or a key without a row.
+    /// The value of a key, or else its default. `None` is null, or a key without a row.
     pub(super) fn value(&self, name: &str) -> Option<ConfigValue> {
         let def = broker_config_or_listener_override(name)?;
         let given = self.effective.get(name).and_then(|text| parse_value(def, text).ok());

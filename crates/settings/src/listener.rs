@@ -29,7 +29,7 @@ impl SecurityProtocol {
         }
     }
 
-    /// Whether one logs in there.
+    /// Whether the protocol uses SASL.
     pub const fn has_logins(self) -> bool {
         matches!(self, SecurityProtocol::SaslPlaintext | SecurityProtocol::SaslSsl)
     }
@@ -61,11 +61,11 @@ impl fmt::Display for SecurityProtocol {
 pub struct Listener {
     /// The name in upper case.
     pub name: String,
-    /// What listener.security.protocol.map says about the name.
+    /// The protocol of this name in `listener.security.protocol.map`.
     pub protocol: SecurityProtocol,
     /// The host; `None` is every interface.
     pub host: Option<String>,
-    /// The port; 0 asks for a free one.
+    /// The port; 0 selects a free one.
     pub port: u16,
 }
 

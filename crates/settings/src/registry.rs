@@ -64,8 +64,7 @@ const ZOOKEEPER_PREFIX: &str = "zookeeper.";
 /// The longest unknown key for which a similar one is looked for.
 const GUESSED_BYTES_MAX: usize = 100;
 
-/// The key that somebody may have meant who wrote one that doesn't exist: the same but for capitals or separators, or else
-/// one that differs in a letter or two.
+/// Suggests a known key for an unknown one: one that differs only in case or separators, or else in a letter or two.
 pub fn meant_by(unknown: &str) -> Option<&'static str> {
     if unknown.len() > GUESSED_BYTES_MAX {
         return None;
@@ -84,8 +83,8 @@ pub fn meant_by(unknown: &str) -> Option<&'static str> {
         .map(|(_, name)| name)
 }
 
-/// How many letters have to be put in, taken out, replaced or swapped with their neighbour to make one text of the other; more than
-/// `max` is any larger number.
+/// The edit distance, counting insertions, deletions, substitutions and adjacent transpositions. Values above `max` are not
+/// exact.
 fn mistakes(one: &str, other: &str, max: usize) -> usize {
     let (one, other) = (one.as_bytes(), other.as_bytes());
     if one.len().abs_diff(other.len()) > max {
@@ -124,8 +123,8 @@ pub fn broker_config(name: &str) -> Option<&'static ConfigDef> {
     find(broker_configs(), name)
 }
 
-/// The row that says what values of `name` are like: that of the key itself, or of the key behind
-/// `listener.name.<listener>.` and, for SASL, `<mechanism>.`.
+/// The row that defines the values of `name`: that of the key itself, or of the key after `listener.name.<listener>.` and, for
+/// SASL, `<mechanism>.`.
 pub fn broker_config_or_listener_override(name: &str) -> Option<&'static ConfigDef> {
     broker_config(name).or_else(|| broker_config(listener_override_base(name)?))
 }
@@ -155,7 +154,7 @@ const LOG_ROLL_JITTER: &[&str] = &["log.roll.jitter.ms", "log.roll.jitter.hours"
 const LOG_RETENTION: &[&str] = &["log.retention.ms", "log.retention.minutes", "log.retention.hours"];
 const LOG_FLUSH: &[&str] = &["log.flush.interval.ms", "log.flush.scheduler.interval.ms"];
 
-/// Broker keys that say the same in other units, the first wins (`DynamicBrokerConfig.brokerConfigSynonyms`).
+/// Broker keys that express the same setting in other units. The first one wins (`DynamicBrokerConfig.brokerConfigSynonyms`).
 fn unit_synonyms(name: &str) -> Option<&'static [&'static str]> {
     [LOG_ROLL, LOG_ROLL_JITTER, LOG_RETENTION]
         .into_iter()

@@ -1,6 +1,6 @@
-//! What is told to the person who set a key: that it does nothing here, that it is misspelt, or that this server refuses it.
+//! Warnings and errors for keys that have no effect here, are misspelt, or are rejected by this server.
 //!
-//! Invariant: a setting is done, refused or named in a warning, never silently ignored.
+//! Invariant: a setting is applied, rejected or named in a warning, never silently ignored.
 use super::def::{ConfigDef, ConfigType, Origin};
 use super::effect::Effect;
 use super::error::ConfigError;
@@ -57,7 +57,7 @@ fn built_in(def: &ConfigDef) -> Option<&'static [&'static str]> {
     ACCESS_PLUGINS.iter().find(|(name, _)| *name == def.name).map(|(_, values)| *values)
 }
 
-/// The refusal of a setting that decides who may connect or who a client is, if it would have no effect.
+/// Rejects a setting that controls access or client identity if it would have no effect.
 pub(super) fn access_refusal(def: &ConfigDef, key: &str, value: &str) -> Option<ConfigError> {
     let value = value.trim();
     if built_in(def)
@@ -75,11 +75,11 @@ pub(super) fn access_refusal(def: &ConfigDef, key: &str, value: &str) -> Option<
     })
 }
 
-/// Of the keys that a listener can override, those whose override holds (`listener.name.X.max.connections`).
+/// The keys whose per-listener overrides take effect (`listener.name.X.max.connections`).
 const HOLD_FOR_ONE_LISTENER: &[&str] =
     &["connections.max.reauth.ms", "max.connection.creation.rate", "max.connections"];
 
-/// A setting that is kept and shown, but that doesn't do what it says.
+/// A warning about a setting that is kept and shown, but does not have its documented effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigWarning {
     /// The key as it was written.
@@ -104,7 +104,7 @@ impl ConfigWarning {
         ConfigWarning { key: key.to_owned(), text: key.to_owned(), reason: Some(reason) }
     }
 
-    /// A warning about a key, in words of its own.
+    /// A warning about a key, with a custom text.
     pub fn new(key: &str, text: String) -> ConfigWarning {
         ConfigWarning { key: key.to_owned(), text, reason: None }
     }
@@ -126,7 +126,7 @@ impl ConfigWarning {
         Some(ConfigWarning { key: key.to_owned(), text: setting, reason: Some(reason) })
     }
 
-    /// Whether the two can be told in one line: neither setting does anything, for the same reason.
+    /// Whether two warnings can be merged into one line, because both settings have no effect for the same reason.
     pub fn is_like(&self, other: &ConfigWarning) -> bool {
         self.reason.is_some() && self.reason == other.reason
     }
@@ -168,7 +168,7 @@ pub(super) fn find_refusal(
     configs.iter().find_map(|(key, value)| refusal(find(key)?, key, value))
 }
 
-/// Keys under their older names, with those that say the same today.
+/// Older names of keys, with their current equivalents.
 const OLDER_NAMES: &[(&str, &[&str])] = &[
     ("delegation.token.master.key", &["delegation.token.secret.key"]),
     (
@@ -178,7 +178,7 @@ const OLDER_NAMES: &[(&str, &[&str])] = &[
     ("zookeeper.session.timeout.ms", &["broker.session.timeout.ms"]),
 ];
 
-/// The settings of a file, sorted into those that count and what to say about the others.
+/// The settings of a file, classified into accepted settings, warnings and errors.
 #[derive(Debug, Default)]
 pub(super) struct ClassifiedSettings {
     pub(super) kept: ConfigMap,
@@ -188,7 +188,7 @@ pub(super) struct ClassifiedSettings {
     pub(super) conditional: Vec<(String, ConfigError)>,
 }
 
-/// Judges the settings of a file.
+/// Classifies the settings of a file.
 pub(super) fn judge(file: ConfigMap) -> ClassifiedSettings {
     let mut judged = ClassifiedSettings::default();
     for (key, value) in file {
@@ -234,7 +234,7 @@ impl ClassifiedSettings {
         }
     }
 
-    /// Gives the value of a key to the newer ones that say the same, as far as they are not set.
+    /// Copies the value of an older key to those of its newer equivalents that are not set.
     fn rename(&mut self, older: &str, newer: &[&str]) {
         let Some(value) = self.kept.get(older).cloned() else { return };
         let (set, unset): (Vec<&str>, Vec<&str>) =
@@ -252,8 +252,8 @@ impl ClassifiedSettings {
     }
 }
 
-/// The warning about a setting that does nothing, if this one does nothing: on its own account, or because its key counts for all listeners
-/// together although it was set for one.
+/// The warning for a setting that has no effect, either in general or because it was set for one listener but applies only
+/// globally.
 pub(super) fn idle_setting(def: &ConfigDef, key: &str, value: &str) -> Option<ConfigWarning> {
     let for_one_listener = || {
         let all = listener_override_base(key).filter(|all| !holds_for_one_listener(all))?;

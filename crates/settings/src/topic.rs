@@ -11,7 +11,7 @@ use super::value::{ConfigValue, parse_value};
 /// What happens to old segments. Neither flag means that everything is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct CleanupPolicy {
-    /// Segments go by age and size.
+    /// Segments are deleted by age and size.
     pub delete: bool,
     /// Only the newest record of each key is kept.
     pub compact: bool,
@@ -34,7 +34,7 @@ pub enum TopicCompression {
     Zstd(i32),
 }
 
-/// Whose time a record carries.
+/// The source of a record's timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TimestampType {
     /// The producer's.
@@ -150,8 +150,8 @@ const LOCAL_RETENTION_FOLLOWS: i64 = -2;
 impl TopicConfig {
     /// The settings of a topic with these overrides, on this broker.
     ///
-    /// Never fails, because anybody may write /config/topics/T by hand: a value that is not allowed gives way to the
-    /// broker's default and is reported. Values that came through [`validate_topic_config`] are all allowed.
+    /// Never fails, because `/config/topics/T` can be written by hand: an invalid value is reported and replaced by the broker's
+    /// default. Values that passed [`validate_topic_config`] are always valid.
     pub fn effective(broker: &BrokerConfig, overrides: &ConfigMap) -> (TopicConfig, Vec<ConfigError>) {
         let errors =
             overrides.iter().filter_map(|(key, value)| check_topic_value(key, value).err()).collect();
@@ -249,8 +249,8 @@ impl TopicConfig {
     }
 }
 
-/// Refuses settings of a topic that are unknown, not allowed, contradictory or not done by this server
-/// (`LogConfig.validate`). `overrides` are all settings of the topic, the old ones that stay among them.
+/// Rejects topic settings that are unknown, invalid, contradictory or unsupported (`LogConfig.validate`). `overrides` are all
+/// settings of the topic, including the unchanged ones.
 pub fn validate_topic_config(broker: &BrokerConfig, overrides: &ConfigMap) -> Result<(), ConfigError> {
     for (key, value) in overrides {
         check_topic_value(key, value)?;
@@ -268,7 +268,7 @@ pub fn validate_topic_config(broker: &BrokerConfig, overrides: &ConfigMap) -> Re
     super::tiering::check_topic(broker, &topic)
 }
 
-/// The smallest segment that a topic may ask for in tests. Kafka sets no bound, but a segment of no bytes holds no record.
+/// The minimum of `internal.segment.bytes`, which is for tests. Kafka sets no bound, but an empty segment cannot hold a record.
 const INTERNAL_SEGMENT_BYTES_MIN: i32 = 1;
 
 fn check_topic_value(key: &str, value: &str) -> Result<(), ConfigError> {

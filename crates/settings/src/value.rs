@@ -28,7 +28,7 @@ pub enum ConfigValue {
     Password(String),
 }
 
-/// What stands in the place of a password.
+/// The placeholder for a password.
 const HIDDEN: &str = "[hidden]";
 
 impl fmt::Display for ConfigValue {

@@ -1,7 +1,7 @@
 //! The settings of a ZooKeeper server: from the texts of zoo.cfg and of system properties to typed fields, read as ZooKeeper reads them.
 //!
-//! Invariant: what ZooKeeper takes or corrects is taken or corrected here, too, with a warning; only what stops a ZooKeeper server, or
-//! would leave a door open that should be shut, is refused.
+//! Invariant: any value that ZooKeeper accepts or corrects is also accepted or corrected here, with a warning. A value is
+//! rejected only if it stops a ZooKeeper server, or if ignoring it would allow access that should be denied.
 use std::collections::BTreeMap;
 
 use super::def::{ConfigDef, ConfigType, Origin, Validator};
@@ -12,16 +12,16 @@ use super::registry::zookeeper_config;
 use super::support::{ConfigWarning, refusal};
 use super::value::{ConfigValue, parse_value};
 
-/// What zoo.cfg and the command line say to a ZooKeeper server.
+/// The ZooKeeper settings from zoo.cfg and the command line.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ZooCfg {
     values: BTreeMap<&'static str, Option<ConfigValue>>,
 }
 
 impl ZooCfg {
-    /// Takes a setting over, if ZooKeeper has the key; a later one of the same key wins. The warnings say what of it doesn't count.
+    /// Applies a setting, if ZooKeeper has the key. The last value of a key wins. The warnings describe what has no effect.
     ///
-    /// An empty value is no value: it takes the key back to its default.
+    /// An empty value resets the key to its default.
     pub fn set(&mut self, key: &str, text: &str) -> Result<Vec<ConfigWarning>, ConfigError> {
         let Some(def) = zookeeper_config(key) else { return Ok(Vec::new()) };
         if text.trim().is_empty() {
@@ -31,7 +31,7 @@ impl ZooCfg {
         if let Some(refused) = refusal(def, key, text) {
             return Err(refused);
         }
-        // What nobody reads can't be wrong.
+        // The value of an unused key is not validated.
         if !def.effect.acts() {
             return Ok(ConfigWarning::idle(def, key, text).into_iter().collect());
         }
@@ -40,12 +40,12 @@ impl ZooCfg {
         Ok(correction.into_iter().collect())
     }
 
-    /// Whether somebody set the key to something.
+    /// Whether the key is set to a value.
     pub fn is_set(&self, name: &str) -> bool {
         self.values.get(name).is_some_and(Option::is_some)
     }
 
-    /// Whether somebody wrote the key without a value.
+    /// Whether the key was given with an empty value.
     pub fn is_emptied(&self, name: &str) -> bool {
         self.values.get(name).is_some_and(Option::is_none)
     }

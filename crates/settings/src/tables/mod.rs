@@ -36,8 +36,8 @@ macro_rules! effect_of {
     };
 }
 
-/// Writes a table of server keys. In front stand the origin, the listing and the effect of all rows that name none of their own; a row
-/// has a name, type, default, allowed values, update mode, documentation and perhaps an effect.
+/// Defines a table of server keys. The header gives the default origin, listing and effect of its rows. A row has a name, type,
+/// default, allowed values, update mode, documentation and an optional effect.
 macro_rules! server_rows {
     ($table:ident, $origin:ident, $listing:ident, $all:expr;
      $($name:literal, $kind:ident, $default:expr, $valid:expr, $mode:ident, $doc:literal $(, $effect:expr)?;)*) => {
@@ -59,8 +59,8 @@ macro_rules! server_rows {
     };
 }
 
-/// Writes a table of topic or group keys. In front stands the same as for server keys; a row has a name, type, default, allowed
-/// values, the server keys that give the default, documentation and perhaps an effect.
+/// Defines a table of topic or group keys, with the same header as for server keys. A row has a name, type, default, allowed
+/// values, the server keys that give the default, documentation and an optional effect.
 macro_rules! derived_rows {
     ($table:ident, $origin:ident, $listing:ident, $all:expr;
      $($name:literal, $kind:ident, $default:expr, $valid:expr, [$(($server:literal, $conversion:ident)),*],
@@ -85,7 +85,7 @@ macro_rules! derived_rows {
 
 use {derived_rows, effect_of, server_rows};
 
-/// The words that rows are written in.
+/// The names used in table rows.
 mod vocabulary {
     pub(super) use super::super::def::Validator::*;
     pub(super) use super::super::def::{
@@ -161,7 +161,7 @@ pub const DEFAULTS_OF_OUR_OWN: &[OwnDefault] = &[
     },
 ];
 
-/// Keys that people look for together.
+/// A group of related keys.
 #[derive(Clone, Copy, Debug)]
 pub struct Section {
     /// What they are about.

@@ -1,4 +1,4 @@
-//! Broker keys of the consensus of nodes.
+//! Broker keys of the quorum.
 //!
 //! Names, types, defaults and ranges are those of Kafka 4.3; the sentences are our own.
 use super::server_rows;

@@ -15,7 +15,7 @@ pub(super) const BUILT_IN_TIERING: &str =
     "tiered storage is built in and has fixed concurrency; see remote.log.storage.url";
 /// Throttles of replication.
 pub(super) const FIXED_WINDOW: &str = "replication throttling uses a fixed window";
-/// Moves between folders.
+/// Moves between log directories.
 pub(super) const ONE_MOVE: &str = "replicas move between log directories one at a time";
 /// Metrics.
 pub(super) const NO_METRICS: &str =
@@ -25,18 +25,18 @@ pub(super) const ANY_RENEWAL: &str =
     "a renewed certificate may always change its subject and alternative names";
 /// Parts of Java's TLS.
 pub(super) const TLS_INSIDE: &str = "the TLS implementation is built in";
-/// Netty's ways to survive many handshakes.
+/// Netty's options for limiting TLS handshakes.
 pub(super) const HANDSHAKES: &str =
     "maxCnxns and maxClientCnxns also limit handshakes, which time out after ten seconds";
-/// What a server needs to log in somewhere by Kerberos or OAuth.
+/// Keys with which a server obtains its own Kerberos tickets or OAuth tokens.
 pub(super) const OWN_LOGIN: &str = "a node validates tickets and tokens but never obtains them; nodes authenticate with a password or certificates";
-/// Certificates that are no longer good.
+/// Certificate revocation.
 pub(super) const NO_REVOCATION: &str = "certificate revocation is not supported; deny revoked certificates with ACLs or replace the CA, and remove this key";
-/// Waiting lists.
+/// Purgatories.
 pub(super) const NO_PURGATORY: &str = "a delayed request is removed as soon as it completes";
 /// Snapshots of the metadata.
 pub(super) const SNAPSHOTS: &str = "snapshots of __znodes are triggered by snapCount and snapSizeLimitInKb";
-/// Times of calls between nodes.
+/// Timeouts of requests between nodes.
 pub(super) const CALLS: &str =
     "inter-node requests use replica.socket.timeout.ms and controller.quorum.request.timeout.ms";
 /// Settings for Kafka's developers.
@@ -45,7 +45,7 @@ pub(super) const FOR_DEVELOPERS: &str = "it is internal to Apache Kafka";
 pub(super) const NO_STORED_PASSWORDS: &str = "passwords in znodes are not encrypted with an encoder secret";
 /// The connection to a ZooKeeper elsewhere.
 pub(super) const TREE_INSIDE: &str = "the tree is inside this process, so there is no connection to it";
-/// What ZooKeeper's throttle does with requests that nobody waits for.
+/// ZooKeeper's throttling of stale requests.
 pub(super) const REQUEST_THROTTLE: &str = "only the requests of closed connections are dropped";
 /// ZooKeeper's own protocol between servers.
 pub(super) const ELECTIONS: &str = "servers communicate over the Kafka protocol; use controller.quorum.election.timeout.ms and \

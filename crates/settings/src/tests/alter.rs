@@ -245,7 +245,7 @@ fn group_settings_are_brought_into_bounds_that_became_narrower() {
 }
 
 #[test]
-fn what_is_taken_and_does_nothing_is_told() {
+fn accepted_overrides_without_effect_cause_a_warning() {
     let told = |resource, before: &[(&str, &str)], now: &[(&str, &str)]| -> Vec<String> {
         idle_overrides(resource, &configs(before), &configs(now)).iter().map(ToString::to_string).collect()
     };
@@ -258,7 +258,7 @@ fn what_is_taken_and_does_nothing_is_told() {
             && found[1].starts_with("my.plugin.key is not a ZooKeeper or Kafka configuration key"),
         "{found:?}"
     );
-    assert_eq!(told(broker, &[slow], &[slow]), [""; 0], "it was told before");
+    assert_eq!(told(broker, &[slow], &[slow]), [""; 0], "the warning is not repeated");
     assert_eq!(told(topic, &[], &[("local.retention.ms", "1000")]).len(), 1);
     let copied = [("local.retention.ms", "-2"), ("retention.ms", "5")];
     assert_eq!(told(topic, &[], &copied), [""; 0], "defaults change nothing");

@@ -59,7 +59,7 @@ fn broker_of_a_zookeeper_mode_file() {
 }
 
 #[test]
-fn broker_ids_are_one() {
+fn broker_id_and_node_id_are_synonyms() {
     assert_eq!(broker(&[("broker.id", "3")]).value("node.id"), Some(ConfigValue::Int(3)));
     assert_eq!(broker(&[("node.id", "3")]).value("broker.id"), Some(ConfigValue::Int(3)));
     assert_eq!(broker(&[("broker.id", "-1")]).node_id, 0);
@@ -247,7 +247,7 @@ fn an_authorizer_without_super_users_is_warned_about() {
 }
 
 #[test]
-fn broker_settings_that_are_not_done_are_refused() {
+fn unsupported_broker_settings_are_rejected() {
     let refused = broker_configs().iter().filter_map(|row| match row.effect {
         Effect::Refused(reason) => Some((row, reason)),
         _ => None,
@@ -268,7 +268,7 @@ fn warnings(pairs: &[(&str, &str)]) -> Vec<String> {
 }
 
 #[test]
-fn whoever_sets_a_key_that_does_nothing_is_told() {
+fn a_key_without_effect_causes_a_warning() {
     for row in broker_configs().iter().filter(|row| matches!(row.effect, Effect::Nothing(_))) {
         let value = match (row.default, row.config_type) {
             (Some(default), _) if !default.is_empty() => default,

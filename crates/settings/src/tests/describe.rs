@@ -1,4 +1,4 @@
-//! DescribeConfigs against the answers of a running Kafka.
+//! Compares DescribeConfigs with responses recorded from Kafka.
 use base::properties::Properties;
 
 use super::super::*;

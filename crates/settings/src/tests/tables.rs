@@ -176,7 +176,7 @@ fn zookeepers_keys_are_found_under_all_their_names() {
 }
 
 #[test]
-fn a_key_of_both_worlds_does_nothing_in_either() {
+fn a_key_shared_by_zookeeper_and_kafka_has_no_effect_in_either() {
     for row in zookeeper_configs() {
         for name in [row.name.to_owned(), format!("zookeeper.{}", row.name)] {
             let is_idle = |row: &ConfigDef| !row.effect.acts();
@@ -186,7 +186,7 @@ fn a_key_of_both_worlds_does_nothing_in_either() {
 }
 
 #[test]
-fn a_misspelt_key_is_told_which_one_was_meant() {
+fn a_misspelt_key_gets_a_suggestion() {
     for (written, meant) in [
         ("ClientPort", "clientPort"),
         ("tick_time", "tickTime"),

@@ -186,7 +186,7 @@ fn lists_that_must_not_be_empty() {
 }
 
 #[test]
-fn any_text_is_survived_by_every_key() {
+fn no_key_panics_on_arbitrary_text() {
     let texts = [
         "",
         " ",
@@ -242,7 +242,7 @@ fn a_zookeeper_server_reads_values_as_apaches_does() {
 }
 
 #[test]
-fn no_value_of_a_key_that_nobody_reads_stops_a_zookeeper_server() {
+fn no_value_of_an_unused_key_stops_a_zookeeper_server() {
     for row in
         zookeeper_configs().iter().filter(|row| matches!(row.effect, Effect::Nothing(_) | Effect::Only(..)))
     {

@@ -1,4 +1,4 @@
-//! ZooKeeper's keys: what a server reads from zoo.cfg, and the system properties that can stand there, too.
+//! ZooKeeper's keys: those of zoo.cfg, and the system properties that can also be set there.
 //!
 //! Names are without the prefix `zookeeper.` of system properties. `N` at the end of a name stands for a number or a name of the user's own.
 mod ensemble;
@@ -10,8 +10,8 @@ mod tuning;
 
 use super::Section;
 
-/// Writes a table of ZooKeeper's keys. In front stands the effect of all rows that name none of their own; a row has a name, the origin,
-/// type, default, allowed values, documentation and perhaps an effect.
+/// Defines a table of ZooKeeper's keys. The header gives the default effect of its rows. A row has a name, origin, type, default,
+/// allowed values, documentation and an optional effect.
 macro_rules! zookeeper_rows {
     ($table:ident, $all:expr;
      $($name:expr, $origin:ident, $kind:ident, $default:expr, $valid:expr, $doc:literal $(, $effect:expr)?;)*) => {
@@ -35,7 +35,7 @@ macro_rules! zookeeper_rows {
 
 use zookeeper_rows;
 
-/// All tables, with the headings under which people look for them.
+/// All tables, with their section headings.
 pub(super) const SECTIONS: &[Section] = &[
     Section::new("Ports, directories, sessions and limits", &[server::SERVER]),
     Section::new("Ensemble membership", &[ensemble::ENSEMBLE]),

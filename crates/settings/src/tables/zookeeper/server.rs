@@ -1,4 +1,4 @@
-//! ZooKeeper's keys of a single server: ports, folders, sessions, limits, znodes.
+//! ZooKeeper's keys of a single server: ports, directories, sessions, limits, znodes.
 //!
 //! Names, types, defaults and ranges are those of ZooKeeper 3.9; the sentences are our own.
 use super::zookeeper_rows;
