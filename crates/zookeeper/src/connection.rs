@@ -447,7 +447,7 @@ impl Connection {
         (count > 0).then(|| (count, outbox.identities.clone()))
     }
 
-    /// The same for closeSession; whether it is in line.
+    /// Queues a closeSession, and returns whether it was queued.
     pub(crate) fn line_up_close(&self) -> bool {
         let is_in_line = self.line_up_writes(1).is_some();
         self.outbox.lock().work().closing_session |= is_in_line;

@@ -56,7 +56,8 @@ pub(crate) async fn greet(connection: &Connection, socket: TcpStream, greeting: 
     }
 }
 
-/// Authenticates a client by its certificate. Returns `None` if no identity can be derived and the client must not be served.
+/// Authenticates a client by its certificate, if it has one. Returns `None` if the certificate maps to no identity and the client
+/// must not be served.
 pub(crate) fn identify(connection: &Connection, stream: &Stream) -> Option<Authentication> {
     let frontend = connection.frontend();
     connection.secure.store(stream.tls().is_some(), Relaxed);
