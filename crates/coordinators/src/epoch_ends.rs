@@ -40,7 +40,7 @@ pub(super) async fn epoch_ends(
     else {
         return vec![Err(ErrorCode::NETWORK_EXCEPTION); wanted.len()];
     };
-    // Topics that the authorizer refuses come last; the partitions of a topic keep their order.
+    // Topics that the authorizer rejects come last; the partitions of a topic keep their order.
     let mut topics: HashMap<&str, _> =
         response.topics.iter().map(|topic| (topic.topic.as_str(), topic.partitions.iter())).collect();
     let end = |one: &EpochEndRequest| {

@@ -56,7 +56,7 @@ pub(crate) fn scan(
     Ok(())
 }
 
-/// Whether a control record commits or aborts; none if it is no marker.
+/// Whether a control record commits or aborts; none if it is not a marker.
 fn commits(key: &[u8]) -> Option<bool> {
     let (_, key) = decode_prefixed::<ControlRecordTypeSchema>(Bytes::copy_from_slice(key)).ok()?;
     match key.r#type {

@@ -110,7 +110,7 @@ impl LoadedPartition {
         Arc::ptr_eq(&self.partition, partition) && self.check().is_ok()
     }
 
-    /// Fails once it is closed or another node has been leader. The code is no error if it was closed for being idle.
+    /// Fails once it is closed or another node has been leader. The code is `NONE` if it was closed for being idle.
     pub(super) fn check(&self) -> Result<(), ErrorCode> {
         if let Some(error) = *self.over.borrow() {
             return Err(error);

@@ -1,6 +1,6 @@
 //! Values for ranges of offsets. Time and memory grow with the number of ranges, not with their lengths.
 //!
-//! Invariants: ranges don't overlap, and neighbours with equal values are one range, so that equal contents are equal `Spans`. Offsets lie below
+//! Invariants: ranges don't overlap, and neighbours with equal values are one range, so that equal contents are equal `Spans`. Offsets are below
 //! `i64::MAX`.
 use std::collections::BTreeMap;
 

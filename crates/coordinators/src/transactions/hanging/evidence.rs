@@ -84,7 +84,7 @@ impl Evidence {
         }
     }
 
-    /// Takes in the next record.
+    /// Applies the next record.
     pub(super) fn note(&mut self, record: &TransactionRecord, leader_epoch: i32) {
         let Some(status) = record.status.as_ref().filter(|it| it.producer.id == self.open.producer.id) else {
             self.latest.take_if(|(id, _)| *id == record.id);

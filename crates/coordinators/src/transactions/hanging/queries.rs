@@ -1,7 +1,7 @@
 //! The queries about possibly hanging transactions that a partition's leader sends to local and remote transaction coordinators.
 //!
 //! Invariant: a read of `__transaction_state` that succeeds has seen every record that was committed when it began, or a later record of the
-//! same transactional id. Every refusal, leader change and missing response is an error.
+//! same transactional id. Every rejection, leader change and missing response is an error.
 use super::READ_BYTES;
 use crate::epoch_ends::epoch_ends;
 use crate::machine::Record;
@@ -156,7 +156,7 @@ impl Transactions {
         let mut offset = self.log_start(source).await?;
         while offset < end {
             let (bytes, readable_end) = self.read_piece(source, offset).await?;
-            // Compaction may meanwhile have removed a record in favour of one behind the first end.
+            // Compaction may meanwhile have removed a record in favour of one after the first end.
             end = end.max(readable_end);
             let next = visit_records(bytes, visit)?.filter(|next| *next > offset);
             offset = next.ok_or(ErrorCode::OFFSET_NOT_AVAILABLE)?;
@@ -237,7 +237,7 @@ fn succeeded(error: ErrorCode) -> Result<(), ErrorCode> {
     if error.is_error() { Err(error) } else { Ok(()) }
 }
 
-/// Decodes the records of whole batches; the offset behind the last batch.
+/// Decodes the records of whole batches; returns the offset after the last batch.
 fn visit_records(
     bytes: Bytes,
     visit: &mut impl FnMut(&TransactionRecord, i32),
