@@ -146,7 +146,7 @@ impl FencedSession {
 
 enum Attempt {
     Written,
-    /// The write of this index was refused, so nothing was written.
+    /// The write of this index was rejected, so nothing was written.
     Refused(usize),
     /// Brokers have registered since the view that the writes were computed from.
     Outdated,

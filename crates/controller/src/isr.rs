@@ -45,7 +45,7 @@ pub struct IsrChange {
     pub is_below_min_isr: bool,
 }
 
-/// Why a change of in-sync replicas was refused.
+/// Why a change of in-sync replicas was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IsrError {
     /// The broker leads the partition no more, or in a later epoch only.
@@ -170,7 +170,7 @@ async fn prepare(
     Ok(Prepared::Write(Checked { place, path, data: layout::encode(&next), version: stat.version }))
 }
 
-/// The record after a broker has left the ISR because its replica is missing or damaged. Such a replica is not eligible.
+/// The record after a broker has left the ISR because its replica is missing or corrupt. Such a replica is not eligible.
 fn after_resignation(evidence: &Evidence, transition: IsrTransition<'_>, node_id: i32) -> Evidence {
     if !evidence.awaits_reports() {
         return evidence.after(transition, |id| id != node_id && evidence.elr.contains(&id));
@@ -202,7 +202,7 @@ struct Writer {
 }
 
 impl Writer {
-    /// Writes changes in one transaction; if one of them is refused, each in its own.
+    /// Writes changes in one transaction; if one of them is rejected, each in its own.
     async fn write_together(&self, chunk: Vec<Checked>) -> Results {
         match self.coordinator.multi(self.guarded(&chunk)).await {
             Ok((_, written)) => {

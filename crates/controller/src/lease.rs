@@ -1,6 +1,6 @@
 //! The broker's lease: for how long its registration cannot expire, so that no other broker is elected in its place.
 //!
-//! Invariant: a lease that has run out is renewed only after a sync has shown that the registration still exists.
+//! Invariant: a lease that has expired is renewed only after a sync has shown that the registration still exists.
 use crate::controller::{Controller, Shared};
 use crate::isr::read_state;
 use crate::layout;
@@ -34,7 +34,7 @@ pub enum Lease {
 }
 
 impl Lease {
-    /// The monotonic time at which it runs out, in milliseconds.
+    /// The monotonic time at which it expires, in milliseconds.
     pub fn until_ms(self) -> u64 {
         match self {
             Lease::Unlimited => u64::MAX,

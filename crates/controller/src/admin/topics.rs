@@ -36,7 +36,7 @@ pub struct NewTopic {
     pub replication_factor: i16,
     /// Replicas by partition, if the client chooses.
     pub assignments: Vec<(i32, Vec<i32>)>,
-    /// Settings; a null value is refused.
+    /// Settings; a null value is rejected.
     pub configs: Vec<(String, Option<String>)>,
 }
 

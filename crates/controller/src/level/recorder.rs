@@ -1,4 +1,4 @@
-//! Keeps the znode `/cluster/level` up to date, logs changes of the level, and refuses a node that is too old for its cluster.
+//! Keeps the znode `/cluster/level` up to date, logs changes of the level, and rejects a node that is too old for its cluster.
 //!
 //! Every node does this, not only the controller, which may run a release that knows no levels.
 //!

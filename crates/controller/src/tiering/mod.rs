@@ -33,7 +33,7 @@ pub const BACKED_UP_TOPICS: [&str; 3] = ["_schemas", OFFSETS_TOPIC, SHARE_STATE_
 /// Why a step of tiered storage failed.
 #[derive(Debug, thiserror::Error)]
 pub enum TieringError {
-    /// The leader, the topic or the partition's remote offsets have changed. This is no fault.
+    /// The leader, the topic or the partition's remote offsets have changed. This is not a fault.
     #[error("the partition's leader or remote offsets have changed")]
     Outdated,
     /// This cluster may not write to the prefix.

@@ -1,6 +1,6 @@
 //! The paths and payloads below `/brokers/remote`.
 //!
-//! They are keyed by topic ID and lie outside the topic's own znodes, so they outlive it until its objects are deleted.
+//! They are keyed by topic ID and are outside the topic's own znodes, so they outlive it until its objects are deleted.
 use super::TieringError;
 use crate::layout;
 use crate::reconcile::create;
