@@ -5,7 +5,7 @@ use std::time::Duration;
 /// The settings of the admin server.
 #[derive(Clone, Debug)]
 pub struct AdminConfig {
-    /// `admin.serverAddress`; none is every address of the machine.
+    /// `admin.serverAddress`; none is every address of the host.
     pub host: Option<String>,
     /// `admin.serverPort`
     pub port: u16,

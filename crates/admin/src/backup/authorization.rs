@@ -48,7 +48,7 @@ pub(super) async fn authorize(
         && owns_root(
             &internal_connector.internal_client(&Credentials::default(), Ipv4Addr::UNSPECIFIED.into()),
         );
-    // A browser adds cached Basic credentials by itself, also to a form that another site submits.
+    // A browser adds cached Basic credentials automatically, also to a form that another site submits.
     if is_anonymous || head.headers.contains_key(ORIGIN) {
         visitor
             .check_site()

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
-/// How many partitions are read side by side; of a topic with more, the first so many.
+/// How many partitions are read side by side; of a topic with more, only the first ones.
 const PARTITIONS_MAX: usize = 100;
 /// How many bytes one call looks through, of all partitions together.
 const BUDGET_BYTES: usize = 16 << 20;

@@ -262,7 +262,7 @@ impl Scan {
     }
 }
 
-/// The batches from an offset on: about so many bytes, and the first batch in any case.
+/// The batches from an offset on: about the requested size, and the first batch in any case.
 pub(super) async fn fetch(
     brokers: Brokers<'_>,
     place: Place<'_>,

@@ -31,7 +31,7 @@ use tokio::sync::mpsc;
 pub const SQL_IS_MISSING: &str = "SQL requires the zoolog-sql binary, which is not installed. Run \
                                   `cargo xtask build` in the source tree. It takes about 15 minutes on two cores. Then \
                                   copy target/release/zoolog-sql to the directory that contains zoolog";
-/// How many queries run at a time; further ones are refused.
+/// How many queries run at a time; further ones are rejected.
 pub(super) const QUERIES_MAX: usize = 4;
 /// The limits of a query. They also apply to a query that follows a topic.
 const LIMITS: [&str; 3] = ["--max-seconds=30", "--max-rows=10000", "--max-read=1024"];
