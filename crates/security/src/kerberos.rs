@@ -56,7 +56,7 @@ pub struct LocalRuleError {
 }
 
 impl Naming {
-    /// The name of a principal, such as `ann@EXAMPLE.COM` or `app/host@EXAMPLE.COM`; `None` if it must be refused.
+    /// The name of a principal, such as `ann@EXAMPLE.COM` or `app/host@EXAMPLE.COM`; `None` if it must be rejected.
     pub fn name(&self, principal: &str, default_realm: &str) -> Option<String> {
         let (who, realm) = principal.split_once('@')?;
         let parts: Vec<&str> = std::iter::once(realm).chain(who.split('/')).collect();

@@ -64,7 +64,7 @@ impl SubjectRules {
     /// The subject for this proof.
     ///
     /// # Errors
-    /// [`NoRuleFits`]: the connection must be refused.
+    /// [`NoRuleFits`]: the connection must be rejected.
     pub fn subject(&self, proof: &Proof) -> Result<Subject, NoRuleFits> {
         let (principal, mut ids) = match proof {
             Proof::Nothing => (Principal::anonymous(), Vec::new()),

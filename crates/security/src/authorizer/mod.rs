@@ -111,7 +111,7 @@ impl Authorizer {
         resource_type: ResourceType,
     ) -> bool {
         let is_allowed = |name: &str| self.is_allowed(subject, host, operation, resource_type, name);
-        // A noncharacter stands for a name that only `*` covers, and behind a prefix for one that nothing longer covers.
+        // A noncharacter stands for a name that only `*` covers, and after a prefix for one that nothing longer covers.
         const UNUSED: &str = "\u{10ffff}";
         if is_allowed(UNUSED) {
             return true;

@@ -14,7 +14,7 @@ pub(super) use messages::sasl_name;
 pub(super) use server::ScramServer;
 pub use server::{ScramAccount, ScramUser, TokenOwner};
 
-/// The fewest iterations of a credential; clients refuse fewer.
+/// The fewest iterations of a credential; clients reject fewer.
 pub const ITERATIONS_MIN: u32 = 4096;
 /// The most iterations that AlterUserScramCredentials takes.
 pub const ITERATIONS_MAX: u32 = 16_384;
