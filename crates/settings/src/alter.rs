@@ -127,7 +127,7 @@ pub fn effective_group_config(broker: &BrokerConfig, overrides: &ConfigMap) -> G
     GroupConfig::read(&GroupLayers { broker: broker.layers(), own: overrides })
 }
 
-/// Refuses settings of a group that are unknown, not allowed, out of the broker's bounds or contradictory.
+/// Rejects settings of a group that are unknown, not allowed, out of the broker's bounds or contradictory.
 pub fn validate_group_config(broker: &BrokerConfig, overrides: &ConfigMap) -> Result<(), ConfigError> {
     check_group_configs(broker.layers(), overrides)
 }

@@ -93,7 +93,7 @@ fn check_bound(layers: &Layers, bound: &Bound, named: &str, value: i32) -> Resul
     Ok(())
 }
 
-/// Refuses settings of a group that are unknown, not allowed, out of the broker's bounds or contradictory
+/// Rejects settings of a group that are unknown, not allowed, out of the broker's bounds or contradictory
 /// (`GroupConfig.validate`).
 pub(super) fn check_group_configs(layers: &Layers, configs: &ConfigMap) -> Result<(), ConfigError> {
     for (key, value) in configs {

@@ -494,7 +494,7 @@ const LISTENER_PREFIX_NEEDED: &[&str] = &[
 const CLUSTER_WIDE_LISTENER_KEYS: &[&str] =
     &["max.connection.creation.rate", "max.connections", "num.network.threads"];
 
-/// Refuses a dynamic setting that cannot be changed there, or to that value (`DynamicBrokerConfig.validateConfigs`).
+/// Rejects a dynamic setting that cannot be changed there, or to that value (`DynamicBrokerConfig.validateConfigs`).
 pub(super) fn check_dynamic(key: &str, value: &str, scope: DynamicScope) -> Result<(), ConfigError> {
     let key_only = || key.to_owned();
     if let Some(def) = broker_config(key) {

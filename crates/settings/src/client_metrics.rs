@@ -44,7 +44,7 @@ impl MetricsSubscription {
         };
         for (key, text) in configs {
             let unknown = || ConfigError::UnknownKey { scope: "client metrics", key: key.clone() };
-            // Kafka refuses a key and an interval as a bad request, and a pattern as a bad setting.
+            // Kafka rejects a key and an interval as a bad request, and a pattern as a bad setting.
             let value = row(key).ok_or_else(unknown).and_then(|def| parse_value(def, text));
             match value.map_err(|error| ConfigError::DynamicUpdate(Box::new(error)))? {
                 ConfigValue::Int(interval_ms) => subscription.interval_ms = interval_ms,

@@ -1,6 +1,6 @@
-//! Why a configuration is refused.
+//! Why a configuration is rejected.
 
-/// A refusal of a configuration, with the key, the value and what is allowed.
+/// A configuration error, with the key, the value and what is allowed.
 ///
 /// The texts follow those of Kafka, because people and tools search for them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -86,7 +86,7 @@ pub enum ConfigError {
         /// The key.
         key: String,
     },
-    /// The broker refuses a dynamic update; the text is that of the refusal.
+    /// The broker rejects a dynamic update; the text is that of the rejection.
     #[error("{0}")]
     DynamicUpdate(Box<ConfigError>),
 }
@@ -116,7 +116,7 @@ impl ConfigError {
         }
     }
 
-    /// The key that the refusal is about, if it is about one.
+    /// The key that the rejection is about, if it is about one.
     pub fn key(&self) -> Option<&str> {
         match self {
             ConfigError::InvalidValue { key, .. }

@@ -177,7 +177,7 @@ fn parse_listener(key: &str, text: &str, protocols: &ProtocolMap) -> Result<List
     Ok(Listener { name, protocol, host: (!host.is_empty()).then(|| host.to_owned()), port })
 }
 
-/// Refuses two listeners on one port, unless one has an IPv4 and the other an IPv6 address.
+/// Rejects two listeners on one port, unless one has an IPv4 and the other an IPv6 address.
 pub(super) fn check_distinct_ports(key: &str, listeners: &[Listener]) -> Result<(), ConfigError> {
     for (at, one) in listeners.iter().enumerate() {
         for other in &listeners[at + 1..] {

@@ -145,7 +145,7 @@ impl ConfigWarning {
     }
 }
 
-/// The refusal of a value, if this server refuses it.
+/// The rejection of a value, if this server rejects it.
 pub(super) fn refusal(def: &ConfigDef, key: &str, value: &str) -> Option<ConfigError> {
     let reason = match def.effect {
         Effect::Refused(reason) => reason,
@@ -160,7 +160,7 @@ pub(super) fn refusal(def: &ConfigDef, key: &str, value: &str) -> Option<ConfigE
     asks_for_it.then(|| ConfigError::NotSupported { key: key.to_owned(), value: value.to_owned(), reason })
 }
 
-/// The first setting that this server refuses, by the rows that `find` knows.
+/// The first setting that this server rejects, by the rows that `find` knows.
 pub(super) fn find_refusal(
     configs: &ConfigMap,
     find: fn(&str) -> Option<&'static ConfigDef>,
@@ -184,7 +184,7 @@ pub(super) struct ClassifiedSettings {
     pub(super) kept: ConfigMap,
     pub(super) warnings: Vec<ConfigWarning>,
     pub(super) errors: Vec<ConfigError>,
-    /// Keys of TLS and SASL with their refusals, which apply only if a listener uses that protocol.
+    /// Keys of TLS and SASL with their rejections, which apply only if a listener uses that protocol.
     pub(super) conditional: Vec<(String, ConfigError)>,
 }
 
@@ -267,7 +267,7 @@ fn holds_for_one_listener(key: &str) -> bool {
     HOLD_FOR_ONE_LISTENER.contains(&key) || key.starts_with("sasl.") || key.starts_with("ssl.")
 }
 
-/// Refuses a value that the row of its key does not allow. Keys without a row take every value.
+/// Rejects a value that the row of its key does not allow. Keys without a row take every value.
 pub(super) fn check_value(key: &str, value: &str) -> Result<(), ConfigError> {
     let Some(def) = broker_config_or_listener_override(key) else { return Ok(()) };
     match parse_value(def, value) {

@@ -1,4 +1,4 @@
-//! Changes of dynamic settings; the texts of refusals were taken from a running Kafka.
+//! Changes of dynamic settings; the texts of rejections were taken from a running Kafka.
 use super::super::*;
 use super::{broker, configs};
 
@@ -18,7 +18,7 @@ fn alter(
     alter_incrementally(&BrokerConfig::default(), resource, &configs(current), changes)
 }
 
-/// The text and the code of the refusal of one change.
+/// The text and the code of the rejection of one change.
 fn refused(resource: AlteredResource, change: Alteration<'_>) -> (String, i16) {
     let error = alter(resource, &[], &[change]).expect_err("the change is refused");
     (error.to_string(), error.code())

@@ -45,7 +45,7 @@ fn line(entry: &ConfigEntry) -> String {
     .join("\t")
 }
 
-/// Compares with the fixture, but for the defaults that are our own and for what only Kafka changes at run time.
+/// Compares with the fixture, except for our own defaults and what only Kafka changes at run time.
 fn check(answer: &str, entries: &[ConfigEntry]) {
     let own =
         |name: &str| DEFAULTS_OF_OUR_OWN.iter().any(|own| own.name == name) || STATIC_HERE.contains(&name);

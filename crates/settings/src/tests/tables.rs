@@ -70,7 +70,7 @@ fn allowed(validator: Validator) -> String {
 
 fn check(resource: &str, rows: &'static [ConfigDef]) {
     let (ours, mut kafka) = (our_keys(resource, rows), kafka_keys(resource));
-    // "Not null" is no rule for text.
+    // "Not null" is not a constraint for text.
     for facts in kafka.values_mut().filter(|facts| facts[2] == "non-null string") {
         facts[2].clear();
     }

@@ -1,4 +1,4 @@
-//! Values and the texts of their refusals, which were taken from a running Kafka.
+//! Values and the texts of their rejections, which were taken from a running Kafka.
 use super::super::*;
 
 fn topic_row(key: &str) -> &'static ConfigDef {
