@@ -37,8 +37,7 @@ macro_rules! apis {
                 }
             }
 
-            /// The versions that Kafka 4.3 serves, of ControlledShutdown those of 3.9. Versions that it keeps back as unstable are not
-            /// among them.
+            /// The versions that Kafka 4.3 serves (3.9 for ControlledShutdown), excluding those that it marks as unstable.
             pub const fn versions(self) -> Versions {
                 match self {
                     $( ApiKey::$name => <$request as Message>::VERSIONS, )+
@@ -66,7 +65,7 @@ macro_rules! apis {
             /// Reads a request from the decoder's position on. Bytes may be left: see [`Decoder::finish`].
             ///
             /// # Errors
-            /// If the API has no such version or the bytes are no such request.
+            /// If the version is unsupported or the request is malformed.
             pub fn decode(api: ApiKey, version: i16, d: &mut Decoder) -> Result<Request, DecodeError> {
                 match api {
                     $( ApiKey::$name => $request::decode(d, version).map(Request::$name), )+
@@ -112,7 +111,7 @@ macro_rules! apis {
             /// Reads a response from the decoder's position on. Bytes may be left: see [`Decoder::finish`].
             ///
             /// # Errors
-            /// If the API has no such version or the bytes are no such response.
+            /// If the version is unsupported or the response is malformed.
             pub fn decode(api: ApiKey, version: i16, d: &mut Decoder) -> Result<Response, DecodeError> {
                 match api {
                     $( ApiKey::$name => $response::decode(d, version).map(Response::$name), )+
@@ -136,7 +135,7 @@ macro_rules! apis {
                 }
             }
 
-            /// How long a quota lets the client wait, where the response has a place for it (KIP-219).
+            /// The throttle time, if the response has that field (KIP-219).
             pub fn throttle_time_ms(&mut self) -> Option<&mut i32> {
                 match self {
                     $( Response::$name(message) => crate::Field::throttle_time_ms(message), )+
@@ -262,8 +261,8 @@ impl ApiKey {
         self as i16
     }
 
-    /// The range that ApiVersions answers: [`ApiKey::versions`], but Produce from 0 on, or else librdkafka turns
-    /// compression off (KAFKA-18659). A Produce request below version 3 still cannot be decoded.
+    /// The range advertised in ApiVersions: [`ApiKey::versions`], except that Produce starts at 0, because librdkafka otherwise
+    /// disables compression (KAFKA-18659). A Produce request below version 3 still cannot be decoded.
     pub const fn advertised(self) -> Versions {
         match self {
             ApiKey::Produce => Versions::new(0, self.versions().max),

@@ -16,8 +16,8 @@ pub(crate) const MAX_STRING: usize = i16::MAX as usize;
 /// Memory that the arrays of a message may take however short the message is, in bytes.
 const FREE_MEMORY: usize = 16 << 20;
 
-/// Memory that the arrays of a message may take per byte of input. Real messages need up to 6: short names in small
-/// structures. Only bytes made up to hurt (millions of empty structures) need more.
+/// Memory that the arrays of a message may take per byte of input. Real messages need up to 6: short names in small structures.
+/// Only malicious input (millions of empty structures) needs more.
 const MEMORY_PER_BYTE: usize = 8;
 
 /// A position in the bytes of a message, with the shape (version, flexible or not) that the message is read in.
@@ -68,7 +68,7 @@ impl Decoder {
         self.shape = shape;
     }
 
-    /// Reads a field that is no tagged field into `slot`; a field that the version lacks keeps its default.
+    /// Reads an untagged field into `slot`. A field that the version lacks keeps its default.
     #[inline]
     pub(crate) fn field<F: Field>(&mut self, slot: &mut F, row: &Row<F>) -> Result<(), DecodeError> {
         if row.is_plain(self.shape.version) {
@@ -86,8 +86,8 @@ impl Decoder {
         Ok(true)
     }
 
-    /// Reads the tagged section that ends every structure of a flexible version. `known` reads the field of a tag that
-    /// the structure knows and answers false for others, which are skipped.
+    /// Reads the tagged section that ends every structure of a flexible version. `known` reads the field of a known tag, and
+    /// returns false for other tags, which are skipped.
     #[inline]
     pub(crate) fn tagged_section(
         &mut self,
@@ -214,7 +214,7 @@ impl Decoder {
         Ok(Vec::with_capacity(count))
     }
 
-    /// Counts elements that take so many bytes each, at least on the wire and in memory, against both bounds.
+    /// Checks `count` elements, with their minimum wire size and their memory size, against both limits.
     #[inline(never)]
     fn allow(&mut self, count: usize, on_wire: usize, in_memory: usize) -> Result<(), DecodeError> {
         self.check(count.saturating_mul(on_wire.max(1)))?;

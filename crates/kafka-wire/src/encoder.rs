@@ -1,5 +1,5 @@
-//! Writes one message as a list of chunks: small fields are gathered, large byte fields and record sets are spliced in
-//! between without a copy, or named where they lie in a file.
+//! Writes one message as a list of chunks. Small fields are copied into a buffer. Large byte fields and record sets are spliced
+//! in without a copy, or referenced as file ranges.
 
 use bytes::Bytes;
 
@@ -11,8 +11,8 @@ use crate::{EncodeError, Piece, Records};
 /// write.
 const SPLICE_FROM: usize = 1024;
 
-/// Room that a new encoder starts with, in bytes: enough for most responses without records, and small enough for the
-/// allocator's quickest way.
+/// The initial capacity of an encoder, in bytes: enough for most responses without records, and small enough for the allocator's
+/// fast path.
 const START_CAPACITY: usize = 1024;
 
 /// The output of encoding: gathered bytes, and spliced pieces with the position in them where each belongs.
@@ -54,7 +54,7 @@ impl Encoder {
     /// Ends encoding. The chunks in wire order, none of them empty.
     ///
     /// # Errors
-    /// [`EncodeError::InFile`] if records lie in a file: see [`Encoder::finish_pieces`].
+    /// [`EncodeError::InFile`] if records are in a file: see [`Encoder::finish_pieces`].
     pub fn finish(self) -> Result<Vec<Bytes>, EncodeError> {
         self.finish_pieces().into_iter().map(Piece::into_memory).collect()
     }
@@ -98,8 +98,8 @@ impl Encoder {
     /// Writes a field if it is a plain field of this version.
     ///
     /// # Errors
-    /// [`EncodeError::FieldNotInVersion`] if the version has no place for a value that differs from the default, unless
-    /// the row says that the value may be dropped.
+    /// [`EncodeError::FieldNotInVersion`] if the version lacks the field and the value differs from the default, unless the field
+    /// is ignorable.
     #[inline(always)]
     pub(crate) fn field<F: Field + PartialEq>(&mut self, value: &F, row: &Row<F>) -> Result<(), EncodeError> {
         let version = self.shape.version;

@@ -2,10 +2,10 @@
 
 use crate::Versions;
 
-/// Why bytes are not the message they claim to be. `at` is the offset in the decoded input where it showed.
+/// Why a message cannot be decoded. `at` is the position in the input where the error was detected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// The input ends inside a field, or a length says more than the input holds.
+    /// The input ends inside a field, or a length exceeds the input.
     #[error("input ends at byte {at}: {wanted} more bytes announced, {left} left")]
     Truncated {
         /// Offset of the field.
@@ -18,7 +18,7 @@ pub enum DecodeError {
     /// Input is left after the message's last field.
     #[error("{left} trailing bytes after the last field of the message at byte {at}")]
     Trailing {
-        /// Offset behind the last field.
+        /// The position after the last field.
         at: usize,
         /// Bytes that are left.
         left: usize,
@@ -26,7 +26,7 @@ pub enum DecodeError {
     /// A field is null although this version does not allow that.
     #[error("null at byte {at} in a field that cannot be null in this version")]
     Null {
-        /// Offset behind the field's length.
+        /// The position after the field's length.
         at: usize,
     },
     /// A string is longer than the protocol allows.
@@ -49,14 +49,14 @@ pub enum DecodeError {
         /// Offset of the integer.
         at: usize,
     },
-    /// A tagged field's content is not as long as its size says.
+    /// A tagged field's content does not match its declared size.
     #[error("tagged field {tag} ends at byte {at} but its size says byte {end}")]
     TagSize {
         /// The field's tag.
         tag: u32,
         /// Offset where its content ended.
         at: usize,
-        /// Offset where its size says that it ends.
+        /// The position where it should end according to its size.
         end: usize,
     },
     /// The decoded arrays would need more memory than a message of this size may take.
@@ -76,7 +76,7 @@ pub enum DecodeError {
     Version {
         /// The message's name.
         message: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
         /// The versions that the message has.
         versions: Versions,
@@ -91,7 +91,7 @@ pub enum EncodeError {
     Version {
         /// The message's name.
         message: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
         /// The versions that the message has.
         versions: Versions,
@@ -101,13 +101,13 @@ pub enum EncodeError {
     FieldNotInVersion {
         /// The field's name.
         field: &'static str,
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
     /// A field is null although this version does not allow that.
     #[error("a field is null that cannot be null in version {version} of the message")]
     Null {
-        /// The version asked for.
+        /// The requested version.
         version: i16,
     },
     /// A string is longer than the protocol allows.
@@ -116,13 +116,13 @@ pub enum EncodeError {
         /// The string's length in bytes.
         len: usize,
     },
-    /// Records lie in a file, and whoever wants the frame can do with bytes only.
+    /// Records are in a file, but the caller requires the frame in memory.
     #[error("{len} bytes of records are in a file, but are required in memory")]
     InFile {
-        /// How many.
+        /// Their length in bytes.
         len: usize,
     },
-    /// An array, byte field or frame is longer than its 32-bit length can say.
+    /// An array, byte field or frame is too long for its 32-bit length.
     #[error("length {len} does not fit the protocol's 31-bit lengths")]
     TooLong {
         /// The length, in elements or bytes.

@@ -36,7 +36,7 @@ macro_rules! error_codes {
                 }
             }
 
-            /// What the code says, as a sentence for people.
+            /// A human-readable description of the code.
             pub const fn message(self) -> &'static str {
                 match self {
                     $( ErrorCode::$name => $message, )+
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn foreign_codes_survive() {
+    fn unknown_codes_are_preserved() {
         assert_eq!(format!("{:?}", ErrorCode(999)), "UNDEFINED(999)");
         assert_eq!(i16::from(ErrorCode::from(999)), 999);
         assert!(!ErrorCode(999).is_retriable() && ErrorCode(999).is_error());

@@ -24,7 +24,7 @@ pub trait Field: Sized {
     /// Reads a value; `nullable` says whether this version allows null, which only matters to `Option`.
     ///
     /// # Errors
-    /// If the bytes are no value of this type.
+    /// If the bytes are not a valid value of this type.
     fn read(d: &mut Decoder, nullable: bool) -> Result<Self, DecodeError>;
 
     /// Writes the value; `nullable` as in [`Field::read`].
@@ -37,7 +37,7 @@ pub trait Field: Sized {
     /// a length override this.
     ///
     /// # Errors
-    /// If the bytes are no value of this type.
+    /// If the bytes are not a valid value of this type.
     fn read_nullable(d: &mut Decoder) -> Result<Option<Self>, DecodeError> {
         if i8::from_be_bytes(d.array()?) < 0 { Ok(None) } else { Self::read(d, false).map(Some) }
     }
@@ -59,7 +59,7 @@ pub trait Field: Sized {
         }
     }
 
-    /// How long a quota lets the client wait, where a response says it (KIP-219).
+    /// The throttle time, if this is a response with that field (KIP-219).
     fn throttle_time_ms(&mut self) -> Option<&mut i32> {
         None
     }
@@ -125,7 +125,7 @@ impl<T: Field> Field for Vec<T> {
     }
 }
 
-/// An array that is never null and mostly has one element, which then needs no memory of its own.
+/// A non-null array that usually has one element, which is stored inline.
 pub type Few<T> = SmallVec<[T; 1]>;
 
 impl<T: Field> Field for Few<T> {

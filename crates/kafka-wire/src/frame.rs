@@ -9,8 +9,8 @@ use crate::{
     ApiKey, DecodeError, Decoder, EncodeError, Encoder, Message, Piece, Request, RequestHeader, Response,
 };
 
-/// Reads the header of a request frame (without its size prefix). The decoder returned is in front of the request, for
-/// [`Request::decode`] or [`Message::decode`]; the version is not checked yet.
+/// Reads the header of a request frame (without its size prefix). The returned decoder is positioned at the request body, for
+/// [`Request::decode`] or [`Message::decode`]. The version is not checked yet.
 ///
 /// # Errors
 /// If the header is cut short or names an unknown API. The connection is to be closed then.
@@ -20,10 +20,10 @@ pub fn read_request(frame: Bytes) -> Result<(RequestHeader, Decoder), DecodeErro
     Ok((header, d))
 }
 
-/// Decodes a request that stands without its header and must fill `body`.
+/// Decodes a request without its header. It must fill `body`.
 ///
 /// # Errors
-/// If the API has no such version, the bytes are no such request, or bytes are left.
+/// If the version is unsupported, the request is malformed, or bytes are left.
 pub fn decode_request(api: ApiKey, version: i16, body: Bytes) -> Result<Request, DecodeError> {
     let mut d = Decoder::new(body);
     let request = Request::decode(api, version, &mut d)?;
@@ -34,7 +34,7 @@ pub fn decode_request(api: ApiKey, version: i16, body: Bytes) -> Result<Request,
 /// Decodes a response frame (without its size prefix) into its correlation id and the response, which must fill it.
 ///
 /// # Errors
-/// If the API has no such version, the bytes are no such response, or bytes are left.
+/// If the version is unsupported, the response is malformed, or bytes are left.
 pub fn decode_response(api: ApiKey, version: i16, frame: Bytes) -> Result<(i32, Response), DecodeError> {
     let mut d = Decoder::new(frame);
     let correlation_id = decode_response_header(&mut d, api, version)?;
@@ -68,7 +68,7 @@ impl Request {
     /// The request's frame, as [`encode_request`] makes it.
     ///
     /// # Errors
-    /// As of [`encode_request`].
+    /// As for [`encode_request`].
     pub fn to_frame(&self, header: &RequestHeader) -> Result<Vec<Bytes>, EncodeError> {
         request_frame(header, |e| self.encode(e, header.version))
     }
@@ -78,15 +78,15 @@ impl Response {
     /// The response's frame, as [`encode_response`] makes it.
     ///
     /// # Errors
-    /// As of [`encode_response`].
+    /// As for [`encode_response`].
     pub fn to_frame(&self, version: i16, correlation_id: i32) -> Result<Vec<Bytes>, EncodeError> {
         response_frame(self.api(), version, correlation_id, |e| self.encode(e, version))?.finish()
     }
 
-    /// The same frame, in which records may lie in files.
+    /// The same frame, in which records may be file ranges.
     ///
     /// # Errors
-    /// As of [`encode_response`].
+    /// As for [`encode_response`].
     pub fn to_pieces(&self, version: i16, correlation_id: i32) -> Result<Vec<Piece>, EncodeError> {
         let frame = response_frame(self.api(), version, correlation_id, |e| self.encode(e, version))?;
         Ok(frame.finish_pieces())
@@ -143,7 +143,7 @@ pub fn encode_prefixed<M: Message>(message: &M, version: i16) -> Result<Bytes, E
 /// Decodes a message in the form of [`encode_prefixed`] into its version and the message, which must fill `bytes`.
 ///
 /// # Errors
-/// If the message has no such version, the bytes are no such message, or bytes are left.
+/// If the version is unsupported, the message is malformed, or bytes are left.
 pub fn decode_prefixed<M: Message>(bytes: Bytes) -> Result<(i16, M), DecodeError> {
     let mut d = Decoder::new(bytes);
     let version = i16::read(&mut d, false)?;

@@ -1,21 +1,21 @@
-//! Cuts the byte stream of a connection into frames: a four-byte big-endian size, then that many bytes.
+//! Splits the byte stream of a connection into frames: a four-byte big-endian size, then that many bytes.
 //!
-//! Invariants: a size is judged before anything is allocated for it; memory grows with the bytes that have arrived, not with the size
-//! that was claimed, beyond what the owner gives up front; each frame has memory of its own, so that whoever keeps a piece of it keeps no
-//! other frame alive; an idle connection holds no buffer. With the end of a frame the beginning of the next one is read, so that frames
-//! that are sent one behind the other take one read each.
+//! Invariants: a size is validated before anything is allocated for it. Beyond the owner's upfront allowance, memory grows with
+//! the bytes received, not with the declared size. Each frame has its own allocation, so keeping part of one keeps no other frame
+//! alive. An idle connection holds no buffer. The end of a frame is read together with the start of the next, so pipelined frames
+//! take one read each.
 use bytes::buf::Limit;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use std::io;
 
-/// How much is asked of the socket at once while no large frame is under way.
+/// The read size while no large frame is in progress.
 const CHUNK_BYTES: usize = 8 * 1024;
-/// How much of what follows a frame is asked for together with its end: enough to know the next one's size, little enough to be moved.
+/// How much is read past the end of a frame: enough for the next frame's size, and little enough to copy cheaply.
 const AHEAD_BYTES: usize = 512;
 /// The size in front of each frame.
 const PREFIX_BYTES: usize = 4;
 
-/// A size that no frame may have.
+/// An invalid frame size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid frame size {size}; the allowed range is 0 to {max}")]
 pub struct BadSize {
@@ -45,7 +45,7 @@ struct Partial {
 }
 
 impl Partial {
-    /// Up to `upfront` bytes get their memory now.
+    /// Allocates up to `upfront` bytes at once.
     fn new(begin: &[u8], size: usize, upfront: usize) -> Partial {
         let mut bytes = BytesMut::with_capacity((size + ahead(size)).min(upfront));
         bytes.extend_from_slice(begin);
@@ -60,14 +60,14 @@ impl Partial {
     fn split(mut self) -> (Bytes, BytesMut) {
         let next = BytesMut::from(self.bytes.get(self.size..).unwrap_or_default());
         self.bytes.truncate(self.size);
-        // A small frame doesn't keep the room of what was read with it.
+        // A small frame must not keep the capacity of the data that was read with it.
         let frame =
             if self.size < CHUNK_BYTES { Bytes::copy_from_slice(&self.bytes) } else { self.bytes.freeze() };
         (frame, next)
     }
 }
 
-/// How much may be read behind a frame of so many bytes: behind small ones a chunk, which holds many of them.
+/// How much may be read past a frame of this size. After small frames, a whole chunk, which holds many of them.
 fn ahead(size: usize) -> usize {
     CHUNK_BYTES.saturating_sub(size).max(AHEAD_BYTES)
 }
@@ -88,7 +88,7 @@ impl Frames {
     /// The next whole frame, without its size; `None` if it has not arrived in full.
     ///
     /// # Errors
-    /// The size that was announced is no size that a frame may have. Nothing after it can be read.
+    /// The declared size is invalid. Nothing after it can be read.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, BadSize> {
         if let Some(partial) = self.partial.take_if(|partial| partial.is_whole()) {
             let (frame, next) = partial.split();
@@ -126,7 +126,7 @@ impl Frames {
         partial.map_or(&[], |partial| partial.bytes.get(..partial.size).unwrap_or(&partial.bytes))
     }
 
-    /// The size that the next frame announces, and what has arrived of it; `None` until there is a size that can be one.
+    /// The declared size of the next frame and its bytes so far; `None` until a valid size has arrived.
     pub fn upcoming(&self) -> Option<(usize, &[u8])> {
         if let Some(size) = self.partial_size() {
             return Some((size, self.partial_start()));
@@ -146,7 +146,7 @@ impl Frames {
         self.partial.is_some() || self.chunk.len() >= CHUNK_BYTES
     }
 
-    /// Lets `read` put more bytes behind those that arrived. It answers how many; 0 is the stream's end.
+    /// Calls `read` to append more bytes. It returns their number; 0 is the end of the stream.
     ///
     /// # Errors
     /// Those of `read`.
@@ -193,7 +193,7 @@ mod tests {
         frames
     }
 
-    /// Feeds as much as there is room for; how much that was.
+    /// Feeds as many bytes as fit, and returns their number.
     fn feed(frames: &mut Frames, bytes: &[u8]) -> usize {
         frames
             .fill(|room| {
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_cut_wherever_the_reads_were() {
+    fn frames_are_independent_of_read_boundaries() {
         let stream: Vec<u8> =
             [5, 0, 3].iter().flat_map(|size| framed(&vec![*size; *size as usize])).collect();
         for step in 1..stream.len() {

@@ -1,6 +1,6 @@
-//! The hash by which a group or a transactional id has its partition of an internal topic, and so its coordinator.
+//! The hash that maps a group or transactional id to a partition of an internal topic, and thus to its coordinator.
 
-/// The absolute value of Java's `String.hashCode`, 0 for the one that has none.
+/// The absolute value of Java's `String.hashCode`, or 0 for `Integer.MIN_VALUE`.
 pub fn abs_java_hash(text: &str) -> i32 {
     let hash =
         text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));

@@ -9,9 +9,9 @@ use crate::{ApiKey, DecodeError, Decoder, EncodeError, Encoder, Str};
 pub struct RequestHeader {
     /// The API that the request is for.
     pub api: ApiKey,
-    /// The request's version. Not checked: an ApiVersions request of an unknown version still has to be answered.
+    /// The request's version. Not validated, because an ApiVersions request of an unknown version still needs a response.
     pub version: i16,
-    /// The number that the response has to carry.
+    /// The ID that the response must echo.
     pub correlation_id: i32,
     /// The name that the client gives itself.
     pub client_id: Option<Str>,

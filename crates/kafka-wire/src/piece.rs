@@ -1,6 +1,6 @@
-//! What a response frame is made of: bytes in memory, and ranges of files that nobody has read.
+//! The pieces of a response frame: bytes in memory, and file ranges that have not been read.
 //!
-//! Only whoever writes to a socket can do something with a range, so ranges are only in answers that were asked for with them.
+//! Only a socket writer can send a range, so responses contain ranges only if the caller requested them.
 
 use std::fmt;
 use std::os::fd::AsFd;
@@ -10,15 +10,14 @@ use bytes::Bytes;
 
 use crate::EncodeError;
 
-/// An open file that holds record batches. It stays open, and so readable, for as long as a range of it is on its way, even if it was
-/// removed meanwhile.
+/// An open file that holds record batches. It stays open and readable while a range of it is being sent, even if it is deleted.
 pub trait BatchFile: AsFd + Send + Sync {
-    /// Whether all that was there when the range was made is there still. What was cut off may have been replaced by other batches, so
-    /// a range of a file that is not intact must not be sent.
+    /// Whether the file has not been truncated since the range was created. Truncated data may have been replaced by other
+    /// batches, so a range of a file that is not intact must not be sent.
     fn is_intact(&self) -> bool;
 }
 
-/// Record batches where they lie in a file.
+/// A range of record batches in a file.
 #[derive(Clone)]
 pub struct FileRange {
     /// The file.

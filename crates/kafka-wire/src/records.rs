@@ -1,4 +1,4 @@
-//! A set of record batches as it travels: a list of shared chunks that are never joined, or a range of a file that is never read.
+//! A record set in transit: a list of shared chunks that are never joined, or a file range that is never read.
 
 use std::fmt;
 
@@ -6,14 +6,14 @@ use bytes::Bytes;
 
 use crate::FileRange;
 
-/// Record batches in wire order, as shared chunks. The log hands over its slices, the encoder splices them into the
-/// frame, nobody copies. Chunk borders carry no meaning: two sets with equal bytes are equal. A set that lies in a file has no chunks;
-/// it is the same as another if it is the same range. Decoding never gives one.
+/// Record batches in wire order, as shared chunks. The encoder splices the log's slices into the frame without copying. Chunk
+/// boundaries are irrelevant: two sets with equal bytes are equal. A file-backed set has no chunks, and equals another if it is
+/// the same range. Decoding never produces one.
 #[derive(Clone, Default)]
 pub struct Records {
     first: Bytes,
     rest: Vec<Bytes>,
-    /// Then there are no chunks.
+    /// If set, there are no chunks.
     file: Option<FileRange>,
 }
 
@@ -21,7 +21,7 @@ impl Records {
     /// A set without any batch.
     pub const EMPTY: Records = Records { first: Bytes::new(), rest: Vec::new(), file: None };
 
-    /// Adds a chunk behind the others; an empty one is dropped. Not for a set that lies in a file.
+    /// Appends a chunk; an empty one is dropped. Not for a file-backed set.
     #[inline]
     pub fn push(&mut self, chunk: Bytes) {
         debug_assert!(self.file.is_none(), "a chunk cannot follow a range of a file");
@@ -50,17 +50,18 @@ impl Records {
         self.first.is_empty() && self.file.as_ref().is_none_or(|range| range.len == 0)
     }
 
-    /// Where the set lies, if that is not in memory.
+    /// The file range, if the set is file-backed.
     pub fn file(&self) -> Option<&FileRange> {
         self.file.as_ref()
     }
 
-    /// The chunks in wire order, none of them empty; none of a set that lies in a file.
+    /// The non-empty chunks in wire order. A file-backed set has none.
     pub fn chunks(&self) -> impl Iterator<Item = &Bytes> {
         std::iter::once(&self.first).filter(|chunk| !chunk.is_empty()).chain(&self.rest)
     }
 
-    /// All bytes in one piece: shared when there is only one chunk, as after decoding, else a copy. Not for a set that lies in a file.
+    /// All bytes in one piece: shared if there is only one chunk, as after decoding, and otherwise copied. Not for a file-backed
+    /// set.
     pub fn to_bytes(&self) -> Bytes {
         debug_assert!(self.file.is_none(), "the bytes are not in memory");
         if self.rest.is_empty() {

@@ -1,4 +1,4 @@
-//! The macro that turns message tables into structs with their codec, and what the tables promise: [`Message`].
+//! The macro that generates structs and their codecs from message tables, and the [`Message`] trait.
 
 use crate::field::{Field, Shape};
 use crate::{DecodeError, Decoder, EncodeError, Encoder, Versions};
@@ -14,7 +14,7 @@ pub trait Message: Field + Default {
     /// The flexible ones among the versions: compact lengths and tagged fields (KIP-482).
     const FLEXIBLE: Versions;
 
-    /// Reads the message from the decoder's position on. Bytes may be left behind it: see [`Decoder::finish`].
+    /// Reads the message at the decoder's position. Bytes may be left after it: see [`Decoder::finish`].
     ///
     /// # Errors
     /// [`DecodeError::Version`] if there is no such version, else what is wrong with the bytes.
@@ -44,7 +44,7 @@ pub trait Message: Field + Default {
     }
 }
 
-/// What a row of a table says about its field besides name and type.
+/// The attributes of a field in a table, besides its type.
 pub(crate) struct Row<F> {
     /// The field's name.
     pub(crate) name: &'static str,
@@ -82,8 +82,8 @@ impl<F> Row<F> {
 /// }
 /// ```
 ///
-/// The part behind `Name` makes the structure a [`Message`]; nested structures leave it out. Of a row, everything
-/// behind the field's versions is optional. Versions are written as Kafka writes them: `3+`, `0-12`, `4` or `none`.
+/// The part after `Name` makes the structure a [`Message`]; nested structures leave it out. Of a row, everything
+/// after the field's versions is optional. Versions are written as Kafka writes them: `3+`, `0-12`, `4` or `none`.
 /// A field's default is that of its Rust type (null for `Option`, also where Kafka's is an empty string or array)
 /// unless the row names one. Tags ascend from row to row, since they are written in this order. `ignorable` lets
 /// encoding drop a value where the version lacks the field; without it that is an error.

@@ -10,8 +10,7 @@ use bytes::Bytes;
 
 /// A UTF-8 string that shares its memory with the frame it was decoded from. Cloning counts a reference.
 ///
-/// As long as a decoded `Str` lives, so does its whole frame: whoever keeps one beyond the request takes
-/// [`Str::detached`].
+/// A decoded `Str` keeps its whole frame alive. Use [`Str::detached`] to keep one beyond the request.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Str(Bytes);
 

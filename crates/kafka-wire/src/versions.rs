@@ -25,7 +25,7 @@ impl Versions {
         Versions { min, max: i16::MAX }
     }
 
-    /// Whether `version` lies within the range.
+    /// Whether `version` is in the range.
     #[inline]
     pub const fn contains(self, version: i16) -> bool {
         self.min <= version && version <= self.max

@@ -1,8 +1,8 @@
 //! What consumer groups (KIP-848) keep in `__consumer_offsets`, all in the version-prefixed form.
 //!
-//! A key's version is the type of its record. Keys have one of two shapes, which streams groups use too: a [`GroupKey`] names the group (3 its
-//! epoch, 4 what Kafka 4.0 knew of its topics, 6 the epoch of its target), a [`GroupPartKey`] also a member (5 what it says of itself, 7 its
-//! target, 8 what it has) or a regular expression (16).
+//! A key's version is the type of its record. Keys have one of two shapes, which streams groups use too. A [`GroupKey`] contains
+//! the group (3 group epoch, 4 Kafka 4.0's topic metadata, 6 target epoch). A [`GroupPartKey`] also contains a member (5
+//! metadata, 7 target assignment, 8 current assignment) or a regular expression (16).
 
 use super::consumer_group_heartbeat::TopicPartitions;
 use crate::table::messages;
@@ -112,7 +112,7 @@ mod tests {
     use crate::{decode_prefixed, encode_prefixed};
 
     #[test]
-    fn a_member_of_the_consumer_protocol_says_so_as_in_kafka() {
+    fn a_consumer_protocol_member_is_encoded_as_in_kafka() {
         let member =
             ConsumerGroupMemberMetadataValue { classic_member_metadata: Tagged(None), ..Default::default() };
         let bytes = encode_prefixed(&member, 0).unwrap();

@@ -1,4 +1,4 @@
-//! ControlledShutdown, key 7: the tables of its request and its response. Kafka's brokers spoke it while their metadata was in
+//! ControlledShutdown, key 7: the tables of its request and its response. Kafka's brokers used it while their metadata was in
 //! ZooKeeper; the last release that did is 3.9. Its version 0 has a header without a client id and is left out.
 
 use crate::table::messages;

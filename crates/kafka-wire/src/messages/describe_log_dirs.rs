@@ -1,8 +1,10 @@
-//! DescribeLogDirs, key 35: the tables of its request and its response. Kafka lacks `data_directories`, which also covers the
-//! directory of the znode log and says where writes have stopped for lack of space. It is sent only to a client that asks for it.
-//! So is `remote_logs`: the tiered partitions that the broker leads, if they are requested or their uploads are stalled. So is
-//! `problems`: the conditions on the node that need an operator's attention. So are the state of the node's bucket and its backups,
-//! with `include_bucket`; an empty error means none.
+//! DescribeLogDirs, key 35: the tables of its request and its response.
+//!
+//! These fields are Zoolog extensions, sent only to clients that request them:
+//! - `data_directories` also covers the directory of the znode log, and reports where writes have stopped for lack of space.
+//! - `remote_logs` lists the tiered partitions that the broker leads, if they are requested or their uploads are stalled.
+//! - `problems` lists the conditions on the node that need an operator's attention.
+//! - With `include_bucket`, the state of the node's bucket and its backups. An empty error means none.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str};

@@ -1,6 +1,6 @@
-//! What nodes of an ensemble put into an Envelope (key 58) for the quorum's leader, and what comes back: schemas of our own in
-//! Kafka's encoding. One envelope carries everything that waited on a node, in the order of submission. Texts of znodes are bytes here, as
-//! Kafka's strings end at 32,767 of them.
+//! The requests that nodes forward to the quorum leader in an Envelope (key 58), and their responses: Zoolog's own schemas in
+//! Kafka's encoding. One envelope carries all requests queued on a node, in submission order. Znode strings are byte fields here,
+//! because Kafka's strings are limited to 32,767 bytes.
 
 use crate::table::messages;
 use crate::{Bytes, ErrorCode, Few, Str};

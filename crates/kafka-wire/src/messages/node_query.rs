@@ -1,6 +1,6 @@
-//! What one node asks another about itself, inside an Envelope (key 58): Zoolog's own schemas in Kafka's encoding.
+//! Queries about a node's own state, sent by another node in an Envelope (key 58): Zoolog's own schemas in Kafka's encoding.
 //!
-//! The version tells a query from forwarded writes. A node that does not know it responds with INVALID_REQUEST.
+//! The version distinguishes a query from forwarded writes. A node that does not know it responds with INVALID_REQUEST.
 
 use crate::Uuid;
 use crate::table::messages;

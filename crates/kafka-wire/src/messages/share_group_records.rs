@@ -1,4 +1,4 @@
-//! Keys and values of share groups in the topic `__consumer_offsets`, in the version-prefixed form. A key's version says what it is.
+//! Keys and values of share groups in the topic `__consumer_offsets`, in the version-prefixed form. A key's version is the record type.
 
 use crate::table::messages;
 use crate::{Str, Uuid};

@@ -1,4 +1,4 @@
-//! Keys and values of the topic `__share_group_state`, in the version-prefixed form. A key's version says what it is: 0 a snapshot, 1 an update.
+//! Keys and values of the topic `__share_group_state`, in the version-prefixed form. A key's version is the record type: 0 a snapshot, 1 an update.
 
 use crate::table::messages;
 use crate::{Str, Uuid};

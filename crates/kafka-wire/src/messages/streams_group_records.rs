@@ -1,7 +1,7 @@
 //! What streams groups (KIP-1071) keep in `__consumer_offsets`, all in the version-prefixed form.
 //!
 //! Keys are those of consumer groups. Their types: 17 the group's epoch, 19 a member, 20 the epoch of the target (its value is as that of type 6),
-//! 21 a member's target, 22 what it has, 23 the topology.
+//! 21 a member's target assignment, 22 its current assignment, 23 the topology.
 
 use super::streams_group_heartbeat::{Endpoint, KeyValue, Subtopology, TaskIds};
 use crate::Str;

@@ -1,5 +1,5 @@
-//! UpdateRaftVoter, key 82: the tables of its request and its response. Kafka lacks the last two fields of the request, with which a node tells
-//! what its files say about who votes.
+//! UpdateRaftVoter, key 82: the tables of its request and its response. The last two fields of the request are Zoolog extensions,
+//! with which a node reports the voters in its configuration files.
 
 use crate::table::messages;
 use crate::{ErrorCode, Str, Uuid};

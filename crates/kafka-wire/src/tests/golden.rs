@@ -23,7 +23,7 @@ use crate::{Bytes, ErrorCode, Message};
 /// An id whose bytes are easy to spot.
 const ID: Uuid = Uuid::from_u128(0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10);
 
-/// Checks that the message is written as `hex` says, and read from it.
+/// Checks that the message encodes to `hex` and decodes from it.
 fn check<M: Message + PartialEq + Debug>(message: M, version: i16, hex: &str) {
     let bytes = whole(|e| message.encode(e, version));
     let written: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -1,5 +1,5 @@
-//! Input made to hurt: truncations and lies about lengths, for every message in every version, with the memory that
-//! decoding takes counted by the allocator.
+//! Malformed input: truncations and false lengths for every message in every version, with the decoder's memory use measured by
+//! the allocator.
 #![allow(unsafe_code, reason = "an allocator that counts")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -11,7 +11,7 @@ use super::{all_versions, decode_whole, sample_request, sample_response, whole};
 use crate::{ApiKey, DecodeError, Decoder, Request, Response, decode_request, read_request};
 
 thread_local! {
-    /// Bytes that this thread has asked the allocator for.
+    /// The bytes that this thread has allocated.
     static ALLOCATED: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -21,7 +21,7 @@ struct Counting;
 // SAFETY: every call is passed on unchanged to the system allocator.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // Not every thread has its counter any more when it frees and allocates for the last time.
+        // A thread's counter may already be destroyed during its last allocations.
         let _ = ALLOCATED.try_with(|allocated| allocated.set(allocated.get() + layout.size()));
         // SAFETY: the caller keeps the contract of alloc.
         unsafe { System.alloc(layout) }
@@ -36,10 +36,10 @@ unsafe impl GlobalAlloc for Counting {
 #[global_allocator]
 static COUNTING: Counting = Counting;
 
-/// The most memory that decoding may ask for per byte of input: an array of the emptiest structures.
+/// The most memory that decoding may allocate per byte of input, reached by an array of the smallest structures.
 const MEMORY_PER_BYTE: usize = 160;
 
-/// Decodes hostile bytes; whatever comes out, the memory asked for has to stay in proportion to the input.
+/// Decodes malformed bytes and checks that the allocated memory is proportional to the input, whatever the result.
 fn decode_bounded<T>(
     bytes: Bytes,
     what: &str,
@@ -73,10 +73,10 @@ const LIES: &[&[u8]] = &[
     &[0x80, 0x80, 0x80, 0x01],
 ];
 
-/// Longest sample that gets lies at every position; longer ones only have large byte fields more.
+/// The longest sample that is corrupted at every position. Longer ones differ only by large byte fields.
 const LONGEST: usize = 600;
 
-/// Tries every truncation and every lie at every position of a valid message.
+/// Tries every truncation and every false length at every position of a valid message.
 fn attack<T>(bytes: &Bytes, what: &str, decode: impl Fn(&mut Decoder) -> Result<T, DecodeError>) {
     for cut in 0..bytes.len() {
         let result = decode_bounded(bytes.slice(..cut), what, &decode);
@@ -87,13 +87,13 @@ fn attack<T>(bytes: &Bytes, what: &str, decode: impl Fn(&mut Decoder) -> Result<
             let mut lying = BytesMut::from(&bytes[..]);
             let end = bytes.len().min(at + lie.len());
             lying[at..end].copy_from_slice(&lie[..end - at]);
-            // A lie inside of text or a number may well decode; it only must not hurt.
+            // A change inside a string or a number may still decode. It only must not cause harm.
             let _ = decode_bounded(lying.freeze(), what, &decode);
         }
     }
 }
 
-/// The first sample that is long enough to be worth an attack and short enough to be attacked everywhere.
+/// The first sample that is long enough to be interesting and short enough to be corrupted at every position.
 fn victim(sample: impl Fn(u64) -> Bytes) -> Bytes {
     let samples: Vec<Bytes> = (0..40).map(sample).collect();
     let fitting = samples.iter().filter(|bytes| bytes.len() <= LONGEST).max_by_key(|bytes| bytes.len());
@@ -101,7 +101,7 @@ fn victim(sample: impl Fn(u64) -> Bytes) -> Bytes {
 }
 
 #[test]
-fn truncations_and_length_lies_of_requests_are_refused_within_memory() {
+fn truncated_requests_and_false_lengths_are_rejected_with_bounded_memory() {
     for (api, version) in all_versions() {
         let bytes = victim(|seed| whole(|e| sample_request(api, version, seed).encode(e, version)));
         attack(&bytes, &format!("{api} request v{version}"), |d| Request::decode(api, version, d));
@@ -109,7 +109,7 @@ fn truncations_and_length_lies_of_requests_are_refused_within_memory() {
 }
 
 #[test]
-fn truncations_and_length_lies_of_responses_are_refused_within_memory() {
+fn truncated_responses_and_false_lengths_are_rejected_with_bounded_memory() {
     for (api, version) in all_versions() {
         let bytes = victim(|seed| whole(|e| sample_response(api, version, seed).encode(e, version)));
         attack(&bytes, &format!("{api} response v{version}"), |d| Response::decode(api, version, d));
@@ -127,7 +127,7 @@ fn headers_cut_short_are_refused() {
 
 #[test]
 fn eight_bytes_cannot_claim_two_billion_elements() {
-    // The claim that aborts kafka-protocol 0.18: a classic array of 2^31 - 1 topics, and nothing behind it.
+    // The claim that aborts kafka-protocol 0.18: a classic array of 2^31 - 1 topics, and nothing after it.
     let bytes = Bytes::from_static(&[0x7f, 0xff, 0xff, 0xff]);
     let result = decode_bounded(bytes, "Metadata v1", |d| Request::decode(ApiKey::Metadata, 1, d));
     assert!(matches!(result, Err(DecodeError::Truncated { at: 4, .. })), "{result:?}");

@@ -1,5 +1,5 @@
 //! Tests of the codec as a whole: against the crate kafka-protocol, against hostile input, against bytes that
-//! Kafka itself wrote, and of single promises.
+//! Kafka itself wrote, and of individual guarantees.
 
 mod golden;
 mod hostile;

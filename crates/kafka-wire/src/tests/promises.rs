@@ -1,4 +1,4 @@
-//! Single promises of the codec, each with a test that fails when it is broken.
+//! One test for each guarantee of the codec.
 
 use bytes::Bytes;
 use uuid::Uuid;
@@ -164,7 +164,7 @@ fn unknown_apis_are_named() {
 }
 
 #[test]
-fn bytes_behind_a_request_are_an_error() {
+fn bytes_after_a_request_are_an_error() {
     let result = decode_request(ApiKey::DescribeCluster, 0, Bytes::from_static(&[0, 0, 9]));
     assert_eq!(result.err(), Some(DecodeError::Trailing { at: 2, left: 1 }));
 }
@@ -309,7 +309,7 @@ fn strings_end_at_32767_bytes() {
     let topics = MetadataRequest { topics: Some(vec![]), ..Default::default() };
     assert!(encode_request(&header(32767), &topics).is_ok());
     assert_eq!(encode_request(&header(32768), &topics), Err(EncodeError::StringTooLong { len: 32768 }));
-    // A compact length can say more; Kafka refuses that too.
+    // A compact length can encode more, but Kafka rejects that too.
     let mut bytes = vec![2, 0x81, 0x80, 0x02];
     bytes.resize(40_000, b'x');
     let result = decode_request(ApiKey::DescribeGroups, 5, Bytes::from(bytes));
@@ -365,7 +365,7 @@ fn defaults_of_messages_are_kafkas() {
     assert_eq!(OffsetDeleteRequest::default().group_id, "");
 }
 
-/// A file of a test; it is intact for as long as nobody says otherwise.
+/// A test file that is intact unless the test changes it.
 struct Stored(std::fs::File);
 
 impl std::os::fd::AsFd for Stored {
@@ -381,7 +381,7 @@ impl crate::BatchFile for Stored {
 }
 
 #[test]
-fn records_that_lie_in_a_file_are_named_in_the_frame_and_never_lost() {
+fn file_backed_records_are_referenced_in_the_frame_and_never_dropped() {
     let path = std::env::current_exe().expect("this test is a file");
     let file = std::sync::Arc::new(Stored(std::fs::File::open(path).expect("it can be read")));
     let range = crate::FileRange { file, position: 77, len: 5000 };

@@ -69,7 +69,7 @@ fn their_response(api: ApiKey, version: i16, bytes: &Bytes) -> Theirs {
     )
 }
 
-/// Checks a message that is no request or response in every version: ours and theirs.
+/// Checks a message that is not a request or response in every version: ours and theirs.
 fn check_data<M: Message + PartialEq + Debug, T: Decodable + Encodable + Debug>(seed: u64) {
     for version in M::VERSIONS.iter() {
         let message: M = Sampler::new(seed, version).message();
