@@ -1,5 +1,5 @@
-//! Owns the two records that open a connection. They have no header, and the last byte of each is optional: clients
-//! before 3.4 don't send it, and a server answers it only to those that did.
+//! The two records that open a connection. They have no header, and the last byte of each is optional: clients before 3.4 don't
+//! send it, and a server sends it only to clients that did.
 
 use bytes::{Buf, Bytes, BytesMut};
 
@@ -13,17 +13,17 @@ pub struct ConnectRequest {
     pub protocol_version: i32,
     /// The last transaction that the client has seen anywhere.
     pub last_zxid_seen: i64,
-    /// The wished timeout in milliseconds.
+    /// The requested timeout in milliseconds.
     pub timeout_ms: i32,
     /// The session to attach to again, or 0 for a new one.
     pub session_id: i64,
     /// That session's password.
     pub password: Option<Bytes>,
-    /// Whether a read-only server will do; none if the client didn't send the byte.
+    /// Whether the client accepts a read-only server; none if it didn't send the byte.
     pub read_only: Option<bool>,
 }
 
-/// The answer to [`ConnectRequest`].
+/// The response to [`ConnectRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ConnectResponse {
     /// Always 0.
@@ -39,7 +39,7 @@ pub struct ConnectResponse {
 }
 
 impl ConnectResponse {
-    /// The answer to a session that is expired or whose password is wrong: all zeros (then the server closes).
+    /// The response for an expired session or a wrong password: all zeros. The server then closes the connection.
     pub fn expired(read_only: Option<bool>) -> ConnectResponse {
         ConnectResponse {
             password: Some(Bytes::from_static(&[0; PASSWORD_LENGTH])),

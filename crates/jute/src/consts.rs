@@ -1,4 +1,4 @@
-//! Owns the numbers of ZooKeeper's wire: opcodes, error codes, xids, flags, event and watcher types, limits.
+//! The constants of the ZooKeeper protocol: opcodes, error codes, xids, flags, event and watcher types, limits.
 
 /// Declares a closed set of `i32` codes with names.
 macro_rules! codes {
@@ -38,11 +38,11 @@ macro_rules! codes {
 }
 
 codes! {
-    /// What a request asks for (`ZooDefs.OpCode`).
+    /// The operation of a request (`ZooDefs.OpCode`).
     OpCode {
         /// A watch event; never a request.
         Notification = 0,
-        /// Create a node, answer its path.
+        /// Create a node and return its path.
         Create = 1,
         /// Delete a node.
         Delete = 2,
@@ -68,7 +68,7 @@ codes! {
         Check = 13,
         /// Several writes, all or none.
         Multi = 14,
-        /// Create a node, answer its path and stat.
+        /// Create a node and return its path and stat.
         Create2 = 15,
         /// Change the ensemble's members.
         Reconfig = 16,
@@ -84,7 +84,7 @@ codes! {
         CreateTtl = 21,
         /// Several reads.
         MultiRead = 22,
-        /// Prove an identity.
+        /// Authenticate.
         Auth = 100,
         /// Set watches again after a reconnect.
         SetWatches = 101,
@@ -162,7 +162,7 @@ codes! {
         NoNode = -101,
         /// The ACL forbids it.
         NoAuth = -102,
-        /// The version is another one.
+        /// The version does not match.
         BadVersion = -103,
         /// The parent is ephemeral.
         NoChildrenForEphemerals = -108,
@@ -170,13 +170,13 @@ codes! {
         NodeExists = -110,
         /// The node has children.
         NotEmpty = -111,
-        /// The session is over.
+        /// The session has expired.
         SessionExpired = -112,
         /// The callback is not valid.
         InvalidCallback = -113,
         /// The ACL is not valid.
         InvalidAcl = -114,
-        /// The identity was not proven.
+        /// Authentication failed.
         AuthFailed = -115,
         /// The session is attached to another server.
         SessionMoved = -118,
@@ -200,9 +200,9 @@ codes! {
 }
 
 codes! {
-    /// What a watch event says (`Watcher.Event.EventType`).
+    /// The type of a watch event (`Watcher.Event.EventType`).
     EventType {
-        /// Nothing about a node: the session's state.
+        /// A change of the session's state, not of a node.
         None = -1,
         /// The node was created.
         NodeCreated = 1,
@@ -222,7 +222,7 @@ codes! {
 }
 
 codes! {
-    /// Which watches checkWatches and removeWatches mean (`Watcher.WatcherType`).
+    /// The watch types of checkWatches and removeWatches (`Watcher.WatcherType`).
     WatcherType {
         /// Child watches.
         Children = 1,
@@ -247,7 +247,7 @@ codes! {
     }
 }
 
-/// The xids that are no numbers of requests.
+/// The reserved xids.
 pub mod xid {
     /// A watch event.
     pub const WATCH_EVENT: i32 = -1;

@@ -75,7 +75,7 @@ wire_enum! {
 }
 
 wire_enum! {
-    /// What an entry says about its znode.
+    /// What an entry records about its znode.
     EntryKind {
         /// It existed.
         #[default]

@@ -1,4 +1,4 @@
-//! Owns the sequences of multi and multiRead: ops and results, each after a `MultiHeader`, ended by
+//! The sequences of multi and multiRead: ops and results, each after a `MultiHeader`, ended by
 //! `MultiHeader(-1, true, -1)`. Invariant: the ops of one sequence either all read or all write.
 
 use bytes::{Bytes, BytesMut};
@@ -86,7 +86,7 @@ impl MultiOp {
     }
 }
 
-/// In a multi a bad create flag makes the whole request malformed; alone it is a bad argument.
+/// In a multi, a bad create flag makes the whole request malformed. In a single create, it is a bad argument.
 fn known_flag(request: CreateRequest) -> Result<CreateRequest, DecodeError> {
     if (0..=CREATE_FLAG_MAX).contains(&request.flags) {
         Ok(request)
@@ -95,7 +95,7 @@ fn known_flag(request: CreateRequest) -> Result<CreateRequest, DecodeError> {
     }
 }
 
-/// There is room for so many operations from the beginning, because moving them costs more than the room. Their number is known at the end.
+/// The initial capacity for operations. Their number is not known in advance, and reallocating costs more than the spare room.
 const OPS_USUAL: usize = 16;
 
 /// The body of a multi or a multiRead.
@@ -191,7 +191,7 @@ impl MultiResult {
     }
 }
 
-/// The answer to a multi or a multiRead.
+/// The response to a multi or a multiRead.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct MultiResponse {
     /// One per op.
@@ -199,8 +199,8 @@ pub struct MultiResponse {
 }
 
 impl MultiResponse {
-    /// The answer to a multi of `count` ops that failed at op `index` with `code`: 0 before it, -2 after it. The
-    /// reply header's err is 0 all the same.
+    /// The response to a multi of `count` ops that failed at op `index` with `code`. Earlier ops get 0 and later ones -2. The
+    /// reply header's `err` is still 0.
     pub fn failed(count: usize, index: usize, code: i32) -> MultiResponse {
         let result = |op: usize| match op.cmp(&index) {
             std::cmp::Ordering::Less => ErrorCode::Ok.code(),

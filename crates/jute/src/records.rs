@@ -1,4 +1,4 @@
-//! Owns the records of ZooKeeper's wire as one table: one line per field, in the order of zookeeper.jute.
+//! The records of the ZooKeeper protocol as one table: one line per field, in the order of zookeeper.jute.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ records! {
     Id {
         /// `world`, `auth`, `digest`, `ip`, `sasl`, `x509`, `super`.
         scheme: Option<Text>,
-        /// What the scheme makes of it.
+        /// The identity within the scheme.
         id: Option<Text>,
     }
 
@@ -18,7 +18,7 @@ records! {
     Acl {
         /// Bits: 1 read, 2 write, 4 create, 8 delete, 16 admin.
         perms: i32,
-        /// Whom they are granted to.
+        /// The identity that they are granted to.
         id: Id,
     }
 
@@ -48,7 +48,7 @@ records! {
         pzxid: i64,
     }
 
-    /// An identity in the answer to whoAmI.
+    /// An identity in the response to whoAmI.
     ClientInfo {
         /// The scheme.
         auth_scheme: Text,
@@ -94,13 +94,13 @@ records! {
         path: Text,
     }
 
-    /// Proof of an identity.
+    /// An authentication request.
     AuthPacket {
         /// Always 0.
         auth_type: i32,
         /// The scheme.
         scheme: Text,
-        /// The proof, e.g. `user:password`.
+        /// The credentials, such as `user:password`.
         auth: Option<Bytes>,
     }
 

@@ -1,4 +1,4 @@
-//! Owns the table from opcodes to the records of their requests, and of their responses.
+//! Maps opcodes to the records of their requests and responses.
 
 use bytes::{Bytes, BytesMut};
 
@@ -35,7 +35,7 @@ macro_rules! bodies {
             /// Takes the body of an opcode from the front of `input`. Bytes after it are ignored, as ZooKeeper does.
             ///
             /// # Errors
-            /// [`DecodeError::UnknownOperation`] for an opcode that is no client's, or that the body isn't one.
+            /// [`DecodeError::UnknownOperation`] for an opcode that clients may not send, or the error of a malformed body.
             pub fn decode(op: i32, input: &mut Bytes) -> Result<$type, DecodeError> {
                 match OpCode::from_code(op) {
                     $(Some(OpCode::$empty) => Ok($type::$empty),)*
@@ -97,7 +97,7 @@ bodies! {
         GetEphemerals(GetEphemeralsRequest),
         /// sync.
         Sync(PathRequest),
-        /// check; refused outside of a multi.
+        /// check; rejected outside of a multi.
         Check(PathVersionRequest),
         /// multi.
         Multi(MultiRequest),

@@ -1,4 +1,4 @@
-//! Owns `Text`: a string of the wire that shares the frame it was decoded from.
+//! `Text`: a protocol string that shares memory with the frame that it was decoded from.
 //! Invariant: the bytes are valid UTF-8.
 #![allow(unsafe_code, reason = "text is validated as UTF-8 only once")]
 
@@ -13,11 +13,11 @@ use bytes::Bytes;
 pub struct Text(Bytes);
 
 impl Text {
-    /// The string in `bytes`. What is no UTF-8 in it becomes U+FFFD, as in a server in Java: a client that writes Latin-1 finds no such znode,
-    /// and may name whom it likes in an ACL.
+    /// The string in `bytes`. Invalid UTF-8 becomes U+FFFD, as in the Java server, so a client that sends Latin-1 finds no such
+    /// znode, and can still use any name in an ACL.
     #[inline]
     pub fn from_bytes(bytes: Bytes) -> Text {
-        // Nearly all are ASCII, which is told much sooner.
+        // Nearly all strings are ASCII, which is much faster to check.
         match bytes.is_ascii() || std::str::from_utf8(&bytes).is_ok() {
             true => Text(bytes),
             false => Text::from(repaired(&bytes)),

@@ -1,4 +1,4 @@
-//! Owns the primitive encodings of jute: big-endian integers, length-prefixed buffers and strings (-1 is null), counted
+//! The primitive encodings of jute: big-endian integers, length-prefixed buffers and strings (-1 is null), counted
 //! vectors. Invariants: decoding allocates nothing that the remaining bytes could not hold and never reads past them;
 //! buffers and strings are slices of the frame.
 
@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::text::Text;
 
-/// Why bytes are no record. A ZooKeeper server answers such a request with -5 (marshalling error).
+/// Why a record cannot be decoded. A ZooKeeper server responds to such a request with -5 (marshalling error).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The record needs more bytes than there are.
@@ -53,7 +53,7 @@ pub trait Wire: Sized {
     /// Takes one value from the front of `input`.
     ///
     /// # Errors
-    /// Any [`DecodeError`]; `input` is then at an unspecified place.
+    /// Any [`DecodeError`]. The position of `input` is then unspecified.
     fn decode(input: &mut Bytes) -> Result<Self, DecodeError>;
 
     /// Appends the value to `out`.
@@ -210,7 +210,7 @@ impl Wire for Text {
     }
 }
 
-/// A vector. Null reads as empty, because no request tells the two apart.
+/// A vector. Null is decoded as empty, because no request distinguishes the two.
 impl<T: Wire> Wire for Vec<T> {
     const SIZE_MIN: usize = 4;
 

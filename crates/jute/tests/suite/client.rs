@@ -1,6 +1,5 @@
-//! Owns the comparison with the crate zookeeper-client: its client talks over a socket to a server that knows nothing
-//! but this codec. Every frame it sends must decode without a rest and encode to the same bytes again; it must
-//! understand what it is answered.
+//! Tests against the crate zookeeper-client, which connects over a socket to a server built only on this codec. Every frame that
+//! it sends must decode completely and encode to the same bytes, and it must understand every response.
 
 use std::time::Duration;
 
@@ -47,7 +46,7 @@ fn open_acl() -> Vec<Acl> {
     vec![Acl { perms: 31, id: Id { scheme: Some("world".into()), id: Some("anyone".into()) } }]
 }
 
-/// The answer to a request, or the error.
+/// The response to a request, or the error.
 fn answer(request: &Request) -> Result<Response, ErrorCode> {
     let path = |path: &Text| PathResponse { path: path.clone() };
     let path_stat = |path: &Text| PathStatResponse { path: path.clone(), stat: stat() };
@@ -155,7 +154,7 @@ async fn accept(socket: &mut TcpStream) -> ConnectRequest {
     connect
 }
 
-/// Answers one connection until it ends, and reports its requests.
+/// Serves one connection until it ends, and reports its requests.
 async fn serve(mut socket: TcpStream, requests: &mpsc::UnboundedSender<Request>) {
     let mut zxid = 100;
     while let Some(frame) = read_frame(&mut socket).await {
@@ -243,7 +242,7 @@ fn read(path: &str, watch: bool) -> PathWatchRequest {
 }
 
 #[tokio::test]
-async fn a_connect_is_read_and_answered() {
+async fn a_connect_request_is_decoded_and_gets_a_response() {
     let (address, mut connects, _requests) = start().await;
     let client = connector().with_readonly(true).connect(&address).await.expect("connected");
     assert_eq!(client.session_id().0, SESSION);
@@ -291,7 +290,7 @@ async fn every_single_request_is_understood_both_ways() {
 
     assert!(client.check_stat("/p").await.expect("read").is_some());
     assert_eq!(next(&mut requests).await, Request::Exists(read("/p", false)));
-    assert!(client.check_stat("/missing").await.expect("NoNode is an answer").is_none());
+    assert!(client.check_stat("/missing").await.expect("NoNode is a valid response").is_none());
     assert_eq!(next(&mut requests).await, Request::Exists(read("/missing", false)));
 
     assert_stat(&client.set_data("/p", b"2", None).await.expect("set"));

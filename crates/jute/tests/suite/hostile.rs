@@ -1,5 +1,5 @@
-//! Owns the corpus of hostile bytes: every record cut at every place, every length and count replaced by lies. Nothing
-//! may panic, decode what isn't there, or ask for memory out of proportion to the frame.
+//! Malformed input: every record truncated at every position, and every length and count replaced by false values. Decoding must
+//! not panic, invent data, or allocate memory out of proportion to the frame.
 
 use bytes::{Bytes, BytesMut};
 use jute::*;
@@ -7,15 +7,15 @@ use jute::*;
 use crate::memory::asked_during;
 use crate::samples::{Sample, Source, every_request, every_response};
 
-/// What a decoder may ask for per byte of a frame: the thinnest element, an empty string of 4 bytes, becomes a `Text`
-/// of 32 bytes; an op of a multi is larger in memory, but on the wire too, and its vector doubles as it grows.
+/// What a decoder may allocate per byte of a frame. The smallest element, an empty string of 4 bytes, becomes a `Text` of 32
+/// bytes. An op of a multi is larger both in memory and on the wire, and its vector doubles as it grows.
 const BYTES_PER_BYTE: usize = 64;
-/// What it may ask for whatever the frame: the first growth of a multi's vector and the like.
+/// What it may allocate for any frame, such as the initial capacity of a multi's vector.
 const BYTES_FIXED: usize = 4096;
 
 const LIES: [i32; 8] = [-1, -2, i32::MIN, i32::MAX, 0x00ff_ffff, 0x7fff_0000, 1, 0];
 
-/// Decodes whatever the bytes are said to be; tells whether it worked.
+/// Decodes the bytes as the given opcode, and returns whether that succeeded.
 type Decode = fn(i32, &mut Bytes) -> bool;
 
 fn as_request(op: i32, input: &mut Bytes) -> bool {
@@ -72,7 +72,7 @@ fn no_record_decodes_from_less_than_all_its_bytes() {
 }
 
 #[test]
-fn lies_about_lengths_cost_nothing() {
+fn false_lengths_allocate_bounded_memory() {
     for (decode, op, bytes) in corpus() {
         for place in 0..bytes.len().saturating_sub(3) {
             for lie in LIES {
@@ -85,7 +85,7 @@ fn lies_about_lengths_cost_nothing() {
 }
 
 #[test]
-fn noise_costs_nothing() {
+fn random_bytes_allocate_bounded_memory() {
     let mut source = Source(1);
     for _ in 0..20_000 {
         let noise = Bytes::sample(&mut source);
@@ -124,7 +124,7 @@ fn a_frame_full_of_broken_strings_is_bounded() {
 }
 
 #[test]
-fn what_is_wrong_is_told() {
+fn errors_identify_the_problem() {
     let decode =
         |op: OpCode, bytes: &[u8]| Request::decode(op.code(), &mut Bytes::copy_from_slice(bytes)).err();
     assert_eq!(decode(OpCode::Exists, &[]), Some(DecodeError::Truncated { needed: 4, remaining: 0 }));
@@ -156,7 +156,7 @@ fn zk_3_3_a_bad_create_flag_in_a_multi_is_malformed() {
     assert_eq!(multi(vec![create(7)]), Err(DecodeError::BadCreateFlag(7)));
     assert_eq!(multi(vec![create(-1)]), Err(DecodeError::BadCreateFlag(-1)));
     assert!(multi(vec![create(6)]).is_ok());
-    // Alone it is the business of whoever executes the request.
+    // Outside a multi, the flag is validated when the request is executed.
     let mut out = BytesMut::new();
     Request::Create(CreateRequest { flags: 7, ..CreateRequest::default() }).encode(&mut out);
     assert!(Request::decode(OpCode::Create.code(), &mut out.freeze()).is_ok());

@@ -1,4 +1,4 @@
-//! Owns the tests of the codec: round trips of anything, hostile bytes, and the bytes of a client that isn't ours.
+//! Tests of the codec: round trips of arbitrary values, malformed input, and the bytes of a third-party client.
 
 mod client;
 mod hostile;

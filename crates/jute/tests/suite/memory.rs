@@ -1,4 +1,4 @@
-//! Owns the count of the memory that this thread asks for, so that tests can bound what hostile bytes cost.
+//! Counts this thread's allocations, so that tests can bound the memory cost of malformed input.
 #![allow(unsafe_code, reason = "an allocator that counts")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
@@ -27,7 +27,7 @@ unsafe impl GlobalAlloc for Counting {
     }
 }
 
-/// Bytes that this thread asks the allocator for during `work`, freed or not.
+/// The bytes that this thread allocates during `work`, freed or not.
 pub(crate) fn asked_during(work: impl FnOnce()) -> usize {
     let before = ASKED.get();
     work();

@@ -1,4 +1,4 @@
-//! Owns the promise that whatever is encoded decodes to the same, and the few bytes that are known by heart.
+//! Tests that every value round-trips, and checks a few known encodings.
 
 use bytes::{Bytes, BytesMut};
 use jute::*;
@@ -64,7 +64,7 @@ fn zk_3_22_the_read_only_byte_is_optional() {
 }
 
 #[test]
-fn zk_3_18_the_answer_to_an_expired_session_is_zeros() {
+fn zk_3_18_the_response_to_an_expired_session_is_zeros() {
     let bytes = encoded(|out| ConnectResponse::expired(Some(false)).encode(out));
     let mut wanted = vec![0; 16];
     wanted.extend([0, 0, 0, 16]);
@@ -133,7 +133,7 @@ fn decoded_strings_and_buffers_share_the_frame() {
 
 /// The records that the other client never sends, field by field.
 #[test]
-fn records_known_by_heart() {
+fn records_match_their_known_encodings() {
     let text = |text: &str| [&(text.len() as i32).to_be_bytes()[..], text.as_bytes()].concat();
     let list = |texts: &[&str]| {
         let mut bytes = (texts.len() as i32).to_be_bytes().to_vec();

@@ -1,4 +1,4 @@
-//! Owns arbitrary values of every record, drawn from a seed.
+//! Arbitrary values of every record, generated from a seed.
 
 use bytes::Bytes;
 use jute::*;
