@@ -1,35 +1,35 @@
-//! Why data can't be taken over or given back. Each error names the file or folder, and says what to do.
+//! Migration and export errors. Each names the file or directory, and gives advice.
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why data can't be taken over or given back.
+/// Why data cannot be migrated or exported.
 #[derive(Debug, thiserror::Error)]
 pub enum TakeoverError {
     /// The disk failed.
     #[error("{action} {}: {source}", path.display())]
     Io {
-        /// What was done.
+        /// The failed operation.
         action: &'static str,
-        /// To what.
+        /// Its path.
         path: PathBuf,
         /// The cause.
         #[source]
         source: io::Error,
     },
-    /// The data is damaged, incomplete, in use, or of a kind that has no place here.
+    /// The data is corrupt, incomplete, in use, or unsupported.
     #[error("{}: {what}. Nothing was changed. {advice}", path.display())]
     Refused {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// What is wrong with it.
         what: String,
         /// What to do, as sentences.
         advice: String,
     },
-    /// A data folder is in use, or one of its small files makes no sense.
+    /// A data directory is in use, or one of its metadata files is invalid.
     #[error(transparent)]
     Folder(#[from] log::LogDirError),
-    /// A running cluster doesn't answer, or refuses.
+    /// A running cluster does not respond, or rejects a request.
     #[error(transparent)]
     Source(#[from] client::Error),
     /// A request to the bucket failed.
@@ -41,7 +41,7 @@ pub enum TakeoverError {
 }
 
 impl TakeoverError {
-    /// Whether the same may succeed later.
+    /// Whether the error is retriable.
     pub fn may_pass(&self) -> bool {
         matches!(self, TakeoverError::Source(error) if error.may_pass())
     }
@@ -56,17 +56,17 @@ impl From<log::LogError> for TakeoverError {
 /// What most functions of this crate return.
 pub(crate) type Result<T> = std::result::Result<T, TakeoverError>;
 
-/// Makes the error of a disk that fails at an action.
+/// Builds the error for a failed disk operation.
 pub(crate) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> TakeoverError {
     move |source| TakeoverError::Io { action, path: absolute(path), source }
 }
 
-/// The error of data that is refused.
+/// Builds the error for rejected data.
 pub(crate) fn refused(path: &Path, what: impl ToString, advice: &str) -> TakeoverError {
     TakeoverError::Refused { path: absolute(path), what: what.to_string(), advice: advice.to_owned() }
 }
 
-/// A path from the root, without touching the disk; a path that has none stays as it is.
+/// Makes a path absolute without touching the disk. If that fails, returns it unchanged.
 pub(crate) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

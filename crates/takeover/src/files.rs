@@ -1,4 +1,4 @@
-//! Files of a [`Disk`] as streams, and folders as lists of names.
+//! Helpers for a [`Disk`]: files as streams, and directory listings.
 use crate::error::{Result, failed, refused};
 use base::{Disk, File, OpenMode};
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -40,7 +40,7 @@ pub(crate) fn reader(disk: &dyn Disk, path: &Path) -> io::Result<BufReader<Curso
     Ok(BufReader::with_capacity(BUFFER_BYTES, Cursor { file, position: 0 }))
 }
 
-/// Makes a file of what `fill` writes, and flushes it; its name is durable once its folder is flushed.
+/// Creates a file with what `fill` writes, and flushes it. Its name is durable once its directory is flushed.
 pub(crate) fn write(
     disk: &dyn Disk,
     path: &Path,
@@ -56,7 +56,7 @@ pub(crate) fn write(
     write().map_err(failed("writing", path))
 }
 
-/// The files of a folder with their names, sorted; none if there is no such folder.
+/// The files of a directory with their names, sorted; empty if the directory does not exist.
 pub(crate) fn named(disk: &dyn Disk, folder: &Path) -> Result<Vec<(String, PathBuf)>> {
     if !disk.exists(folder) {
         return Ok(Vec::new());
@@ -71,8 +71,8 @@ pub(crate) fn name_of(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-/// Makes a folder that appears whole or not at all: `fill` gets another one beside it, which is renamed then. What an earlier attempt left
-/// there is removed.
+/// Creates a directory atomically: `fill` writes into a temporary sibling, which is then renamed. Leftovers of an earlier attempt
+/// are removed.
 pub(crate) fn make_folder(
     disk: &dyn Disk,
     folder: &Path,
@@ -90,7 +90,7 @@ pub(crate) fn make_folder(
     disk.sync_dir(parent).map_err(failed("flushing", parent))
 }
 
-/// Refuses to export into a folder that holds anything but what a file system puts there, or an export that was interrupted.
+/// Rejects an export directory that contains anything other than `lost+found` or the leftovers of an interrupted export.
 pub(crate) fn require_empty(disk: &dyn Disk, folder: &Path) -> Result<()> {
     if !disk.exists(folder) {
         return Ok(());

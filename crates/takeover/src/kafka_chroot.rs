@@ -3,13 +3,13 @@ use controller::layout;
 use ensemble::{Chroot, ZNODES_TOPIC};
 use tree::Tree;
 
-/// The znode that names the place, unless that is the root.
+/// The znode that records Kafka's chroot, unless that is the root.
 pub const KAFKA_CHROOT_ZNODE: &str = "/zookeeper/kafka";
 
-/// The place, as a tree shows it; `None` before a broker has settled it.
+/// Kafka's chroot according to the tree; `None` until a broker has established it.
 ///
 /// # Errors
-/// What is wrong with the note, for the user.
+/// A message for the user if the znode is invalid.
 pub fn kafka_place(tree: &Tree) -> Result<Option<Chroot>, String> {
     if is_kafka_at_root(tree) {
         return Ok(Some(Chroot::default()));
@@ -22,7 +22,8 @@ pub fn kafka_place(tree: &Tree) -> Result<Option<Chroot>, String> {
     place.map(Some)
 }
 
-/// Whether the metadata of this cluster is at the root. Each has the topic of the znode log, and no other Kafka's has it.
+/// Whether this cluster's metadata is at the root. It is recognized by the topic of the znode log, which no other Kafka cluster
+/// has.
 pub fn is_kafka_at_root(tree: &Tree) -> bool {
     tree.get(&layout::topic_path(ZNODES_TOPIC)).is_some()
 }

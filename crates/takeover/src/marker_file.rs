@@ -9,17 +9,17 @@ use std::path::Path;
 const FILE: &str = ".zoolog_taken_over";
 const BYTES_MAX: u64 = 256;
 
-/// What is noted.
+/// The content of the marker file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MigrationMarker {
     /// The last zxid, or the end of KRaft's log.
     pub(crate) last: i64,
-    /// When the newest of the files was changed; while that holds, they need not be read again.
+    /// The modification time of the newest file. While it is unchanged, the files need not be read again.
     pub(crate) changed_ms: i64,
 }
 
 impl MigrationMarker {
-    /// The note in a folder, if there is one.
+    /// Reads the marker in a directory, if there is one.
     pub(crate) fn read(disk: &dyn Disk, folder: &Path) -> Option<MigrationMarker> {
         let text = String::from_utf8(disk.read_file(&folder.join(FILE), BYTES_MAX).ok()?).ok()?;
         let (last, changed_ms) = text.trim_end().strip_prefix("last=")?.split_once("\nchanged=")?;

@@ -1,14 +1,14 @@
-//! What people are told of a takeover, a rehearsal or an export.
+//! The user-facing report of a migration, a dry run or an export.
 
 /// How many examples a line names.
 const EXAMPLES_MAX: usize = 3;
 
-/// What was found, as lines for people.
+/// The findings, as lines of text.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// What goes along.
+    /// What is migrated.
     pub taken: Vec<String>,
-    /// What doesn't, or needs a look.
+    /// What is not migrated, or needs attention.
     pub left: Vec<String>,
 }
 

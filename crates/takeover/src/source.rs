@@ -1,7 +1,7 @@
-//! What a node's folders hold of Apache's servers, and the takeover of it.
+//! Detects and migrates the data of Apache's servers in a node's directories.
 //!
-//! Invariants: everything is read and judged before anything is written. The folder `__znodes-0` is the last thing to appear, by one rename,
-//! and where it is nothing is taken over; so a crash at any moment begins anew.
+//! Invariants: everything is read and validated before anything is written. The directory `__znodes-0` is created last, by one
+//! rename, and nothing is migrated once it exists. After a crash at any point, the migration therefore starts over.
 use crate::error::{Result, absolute, failed, refused};
 use crate::files;
 use crate::kafka::metadata_log::{self, MetadataLog};
@@ -16,7 +16,7 @@ use history::znodes::Znodes;
 use log::LogDir;
 use std::path::{Path, PathBuf};
 
-/// The folder of a node's own log of znodes.
+/// The directory of a node's own znode log.
 pub(crate) const ZNODES_DIR: &str = "__znodes-0";
 
 /// Where a history ends, in our terms and in Apache's.
@@ -82,7 +82,8 @@ impl Source {
         }
     }
 
-    /// Converts, and holds the partitions against the result. `told` is where Kafka's metadata is to lie, if a node asks.
+    /// Converts the data and validates the partitions against the result. `told` is the node's chroot for Kafka's metadata, if
+    /// there is a node.
     fn survey(&self, disk: &dyn Disk, partitions: &Partitions, told: Option<&Chroot>) -> Result<Converted> {
         let mut converted = self.convert(disk)?;
         partitions.judge(&converted.znodes, told, &mut converted.report)?;
@@ -90,7 +91,7 @@ impl Source {
     }
 }
 
-/// The folders of a node, as far as a takeover concerns them.
+/// The directories of a node that are relevant to migration.
 #[derive(Clone, Debug)]
 pub struct Directories {
     /// The one that holds `__znodes-0`.
@@ -101,15 +102,15 @@ pub struct Directories {
     pub log_dirs: Vec<PathBuf>,
     /// The path that `zookeeper.connect` ends with.
     pub chroot: Chroot,
-    /// Whether the node has no others, from which it could get a tree.
+    /// Whether the node is standalone, so that it cannot get a tree from other nodes.
     pub is_alone: bool,
 }
 
 impl Directories {
-    /// Whether there is anything to take over.
+    /// Whether there is data to migrate.
     ///
     /// # Errors
-    /// A folder that can't be read, or data of both servers that don't belong together.
+    /// A directory cannot be read, or the ZooKeeper and Kafka data do not belong together.
     pub fn is_takeover_due(&self, disk: &dyn Disk) -> Result<bool> {
         if disk.exists(&self.znodes.join(ZNODES_DIR)) {
             return Ok(false);
@@ -118,10 +119,11 @@ impl Directories {
             || (!self.is_alone && Partitions::are_of_zookeeper_mode(disk, &self.log_dirs)))
     }
 
-    /// Makes the node's log of znodes out of what Apache's server has left. For directories where that [is due](Directories::is_takeover_due).
+    /// Creates the node's znode log from the data of Apache's server. Call it only if that [is
+    /// due](Directories::is_takeover_due).
     ///
     /// # Errors
-    /// Data that is in use, damaged or incomplete, or a disk that fails. Then there is no such log.
+    /// The data is in use, corrupt or incomplete, or the disk fails. No log is created then.
     pub fn take_over(&self, world: &World) -> Result<Report> {
         let disk = &*world.disk;
         let lock = |dir: &PathBuf| LogDir::open(world.clone(), dir);
@@ -130,7 +132,7 @@ impl Directories {
         let own = self.znodes.join(ZNODES_DIR);
         let partitions = Partitions::read(disk, &self.log_dirs)?;
         let Some(source) = Source::find(disk, &self.all())? else {
-            // The tree comes from the others, and the broker starts only if it is that of these partitions.
+            // The tree comes from the other nodes, and the broker starts only if it matches these partitions.
             files::make_folder(disk, &own, |_| Ok(()))?;
             return Ok(Report { taken: vec![partitions.to_string()], left: Vec::new() });
         };
@@ -175,10 +177,10 @@ impl Directories {
         dry_run(disk, &dirs, Some(&self.chroot))
     }
 
-    /// Makes sure that Apache's server has not written to its files since they were taken over.
+    /// Verifies that Apache's server has not written to its files since the migration.
     ///
     /// # Errors
-    /// It has, so that there are two histories; or a disk that fails.
+    /// It has, so the histories have diverged; or the disk fails.
     pub fn require_one_history(&self, disk: &dyn Disk) -> Result<()> {
         let own = self.znodes.join(ZNODES_DIR);
         let Some(source) = Source::find(disk, &self.all()).ok().flatten() else { return Ok(()) };
@@ -215,7 +217,7 @@ impl Directories {
         Ok(())
     }
 
-    /// Refuses folders that hold a tree already, ours or Apache's.
+    /// Rejects directories that already hold a tree, ours or Apache's.
     pub(crate) fn require_new(&self, disk: &dyn Disk, advice: &str) -> Result<()> {
         let own = Some(self.znodes.join(ZNODES_DIR)).filter(|own| disk.exists(own));
         match own.or(Source::find(disk, &self.all())?.map(|source| source.path().to_owned())) {
@@ -229,10 +231,11 @@ impl Directories {
     }
 }
 
-/// Says what a takeover of one server's folders would take, and what not. Nothing is written or locked, so the server may run.
+/// Reports what a migration of one server's directories would and would not include. Nothing is written or locked, so the server
+/// may be running.
 ///
 /// # Errors
-/// What would refuse the start.
+/// Anything that would prevent startup.
 pub fn rehearse(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Report> {
     dry_run(disk, dirs, None)
 }
@@ -269,14 +272,14 @@ fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result
     Ok(report)
 }
 
-/// The folders in a data folder that are Apache's, and no partitions although they have such names.
+/// The subdirectories of a data directory that belong to Apache's servers and are not partitions, despite their names.
 pub fn foreign_folders(disk: &dyn Disk, dir: &Path) -> Vec<PathBuf> {
     let zookeeper = Some(dir.join(zookeeper::DIR)).filter(|folder| zookeeper::is_used(disk, folder));
     let kraft = Some(dir.join(metadata_log::DIR)).filter(|folder| disk.exists(folder));
     zookeeper.into_iter().chain(kraft).collect()
 }
 
-/// Each folder once, in their order.
+/// Deduplicates directories, keeping their order.
 fn distinct<'a>(dirs: impl IntoIterator<Item = &'a PathBuf>) -> Vec<PathBuf> {
     let mut all = Vec::new();
     for dir in dirs.into_iter().map(|dir| absolute(dir)) {

@@ -84,7 +84,7 @@ fn changes(znodes: &dyn ReadZnodes, timeline: &Timeline) -> Vec<(String, Bytes)>
     changes
 }
 
-/// When a tree was last changed, as far as its znodes tell.
+/// When a tree was last changed, according to its znodes.
 pub(crate) fn written_ms(znodes: &Znodes) -> i64 {
     znodes.nodes.values().map(|node| node.stat.mtime_ms).max().unwrap_or_default()
 }

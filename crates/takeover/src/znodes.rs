@@ -9,10 +9,10 @@ use std::path::Path;
 use tree::{AclList, NodeView, Owner, RawStat, SessionId, SessionImage, View, Zxid};
 
 const QUOTA_LIMITS: &str = "/zookeeper_limits";
-/// The schemes of ACLs in which clients can prove something here.
+/// The ACL schemes that are supported here.
 const KNOWN_SCHEMES: [&str; 7] = ["world", "auth", "digest", "ip", "sasl", "x509", "super"];
 
-/// Why znodes make no tree.
+/// Why the znodes do not form a tree.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the znode {path} {what}")]
 pub struct Incomplete {
@@ -20,8 +20,9 @@ pub struct Incomplete {
     what: &'static str,
 }
 
-/// Does what Apache's server does at its start, and leaves out what differs between servers with the same history: ephemerals without a
-/// session go, quotas are counted anew, the list of members is emptied for the next leader to write. Returns what people should know.
+/// Does what Apache's server does at startup, and removes what differs between servers with the same history. Ephemerals without
+/// a session are deleted, quotas are recounted, and the member list is cleared for the next leader to write. Returns notices for
+/// the user.
 ///
 /// # Errors
 /// A znode that no tree can have.
@@ -74,7 +75,7 @@ fn check(znodes: &Znodes) -> Result<(), Incomplete> {
     Ok(())
 }
 
-/// Apache keeps the counts out of its log, and takes them anew at each start (`DataTree.setupQuota`).
+/// Recounts quota usage. Apache does not log the counts, and recomputes them at each start (`DataTree.setupQuota`).
 fn count_quotas(znodes: &mut Znodes) {
     let limited = znodes.below(QUOTA).filter_map(|(rest, _)| rest.strip_suffix(QUOTA_LIMITS));
     for top in limited.map(|rest| format!("/{rest}")).collect::<Vec<_>>() {
@@ -100,7 +101,7 @@ fn unknown_schemes(znodes: &Znodes) -> Option<String> {
     })
 }
 
-/// Begins a log of znodes with these, in an empty folder.
+/// Creates a znode log with these znodes in an empty directory.
 pub(crate) fn write_log(
     znodes: &Znodes,
     disk: &dyn base::Disk,
@@ -132,7 +133,8 @@ fn session_images(znodes: &Znodes) -> Vec<SessionImage> {
     (1..).zip(&znodes.sessions).map(image).collect()
 }
 
-/// The znodes with their offsets, behind so many other records. Each lies at its mzxid if that is free: those of one multi share theirs.
+/// Assigns offsets to the znodes, after `others` other records. Each gets its mzxid if that is free; znodes of one multi share an
+/// mzxid.
 fn in_order(znodes: &Znodes, others: usize) -> Vec<(i64, &str, &Znode)> {
     let mut all: Vec<_> =
         znodes.nodes.iter().map(|(path, node)| (node.stat.mzxid.0, &**path, &**node)).collect();

@@ -1,6 +1,6 @@
 //! Replays the newest usable backup of a log.
 //!
-//! Invariant: the result is a prefix of the log. A damaged increment ends the replay, and a damaged full backup selects the
+//! Invariant: the result is a prefix of the log. A corrupt increment ends the replay, and a corrupt full backup selects the
 //! chain before it. Both are reported.
 use super::unless_damaged;
 use crate::error::Result;

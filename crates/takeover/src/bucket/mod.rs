@@ -80,7 +80,7 @@ impl BucketRestore<'_> {
     /// Makes the new node the bucket's owner and writes its directories. It can be repeated after an interruption.
     ///
     /// # Errors
-    /// As [`BucketRestore::dry_run`]; the directories have data; or objects are damaged and that is not allowed.
+    /// As [`BucketRestore::dry_run`]; the directories have data; or objects are corrupt and that is not allowed.
     pub async fn take_over(&self, directories: &Directories, allows_damage: bool) -> Result<RestoreReport> {
         let target = Target::open(self.world, directories)?;
         let Plan { owner, mark, .. } = Plan::read(self, None).await?.accept(allows_damage)?;

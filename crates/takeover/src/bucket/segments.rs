@@ -243,7 +243,7 @@ mod tests {
         assert_eq!(forked((200, 400, 4), &abandoned), [200, 400, 600]);
         // A deposed leader's upload does not discredit the successors of the committed one.
         assert_eq!(forked((10, 30, 2), &[(10, 40, 1), (30, 40, 3), (40, 50, 4)]), [10]);
-        // A missing segment is damage.
+        // A missing segment counts as corruption.
         assert_eq!(forked((10, 30, 2), &[(40, 50, 4)]), [0; 0]);
     }
 }

@@ -1,4 +1,4 @@
-//! The metadata of a Kafka cluster as values: what KRaft's records and the znodes of Kafka's layout both say.
+//! The metadata of a Kafka cluster, independent of whether it is stored as KRaft records or as znodes.
 use super::fields::Decoded;
 use crate::report::counted;
 use controller::config::ConfigMap;
@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 /// The names of SCRAM's mechanisms in a user's settings, with their numbers in records.
 pub(super) const SCRAM_MECHANISMS: [(i8, &str); 2] = [(1, "SCRAM-SHA-256"), (2, "SCRAM-SHA-512")];
-/// What quotas are for.
+/// The entity types of quotas.
 pub(super) const USER: &str = "user";
 pub(super) const CLIENT_ID: &str = "client-id";
 pub(super) const IP: &str = "ip";
@@ -24,7 +24,7 @@ pub(super) const IP: &str = "ip";
 #[derive(Debug, Default)]
 pub(crate) struct Cluster {
     pub(crate) topics: BTreeMap<String, Topic>,
-    /// By the place below `/config`, such as `topics/orders`. Quotas and SCRAM's credentials are settings of users, as in ZooKeeper.
+    /// By path below `/config`, such as `topics/orders`. Quotas and SCRAM credentials are settings of users, as in ZooKeeper.
     pub(crate) configs: BTreeMap<String, ConfigMap>,
     pub(crate) acls: Vec<AclBinding>,
     pub(crate) tokens: BTreeMap<String, DelegationToken>,
@@ -46,7 +46,7 @@ pub(crate) struct Partition {
     pub(crate) replicas: Vec<i32>,
     pub(crate) adding: Vec<i32>,
     pub(crate) removing: Vec<i32>,
-    /// Who may lead without loss. None yet in a partition that never had a leader.
+    /// The replicas that can lead without data loss. Empty in a partition that never had a leader.
     pub(crate) isr: Vec<i32>,
     pub(crate) leader: i32,
     pub(crate) leader_epoch: i32,
@@ -68,7 +68,7 @@ impl Cluster {
         }
     }
 
-    /// The topics of which older records lie in another store.
+    /// The topics that use tiered storage.
     pub(crate) fn tiered_topics(&self) -> impl Iterator<Item = &String> {
         self.topics.keys().filter(|name| {
             let config = self.configs.get(&format!("topics/{name}"));
@@ -79,7 +79,7 @@ impl Cluster {
     }
 }
 
-/// Whom a quota is for, by its kinds and names; no name is the default.
+/// Builds a quota entity from its types and names. A missing name means the default.
 pub(super) fn quota_entity(mut parts: Vec<(String, Option<String>)>) -> Decoded<QuotaEntity> {
     parts.sort();
     let entity = |name: &Option<String>| name.clone().map_or(Entity::Default, Entity::Named);
@@ -111,7 +111,7 @@ pub(super) fn acl_binding(name: &str, principal: &str, host: &str, codes: [i8; 4
     Ok(AclBinding { pattern, entry })
 }
 
-/// How much there is of everything.
+/// Summarizes the number of entities of each kind.
 impl fmt::Display for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_scram = |key: &&String| SCRAM_MECHANISMS.iter().any(|(_, name)| key == name);

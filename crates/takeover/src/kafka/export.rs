@@ -1,7 +1,8 @@
-//! The way back to Apache Kafka: a formatted log dir with copies of a node's partitions, whose `bootstrap.checkpoint` holds all the metadata.
+//! Export to Apache Kafka: a formatted log directory with copies of a node's partitions, whose `bootstrap.checkpoint` holds all
+//! the metadata.
 //!
-//! Kafka's old metadata would not do: it lacks what happened since, and would give out producer ids a second time. Invariant: `meta.properties`
-//! is written last, and without it Kafka refuses the folder.
+//! Kafka's old metadata cannot be reused: it lacks later changes, and would allocate producer ids a second time. Invariant:
+//! `meta.properties` is written last, and Kafka rejects the directory without it.
 use super::cluster::Cluster;
 use super::layout::cluster_id;
 use super::metadata_log::{SNAPSHOT_FOOTER, SNAPSHOT_HEADER};
@@ -27,10 +28,11 @@ const RECORDS_PER_BATCH: usize = 1_000;
 const CHECKPOINTS: [Checkpoint; 4] =
     [Checkpoint::RecoveryPoint, Checkpoint::HighWatermark, Checkpoint::LogStart, Checkpoint::Cleaner];
 
-/// Writes the Kafka whose metadata lies at `place` in a tree, with the partitions in `log_dirs`, as one log dir of the KRaft node `node_id`.
+/// Exports the cluster whose metadata is at the chroot `place`, with the partitions in `log_dirs`, as one log directory of the
+/// KRaft node `node_id`.
 ///
 /// # Errors
-/// A folder that isn't empty, metadata that makes no sense, or a disk that fails. Then the folder is not formatted.
+/// The directory is not empty, the metadata is invalid, or the disk fails. The directory is then left unformatted.
 pub fn export_kafka(
     world: &World,
     tree: &Tree,
@@ -105,7 +107,7 @@ pub fn export_kafka(
     Ok(Report { taken, left: partitions.strays(&cluster).into_iter().collect() })
 }
 
-/// A folder that never held a record may not say yet which topic it is of, and Kafka would delete it.
+/// Copies a partition and writes its topic id. A directory that never held a record may lack the id, and Kafka would delete it.
 fn copy_partition(disk: &dyn Disk, from: &Path, to: &Path, topic_id: Uuid) -> Result<()> {
     disk.create_dir_all(to).map_err(failed("creating", to))?;
     for (name, path) in files::named(disk, from)?.iter().filter(|(name, _)| !name.starts_with('.')) {

@@ -1,12 +1,12 @@
 //! The fields of KRaft's records, in Kafka's flexible encoding: lengths are varints and one too high, so that 0 is null.
 //!
-//! Invariant: no length is believed beyond the bytes that are there.
+//! Invariant: every length is checked against the remaining bytes.
 use uuid::Uuid;
 
-/// What a record holds, or what is wrong with it.
+/// A decoded value, or a description of the error.
 pub(super) type Decoded<T> = Result<T, String>;
 
-/// What is left of a record.
+/// The unread bytes of a record.
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -74,7 +74,7 @@ impl<'a> Reader<'a> {
         Ok(self.list_or_null(one)?.unwrap_or_default())
     }
 
-    /// The tagged fields with which every structure ends. By Kafka's rules a reader may pass over those that it doesn't know.
+    /// The tagged fields that end every structure. Kafka allows a reader to skip unknown ones.
     pub(super) fn tagged(&mut self) -> Decoded<Vec<(usize, Reader<'a>)>> {
         let field = |reader: &mut Self| {
             let (tag, length) = (reader.varint()?, reader.varint()?);
@@ -84,7 +84,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// A record while it is made.
+/// A record being encoded.
 pub(super) struct Writer(Vec<u8>);
 
 impl Writer {

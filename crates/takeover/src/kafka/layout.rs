@@ -1,6 +1,7 @@
-//! A cluster as the znodes of Kafka's layout, and back.
+//! Converts cluster metadata to and from the znodes of Kafka's layout.
 //!
-//! Invariants: the same cluster gives the same znodes. What can't be a znode, or can't be read of one, is an error: it may be an ACL that denies.
+//! Invariants: the same cluster yields the same znodes. Anything that cannot be converted in either direction is an error,
+//! because it may be a Deny ACL.
 use super::cluster::{Cluster, Partition, Topic};
 use super::fields::Decoded;
 use controller::layout::{self, ClusterId, ConfigEntity, PartitionState, ProducerIdBlock, TopicAssignment};
@@ -19,7 +20,7 @@ const PRODUCER_IDS_PER_BLOCK: i64 = 1_000;
 /// The kinds of entity that have settings, as `/config` names them.
 const ENTITY_KINDS: [&str; 7] = ["topics", "brokers", "users", "clients", "ips", "groups", "client-metrics"];
 
-/// A tree while znodes are created in it, each by a transaction of its own.
+/// A tree under construction. Each znode is created by its own transaction.
 pub(crate) struct Growing {
     pub(crate) znodes: Znodes,
     pub(crate) last: Zxid,
@@ -48,7 +49,7 @@ impl Growing {
         });
         node.data = data.map(Box::from);
         node.stat = RawStat { mzxid: zxid, mtime_ms: time_ms, version, ..node.stat };
-        // Until now no client of ZooKeeper could read passwords here.
+        // These secrets were not readable by ZooKeeper clients before the migration, so they are protected.
         if data.is_some() && layout::closed_acl(path) == AclList::closed() {
             node.acl = Some(AclList::closed());
         }
@@ -146,7 +147,7 @@ impl Cluster {
         Ok(tree.znodes)
     }
 
-    /// The cluster at a place of a tree, without `__znodes` and without topics that are being deleted.
+    /// The cluster at a chroot of a tree, without `__znodes` and without topics that are being deleted.
     pub(crate) fn from_znodes(znodes: &Znodes, place: &Chroot) -> Decoded<Cluster> {
         let metadata = Metadata { znodes, place };
         let mut cluster = Cluster::default();
@@ -184,7 +185,7 @@ impl Cluster {
     }
 }
 
-/// The places in a tree that hold the metadata of a Kafka, with its id if it has one.
+/// The chroots of a tree that hold Kafka metadata, each with its cluster id if it has one.
 pub(super) fn places(znodes: &Znodes) -> impl Iterator<Item = (Chroot, Option<String>)> {
     let places = znodes.nodes.keys().filter_map(|path| Chroot::parse(path.strip_suffix(layout::TOPICS)?));
     places.map(|place| {
@@ -193,7 +194,7 @@ pub(super) fn places(znodes: &Znodes) -> impl Iterator<Item = (Chroot, Option<St
     })
 }
 
-/// The id of the cluster at a place.
+/// The id of the cluster at a chroot.
 pub(super) fn cluster_id(znodes: &Znodes, place: &Chroot) -> Option<String> {
     Some(Metadata { znodes, place }.json::<ClusterId>("cluster id", layout::CLUSTER_ID).ok()??.id)
 }

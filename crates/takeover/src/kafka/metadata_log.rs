@@ -1,4 +1,4 @@
-//! The folder `__cluster_metadata-0`: KRaft's newest snapshot, and the log behind it.
+//! Reads the directory `__cluster_metadata-0`: KRaft's latest snapshot, and the log after it.
 //!
 //! Invariants: nothing is written. A cluster is returned only if every checksum holds and no offset is missing; only the very last batch may be torn.
 use super::records::Replay;
@@ -20,7 +20,7 @@ const BATCH_BYTES_MAX: usize = 64 << 20;
 /// The keys of the control records with which a snapshot begins and ends.
 pub(super) const SNAPSHOT_HEADER: [u8; 4] = [0, 0, 0, 3];
 pub(super) const SNAPSHOT_FOOTER: [u8; 4] = [0, 0, 0, 4];
-/// Our log begins at an offset with the epoch above so many bits and KRaft's offset below them, so that it rises with both.
+/// The first offset of our log has the epoch above this many bits and KRaft's offset below them, so that it increases with both.
 const OFFSET_BITS: u32 = 36;
 const EPOCH_MAX: i32 = 1 << 24;
 
@@ -28,7 +28,7 @@ const DAMAGED: &str = "Restore the directory from a backup, or copy it from a st
 const UNKNOWN: &str =
     "Metadata of Kafka 3.3 to 4.3 is supported. Migrate a newer cluster with zoolog import --from-kafka.";
 
-/// The files of the folder.
+/// The files of the directory.
 pub(crate) struct MetadataLog {
     pub(crate) path: PathBuf,
     /// The first offset that is not in it, the epoch before that, and the file.
@@ -37,7 +37,7 @@ pub(crate) struct MetadataLog {
     segments: Vec<(i64, PathBuf)>,
 }
 
-/// A log while it is read.
+/// The state of reading a log.
 #[derive(Default)]
 struct Reading {
     replay: Replay,
@@ -50,7 +50,7 @@ struct Reading {
 }
 
 impl MetadataLog {
-    /// The folder in one of these, if it holds a log.
+    /// Finds the metadata log in one of these directories.
     pub(crate) fn find(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Option<MetadataLog>> {
         let mut found = dirs.iter().map(|dir| absolute(&dir.join(DIR))).filter(|path| disk.exists(path));
         let Some(path) = found.next() else { return Ok(None) };
@@ -63,14 +63,14 @@ impl MetadataLog {
             let numbers = name.strip_suffix(".checkpoint").and_then(|stem| stem.split_once('-'));
             let snapshot =
                 numbers.and_then(|(end, epoch)| Some((end.parse().ok()?, epoch.parse().ok()?, file.clone())));
-            // What kafka-storage.sh writes at offset 0 is in the log again.
+            // The snapshot that kafka-storage.sh writes at offset 0 is repeated in the log.
             log.snapshot = log.snapshot.max(snapshot.filter(|(end, ..)| *end > 0));
             log.segments.extend(name.strip_suffix(".log").and_then(|base| Some((base.parse().ok()?, file))));
         }
         Ok((log.snapshot.is_some() || !log.segments.is_empty()).then_some(log))
     }
 
-    /// The files that count.
+    /// The files that are read.
     pub(crate) fn files(&self) -> impl Iterator<Item = &Path> {
         let snapshot = self.snapshot.iter().map(|(.., path)| path.as_path());
         snapshot.chain(self.segments.iter().map(|(_, path)| path.as_path()))
@@ -179,7 +179,7 @@ impl Reading {
     }
 }
 
-/// Hands out the batches of a file.
+/// Visits the batches of a file.
 fn each_batch(
     disk: &dyn Disk,
     path: &Path,
@@ -218,7 +218,7 @@ fn each_batch(
     }
 }
 
-/// Whether the rest of a file is the beginning of its last batch, and not whole batches of which the first has lost a bit of its length.
+/// Whether the rest of a file is a torn last batch, as opposed to whole batches of which the first has a corrupt length.
 fn is_torn(header: &BatchHeader, mut rest: Vec<u8>) -> bool {
     let next = header.base_offset.wrapping_add(i64::from(header.last_offset_delta) + 1);
     let is_next = |head: &[u8]| {

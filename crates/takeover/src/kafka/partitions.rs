@@ -1,6 +1,6 @@
-//! A look at the partitions in one broker's `log.dirs`, before a node uses them as they lie.
+//! Checks the partitions in one broker's `log.dirs` before a node uses them in place.
 //!
-//! Invariants: nothing is written, and of each segment only the first bytes are read. What a node would lose or serve wrongly is refused here.
+//! Invariants: nothing is written, and of each segment only the first bytes are read. What a node would lose or serve wrongly is rejected here.
 use super::cluster::Cluster;
 use super::layout::places;
 use crate::error::{Result, absolute, failed, refused};
@@ -21,7 +21,7 @@ use uuid::Uuid;
 /// Every format of messages begins with an offset, a length, four more bytes, and its version.
 const UP_TO_MAGIC: usize = 17;
 
-/// The folder of a partition.
+/// The directory of a partition.
 pub(super) struct Found {
     pub(super) path: PathBuf,
     pub(super) topic_id: Option<Uuid>,
@@ -29,7 +29,7 @@ pub(super) struct Found {
 
 /// The partitions of one broker.
 pub(crate) struct Partitions {
-    /// The folders that are a Kafka's.
+    /// The directories that belong to Kafka.
     dirs: Vec<PathBuf>,
     cluster_id: Option<String>,
     node_id: Option<i32>,
@@ -37,13 +37,13 @@ pub(crate) struct Partitions {
 }
 
 impl Partitions {
-    /// Whether these are folders of a Kafka with ZooKeeper. It gives them no ids, as every node here does.
+    /// Whether these are directories of ZooKeeper-mode Kafka, which, unlike Zoolog, writes no directory ids.
     pub(crate) fn are_of_zookeeper_mode(disk: &dyn Disk, dirs: &[PathBuf]) -> bool {
         let mut metas = dirs.iter().filter_map(|dir| MetaProperties::read(disk, dir).ok().flatten());
         metas.any(|meta| meta.node_id.is_some() && meta.directory_id.is_none())
     }
 
-    /// Lists the partitions, and refuses those with messages in a format from before Kafka 0.11.
+    /// Lists the partitions, and rejects those with messages in a format from before Kafka 0.11.
     pub(crate) fn read(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Partitions> {
         let mut all =
             Partitions { dirs: Vec::new(), cluster_id: None, node_id: None, found: BTreeMap::new() };
@@ -103,8 +103,8 @@ impl Partitions {
         self.found.is_empty()
     }
 
-    /// Holds the partitions against the tree that a node will begin with, and adds to the report. `told` is where the node looks for
-    /// Kafka's metadata; a rehearsal has no such place.
+    /// Validates the partitions against the node's initial tree, and adds to the report. `told` is the chroot where the node
+    /// expects Kafka's metadata; a dry run may have none.
     pub(crate) fn judge(&self, znodes: &Znodes, told: Option<&Chroot>, report: &mut Report) -> Result<()> {
         let is_own = |id: &Option<String>| match (&self.cluster_id, id) {
             (Some(own), Some(id)) => own == id,
@@ -149,7 +149,7 @@ impl Partitions {
         Ok(())
     }
 
-    /// Refuses partitions of which records are elsewhere.
+    /// Rejects partitions that have records elsewhere.
     pub(super) fn require_whole(&self, cluster: &Cluster, dir: &Path) -> Result<()> {
         if cluster.tiered_topics().next().is_some() {
             let what = format!(
@@ -237,12 +237,12 @@ fn encrypted_passwords(cluster: &Cluster) -> Option<String> {
 fn require_batches(disk: &dyn Disk, segment: &Path) -> Result<()> {
     let mut head = [0; UP_TO_MAGIC];
     match disk.open(segment, OpenMode::Read).and_then(|file| file.read_exact_at(&mut head, 0)) {
-        // Kafka may delete a segment during a rehearsal.
+        // Kafka may delete a segment during a dry run.
         Err(error) if matches!(error.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound) => {
             Ok(())
         }
         Err(error) => Err(failed("reading", segment)(error)),
-        // Zeros are room that was taken ahead.
+        // Zeros are preallocated space.
         Ok(()) if head[UP_TO_MAGIC - 1] == MAGIC || head == [0; UP_TO_MAGIC] => Ok(()),
         Ok(()) => Err(refused(
             segment,

@@ -1,4 +1,4 @@
-//! Takeovers of KRaft folders that are written here, whole and damaged. compat/moving has those of the real servers.
+//! Migration tests on generated KRaft directories, intact and corrupt. `compat/moving` tests those of the real servers.
 use super::cluster::{Cluster, Partition, Topic};
 use super::export::write_snapshot;
 use super::fields::Writer;
@@ -127,7 +127,7 @@ struct Broker(tempfile::TempDir);
 
 impl Broker {
     fn with(records: &[Vec<u8>]) -> Broker {
-        let broker = Broker(tempfile::tempdir().expect("a folder"));
+        let broker = Broker(tempfile::tempdir().expect("a directory"));
         for (dir, partition) in [("d1", 0), ("d2", 1)] {
             broker.write(&format!("{dir}/meta.properties"), b"version=1\nnode.id=1\ncluster.id=one\n");
             broker.write(
@@ -145,7 +145,7 @@ impl Broker {
 
     fn write(&self, name: &str, content: &[u8]) {
         let path = self.path(name);
-        fs::create_dir_all(path.parent().expect("a folder"))
+        fs::create_dir_all(path.parent().expect("a directory"))
             .and_then(|()| fs::write(&path, content))
             .expect("a file");
     }
@@ -161,7 +161,7 @@ impl Broker {
         }
     }
 
-    /// The cluster that a node would have, or why it refuses. Nothing that was there may change.
+    /// The cluster that a node would have, or its startup error. Nothing that was there may change.
     fn take_over(&self) -> Result<String, String> {
         let before = files_below(self.0.path());
         let outcome = self.folders().take_over(&World::system()).map_err(|error| error.to_string());
@@ -188,7 +188,7 @@ impl Broker {
 }
 
 fn files_below(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let paths = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
+    let paths = fs::read_dir(folder).expect("a directory").map(|entry| entry.expect("an entry").path());
     let files = |path: PathBuf| {
         if path.is_dir() {
             files_below(&path)
@@ -200,7 +200,7 @@ fn files_below(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 #[test]
-fn everything_comes_through_records_and_znodes_and_secrets_are_closed() {
+fn all_metadata_survives_records_and_znodes_and_secrets_are_protected() {
     let broker = Broker::with(&records());
     assert_eq!(broker.take_over(), Ok(exported(cluster())));
     let tree = broker.tree();
@@ -213,7 +213,7 @@ fn everything_comes_through_records_and_znodes_and_secrets_are_closed() {
 }
 
 #[test]
-fn who_was_last_in_sync_stays_so_and_epochs_count_as_in_kafka() {
+fn the_last_isr_members_stay_in_sync_and_epochs_advance_as_in_kafka() {
     let (nobody, one, two) = (&[1][..], &[2, 0, 0, 0, 1][..], &[2, 0, 0, 0, 2][..]);
     let after = |changes: &[Vec<u8>]| {
         let partition = replayed(&[&records(), changes].concat()).topics["orders"].partitions[&0].clone();
@@ -228,7 +228,7 @@ fn who_was_last_in_sync_stays_so_and_epochs_count_as_in_kafka() {
 }
 
 #[test]
-fn a_transaction_of_the_metadata_counts_when_it_ends() {
+fn a_metadata_transaction_takes_effect_when_it_ends() {
     let [begin, end, abort] = [23, 24, 25].map(|kind| Writer::new(kind).finish());
     let removal = Writer::new(9).fixed(ORDERS).finish();
     for (last, is_removed) in
@@ -243,7 +243,7 @@ fn a_transaction_of_the_metadata_counts_when_it_ends() {
 }
 
 #[test]
-fn the_log_goes_on_where_the_snapshot_ends() {
+fn the_log_continues_where_the_snapshot_ends() {
     let (all, shrink) = (records(), change(&[(0, &[2, 0, 0, 0, 1])]));
     let with_log_from = |first: usize| {
         let broker = Broker::with(&[]);
@@ -297,7 +297,7 @@ fn what_a_node_would_lose_or_serve_wrongly_is_refused() {
 }
 
 #[test]
-fn a_kafka_with_zookeeper_needs_its_own_metadata_at_the_place_that_the_node_is_told() {
+fn zookeeper_mode_kafka_needs_its_own_metadata_at_the_configured_chroot() {
     let with_zookeeper = |id: &str, told: &str| {
         let broker = Broker::with(&[]);
         fs::remove_dir_all(broker.path("d1/__cluster_metadata-0")).expect("it is there");
@@ -339,14 +339,14 @@ fn an_export_has_the_partitions_and_all_the_metadata() {
         ["d1", "d2"].map(|dir| Arc::new(LogDir::open(world.clone(), &broker.path(dir)).expect("it is free")));
     let report =
         crate::export_kafka(&world, &broker.tree(), &Chroot::default(), &dirs, 1, &broker.path("back"))
-            .expect("a new folder");
+            .expect("a new directory");
     assert!(report.left[0].ends_with("gone-0"), "{report:?}");
     let read = |name: &str| fs::read(broker.path(name)).expect("a file");
     assert_eq!(read("back/orders-1/00000000000000000000.log"), read("d2/orders-1/00000000000000000000.log"));
     assert_eq!(read("back/log-start-offset-checkpoint"), b"0\n1\norders 1 1\n");
     assert_eq!(
         log::partition_of(&SystemDisk, &broker.path("back/orders-0"))
-            .expect("a folder")
+            .expect("a directory")
             .and_then(|(_, id)| id),
         Some(ORDERS)
     );
@@ -375,7 +375,7 @@ proptest! {
     }
 
     #[test]
-    fn a_lost_bit_is_named_or_harmless(at: Index, bit in 0..8) {
+    fn a_flipped_bit_is_reported_or_harmless(at: Index, bit in 0..8) {
         let broker = Broker::with(&[]);
         let mut log = batches(0, &records()).concat();
         let at = at.index(log.len());

@@ -20,17 +20,17 @@ use std::io::{BufReader, Read};
 use std::path::{Path, PathBuf};
 use tree::Zxid;
 
-/// The folder within `dataDir` and `dataLogDir`.
+/// The directory within `dataDir` and `dataLogDir`.
 pub(crate) const DIR: &str = "version-2";
-/// The last epoch in which a member of an ensemble had all that its leader had.
+/// The file with the last epoch in which an ensemble member was synchronized with its leader.
 pub(super) const CURRENT_EPOCH: &str = "currentEpoch";
-/// Where zkServer.sh notes the server's process, in `dataDir`.
+/// The PID file that zkServer.sh writes in `dataDir`.
 const PID_FILE: &str = "zookeeper_server.pid";
 /// The most bytes of these two files.
 const NUMBER_BYTES_MAX: u64 = 64;
 /// How much of a process's command line is looked at.
 const COMMAND_BYTES_MAX: u64 = 1 << 20;
-/// Twice an epoch must stay an epoch.
+/// The highest epoch that is still a valid epoch when doubled.
 const EPOCH_MAX: i64 = 1 << 29;
 
 const DAMAGED: &str = "If other servers in the ensemble have the data, start this one with empty \
@@ -47,7 +47,7 @@ fn is_data(name: &str) -> bool {
     name.starts_with("snapshot.") || name.starts_with("log.")
 }
 
-/// Whether this is a `version-2` that a server has used, and no partition of a topic `version`.
+/// Whether this is a `version-2` that a server has used, and not a partition of a topic named `version`.
 pub(crate) fn is_used(disk: &dyn Disk, folder: &Path) -> bool {
     let names = files::named(disk, folder).unwrap_or_default();
     names.iter().any(|(name, _)| is_data(name) || name == CURRENT_EPOCH)
@@ -55,29 +55,29 @@ pub(crate) fn is_used(disk: &dyn Disk, folder: &Path) -> bool {
 
 /// The files of a server.
 pub(crate) struct Directory {
-    /// The first `version-2` with data, to speak of.
+    /// The first `version-2` with data, used in messages.
     pub(crate) path: PathBuf,
     /// By the zxids in their names.
     snapshots: Vec<(Zxid, PathBuf)>,
     logs: Vec<(Zxid, PathBuf)>,
-    /// Files with names like those, but not quite.
+    /// Files whose names resemble those of snapshots or logs, but are not valid.
     unknown: Vec<PathBuf>,
     epoch_file: Option<PathBuf>,
     pid_files: Vec<PathBuf>,
 }
 
-/// A history while it is read.
+/// The state of reading a history.
 struct History {
     replay: Replay,
     last: Zxid,
-    /// What Apache says of the tree as it is now, and in which file.
+    /// Apache's digest of the current tree, and the file that contains it.
     digest: Option<(u64, PathBuf)>,
     /// The latest transaction that a file knows of.
     known: (Zxid, PathBuf),
     read: Vec<String>,
-    /// The zxid of the newest damaged snapshot, until the logs prove that they contain its history.
+    /// The zxid of the newest corrupt snapshot, until the logs prove that they contain its history.
     unproven: Option<Zxid>,
-    /// Damage in a log, until the next transaction proves that it hides nothing.
+    /// Corruption in a log, until the next transaction proves that it hides nothing.
     log_damage: Option<TakeoverError>,
 }
 
@@ -131,11 +131,11 @@ impl Directory {
         self.logs.is_empty() && self.epoch_file.is_none()
     }
 
-    /// Refuses a folder whose server runs. Apache locks nothing, but its script notes the process.
+    /// Rejects a directory whose server is running. Apache takes no lock, but its script writes a PID file.
     pub(crate) fn require_stopped(&self, disk: &dyn Disk) -> Result<()> {
         for file in &self.pid_files {
             let Some(pid) = number_in(disk, file) else { continue };
-            // The number outlives a server that was killed, and may be another process's by now.
+            // The PID file outlives a killed server, and the PID may have been reused.
             let Ok(stream) = files::reader(disk, Path::new(&format!("/proc/{pid}/cmdline"))) else {
                 continue;
             };
@@ -161,7 +161,7 @@ impl Directory {
         let mut damage = None;
         let converted =
             self.newest_snapshot(disk, &mut damage).and_then(|history| self.replay(disk, history));
-        // If the older files cannot replace a damaged snapshot, that snapshot is the cause.
+        // If the older files cannot replace a corrupt snapshot, that snapshot is the cause.
         converted.map_err(|error| damage.unwrap_or(error))
     }
 
@@ -193,7 +193,7 @@ impl Directory {
         Ok(Converted { znodes, position: self.position(disk, last)?, report })
     }
 
-    /// Begins with the newest snapshot that is intact. `damage` receives the error of the newest damaged one.
+    /// Begins with the newest snapshot that is intact. `damage` receives the error of the newest corrupt one.
     fn newest_snapshot(&self, disk: &dyn Disk, damage: &mut Option<TakeoverError>) -> Result<History> {
         let mut known = (Zxid(0), self.path.clone());
         let (mut read, mut unproven) = (Vec::new(), None);
@@ -214,7 +214,7 @@ impl Directory {
                 Err(error) => return Err(unreadable(path, error)),
             };
             read.insert(0, name_of(path));
-            // A last zxid without a count is a new leader's, and no transaction.
+            // A last zxid with a zero counter marks a new leader, not a transaction.
             let completed = snapshot.last_zxid.filter(|last| count_of(*last) > 0).unwrap_or_default();
             return Ok(History {
                 last: *zxid,
@@ -229,7 +229,7 @@ impl Directory {
                 log_damage: None,
             });
         }
-        // A server of 3.4 that is alone writes no snapshot at first; the very first transaction shows that none is needed.
+        // A standalone 3.4 server writes no initial snapshot. If the log starts with the very first transaction, none is needed.
         if self.logs.first().is_none_or(|(zxid, _)| zxid.0 != 1) {
             return Err(match self.snapshots.last() {
                 Some((_, path)) => refused(
@@ -256,8 +256,8 @@ impl Directory {
         })
     }
 
-    /// Servers are ranked as ZAB does it: by the last epoch that they were in step with, then by their last transaction. Clients may have seen
-    /// the first zxid of that epoch, even if nothing was written in it, and refuse a server that is behind what they saw.
+    /// Servers are ranked as in ZAB: by their current epoch, then by their last transaction. Clients may have seen the first zxid
+    /// of that epoch even if nothing was written in it, and they reject a server that is behind what they saw.
     fn position(&self, disk: &dyn Disk, last: Zxid) -> Result<Position> {
         let written = last.0 >> 32;
         let current = match &self.epoch_file {
@@ -275,7 +275,7 @@ impl Directory {
 }
 
 impl History {
-    /// Applies what a log has beyond the last transaction, and says how many that were.
+    /// Applies a log's transactions after the last applied one, and returns their number.
     fn follow(&mut self, disk: &dyn Disk, path: &Path) -> Result<usize> {
         let stream = files::reader(disk, path).map_err(failed("reading", path))?;
         let Some(mut log) = TxnLog::open(stream).map_err(|error| unreadable(path, error))? else {
@@ -318,7 +318,7 @@ impl History {
         Ok(count)
     }
 
-    /// The tree, unless something shows that it isn't Apache's; and how it is known.
+    /// Verifies that the tree matches Apache's. Returns it with a description of how it was verified.
     fn prove(self, folder: &Path) -> Result<(Znodes, String)> {
         let History { replay, last, digest, known: (known, witness), read, unproven, log_damage } = self;
         if let Some(damage) = log_damage {

@@ -1,11 +1,11 @@
-//! The digest of a tree that Apache's server writes behind each transaction from 3.6 on (`DigestCalculator`): the sum of one CRC-32 per znode
+//! The digest of a tree that Apache's server writes after each transaction from 3.6 on (`DigestCalculator`): the sum of one CRC-32 per znode
 //! outside of `/zookeeper/`, over its path, data and stat. ACLs and sessions are not in it.
 use flate2::Crc;
 use history::znodes::{ROOT, Znode, Znodes};
 use std::borrow::Cow;
 use tree::RawStat;
 
-/// The version of this way to calculate it.
+/// The version of the digest algorithm.
 pub(super) const DIGEST_VERSION: i32 = 2;
 
 /// The digest of a tree.

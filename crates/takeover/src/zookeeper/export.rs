@@ -1,4 +1,4 @@
-//! The way back to Apache ZooKeeper: a `dataDir` with one snapshot, which is all that its server needs.
+//! Export to Apache ZooKeeper: a `dataDir` with one snapshot, which is all that its server needs.
 use super::data_dir::DIR;
 use super::snapshot::write_snapshot;
 use crate::error::{Result, absolute, failed};
@@ -13,11 +13,11 @@ use sha2::{Digest, Sha256};
 use std::path::Path;
 use tree::{SessionId, Tree};
 
-/// Writes a tree into a new `dataDir` of server `node_id`. `kafka` is where the tree has this cluster's metadata: it stays, for a Kafka up to 3.9,
-/// but for what only Zoolog has a use for.
+/// Writes a tree into a new `dataDir` of server `node_id`. `kafka` is the chroot of this cluster's metadata, which is kept for
+/// Kafka up to 3.9, except for the parts that only Zoolog uses.
 ///
 /// # Errors
-/// A folder that isn't empty, or a disk that fails. Then no `version-2` is there.
+/// The directory is not empty, or the disk fails. No `version-2` is created then.
 pub fn export_zookeeper(
     disk: &dyn Disk,
     tree: &Tree,

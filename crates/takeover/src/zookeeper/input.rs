@@ -1,4 +1,4 @@
-//! Jute's values out of a stream. The crate `jute` reads frames that lie in memory whole; these files don't fit there.
+//! Reads Jute values from a stream. The crate `jute` needs whole frames in memory, and these files may be too large for that.
 //!
 //! Invariant: memory is taken only for bytes that the stream really has, beyond one small step.
 use std::io::{self, Read};
@@ -9,13 +9,13 @@ const STEP_BYTES: usize = 1 << 20;
 /// The longest znode or transaction. Apache's default is 1 MiB (`jute.maxbuffer`).
 pub(super) const VALUE_BYTES_MAX: usize = 128 << 20;
 
-/// Why a stream is none of Apache ZooKeeper's snapshots or logs.
+/// Why a stream is not a valid snapshot or log of Apache ZooKeeper.
 #[derive(Debug, thiserror::Error)]
 pub enum FormatError {
     /// It ends too early, as when its writer was killed.
     #[error("it is truncated")]
     Cut,
-    /// It holds something else than it should.
+    /// It is corrupt.
     #[error("{0}")]
     Damaged(String),
     /// It can't be read.
@@ -27,7 +27,7 @@ impl From<io::Error> for FormatError {
     fn from(error: io::Error) -> FormatError {
         match error.kind() {
             io::ErrorKind::UnexpectedEof => FormatError::Cut,
-            // What decompressors say.
+            // The errors that decompressors return.
             io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput => damaged(error),
             _ => FormatError::Io(error),
         }
@@ -100,7 +100,7 @@ impl<R: Read> Input<R> {
         Ok(if list.is_open() || list.entries().is_empty() { AclList::open() } else { list })
     }
 
-    /// The beginning of both kinds of file: four letters, version 2, and a number that means nothing.
+    /// Reads the header of both kinds of file: a four-byte magic, version 2, and an unused number.
     pub(super) fn file_header(&mut self, magic: &[u8; 4]) -> Parsed<()> {
         if self.array()? != *magic {
             return Err(damaged(format!("it doesn't begin with {}", String::from_utf8_lossy(magic))));

@@ -1,7 +1,8 @@
-//! Apache ZooKeeper's folder `version-2`: snapshots and transaction logs, from 3.3 on.
+//! Apache ZooKeeper's directory `version-2`: snapshots and transaction logs, from 3.3 on.
 //!
-//! `snapshot` and `txn_log` read single files, `replay` moves a tree along transactions, `digest` proves the result, and `data_dir` decides which
-//! files count and whether they are complete. `observer` and `client_import` get the tree from a running ensemble, and `export` is the way back.
+//! `snapshot` and `txn_log` read single files, `replay` applies transactions to a tree, `digest` verifies the result, and
+//! `data_dir` selects the files and checks that they are complete. `observer` and `client_import` get the tree from a running
+//! ensemble, and `export` writes a directory for ZooKeeper.
 pub(crate) mod client_import;
 pub(crate) mod data_dir;
 mod digest;

@@ -1,8 +1,8 @@
-//! Moves the znodes of a snapshot along the transactions that came since it was begun.
+//! Applies to a snapshot the transactions that were committed since it was started.
 //!
-//! The snapshot may show any of them already, and lack znodes that later ones delete. Invariant: whatever it shows of them, the result is the
-//! same. A create begins its znode anew, since all that happened to it afterwards follows; counters of a parent only rise; what is missing is
-//! passed over.
+//! The snapshot is fuzzy: it may already include any of them, and lack znodes that later ones delete. Invariant: the result is
+//! the same in every case. A create resets its znode, because all later changes follow in the log. A parent's counters only
+//! increase. Changes to missing znodes are skipped.
 use super::txn::{Change, Create, Txn};
 use history::znodes::{Znode, Znodes, parent_of};
 use std::collections::{BTreeSet, HashSet};

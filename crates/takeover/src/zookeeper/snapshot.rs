@@ -4,7 +4,7 @@
 //! "ZKSN" 2 -1 | sessions | table of ACLs | znodes, parents first | "/" | seal | from 3.6: zxid and digest, seal | from 3.9: last zxid, seal
 //! ```
 //!
-//! A seal is the Adler-32 of everything before it, and the text "/". Invariant: nothing is returned whose seals don't hold.
+//! A seal is the Adler-32 of everything before it, and the text "/". Invariant: nothing is returned unless all seals are valid.
 use super::digest::{self, DIGEST_VERSION};
 use super::input::{FormatError, Input, Parsed, damaged};
 use adler2::Adler32;
@@ -24,18 +24,19 @@ const DIGEST_BYTES: usize = 20 + SEAL_BYTES;
 const LAST_ZXID_BYTES: usize = 8 + SEAL_BYTES;
 const TRAILER_BYTES: usize = DIGEST_BYTES + LAST_ZXID_BYTES;
 
-/// What a snapshot holds. Its writer went on writing to the tree, so the znodes may show some transactions of that time and not others.
+/// The content of a snapshot. The tree was modified while it was written, so the znodes may reflect only some transactions of
+/// that period.
 #[derive(Debug)]
 pub struct ApacheSnapshot {
     /// The znodes and sessions.
     pub znodes: Znodes,
-    /// The last transaction at the time when the snapshot was complete, if it says so: from 3.6 on.
+    /// The last transaction when the snapshot was completed, if recorded (from 3.6 on).
     pub last_zxid: Option<Zxid>,
-    /// A transaction with the digest of the tree behind it.
+    /// A transaction and the digest of the tree after it.
     pub(super) digest: Option<(Zxid, u64)>,
 }
 
-/// A stream with the checksum of what has passed.
+/// A stream with a running checksum.
 struct Summed<S> {
     stream: S,
     sum: Adler32,
@@ -52,7 +53,7 @@ impl<R: Read> Read for Summed<R> {
 /// Reads a snapshot that isn't compressed, to the end of the stream. It reads in small pieces, so give it a buffered one.
 ///
 /// # Errors
-/// A stream that fails, ends early, or holds something else.
+/// The stream fails, ends early, or is corrupt.
 pub fn read_snapshot(stream: impl Read) -> Result<ApacheSnapshot, FormatError> {
     let mut input = Input(Summed { stream, sum: Adler32::new() });
     input.file_header(MAGIC)?;
@@ -70,7 +71,8 @@ pub fn read_snapshot(stream: impl Read) -> Result<ApacheSnapshot, FormatError> {
     }
 }
 
-/// Sessions, ACLs and znodes: what a file has in common with the tree that a leader sends. `count` hears how many znodes have come.
+/// Reads sessions, ACLs and znodes, the part that a file shares with the tree that a leader sends. `count` receives the number of
+/// znodes so far.
 pub(super) fn read_znodes(input: &mut Input<impl Read>, count: &mut dyn FnMut(usize)) -> Parsed<Znodes> {
     let mut znodes = Znodes::default();
     for _ in 0..input.count()? {
@@ -116,12 +118,12 @@ fn check_seal(input: &mut Input<Summed<impl Read>>) -> Parsed<()> {
     }
 }
 
-/// Either part can be switched off, so the length tells which are there.
+/// Reads the trailer. Either part can be disabled, so the length determines which are present.
 fn read_trailer(mut input: Input<Summed<&[u8]>>, snapshot: &mut ApacheSnapshot) -> Parsed<()> {
     if input.0.stream.len() >= DIGEST_BYTES {
         let (zxid, version, digest) = (Zxid(input.long()?), input.int()?, input.long()? as u64);
         check_seal(&mut input)?;
-        // Zeros say that the server has seen no transaction since its start.
+        // Zeros mean that the server has seen no transaction since its start.
         snapshot.last_zxid = Some(zxid).filter(|zxid| zxid.0 > 0);
         snapshot.digest = snapshot.last_zxid.filter(|_| version == DIGEST_VERSION).map(|zxid| (zxid, digest));
     }
@@ -154,7 +156,7 @@ pub fn write_snapshot(stream: impl Write, znodes: &Znodes, last_zxid: Zxid) -> i
     for (path, node) in &znodes.nodes {
         out.buffer(Some(if &**path == ROOT { b"" } else { path.as_bytes() }))?;
         out.buffer(node.data.as_deref())?;
-        // Number 0 is in no table: what was unknown stays so, and is not opened to all.
+        // Number 0 is in no table, so an unknown ACL stays unknown and does not become open.
         out.long(node.acl.as_ref().map_or(0, |acl| numbers.get(acl).copied().unwrap_or(OPEN_ACL)))?;
         let RawStat { czxid, mzxid, pzxid, ctime_ms, mtime_ms, version, cversion, aversion } = node.stat;
         [czxid.0, mzxid.0, ctime_ms, mtime_ms].into_iter().try_for_each(|long| out.long(long))?;

@@ -1,6 +1,6 @@
 //! One transaction of Apache ZooKeeper's log, decoded (`SerializeUtils.deserializeTxn`).
 //!
-//! Invariant: a type or a field that is unknown here is an error; nothing is passed over.
+//! Invariant: an unknown type or field is an error; nothing is skipped.
 use super::digest::DIGEST_VERSION;
 use super::input::{FormatError, Input, Parsed, damaged};
 use tree::{AclList, Owner, TTL_MS_MAX, Zxid};
@@ -30,7 +30,7 @@ pub(super) struct Txn {
     pub(super) time_ms: i64,
     /// None if the request failed.
     pub(super) changes: Vec<Change>,
-    /// The digest of the tree behind it.
+    /// The digest of the tree after it.
     pub(super) digest: Option<u64>,
 }
 
@@ -83,7 +83,7 @@ impl Txn {
             || (self.zxid.0 >> 32 > last.0 >> 32 && count_of(self.zxid) == 1)
     }
 
-    /// Decodes an entry whose checksum holds.
+    /// Decodes an entry whose checksum has been verified.
     pub(super) fn decode(bytes: &[u8]) -> Parsed<Txn> {
         Txn::read(&mut Input(bytes)).map_err(|error| match error {
             FormatError::Cut => damaged("a transaction is truncated"),

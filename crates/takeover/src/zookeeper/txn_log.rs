@@ -1,7 +1,7 @@
 //! One file `log.<zxid>` (`FileTxnLog`): a header, then entries of an Adler-32, a length, a transaction and the letter `B`, then zeros.
 //!
-//! Invariant: only the last entry may be torn, and only so that nothing but zeros follows what was written of it. Everything else that is not
-//! whole is damage: Apache's server would take it for the end, and lose what lies behind.
+//! Invariant: only the last entry may be torn, and only if nothing but zeros follows it. Any other incomplete entry is
+//! corruption: Apache's server would treat it as the end of the log and lose what follows.
 use super::input::{FormatError, Input, Parsed, VALUE_BYTES_MAX, damaged};
 use super::txn::Txn;
 use adler2::{Adler32, adler32_slice};
@@ -14,7 +14,7 @@ const FRAME_BYTES: u64 = 12;
 const END_MARK: u8 = b'B';
 static ZEROS: [u8; 4096] = [0; 4096];
 
-/// A log while it is read.
+/// A transaction log reader.
 pub(super) struct TxnLog<R> {
     stream: R,
     position: u64,
@@ -67,7 +67,7 @@ impl<R: BufRead> TxnLog<R> {
         }
     }
 
-    /// Reads so many bytes; false if fewer are left.
+    /// Reads `count` bytes; false if fewer are left.
     fn take(&mut self, count: u64) -> Parsed<bool> {
         self.bytes.clear();
         Ok(self.stream.by_ref().take(count).read_to_end(&mut self.bytes)? as u64 == count)
@@ -89,7 +89,7 @@ fn is_zeros(bytes: &[u8]) -> bool {
     bytes.chunks(ZEROS.len()).all(|piece| *piece == ZEROS[..piece.len()])
 }
 
-/// Whether a whole transaction with this checksum lies at the beginning: then it wasn't torn, and its length has lost a bit.
+/// Whether the bytes start with a whole transaction with this checksum. If so, the entry is not torn but has a corrupt length.
 fn begins_with_entry(bytes: &[u8], sum: i64) -> bool {
     let mut running = Adler32::new();
     bytes.split_inclusive(|byte| *byte == END_MARK).any(|piece| {

@@ -6,10 +6,10 @@ use tree::{RawStat, Zxid};
 const PATHS: [&str; 8] = ["/a", "/a/b", "/a/b/c", "/a/d", "/a-e", "/f", "/f/ü", "/f/g"];
 const CONTAINER: i64 = i64::MIN;
 const TTL_MS: i64 = 1 << 35;
-/// Zeros behind a log's entries.
+/// The number of zeros after a log's entries.
 const PADDING: usize = 300;
 
-/// What a client asks for: what, where, and a number that varies the rest.
+/// A client request: operation, path, and a number that varies the rest.
 pub(crate) type Wish = (u8, u8, u8);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(crate) struct Server {
     pub(crate) last: i64,
     /// Whether it writes digests, and the ephemerals of a session that ends, as from 3.6 on.
     is_modern: bool,
-    /// The files but for the log that is written.
+    /// The files except the log that is written.
     files: BTreeMap<String, Vec<u8>>,
     log: Option<(String, Vec<u8>)>,
     /// After each transaction, the length of the newest log and the state.
@@ -84,7 +84,7 @@ impl Server {
         server
     }
 
-    /// One that has done all sorts of things in two epochs, with a snapshot under load.
+    /// A server that has run varied operations in two epochs, with a snapshot under load.
     pub(crate) fn used() -> Server {
         let wishes: Vec<Wish> =
             (0..=255_u8).map(|n| (n.wrapping_mul(37) / 3, n.wrapping_mul(101) / 7, n)).collect();
@@ -122,7 +122,7 @@ impl Server {
         &self.log.as_ref().expect("something was written").0
     }
 
-    /// Writes a snapshot from the root down, and grants `pace` of the wishes after each znode.
+    /// Writes a snapshot from the root down, and executes `pace` of the requests after each znode.
     pub(crate) fn snapshot(&mut self, meanwhile: &[Wish], pace: usize) {
         self.roll();
         let name = format!("snapshot.{:x}", self.last);

@@ -1,4 +1,4 @@
-//! A process that dies at any step of a takeover leaves nothing that a later start could mistake.
+//! Tests that a crash at any step of a migration leaves nothing that a later start could misinterpret.
 use crate::apache::Server;
 use crate::home::{Home, state_of};
 use base::disk::Entry;
@@ -7,7 +7,7 @@ use std::io::{self, IoSlice};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The changes that were made, and how many more will be.
+/// The disk changes so far, and how many more succeed before the crash.
 #[derive(Clone)]
 struct Life(Arc<Mutex<(Vec<&'static str>, usize)>>);
 
@@ -80,7 +80,7 @@ impl Disk for Life {
 }
 
 #[test]
-fn a_death_at_any_step_begins_anew_with_what_apache_has_by_then() {
+fn a_crash_at_any_step_restarts_with_apaches_current_data() {
     for steps in 0.. {
         let mut server = Server::used();
         let home = Home::with(&server.files());
@@ -90,7 +90,7 @@ fn a_death_at_any_step_begins_anew_with_what_apache_has_by_then() {
         if home.folders().is_takeover_due(&SystemDisk).expect("it can be read") {
             server.serve(&[(3, 0, 1), (4, 5, 2)]);
             home.put(&server.files());
-            home.take_over().expect("it begins anew");
+            home.take_over().expect("the migration starts over");
         }
         assert_eq!(state_of(&home.tree()), server.state, "after {steps} steps");
         if is_done {

@@ -15,14 +15,14 @@ pub(crate) struct Home(TempDir);
 
 impl Home {
     pub(crate) fn with(files: &Files) -> Home {
-        let home = Home(tempfile::tempdir().expect("a folder"));
+        let home = Home(tempfile::tempdir().expect("a directory"));
         home.put(files);
         home
     }
 
     /// Writes files into `version-2`.
     pub(crate) fn put(&self, files: &Files) {
-        fs::create_dir_all(self.path("version-2")).expect("a folder");
+        fs::create_dir_all(self.path("version-2")).expect("a directory");
         for (name, content) in files {
             fs::write(self.path("version-2").join(name), content).expect("a file");
         }
@@ -43,7 +43,7 @@ impl Home {
         }
     }
 
-    /// What a node would have after its start, or why it refuses; then nothing must be there.
+    /// The node's state after startup, or its error, in which case nothing may have been created.
     pub(crate) fn take_over(&self) -> Result<State, String> {
         let (world, before) = (World::system(), files_in(&self.path("version-2")));
         let outcome = self.folders().take_over(&world).map_err(|error| error.to_string());
@@ -65,7 +65,7 @@ impl Home {
 }
 
 pub(crate) fn files_in(folder: &Path) -> Files {
-    let entries = fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry"));
+    let entries = fs::read_dir(folder).expect("a directory").map(|entry| entry.expect("an entry"));
     entries
         .map(|entry| {
             (entry.file_name().into_string().expect("a name"), fs::read(entry.path()).expect("a file"))

@@ -1,4 +1,5 @@
-//! Takeovers of folders that a model of Apache ZooKeeper writes, whole and damaged. compat/moving has those of the real servers.
+//! Migration tests on directories written by a model of Apache ZooKeeper, intact and corrupt. `compat/moving` tests those of the
+//! real servers.
 mod apache;
 mod crashes;
 mod home;

@@ -1,4 +1,4 @@
-//! What a node makes of ZooKeeper's files: Apache's tree, or a refusal that names a file.
+//! Tests that migrating ZooKeeper's files yields either Apache's tree or an error that names a file.
 use crate::apache::{Server, Wish, entry};
 use crate::home::{Files, Home, files_in, state_of};
 use base::SystemDisk;
@@ -58,7 +58,7 @@ proptest! {
     }
 
     #[test]
-    fn a_lost_bit_is_named_or_harmless(file: Index, at: Index, bit in 0..8) {
+    fn a_flipped_bit_is_reported_or_harmless(file: Index, at: Index, bit in 0..8) {
         let server = Server::used();
         let mut files = server.files();
         let count = files.len();
@@ -72,7 +72,7 @@ proptest! {
     }
 
     #[test]
-    fn a_snapshot_that_is_cut_short_gives_way_to_the_one_before(at: Index) {
+    fn a_truncated_snapshot_falls_back_to_the_previous_one(at: Index) {
         let server = Server::used();
         let mut files = server.files();
         let snapshot = files.get_mut(&newest_snapshot(&files)).expect("it is there");
@@ -139,16 +139,16 @@ fn logs_that_are_missing_are_refused() {
     let mut cut: Files = without(&["log.1", "log.5"]);
     cut.insert("snapshot.4".to_owned(), b"ZKSN".to_vec());
     assert!(refusal(&cut).contains("snapshot.4: it refers to transaction 0x4"));
-    // A server of 3.4 that is alone begins without a snapshot.
+    // A standalone 3.4 server starts without a snapshot.
     assert_eq!(Home::with(&without(&["snapshot.0", "snapshot.4"])).take_over(), Ok(server.state.clone()));
 }
 
 #[test]
-fn a_snapshot_that_was_sealed_before_its_end_gives_way_to_the_one_before() {
+fn a_prematurely_sealed_snapshot_falls_back_to_the_previous_one() {
     let server = Server::used();
     let mut files = server.files();
     let snapshot = files.get_mut(&newest_snapshot(&files)).expect("it is there");
-    // The end mark, the first seal, and the two parts behind it.
+    // The end mark, the first seal, and the two parts after it.
     snapshot.truncate(snapshot.len() - 5 - 13 - 54);
     let sum = u64::from(adler2::adler32_slice(snapshot));
     snapshot.extend([&sum.to_be_bytes()[..], b"\0\0\0\x01/"].concat());
@@ -230,11 +230,11 @@ fn what_apache_writes_after_a_takeover_stops_the_next_start() {
 }
 
 #[test]
-fn a_rehearsal_writes_nothing() {
+fn a_dry_run_writes_nothing() {
     let home = Home::with(&Server::used().files());
     let report = takeover::rehearse(&SystemDisk, &[home.path("version-2")]).expect("it is whole");
     assert!(report.taken[1].ends_with("the tree's digest equals Apache's"), "{report:?}");
-    assert_eq!(std::fs::read_dir(home.path("")).expect("a folder").count(), 1);
+    assert_eq!(std::fs::read_dir(home.path("")).expect("a directory").count(), 1);
 }
 
 #[test]
@@ -243,7 +243,7 @@ fn an_export_is_taken_over_again_and_never_overwrites() {
     let home = Home::with(&server.files());
     home.take_over().expect("it is whole");
     let export = || takeover::export_zookeeper(&SystemDisk, &home.tree(), None, 3, &home.path("back"));
-    assert_eq!(export().expect("a new folder").left, [""; 0], "sessions of Apache's keep their passwords");
+    assert_eq!(export().expect("a new directory").left, [""; 0], "sessions of Apache's keep their passwords");
     assert!(export().expect_err("it is in use").to_string().contains("Specify a new or empty directory"));
     assert_eq!(std::fs::read(home.path("back/myid")).expect("a file"), b"3\n");
     let again = Home::with(&files_in(&home.path("back/version-2")));
@@ -252,7 +252,7 @@ fn an_export_is_taken_over_again_and_never_overwrites() {
 }
 
 #[test]
-fn quotas_are_counted_anew_and_only_ephemerals_with_a_session_stay() {
+fn quotas_are_recounted_and_only_ephemerals_with_a_session_stay() {
     const SESSION: SessionId = SessionId(0x0100_0025_02b3_0000);
     let mut znodes = Znodes::default();
     znodes.add(View::Session(&SessionImage {

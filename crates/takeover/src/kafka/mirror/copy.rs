@@ -1,4 +1,4 @@
-//! The copy of one partition: a log that follows the source's as a consumer that sees every batch.
+//! The copy of one partition: a log that follows the source as a consumer that sees every batch.
 use super::{Progress, check};
 use crate::error::{Result, refused};
 use base::World;
@@ -21,11 +21,11 @@ pub(super) struct Copy {
     pub(super) topic_id: Uuid,
     leader: Option<Address>,
     leader_epoch: i32,
-    /// The source's high watermark and last stable offset, if the last fetch has told them.
+    /// The source's high watermark and last stable offset, if the last fetch returned them.
     ends: Option<(i64, i64)>,
 }
 
-/// Opens a log in a folder that no node uses. `known` are the checkpoints of what is flushed, and of where logs begin.
+/// Opens a log in a directory that no node uses. `known` are the recovery point and log start offset checkpoints.
 pub(crate) fn open_log(
     world: &World,
     dir: &LogDir,
@@ -59,7 +59,7 @@ impl Copy {
         known: &(Offsets, Offsets),
     ) -> Result<Copy> {
         let folder = dir.partition_dir(partition);
-        // The name is the source's word, and must not lead out of the folder.
+        // The name comes from the source, and must not escape the directory.
         let named = log::partition_of(&*world.disk, &folder)?.filter(|(named, _)| named == partition);
         let (_, own) = named.ok_or_else(|| {
             refused(dir.path(), format!("invalid partition name {partition}"), "Delete that topic.")
@@ -85,7 +85,7 @@ impl Copy {
         (self.leader, self.leader_epoch) = (leader, leader_epoch.max(self.leader_epoch));
     }
 
-    /// The highest epoch that a consumer of the source can have seen; it would wait for ever at a leader with a lower one.
+    /// The highest epoch that a consumer of the source can have seen. It would wait forever on a leader with a lower one.
     pub(super) fn leader_epoch(&self) -> i32 {
         self.leader_epoch.max(self.log.latest_epoch().unwrap_or(0))
     }
@@ -99,7 +99,7 @@ impl Copy {
         self.ends.is_some_and(|(end, stable)| (0..end).contains(&stable))
     }
 
-    /// Whom to ask for what; nobody while there is no leader.
+    /// The leader's address and the next fetch; none while there is no leader.
     pub(super) fn question(&mut self, with_epoch: bool) -> Option<(Address, FetchPartition)> {
         self.ends = None;
         let asked = FetchPartition {
@@ -120,7 +120,7 @@ impl Copy {
         self.log.log_start_offset() == self.log.log_end_offset()
     }
 
-    /// Takes the answer.
+    /// Applies a fetch response.
     pub(super) async fn take(
         &mut self,
         kafka: &Kafka,
@@ -162,7 +162,7 @@ impl Copy {
         Ok(())
     }
 
-    /// The last batch of an answer may be cut off.
+    /// The complete batches of a response, whose last batch may be truncated.
     fn whole_batches(&self, data: &PartitionData) -> Result<Vec<Batch>> {
         let mut batches = Vec::new();
         for batch in Batch::iter(data.records.as_ref().map(|records| records.to_bytes()).unwrap_or_default())
@@ -187,7 +187,7 @@ impl Copy {
         Ok(batches)
     }
 
-    /// The source has deleted what was to come next.
+    /// Restarts the copy, because the source has deleted the next records to copy.
     async fn begin_anew(&mut self, kafka: &Kafka) -> Result<()> {
         let TopicPartition { topic, partition } = self.log.partition();
         let starts = kafka.offsets(topic, &[*partition], OffsetSpec::Start, Isolation::Uncommitted).await?;

@@ -1,4 +1,4 @@
-//! How far the source's groups have read, as records of a new `__consumer_offsets`. Offsets are the same on both sides, so nothing is translated.
+//! Copies the source's committed offsets into a new `__consumer_offsets`. Record offsets are preserved, so nothing is translated.
 use super::copy::{Copy, open_log};
 use crate::error::{Result, refused};
 use crate::kafka::cluster::Cluster;
@@ -20,7 +20,7 @@ const VALUE_VERSION: i16 = 3;
 /// The offsets of each group.
 pub(super) type Groups = BTreeMap<String, Vec<(TopicPartition, Committed)>>;
 
-/// Asks for the offsets of all groups in the partitions that are copied.
+/// Fetches the offsets of all groups in the copied partitions.
 pub(super) async fn ask(
     kafka: &Kafka,
     copies: &BTreeMap<TopicPartition, Copy>,
@@ -52,7 +52,7 @@ pub(super) async fn ask(
     Ok(groups)
 }
 
-/// Makes the topic's logs anew, and gives it its settings; none if there are no groups.
+/// Recreates the topic's logs and adds its settings to `cluster`. Returns no logs if there are no groups.
 pub(super) fn write(
     world: &World,
     dir: &LogDir,

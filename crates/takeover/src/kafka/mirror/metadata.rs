@@ -1,6 +1,7 @@
-//! Asks the source for the settings of its topics, its ACLs and its quotas.
+//! Fetches the source's topic settings, ACLs and quotas.
 //!
-//! Invariant: what the source doesn't tell, or what has no place here, is named; and no topic keeps its records for a shorter time than it did.
+//! Invariants: anything that the source does not return or that is unsupported here is reported. No topic gets a shorter
+//! retention than it had.
 use super::check;
 use super::resources::ResourceImport;
 use crate::error::{Result, TakeoverError};
@@ -13,9 +14,9 @@ use kafka_wire::ErrorCode;
 use kafka_wire::messages::{DescribeAclsRequest, DescribeClientQuotasRequest};
 use std::collections::BTreeSet;
 
-/// These are copied even where they are the source's defaults, which may be others than ours.
+/// These are copied even if they are the source's defaults, which may differ from ours.
 const KEEPING: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
-/// These speak of the source's brokers, and of more replicas than one.
+/// These refer to the source's brokers, or assume more than one replica.
 const OF_REPLICAS: [&str; 3] = [
     "min.insync.replicas",
     "leader.replication.throttled.replicas",
@@ -24,7 +25,7 @@ const OF_REPLICAS: [&str; 3] = [
 /// What matches everything in a filter of ACLs.
 const ANY: i8 = 1;
 
-/// Adds all that to a cluster that has its topics.
+/// Adds the settings, ACLs and quotas to a cluster that already has its topics.
 pub(super) async fn ask(
     kafka: &Kafka,
     broker: &BrokerConfig,
@@ -71,7 +72,7 @@ pub(super) async fn ask(
     Ok(())
 }
 
-/// All or none: one that is left out may be one that denies.
+/// Copies all ACLs or none, because an omitted one may be a Deny.
 async fn acls(
     kafka: &Kafka,
     cluster: &mut Cluster,

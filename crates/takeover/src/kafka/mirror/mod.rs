@@ -1,8 +1,10 @@
-//! A copy of a running Kafka in the folders of a new node, made through the protocol of clients alone.
+//! Copies a running Kafka cluster into the directories of a new node, using only the client protocol.
 //!
-//! `copy` is one partition, `metadata` and `resources` ask for everything else, `groups` writes committed offsets. Invariants: batches keep their offsets and their
-//! bytes. Only folders that an import has begun are written to. The log of znodes appears last, once both ends are equal and the source is quiet;
-//! until then no node starts on the folders, and an import goes on where they end.
+//! `copy` handles one partition, `metadata` and `resources` fetch everything else, and `groups` writes committed offsets.
+//!
+//! Invariants: batches keep their offsets and their bytes. Only directories in which an import was started are written to. The
+//! znode log is created last, once the copy has caught up and the source is idle. Until then, no node starts on the directories,
+//! and an import resumes where they end.
 mod copy;
 mod groups;
 mod metadata;
@@ -31,31 +33,31 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use uuid::Uuid;
 
-/// The file that says that an import has begun in a log dir, and of which cluster.
+/// The file that marks a log directory as the target of an import, and identifies the source cluster.
 const MARK: &str = ".zoolog_import";
 const MARK_BYTES_MAX: u64 = 256;
-/// Topics that a node makes for itself. Not every source calls them internal.
+/// Topics that a node creates itself. Not every source marks them as internal.
 const MADE_HERE: [&str; 4] =
     [ZNODES_TOPIC, "__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// How long a leader may wait for new records, and how long the source must have been quiet at the end.
 const WAIT_MS: i32 = 500;
 const QUIET_MS: i32 = 2_000;
 const FETCH_BYTES_MAX: i32 = 32 << 20;
-/// From this version on, a fetch tells of records that the source has dropped again.
+/// The first Fetch version that reports truncation at the source.
 const FETCH_WITH_EPOCHS: i16 = 12;
-/// How often the source is asked for its topics, and the copies are flushed.
+/// The interval at which the source's metadata is refreshed and the copies are flushed.
 const POLL_INTERVAL_MS: u64 = 5_000;
-/// How far new producer ids are above those in the records: the source has given out some that wrote nothing.
+/// The gap between the highest producer id in the records and new ones, because the source has allocated ids that wrote nothing.
 const PRODUCER_IDS_AHEAD: i64 = 1 << 30;
 
-/// How far a copy is.
+/// The progress of a copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// How many partitions the source has.
     pub partitions: usize,
-    /// Of how many the end is not known at the moment.
+    /// The number of partitions whose end offset is currently unknown.
     pub unknown: usize,
-    /// How many offsets the others lack.
+    /// The total lag of the other partitions, in offsets.
     pub behind: i64,
     /// How many offsets this run has copied.
     pub offsets: i64,
@@ -64,7 +66,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Whether both ends were equal at the last look.
+    /// Whether the copy had caught up at the last check.
     pub fn is_equal(&self) -> bool {
         self.behind == 0 && self.unknown == 0
     }
@@ -76,24 +78,24 @@ pub struct Mirror {
     kafka: Kafka,
     broker: BrokerConfig,
     dir: LogDir,
-    /// The folder that is to hold `__znodes-0`.
+    /// The directory that will hold `__znodes-0`.
     znodes: PathBuf,
     cluster_id: String,
     has_epochs: bool,
     copies: BTreeMap<TopicPartition, Copy>,
-    /// Topics that the source names and can't describe at the moment.
+    /// The number of topics that the source lists but cannot currently describe.
     unclear: usize,
-    /// When the source was asked for its topics; none if that is due.
+    /// When the source's metadata was last fetched; none if a refresh is due.
     looked_ms: Option<u64>,
     rounds: usize,
     copied: Progress,
 }
 
 impl Mirror {
-    /// Begins an import into the first of a node's log dirs, or goes on with one.
+    /// Starts or resumes an import into the first of a node's log directories.
     ///
     /// # Errors
-    /// Folders that hold other data, or a source that doesn't answer.
+    /// The directories hold other data, or the source does not respond.
     pub async fn open(
         world: World,
         kafka: Kafka,
@@ -147,10 +149,10 @@ impl Mirror {
         })
     }
 
-    /// Asks each leader once for what is new. It may be dropped halfway.
+    /// Fetches new records from each leader once. The future may be dropped at any point.
     ///
     /// # Errors
-    /// What the source refuses or the disk fails at. After one that [may pass](crate::TakeoverError::may_pass), call it again.
+    /// The source rejects a request, or the disk fails. After a [retriable](crate::TakeoverError::may_pass) error, call it again.
     pub async fn copy(&mut self) -> Result<Progress> {
         self.round(WAIT_MS).await
     }
@@ -161,7 +163,7 @@ impl Mirror {
             self.save()?;
             self.look().await?;
         }
-        // It counts only if all goes well; else leaders may have changed.
+        // Restored only on success. After an error, leaders may have changed.
         let looked_ms = self.looked_ms.take();
         let mut shares: BTreeMap<Address, Vec<(String, FetchPartition)>> = BTreeMap::new();
         for (partition, copy) in &mut self.copies {
@@ -201,7 +203,7 @@ impl Mirror {
         Ok(progress)
     }
 
-    /// Learns the source's partitions and their leaders. The folders of topics that have gone stay, until a node sets them aside.
+    /// Refreshes the source's partitions and leaders. The directories of deleted topics stay until a node sets them aside.
     async fn look(&mut self) -> Result<()> {
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
         let MetadataResponse { brokers, topics, cluster_id, .. } = self.kafka.call_any(&request).await?;
@@ -239,7 +241,7 @@ impl Mirror {
                         Some(copy) => copy,
                         None => Copy::open(&self.world, &self.dir, &partition, id, &known)?,
                     };
-                // A source without ids: the first partition has drawn one for all.
+                // If the source has no topic ids, the first partition has generated one for all.
                 id = Some(copy.topic_id);
                 copy.follow(address(state.leader_id), state.leader_epoch);
                 self.copies.insert(partition, copy);
@@ -254,7 +256,7 @@ impl Mirror {
     /// # Errors
     /// A disk that fails.
     pub fn save(&self) -> Result<()> {
-        // Before the first look, the checkpoints of an earlier run hold.
+        // Before the first metadata refresh, the checkpoints of an earlier run are still valid.
         if self.copies.is_empty() {
             return Ok(());
         }
@@ -278,10 +280,11 @@ impl Mirror {
         Ok(write(Checkpoint::LogStart, Log::log_start_offset)?)
     }
 
-    /// Copies settings, ACLs, quotas and the offsets of groups, compares both sides once more, and makes the folders a node's.
+    /// Copies settings, ACLs, quotas and group offsets, compares the copy with the source once more, and completes the node's
+    /// directories.
     ///
     /// # Errors
-    /// Somebody still writes to the source; or as [`Mirror::copy`]. Then the import can go on.
+    /// A client is still writing to the source, or as for [`Mirror::copy`]. The import can then be resumed.
     pub async fn finish(&mut self) -> Result<Report> {
         let (mut cluster, mut left) = (Cluster::default(), Vec::new());
         for copy in self.copies.values() {
@@ -359,7 +362,7 @@ impl Mirror {
             directory_id,
             ..MetaProperties::default()
         })?;
-        // By the time, so that two imports never pass for the same history.
+        // Derived from the time, so that two imports are never mistaken for the same history.
         let write = |part: &std::path::Path| {
             crate::znodes::write_log(&znodes, disk, part, now_ms, 1).map_err(failed("writing", part))
         };
@@ -369,7 +372,7 @@ impl Mirror {
     }
 }
 
-/// Those in front are served first, so each comes to the front in turn.
+/// Builds a fetch. Partitions at the front are served first, so the order rotates with each round.
 fn request(mut asked: Vec<(String, FetchPartition)>, round: usize, max_wait_ms: i32) -> FetchRequest {
     let first = round % asked.len().max(1);
     asked.rotate_left(first);
@@ -382,7 +385,7 @@ fn request(mut asked: Vec<(String, FetchPartition)>, round: usize, max_wait_ms: 
     FetchRequest { max_wait_ms, min_bytes: 1, max_bytes: FETCH_BYTES_MAX, topics, ..FetchRequest::default() }
 }
 
-/// A code of an answer as a result.
+/// Converts a response's error code to a result.
 fn check(code: ErrorCode, subject: impl ToString) -> std::result::Result<(), client::Error> {
     match code.is_error() {
         true => Err(client::Error::Kafka { subject: subject.to_string(), code, message: None }),

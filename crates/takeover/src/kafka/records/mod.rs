@@ -32,7 +32,7 @@ const REMOVE_TOKEN: usize = 26;
 const REGISTER_CONTROLLER: usize = 27;
 const CLEAR_ELR: usize = 28;
 
-/// What settings are of.
+/// The resource types of config records.
 const OF_TOPIC: i8 = 2;
 const OF_BROKER: i8 = 4;
 pub(super) const OF_CLIENT_METRICS: i8 = 16;

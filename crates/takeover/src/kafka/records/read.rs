@@ -1,7 +1,7 @@
 //! Applies KRaft's records to a cluster, in the order of the log.
 //!
-//! Invariants: a type or a version that is unknown here is an error, unless the type is about who runs, which nodes say anew. Records between a
-//! begin and its end count together or not at all.
+//! Invariants: an unknown type or version is an error, unless the type concerns the running brokers, which nodes register again.
+//! The records of a metadata transaction are applied atomically.
 use super::*;
 use crate::kafka::cluster::{Cluster, Partition, SCRAM_MECHANISMS, Topic, acl_binding, quota_entity};
 use crate::kafka::fields::{Decoded, Reader};
@@ -22,7 +22,7 @@ const SAME_LEADER: i32 = -2;
 /// The states in which a cluster is on its way from ZooKeeper to KRaft.
 const MIGRATING: [i8; 2] = [1, 2];
 
-/// Who may lead a partition although he has left its in-sync set (KIP-966).
+/// The replicas that may lead a partition although they have left its ISR (KIP-966).
 #[derive(Default)]
 struct Eligible {
     now: Vec<i32>,
@@ -59,7 +59,8 @@ impl Replay {
         Ok(())
     }
 
-    /// The cluster. After a clean stop nobody is in sync, and those who were last are only eligible; here they stay in the set.
+    /// Returns the cluster. After a clean shutdown the ISR is empty and its last members are in the ELR; here they are put back
+    /// into the ISR.
     pub(in crate::kafka) fn finish(mut self) -> Cluster {
         for topic in self.cluster.topics.values_mut() {
             let mut eligible = topic.id.and_then(|id| self.eligible.remove(&id)).unwrap_or_default();
@@ -132,7 +133,7 @@ impl Replay {
             recovery: 0,
         };
         if version >= 1 {
-            // The folders of the replicas, which each node finds by itself.
+            // The replicas' directories, which each node discovers itself.
             fields.list(Reader::id)?;
         }
         let mut eligible = Eligible::default();

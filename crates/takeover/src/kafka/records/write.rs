@@ -1,4 +1,4 @@
-//! A cluster as the records that a new quorum of KRaft begins with.
+//! Encodes a cluster as the bootstrap records of a new KRaft quorum.
 //!
 //! Invariants: no partition has a leader, and each has a leader epoch that no client has seen. Every record is of version 0, which each Kafka reads.
 use super::*;
@@ -13,8 +13,8 @@ use security::authorizer::AclBinding;
 use security::quota::Entity;
 use uuid::Uuid;
 
-/// The level of `metadata.version` that is written: the newest that Kafka 3.9 knows. No other feature is on; eligible leaders would empty the
-/// in-sync sets at the first start.
+/// The level of `metadata.version` that is written: the latest that Kafka 3.9 supports. No other feature is enabled, because ELR
+/// would empty the ISRs at the first start.
 const METADATA_VERSION: i16 = 21;
 /// Its name.
 pub(in crate::kafka) const METADATA_VERSION_NAME: &str = "3.9-IV0";

@@ -1,6 +1,6 @@
-//! The tree of a leader as far as it was followed, and the file that keeps it from one run of the import to the next.
+//! The tree received from a leader so far, and the file that keeps it between runs of the import.
 //!
-//! Invariant: no node takes that file for a snapshot, so that an old tree can't pass for the last one.
+//! Invariant: no node treats that file as a snapshot, so an old tree cannot be mistaken for the final one.
 use crate::error::{Result, failed};
 use crate::files;
 use crate::zookeeper::input::{Parsed, damaged};
@@ -15,10 +15,10 @@ use tree::Zxid;
 /// A leader's tree.
 pub(super) struct Followed {
     replay: Replay,
-    /// That of the last leader; 0 before one has answered in this run.
+    /// The epoch of the last leader; 0 until one has responded in this run.
     pub(super) epoch: i64,
     pub(super) last: Zxid,
-    /// What the leader has said of its tree behind `last`.
+    /// The leader's digest of its tree after `last`.
     pub(super) digest: Option<u64>,
 }
 

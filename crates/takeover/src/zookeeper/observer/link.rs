@@ -33,9 +33,9 @@ const PROTOCOL_VERSION: i32 = 0x10000;
 /// How many proposals may wait for their commits; an observer gets those only while it catches up.
 const PROPOSALS_MAX: usize = 100_000;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A leader speaks twice in each tick.
+/// The read timeout. A leader sends a ping twice per tick.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
-/// How much of an answer to `srvr` is read.
+/// The maximum size of a response to `srvr`.
 const COMMAND_BYTES_MAX: u64 = 4 << 10;
 
 /// A connection to a leader.
@@ -48,7 +48,7 @@ pub(super) struct Link {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Sent {
     Tree,
-    /// What came behind this transaction.
+    /// The transactions after this one.
     Transactions(Zxid),
 }
 
@@ -67,7 +67,7 @@ fn connect(server: &Address, time_limit: Duration) -> io::Result<TcpStream> {
     Err(failure)
 }
 
-/// How many znodes a server tells its clients that it has. Among themselves servers don't say it.
+/// The znode count that a server reports on its client port. The quorum protocol does not include it.
 pub(super) fn node_count(client_port: &Address) -> Option<usize> {
     let (mut stream, mut answer) = (connect(client_port, CONNECT_TIMEOUT).ok()?, String::new());
     stream.write_all(b"srvr").ok()?;
@@ -76,7 +76,8 @@ pub(super) fn node_count(client_port: &Address) -> Option<usize> {
 }
 
 impl Link {
-    /// Joins as the observer `id`, and reads until the leader says that `followed` has all. `count` hears how many znodes of a whole tree have come.
+    /// Joins as the observer `id`, and reads until the leader reports that `followed` is up to date. During a full sync, `count`
+    /// receives the number of znodes so far.
     pub(super) fn join(
         server: &Address,
         id: i64,
@@ -105,7 +106,7 @@ impl Link {
                 *followed = Followed::new(znodes, zxid);
                 Sent::Tree
             }
-            // An observer hears only of what is committed, so this is another history.
+            // An observer receives only committed transactions, so a truncation means a different history.
             (TRUNC, ..) => {
                 *followed = Followed::new(Znodes::new_tree(), Zxid(0));
                 return Err(damaged("the leader lacks previously copied transactions; discarding them"));
@@ -147,7 +148,7 @@ impl Link {
         Ok(packet)
     }
 
-    /// Reads a packet, does what it asks for, and returns its type.
+    /// Reads and handles a packet, and returns its type.
     fn step(&mut self, followed: &mut Followed) -> Parsed<i32> {
         let (kind, zxid, data) = self.receive()?;
         match kind {
@@ -161,7 +162,7 @@ impl Link {
                 )?;
             }
             INFORM => followed.apply(Txn::decode(&data)?)?,
-            // The number of the next leader comes first.
+            // The ID of the next leader comes first.
             INFORM_AND_ACTIVATE => followed.apply(Txn::decode(data.get(8..).unwrap_or_default())?)?,
             NEW_LEADER => self.send(ACK, zxid.0, None)?,
             UP_TO_DATE => self.send(ACK, followed.epoch << 32, None)?,

@@ -1,7 +1,7 @@
 //! A running ensemble of Apache ZooKeeper, followed as one of its observers: its leader sends the tree, and then each transaction.
 //!
-//! `link` speaks to the leader, `followed` is what it has sent. The result is a `version-2` like any other, which a node takes over. Invariant: it
-//! is written only at the end.
+//! `link` is the connection to the leader, and `followed` holds what it has sent. The result is an ordinary `version-2`, which a
+//! node then migrates. Invariant: it is written only at the end.
 mod followed;
 mod link;
 
@@ -22,12 +22,12 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// The file in `dataDir` from which the next run goes on.
+/// The file in `dataDir` from which the next run resumes.
 const SAVED: &str = ".zoolog_import_tree";
-/// Observers need no line in the servers' files. From here on no server has its number.
+/// Observers need no server entry in the ensemble's configuration. IDs from here on do not collide with any server's.
 const FIRST_ID: i64 = 1 << 40;
 const PAUSE: Duration = Duration::from_millis(300);
-/// How often the progress is told, and how often the tree is saved.
+/// The intervals at which progress is reported and the tree is saved.
 const PROGRESS_INTERVAL_MS: u64 = 2_000;
 const SAVE_MS: u64 = 60_000;
 /// After how many znodes of a tree the clock is looked at.
@@ -37,21 +37,21 @@ const ZNODES_PER_CHECK: usize = 1_024;
 pub struct Observer<'a> {
     /// Clock and files.
     pub world: &'a World,
-    /// The first ports of the ensemble's lines `server.N`.
+    /// The quorum addresses (first ports) of the ensemble's `server.N` entries.
     pub servers: &'a [Address],
-    /// Where they may have their clients: there one tells the size of its tree, and so the time that is left.
+    /// Their client port, if known. It provides the size of the tree, from which the remaining time is estimated.
     pub client_port: Option<u16>,
-    /// Whether the tree is wanted now.
+    /// Set to finish the import.
     pub is_ending: &'a AtomicBool,
     /// Gets lines about the progress.
     pub tell: &'a dyn Fn(&str),
 }
 
 impl Observer<'_> {
-    /// Follows the ensemble until the end is asked for; then writes the last tree into a new node's `dataDir`.
+    /// Follows the ensemble until `is_ending` is set, then writes the final tree into a new node's `dataDir`.
     ///
     /// # Errors
-    /// Folders that hold data, no leader at first, a tree that isn't the leader's, or a disk that fails.
+    /// The directories hold data, there is no leader at the start, the tree does not match the leader's, or the disk fails.
     pub fn run(&self, folders: &Directories) -> Result<Report> {
         let (disk, dir) = (&*self.world.disk, folders.data_dir.as_ref().unwrap_or(&folders.znodes));
         folders
@@ -78,7 +78,7 @@ impl Observer<'_> {
             return Err(refused(dir, "no tree was copied", "Run this again."));
         }
         let written = self.write(&followed, &dir.join(DIR));
-        // Of a tree that is not the leader's nothing is to be kept either.
+        // A tree that does not match the leader's must not be kept for the next run either.
         if disk.exists(&saved) {
             disk.remove_file(&saved).map_err(failed("removing", &saved))?;
         }
@@ -86,7 +86,7 @@ impl Observer<'_> {
         Ok(Report { taken: written?, left: left.into_iter().collect() })
     }
 
-    /// Catches up with the server that leads; an error says what each has answered.
+    /// Catches up with the leader. The error lists each server's response.
     fn join(&self, id: i64, followed: &mut Followed) -> std::result::Result<Link, String> {
         let mut reasons = Vec::new();
         for server in self.servers {
@@ -127,7 +127,7 @@ impl Observer<'_> {
         Ok(link)
     }
 
-    /// Applies transactions until the leader has gone, or the end is asked for; whether the leader is still there.
+    /// Applies transactions until the leader disconnects or `is_ending` is set. Returns whether the leader is still connected.
     fn follow(&self, mut link: Link, followed: &mut Followed, file: &Path) -> Result<bool> {
         let (disk, clock) = (&*self.world.disk, &self.world.clock);
         followed.save(disk, file)?;
@@ -192,7 +192,7 @@ impl Observer<'_> {
     }
 }
 
-/// How far a tree has come within a time.
+/// Formats the progress of a tree transfer.
 fn progress(count: usize, total: Option<usize>, span_ms: u64) -> String {
     let rate = count as f64 * 1_000.0 / span_ms.max(1) as f64;
     match total.filter(|total| *total > count) {
@@ -209,7 +209,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_tells_the_rate_and_the_time_left() {
+    fn the_progress_line_shows_the_rate_and_the_time_left() {
         assert_eq!(
             progress(4_000, Some(9_000), 2_000),
             "4000 of 9000 znodes copied, 2000 per second; about 3 s left"
