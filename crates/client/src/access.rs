@@ -1,4 +1,4 @@
-//! How a server is entered: with or without TLS, as whom, and with how much patience. The keys are those of Apache's clients.
+//! Connection settings: TLS, credentials and timeout. The keys are those of Apache's clients.
 use crate::Error;
 use crate::properties::value;
 use base::properties::{FILE_BYTES_MAX, Properties, text_of};
@@ -11,20 +11,20 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a server may take to answer, and how long what fails in passing is tried again.
+/// The timeout for a response, and for retrying transient failures.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
-/// Where systems keep the authorities that they trust.
+/// The usual locations of the system's trusted CA certificates.
 const SYSTEM_AUTHORITIES: [&str; 3] =
     ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt", "/etc/ssl/cert.pem"];
 /// The key that names a JAAS file.
 const JAAS_FILE: &str = "java.security.auth.login.config";
 
-/// How a server is entered. `L` is the kind of login.
+/// The settings for connecting to a server. `L` is the type of the credentials.
 #[derive(Clone, Debug)]
 pub struct Access<L> {
-    /// What connections are secured with; none where they are plain.
+    /// The TLS configuration; none for plaintext.
     pub tls: Option<Arc<TlsClient>>,
-    /// Who the client says that it is.
+    /// The credentials, if the client authenticates.
     pub login: Option<L>,
     /// See [`TIMEOUT_DEFAULT`].
     pub timeout: Duration,
@@ -36,10 +36,10 @@ impl<L> Default for Access<L> {
     }
 }
 
-/// A login at a Kafka listener.
+/// The credentials for a Kafka listener.
 #[derive(Clone, Debug)]
 pub struct KafkaLogin {
-    /// How the password is proven.
+    /// The SASL mechanism.
     pub mechanism: Mechanism,
     /// The user.
     pub name: String,
@@ -47,7 +47,7 @@ pub struct KafkaLogin {
     pub password: Secret,
 }
 
-/// A login at a ZooKeeper server.
+/// The credentials for a ZooKeeper server.
 #[derive(Clone, Debug)]
 pub struct ZooKeeperLogin {
     /// By SASL DIGEST-MD5, or else as zkCli's `addauth digest` does.
@@ -59,10 +59,10 @@ pub struct ZooKeeperLogin {
 }
 
 impl Access<KafkaLogin> {
-    /// What a `client.properties` of Kafka's tools says: `security.protocol`, `ssl.*`, `sasl.mechanism`, `sasl.jaas.config`.
+    /// Reads the `client.properties` of Kafka's tools: `security.protocol`, `ssl.*`, `sasl.mechanism`, `sasl.jaas.config`.
     ///
     /// # Errors
-    /// A value makes no sense, or a store can't be used.
+    /// A value is invalid, or a key store or trust store is unusable.
     pub fn for_kafka(properties: &Properties) -> Result<Access<KafkaLogin>, Error> {
         let protocol = value(properties, "security.protocol").unwrap_or("PLAINTEXT");
         let (has_tls, has_login) = match protocol.to_ascii_uppercase().as_str() {
@@ -85,10 +85,11 @@ impl Access<KafkaLogin> {
 }
 
 impl Access<ZooKeeperLogin> {
-    /// What the properties of ZooKeeper's client say: `zookeeper.client.secure`, `zookeeper.ssl.*`, and the section `Client` of the JAAS file.
+    /// Reads the properties of ZooKeeper's client: `zookeeper.client.secure`, `zookeeper.ssl.*`, and the section `Client` of the
+    /// JAAS file.
     ///
     /// # Errors
-    /// A value makes no sense, or a store can't be used.
+    /// A value is invalid, or a key store or trust store is unusable.
     pub fn for_zookeeper(properties: &Properties) -> Result<Access<ZooKeeperLogin>, Error> {
         let is_on = |key| value(properties, key).is_some_and(|it| it.eq_ignore_ascii_case("true"));
         let has_tls = is_on("zookeeper.client.secure") || is_on("zookeeper.ssl.client.enable");
@@ -101,13 +102,13 @@ impl Access<ZooKeeperLogin> {
     }
 }
 
-/// Reads `host:port,host:port`. A host alone has `port`.
+/// Parses `host:port,host:port`. `port` is the default port.
 ///
 /// # Errors
-/// One of them is no address.
+/// An address is invalid.
 pub fn parse_servers(text: &str, port: u16) -> Result<Vec<Address>, Error> {
     let server = |text: &str| {
-        // Kafka's clients take the name of a listener in front.
+        // Kafka's clients accept a listener name as a prefix.
         let bare = text.split_once("://").map_or(text, |(_, bare)| bare).trim();
         let address = parse_address(bare).or_else(|| Some(Address { host: parse_host(bare)?, port }));
         address.ok_or_else(|| Error::Settings(format!("invalid address {text:?}; expected host:port")))
@@ -144,7 +145,7 @@ fn login_of(module: &LoginModule) -> Option<(String, Secret)> {
     module.login().map(|(name, password)| (name.to_owned(), password.clone()))
 }
 
-/// The login in a section of the JAAS file, if there is both.
+/// The credentials in a section of the JAAS file, if both file and section exist.
 fn jaas_login(properties: &Properties, section: &str) -> Result<Option<(String, Secret)>, Error> {
     let Some(path) = value(properties, JAAS_FILE) else { return Ok(None) };
     let refuse = |reason: String| Error::Settings(format!("{JAAS_FILE}: {path}: {reason}"));
@@ -156,7 +157,7 @@ fn jaas_login(properties: &Properties, section: &str) -> Result<Option<(String, 
     Ok(file.section(section).and_then(|modules| modules.iter().find_map(login_of)))
 }
 
-/// TLS as the keys say that begin with `prefix`.
+/// The TLS configuration from the keys that begin with `prefix`.
 pub(crate) fn tls(properties: &Properties, prefix: &str) -> Result<Arc<TlsClient>, Error> {
     let get = |key: &str| value(properties, &format!("{prefix}.{key}"));
     let password = |key: &str| get(key).map(|text| Password::Text(text.into()));
@@ -225,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn a_login_is_read_as_kafkas_tools_read_it() {
+    fn credentials_are_read_as_kafkas_tools_read_them() {
         let module = r#"org.apache.kafka.common.security.plain.PlainLoginModule required username="ann" password="x";"#;
         let text =
             format!("security.protocol=sasl_plaintext\nsasl.mechanism=PLAIN\nsasl.jaas.config={module}");
@@ -235,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_named() {
+    fn errors_name_the_invalid_setting() {
         for (text, key) in [
             ("security.protocol=TLS", "security.protocol"),
             ("security.protocol=SASL_PLAINTEXT", "sasl.mechanism"),

@@ -95,7 +95,7 @@ impl AdminServer {
         let lost = |reason: String| Error::Lost { to: address.clone(), reason };
         let timed_out = |_| lost(format!("no response within {:?}", access.timeout));
         for chunk in [head.as_bytes()].into_iter().chain(body.chunks(UPLOAD_CHUNK_BYTES)) {
-            // A server that rejects the request closes the connection early, and its response says why.
+            // A server that rejects the request closes the connection early, and its response gives the reason.
             if tokio::time::timeout(access.timeout, stream.write_all(chunk))
                 .await
                 .map_err(timed_out)?

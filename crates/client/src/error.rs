@@ -1,13 +1,13 @@
-//! Why a client has no answer, or what the server has refused.
+//! Client errors: connection failures and error responses.
 use net::Address;
 
-/// Why something was not done.
+/// Why an operation failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// What the client was told makes no sense.
+    /// The client's settings are invalid.
     #[error("{0}")]
     Settings(String),
-    /// No connection came about; nothing was sent.
+    /// The connection could not be established. Nothing was sent.
     #[error("{to} cannot be reached: {reason}")]
     Unreachable {
         /// The server.
@@ -15,7 +15,7 @@ pub enum Error {
         /// What happened.
         reason: String,
     },
-    /// The connection has ended or is silent. Whether the request was carried out is unknown.
+    /// The connection was closed or timed out. Whether the request was executed is unknown.
     #[error("the connection to {to} is lost: {reason}")]
     Lost {
         /// The server.
@@ -23,7 +23,7 @@ pub enum Error {
         /// What happened.
         reason: String,
     },
-    /// The server doesn't let this client in, or the two don't understand each other. Another try would end the same way.
+    /// Authentication failed, or client and server are incompatible. A retry would fail in the same way.
     #[error("{to}: {reason}")]
     Unfit {
         /// The server.
@@ -34,17 +34,17 @@ pub enum Error {
     /// A topic, a partition, a group or a node that the cluster doesn't have.
     #[error("there is no {0}")]
     Missing(String),
-    /// A Kafka server has refused.
+    /// A Kafka server returned an error.
     #[error("{subject}: {} ({code})", message.as_deref().unwrap_or(code.message()))]
     Kafka {
         /// What it was about, such as `topic orders`.
         subject: String,
         /// The server's code.
         code: kafka_wire::ErrorCode,
-        /// The server's words, if it has any.
+        /// The server's error message, if any.
         message: Option<String>,
     },
-    /// A ZooKeeper server has refused.
+    /// A ZooKeeper server returned an error.
     #[error("{path}: {} ({})", explain(*code), code.name())]
     ZooKeeper {
         /// The znode.
@@ -65,12 +65,12 @@ impl Error {
         matches!(self, Error::Kafka { code: kafka_wire::ErrorCode::SECURITY_DISABLED, .. })
     }
 
-    /// Whether what was asked for is not there.
+    /// Whether the requested resource does not exist.
     pub fn is_missing(&self) -> bool {
         matches!(self, Error::Missing(_) | Error::ZooKeeper { code: jute::ErrorCode::NoNode, .. })
     }
 
-    /// Whether what was to be created is there already.
+    /// Whether the resource to be created already exists.
     pub fn is_present(&self) -> bool {
         matches!(
             self,
@@ -79,7 +79,7 @@ impl Error {
         )
     }
 
-    /// Whether the same may succeed later.
+    /// Whether the error is retriable.
     pub fn may_pass(&self) -> bool {
         match self {
             Error::Unreachable { .. } | Error::Lost { .. } => true,

@@ -1,6 +1,6 @@
 //! One connection that carries frames, as both protocols have them: four bytes of length, then the rest.
 //!
-//! Invariant: sending and receiving can be dropped halfway; what was begun goes on with the next call.
+//! Invariant: sending and receiving are cancellation safe. The next call resumes any partial transfer.
 use crate::{Access, Error};
 use bytes::{Buf as _, Bytes, BytesMut};
 use futures_util::future::select_ok;
@@ -33,12 +33,12 @@ impl Link {
         Ok(Link { to: to.clone(), stream, frames, unsent: BytesMut::new() })
     }
 
-    /// What is put here is sent while an answer is waited for.
+    /// The send buffer, which is written while waiting for a response.
     pub(crate) fn outbox(&mut self) -> &mut BytesMut {
         &mut self.unsent
     }
 
-    /// The next frame. `patience` is how long the server may be silent.
+    /// The next frame. `time_limit` is how long the server may be unresponsive.
     pub(crate) async fn receive(&mut self, time_limit: Duration) -> Result<Bytes, Error> {
         loop {
             let frame = self.frames.next_frame().map_err(|_| {
@@ -59,7 +59,7 @@ impl Link {
         }
     }
 
-    /// All that the server says until it closes the connection, up to about `bytes_max`.
+    /// Everything that the server sends until it closes the connection, up to about `bytes_max`.
     pub(crate) async fn receive_all(
         mut self,
         bytes_max: usize,
@@ -78,7 +78,7 @@ impl Link {
         Ok(said)
     }
 
-    /// Sends what goes, until there may be something to read.
+    /// Sends as much as possible, until the socket may be readable.
     async fn ready(&mut self, time_limit: Duration) -> Result<(), Error> {
         loop {
             let is_sending = !self.unsent.is_empty();
@@ -128,7 +128,7 @@ pub(crate) async fn connect<L>(to: &Address, access: &Access<L>) -> Result<Strea
     Ok(stream)
 }
 
-/// Knocks at all addresses of the host at once, so that a silent one hides none that answers.
+/// Connects to all addresses of the host concurrently, so that an unresponsive one does not delay a working one.
 async fn dial(to: &Address) -> io::Result<TcpStream> {
     let addresses = tokio::net::lookup_host((to.host.as_str(), to.port)).await?;
     let attempts: Vec<_> = addresses.map(|address| Box::pin(TcpStream::connect(address))).collect();

@@ -8,7 +8,7 @@ use kafka_wire::messages::alter_partition_reassignments::bucket_take_over::{
 };
 
 impl Kafka {
-    /// Asks the controller to take the bucket over. Returns its report as JSON.
+    /// Requests that the controller take over the bucket. Returns its report as JSON.
     ///
     /// # Errors
     /// The cluster rejects the request or does not know it.

@@ -1,4 +1,4 @@
-//! What a cluster says of itself: its brokers, its topics, and who leads their partitions.
+//! Cluster metadata: brokers, topics and partition leaders.
 use super::{Kafka, address, check};
 use crate::Error;
 use kafka_wire::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
@@ -11,18 +11,18 @@ use net::Address;
 pub struct Cluster {
     /// Its id.
     pub id: Option<String>,
-    /// The broker that takes what administrators ask for; -1 while there is none.
+    /// The broker that handles administrative requests; -1 while there is none.
     pub controller: i32,
-    /// The living brokers, by their numbers.
+    /// The live brokers, sorted by ID.
     pub brokers: Vec<Broker>,
-    /// The topics that were asked for, by their names.
+    /// The requested topics, sorted by name.
     pub topics: Vec<Topic>,
 }
 
-/// A living broker.
+/// A live broker.
 #[derive(Clone, Debug)]
 pub struct Broker {
-    /// Its number.
+    /// Its ID.
     pub id: i32,
     /// Where this client reaches it.
     pub address: Address,
@@ -37,7 +37,7 @@ pub struct Topic {
     pub name: String,
     /// Its id; nil on servers that have none.
     pub id: Uuid,
-    /// Whether the cluster keeps it for itself.
+    /// Whether it is an internal topic.
     pub is_internal: bool,
     /// Its partitions, by their numbers.
     pub partitions: Vec<Partition>,
@@ -57,7 +57,7 @@ pub struct Partition {
 }
 
 impl Cluster {
-    /// Where a living broker is.
+    /// The address of a live broker.
     pub fn address_of(&self, id: i32) -> Option<&Address> {
         self.brokers.iter().find(|broker| broker.id == id).map(|broker| &broker.address)
     }
@@ -71,7 +71,7 @@ impl Cluster {
         place.map(|place| &self.topics[place]).map_err(|_| Error::Missing(format!("topic {name}")))
     }
 
-    /// Where the leader of a partition is.
+    /// The address of a partition's leader.
     ///
     /// # Errors
     /// There is no such partition, or it has no leader at the moment.
@@ -91,7 +91,7 @@ impl Kafka {
     /// The cluster with all topics that this client may see.
     ///
     /// # Errors
-    /// No broker answers.
+    /// No broker responds.
     pub async fn cluster(&self) -> Result<Cluster, Error> {
         self.persist(|| self.look(None, false)).await
     }
@@ -99,12 +99,12 @@ impl Kafka {
     /// The cluster with these topics.
     ///
     /// # Errors
-    /// No broker answers, or one of the topics is missing or forbidden.
+    /// No broker responds, or one of the topics is missing or forbidden.
     pub async fn cluster_with(&self, topics: &[&str]) -> Result<Cluster, Error> {
         self.persist(|| self.look(Some(topics), false)).await
     }
 
-    /// Asks once. `creates` lets the broker create what is missing, if it does so for producers.
+    /// Fetches metadata once. `creates` allows the broker to auto-create missing topics.
     pub(super) async fn look(&self, topics: Option<&[&str]>, creates: bool) -> Result<Cluster, Error> {
         let cluster = cluster_of(self.call_any(&question(topics, creates)).await?, topics.is_some());
         let mut known = self.known.lock();
@@ -117,7 +117,7 @@ impl Kafka {
         cluster
     }
 
-    /// Where administrators' requests go.
+    /// The address for administrative requests.
     pub(super) async fn controller(&self) -> Result<Address, Error> {
         let cluster = self.look(Some(&[]), false).await?;
         cluster.address_of(cluster.controller).cloned().ok_or_else(|| Error::Kafka {
@@ -137,7 +137,7 @@ pub(super) fn question(topics: Option<&[&str]>, creates: bool) -> MetadataReques
     }
 }
 
-/// `are_named`: the topics were asked for by name, so that what is wrong with one of them is an error.
+/// Converts a response. `are_named` means that the topics were requested by name, so a topic's error fails the call.
 pub(super) fn cluster_of(answer: MetadataResponse, are_named: bool) -> Result<Cluster, Error> {
     let mut topics = Vec::with_capacity(answer.topics.len());
     for topic in answer.topics {

@@ -9,7 +9,7 @@ use kafka_wire::{ErrorCode, Str};
 use net::Address;
 use std::fmt;
 
-/// What has settings.
+/// A configurable resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource<'a> {
     /// A topic.
@@ -46,13 +46,13 @@ pub struct Setting {
 pub enum Source {
     /// It was set for the topic or group.
     Topic,
-    /// It was set for the broker while it ran.
+    /// A dynamic setting of the broker.
     Broker,
     /// It was set for all brokers.
     Cluster,
     /// The broker was started with it.
     File,
-    /// Nobody has set it.
+    /// It is not set.
     Default,
 }
 
@@ -88,10 +88,10 @@ impl Resource<'_> {
 }
 
 impl Kafka {
-    /// All settings of something, by their keys.
+    /// All settings of a resource, sorted by key.
     ///
     /// # Errors
-    /// It isn't there, or this client may not see them.
+    /// The resource does not exist, or this client may not see them.
     pub async fn settings(&self, of: Resource<'_>) -> Result<Vec<Setting>, Error> {
         self.persist(|| async { self.at(self.keeper(of).await?).settings(of, false).await }).await
     }
@@ -99,7 +99,7 @@ impl Kafka {
     /// Sets keys, all or none. A key without a value gets its default back.
     ///
     /// # Errors
-    /// It isn't there, or a key or a value is refused.
+    /// The resource does not exist, or a key or value is rejected.
     pub async fn change_settings(
         &self,
         of: Resource<'_>,
@@ -108,7 +108,7 @@ impl Kafka {
         self.persist(|| async { self.at(self.keeper(of).await?).change_settings(of, changes).await }).await
     }
 
-    /// The broker that is asked: each one knows its own settings alone.
+    /// The broker to query, because each broker knows only its own settings.
     async fn keeper(&self, of: Resource<'_>) -> Result<Address, Error> {
         let (Resource::Broker(id) | Resource::Loggers(id)) = of else { return self.controller().await };
         let cluster = self.look(Some(&[]), false).await?;

@@ -1,4 +1,4 @@
-//! One connection to a broker: the versions that both sides know, the login, one call at a time.
+//! One connection to a broker: version negotiation, authentication, and one request at a time.
 use super::check;
 use crate::link::Link;
 use crate::{Access, Error, KafkaLogin};
@@ -16,10 +16,10 @@ pub trait Call: Message {
     const API: ApiKey;
     /// The highest version that is used. Later ones have other fields, mostly ids in place of names.
     const VERSION_MAX: i16;
-    /// What the server answers.
+    /// The response type.
     type Answer;
 
-    /// The answer, if the response is one.
+    /// Extracts the response, if it has this type.
     fn answer(response: Response) -> Option<Self::Answer>;
 }
 
@@ -113,7 +113,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Whether the broker knows a request.
+    /// Whether the broker supports a request.
     pub(super) fn offers<C: Call>(&self) -> bool {
         self.version::<C>().is_some()
     }

@@ -1,4 +1,4 @@
-//! Consumer groups as an administrator sees them: who is in them, and how far they have read.
+//! Consumer group administration: members and committed offsets.
 use super::{BrokerClient, Kafka, address, check, only};
 use crate::Error;
 use futures_util::future::try_join_all;
@@ -29,7 +29,7 @@ pub struct ListedGroup {
     pub name: String,
     /// `classic`, `consumer`, `share` or `streams`.
     pub kind: String,
-    /// Such as `Stable` or `Empty`; empty if the server doesn't tell.
+    /// Such as `Stable` or `Empty`; empty if the server does not report it.
     pub state: String,
     /// The broker that coordinates it.
     pub coordinator: i32,
@@ -44,7 +44,7 @@ pub struct Group {
     pub state: String,
     /// How partitions are assigned, such as `range`.
     pub assignor: String,
-    /// Who is in it.
+    /// Its members.
     pub members: Vec<Member>,
 }
 
@@ -53,20 +53,20 @@ pub struct Group {
 pub struct Member {
     /// Its id.
     pub id: String,
-    /// The name that its client gives itself.
+    /// Its client id.
     pub client: String,
-    /// Where it is.
+    /// Its host.
     pub host: String,
-    /// What it reads.
+    /// Its assigned partitions.
     pub partitions: Vec<(String, i32)>,
 }
 
-/// How far a group has read a partition.
+/// A committed offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Committed {
     /// The next offset that it reads.
     pub offset: i64,
-    /// What its consumer has noted with it.
+    /// The metadata committed with it.
     pub metadata: String,
 }
 
@@ -74,7 +74,7 @@ impl Kafka {
     /// All groups, by their names.
     ///
     /// # Errors
-    /// One of the brokers doesn't answer.
+    /// One of the brokers does not respond.
     pub async fn groups(&self) -> Result<Vec<ListedGroup>, Error> {
         self.persist(|| async {
             let brokers = self.look(Some(&[]), false).await?.brokers.into_iter();
@@ -89,7 +89,7 @@ impl Kafka {
     /// A group with its members.
     ///
     /// # Errors
-    /// There is no such group, or its coordinator doesn't answer.
+    /// There is no such group, or its coordinator does not respond.
     pub async fn group(&self, name: &str) -> Result<Group, Error> {
         self.persist(|| async {
             let coordinator = self.coordinator(name).await?;
@@ -125,10 +125,10 @@ impl Kafka {
         Ok(classic_group_of(group))
     }
 
-    /// How far a group has read, by topic and partition.
+    /// A group's committed offsets, by topic and partition.
     ///
     /// # Errors
-    /// Its coordinator doesn't answer, or refuses.
+    /// Its coordinator does not respond, or returns an error.
     pub async fn committed(&self, group: &str) -> Result<BTreeMap<(String, i32), Committed>, Error> {
         let request = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
         self.persist(|| async {
@@ -150,10 +150,10 @@ impl Kafka {
         .await
     }
 
-    /// Sets how far a group without members has read.
+    /// Commits offsets for a group without members.
     ///
     /// # Errors
-    /// It has members, or its coordinator doesn't answer.
+    /// It has members, or its coordinator does not respond.
     pub async fn commit(
         &self,
         group: &str,
@@ -165,12 +165,12 @@ impl Kafka {
     /// Deletes a group without members, and its offsets.
     ///
     /// # Errors
-    /// There is no such group, it has members, or its coordinator doesn't answer.
+    /// There is no such group, it has members, or its coordinator does not respond.
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
         self.persist(|| async { self.at(self.coordinator(group).await?).delete_group(group).await }).await
     }
 
-    /// Where the coordinator of a group is. It is asked for once.
+    /// The address of a group's coordinator. The lookup is not retried.
     ///
     /// # Errors
     /// The group has none at the moment, or is forbidden.

@@ -9,7 +9,7 @@ pub struct Levels {
     pub level: i16,
     /// The members, running or not.
     pub nodes: Vec<NodeLevel>,
-    /// The voters according to that node's configuration; empty if the configuration does not decide who votes.
+    /// The voters according to that node's configuration; empty if the configuration does not decide the voters.
     pub configured_voters: Vec<i32>,
 }
 

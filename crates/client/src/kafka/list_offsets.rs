@@ -3,11 +3,11 @@ use kafka_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic}
 use kafka_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use std::collections::HashMap;
 
-/// The version in which they are asked for.
+/// The ListOffsets version that is used.
 pub const VERSION: i16 = 7;
-/// The time that stands for the offset behind the last record.
+/// The timestamp that selects the offset after the last record.
 pub const LATEST: i64 = -1;
-/// The time that stands for the offset of the first one.
+/// The timestamp that selects the offset of the first record.
 pub const EARLIEST: i64 = -2;
 
 /// The request for the offsets at a time. Partitions of one topic follow each other.
@@ -26,7 +26,7 @@ pub fn request<'a>(
     ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }
 }
 
-/// What leaders have told. -1 says that no record is as young as the time that was asked for.
+/// The offsets that leaders have returned. -1 means that there is no record at or after the requested time.
 #[derive(Debug, Default)]
 pub struct Offsets(HashMap<String, HashMap<i32, i64>>);
 
@@ -38,7 +38,7 @@ impl Offsets {
         }
     }
 
-    /// Notes those of an answer that came without an error.
+    /// Adds the offsets of a response, except those with an error.
     pub fn take(&mut self, answer: ListOffsetsResponse) {
         for topic in answer.topics {
             let told = topic.partitions.iter().filter(|partition| !partition.error_code.is_error());

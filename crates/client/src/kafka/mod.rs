@@ -1,8 +1,10 @@
-//! The Kafka client: connections to the brokers of one cluster, and patience with what fails in passing.
+//! The Kafka client: connections to the brokers of one cluster, with retries for transient failures.
 //!
-//! `cluster` asks who leads what, `offsets` where partitions begin and end; [`Reader`] and [`Writer`] move records; `groups`, `topics`,
-//! `configs` and `quorum` are what administrators do. Invariants: a connection carries one call at a time, and is kept only after a whole
-//! answer; a cluster that has never answered is not waited for.
+//! `cluster` fetches metadata, and `offsets` lists offsets. [`Reader`] and [`Writer`] consume and produce. `groups`, `topics`,
+//! `configs` and `quorum` are the administrative operations.
+//!
+//! Invariants: a connection carries one request at a time, and is reused only after a complete response. There are no retries
+//! against a cluster that has never responded.
 mod acls;
 mod balancer;
 mod broker_client;
@@ -59,9 +61,9 @@ use tokio::time::Instant;
 
 /// The port of a broker whose address names none.
 pub const PORT_DEFAULT: u16 = 9092;
-/// The name that a client gives itself unless it is told another.
+/// The default client id.
 const CLIENT_ID: &str = "zoolog";
-/// The first and the longest pause before another try.
+/// The initial and maximum retry backoff.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
@@ -70,14 +72,14 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 pub struct Kafka {
     pub(crate) access: Access<KafkaLogin>,
     client_id: &'static str,
-    /// Who takes the requests in place of connections.
+    /// A transport that replaces network connections.
     carrier: Option<Arc<dyn Transport>>,
     known: Arc<Mutex<Known>>,
 }
 
 #[derive(Debug, Default)]
 struct Known {
-    /// Where any question can be asked: the one that answered last comes first.
+    /// The servers for requests that any broker can handle. The one that responded last comes first.
     servers: Vec<Address>,
     idle: HashMap<Address, Connection>,
     /// Whether the cluster has ever described itself.
@@ -96,12 +98,12 @@ impl Kafka {
         Kafka { access, client_id: CLIENT_ID, carrier: None, known }
     }
 
-    /// A client that opens no connection: somebody else carries its requests, and decides as whom.
+    /// A client that opens no connections. The transport carries its requests and determines its identity.
     pub fn carried(bootstrap: Address, carrier: Arc<dyn Transport>) -> Kafka {
         Kafka { carrier: Some(carrier), ..Kafka::new(vec![bootstrap], Access::default()) }
     }
 
-    /// A client of the same cluster under this name, with connections of its own. Calls that are under way at the same time need one each.
+    /// A client of the same cluster with this client id and its own connections. Concurrent calls need one client each.
     pub fn apart(&self, client_id: &'static str) -> Kafka {
         let Known { servers, has_answered, .. } = &*self.known.lock();
         let known = Known { servers: servers.clone(), idle: HashMap::new(), has_answered: *has_answered };
@@ -119,15 +121,15 @@ impl Kafka {
         BrokerClient { kafka: self, address }
     }
 
-    /// Whether it uses a login or TLS, and so may have rights that not everybody has.
+    /// Whether it uses SASL or TLS, and so may have more permissions than an anonymous client.
     pub fn is_secured(&self) -> bool {
         self.access.login.is_some() || self.access.tls.is_some()
     }
 
-    /// Asks one broker, once.
+    /// Sends a request to one broker, without retries.
     ///
     /// # Errors
-    /// There is no answer. What an answer refuses is for the caller to see.
+    /// There is no response. The caller checks the error codes in a response.
     pub async fn call<C: Call>(&self, to: &Address, request: &C) -> Result<C::Answer, Error> {
         if let Some(carrier) = &self.carrier {
             return transport::call(&**carrier, to, request, C::VERSION_MAX).await;
@@ -154,10 +156,10 @@ impl Kafka {
         Ok(response)
     }
 
-    /// Asks the first broker that answers, each once.
+    /// Tries each broker once, until one responds.
     ///
     /// # Errors
-    /// None does: why the first one didn't.
+    /// None responds. The error is that of the first broker.
     pub async fn call_any<C: Call>(&self, request: &C) -> Result<C::Answer, Error> {
         let mut servers = self.known.lock().servers.clone();
         loop {
@@ -194,7 +196,7 @@ impl Kafka {
         self.persist(|| async { request(self.at(self.controller().await?)).await }).await
     }
 
-    /// Whether a broker knows a request.
+    /// Whether a broker supports a request.
     ///
     /// # Errors
     /// It can't be reached.
@@ -205,7 +207,7 @@ impl Kafka {
         Ok(is_offered)
     }
 
-    /// Tries until it succeeds, fails for good, or the time is over.
+    /// Retries until success, a permanent error or the timeout.
     ///
     /// # Errors
     /// That of the last try.
@@ -225,7 +227,7 @@ impl Kafka {
         }
     }
 
-    /// Waits until a change that was made is shown, or can't be asked for, or the time is over.
+    /// Waits until a change is visible, the check fails, or the timeout expires.
     async fn await_change<F: Future<Output = Result<bool, Error>>>(&self, mut is_shown: impl FnMut() -> F) {
         let waiting = async {
             while is_shown().await == Ok(false) {
@@ -253,16 +255,16 @@ impl Kafka {
         })?
     }
 
-    /// How long a broker may work on a request: less than it may be silent.
+    /// The timeout sent in requests, which is shorter than the client's own.
     fn timeout_ms(&self) -> i32 {
         i32::try_from(self.access.timeout.as_millis() * 4 / 5).unwrap_or(i32::MAX)
     }
 }
 
-/// A code of an answer as a result.
+/// Converts a response's error code to a result.
 ///
 /// # Errors
-/// The code is one.
+/// The code is an error.
 pub fn check(code: ErrorCode, message: Option<&Str>, subject: impl Display) -> Result<(), Error> {
     if !code.is_error() {
         return Ok(());
@@ -271,7 +273,7 @@ pub fn check(code: ErrorCode, message: Option<&Str>, subject: impl Display) -> R
     Err(Error::Kafka { subject: subject.to_string(), code, message })
 }
 
-/// The one part of an answer to a request about one thing.
+/// The single result in the response to a request for one resource.
 fn only<T>(parts: Vec<T>, subject: impl Display) -> Result<T, Error> {
     parts.into_iter().next().ok_or_else(|| Error::Kafka {
         subject: subject.to_string(),

@@ -1,4 +1,4 @@
-//! Where partitions begin and end, and where they were at a time.
+//! Looks up the start and end offsets of partitions, and offsets by time.
 use super::{Kafka, check, list_offsets};
 use crate::Error;
 use futures_util::future::try_join_all;
@@ -7,23 +7,23 @@ use kafka_wire::messages::ListOffsetsRequest;
 use net::Address;
 use std::collections::BTreeMap;
 
-/// A place in a partition.
+/// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetSpec {
     /// The first record that is kept.
     Start,
-    /// Behind the last one.
+    /// After the last record.
     End,
     /// The first record of this time or a later one, in milliseconds since 1970; the end if there is none.
     Time(i64),
 }
 
-/// What is seen of transactions.
+/// The isolation level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Isolation {
-    /// Every batch as it lies in the log, markers too.
+    /// Every batch in the log, including markers.
     Uncommitted = 0,
-    /// Neither what is aborted, nor markers, nor anything behind the beginning of an open transaction.
+    /// Excludes aborted batches, markers, and everything from the start of an open transaction.
     Committed = 1,
 }
 
@@ -44,7 +44,7 @@ impl Kafka {
             OffsetSpec::Start => at(-2).await,
             OffsetSpec::End => at(-1).await,
             OffsetSpec::Time(ms) => {
-                // The end is asked for first, so that a record which comes in between is not passed over.
+                // Query the end first, so that a record appended in between is not skipped.
                 let mut offsets = at(-1).await?;
                 offsets.extend(at(ms.max(0)).await?.into_iter().filter(|(_, offset)| *offset >= 0));
                 Ok(offsets)

@@ -1,4 +1,4 @@
-//! The nodes that keep the cluster's metadata: who votes, and changes of that (KIP-595, KIP-853).
+//! The metadata quorum: describing it and changing its voters (KIP-595, KIP-853).
 use super::{BrokerClient, Kafka, check, only};
 use crate::Error;
 use kafka_wire::Uuid;
@@ -20,20 +20,20 @@ const SUBJECT: &str = "the quorum";
 pub struct Quorum {
     /// The node that leads it.
     pub leader: i32,
-    /// How often a leader was chosen.
+    /// The leader epoch.
     pub epoch: i32,
     /// All that follow its log, voters first.
     pub replicas: Vec<Replica>,
-    /// What the voters call the listener at which they reach each other.
+    /// The name of the listener over which the voters communicate.
     pub listener: Option<String>,
 }
 
 /// A node that follows the quorum's log.
 #[derive(Clone, Debug)]
 pub struct Replica {
-    /// Its number.
+    /// Its node ID.
     pub id: i32,
-    /// The id of its folder.
+    /// Its directory ID.
     pub directory: Uuid,
     /// Whether it votes.
     pub is_voter: bool,
@@ -64,7 +64,7 @@ impl Kafka {
     /// Gives a vote to a node that follows the log. The others reach it at `address`, a listener of this name.
     ///
     /// # Errors
-    /// The quorum refuses.
+    /// The quorum rejects the request.
     pub async fn add_voter(&self, node: &Replica, listener: &str, address: &Address) -> Result<(), Error> {
         let request = AddRaftVoterRequest {
             timeout_ms: self.timeout_ms(),
@@ -87,7 +87,7 @@ impl Kafka {
     /// Takes a node's vote away.
     ///
     /// # Errors
-    /// The quorum refuses.
+    /// The quorum rejects the request.
     pub async fn remove_voter(&self, node: &Replica) -> Result<(), Error> {
         let request = RemoveRaftVoterRequest {
             cluster_id: None,
@@ -101,10 +101,10 @@ impl Kafka {
         .await
     }
 
-    /// Tells the cluster that a stopped broker won't come back.
+    /// Unregisters a stopped broker that will not return.
     ///
     /// # Errors
-    /// The cluster refuses.
+    /// The cluster rejects the request.
     pub async fn unregister(&self, id: i32) -> Result<(), Error> {
         self.persist(|| async {
             let done = self.call_any(&UnregisterBrokerRequest { broker_id: id }).await?;

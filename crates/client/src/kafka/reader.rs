@@ -1,7 +1,7 @@
 //! Reads partitions of one topic from their leaders, without a group.
 //!
-//! Invariants: of each partition every batch comes once and in order, with a CRC that fits; one fetch is under way at each leader, so that a
-//! quiet one holds up no other; what can't be read is an error, never a gap.
+//! Invariants: each batch of a partition is returned once, in order, and with a valid CRC. Each leader has its own fetch in
+//! flight, so an idle one does not delay the others. Unreadable data is an error, never a gap.
 use super::{Cluster, Isolation, Kafka, PAUSE_MAX, check};
 use crate::Error;
 use futures_util::future::BoxFuture;
@@ -16,12 +16,12 @@ use net::Address;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tokio::time::Instant;
 
-/// How long a leader keeps a fetch that finds nothing.
+/// How long a leader may hold a fetch that finds no data.
 const WAIT_MS: i32 = 500;
-/// What one fetch brings at most, of a partition and in all. A larger batch comes alone.
+/// The size limits of a fetch, per partition and in total. A larger batch is returned alone.
 const PARTITION_BYTES_MAX: i32 = 1 << 20;
 const FETCH_BYTES_MAX: i32 = 16 << 20;
-/// The first fetches bring less, twice as much each time, so that who wants few records has them soon.
+/// The first fetches are smaller and double in size, so that a caller that wants few records gets them quickly.
 const SMALL_FETCHES: usize = 4;
 
 /// What is to be read of a partition.
@@ -29,7 +29,7 @@ const SMALL_FETCHES: usize = 4;
 pub struct Span {
     /// The first offset.
     pub from: i64,
-    /// The offset behind the last one; none to go on for ever.
+    /// The offset after the last one; none to read indefinitely.
     pub until: Option<i64>,
 }
 
@@ -48,11 +48,11 @@ pub struct Fetched {
 struct Cursor {
     span: Span,
     is_asked_for: bool,
-    /// When its leader has last brought it forward, or had nothing to bring.
+    /// When its leader last returned data or a successful empty response.
     served: Instant,
 }
 
-/// Whom a fetch went to, for which partitions, and what came of it.
+/// A completed fetch: its leader, its partitions and its result.
 type Answered = (Address, Vec<i32>, Result<FetchResponse, Error>);
 
 /// Reads partitions of one topic.
@@ -67,9 +67,9 @@ pub struct Reader {
     busy: BTreeSet<Address>,
     under_way: FuturesUnordered<BoxFuture<'static, Answered>>,
     arrived: VecDeque<Fetched>,
-    /// Since when the caller has had the last batches, whose time doesn't count against the leaders.
+    /// When the last batches were returned to the caller. The caller's time does not count towards the leaders' timeout.
     left: Instant,
-    /// What has last failed in passing.
+    /// The last retriable error.
     trouble: Option<Error>,
     rounds: usize,
 }
@@ -99,7 +99,7 @@ impl Reader {
     /// The next batches; `None` when every partition is at its end.
     ///
     /// # Errors
-    /// A partition is refused, damaged or gone, or has not been served for as long as the timeout.
+    /// A partition is rejected, corrupt or gone, or has not been served for as long as the timeout.
     pub async fn next(&mut self) -> Result<Option<Fetched>, Error> {
         if self.arrived.is_empty() {
             let away = self.left.elapsed();
@@ -149,7 +149,7 @@ impl Reader {
         }))
     }
 
-    /// Notes what may pass; anything else ends the reading.
+    /// Records a retriable error. Any other error ends the read.
     fn bear(&mut self, error: Error) -> Result<(), Error> {
         if !error.may_pass() {
             return Err(error);
@@ -179,7 +179,7 @@ impl Reader {
             }
         }
         for (leader, mut partitions) in shares {
-            // Those in front are served first, so the last one has come to the front in turn.
+            // Partitions at the front are served first, so the order rotates with each round.
             let first = self.rounds % partitions.len();
             partitions.rotate_left(first);
             self.send(leader, partitions);
@@ -239,7 +239,7 @@ impl Reader {
     }
 }
 
-/// The batches that reach into a span or lie behind it. A leader may cut the last one off.
+/// The batches that overlap a span or follow it. The leader may truncate the last one.
 fn whole_batches(records: Bytes, span: Span) -> Result<Vec<Batch>, String> {
     let mut batches = Vec::new();
     for batch in Batch::iter(records) {
@@ -256,7 +256,7 @@ fn whole_batches(records: Bytes, span: Span) -> Result<Vec<Batch>, String> {
     Ok(batches)
 }
 
-/// Leaves out markers, and what lies between the beginning of an aborted transaction and its producer's next marker (KIP-98).
+/// Removes markers, and a producer's batches from the start of an aborted transaction to its next marker (KIP-98).
 fn keep_committed(batches: &mut Vec<Batch>, mut aborted: Vec<AbortedTransaction>) {
     aborted.sort_unstable_by_key(|transaction| transaction.first_offset);
     let mut coming = aborted.into_iter().peekable();
@@ -322,7 +322,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_is_cut_off_waits_and_a_damaged_one_is_an_error() {
+    fn a_truncated_batch_is_deferred_and_a_corrupt_one_is_an_error() {
         let parts = [4, 5, 6].map(|offset| batch(BatchBuilder::new(offset), b"k").to_bytes());
         let (mut all, span) = (parts.concat(), Span { from: 5, until: None });
         for cut in 1..=parts[2].len() {

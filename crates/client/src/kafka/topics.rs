@@ -1,6 +1,6 @@
 //! Creates, grows and deletes topics.
 //!
-//! Invariant: when one of these has returned, every broker that answers shows the change, so that the next command finds it.
+//! Invariant: when one of these returns, every responsive broker shows the change, so that the next command sees it.
 use super::cluster::{cluster_of, question};
 use super::{BrokerClient, Kafka, Topic, check, only};
 use crate::Error;
@@ -14,9 +14,9 @@ use kafka_wire::messages::{CreatePartitionsRequest, CreateTopicsRequest, DeleteT
 pub struct NewTopic {
     /// Its name.
     pub name: String,
-    /// How many partitions it has; the cluster's default without.
+    /// The number of partitions; none for the cluster's default.
     pub partitions: Option<i32>,
-    /// How many copies each has; the cluster's default without.
+    /// The replication factor; none for the cluster's default.
     pub replicas: Option<i16>,
     /// Its settings.
     pub settings: Vec<(String, String)>,
@@ -26,14 +26,14 @@ impl Kafka {
     /// Creates a topic.
     ///
     /// # Errors
-    /// It exists, or the cluster refuses it.
+    /// It exists, or the cluster rejects it.
     pub async fn create_topic(&self, new: &NewTopic) -> Result<(), Error> {
         self.persist(|| async { self.at(self.controller().await?).create_topic(new).await }).await?;
         self.settle(&new.name, |topic| topic.is_some()).await;
         Ok(())
     }
 
-    /// Gives a topic so many partitions in all.
+    /// Increases a topic's partition count to `count`.
     ///
     /// # Errors
     /// There is no such topic, or it has as many or more.
@@ -46,14 +46,14 @@ impl Kafka {
     /// Deletes a topic with its records.
     ///
     /// # Errors
-    /// There is no such topic, or the cluster refuses.
+    /// There is no such topic, or the cluster rejects the request.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
         self.persist(|| async { self.at(self.controller().await?).delete_topic(name).await }).await?;
         self.settle(name, |topic| topic.is_none()).await;
         Ok(())
     }
 
-    /// Waits until the brokers show a topic as it is to be. The change is made, so nothing that fails here is an error.
+    /// Waits until the brokers show the change. It has already been made, so failures here are ignored.
     async fn settle(&self, name: &str, is_shown: impl Fn(Option<&Topic>) -> bool) {
         let Ok(cluster) = self.look(Some(&[]), false).await else { return };
         let question = question(Some(&[name]), false);

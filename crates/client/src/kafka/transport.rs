@@ -12,9 +12,9 @@ use std::fmt::Debug;
 /// The size in front of a frame.
 const SIZE_BYTES: usize = 4;
 
-/// Who takes requests to brokers.
+/// Carries requests to brokers.
 pub trait Transport: Debug + Send + Sync {
-    /// The answer of a broker to a request. Both are frames without their sizes.
+    /// Sends a request to a broker and returns its response. Both are frames without the size prefix.
     fn carry<'a>(&'a self, to: &'a Address, request: Bytes) -> BoxFuture<'a, Result<Bytes, Error>>;
 }
 

@@ -1,4 +1,4 @@
-//! Writes records to one topic, as an idempotent producer that waits for all copies in sync.
+//! Writes records to one topic, as an idempotent producer with `acks=all`.
 //!
 //! Invariants: a key goes to the partition that Kafka's Java producer chooses; a batch that is sent again is written once; the records of a
 //! partition keep their order.
@@ -14,7 +14,7 @@ use log::{BatchBuilder, Compression, RecordHeader};
 use net::Address;
 use std::collections::BTreeMap;
 
-/// How often a topic is looked for that a broker may just be creating for this producer.
+/// The number of lookups of a topic that a broker may be auto-creating for this producer.
 const NEW_TOPIC_ATTEMPTS: u32 = 8;
 
 /// A record to be written.
@@ -41,7 +41,7 @@ pub struct Writer {
     cluster: Cluster,
     producer: (i64, i16),
     sequences: BTreeMap<i32, i32>,
-    /// Whose turn it is for records without a key.
+    /// The round-robin counter for records without a key.
     turn: u32,
     written: u64,
 }
@@ -100,7 +100,7 @@ impl Writer {
     /// Writes records, one batch for each partition if the topic takes that. Those without a key stay together.
     ///
     /// # Errors
-    /// Some are refused, or were not acknowledged in time. The writer is of no use then, but for [`Writer::written`].
+    /// Some records were rejected or not acknowledged in time. The writer is then unusable, except for [`Writer::written`].
     pub async fn write(&mut self, records: &[Record]) -> Result<(), Error> {
         let count = self.partition_count();
         self.turn = self.turn.wrapping_add(1);
@@ -128,7 +128,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The number of the next record of a share.
+    /// The sequence number of the next record of a share.
     fn sequence(&self, share: &Share<'_>) -> i32 {
         let first = self.sequences.get(&share.partition).copied().unwrap_or(0);
         increment_sequence(first, i32::try_from(share.written).unwrap_or(i32::MAX))

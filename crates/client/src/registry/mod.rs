@@ -141,7 +141,7 @@ impl Registry {
         Ok(Registry { backend: backend.into(), reserve: None, timeout })
     }
 
-    /// A read-only registry whose GET requests are answered by a function of the path.
+    /// A read-only registry whose GET requests are served by a function of the path.
     pub fn in_process(get: impl Fn(String) -> Response + Send + Sync + 'static) -> Registry {
         Registry {
             backend: Backend::InProcess(Box::new(get)).into(),

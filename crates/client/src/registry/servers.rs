@@ -45,7 +45,7 @@ impl Servers {
         Ok(Servers { urls, preferred: AtomicUsize::new(0), tls, credentials })
     }
 
-    /// Uses the Kafka login if `SASL_INHERIT` asks for it, or if the servers `are_brokers` and the password is not exposed more
+    /// Uses the Kafka credentials if `SASL_INHERIT` is set, or if the servers `are_brokers` and the password is not exposed more
     /// than on the Kafka connection.
     pub(super) fn inherit_login(
         mut self,

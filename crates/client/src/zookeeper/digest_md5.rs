@@ -10,7 +10,8 @@ fn md5_hex(input: impl AsRef<[u8]>) -> String {
     format!("{:032x}", u128::from_be_bytes(Md5::digest(input).into()))
 }
 
-/// The response to a challenge, and what a server that knows the password answers to it. `None` if it is no challenge.
+/// The response to a challenge, and the reply expected from a server that knows the password. `None` if the challenge is
+/// malformed.
 pub(super) fn respond(challenge: &[u8], name: &str, password: &Secret) -> Option<(String, String)> {
     let parts = std::str::from_utf8(challenge).ok()?.split(',');
     let nonce = parts.map(str::trim).find_map(|part| part.strip_prefix("nonce=\"")?.strip_suffix('"'))?;

@@ -26,17 +26,17 @@ use tokio::time::Instant;
 pub const PORT_DEFAULT: u16 = 2181;
 /// How many events may wait to be taken.
 pub const EVENTS_MAX: usize = 100_000;
-/// The timeout that a session asks for, as zkCli's does.
+/// The requested session timeout, the same as zkCli's.
 const SESSION_TIMEOUT_MS: i32 = 30_000;
-/// The longest answer to a four-letter word that is read.
+/// The maximum size of the response to a four-letter command.
 const COMMAND_RESPONSE_BYTES_MAX: usize = 1 << 20;
 
-/// What a connect string says.
+/// A parsed connect string.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ensemble {
     /// The servers.
     pub servers: Vec<Address>,
-    /// The znode that stands for the root; empty for the root itself.
+    /// The chroot; empty for none.
     pub chroot: String,
 }
 
@@ -44,7 +44,7 @@ impl Ensemble {
     /// Reads `host:port,host:port/chroot`.
     ///
     /// # Errors
-    /// One of them is no address.
+    /// An address is invalid.
     pub fn parse(text: &str) -> Result<Ensemble, Error> {
         let (servers, chroot) = text.split_at(text.find('/').unwrap_or(text.len()));
         Ok(Ensemble {
@@ -54,12 +54,12 @@ impl Ensemble {
     }
 }
 
-/// What has happened to a znode that is watched.
+/// A watch event.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// What.
+    /// The event type.
     pub kind: EventType,
-    /// To which one.
+    /// The znode's path.
     pub path: String,
 }
 
@@ -80,10 +80,10 @@ pub struct ZooKeeper {
 }
 
 impl ZooKeeper {
-    /// Opens a session at the first server that answers, and logs in.
+    /// Opens a session on the first server that responds, and authenticates.
     ///
     /// # Errors
-    /// None does, or the login is refused.
+    /// None responds, or authentication fails.
     pub async fn connect(ensemble: &Ensemble, access: &Access<ZooKeeperLogin>) -> Result<ZooKeeper, Error> {
         let request = ConnectRequest {
             timeout_ms: SESSION_TIMEOUT_MS,
@@ -98,7 +98,7 @@ impl ZooKeeper {
     /// Continues the session on a new connection. It keeps its ephemeral znodes and loses its watches.
     ///
     /// # Errors
-    /// No server responds, which [may pass](Error::may_pass), or the session has expired.
+    /// No server responds, which is [retriable](Error::may_pass), or the session has expired.
     pub async fn resume(
         &mut self,
         ensemble: &Ensemble,
@@ -192,7 +192,7 @@ impl ZooKeeper {
         }
     }
 
-    /// The number of the server, which is the first byte of the sessions that it opens.
+    /// The server's ID, which is the first byte of the session IDs that it creates.
     pub fn server_number(&self) -> i32 {
         i32::from(self.id.to_be_bytes()[0])
     }
@@ -217,12 +217,12 @@ impl ZooKeeper {
         }
     }
 
-    /// Ends the session, and with it its ephemeral znodes. If that fails, the server does it when the session's time is over.
+    /// Closes the session, which deletes its ephemeral znodes. If that fails, the session expires after its timeout.
     pub async fn close(mut self) {
         let _expires_anyway = self.call(&Request::CloseSession, "/").await;
     }
 
-    /// Sends a request and waits for its answer. `path` is what an error is about.
+    /// Sends a request and waits for its response. `path` is used in errors.
     async fn call(&mut self, request: &Request, path: &str) -> Result<Response, Error> {
         let xid = self.send(request);
         self.answer(xid, request, path).await
@@ -245,7 +245,7 @@ impl ZooKeeper {
         xid
     }
 
-    /// Waits for the answer to a request. Those to earlier ones, which nobody waits for any more, are passed over.
+    /// Waits for the response to a request. Responses to earlier, abandoned requests are skipped.
     async fn answer(&mut self, xid: i32, request: &Request, path: &str) -> Result<Response, Error> {
         loop {
             let (header, mut body) = self.receive(self.time_limit).await?;
@@ -264,7 +264,7 @@ impl ZooKeeper {
         }
     }
 
-    /// The next frame; an event is put aside, too.
+    /// Receives the next frame. If it is an event, also queues it.
     async fn receive(&mut self, time_limit: Duration) -> Result<(ReplyHeader, Bytes), Error> {
         let mut frame = self.link.receive(time_limit).await?;
         self.last_heard = Instant::now();
@@ -281,13 +281,13 @@ impl ZooKeeper {
         Ok((header, frame))
     }
 
-    /// A path of the server as the user knows it.
+    /// Removes the chroot from a server path.
     fn within(&self, path: &str) -> String {
         let rest = path.strip_prefix(&self.chroot).unwrap_or(path);
         if rest.is_empty() { "/" } else { rest }.to_owned()
     }
 
-    /// A path of the user as the server knows it.
+    /// Adds the chroot to a user path.
     fn outside(&self, path: &str) -> jute::Text {
         let is_chroot = path == "/" && !self.chroot.is_empty();
         format!("{}{}", self.chroot, if is_chroot { "" } else { path }).into()
@@ -298,7 +298,7 @@ impl ZooKeeper {
     }
 }
 
-/// What a server answers to a four-letter word, such as `srvr`.
+/// A server's response to a four-letter command, such as `srvr`.
 ///
 /// # Errors
 /// It can't be reached.

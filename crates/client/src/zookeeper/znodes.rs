@@ -1,4 +1,4 @@
-//! What a session does with znodes.
+//! The znode operations of a session.
 use super::ZooKeeper;
 use crate::Error;
 use bytes::Bytes;
@@ -7,7 +7,7 @@ use jute::{
     PathWatchRequest, Request, Response, SetAclRequest, SetDataRequest, Stat,
 };
 
-/// How many requests are under way at once where many znodes are asked about.
+/// The number of pipelined requests when many znodes are queried.
 const WINDOW: usize = 256;
 
 /// How long a znode lives.
@@ -28,7 +28,7 @@ pub enum Kind {
 pub struct NewZnode {
     /// Its data.
     pub data: Option<Bytes>,
-    /// Who may do what with it.
+    /// Its ACL.
     pub acl: Vec<Acl>,
     /// How long it lives.
     pub kind: Kind,
@@ -41,7 +41,7 @@ pub fn child_of(parent: &str, name: &str) -> String {
     format!("{}/{name}", parent.trim_end_matches('/'))
 }
 
-/// Each of these fails if the server refuses or the connection is lost.
+/// Each of these fails if the server returns an error or the connection is lost.
 impl ZooKeeper {
     /// A znode's data and stat.
     pub async fn get(&mut self, path: &str) -> Result<(Option<Bytes>, Stat), Error> {
@@ -59,7 +59,7 @@ impl ZooKeeper {
         }
     }
 
-    /// Of each znode the sorted names of its children and its stat, or why the server has refused them.
+    /// Of each znode the sorted names of its children and its stat, or why the server has rejected them.
     pub async fn children(
         &mut self,
         paths: &[String],
@@ -74,7 +74,7 @@ impl ZooKeeper {
         Ok(answers.into_iter().map(|answer| answer.and_then(listed)).collect())
     }
 
-    /// The stat of each znode, or why the server has refused it.
+    /// The stat of each znode, or why the server has rejected it.
     pub async fn stats(&mut self, paths: &[String]) -> Result<Vec<Result<Stat, Error>>, Error> {
         let answers = self.call_each(paths, |this, path| Request::Exists(this.unwatched(path))).await?;
         let stat = |response| match response {
@@ -103,7 +103,7 @@ impl ZooKeeper {
         }
     }
 
-    /// Creates a znode, and gives the path that it has got.
+    /// Creates a znode and returns its actual path.
     pub async fn create(&mut self, at: &str, new: NewZnode) -> Result<String, Error> {
         let (NewZnode { data, acl, kind, is_sequential }, path) = (new, self.outside(at));
         let numbered = i32::from(is_sequential);
@@ -122,7 +122,7 @@ impl ZooKeeper {
         }
     }
 
-    /// Deletes znodes in this order, each if it has this version. Gives of each why the server has refused, if it has.
+    /// Deletes znodes in order, each conditional on its version. Returns a result for each.
     pub async fn delete(
         &mut self,
         paths: &[String],
