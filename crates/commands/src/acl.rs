@@ -3,7 +3,7 @@ use jute::{Acl, Id};
 
 /// The permissions with their bits, in zkCli's order.
 const PERMISSIONS: [(char, i32); 5] = [('c', 4), ('d', 8), ('r', 1), ('w', 2), ('a', 16)];
-/// Everybody may do everything.
+/// The ACL that grants all permissions to all clients.
 pub(crate) const OPEN: &str = "world:anyone:cdrwa";
 
 pub(crate) fn parse(text: &str) -> Result<Acl, String> {

@@ -72,7 +72,7 @@ fn describe(command: &Command, page: &mut String) {
     *page += &paragraphs(command.get_after_help().map(ToString::to_string));
 }
 
-/// Those under a heading, which many commands share, or else the others.
+/// Writes either the arguments under a heading, which many commands share, or the others.
 fn arguments(command: &Command, are_shared: bool, page: &mut String) {
     for argument in command.get_arguments().filter(|it| it.get_help_heading().is_some() == are_shared) {
         let short = argument.get_short().map(|letter| format!("-{letter}, ")).unwrap_or_default();
@@ -83,7 +83,7 @@ fn arguments(command: &Command, are_shared: bool, page: &mut String) {
     }
 }
 
-/// What is indented keeps its lines.
+/// Converts text to roff paragraphs. Indented text keeps its line breaks.
 fn paragraphs(text: Option<String>) -> String {
     let paragraph = |text: &str| match text.contains("\n  ") {
         true => format!(".PP\n.nf\n{}\n.fi\n", roff(text)),

@@ -1,4 +1,4 @@
-//! `config`: the settings of running nodes, and files before a node is started with them.
+//! `config`: shows and changes the settings of running nodes, and checks configuration files.
 use crate::failure::Failure;
 use crate::output::{Output, note};
 use crate::target::Context;
@@ -89,12 +89,12 @@ pub struct Check {
     pub overrides: Vec<(String, String)>,
 }
 
-/// What a node would say of its configuration.
+/// The result of checking a node's configuration.
 #[derive(Clone, Debug, Default)]
 pub struct ConfigReport {
-    /// Why it would not start.
+    /// The errors that would prevent startup.
     pub errors: Vec<String>,
-    /// What it would warn of.
+    /// The warnings.
     pub warnings: Vec<String>,
 }
 

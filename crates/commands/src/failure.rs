@@ -1,24 +1,24 @@
-//! How a command fails, and the exit code of each way.
+//! The kinds of command failure and their exit codes.
 use crate::output::note;
 use std::io;
 
 /// Why a command ends early.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
-    /// It could not be done, or the cluster is unwell: 1.
+    /// The operation failed, or the cluster is unhealthy: 1.
     Failed(String),
-    /// It was asked for wrongly: 2.
+    /// Invalid usage: 2.
     Usage(String),
-    /// What it is about is not there: 3.
+    /// The resource does not exist: 3.
     Missing(String),
-    /// Whoever read the output has had enough, as `head` does: 0.
+    /// The reader closed the output, as `head` does: 0.
     Unread,
-    /// The reason has been told; this is the code.
+    /// The reason has already been printed. Contains the exit code.
     Told(u8),
 }
 
 impl Failure {
-    /// Why, if that is still to be told.
+    /// The reason, if it has not been printed yet.
     pub(crate) fn reason(self) -> String {
         match self {
             Failure::Failed(reason) | Failure::Usage(reason) | Failure::Missing(reason) => reason,
@@ -26,7 +26,7 @@ impl Failure {
         }
     }
 
-    /// Says why, and gives the exit code.
+    /// Prints the reason and returns the exit code.
     pub(crate) fn tell(self) -> u8 {
         let (reason, code) = match self {
             Failure::Failed(reason) => (reason, 1),
@@ -53,7 +53,7 @@ impl From<client::Error> for Failure {
     }
 }
 
-/// Of writing the output.
+/// Converts an error from writing the output.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         match error.kind() {
@@ -63,7 +63,7 @@ impl From<io::Error> for Failure {
     }
 }
 
-/// An error with what can be done about it.
+/// An error message with advice.
 pub fn explained(error: &client::Error) -> String {
     match error {
         client::Error::Unfit { reason, .. } if reason.contains("trusted CA") => {

@@ -193,7 +193,7 @@ impl Seek {
                     "the group {group} has members; stop its consumers first"
                 )));
             }
-            // With its topics a group can be placed before its first consumer comes.
+            // If topics are given, a group's offsets can be set before its first consumer joins.
             Err(error) if !error.is_missing() || topics.is_empty() => return Err(error.into()),
             _ => {}
         }

@@ -68,16 +68,16 @@ use failure::Failure;
 use std::process::ExitCode;
 use target::Context;
 
-/// What only the whole program knows.
+/// The parts that only the binary can provide.
 #[derive(Clone, Copy, Debug)]
 pub struct Program {
     /// Its command line.
     pub definition: fn() -> clap::Command,
-    /// Reads a node's configuration as a start would.
+    /// Validates a node's configuration as startup does.
     pub check: fn(&Check) -> ConfigReport,
 }
 
-/// Does what was typed.
+/// Runs a parsed command.
 pub fn run(verb: ClientCommand, program: Program) -> ExitCode {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::Failed(format!("the command cannot be started: {error}")));
@@ -86,7 +86,7 @@ pub fn run(verb: ClientCommand, program: Program) -> ExitCode {
         let mut context = Context::new(target.unwrap_or_default(), program);
         let done = runtime.block_on(verb.carry_out(&mut context));
         runtime.block_on(context.close());
-        // A thread may still wait for a key, or for the name of a host.
+        // A thread may still be blocked on a key press or a DNS lookup.
         runtime.shutdown_background();
         done
     });

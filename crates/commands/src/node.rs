@@ -1,4 +1,4 @@
-//! `node`: who belongs to the cluster, and who votes.
+//! `node`: manages the cluster's members and voters.
 use crate::failure::Failure;
 use crate::node_state::NodeStateCommand;
 use crate::output::{Output, note};
@@ -173,7 +173,7 @@ async fn remove(kafka: &Kafka, id: i32, consent: Confirmation) -> Result<bool, F
     }
     if is_stopped {
         match kafka.unregister(id).await {
-            // A voter that was no broker.
+            // A voter that was not a broker.
             Err(error) if error.is_missing() && voter.is_some() => {}
             done => done?,
         }

@@ -104,7 +104,7 @@ async fn safe_to_stop(
     let Some(reason) = refusal(&check) else {
         return out.done(&format!("It is safe to stop node {id}."), &check);
     };
-    // A closed pipe must not turn the refusal into exit code 0.
+    // A closed pipe must not turn the rejection into exit code 0.
     let _printed = out.show(if out.is_json { &check } else { &check["partitions"] });
     Err(Failure::Failed(reason))
 }

@@ -1,6 +1,6 @@
-//! What a command prints: one value, as tables for people or as JSON for programs, so that both always say the same.
+//! Command output. One value is printed either as tables or as JSON, so that both always have the same content.
 //!
-//! Invariant: on a terminal and in tables, bytes that are no printable text are written as escapes.
+//! Invariant: on a terminal and in tables, unprintable bytes are escaped.
 use crate::failure::Failure;
 use crate::template::Template;
 use crate::terminal::wants_colour;
@@ -50,7 +50,7 @@ impl Output {
         Ok(self.out.write_all(for_people(value, wants_colour(self.is_terminal)).as_bytes())?)
     }
 
-    /// Says what was done: the sentence to people, the value to programs.
+    /// Reports a completed action: the sentence in text mode, the value in JSON mode.
     pub(crate) fn done(&mut self, sentence: &str, value: &Value) -> Result<(), Failure> {
         if self.is_json {
             self.json(value)
@@ -81,7 +81,7 @@ impl Output {
         Ok(self.out.write_all(self.delimiter.as_bytes())?)
     }
 
-    /// What a user has stored.
+    /// Prints user data.
     pub(crate) fn data(&mut self, bytes: &[u8]) -> Result<(), Failure> {
         match self.is_terminal {
             true => Ok(self.out.write_all(printable(bytes, &['\n', '\t']).as_bytes())?),
@@ -94,7 +94,7 @@ impl Output {
     }
 }
 
-/// Says something on the standard error, which nobody has to read.
+/// Prints a notice to standard error, ignoring write failures.
 pub(crate) fn note(text: &str) {
     let _unread = writeln!(io::stderr(), "zoolog: {}", printable(text.as_bytes(), &[]));
 }
@@ -131,7 +131,7 @@ pub(crate) fn put_bytes(object: &mut Value, name: &str, bytes: Option<&[u8]>) {
     }
 }
 
-/// Bytes as text, with `\x1b` for what is none and for control characters other than those `kept`.
+/// Bytes as text, with escapes such as `\x1b` for invalid UTF-8 and for control characters other than those `kept`.
 pub fn printable<'a>(bytes: &'a [u8], kept: &[char]) -> Cow<'a, str> {
     let is_escaped = |c: char| c.is_control() && !kept.contains(&c);
     if let Some(text) = std::str::from_utf8(bytes).ok().filter(|text| !text.contains(is_escaped)) {
@@ -195,7 +195,7 @@ fn aligned(lines: &[Vec<String>]) -> String {
     text
 }
 
-/// Never empty, so that `awk` counts columns as people do.
+/// Formats a table cell. It is never empty, so that `awk` sees the same columns as a reader.
 fn cell(value: &Value) -> String {
     match value {
         Value::String(text) if !text.is_empty() => printable(text.as_bytes(), &[]).into_owned(),
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn stored_bytes_cannot_steer_a_terminal() {
+    fn stored_bytes_cannot_control_a_terminal() {
         assert_eq!(
             printable(b"\x1b[2J\xff\xc2\x9b\r\n\xc3\xa4\"", &['\n']),
             "\\x1b[2J\\xff\\xc2\\x9b\\r\nä\""
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_that_are_no_text_survive_json() {
+    fn binary_data_survives_json() {
         let mut object = json!({});
         put_bytes(&mut object, "a", Some(b"\xff"));
         put_bytes(&mut object, "b", Some(b""));

@@ -1,4 +1,4 @@
-//! A place in each partition of a topic, as `read` and `group seek` are told it.
+//! A position in each partition of a topic, as specified to `read` and `group seek`.
 use crate::failure::Failure;
 use crate::output::warn;
 use crate::time;
@@ -7,7 +7,7 @@ use client::kafka::{Isolation, Kafka, OffsetSpec};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// A place in a partition.
+/// A position in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Position {
     Offset(i64),
@@ -38,7 +38,7 @@ impl Position {
         })
     }
 
-    /// Of each partition what lies between this place and the end. A place outside of a partition is its nearer end.
+    /// The offsets from this position to the end, for each partition. A position outside a partition is clamped to its range.
     pub(crate) async fn find(
         self,
         kafka: &Kafka,

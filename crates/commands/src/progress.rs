@@ -1,10 +1,10 @@
-//! One line on a terminal that says how far long work has come, and is gone when the work is.
+//! A progress line on the terminal, which is cleared when the work ends.
 use crate::terminal::prompt;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long work is silent at first, and how long a line stays.
+/// The delay before the first line, and the interval between updates.
 const INTERVAL: Duration = Duration::from_millis(250);
 
 pub(crate) struct Progress {

@@ -23,7 +23,7 @@ Examples:
   zoolog read orders -f -g billing   as a member of a consumer group
   zoolog read __znodes -f            every change to the tree";
 
-/// What stands for a key or a value that is null.
+/// The placeholder for a null key or value.
 const NULL: &[u8] = b"null";
 
 /// The arguments of `read`.
@@ -104,7 +104,7 @@ pub(crate) struct Read {
     pub(crate) target: Target,
 }
 
-/// `-o` is the offset for those who know kcat, and the output in every other command.
+/// The value of `-o`: an offset, as in kcat, or the output format, as in every other command.
 #[derive(Clone, Copy, Debug)]
 enum Either {
     Position(Position),
@@ -177,7 +177,7 @@ impl Read {
     ) -> Result<i64, Failure> {
         let (mut scratch, Fetched { partition, offsets, batches }) = (Scratch::new(), fetched);
         decoding.load(&self.topic, batches).await?;
-        // An offset that was not there yet when the reading began.
+        // An offset that did not exist yet when reading started.
         let first =
             if let (Position::Offset(offset), None) = (self.position(), &self.group) { offset } else { 0 };
         for batch in batches.iter().filter(|batch| !batch.header().is_control()) {

@@ -103,7 +103,7 @@ fn resize(cluster: &Cluster, topic: &Topic, factor: usize) -> Option<Targets> {
     Some(targets)
 }
 
-/// Asks before a change that leaves a partition with fewer replicas.
+/// Prompts before a change that leaves a partition with fewer replicas.
 pub(crate) async fn confirm(
     kafka: &Kafka,
     name: &str,

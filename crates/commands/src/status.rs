@@ -16,11 +16,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a server that is well takes at most.
+/// The maximum response time of a healthy server.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(5);
 /// The most unhealthy partitions in the table. JSON has all of them.
 const PARTITION_ROWS_MAX: usize = 50;
-/// The pause between two looks.
+/// The pause between two checks.
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// The arguments of `status`.
@@ -33,7 +33,7 @@ pub(crate) struct Status {
     wait: Option<u64>,
 }
 
-/// What one look has found.
+/// The result of one check.
 pub(crate) struct Findings {
     pub(crate) facts: Value,
     pub(crate) problems: Vec<String>,

@@ -1,4 +1,4 @@
-//! Which cluster is asked and as whom, and the clients that come of it.
+//! Selects the target cluster and credentials, and creates the clients.
 //!
 //! Invariants: flags take precedence over variables, variables over a profile, and all over the property file. A profile is
 //! never combined with a variable that specifies another cluster. A password is never an argument, which other users could read.
@@ -17,7 +17,7 @@ use client::{Access, KafkaLogin, ZooKeeperLogin, parse_servers};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// The longest wait that can be asked for: a day.
+/// The maximum timeout: one day.
 pub(crate) const SECONDS_MAX: u64 = 86_400;
 
 /// The flags that say where a cluster is.
@@ -81,15 +81,15 @@ pub struct Target {
     pub(crate) file: Properties,
 }
 
-/// The ways into a cluster, for a program beside this one that takes the same flags.
+/// The cluster connections, for a companion binary that takes the same flags.
 pub struct ClusterConnections {
     /// The client of the Kafka side.
     pub kafka: Kafka,
-    /// Whether somebody has said where that side is.
+    /// Whether the Kafka address was specified explicitly.
     pub names_kafka: bool,
-    /// Where the ZooKeeper side is and how it is entered, or why the flags don't say so.
+    /// The ZooKeeper address and connection settings, or why the flags do not yield them.
     pub zookeeper: Result<(Ensemble, Access<ZooKeeperLogin>), String>,
-    /// Whether somebody has said where that side is.
+    /// Whether the ZooKeeper address was specified explicitly.
     pub names_zookeeper: bool,
     /// The schema registry, which may turn out not to exist.
     pub registry: Registry,
@@ -163,10 +163,10 @@ impl Target {
         }
     }
 
-    /// Reads the flags, the variables and the file, and asks for the password if it has to. Nothing is connected.
+    /// Reads the flags, the variables and the file, and prompts for the password if necessary. It does not connect.
     ///
     /// # Errors
-    /// They make no sense.
+    /// They are invalid.
     pub fn entrances(self) -> Result<ClusterConnections, String> {
         let mut context = Context::new(self.resolve().map_err(Failure::reason)?, ());
         Ok(ClusterConnections {
@@ -213,13 +213,13 @@ impl<P> Context<P> {
         Ok(Registry::for_cluster(kafka, urls.filter(|it| !it.is_empty()), self.properties("ssl"))?)
     }
 
-    /// A client of its own, with this patience unless the user has said otherwise.
+    /// A separate client, with this timeout unless the user has set one.
     pub(crate) fn new_kafka(&mut self, time_limit: Duration) -> Result<Kafka, Failure> {
         let mut properties = self.properties("ssl");
         let protocol =
             value(&properties, "security.protocol").unwrap_or("PLAINTEXT").trim().to_ascii_uppercase();
         let login = self.login()?;
-        // With a user of the command line the file needs none.
+        // If the command line specifies a user, the file needs no credentials.
         let logs_in = protocol.starts_with("SASL_") && login.is_none();
         match (self.has_tls() || protocol.ends_with("SSL"), logs_in) {
             (true, true) => properties.push("security.protocol", "SASL_SSL"),
@@ -240,7 +240,7 @@ impl<P> Context<P> {
         Ok(Kafka::new(parse_servers(servers, kafka::PORT_DEFAULT)?, access))
     }
 
-    /// Where the ZooKeeper side is and how it is entered, but for a login of the command line.
+    /// The ZooKeeper address and connection settings, without credentials from the command line.
     pub(crate) fn ensemble(
         &self,
         time_limit: Duration,
@@ -255,12 +255,12 @@ impl<P> Context<P> {
         Ok((Ensemble::parse(servers)?, access))
     }
 
-    /// The same with the login.
+    /// The same, with the credentials.
     pub(crate) fn entry(&mut self) -> Result<(Ensemble, Access<ZooKeeperLogin>), Failure> {
         let (ensemble, mut access) = self.ensemble(client::TIMEOUT_DEFAULT)?;
         if let Some((name, password)) = self.login()? {
             let by_sasl = self.target.mechanism.iter().any(|name| name.eq_ignore_ascii_case("DIGEST-MD5"));
-            // A digest login sends the password as it is, which somebody who has chosen another way doesn't expect.
+            // Digest authentication sends the password in clear text, which a user who chose another mechanism does not expect.
             if !self.target.mechanism.is_empty()
                 && !self.target.mechanism.iter().any(|name| is_zookeepers(name))
             {

@@ -1,10 +1,10 @@
-//! The terminal, if there is one: colour, questions, and keys one by one.
+//! Terminal support: colour, prompts and raw key input.
 use crate::failure::Failure;
 use crate::output::{printable, warn};
 use rustix::termios::{self, LocalModes, OptionalActions, SpecialCodeIndex, Termios};
 use std::io::{self, IsTerminal as _, Read as _, Write as _};
 
-/// The answer to a question that would otherwise be asked.
+/// The flag that skips a confirmation prompt.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Confirmation {
     /// Skips the confirmation prompt
@@ -13,7 +13,7 @@ pub(crate) struct Confirmation {
 }
 
 impl Confirmation {
-    /// Goes on only after a yes. `deed` is such as `delete the topic orders`.
+    /// Succeeds only if the user confirms. `deed` is a phrase such as `delete the topic orders`.
     pub(crate) fn to(self, deed: &str) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
@@ -34,21 +34,21 @@ impl Confirmation {
     }
 }
 
-/// Asks at the terminal whether the user wants to do something.
+/// Prompts the user to confirm an action.
 pub fn agrees(deed: &str) -> bool {
     prompt(&format!("Do you want to {}? [y/N] ", printable(deed.as_bytes(), &[])));
     let mut answer = String::new();
     io::stdin().read_line(&mut answer).is_ok() && matches!(&*answer.trim().to_lowercase(), "y" | "yes")
 }
 
-/// Whether a stream gets colour: a terminal does, unless `NO_COLOR` or `TERM` say otherwise.
+/// Whether to use colour on a stream: yes for a terminal, unless `NO_COLOR` or `TERM` disable it.
 pub fn wants_colour(is_terminal: bool) -> bool {
     is_terminal
         && std::env::var_os("NO_COLOR").is_none_or(|it| it.is_empty())
         && std::env::var_os("TERM").is_none_or(|it| it != "dumb")
 }
 
-/// Whether somebody can be asked.
+/// Whether a terminal is available for prompts.
 pub(crate) fn is_there() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
@@ -58,7 +58,7 @@ pub(crate) fn prompt(text: &str) {
     let _gone = io::stderr().write_all(text.as_bytes());
 }
 
-/// Asks for a password, which is not shown. `None` if the user gives up.
+/// Prompts for a password without echo. `None` if the user cancels.
 pub(crate) fn ask_password(label: &str) -> Option<String> {
     let _keys = RawMode::one_by_one().ok()?;
     prompt(&format!("{label}: "));
@@ -89,7 +89,7 @@ pub(crate) fn columns() -> usize {
     }
 }
 
-/// While this lives, the terminal hands over each key at once, Ctrl-C too, and shows none.
+/// While this lives, the terminal delivers each key at once, including Ctrl-C, without echo.
 pub(crate) struct RawMode(Termios);
 
 impl RawMode {

@@ -337,7 +337,7 @@ async fn details(kafka: &Kafka, name: &str, has_defaults: bool) -> Result<Value,
             let shown = settings.iter().filter(|setting| has_defaults || setting.source != Source::Default);
             details["settings"] = shown.map(config::row).collect();
         }
-        // Who may read a topic need not see its settings.
+        // A client that may read a topic is not necessarily allowed to see its settings.
         Err(error @ client::Error::Kafka { .. }) => {
             crate::output::note(&format!("cannot show the topic configuration: {error}"))
         }

@@ -1,6 +1,6 @@
 //! `watch`: prints a znode, then what happens to it and to those below it.
 //!
-//! Invariant: changes that may have been missed, because the connection was lost, are said to be.
+//! Invariant: if changes may have been missed because the connection was lost, that is reported.
 use crate::failure::Failure;
 use crate::output::{Output, note, put_bytes};
 use crate::subcommand::until_interrupted;
@@ -42,7 +42,7 @@ impl From<Error> for Stop {
 impl Watch {
     pub(crate) async fn run(mut self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         let (ensemble, access) = context.entry()?;
-        // A session of its own, whose end is that of the watch.
+        // Use a separate session, so that closing it removes the watch.
         let mut session = ZooKeeper::connect(&ensemble, &access).await?;
         let watching = async {
             loop {

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::io::Read as _;
 
-/// The most data that is taken from the standard input; servers take a megabyte unless they are told otherwise.
+/// The maximum data read from standard input. Servers accept one megabyte by default.
 const DATA_BYTES_MAX: u64 = 100 << 20;
-/// How many znodes are asked about or deleted between two signs of progress.
+/// The number of znodes queried or deleted between two progress updates.
 const CHUNK_ZNODES: usize = 1024;
 
 /// Reads a path. A slash at its end, as completion leaves one, means nothing.
@@ -80,7 +80,7 @@ impl Ls {
     }
 }
 
-/// The paths below a znode, each parent in front of its children, and why some could not be looked into.
+/// The paths below a znode, parents before children, and the errors for those that could not be listed.
 async fn below(
     session: &mut ZooKeeper,
     root: &str,
@@ -194,7 +194,7 @@ fn data_of(argument: Option<OsString>, context: &Context) -> Result<Option<Bytes
     }
 }
 
-/// A server answers a request that is too large by closing the connection.
+/// Adds a hint to a write error: a server closes the connection if a request is too large.
 fn of_writing(error: client::Error, bytes: usize) -> Failure {
     match error {
         client::Error::Lost { .. } if bytes + 1024 > jute::MAX_BUFFER_DEFAULT => {
@@ -313,7 +313,7 @@ pub(crate) async fn create_parents(
 ) -> Result<(), client::Error> {
     let parents: Vec<String> =
         path.match_indices('/').skip(1).map(|(end, _)| path[..end].to_owned()).collect();
-    // Looked at first: who may not create a znode is refused even if it exists.
+    // Check existence first: without the CREATE permission, a create is denied even if the znode exists.
     for (parent, found) in parents.iter().zip(session.stats(&parents).await?) {
         if found.is_err_and(|error| error.is_missing()) {
             let new =

@@ -1,4 +1,4 @@
-//! What Tab adds: commands, flags, and the names of znodes, topics and groups as the cluster has them now.
+//! Tab completion of commands, flags, and the cluster's current znodes, topics and groups.
 use super::{Line, words};
 use crate::failure::Failure;
 use crate::target::Context;
@@ -11,9 +11,9 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// How many choices are listed.
 const LISTED_MAX: usize = 100;
 
-/// The word that is being typed, and what it may become. A whole word ends with a space.
+/// The word being typed, and its possible completions. A complete word ends with a space.
 pub(super) async fn choices(line: &str, context: &mut Context) -> (String, Vec<String>) {
-    // With a letter behind it, a word that is not begun yet is one, too.
+    // Append a letter, so that an empty last word is also split off.
     let mut before = words::split(&format!("{line}x")).unwrap_or_default();
     let mut word = before.pop().unwrap_or_default();
     word.pop();
@@ -58,7 +58,7 @@ async fn paths(word: &str, context: &mut Context) -> Result<Vec<String>, Failure
     Ok(paths)
 }
 
-/// What all choices have behind the word, as it has to be typed.
+/// The suffix that all choices share after the word, escaped as it must be typed.
 pub(super) fn addition(word: &str, choices: &[String]) -> Option<String> {
     let mut common = choices.first()?.as_str();
     while !choices.iter().all(|choice| choice.starts_with(common)) {

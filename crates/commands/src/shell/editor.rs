@@ -1,4 +1,4 @@
-//! The line that is being typed, with the keys of readline that most people use, and the lines before it.
+//! A line editor with history and the common readline keys.
 const PROMPT: &str = "zoolog> ";
 /// How many lines are remembered.
 const HISTORY_MAX: usize = 1000;
@@ -40,7 +40,7 @@ const fn control(letter: char) -> char {
     (letter as u8 & 0x1f) as char
 }
 
-/// What a key has led to.
+/// The result of a key press.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Editing,
@@ -101,7 +101,7 @@ impl Editor {
         self.line[..self.cursor].iter().collect()
     }
 
-    /// What draws the line anew. One that is too long moves sideways.
+    /// The output that redraws the line. A line that is too long scrolls horizontally.
     pub(super) fn drawing(&self, columns: usize) -> String {
         let room = columns.saturating_sub(PROMPT.len() + 1).max(1);
         let first = self.cursor.saturating_sub(room);

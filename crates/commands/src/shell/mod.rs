@@ -1,6 +1,7 @@
 //! `shell`: one command after the other with the same connections, typed or from a script.
 //!
-//! Invariants: the session lives as long as the shell, and its loss is told; a script ends at its first failure, with that one's exit code.
+//! Invariants: the session lives as long as the shell, and its loss is reported. A script stops at its first failure, with that
+//! exit code.
 mod complete;
 mod editor;
 mod words;
@@ -20,7 +21,7 @@ use std::io::Stdin;
 use std::sync::Arc;
 use tokio::task::spawn_blocking;
 
-/// The exit code of what Ctrl-C has ended.
+/// The exit code after Ctrl-C.
 const INTERRUPTED: u8 = 130;
 
 /// The commands of zoolog, without that word. Tab completes; `exit` or Ctrl-D ends.
@@ -93,7 +94,7 @@ async fn obey(line: &str, context: &mut Context) -> Result<(), Failure> {
     beside(&mut parked.session, verb.carry_out(parked.context)).await
 }
 
-/// Gives the session back, also to a command that Ctrl-C ends.
+/// Returns the session to the context, even if Ctrl-C interrupts the command.
 struct Parked<'a> {
     session: Option<ZooKeeper>,
     context: &'a mut Context,
@@ -105,7 +106,7 @@ impl Drop for Parked<'_> {
     }
 }
 
-/// Does something else while the session is kept alive.
+/// Runs `work` while keeping the session alive.
 async fn beside<T>(session: &mut Option<ZooKeeper>, work: impl Future<Output = T>) -> T {
     let mut work = std::pin::pin!(work);
     if let Some(living) = session {

@@ -1,6 +1,6 @@
 //! Parses dates and times as `date`, logs and common tools print them.
 //!
-//! The time of day, its zone and the date are cut out of the text in turn, wherever they stand.
+//! The time of day, its zone and the date are cut out of the text in turn, wherever they appear.
 //!
 //! Invariant: every part of the text is used or known to be redundant, and a text with two readings is rejected.
 use super::zones::{LocalZone, parse_offset};

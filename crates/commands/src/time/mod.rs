@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn people_may_leave_out_what_they_like() {
+    fn parts_of_a_time_can_be_omitted() {
         for text in [
             "1709251200",
             "1709251200.000123",

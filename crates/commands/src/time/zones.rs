@@ -1,6 +1,6 @@
 //! The UTC offsets of time zone abbreviations.
 //!
-//! Invariant: an abbreviation with several common meanings is accepted only if this machine's zone uses it.
+//! Invariant: an abbreviation with several common meanings is accepted only if this host's zone uses it.
 use std::path::Path;
 
 const ZONE_FILES: &str = "/usr/share/zoneinfo";
@@ -35,7 +35,7 @@ const OFFSETS: &[(i64, &[&str])] = &[
 ];
 const AMBIGUOUS: [&str; 5] = ["AST", "CST", "GST", "IST", "SST"];
 
-/// The abbreviations of this machine's zone, with their minutes east of UTC.
+/// The abbreviations of this host's zone, with their minutes east of UTC.
 #[derive(Default)]
 pub(super) struct LocalZone(Vec<(String, i64)>);
 
