@@ -1,7 +1,7 @@
 //! Earlier states of the znode tree.
 //!
 //! [`History`] serves point-in-time requests. `query` resolves their points, and `replay` rebuilds a part of the
-//! tree from a snapshot and the log. `reads` and `changes` answer the read-only requests. `plan` and `undo` compute
+//! tree from a snapshot and the log. `reads` and `changes` serve the read-only requests. `plan` and `undo` compute
 //! the writes of a restore or an undo, and `apply` executes them. `accident` finds the transactions
 //! of the last deletion or update, `counters` keeps versions and sequence numbers unique, and `reserved` names what is
 //! never written. `access` has the permission rules.

@@ -14,11 +14,11 @@ use ensemble::{Chroot, Ensemble, ZNODES_TOPIC};
 use std::collections::{BTreeMap, BTreeSet};
 use tree::{ANY_VERSION, AclList, Create, CreateMode, Op, Owner, RawStat, Zxid};
 
-/// The way from a tree to a snapshot's.
+/// The writes that turn a tree into that of a snapshot.
 pub struct Restore {
     live: Znodes,
     wanted: Znodes,
-    /// The znodes of the tree that have to go, some of them to come back as another kind.
+    /// The znodes that must be deleted, some to be recreated as another kind.
     doomed: BTreeSet<Box<str>>,
     left_out: Vec<String>,
     conflicts: Vec<String>,
@@ -28,7 +28,7 @@ pub struct Restore {
 impl Restore {
     /// Compares a copy of the tree, which has its own Kafka at `kafka`, with a snapshot's znodes.
     pub fn new(mut live: Znodes, kafka: Option<&Chroot>, mut wanted: Znodes) -> Restore {
-        // The Kafka of another Zoolog would pass for this one's.
+        // The Kafka metadata of another Zoolog cluster would be mistaken for this one's.
         let foreign = wanted.nodes.contains_key(&*layout::topic_path(ZNODES_TOPIC)).then(Chroot::default);
         let Reserved { subtrees: mut of_kafka, shared } = Reserved::below(kafka.into_iter().chain(&foreign));
         for root in shared {
@@ -131,7 +131,7 @@ impl Restore {
         &self.conflicts
     }
 
-    /// The paths at which the tree stays other than the snapshot.
+    /// The paths at which the tree will still differ from the snapshot.
     pub fn left_out(&self) -> &[String] {
         &self.left_out
     }
@@ -207,7 +207,7 @@ fn data_of(node: &Znode) -> Option<Bytes> {
     node.data.as_deref().map(Bytes::copy_from_slice)
 }
 
-/// A snapshot that was written while an ACL changed may lack it; then nobody gets more than he had.
+/// A snapshot written during an ACL change may lack the ACL. The znode is then closed, so that no client gains access.
 fn acl_of(node: &Znode) -> AclList {
     node.acl.clone().unwrap_or_else(AclList::closed)
 }
@@ -247,7 +247,7 @@ mod tests {
 
     const SESSION: SessionId = SessionId(7);
 
-    /// Carries out a request if the tree takes it.
+    /// Executes a request if the tree accepts it.
     fn write(tree: &mut Tree, request: &Request) -> bool {
         let (auth, options) = ([AuthId::superuser()], Options { extended_types: true, ..Options::default() });
         let session = tree.session(SESSION).map(|_| SESSION);
@@ -346,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn what_sessions_and_kafka_have_stays() {
+    fn ephemeral_znodes_and_kafka_metadata_are_preserved() {
         let plain = |paths: &[&str]| {
             paths.iter().map(|path| create(path, CreateMode::Persistent)).collect::<Vec<_>>()
         };

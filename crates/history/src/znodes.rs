@@ -20,7 +20,7 @@ pub const QUOTA_STATS: &str = "/zookeeper_stats";
 pub struct Znode {
     /// None is null, which is not empty.
     pub data: Option<Box<[u8]>>,
-    /// None while a snapshot has named a list that it doesn't hold; the log behind it tells.
+    /// None if a snapshot references an ACL that it does not contain. The log after the snapshot supplies it.
     pub acl: Option<AclList>,
     /// `ephemeralOwner` as Apache stores it.
     pub owner: i64,
@@ -35,7 +35,8 @@ impl Znode {
         Box::new(Znode { data, acl, owner: 0, stat: RawStat::default() })
     }
 
-    /// The session that it dies with. Up to 3.4.5 ids could begin with 0xff, as a time to live does, which has zeros behind that.
+    /// The owning session of an ephemeral znode. Up to 3.4.5, session IDs could begin with 0xff like a TTL marker, but that is
+    /// followed by zeros.
     pub fn session(&self) -> Option<i64> {
         let is_ttl = self.owner >> 40 == Owner::Ttl(0).to_raw() >> 40;
         (!is_ttl && self.owner != 0 && self.owner != Owner::Container.to_raw()).then_some(self.owner)
@@ -122,7 +123,7 @@ impl Znodes {
         }
     }
 
-    /// The highest zxid in any stat, but for the list of members: each server writes that by itself.
+    /// The highest zxid in any stat, except that of the member list, which each server writes itself.
     pub fn highest_zxid(&self) -> Zxid {
         let stats =
             self.nodes.iter().filter(|(path, _)| &***path != tree::CONFIG).map(|(_, node)| &node.stat);
