@@ -81,7 +81,7 @@ impl Access {
         self.require(Describe, subject::topic(subject))
     }
 
-    /// A reference does not open [`LATEST`], because that would tell whether later versions exist.
+    /// A reference does not open [`LATEST`], because that would reveal whether later versions exist.
     pub(crate) fn require_version(&self, state: &State, subject: &str, number: i32) -> Result<()> {
         let is_open =
             number != LATEST && state.version(subject, number).is_some_and(|it| self.may_read(state, it));

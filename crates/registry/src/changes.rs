@@ -209,7 +209,7 @@ impl Catalog<'_> {
         if *id > 0 {
             return is_equal(candidate.is_compared_canonically());
         }
-        // A client that asks for normalization gets a normalized text.
+        // A client that requests normalization gets a normalized text.
         Ok(self.fingerprint(old, false)? == Some(hash(&definition.text))
             || (candidate.normalize
                 && definition.format == Format::Protobuf

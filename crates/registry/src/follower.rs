@@ -1,4 +1,4 @@
-//! Keeps the state current. One task reads the committed log from the leader: periodically, and whenever a request asks for it.
+//! Keeps the state current. One task reads the committed log from the leader: periodically, and whenever a request requires it.
 //!
 //! Requests that wait at the same time share one round. Such a round first confirms the leader with the quorum, so it includes
 //! every change that was acknowledged before it began.

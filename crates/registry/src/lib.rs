@@ -1,7 +1,7 @@
 //! A schema registry with Confluent's REST API, whose state is the topic `_schemas`.
 //!
 //! The logic performs no I/O: `records` parses the topic into `state`, `request` routes a request and `access` authorizes it,
-//! `queries` answers it, and `changes` turns it into new records. `service` connects these to the cluster: `follower` keeps the
+//! `queries` serves it, and `changes` turns it into new records. `service` connects these to the cluster: `follower` keeps the
 //! state current on every node, `leader` serves the log and executes changes, and `peers` carries requests between them.
 //! `validation` checks produced batches, `memory` bounds parsing, and `audit` logs changes.
 //! The `admin` crate provides HTTP and authentication.

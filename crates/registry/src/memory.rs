@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 /// The bytes of one permit.
 const UNIT: usize = 1 << 10;
-/// Large queries are refused at once if the waiting requests need more than this many times the whole memory.
+/// Large queries are rejected at once if the waiting requests need more than this many times the whole memory.
 const WAITING_FACTOR_MAX: usize = 2;
 /// A request is large if it needs more than this.
 const SMALL_BYTES_MAX: usize = 24 << 20;
@@ -94,7 +94,7 @@ impl Memory {
         })
     }
 
-    /// Waits for memory, in the order of arrival. A change is never refused early, because only one at a time waits.
+    /// Waits for memory, in the order of arrival. A change is never rejected early, because only one at a time waits.
     pub(crate) async fn wait(
         &self,
         bytes: usize,

@@ -1,4 +1,4 @@
-//! Authorizes requests, and answers those that change nothing. Lists contain only the subjects that the client may read directly.
+//! Authorizes requests, and serves those that change nothing. Lists contain only the subjects that the client may read directly.
 use crate::access::denied;
 use crate::catalog::{Catalog, version_not_found};
 use crate::error::require;
@@ -34,7 +34,7 @@ fn render(request: &Request, version: &Version, schema: &str) -> String {
     }
 }
 
-/// Answers a lookup by ID if that takes no parsing and no search.
+/// Serves a lookup by ID if that takes no parsing and no search.
 pub(crate) fn cached(state: &State, request: &Request, access: &Access) -> Option<String> {
     let versions = state.identified(request.context(), request.id?).take(CACHED_VERSIONS_MAX);
     let is_wanted =
