@@ -22,7 +22,7 @@ pub enum RemoteError {
     /// The request failed. A write may still have taken effect, or take effect later.
     #[error("the bucket is unavailable: {0}")]
     Unavailable(String),
-    /// A backup cannot be read or written without a key. The objects are not damaged.
+    /// A backup cannot be read or written without a key. The objects are not corrupt.
     #[error("{0}")]
     Encryption(String),
 }

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const SETTING: &str = "remote.backup.encryption.key.file";
-/// The object whose existence says that the cluster encrypts its backups.
+/// The object whose existence indicates that the cluster encrypts its backups.
 const MARKER: &str = "backup/encrypted";
 const KEY_BYTES: usize = 32;
 const KEY_ID_BYTES: usize = 8;
