@@ -25,7 +25,7 @@ pub(crate) fn is_name(text: &str) -> bool {
     !text.contains(|it: char| it.is_ascii_digit())
 }
 
-/// The reason why [`float`] refuses a number, for the end of an error message.
+/// The reason why [`float`] rejects a number, for the end of an error message.
 pub(crate) fn rounding<F: FromStr + std::fmt::Debug>(text: &str) -> String {
     text.parse::<F>().map_or(String::new(), |nearest| format!(", which would be stored as {nearest:?}"))
 }

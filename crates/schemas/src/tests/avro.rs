@@ -46,7 +46,7 @@ const TYPES: [&str; 24] = [
 ];
 
 #[test]
-fn every_pair_of_types_is_judged_as_apache_avro_judges_it() {
+fn compatibility_of_every_pair_of_types_matches_apache_avro() {
     let all = TYPES.map(|it| (it, parse(Avro, &field(it)), apache(&field(it))));
     for (writer, reader) in all.iter().flat_map(|writer| all.iter().map(move |reader| (writer, reader))) {
         let expected = matches!(SchemaCompatibility::can_read(&writer.2, &reader.2), Ok(Full));
