@@ -1,4 +1,4 @@
-//! What validating and appending cost per record on this machine, without the network.
+//! Measures the per-record cost of validation and append on this host, without the network.
 //!
 //! `append_cost DIR [SECONDS]` appends batches of several shapes and prints nanoseconds per record and MB/s.
 use base::World;
@@ -35,7 +35,7 @@ fn measure(
     let now = world.clock.wall_ms();
     let mut builder = BatchBuilder::new(0).compression(Compression::new(codec));
     for record in 0..count {
-        // Half of every value repeats, so that codecs have something to do and something to find.
+        // Half of every value is repetitive, so that the values are partly compressible.
         let value: Vec<u8> =
             (0..size).map(|at| if at % 2 == 0 { b'x' } else { (at * 31 + record * 17) as u8 }).collect();
         builder.append(now, None, Some(&value), &[])?;

@@ -1,4 +1,4 @@
-//! Writes a data folder with one log of everything that the format has, for Apache's DumpLogSegments to judge.
+//! Writes a data directory with one log that uses every feature of the format, for validation by Apache's DumpLogSegments.
 //!
 //! `sample_folder DIR` makes `DIR/sample-0`: all codecs, two producers, several segments and epochs, tombstones,
 //! control records, and a compaction over half of it.

@@ -1,8 +1,8 @@
 //! The aborted transactions of a log: the `.txnindex` of the segment that holds their marker, in Kafka's format.
 //!
-//! A reader of committed data gets aborted records like all others, and with them the list by which it leaves them out. So, unlike the
-//! other indexes, this one must be complete. Invariants: an entry is there before its marker can be read, and is flushed with it; entries
-//! are in the order of their markers; a segment without an abort has no file.
+//! A `read_committed` consumer receives aborted records like all others, along with the list that it uses to filter them out. So,
+//! unlike the other indexes, this one must be complete. Invariants: an entry exists before its marker is readable, and is flushed
+//! with it; entries are in marker order; a segment without an abort has no file.
 //!
 //! The format has no checksum, and a missing file looks like a segment without aborts. So entries are used only if they match a checksum kept in
 //! memory. Those of an earlier process get one when `rebuild` has derived them from the segment's batches.
@@ -21,13 +21,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// An aborted transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Aborted {
-    /// Whose it was.
+    /// The producer that owned the transaction.
     pub producer_id: i64,
     /// The offset of its first record.
     pub first_offset: i64,
     /// The offset of its marker.
     pub last_offset: i64,
-    /// Every transaction that began below this offset had its marker by then.
+    /// The last stable offset at the time of the abort: every transaction that began below it was complete.
     pub last_stable_offset: i64,
 }
 
@@ -96,7 +96,7 @@ fn checksum(entries: &[Aborted], from: i64) -> u32 {
 pub(crate) struct AbortedIndex {
     index: Index<Aborted>,
     exists: AtomicBool,
-    /// Whether the file may lack something that the medium should have.
+    /// Whether the file may have changes that are not fsynced.
     is_unsynced: AtomicBool,
     /// Held while the entries change or are loaded.
     verified: Mutex<Verified>,
@@ -122,7 +122,7 @@ impl AbortedIndex {
         self.exists.load(Ordering::Acquire)
     }
 
-    /// Does something with the index unless there is none, as that would make one.
+    /// Runs a closure on the index only if its file exists, because accessing it would create the file.
     fn with<T: Default>(
         &self,
         action: &'static str,
@@ -198,7 +198,7 @@ impl AbortedIndex {
         verified.open_at_end.as_ref().is_some_and(|open| open.values().all(|first| *first >= offset))
     }
 
-    /// Whether it holds whole entries, the last of which is that of a marker within these offsets.
+    /// Whether the file contains only complete entries, and the marker of the last one is within `offsets`.
     pub(crate) fn is_sane(&self, offsets: std::ops::Range<i64>) -> Result<bool, LogError> {
         let is_torn = self.with("reading", |index| index.length_is_sane().map(|is_sane| !is_sane))?;
         let fits =
@@ -206,7 +206,7 @@ impl AbortedIndex {
         Ok(!is_torn && self.last()?.is_none_or(fits))
     }
 
-    /// Removes the entries whose marker is at or behind `offset`.
+    /// Removes the entries whose marker is at or after `offset`.
     pub(crate) fn truncate_to(&self, offset: i64) -> Result<(), LogError> {
         let entries = self.entries(i64::MAX)?;
         let mut verified = self.verified.lock();
@@ -233,7 +233,7 @@ impl AbortedIndex {
         Ok(())
     }
 
-    /// Writes what waits in memory.
+    /// Writes the buffered entries to the file.
     pub(crate) fn write(&self) -> Result<(), LogError> {
         self.with("writing", Index::write)
     }
@@ -255,11 +255,11 @@ impl AbortedIndex {
 }
 
 impl Log {
-    /// The aborted transactions that may have records from `from` up to `until`, in the order of their markers. To be asked after these
-    /// were read, for offsets below the last stable one. Costs nothing behind the last abort.
+    /// The aborted transactions that may have records between `from` and `until`, in marker order. Call it after reading those
+    /// records, for offsets below the last stable offset. It costs nothing for offsets after the last abort.
     ///
     /// # Errors
-    /// `from` has been deleted meanwhile, and perhaps what tells of its transactions.
+    /// `from` has been deleted in the meantime, possibly along with its transaction index.
     pub fn aborted_between(&self, from: i64, until: i64) -> Result<Vec<Aborted>, LogError> {
         // Without a transactional batch among the records, the list has no effect and is not worth a rebuild.
         let verifies = from < self.integrity.inherited_end.load(Ordering::Acquire)
@@ -304,7 +304,7 @@ impl Log {
         Ok(found)
     }
 
-    /// Looks up where the last abort is, after the log was opened or cut.
+    /// Finds the last abort, after the log was opened or truncated.
     pub(crate) fn find_last_aborted(&self) -> Result<(), LogError> {
         let segments = self.segments.read();
         let last =

@@ -1,7 +1,7 @@
 //! A record batch: a copy of its 61 header bytes, and its body as a slice of the frame or file that it came from.
 //!
 //! Invariant: `header` is always the parsed form of `head`, and `body` has exactly the bytes that the header declares.
-//! Changes go into the head only; the body is never copied nor touched.
+//! Only the head is ever modified; the body is neither copied nor changed.
 use crate::header::{
     ATTRIBUTES_AT, BASE_OFFSET_AT, BatchHeader, CRC_AT, HEADER_SIZE, HeaderFault, LEADER_EPOCH_AT, LENGTH_AT,
     LENGTH_OVERHEAD, LOG_APPEND_TIME_BIT, MAX_TIMESTAMP_AT,
@@ -11,18 +11,18 @@ use bytes::{Buf, Bytes, BytesMut};
 use crc_fast::{CrcAlgorithm, Digest};
 use thiserror::Error;
 
-/// Why bytes don't hold a whole batch.
+/// Why a buffer does not contain a complete batch.
 #[derive(Clone, Copy, Debug, Error, PartialEq, Eq)]
 pub enum ParseFault {
     /// The header can't be read.
     #[error(transparent)]
     Header(#[from] HeaderFault),
-    /// The batch ends after the bytes that are there.
+    /// The batch extends past the end of the buffer.
     #[error("a record batch declares {declared} bytes, but only {available} are available")]
     Incomplete {
         /// The size that the batch declares, header included.
         declared: usize,
-        /// The bytes there.
+        /// The number of bytes available.
         available: usize,
     },
 }
@@ -33,7 +33,7 @@ pub struct Batch {
     header: BatchHeader,
     head: [u8; HEADER_SIZE],
     body: Bytes,
-    /// Whether the CRC is known to be that of the content: it was computed here, or found right.
+    /// Whether the CRC is known to match the content, because it was computed or verified here.
     crc_is_known: bool,
 }
 
@@ -46,7 +46,7 @@ impl PartialEq for Batch {
 impl Eq for Batch {}
 
 impl Batch {
-    /// Takes the batch at the start of `bytes`; what follows it is ignored. Checks lengths and magic, nothing else.
+    /// Parses the batch at the start of `bytes` and ignores the rest. Checks only the lengths and the magic byte.
     #[inline]
     pub fn parse_one(bytes: &Bytes) -> Result<Batch, ParseFault> {
         let Some(head) = bytes.first_chunk::<HEADER_SIZE>() else {
@@ -61,12 +61,12 @@ impl Batch {
         Ok(Batch { header, head: *head, body, crc_is_known: false })
     }
 
-    /// Iterates over batches that lie one after another. See [`BatchIter`].
+    /// Iterates over consecutive batches. See [`BatchIter`].
     pub fn iter(bytes: Bytes) -> BatchIter {
         BatchIter { rest: bytes }
     }
 
-    /// Puts a batch together from a header and its records section; length and CRC are filled in.
+    /// Assembles a batch from a header and its records section, and fills in the length and the CRC.
     pub(crate) fn assemble(mut header: BatchHeader, body: Bytes) -> Batch {
         header.batch_length = (body.len() + HEADER_SIZE - LENGTH_OVERHEAD) as i32;
         let mut batch = Batch { header, head: header.encode(), body, crc_is_known: false };
@@ -106,13 +106,13 @@ impl Batch {
         self.put(LEADER_EPOCH_AT, &epoch.to_be_bytes());
     }
 
-    /// Makes `now` the time of all records (`message.timestamp.type=LogAppendTime`); the CRC is computed anew.
+    /// Sets the timestamp of all records to `now` (`message.timestamp.type=LogAppendTime`) and recomputes the CRC.
     pub fn set_append_time(&mut self, now: i64) {
         self.set_times(self.header.attributes | LOG_APPEND_TIME_BIT, now);
     }
 
-    /// Sets the largest timestamp of a batch whose records carry their own; a log-append-time bit is cleared. The CRC
-    /// is computed anew if that changes something.
+    /// Sets the maximum timestamp of a batch whose records carry their own timestamps, and clears the log-append-time bit.
+    /// Recomputes the CRC if the header changes.
     pub fn set_create_time(&mut self, max_timestamp: i64) {
         self.set_times(self.header.attributes & !LOG_APPEND_TIME_BIT, max_timestamp);
     }
@@ -147,12 +147,12 @@ impl Batch {
         digest.finalize() as u32
     }
 
-    /// Whether the stored CRC is that of the content. Costs nothing if that is known already.
+    /// Whether the stored CRC matches the content. Free if it has been verified before.
     pub fn crc_is_valid(&self) -> bool {
         self.crc_is_known || self.header.crc == self.computed_crc()
     }
 
-    /// The same, and remembers it.
+    /// Like `crc_is_valid`, and caches the result.
     pub fn check_crc(&mut self) -> bool {
         self.crc_is_known = self.crc_is_valid();
         self.crc_is_known
@@ -163,7 +163,7 @@ impl Batch {
         Records::new(self, scratch)
     }
 
-    /// The batch as one piece of memory (a copy).
+    /// Copies the batch into one contiguous buffer.
     pub fn to_bytes(&self) -> Bytes {
         let mut bytes = BytesMut::with_capacity(self.size());
         bytes.extend_from_slice(&self.head);
@@ -172,9 +172,8 @@ impl Batch {
     }
 }
 
-/// Iterates over batches that lie one after another. Ends after the last whole batch or after an error; bytes of a
-/// batch that is cut off are an error, so that a caller that may get a partial last batch ignores `Incomplete` and
-/// `Truncated`.
+/// Iterates over consecutive batches. Ends after the last complete batch or after an error. A partial batch is an error, so a
+/// caller that expects a partial last batch must ignore `Incomplete` and `Truncated`.
 #[derive(Clone, Debug)]
 pub struct BatchIter {
     rest: Bytes,

@@ -1,6 +1,6 @@
 //! Builds record batches: for the znode log, group coordination, control records, compaction and `compression.type`.
 //!
-//! Invariant: offsets of a batch only grow; gaps are allowed, as compaction leaves them.
+//! Invariant: offsets within a batch strictly increase. Gaps are allowed, because compaction creates them.
 use crate::batch::Batch;
 use crate::compression::{Codec, Compression};
 use crate::header::{
@@ -23,7 +23,7 @@ pub enum BuildError {
         /// The base offset of the batch.
         base_offset: i64,
     },
-    /// A key, value, header or the whole batch has more bytes than the format can count.
+    /// A key, value, header or the whole batch exceeds the size that the format can represent.
     #[error("a record or batch exceeds the 2 GiB that the format can hold")]
     TooLarge,
     /// The codec failed.
@@ -31,8 +31,8 @@ pub enum BuildError {
     Compress(#[source] std::io::Error),
 }
 
-/// The headers of a record in the format's encoding, for a caller that makes them one after another. To be used again for the next
-/// record, so that its memory is.
+/// The encoded headers of a record, for a caller that adds them one at a time. Reuse it for the next record to avoid an
+/// allocation.
 #[derive(Debug, Default)]
 pub struct EncodedHeaders {
     count: i32,
@@ -41,14 +41,14 @@ pub struct EncodedHeaders {
 }
 
 impl EncodedHeaders {
-    /// Forgets the headers and keeps the memory.
+    /// Removes the headers and keeps the allocation.
     pub fn clear(&mut self) {
         self.count = 0;
         self.bytes.clear();
         self.too_large = false;
     }
 
-    /// Adds a header. One that is too large for the format is refused with the record.
+    /// Adds a header. If it is too large for the format, appending the record fails.
     #[inline(always)]
     pub fn add(&mut self, key: &str, value: &str) {
         let (Ok(key_length), Ok(value_length)) = (i32::try_from(key.len()), i32::try_from(value.len()))
@@ -104,8 +104,8 @@ impl BatchBuilder {
         }
     }
 
-    /// An empty, uncompressed batch that stands for another one: it has its offsets, epoch and times, so that a record of that one that is
-    /// added again has the same bytes.
+    /// An empty, uncompressed batch that replaces another one. It has the same offsets, epoch and timestamps, so that a record
+    /// copied from the original is encoded identically.
     pub fn in_place_of(header: &BatchHeader) -> BatchBuilder {
         BatchBuilder {
             header: BatchHeader { attributes: header.attributes & !CODEC_MASK, record_count: 0, ..*header },
@@ -148,27 +148,27 @@ impl BatchBuilder {
         self
     }
 
-    /// Gives all records the time of the append.
+    /// Sets the log append time for all records.
     pub fn append_time(mut self, now: i64) -> BatchBuilder {
         self.header.attributes |= LOG_APPEND_TIME_BIT;
         self.append_time = Some(now);
         self
     }
 
-    /// Sets the delete horizon (KIP-534), which takes the place of the base timestamp. Before the first record.
+    /// Sets the delete horizon (KIP-534), which replaces the base timestamp. Call it before adding the first record.
     pub fn delete_horizon(mut self, horizon_ms: i64) -> BatchBuilder {
         self.header.attributes |= DELETE_HORIZON_BIT;
         self.base_timestamp = Some(horizon_ms);
         self
     }
 
-    /// Makes the batch end at `offset` even if the last record lies before it, as compaction must.
+    /// Makes the batch end at `offset` even if the last record has a lower offset, as compaction requires.
     pub fn last_offset(mut self, offset: i64) -> BatchBuilder {
         self.header.last_offset_delta = (offset - self.header.base_offset) as i32;
         self
     }
 
-    /// Makes room for so many more bytes of records, so that they are not moved while they are collected.
+    /// Reserves space for `bytes` more bytes of records, to avoid reallocation.
     pub fn reserve(&mut self, bytes: usize) {
         self.records.reserve(bytes);
     }
@@ -245,7 +245,7 @@ impl BatchBuilder {
         self.push(record.offset, record.timestamp, fields.size()?, |out| fields.write(out))
     }
 
-    /// Adds a record whose fields behind the offset take `size` bytes.
+    /// Adds a record whose fields after the offset take `size` bytes.
     fn push(
         &mut self,
         offset: i64,
@@ -276,15 +276,15 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Collects records in memory that was used before; what it holds is forgotten.
+    /// Reuses `memory` as the record buffer, discarding its content.
     pub fn with_memory(mut self, mut memory: Vec<u8>) -> BatchBuilder {
         memory.clear();
         self.records = memory;
         self
     }
 
-    /// Finishes an uncompressed batch whose body is a part of `block`, to save each of many small batches an allocation of its own; and
-    /// hands back the memory that the records were collected in. A block that is full is replaced by one of at least `block_bytes`.
+    /// Finishes an uncompressed batch whose body is a slice of `block`, which avoids one allocation per small batch. Also returns
+    /// the record buffer for reuse. A full block is replaced by one of at least `block_bytes`.
     pub fn build_in(
         mut self,
         block: &mut BytesMut,

@@ -12,7 +12,7 @@ use std::path::Path;
 pub(crate) const CHECKPOINT_BYTES_MAX: u64 = 256 << 20;
 const VERSION: &str = "0";
 
-/// A partition, as checkpoints name it.
+/// A topic partition.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicPartition {
     /// The topic.
@@ -34,7 +34,7 @@ impl std::fmt::Display for TopicPartition {
     }
 }
 
-/// The entry lines of a checkpoint whose version and count fit.
+/// The entry lines of a checkpoint, after validating its version and count.
 pub(crate) fn lines(text: &str) -> Result<Vec<&str>, String> {
     // Kafka creates its checkpoints empty.
     if text.is_empty() {

@@ -1,13 +1,13 @@
-//! Compaction: of every key, only the latest record stays, at its own offset.
+//! Compaction: retains only the latest record of each key, at its original offset.
 //!
-//! A cleaning reads the keys of the dirty part into a map, then rewrites all segments before its end, several small ones
-//! into one, and swaps the results in. What it keeps: tombstones until their delete horizon (KIP-534), markers
-//! until such a horizon behind the last record of their transaction, other control records, and the last batch of every active producer
-//! even if nothing is left in it. Records of aborted transactions go, and displace no others. Never touched: the active segment,
-//! anything at or behind the last stable offset, and records younger than `min.compaction.lag.ms`.
+//! A cleaning reads the keys of the dirty range into a map, rewrites all segments up to the end of that range, merging small
+//! ones, and swaps the results in. It retains tombstones until their delete horizon (KIP-534), markers until a delete horizon
+//! that is set after the last record of their transaction is removed, other control records, and the last batch of every active
+//! producer even if it is empty. Records of aborted transactions are removed and do not supersede other records. It never touches
+//! the active segment, offsets at or after the last stable offset, or records younger than `min.compaction.lag.ms`.
 //!
-//! Crash safety: results are written as `.cleaned`, which a restart throws away; made durable; renamed to `.swap`, from
-//! which on a restart completes the swap.
+//! Crash safety: results are written as `.cleaned` files, which a restart discards. They are fsynced and renamed to `.swap`,
+//! after which a restart completes the swap.
 mod transactions;
 
 use crate::aborted::Aborted;
@@ -35,7 +35,7 @@ use transactions::Transactions;
 /// Bytes of rewritten batches that are written together.
 const WRITE_BYTES: usize = 1 << 20;
 
-/// What a log has for compaction.
+/// The range of a log that can be compacted.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Cleanable {
     /// The first offset that compaction has not seen.
@@ -46,7 +46,7 @@ pub struct Cleanable {
     pub clean_bytes: u64,
     /// Bytes between the two offsets.
     pub cleanable_bytes: u64,
-    /// Whether `max.compaction.lag.ms` has passed for something of it.
+    /// Whether `max.compaction.lag.ms` has passed for any part of the range.
     pub overdue: bool,
 }
 
@@ -57,26 +57,26 @@ impl Cleanable {
         if total == 0 { 0.0 } else { self.cleanable_bytes as f64 / total as f64 }
     }
 
-    /// Whether `min.cleanable.dirty.ratio` or `max.compaction.lag.ms` asks for a cleaning.
+    /// Whether a cleaning is due under `min.cleanable.dirty.ratio` or `max.compaction.lag.ms`.
     pub fn is_due(&self, config: &LogConfig) -> bool {
         self.cleanable_bytes > 0 && (self.overdue || self.ratio() > config.min_cleanable_dirty_ratio)
     }
 }
 
-/// What a cleaning did.
+/// The result of a cleaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cleaned {
     /// Where the next cleaning begins, for the checkpoint [`crate::Checkpoint::Cleaner`].
     pub first_dirty: i64,
-    /// Bytes of the rewritten segments before.
+    /// The size of the rewritten segments before cleaning.
     pub bytes_before: u64,
-    /// Bytes of the results.
+    /// Their size after cleaning.
     pub bytes_after: u64,
     /// Records that were removed.
     pub records_removed: u64,
 }
 
-/// What decides over a record while segments are rewritten.
+/// Decides which records to retain while segments are rewritten.
 struct Judge {
     map: OffsetMap,
     /// The time from which new delete horizons count.
@@ -89,17 +89,17 @@ struct Judge {
     removed: u64,
 }
 
-/// What the state of an active producer is restored from.
+/// The batch from which an active producer's state is restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LastOfProducer {
     /// The batch that ends at this offset.
     Batch(i64),
-    /// A marker, as it has written nothing in this epoch.
+    /// A marker, because the producer has written no data in this epoch.
     Marker(i16),
 }
 
 impl Log {
-    /// What there is to compact. `checkpoint` is where the last cleaning ended.
+    /// The range that can be compacted. `checkpoint` is where the last cleaning ended.
     pub fn cleanable(&self, checkpoint: Option<i64>) -> Result<Cleanable, LogError> {
         self.check_open()?;
         let config = self.config();
@@ -110,7 +110,7 @@ impl Log {
         let start = self.log_start_offset();
         let cut_to = self.writer.lock().cut_to;
         let known = checkpoint.map(|offset| offset.min(cut_to));
-        // A checkpoint outside of the log is from before a truncation or deletion.
+        // A checkpoint outside the log predates a truncation or deletion.
         let first_dirty = known.filter(|offset| (start..=active).contains(offset)).unwrap_or(start);
         let mut first_uncleanable = active.min(stable);
         let mut cleanable =
@@ -137,14 +137,14 @@ impl Log {
         Ok(cleanable)
     }
 
-    /// Compacts up to `dirty.first_uncleanable`, or as far as `dedupe_bytes` of memory reach. Appends and reads go on
-    /// meanwhile; a truncation or deletion of the segments at hand makes it give up without a change.
+    /// Compacts up to `dirty.first_uncleanable`, or until the key map of `dedupe_bytes` is full. Appends and reads continue
+    /// concurrently. If the segments being cleaned are truncated or deleted, the cleaning aborts without a change.
     pub fn clean(&self, dirty: &Cleanable, dedupe_bytes: u64) -> Result<Cleaned, LogError> {
         let _cleaning = self.cleaning.lock();
         self.check_open()?;
         let config = self.config();
         let truncations = self.writer.lock().truncations;
-        // A truncation since `dirty` was judged may have opened a transaction again.
+        // A truncation since `dirty` was computed may have reopened a transaction.
         let first_uncleanable = dirty.first_uncleanable.min(self.last_stable_offset());
         let dirty = &Cleanable { first_uncleanable, ..*dirty };
         let transactions = Transactions::new(self.collect_aborted(0, first_uncleanable, true)?);
@@ -226,15 +226,15 @@ impl Log {
         Ok(map)
     }
 
-    /// The next batch of a segment that is being cleaned. Damage is an error, as everything behind it would be lost with the old segment; after
-    /// a truncation, which may cut a batch that is being read, the cleaning finds out and gives up.
+    /// The next batch of a segment that is being cleaned. Corruption is an error, because all data after it would be lost with
+    /// the old segment. A concurrent truncation can also cut the batch being read; the cleaning detects that and aborts.
     fn next_batch(
         &self,
         segment: &Segment,
         scan: &mut VerifiedScan<'_>,
         truncations: u64,
     ) -> Result<Option<(u64, Batch)>, LogError> {
-        // Whoever deletes the log waits for this.
+        // Deleting the log waits for the cleaning, so stop early.
         self.check_open()?;
         scan.step().or_else(|error| {
             let writer = self.writer.lock();
@@ -246,7 +246,7 @@ impl Log {
         })
     }
 
-    /// Segments that lie wholly before `end` or begin there, in groups that fit a segment of the current settings.
+    /// Groups the segments that begin before `end`, so that each group fits into one segment under the current configuration.
     fn group_segments(&self, end: i64, config: &LogConfig) -> Vec<Vec<Arc<Segment>>> {
         let segments: Vec<Arc<Segment>> = self.segments.read().values().cloned().collect();
         let candidates = segments.len().saturating_sub(1);
@@ -271,7 +271,7 @@ impl Log {
         groups
     }
 
-    /// Writes what stays of a group into a new segment, durably.
+    /// Writes the retained records of a group to a new segment and fsyncs it.
     fn rewrite(
         &self,
         group: &[Arc<Segment>],
@@ -315,7 +315,7 @@ impl Log {
         Ok(result)
     }
 
-    /// Removes a result that isn't put in place.
+    /// Removes a cleaned segment that will not be swapped in.
     fn remove_result(&self, base: i64) -> Result<(), LogError> {
         let kinds = [FileKind::Log, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TransactionIndex];
         let path = |kind: FileKind| with_suffix(&kind.path(&self.dir, base), CLEANED_SUFFIX);
@@ -334,7 +334,7 @@ impl Log {
         let result = match self.rewrite(group, judge, config, truncations) {
             Ok(result) => result,
             Err(error) => {
-                // What filled the disk must not stay there: everybody else's next write would fail.
+                // Free the space if the disk is full, or the next write to every other log would fail.
                 self.remove_result(base)?;
                 return Err(error);
             }
@@ -358,13 +358,14 @@ impl Log {
             .is_some_and(|current| std::ptr::eq(&**current, segment))
     }
 
-    /// Whether the producers' snapshot at `offset` stays true when markers behind it go: a transaction that is open in it would never end.
+    /// Whether the producer snapshot at `offset` remains valid when later markers are removed. A transaction that is open in the
+    /// snapshot would never end.
     fn outlasts_markers(&self, offset: i64) -> bool {
         read_snapshot(&*self.world.disk, &self.dir, offset)
             .is_ok_and(|entries| entries.iter().all(|(_, entry)| entry.transaction_first_offset.is_none()))
     }
 
-    /// Puts the result for `group` in its place.
+    /// Replaces `group` with its cleaned segment.
     fn swap(
         &self,
         writer: &mut Writer,
@@ -382,7 +383,7 @@ impl Log {
         let sync_dir = || {
             self.world.disk.sync_dir(&self.dir).map_err(|error| LogError::io("flushing", &self.dir, error))
         };
-        // The log file last: with it under the name .swap, a restart takes the result for whole.
+        // Rename the log file last: once it has the `.swap` suffix, a restart treats the result as complete.
         let kinds = [FileKind::TransactionIndex, FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::Log];
         let kinds = &kinds[usize::from(!result.aborted.exists())..];
         sync_dir()?;
@@ -424,7 +425,7 @@ fn corrupt(segment: &Segment, position: u64, reason: impl ToString) -> LogError 
     LogError::corrupt(segment.path(), position, reason)
 }
 
-/// Enters a batch's keys; false if the map is full.
+/// Adds a batch's keys to the map. Returns false if the map is full.
 fn map_batch(
     map: &mut OffsetMap,
     segment: &Segment,
@@ -446,7 +447,7 @@ fn map_batch(
 }
 
 impl Judge {
-    /// What stays of a batch: all of it, a batch with fewer records, an empty one, or nothing.
+    /// Filters a batch. The result is the whole batch, a batch with fewer records, an empty batch, or nothing.
     fn filter(&mut self, segment: &Segment, position: u64, batch: Batch) -> Result<Option<Batch>, LogError> {
         let header = *batch.header();
         if header.base_offset > self.map.latest() {
@@ -486,7 +487,7 @@ impl Judge {
         rebuild(&header, &kept, horizon).map(Some).map_err(|error| corrupt(segment, position, error))
     }
 
-    /// What stays of a control batch. A marker whose transaction has no batch left gets a delete horizon, and goes behind it.
+    /// Filters a control batch. A marker whose transaction has no batches left gets a delete horizon, and is removed after it.
     fn filter_control(&mut self, batch: Batch) -> Result<Option<Batch>, String> {
         let header = *batch.header();
         if header.is_transactional() && header.record_count == 0 {
@@ -517,7 +518,7 @@ impl Judge {
         if record.offset > self.map.latest() {
             return true;
         }
-        // A record without a key has no place in a compacted log; it may be from before the policy was set.
+        // Records without a key are dropped. They may have been written before the topic became compacted.
         let Some(key) = record.key else { return false };
         let latest = self.map.get(key).is_none_or(|newest| record.offset >= newest);
         let lasting = record.value.is_some()
@@ -525,8 +526,9 @@ impl Judge {
         latest && lasting
     }
 
-    /// What stays of a batch whose records all go: its header, if its producer's state is restored from that, or if it is a
-    /// transaction's and ends what is cleaned. By that one a reader gets past offsets of which nothing is left (KAFKA-17076).
+    /// Handles a batch whose records are all removed. Its header is retained if producer state is restored from it, or if it is
+    /// transactional and the last batch of the cleaned range, so that a consumer can advance past the removed offsets
+    /// (KAFKA-17076).
     fn emptied(&self, header: &BatchHeader) -> Option<Batch> {
         let last = header.last_offset();
         let is_last_of_producer =
@@ -536,7 +538,7 @@ impl Judge {
     }
 }
 
-/// The batch's header without its records: offsets and sequences stay.
+/// The batch's header without its records. Offsets and sequence numbers are preserved.
 fn empty_batch(header: &BatchHeader) -> Batch {
     let kept_bits = LOG_APPEND_TIME_BIT | TRANSACTIONAL_BIT | CONTROL_BIT;
     let header = BatchHeader {

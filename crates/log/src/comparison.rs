@@ -99,7 +99,7 @@ impl Log {
     /// Verifies the batch that contains `offset`, if the log has it.
     ///
     /// # Errors
-    /// Corruption, which is also recorded, and a disk that fails.
+    /// Corruption, which is also recorded, or an I/O error.
     pub fn verify_batch(&self, offset: i64) -> Result<(), LogError> {
         if !(self.log_start_offset()..self.log_end_offset()).contains(&offset) {
             return Ok(());

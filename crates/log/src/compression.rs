@@ -1,7 +1,7 @@
 //! The five codecs of record batches, as Kafka's clients frame them.
 //!
-//! Decompression is streamed through a reader, so nothing is allocated from a size that the input only claims; who
-//! reads to the end bounds the total by [`DECOMPRESSED_BYTES_MAX`].
+//! Decompression is streamed through a reader, so no allocation depends on an unverified size from the input. A caller that reads
+//! to the end limits the total to [`DECOMPRESSED_BYTES_MAX`].
 use crate::lz4_reader::Lz4Reader;
 use crate::records::RecordFault;
 use crate::zstd_reader::ZstdReader;
@@ -17,7 +17,7 @@ const XERIAL_MAGIC: [u8; 8] = [0x82, b'S', b'N', b'A', b'P', b'P', b'Y', 0];
 const XERIAL_HEADER_SIZE: usize = 16;
 /// Uncompressed bytes of a xerial block that we write; Kafka's writer uses the same.
 const XERIAL_BLOCK_SIZE: usize = 32 * 1024;
-/// The level of lz4 that means its fast compressor; every other level means the high one (KIP-390).
+/// The lz4 level that selects the fast compressor. Every other level selects the high-compression one (KIP-390).
 const LZ4_FAST_LEVEL: i32 = 9;
 /// A compression codec; the numbers are those of the batch attributes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -58,10 +58,10 @@ impl Codec {
         }
     }
 
-    /// What `input` expands to; `None` if that is more than `bytes_max`.
+    /// Decompresses `input`. Returns `None` if the result exceeds `bytes_max`.
     ///
     /// # Errors
-    /// If it is not of this codec.
+    /// The input is not valid for this codec.
     pub fn expand(self, input: &[u8], bytes_max: u64) -> Result<Option<Vec<u8>>, RecordFault> {
         let mut output = Vec::new();
         let mut limited = reader(self, input)?.take(bytes_max.saturating_add(1));
@@ -220,7 +220,7 @@ impl<'a> SnappyReader<'a> {
     fn next_block(&mut self) -> io::Result<bool> {
         let Some(compressed) = self.take_block()? else { return Ok(false) };
         let length = snap::raw::decompress_len(compressed).map_err(io::Error::other)?;
-        // A snappy copy yields at most 64 bytes from 3 bytes of input, so a larger claim is a lie.
+        // A snappy copy yields at most 64 bytes from 3 bytes of input, so a larger declared length is invalid.
         if length as u64 > DECOMPRESSED_BYTES_MAX || length > compressed.len().saturating_mul(64) {
             return Err(invalid("a snappy block claims an impossible size"));
         }
@@ -255,15 +255,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lz4_frames_are_those_of_kafkas_producers() {
+    fn lz4_frames_match_those_of_kafka_producers() {
         let compression = Compression { codec: Codec::Lz4, level: None };
         let frame = compression.compress(&[7; 100]).expect("memory does not fail");
-        // The magic number; then the version, independent blocks, no checksum of a block nor of the content; then blocks of 64 KiB.
+        // The magic number; the version, independent blocks, no block or content checksum; a block size of 64 KiB.
         assert_eq!(frame.get(..6), Some(&[0x04, 0x22, 0x4d, 0x18, 0b0110_0000, 0x40][..]));
     }
 
     #[test]
-    fn levels_do_what_they_say() {
+    fn compression_levels_take_effect() {
         let words = ["leader", "replica", "offset", "epoch", "znode", "batch", "segment"];
         let text: String = (0_usize..20_000).map(|i| words[(i * i / 7 + i / 3) % words.len()]).collect();
         for (codec, fast, high) in [(Codec::Gzip, 1, 9), (Codec::Lz4, 9, 17), (Codec::Zstd, 1, 19)] {
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn no_codec_takes_a_payload_whose_end_is_missing() {
+    fn every_codec_rejects_a_truncated_payload() {
         for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             let whole = Compression::new(codec).compress(&[7; 100]).unwrap();
             for missing in 1..=8 {

@@ -10,12 +10,12 @@ pub struct CleanupPolicy {
     pub compact: bool,
 }
 
-/// Whose clock a record's timestamp comes from (`message.timestamp.type`).
+/// The source of a record's timestamp (`message.timestamp.type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimestampType {
-    /// The producer's.
+    /// The producer's clock.
     CreateTime,
-    /// The broker's at the time of the append.
+    /// The broker's clock at the time of the append.
     LogAppendTime,
 }
 
@@ -28,7 +28,7 @@ pub struct Retention {
     pub bytes: i64,
 }
 
-/// Settings of a log. They can be swapped while the log is open. A limit of -1 means none where Kafka says so.
+/// The configuration of a log. It can be replaced while the log is open. A limit of -1 means unlimited wherever it does in Kafka.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LogConfig {
     /// `segment.bytes`: a segment is closed before it grows beyond this.
@@ -69,9 +69,9 @@ pub struct LogConfig {
     pub min_cleanable_dirty_ratio: f64,
     /// `preallocate`: a new segment's file takes its full size at once.
     pub preallocate: bool,
-    /// How many bytes of zeros are written behind the batches of the active segment, again and again as they are used up; 0 for none.
-    /// For a log that is flushed all the time: flushing what takes the place of zeros is several times cheaper than flushing a file
-    /// that has grown, or one whose space is reserved only (`preallocate`).
+    /// How many bytes of zeros are pre-written after the last batch of the active segment, and replenished as they are
+    /// overwritten; 0 disables this. For logs that are flushed constantly: an fsync after overwriting zeros is several times
+    /// cheaper than one after growing the file or writing to space that is only reserved (`preallocate`).
     pub zero_fill_bytes: u64,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
@@ -79,10 +79,10 @@ pub struct LogConfig {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`.
     pub timestamp_after_max_ms: i64,
-    /// `producer.id.expiration.ms`: an idle producer id is forgotten after this.
+    /// `producer.id.expiration.ms`: an idle producer ID expires after this time.
     pub producer_id_expiration_ms: i64,
-    /// How many of the last flushed bytes the system's memory is left with. For a log whose content is in memory in another form
-    /// anyway; `u64::MAX` leaves it to the system, as readers that catch up need it.
+    /// How many of the most recently flushed bytes are kept in the page cache. For logs whose content is already in memory in
+    /// another form. `u64::MAX` leaves eviction to the kernel, which lagging readers need.
     pub page_cache_bytes: u64,
 }
 

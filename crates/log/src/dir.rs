@@ -1,7 +1,7 @@
-//! One entry of `log.dirs`: its lock, its `meta.properties`, its checkpoints and the folders in it.
+//! One entry of `log.dirs`: its lock, its `meta.properties`, its checkpoints and its partition directories.
 //!
-//! Invariant: while a [`LogDir`] lives, no other process uses the folder. The mark of a clean shutdown is taken away
-//! before the first log is opened, so a crash at any later time leads to recovery. A node that must not start leaves it.
+//! Invariant: while a [`LogDir`] exists, no other process uses the directory. The clean shutdown marker is removed before the
+//! first log is opened, so any later crash leads to recovery. A node that refuses to start leaves the marker in place.
 use crate::checkpoint::{self, Offsets, TopicPartition};
 use crate::error::LogError;
 use crate::meta::MetaProperties;
@@ -20,22 +20,22 @@ const CLEAN_SHUTDOWN_PREFIX: &str = "{\"version\":0,\"brokerEpoch\":";
 /// The longest mark of a clean shutdown that is read.
 const CLEAN_SHUTDOWN_BYTES_MAX: u64 = 256;
 
-/// Why a data folder can't be used.
+/// Why a data directory can't be used.
 #[derive(Debug, Error)]
 pub enum LogDirError {
-    /// Another process has it.
+    /// Another process holds its lock.
     #[error("{} is in use by another process (its .lock file is locked); stop that process or choose another directory",
         path.display())]
     Locked {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
-    /// Its `meta.properties` belongs to someone else.
+    /// Its `meta.properties` belongs to another node or cluster.
     #[error("{}: {reason}", path.display())]
     Identity {
         /// The file.
         path: PathBuf,
-        /// What does not fit.
+        /// What does not match.
         reason: String,
     },
     /// The disk failed.
@@ -43,7 +43,7 @@ pub enum LogDirError {
     Log(#[from] LogError),
 }
 
-/// The offset checkpoints of a data folder.
+/// The offset checkpoints of a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checkpoint {
     /// Flushed offsets.
@@ -71,23 +71,23 @@ impl Checkpoint {
     }
 }
 
-/// A partition's folder found in a data folder.
+/// A partition directory found in a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundLog {
-    /// The folder.
+    /// The partition directory.
     pub dir: PathBuf,
     /// The partition.
     pub partition: TopicPartition,
-    /// The topic's id, from `partition.metadata`, if the folder has that file. Nil, which no topic has, if the file is corrupt.
+    /// The topic ID from `partition.metadata`, if that file exists. Nil, which no topic has, if the file is corrupt.
     pub topic_id: Option<uuid::Uuid>,
 }
 
-/// An opened data folder.
+/// An open data directory.
 pub struct LogDir {
     world: World,
     path: PathBuf,
     was_clean: bool,
-    /// Folders in it that are no partitions, whatever their names say.
+    /// Subdirectories that are not partitions, regardless of their names.
     left_alone: Vec<PathBuf>,
     /// Serializes writers of the checkpoint files.
     writing: Mutex<()>,
@@ -104,7 +104,7 @@ impl std::fmt::Debug for LogDir {
 }
 
 impl LogDir {
-    /// Creates the folder if need be, locks it and notes whether it was left by a clean shutdown.
+    /// Creates the directory if necessary, locks it, and records whether the last shutdown was clean.
     pub fn open(world: World, path: &Path) -> Result<LogDir, LogDirError> {
         world.disk.create_dir_all(path).map_err(|error| LogError::io("creating", path, error))?;
         let lock_file = path.join(LOCK_FILE);
@@ -124,12 +124,12 @@ impl LogDir {
         Ok(LogDir { world, path, was_clean, left_alone, writing: Mutex::new(()), _lock: lock })
     }
 
-    /// Has these folders in it passed over: they are another program's, although they have names like partitions.
+    /// Ignores these subdirectories: they belong to another application, although they are named like partitions.
     pub fn leaving_alone(self, folders: Vec<PathBuf>) -> LogDir {
         LogDir { left_alone: folders, ..self }
     }
 
-    /// The folder.
+    /// The path of the directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -153,7 +153,7 @@ impl LogDir {
         epoch.parse().ok().filter(|epoch| *epoch >= 0)
     }
 
-    /// Takes the mark of a clean shutdown away: from here on logs may change. To be called before the first one is opened.
+    /// Removes the clean shutdown marker, after which logs may change. Call it before opening the first log.
     pub fn begin_changes(&self) -> Result<(), LogError> {
         let mark = self.path.join(CLEAN_SHUTDOWN_FILE);
         if !self.world.disk.exists(&mark) {
@@ -163,7 +163,7 @@ impl LogDir {
         self.world.disk.sync_dir(&self.path).map_err(|error| LogError::io("flushing", &self.path, error))
     }
 
-    /// Reads `meta.properties`; `None` in a new folder.
+    /// Reads `meta.properties`; `None` in a new directory.
     pub fn meta(&self) -> Result<Option<MetaProperties>, LogDirError> {
         MetaProperties::read(&*self.world.disk, &self.path)
     }
@@ -173,12 +173,12 @@ impl LogDir {
         meta.write(&*self.world.disk, &self.path)
     }
 
-    /// The partitions' folders, by name. Folders that wait for deletion are left out; see [`LogDir::doomed_folders`].
+    /// The partition directories, sorted by name. Excludes those that await deletion; see [`LogDir::doomed_folders`].
     pub fn logs(&self) -> Result<Vec<FoundLog>, LogError> {
         self.logs_in_turn()?.collect()
     }
 
-    /// The same for who may not need them all: a folder is looked into when its turn comes.
+    /// The lazy form of `logs`: each directory is read when the iterator reaches it.
     pub fn logs_in_turn(&self) -> Result<impl Iterator<Item = Result<FoundLog, LogError>>, LogError> {
         Ok(self.folders()?.into_iter().filter_map(|(dir, name)| {
             let DirectoryName::Partition(partition) = name else { return None };
@@ -190,7 +190,7 @@ impl LogDir {
         }))
     }
 
-    /// Folders that were given away for deletion, now or before a restart.
+    /// Directories that were marked for deletion, by this process or an earlier one.
     pub fn doomed_folders(&self) -> Result<Vec<PathBuf>, LogError> {
         let folders = self.folders()?.into_iter();
         Ok(folders.filter(|(_, name)| *name == DirectoryName::Deleted).map(|(dir, _)| dir).collect())
@@ -210,13 +210,14 @@ impl LogDir {
         Ok(own.filter_map(|entry| named(entry.path)).collect())
     }
 
-    /// Where a partition's folder is.
+    /// The path of a partition's directory.
     pub fn partition_dir(&self, partition: &TopicPartition) -> PathBuf {
         self.path.join(partition.to_string())
     }
 
-    /// Renames the folder of a closed log so that it is not loaded any more, also after a crash once the data folder is flushed: whoever deletes
-    /// thousands flushes once. Returns the new path, which [`LogDir::remove_folder`] removes once `file.delete.delay.ms` has passed.
+    /// Renames the directory of a closed log so that it is not loaded again. The rename is durable once the data directory is
+    /// fsynced, so a caller that deletes thousands of logs needs one fsync. Returns the new path, which [`LogDir::remove_folder`]
+    /// removes after `file.delete.delay.ms`.
     pub fn doom_folder(&self, dir: &Path, partition: &TopicPartition) -> Result<PathBuf, LogError> {
         let unique = uuid::Builder::from_random_bytes(self.world.random.bytes16()).into_uuid();
         let doomed = self.path.join(DirectoryName::deleted(partition, unique));
@@ -224,7 +225,7 @@ impl LogDir {
         Ok(doomed)
     }
 
-    /// Removes a folder with everything in it.
+    /// Removes a directory recursively.
     pub fn remove_folder(&self, dir: &Path) -> Result<(), LogError> {
         match self.world.disk.remove_dir_all(dir) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -245,8 +246,8 @@ impl LogDir {
         checkpoint::write_offsets(&*self.world.disk, &self.path.join(checkpoint.file_name()), offsets)
     }
 
-    /// Marks the folder as cleanly shut down. Only after every log in it was closed and the checkpoints were written.
-    /// With a broker epoch the mark also says that no write of that registration was lost (KIP-966).
+    /// Writes the clean shutdown marker. Call it only after every log is closed and the checkpoints are written. With a broker
+    /// epoch, the marker also certifies that no write of that registration was lost (KIP-966).
     pub fn mark_clean(&self, broker_epoch: Option<i64>) -> Result<(), LogError> {
         let path = self.path.join(CLEAN_SHUTDOWN_FILE);
         let content = format!("{CLEAN_SHUTDOWN_PREFIX}{}}}", broker_epoch.unwrap_or(-1));

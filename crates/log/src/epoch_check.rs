@@ -6,7 +6,7 @@ use crate::error::LogError;
 use crate::header::{BatchHeader, NO_LEADER_EPOCH};
 use crate::partition_log::Log;
 
-/// How many of the newest epochs of a partition are checked. In-sync followers ask about no older ones, which are left to the scrub.
+/// How many of a partition's latest epochs are checked. In-sync followers never query older ones, which are left to the scrub.
 const EPOCHS_CHECKED: usize = 2;
 
 /// The comparison for a log that is read completely, and in which each epoch starts with a control batch.

@@ -3,7 +3,7 @@
 //! Invariant: epochs and start offsets both grow strictly from entry to entry.
 use std::fmt::Write;
 
-/// The answer where an epoch or its end is unknown.
+/// Returned when an epoch or its end offset is unknown.
 pub const UNDEFINED_EPOCH: i32 = -1;
 /// The offset that goes with [`UNDEFINED_EPOCH`].
 pub const UNDEFINED_OFFSET: i64 = -1;
@@ -32,7 +32,7 @@ impl FromIterator<EpochStart> for LeaderEpochs {
 }
 
 impl LeaderEpochs {
-    /// Notes that `epoch` appended at `start_offset`. False if nothing changed. Entries that contradict are dropped.
+    /// Records that `epoch` appended at `start_offset`, and drops conflicting entries. Returns false if nothing changed.
     pub(crate) fn assign(&mut self, epoch: i32, start_offset: i64) -> bool {
         if epoch < 0
             || self.latest().is_some_and(|last| last.epoch == epoch && start_offset >= last.start_offset)
@@ -62,8 +62,8 @@ impl LeaderEpochs {
         count.checked_sub(1).map(|index| self.0[index].epoch)
     }
 
-    /// The largest known epoch that is at most `epoch`, and the offset behind its last record. An epoch below all known
-    /// ones ends where the first known begins; one above all is undefined (OffsetForLeaderEpoch, KIP-279).
+    /// The largest known epoch that is at most `epoch`, and its end offset. An epoch below all known ones ends where the first
+    /// known one begins; an epoch above all is undefined (OffsetForLeaderEpoch, KIP-279).
     pub fn end_offset_for(&self, epoch: i32, log_end: i64) -> (i32, i64) {
         let higher = self.0.partition_point(|entry| entry.epoch <= epoch);
         let floor = higher.checked_sub(1).map(|index| self.0[index].epoch);
@@ -77,14 +77,15 @@ impl LeaderEpochs {
         }
     }
 
-    /// Forgets epochs that start at or behind `offset`. False if nothing changed.
+    /// Removes epochs that start at or after `offset`. Returns false if nothing changed.
     pub(crate) fn truncate_from_end(&mut self, offset: i64) -> bool {
         let before = self.0.len();
         self.0.retain(|entry| entry.start_offset < offset);
         self.0.len() != before
     }
 
-    /// Forgets epochs that end at or before `offset`; the epoch of `offset` then starts there. False if nothing changed.
+    /// Removes epochs that end at or before `offset`; the epoch that contains `offset` then starts there. Returns false if
+    /// nothing changed.
     pub(crate) fn truncate_from_start(&mut self, offset: i64) -> bool {
         let covered = self.0.partition_point(|entry| entry.start_offset <= offset);
         let Some(floor) = covered.checked_sub(1) else { return false };
@@ -96,7 +97,7 @@ impl LeaderEpochs {
         true
     }
 
-    /// Forgets everything.
+    /// Removes all entries.
     pub(crate) fn clear(&mut self) {
         self.0.clear();
     }

@@ -1,4 +1,4 @@
-//! What can go wrong with a log.
+//! The errors of log operations.
 use std::io;
 use std::path::{Path, PathBuf};
 use thiserror::Error;
@@ -9,9 +9,9 @@ pub enum LogError {
     /// A read or write failed. After a failed write or flush the log is offline, unless the write only found no space.
     #[error("{action} {} failed: {source}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The cause.
         #[source]
@@ -20,28 +20,28 @@ pub enum LogError {
     /// An earlier write or flush failed, so nothing can be trusted until the log is opened again.
     #[error("{} is offline after a failed write or flush: {reason}", path.display())]
     Offline {
-        /// The partition's folder.
+        /// The partition directory.
         path: PathBuf,
         /// The first failure.
         reason: String,
     },
-    /// The log was closed or its folder was given away for deletion.
+    /// The log was closed, or its directory was marked for deletion.
     #[error("{} is closed", path.display())]
     Closed {
-        /// The partition's folder.
+        /// The partition directory.
         path: PathBuf,
     },
     /// An offset outside of the log.
     #[error("offset {offset} is outside the log's range, {start} to {end}")]
     OffsetOutOfRange {
-        /// The offset asked for.
+        /// The requested offset.
         offset: i64,
         /// Log start offset.
         start: i64,
         /// The end that the reader may see.
         end: i64,
     },
-    /// Batches that carry their offsets don't continue the log.
+    /// Batches with assigned offsets do not follow the log end offset.
     #[error("a batch at offset {offset} can't follow a log that ends at {end}")]
     UnexpectedOffset {
         /// The batch's base offset.
@@ -66,9 +66,9 @@ pub enum LogError {
         producer_id: i64,
         /// The offset that the batch would have had.
         offset: i64,
-        /// The sequence that came.
+        /// The received sequence number.
         got: i32,
-        /// The sequence that was due.
+        /// The expected sequence number.
         expected: i32,
     },
     /// A producer's epoch is older than one that this partition has seen (error 47).
@@ -76,7 +76,7 @@ pub enum LogError {
     InvalidProducerEpoch {
         /// The producer.
         producer_id: i64,
-        /// The epoch that came.
+        /// The received epoch.
         got: i16,
         /// The newest epoch seen.
         current: i16,
@@ -87,7 +87,7 @@ pub enum LogError {
         /// The producer.
         producer_id: i64,
     },
-    /// A batch that belongs to no transaction came while its producer has one open (error 48).
+    /// A non-transactional batch arrived while its producer has an open transaction (error 48).
     #[error(
         "producer {producer_id} has a transaction open since offset {first_offset}, and sent a batch outside of it"
     )]
@@ -102,7 +102,7 @@ pub enum LogError {
     CoordinatorFenced {
         /// The producer.
         producer_id: i64,
-        /// The epoch that came.
+        /// The received coordinator epoch.
         got: i32,
         /// The newest epoch seen.
         current: i32,
@@ -112,12 +112,12 @@ pub enum LogError {
     Corrupt {
         /// The file.
         path: PathBuf,
-        /// Where.
+        /// The position in the file.
         position: u64,
         /// What is wrong.
         reason: String,
     },
-    /// A file of the folder has a content that it can't have.
+    /// A file in the directory has invalid content.
     #[error("{} can't be read: {reason}", path.display())]
     BadFile {
         /// The file.
@@ -140,7 +140,7 @@ impl LogError {
         LogError::BadFile { path: path.to_owned(), reason: reason.to_string() }
     }
 
-    /// Whether the folder must be considered gone: the disk failed, now or earlier.
+    /// Whether the directory must be treated as offline, because of this or an earlier disk failure.
     pub fn is_storage_failure(&self) -> bool {
         matches!(self, LogError::Io { .. } | LogError::Offline { .. })
     }
@@ -150,7 +150,7 @@ impl LogError {
         matches!(self, LogError::Io { source, .. } if base::disk::is_out_of_space(source))
     }
 
-    /// Whether the disk had no room for what was to be written.
+    /// Whether the write failed because the disk is full.
     pub fn is_about_room(&self) -> bool {
         matches!(self, LogError::Io { source, .. } if crate::segment::is_about_room(source))
     }

@@ -1,8 +1,8 @@
-//! Looking through a partition's folder before it is opened: what can be read, where damage is, what lies behind it.
+//! Scans a partition directory before it is opened, to find the readable range, any corruption, and the data after it.
 //!
-//! Invariants: a folder that is examined stays as it is; only [`Examined::open`] changes it. What is then taken away below the flushed
-//! point is set aside under the ending `.damaged`, never destroyed. (A compaction whose result was whole when the process stopped is
-//! put in place first: before that nothing can be read.)
+//! Invariants: the scan does not modify the directory; only [`Examined::open`] does. Data that is then removed below the flushed
+//! offset is preserved in files with the suffix `.damaged`, never deleted. (The exception to the first rule is a compaction whose
+//! result was complete when the process stopped: it is swapped in first, because the log is unreadable until then.)
 use crate::batch::Batch;
 use crate::epoch_check::EpochComparison;
 use crate::epochs::LeaderEpochs;
@@ -32,25 +32,25 @@ const NAMES_MAX: u32 = 1000;
 /// The largest epoch file that is read.
 const EPOCHS_BYTES_MAX: u64 = 16 << 20;
 
-/// How much of a folder is taken as it is.
+/// How much of a directory is accepted without verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trust {
     /// Segments below the recovery point, and everything after a clean shutdown. Offsets may have gaps, because compaction leaves them.
     Flushed,
-    /// Nothing. Every offset must be there from this one on; what lies below is of no need to the owner, who has it elsewhere. If that is
-    /// damaged, the log begins behind the damage.
+    /// Nothing. Every offset from `needed_from` on must be present. The owner has the earlier data elsewhere, so if that is
+    /// corrupt, the log starts after the corruption.
     Nothing {
         /// The first offset that is needed.
         needed_from: i64,
     },
 }
 
-/// The first place where a log can't be read on, although something lies behind it.
+/// The first position at which a log is unreadable although more data follows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     /// The file.
     pub file: PathBuf,
-    /// Where in it.
+    /// The position in the file.
     pub position: u64,
     /// The first offset that can't be read.
     pub offset: i64,
@@ -65,44 +65,44 @@ impl std::fmt::Display for Damage {
     }
 }
 
-/// What can still be read behind damage.
+/// The data that is still readable after a corrupt region.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ReadableRemainder {
-    /// Whole batches.
+    /// The number of complete batches.
     pub batches: u64,
-    /// Their bytes.
+    /// Their size in bytes.
     pub bytes: u64,
-    /// The offset behind the last of them; 0 if there is none.
+    /// The offset after the last of them; 0 if there is none.
     pub next_offset: i64,
 }
 
-/// A partition's folder that was looked through and not changed.
+/// A partition directory that was scanned but not modified.
 pub struct Examined {
     pub(crate) options: LogOptions,
     pub(crate) segments: BTreeMap<i64, Arc<Segment>>,
     pub(crate) epochs: LeaderEpochs,
-    /// As the file says it.
+    /// The epochs as stored in the checkpoint file.
     pub(crate) stored_epochs: LeaderEpochs,
     epoch_comparison: EpochComparison,
     wrong_epoch_at: Option<i64>,
-    /// Offsets of the producers' snapshots.
+    /// Offsets of the producer snapshots.
     pub(crate) snapshots: BTreeSet<i64>,
     pub(crate) segment_ends: BTreeSet<SegmentEnd>,
-    /// The first offset behind damage that nobody needs.
+    /// The first offset after a corrupt region that the owner does not need.
     begins: i64,
     end: i64,
     damage: Option<Damage>,
-    /// Whether every offset must be there.
+    /// Whether offsets must be contiguous.
     gapless: bool,
     /// Whether a batch that was read follows a gap, so that the log was once compacted.
     has_gaps: bool,
-    /// The segments whose batches were read, so that their indexes are new.
+    /// The segments whose batches were scanned, which rebuilt their indexes.
     checked: BTreeSet<i64>,
-    /// Those of them that hold the marker of an abort.
+    /// Those of them that contain an abort marker.
     aborting: BTreeSet<i64>,
     /// The offsets of the control batches, with [`Trust::Nothing`].
     control_offsets: Vec<i64>,
-    /// Files of work that was not finished, and indexes without their segment.
+    /// Files left by interrupted operations, and orphaned indexes.
     leftovers: Vec<PathBuf>,
     pub(crate) has_set_aside: bool,
     /// Whether the leader epoch checkpoint cannot be parsed, so that the epochs come from reading all segments.
@@ -114,7 +114,7 @@ pub struct Examined {
 }
 
 impl Log {
-    /// Looks through a partition's folder, which must exist.
+    /// Scans a partition directory, which must exist.
     pub fn examine(options: LogOptions, trust: Trust) -> Result<Examined, LogError> {
         let mut examined = Log::examine_once(options, trust, None)?;
         if let Some(offset) = examined.epoch_comparison.corrupt_batch() {
@@ -209,7 +209,7 @@ impl Examined {
         self.options.log_start_offset.max(first).max(self.begins)
     }
 
-    /// The offset behind what can be read.
+    /// The offset after the last readable record.
     pub fn end_offset(&self) -> i64 {
         self.end
     }
@@ -219,12 +219,12 @@ impl Examined {
         &self.control_offsets
     }
 
-    /// Where reading ended before the end: damage, or a torn write.
+    /// Where the scan stopped early, because of corruption or a torn write.
     pub fn damage(&self) -> Option<&Damage> {
         self.damage.as_ref()
     }
 
-    /// Reads the whole batches behind the damage, if there is any.
+    /// Reads the complete batches after the corruption, if there is any.
     pub fn read_behind(&self, mut visit: impl FnMut(&Batch)) -> Result<ReadableRemainder, LogError> {
         let mut behind = ReadableRemainder::default();
         let Some(damage) = &self.damage else { return Ok(behind) };
@@ -236,7 +236,7 @@ impl Examined {
             let (length, mut due) = (segment.length()?, damage.offset.max(segment.base_offset));
             let mut position = if is_damaged { damage.position } else { 0 };
             while position < length {
-                // The damaged batch itself is none of them, even if only its offset is wrong.
+                // Skip the corrupt batch itself, even if only its offset is wrong.
                 let here = match is_damaged && position == damage.position {
                     true => None,
                     false => segment.whole_at(position, due, length)?.map(|batch| (position, batch)),
@@ -257,7 +257,7 @@ impl Examined {
         Ok(behind)
     }
 
-    /// Reads the batches before the damage, from the one that holds `offset` on.
+    /// Reads the batches before the corruption, starting with the one that contains `offset`.
     pub fn read_before(&self, offset: i64, mut visit: impl FnMut(&Batch)) -> Result<(), LogError> {
         for segment in self.segments.range(..self.end).map(|(_, segment)| segment) {
             let mut scan = segment.headers_from(offset.max(segment.base_offset))?;
@@ -284,7 +284,7 @@ impl Examined {
         Ok(entries.into_iter().filter(|entry| !entry.is_dir).filter_map(|entry| named(entry.path)).collect())
     }
 
-    /// Completes compactions whose result was whole when the process stopped.
+    /// Finishes the swaps of compactions whose result was complete when the process stopped.
     fn finish_swaps(&self, names: Vec<(PathBuf, String)>) -> Result<(), LogError> {
         let (world, dir) = (&self.options.world, &self.options.dir);
         let mut results = Vec::new();
@@ -292,7 +292,7 @@ impl Examined {
             let Some(inner) = name.strip_suffix(SWAP_SUFFIX) else { continue };
             match FileKind::parse(inner) {
                 Some((FileKind::Log, base)) => results.push(base),
-                // The producers' snapshot of a segment that was being replaced still holds.
+                // The producer snapshot of a segment that was being replaced is still valid.
                 Some((FileKind::Producers, base)) => {
                     let target = FileKind::Producers.path(dir, base);
                     let renamed = world.disk.rename(&path, &target);
@@ -332,7 +332,7 @@ impl Examined {
         world.disk.rename(&source, &target).map_err(|error| LogError::io("renaming", &source, error))
     }
 
-    /// Opens the segments, and notes what is left over.
+    /// Opens the segments and collects leftover files.
     fn find_files(&mut self, names: Vec<(PathBuf, String)>) -> Result<(), LogError> {
         let LogOptions { world, dir, .. } = &self.options;
         for (_, name) in &names {
@@ -364,14 +364,14 @@ impl Examined {
         Ok(())
     }
 
-    /// Reads what can't be trusted, up to damage that matters.
+    /// Scans the untrusted segments, up to the first corruption in data that is needed.
     fn read_segments(&mut self, trust: Trust) -> Result<(), LogError> {
         let segments: Vec<Arc<Segment>> = self.segments.values().cloned().collect();
         let (needed_from, gapless) = match trust {
             Trust::Flushed => (self.options.log_start_offset, false),
             Trust::Nothing { needed_from } => (needed_from, true),
         };
-        // Where the segment before ends, if that was read.
+        // Where the previous segment ends, if it was scanned.
         let mut before: Option<(u64, i64)> = None;
         for (index, segment) in segments.iter().enumerate() {
             let next_base = segments.get(index + 1).map(|next| next.base_offset);
@@ -424,7 +424,7 @@ impl Examined {
         config.cleanup.compact || self.has_gaps || world.disk.exists(&dir.join(GAPS_FILE))
     }
 
-    /// Reads a segment. Returns where it ends, and the offset that is due there.
+    /// Scans a segment. Returns its end position and the next expected offset.
     fn read_segment(
         &mut self,
         segment: &Segment,
@@ -463,7 +463,7 @@ impl Examined {
             })?;
             let end = (checked.position, checked.next_offset);
             let Some(reason) = checked.broken else { return Ok(end) };
-            // Zeros were there to be written over. Before another segment they are what is left of that if the power went.
+            // Zeros are pre-written space. A segment other than the last can still have them after a power loss.
             if next_base.is_none_or(|next| next == checked.next_offset)
                 && segment.is_zero_from(checked.position)?
             {
@@ -494,7 +494,7 @@ impl Examined {
         }
     }
 
-    /// Leaves out damage that nobody needs to be whole, and all before it.
+    /// Skips a corrupt region that the owner does not need, and everything before it.
     fn begin_behind(&mut self, damage: &Damage, offset: i64) {
         tracing::error!(
             partition = %self.options.partition, %damage, begins = offset,
@@ -527,13 +527,13 @@ impl Examined {
         [self.snapshots.last().copied().unwrap_or(0), self.options.recovery_point]
     }
 
-    /// Cuts off what can't be read, and removes what an earlier process left behind.
+    /// Truncates the unreadable tail and removes the leftover files of an earlier process.
     pub(crate) fn mend(&mut self) -> Result<(), LogError> {
         self.remove_leftovers()?;
         if let Some(damage) = self.damage.clone() {
             self.cut(&damage)?;
         }
-        // Before the other indexes are written, by which the next start would trust the segment.
+        // Do this before writing the other indexes, whose presence makes the next startup trust the segment.
         self.rebuild_aborted(&self.checked, &self.aborting)?;
         let last = self.segments.last_key_value().map(|(base, _)| *base);
         for base in &self.checked {
@@ -554,14 +554,16 @@ impl Examined {
         if leftovers.is_empty() { Ok(()) } else { self.sync_dir() }
     }
 
-    /// Nothing behind damage can be kept: offsets would have a hole that was never compacted. The segments go before the damage does,
-    /// the last one first, so that a crash meanwhile leaves the damage to be found again rather than a hole that looks like a whole log.
+    /// Data after the corruption can't be kept, because it would leave an offset gap that compaction did not create. Later
+    /// segments are removed first, in reverse order, so that after a crash the corruption is found again instead of a gap that
+    /// looks like a valid log.
     fn cut(&mut self, damage: &Damage) -> Result<(), LogError> {
         let flushed = if self.options.clean_shutdown { i64::MAX } else { self.options.recovery_point };
         let is_loss = self.is_loss(damage);
         let behind =
             if is_loss || self.gapless { self.read_behind(|_| ())? } else { ReadableRemainder::default() };
-        // What was flushed since that was last noted looks like a torn write, too; but that has little behind it.
+        // Corruption in data flushed after the last checkpoint also looks like a torn write, but a torn write has little data
+        // after it.
         let is_kept = is_loss || behind.batches > 0;
         if is_loss {
             tracing::error!(

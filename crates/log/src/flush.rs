@@ -1,7 +1,7 @@
-//! Making appended batches durable, apart from appending.
+//! Flushing, which is separate from appending.
 //!
-//! One `fdatasync` covers everything that was appended before it began. The active segment's indexes are left out: after
-//! a crash they are rebuilt, because the recovery point never passes them.
+//! One `fdatasync` covers everything that was appended before it began. The active segment's indexes are not flushed: they are
+//! rebuilt after a crash, because the recovery point never passes them.
 use crate::config::LogConfig;
 use crate::error::LogError;
 use crate::partition_log::Log;
@@ -10,14 +10,14 @@ use base::OpenMode;
 use std::sync::atomic::Ordering;
 
 impl Log {
-    /// Makes everything durable that is appended now. Returns the flushed offset.
+    /// Flushes everything appended so far. Returns the flushed offset.
     pub fn flush(&self) -> Result<i64, LogError> {
         let flushed = self.flush_until(i64::MAX)?;
         self.flushed_at_ms.store(self.world.clock.monotonic_ms(), Ordering::Release);
         Ok(flushed)
     }
 
-    /// Makes all segments but the active one durable: due when an append has begun a new one.
+    /// Flushes all segments except the active one. Due after an append has rolled a new segment.
     pub fn flush_rolled(&self) -> Result<i64, LogError> {
         self.flush_until(self.active().base_offset)
     }
@@ -38,7 +38,7 @@ impl Log {
 
     fn sync_range(&self, from: i64, target: i64) -> Result<(), LogError> {
         let active = self.active().base_offset;
-        // The segment before may have been closed since its content was flushed; then its indexes are still due.
+        // The previous segment may have been rolled after its data was flushed, in which case its indexes still need a flush.
         for segment in self.segments_from(from.saturating_sub(1)) {
             if segment.base_offset < target {
                 let sealed = segment.base_offset < active;
@@ -63,7 +63,7 @@ impl Log {
         }
     }
 
-    /// Makes new files' names durable, and the producer snapshots that came with them.
+    /// Fsyncs the directory entries of new files, and the producer snapshots created with them.
     fn sync_new_files(&self, from: i64) -> Result<(), LogError> {
         if !self.dir_changed.swap(false, Ordering::AcqRel) {
             return Ok(());
@@ -83,7 +83,7 @@ impl Log {
         file.and_then(|file| file.sync_data()).map_err(|error| LogError::io("flushing", &path, error))
     }
 
-    /// Makes durable which files there are.
+    /// Fsyncs the directory.
     pub(crate) fn sync_dir(&self) -> Result<(), LogError> {
         self.world.disk.sync_dir(&self.dir).map_err(|error| LogError::io("flushing", &self.dir, error))
     }
@@ -103,7 +103,7 @@ impl Log {
         Ok(())
     }
 
-    /// `flush.ms`: flushes if something waits and the last flush is that long ago.
+    /// `flush.ms`: flushes if there is unflushed data and the interval has elapsed.
     pub fn flush_if_due(&self) -> Result<(), LogError> {
         let age = self.world.clock.monotonic_ms().saturating_sub(self.flushed_at_ms.load(Ordering::Acquire));
         let due = age as i64 >= self.config().flush_ms;

@@ -1,19 +1,20 @@
-//! Guards for the first batch of a transaction in a partition (KIP-890).
+//! Verification guards for the first batch of a transaction in a partition (KIP-890).
 //!
-//! Before that batch is appended, the coordinator is asked whether the transaction is still open. The partition gives out a guard
-//! before the question, and a marker that comes meanwhile takes it away. So a late batch never opens a transaction that nobody will end.
+//! Before that batch is appended, the broker verifies with the coordinator that the transaction is still open. The partition
+//! issues a guard before the verification, and a marker that arrives in the meantime revokes it. A late batch therefore never
+//! opens a hanging transaction.
 //!
-//! Invariant: no guard is given out twice, by any log of the process.
+//! Invariant: guards are unique across all logs of the process.
 use crate::header::BatchHeader;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How many producers may wait for their verification in one partition; then the one who asked longest ago loses its guard.
+/// How many producers may await verification in one partition. Beyond that, the least recently requested guard is evicted.
 pub const GUARDS_MAX: usize = 16_384;
-/// How long a guard lasts that nobody asks for again: the longest transaction that Kafka allows by default.
+/// How long a guard lives unless it is requested again: Kafka's default maximum transaction timeout.
 const GUARD_AGE_MAX_MS: u64 = 15 * 60_000;
 
-/// What the first batch of a transaction has to bring.
+/// The token that the first batch of a transaction must present.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Guard(u64);
 
@@ -26,16 +27,17 @@ pub struct Candidate {
     pub producer_epoch: i16,
     /// The sequence of its first record.
     pub first_sequence: i32,
-    /// Whether it is of transaction version 2.
+    /// Whether it uses transaction version 2.
     pub is_v2: bool,
 }
 
-/// A guard that is given out.
+/// An issued guard.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct IssuedGuard {
     pub(crate) guard: Guard,
-    /// Of the batches that have asked in the newest epoch, that with the lowest sequence. No other may be the first: if it overtook one
-    /// whose verification is repeated, that one would be out of order for good.
+    /// The batch with the lowest sequence number among those that requested verification in the latest epoch. Only it may be
+    /// appended first: if another batch overtook one whose verification is retried, the retried batch would be permanently out of
+    /// order.
     pub(crate) first: Candidate,
     asked_ms: u64,
 }
@@ -44,12 +46,12 @@ pub(crate) struct IssuedGuard {
 #[derive(Debug, Default)]
 pub(crate) struct Guards {
     by_producer: BTreeMap<i64, IssuedGuard>,
-    /// When each was asked for last, and whose it is.
+    /// The time of each guard's latest request, and its producer ID.
     by_age: BTreeSet<(u64, i64)>,
 }
 
 impl Guards {
-    /// The producer's guard; a new one unless it has one.
+    /// Returns the producer's guard, issuing one if it has none.
     pub(crate) fn give(&mut self, candidate: Candidate, now_ms: u64) -> Guard {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let mut given = self.remove(candidate.producer_id).unwrap_or_else(|| IssuedGuard {
@@ -75,8 +77,8 @@ impl Guards {
         self.by_producer.get(&producer_id)
     }
 
-    /// A transactional batch was appended: its transaction is open now, or over. But a marker of version 2 has the epoch of the next
-    /// transaction, whose first batch may have overtaken it.
+    /// Handles an appended transactional batch, which opens or ends its transaction. The exception is a version 2 marker: it has
+    /// the epoch of the next transaction, whose first batch may have overtaken it.
     pub(crate) fn note(&mut self, header: &BatchHeader) {
         let is_of_next = |given: &IssuedGuard| {
             header.is_control() && given.first.is_v2 && given.first.producer_epoch == header.producer_epoch
@@ -86,7 +88,7 @@ impl Guards {
         }
     }
 
-    /// Forgets those that were never used.
+    /// Removes expired guards that were never used.
     pub(crate) fn expire(&mut self, now_ms: u64) {
         while self.by_age.first().is_some_and(|(asked, _)| now_ms.saturating_sub(*asked) >= GUARD_AGE_MAX_MS)
         {

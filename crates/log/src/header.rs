@@ -126,7 +126,7 @@ impl BatchHeader {
         })
     }
 
-    /// Writes the header's fields, the CRC as it stands.
+    /// Encodes the header's fields without recomputing the CRC.
     pub fn encode(&self) -> [u8; HEADER_SIZE] {
         let mut head = [0; HEADER_SIZE];
         let mut put = |at: usize, value: &[u8]| head[at..at + value.len()].copy_from_slice(value);
@@ -181,7 +181,8 @@ impl BatchHeader {
         self.attributes & CONTROL_BIT != 0
     }
 
-    /// When tombstones or markers of the batch may go (KIP-534), in milliseconds since 1970, once a cleaner has set it.
+    /// When the batch's tombstones or markers may be removed (KIP-534), in milliseconds since the Unix epoch, if the cleaner has
+    /// set it.
     pub fn delete_horizon_ms(&self) -> Option<i64> {
         (self.attributes & DELETE_HORIZON_BIT != 0).then_some(self.base_timestamp)
     }
@@ -199,7 +200,8 @@ impl BatchHeader {
         increment_sequence(self.base_sequence, self.last_offset_delta)
     }
 
-    /// Whether a log that has just taken the other batch takes this one: both are of no producer, or this is the next of the same.
+    /// Whether a log that has just accepted `before` also accepts this batch: neither has a producer ID, or this is the same
+    /// producer's next batch.
     pub(crate) fn continues(&self, before: &BatchHeader) -> bool {
         let source = |it: &BatchHeader| (it.producer_id, it.producer_epoch, it.is_transactional());
         let is_next = self.producer_epoch > NO_PRODUCER_EPOCH

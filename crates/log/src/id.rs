@@ -1,11 +1,11 @@
-//! Ids of topics, folders and clusters: random, and written as Kafka writes them.
+//! Random topic, directory and cluster IDs, in Kafka's text format.
 use base::Random;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use uuid::Uuid;
 
-/// A random id of those that Kafka gives out (`Uuid.randomUuid`): not zero or one, which it reserves, and without a leading dash, which
-/// its tools would take for an option.
+/// A random ID with the restrictions of Kafka's `Uuid.randomUuid`: not zero or one, which are reserved, and without a leading
+/// dash, which command-line tools would parse as an option.
 pub fn random_id(random: &dyn Random) -> Uuid {
     loop {
         let id = Uuid::from_bytes(random.bytes16());
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
     use std::sync::atomic::{AtomicU8, Ordering};
 
-    /// Gives 16 equal bytes: 0, then each higher number in turn.
+    /// Returns 16 equal bytes, starting at 0 and incrementing with each call.
     #[derive(Default)]
     struct Counting(AtomicU8);
 
@@ -42,7 +42,7 @@ mod tests {
     }
 
     #[test]
-    fn random_ids_are_none_that_a_tool_takes_for_an_option_or_that_kafka_reserves() {
+    fn random_ids_are_not_reserved_and_have_no_leading_dash() {
         let random = Counting::default();
         let ids: Vec<Uuid> = (0..250).map(|_| random_id(&random)).collect();
         assert!(ids.iter().all(|id| !id.is_nil() && !format_id(*id).starts_with('-')), "{ids:?}");
@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_are_read_as_they_are_written() {
+    fn ids_round_trip() {
         let id = Uuid::from_u128(0x0123_4567_89ab_cdef_0123_4567_89ab_cdef);
         assert_eq!(format_id(id), "ASNFZ4mrze8BI0VniavN7w");
         assert_eq!(parse_id("ASNFZ4mrze8BI0VniavN7w"), Some(id));

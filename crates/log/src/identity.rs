@@ -1,10 +1,11 @@
-//! Whose the data folders of a node are, as `meta.properties` in each of them says, or is to say.
+//! The identity of a node's data directories, which is recorded in the `meta.properties` of each.
 //!
-//! A folder may be a copy of another node's, or this one's from the time when it had another number: a backup that is put back, a lone server that
-//! becomes one of three. Then the node takes the data over, under ids of its own.
+//! A directory may be a copy of another node's, or date from when this node had another ID: for example a restored backup, or a
+//! standalone server that joins a cluster of three. The node then adopts the data under its own IDs.
 //!
-//! Invariants: all folders are of one node and one cluster. Folders that are taken over stay as they were until [`Identity::settle`]. The last of
-//! them is written last, and what it says counts for all, so that a crash in between leaves no mix of two nodes.
+//! Invariants: all directories belong to one node and one cluster. Adopted directories are not modified until
+//! [`Identity::settle`]. The last directory is written last and takes precedence, so that a crash in between does not leave a mix
+//! of two nodes.
 use crate::dir::{LogDir, LogDirError};
 use crate::id::random_id;
 use crate::meta::MetaProperties;
@@ -14,16 +15,16 @@ use std::path::Path;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// One folder.
+/// One data directory.
 struct Member {
     dir: Arc<LogDir>,
-    /// What its file says; `None` without one.
+    /// The content of its `meta.properties`; `None` if there is no such file.
     written: Option<MetaProperties>,
-    /// What it is to say.
+    /// The content that the file should have.
     meta: MetaProperties,
 }
 
-/// The identity of a node's data folders.
+/// The identity of a node's data directories.
 pub struct Identity {
     members: Vec<Member>,
     is_taken_over: bool,
@@ -32,10 +33,11 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Reads whose the folders are, and gives ids to new ones. The last folder decides where a move was interrupted.
+    /// Reads the identity of the directories and assigns IDs to new ones. If an adoption was interrupted, the last directory
+    /// takes precedence.
     ///
     /// # Errors
-    /// Folders of different nodes or clusters, or a disk that fails.
+    /// The directories belong to different nodes or clusters, or an I/O error.
     pub fn establish(
         random: &dyn Random,
         node_id: i32,
@@ -82,17 +84,17 @@ impl Identity {
         common_node(&found).and(common_cluster(&found)).map(drop)
     }
 
-    /// The cluster that the folders belong to; `None` until a new node has learnt it.
+    /// The cluster that the directories belong to; `None` until a new node has discovered it.
     pub fn cluster_id(&self) -> Option<&str> {
         self.members.last()?.meta.cluster_id.as_deref()
     }
 
-    /// The id of the last folder.
+    /// The ID of the last directory.
     pub fn directory_id(&self) -> Uuid {
         self.members.last().and_then(|member| member.meta.directory_id).unwrap_or_default()
     }
 
-    /// Whether the folders were another node's, or this one's under another number, and still say so.
+    /// Whether the directories still carry the ID of another node, or a former ID of this one.
     pub fn is_taken_over(&self) -> bool {
         self.is_taken_over
     }
@@ -103,15 +105,15 @@ impl Identity {
         self.owner.filter(|_| self.is_taken_over).map(|owner| (owner, directory_id.unwrap_or_default()))
     }
 
-    /// The numbers that the data had before, as long as something may know it by them.
+    /// The node IDs that the data had before, kept for as long as something may refer to it by them.
     pub fn former_node_ids(&self) -> &[i32] {
         self.members.last().map_or(&[], |member| &member.meta.former_node_ids)
     }
 
-    /// The node has found its cluster, by this id if it has one: from now on the folders say whose they are.
+    /// Writes the identity to all directories once the node has found its cluster, with the cluster ID if there is one.
     ///
     /// # Errors
-    /// A disk that fails.
+    /// An I/O error.
     pub fn settle(&mut self, cluster_id: Option<&str>) -> Result<(), LogDirError> {
         if let Some(cluster_id) = cluster_id {
             self.members.iter_mut().for_each(|member| member.meta.cluster_id = Some(cluster_id.to_owned()));
@@ -121,10 +123,10 @@ impl Identity {
         Ok(())
     }
 
-    /// Nothing knows the data by a former number any more.
+    /// Drops the former node IDs, once nothing refers to the data by them.
     ///
     /// # Errors
-    /// A disk that fails.
+    /// An I/O error.
     pub fn forget_former_node_ids(&mut self) -> Result<(), LogDirError> {
         self.members.iter_mut().for_each(|member| member.meta.former_node_ids.clear());
         self.write()
@@ -143,13 +145,14 @@ impl Identity {
 
 type Found<'a> = (&'a Path, Option<MetaProperties>);
 
-/// The node whose folders these are; `None` if all are new.
+/// The node that owns the directories; `None` if all are new.
 fn common_node(found: &[Found]) -> Result<Option<i32>, LogDirError> {
     let named: Vec<_> =
         found.iter().filter_map(|(dir, meta)| Some((dir, meta.as_ref()?, meta.as_ref()?.node_id?))).collect();
     let Some((decisive, last, owner)) = named.last() else { return Ok(None) };
     for (dir, meta, id) in &named {
-        // One of two folders of the same node may have another number: a move was interrupted, or the node did without the folder meanwhile.
+        // Two directories of one node may have different node IDs: an adoption was interrupted, or the node ran without one of
+        // them.
         let is_same =
             id == owner || meta.former_node_ids.contains(owner) || last.former_node_ids.contains(id);
         if !is_same {
@@ -163,7 +166,7 @@ fn common_node(found: &[Found]) -> Result<Option<i32>, LogDirError> {
     Ok(Some(*owner))
 }
 
-/// The cluster that the folders belong to, as far as one of them knows.
+/// The cluster that the directories belong to, if any of them records it.
 fn common_cluster(found: &[Found]) -> Result<Option<String>, LogDirError> {
     let mut common: Option<&String> = None;
     for (dir, written) in found {

@@ -1,9 +1,9 @@
-//! The two sparse indexes of a segment: `.index` (offset to file position) and `.timeindex` (timestamp to offset). The file of
-//! `aborted` is kept the same way.
+//! The two sparse indexes of a segment: `.index` (offset to file position) and `.timeindex` (timestamp to offset). The
+//! transaction index in `aborted` uses the same mechanism.
 //!
-//! Kafka maps these files into memory; here new entries are collected in a small buffer, written in one piece when it
-//! is full, and older ones are found by positioned reads, so that an idle partition costs no memory. Invariant: keys
-//! never decrease. After an unclean stop the indexes of unflushed segments are rebuilt, so a lost buffer is harmless.
+//! Kafka memory-maps these files. Here new entries are collected in a small buffer that is written when full, and older ones are
+//! found with positioned reads, so an idle partition uses no memory. Invariant: keys never decrease. After an unclean shutdown
+//! the indexes of unflushed segments are rebuilt, so losing the buffer is harmless.
 use base::{Disk, File, Mutex, OpenMode};
 use std::io;
 use std::marker::PhantomData;
@@ -11,11 +11,11 @@ use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Bytes of entries that wait in memory before they are written.
+/// Size of the write buffer, in bytes.
 const PENDING_BYTES: usize = 4096;
-/// A search reads this many entries at once: a block.
+/// The number of entries in a block, which a search reads at once.
 const SEARCH_BLOCK: u64 = 512;
-/// Of how many blocks the first entry is remembered: all of a segment of 2 GiB with the default `index.interval.bytes`.
+/// For how many blocks the first entry is cached: enough for a 2 GiB segment with the default `index.interval.bytes`.
 const FENCES_MAX: usize = 1024;
 /// The largest entry of any index, in bytes.
 const ENTRY_SIZE_MAX: usize = 34;
@@ -32,14 +32,14 @@ pub(crate) trait IndexEntry: Copy {
     fn decode(bytes: &[u8]) -> Self;
 }
 
-/// Where a batch lies: its last offset, relative to the segment, and its position.
+/// The location of a batch: its last offset, relative to the segment, and its position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct OffsetEntry {
     pub(crate) relative_offset: u32,
     pub(crate) position: u32,
 }
 
-/// No batch behind `relative_offset` and before the next entry has a larger timestamp.
+/// No batch after `relative_offset` and before the next entry has a larger timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct TimeEntry {
     pub(crate) timestamp: i64,
@@ -92,11 +92,12 @@ struct State<E> {
     written: u64,
     pending: Vec<u8>,
     last: Option<E>,
-    /// What the file holds is of no use: the next write begins with an empty one.
+    /// The file's content is obsolete: the next write truncates it first.
     is_anew: bool,
-    /// The first entries of the file's blocks, by the numbers of these, as far as searches have read them: the next search reads one block.
+    /// The cached first entry of each block that a search has visited, by block number, so that later searches read only one
+    /// block.
     fences: Vec<Option<E>>,
-    /// How often entries were taken back.
+    /// The number of truncations.
     cuts: u32,
 }
 
@@ -135,17 +136,17 @@ impl<E: IndexEntry> Index<E> {
         Ok(file)
     }
 
-    /// Sees to it that the number of entries and the last one are known.
+    /// Loads the entry count and the last entry, if they are not known yet.
     fn know(&self, state: &mut State<E>) -> io::Result<()> {
         if state.is_anew { Ok(()) } else { self.load(state).map(drop) }
     }
 
-    /// Opens the file now: it will be renamed, and later openings would miss it.
+    /// Opens the file now, because it is about to be renamed and could not be opened later.
     pub(crate) fn hold(&self) -> io::Result<()> {
         self.load(&mut self.state.lock()).map(drop)
     }
 
-    /// Whether the file's length is that of whole entries.
+    /// Whether the file's length is a multiple of the entry size.
     pub(crate) fn length_is_sane(&self) -> io::Result<bool> {
         let file = self.load(&mut self.state.lock())?;
         Ok(file.length()? % E::SIZE as u64 == 0)
@@ -165,7 +166,7 @@ impl<E: IndexEntry> Index<E> {
         Ok(state.last)
     }
 
-    /// Adds an entry whose key is larger than the last one's; others are left out.
+    /// Adds an entry, unless its key is not larger than the last one's.
     pub(crate) fn append(&self, entry: E) -> io::Result<()> {
         let mut state = self.state.lock();
         self.know(&mut state)?;
@@ -185,7 +186,7 @@ impl<E: IndexEntry> Index<E> {
             return Ok(());
         }
         let file = self.load(state)?;
-        // The files of idle partitions are empty, and cutting them would be a change for the file system all the same.
+        // The files of idle partitions are empty, and truncating them would still be a file system change.
         if std::mem::take(&mut state.is_anew) && file.length()? > 0 {
             file.set_len(0)?;
         }
@@ -208,12 +209,12 @@ impl<E: IndexEntry> Index<E> {
         self.write_pending_if_space(&mut self.state.lock()).map(drop)
     }
 
-    /// Writes what waits in memory.
+    /// Writes the buffered entries to the file.
     pub(crate) fn write(&self) -> io::Result<()> {
         self.write_pending(&mut self.state.lock())
     }
 
-    /// Writes what waits and makes the file durable.
+    /// Writes the buffered entries and fsyncs the file.
     pub(crate) fn sync(&self) -> io::Result<()> {
         let file = {
             let mut state = self.state.lock();
@@ -225,13 +226,14 @@ impl<E: IndexEntry> Index<E> {
 
     /// The last entry whose key is at most `key`.
     ///
-    /// Meanwhile a truncation may shorten the file; then there is no answer, and a search through the log begins at the
-    /// segment's start.
+    /// If a concurrent truncation shortens the file, the result is `None`, and the caller searches the log from the start of the
+    /// segment.
     pub(crate) fn floor(&self, key: i64) -> io::Result<Option<E>> {
         self.last_while(|entry| entry.key() <= key)
     }
 
-    /// The last of the entries for which `belongs` is true, which are all up to some entry. A truncation as with [`Index::floor`].
+    /// The last entry for which `belongs` is true, which must hold for a prefix of the entries. Truncation is handled as in
+    /// [`Index::floor`].
     pub(crate) fn last_while(&self, belongs: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
         match self.search(belongs) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
@@ -255,7 +257,8 @@ impl<E: IndexEntry> Index<E> {
         Ok(last_in(&block, &belongs))
     }
 
-    /// The first entry of a block, for a search that has begun after so many cuts. The disk is read without the lock, which appends need.
+    /// The first entry of a block, for a search that began at truncation count `cuts`. Reads the file without the lock, which
+    /// appends need.
     fn fence(&self, file: &dyn File, block: u64, cuts: u32) -> io::Result<E> {
         let place = block as usize;
         if let Some(Some(known)) = self.state.lock().fences.get(place) {
@@ -272,7 +275,7 @@ impl<E: IndexEntry> Index<E> {
         Ok(entry)
     }
 
-    /// Visits the entries whose key is at least `key`, in their order. A truncation meanwhile ends that early.
+    /// Visits the entries whose key is at least `key`, in order. A concurrent truncation ends the visit early.
     pub(crate) fn visit_from(&self, key: i64, visit: impl FnMut(E) -> ControlFlow<()>) -> io::Result<()> {
         match self.walk(key, visit) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
@@ -289,7 +292,7 @@ impl<E: IndexEntry> Index<E> {
             let entries = entries.chunks_exact(E::SIZE).map(E::decode);
             entries.filter(|entry| entry.key() >= key).try_for_each(&mut visit)
         };
-        // Who reads at the end of the log finds all that he needs in memory.
+        // A reader at the end of the log finds all the entries that it needs in the buffer.
         let is_recent = pending.get(..E::SIZE).is_some_and(|first| E::decode(first).key() <= key);
         let mut next = match is_recent {
             true => written,
@@ -309,7 +312,7 @@ impl<E: IndexEntry> Index<E> {
         Ok(())
     }
 
-    /// Removes entries for which `keep` is false, from the end on, up to the first to keep.
+    /// Removes entries from the end while `drop_entry` is true.
     pub(crate) fn truncate_while(&self, drop_entry: impl Fn(&E) -> bool) -> io::Result<()> {
         let mut state = self.state.lock();
         self.write_pending(&mut state)?;
@@ -328,7 +331,7 @@ impl<E: IndexEntry> Index<E> {
         file.set_len(state.written * E::SIZE as u64)
     }
 
-    /// Forgets all entries. The file stays as it is until [`Index::write`]; what is added until then waits in memory.
+    /// Discards all entries. The file is unchanged until [`Index::write`]; entries added before that are buffered.
     pub(crate) fn restart(&self) {
         let mut state = self.state.lock();
         *state = State { is_anew: true, cuts: state.cuts, ..State::new() };
@@ -369,7 +372,7 @@ impl<E: IndexEntry> State<E> {
     }
 }
 
-/// The place of the first entry of the last block that begins with one that belongs, among so many entries; else 0.
+/// Binary search over `count` entries: the index of the first entry of the last block for which `begins_within` is true, or 0.
 fn narrow(count: u64, mut begins_within: impl FnMut(u64) -> io::Result<bool>) -> io::Result<u64> {
     let (mut low, mut high) = (0, count.div_ceil(SEARCH_BLOCK));
     while high - low > 1 {
@@ -390,7 +393,7 @@ fn read_entry<E: IndexEntry>(file: &dyn File, index: u64) -> io::Result<E> {
     Ok(E::decode(bytes))
 }
 
-/// The last of some encoded entries that belongs.
+/// The last of the encoded entries for which `belongs` is true.
 fn last_in<E: IndexEntry>(entries: &[u8], belongs: &impl Fn(&E) -> bool) -> Option<E> {
     let count = entries.len() / E::SIZE;
     let entry = |index: usize| E::decode(&entries[index * E::SIZE..(index + 1) * E::SIZE]);
@@ -442,7 +445,7 @@ mod tests {
 
     #[test]
     fn entries_are_found_in_the_file_and_in_the_buffer() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let index = index(dir.path());
         assert_eq!(index.floor(5).expect("a search"), None);
         for number in 0..3000 {
@@ -459,7 +462,7 @@ mod tests {
 
     #[test]
     fn truncation_drops_entries_from_the_end() {
-        let dir = tempfile::tempdir().expect("a folder");
+        let dir = tempfile::tempdir().expect("a directory");
         let index = index(dir.path());
         for number in 0..1000 {
             index.append(entry(number)).expect("appended");
@@ -477,8 +480,8 @@ mod tests {
     }
 
     #[test]
-    fn what_a_search_has_learnt_ends_with_the_entries() {
-        let dir = tempfile::tempdir().expect("a folder");
+    fn truncation_invalidates_cached_fences() {
+        let dir = tempfile::tempdir().expect("a directory");
         let index = index(dir.path());
         let forgetting: [&dyn Fn(); 2] =
             [&|| index.truncate_while(|_| true).expect("cut"), &|| index.restart()];
@@ -498,8 +501,8 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_shrinks_under_a_search_is_no_error() {
-        let dir = tempfile::tempdir().expect("a folder");
+    fn truncation_during_a_search_is_not_an_error() {
+        let dir = tempfile::tempdir().expect("a directory");
         let index = index(dir.path());
         for number in 0..600 {
             index.append(entry(number)).expect("appended");

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 const NO_CORRUPTION: i64 = i64::MIN;
 /// The kind of the problem that a corrupt replica raises.
 const PROBLEM: &str = "replica_corrupt";
-/// An empty file that says that the log has been given batches with gaps between them, as a follower of a compacted log is.
+/// An empty marker file: batches were appended with offset gaps, as happens on a follower of a compacted log.
 pub(crate) const GAPS_FILE: &str = ".zoolog_offset_gaps";
 
 /// What a log knows about the state of its files.
@@ -215,7 +215,7 @@ impl Log {
     /// Verifies about `max_bytes` from `offset` on, and at the end of a segment its transaction index.
     ///
     /// # Errors
-    /// Corruption, which is also recorded, and a disk that fails.
+    /// Corruption, which is also recorded, or an I/O error.
     pub fn scrub(&self, offset: i64, max_bytes: u64) -> Result<Scrubbed, LogError> {
         self.check_open()?;
         let scrubbed = self.confirming(|reached| {

@@ -1,7 +1,7 @@
-//! Opening a partition's folder once it is examined: recovery of the unflushed tail, producers, epochs; and closing it.
+//! Opens a scanned partition directory, recovering the unflushed tail, producer state and epochs, and closes it.
 //!
-//! After a clean shutdown the files are trusted. After any other stop, every batch of the segments from the recovery
-//! point on is checked, the log is cut behind the last good one, and the indexes of those segments are rebuilt.
+//! After a clean shutdown the files are trusted. Otherwise every batch in the segments from the recovery point on is verified,
+//! the log is truncated after the last valid one, and the indexes of those segments are rebuilt.
 use crate::error::LogError;
 use crate::examine::{Examined, Trust};
 use crate::integrity::Integrity;
@@ -31,7 +31,8 @@ impl LogOptions {
 }
 
 impl Log {
-    /// Opens or creates a partition's folder. That a new folder is there is the caller's to make durable, once for many of them.
+    /// Opens or creates a partition directory. The caller must fsync the parent of a new directory, and can do that once for
+    /// many.
     pub fn open(options: LogOptions) -> Result<Log, LogError> {
         options.create_dir()?;
         Log::examine(options, Trust::Flushed)?.open()
@@ -59,7 +60,7 @@ impl Log {
         self.segments.read().values().try_for_each(|segment| segment.release_indexes())
     }
 
-    /// Rebuilds the producers from the newest good snapshot and the batches behind it. Also used after a truncation.
+    /// Rebuilds producer state from the latest valid snapshot and the batches after it. Also used after a truncation.
     pub(crate) fn load_producers(&self, writer: &mut Writer) -> Result<(), LogError> {
         let (log_start, log_end) = (self.log_start_offset(), self.log_end_offset());
         writer.producers.clear();
@@ -67,7 +68,7 @@ impl Log {
         let void = writer.snapshots.split_off(&log_end.saturating_add(1));
         void.iter().try_for_each(|offset| self.remove_file(&FileKind::Producers.path(&self.dir, *offset)))?;
         if !void.is_empty() {
-            // If one came back once the log has grown again, it would tell of other transactions.
+            // If a removed snapshot reappeared after the log has grown again, it would describe the wrong transactions.
             self.sync_dir()?;
         }
         let from = self.restore_producers(writer)?.unwrap_or(log_start);
@@ -83,12 +84,12 @@ impl Log {
         Ok(())
     }
 
-    /// Takes over the newest good snapshot that the log continues; its offset.
+    /// Loads the latest valid snapshot that is within the log, and returns its offset.
     fn restore_producers(&self, writer: &mut Writer) -> Result<Option<i64>, LogError> {
         let offsets: Vec<i64> = writer.snapshots.range(self.log_start_offset()..).copied().collect();
         for offset in offsets.into_iter().rev() {
             match read_snapshot(&*self.world.disk, &self.dir, offset) {
-                // It doesn't tell of transactions whose marker is written and not yet committed, and these are not stable.
+                // A snapshot omits transactions whose marker is written but not yet committed, and those are still unstable.
                 Ok(entries)
                     if offset > self.high_watermark()
                         && entries.iter().any(|(_, entry)| entry.has_had_marker()) => {}
@@ -107,7 +108,7 @@ impl Log {
         Ok(None)
     }
 
-    /// Of the snapshots that were written at a shutdown, only the newest is of use; those of segments stay with them.
+    /// Removes all snapshots written at a shutdown except the latest. Snapshots that belong to a segment are kept.
     fn remove_stray_snapshots(&self, writer: &mut Writer) -> Result<(), LogError> {
         let newest = writer.snapshots.last().copied();
         let segments = self.segments.read();
@@ -123,8 +124,8 @@ impl Log {
         remove_file(&self.world, path)
     }
 
-    /// Flushes everything, completes the indexes and writes the producers, so that the next start can trust the files.
-    /// The log refuses everything afterwards.
+    /// Flushes the log, completes the indexes and writes a producer snapshot, so that the next startup can trust the files. All
+    /// later operations fail.
     pub fn close(&self) -> Result<(), LogError> {
         self.check_open()?;
         let mut writer = self.writer.lock();
@@ -147,8 +148,8 @@ impl Log {
         Ok(())
     }
 
-    /// Closes a log whose files are about to be removed: nothing of it has to last. The log refuses everything afterwards, and a compaction that
-    /// was under way has ended: it goes by the names of files, which a later log in the same place may have by then.
+    /// Closes a log whose files are about to be removed, without flushing. All later operations fail. Waits for a running
+    /// compaction, which accesses files by name and could otherwise modify a new log at the same path.
     pub fn discard(&self) {
         self.closed.store(true, Ordering::Release);
         let _cleaning = self.cleaning.lock();
@@ -160,7 +161,7 @@ impl Log {
 }
 
 impl Examined {
-    /// Opens the log as it was found, without what can't be read.
+    /// Opens the scanned log, without its unreadable part.
     pub fn open(mut self) -> Result<Log, LogError> {
         self.mend()?;
         let (log_start, mut log_end) = (self.start_offset(), self.end_offset());
@@ -179,13 +180,14 @@ impl Examined {
         } = self;
         let LogOptions { world, dir, .. } = &options;
         if log_start > log_end {
-            // What was deleted up to the start offset is all that there was.
+            // All remaining data is below the log start offset.
             for (base, _) in std::mem::take(&mut segments) {
                 remove_segment_files(world, dir, base)?;
             }
             log_end = log_start;
         }
-        // What only falls off at the ends falls off again at every start until something else is saved, so it is not worth a flush.
+        // Entries that are only trimmed at the ends are trimmed again at every startup until the file is rewritten, so that is
+        // not worth a flush.
         let epochs_changed = epochs != stored_epochs || has_corrupt_epochs;
         epochs.truncate_from_end(log_end);
         epochs.truncate_from_start(log_start);
@@ -233,7 +235,7 @@ impl Examined {
         log.integrity.committed_truncations.add(has_lost_records.into());
         log.finish_opening(epochs_changed)?;
         if log.config().flush_messages < i64::MAX {
-            // What the process before had not flushed when it ended will be served, and a producer that asks again gets its answer for it.
+            // Records that the previous process had not flushed will be served, and acknowledged if a producer retries them.
             log.flush()?;
         }
         Ok(log)

@@ -1,5 +1,5 @@
-//! Reads an lz4 frame where it lies, with a context that a thread keeps. The library's own reader copies its input, makes new buffers for each
-//! frame, and takes a frame without an end for a whole one.
+//! Reads an lz4 frame in place, with a thread-local context. The library's own reader copies its input, allocates buffers for
+//! each frame, and accepts a frame without an end mark.
 #![allow(unsafe_code, reason = "calls liblz4")]
 use lz4::liblz4::{
     LZ4F_VERSION, LZ4F_createDecompressionContext, LZ4F_decompress, LZ4F_freeDecompressionContext,
@@ -9,7 +9,8 @@ use std::cell::Cell;
 use std::io::{self, Read};
 
 thread_local! {
-    /// One that has read a frame to its end, and so is ready for the next. It holds two blocks: 128 KiB with Kafka's clients, 8 MiB at most.
+    /// A context that has finished a frame and is ready for the next. It holds two blocks: 128 KiB with Kafka's clients, 8 MiB at
+    /// most.
     static CONTEXT: Cell<Option<Context>> = const { Cell::new(None) };
 }
 
@@ -26,12 +27,12 @@ impl Context {
 
 impl Drop for Context {
     fn drop(&mut self) {
-        // SAFETY: the library has made the context, and nobody else has it.
+        // SAFETY: the library created the context, and this is its only owner.
         unsafe { LZ4F_freeDecompressionContext(self.0) };
     }
 }
 
-/// Decompresses the first frame; as in Kafka, nobody looks at what follows it.
+/// Decompresses the first frame. As in Kafka, any data after it is ignored.
 pub(crate) struct Lz4Reader<'a> {
     rest: &'a [u8],
     /// None after the frame's end, and after an error.
@@ -49,7 +50,8 @@ impl Read for Lz4Reader<'_> {
         while let Some(context) = self.context.take_if(|_| !buffer.is_empty()) {
             let (mut produced, mut consumed) = (buffer.len(), self.rest.len());
             let (to, from) = (buffer.as_mut_ptr(), self.rest.as_ptr());
-            // SAFETY: both pointers are good for the lengths beside them. Without options the library copies what it needs of either later.
+            // SAFETY: both pointers are valid for the lengths passed with them. Without options, the library copies any data that
+            // it needs later.
             let missing = check_error(unsafe {
                 LZ4F_decompress(context.0, to, &mut produced, from, &mut consumed, std::ptr::null())
             })?;
@@ -76,7 +78,7 @@ mod tests {
     use std::io::Write;
 
     #[test]
-    fn frames_of_every_kind_follow_each_other_and_broken_ones() {
+    fn context_is_reusable_after_valid_and_corrupt_frames() {
         let content: Vec<u8> = (0..300_000_u32).map(|at| (at / 7) as u8).collect();
         for size in [BlockSize::Max64KB, BlockSize::Max4MB, BlockSize::Max256KB] {
             for (mode, told) in [(BlockMode::Linked, content.len() as u64), (BlockMode::Independent, 0)] {

@@ -12,22 +12,23 @@ const COMMIT: i16 = 1;
 /// A marker that is to be appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Marker {
-    /// Whose transaction it ends.
+    /// The producer whose transaction it ends.
     pub producer_id: i64,
-    /// The producer's epoch from here on.
+    /// The producer's epoch after the marker.
     pub producer_epoch: i16,
-    /// The epoch of the coordinator that has decided.
+    /// The epoch of the coordinator that made the decision.
     pub coordinator_epoch: i32,
-    /// Whether the transaction is committed; else it is aborted.
+    /// True for a commit, false for an abort.
     pub commits: bool,
-    /// Whether it is of transaction version 2, in which every marker raises the producer's epoch (KIP-890).
+    /// Whether it uses transaction version 2, in which every marker bumps the producer epoch (KIP-890).
     pub is_v2: bool,
-    /// When the coordinator decided, by its own clock. It is the batch's timestamp, and tells apart the transactions of one producer epoch.
+    /// The time of the decision on the coordinator's clock. It is the batch's timestamp, and distinguishes the transactions of
+    /// one producer epoch.
     pub decision_time_ms: Option<i64>,
 }
 
 impl Marker {
-    /// Its batch.
+    /// Builds the marker's control batch.
     pub fn batch(&self, now_ms: i64) -> Batch {
         let [high, low] = if self.commits { COMMIT } else { ABORT }.to_be_bytes();
         let mut value = [0; 6];
@@ -44,12 +45,12 @@ impl Marker {
     }
 }
 
-/// What a marker in a log says.
+/// The content of a marker read from a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MarkerOutcome {
-    /// Whether the transaction is committed; else it is aborted.
+    /// True for a commit, false for an abort.
     pub commits: bool,
-    /// The epoch of the coordinator that has decided.
+    /// The epoch of the coordinator that made the decision.
     pub coordinator_epoch: i32,
 }
 

@@ -1,6 +1,7 @@
-//! `meta.properties` of a data folder: whose it is. Versions 0 (`broker.id`) and 1 (`node.id`, `directory.id`).
+//! The `meta.properties` file, which identifies a data directory. Versions 0 (`broker.id`) and 1 (`node.id`, `directory.id`) are
+//! read.
 //!
-//! Version 1 is written, as Kafka 4 does. Keys that nobody here knows are kept.
+//! Version 1 is written, as in Kafka 4. Unknown keys are preserved.
 use crate::dir::LogDirError;
 use crate::error::LogError;
 use crate::id::{format_id, parse_id};
@@ -10,31 +11,31 @@ use uuid::Uuid;
 
 const FILE: &str = "meta.properties";
 const BYTES_MAX: u64 = 64 << 10;
-/// The key of [`MetaProperties::former_node_ids`], which Kafka passes over.
+/// The key of [`MetaProperties::former_node_ids`], which Kafka ignores.
 const FORMER: &str = "zoolog.former.node.ids";
 
-/// The identity of a data folder.
+/// The identity of a data directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MetaProperties {
     /// The cluster.
     pub cluster_id: Option<String>,
     /// The node: `node.id`, or `broker.id` in version 0.
     pub node_id: Option<i32>,
-    /// The folder itself (KIP-858); version 0 has none.
+    /// The directory ID (KIP-858); version 0 has none.
     pub directory_id: Option<Uuid>,
-    /// The numbers under which the folder was known before, as long as something may still know it by them.
+    /// The node IDs that the directory had before, kept for as long as something may refer to it by them.
     pub former_node_ids: Vec<i32>,
     /// Other keys.
     pub other: Vec<(String, String)>,
 }
 
 impl MetaProperties {
-    /// The file in a data folder.
+    /// The path of the file in a data directory.
     pub fn path(dir: &Path) -> PathBuf {
         dir.join(FILE)
     }
 
-    /// Reads the file of a data folder, if it is there; the folder may be in use.
+    /// Reads the file of a data directory, if it exists. The directory may be in use.
     pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<MetaProperties>, LogDirError> {
         let path = MetaProperties::path(dir);
         if !disk.exists(&path) {

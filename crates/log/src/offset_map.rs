@@ -1,6 +1,6 @@
-//! The newest offset of every key in a stretch of a log, in bounded memory: what compaction decides by.
+//! The offset map of compaction: the latest offset of every key in a range of a log, in bounded memory.
 //!
-//! Keys are kept as the first 128 bits of their SHA-256, so that nobody can make two keys of a topic pass for one.
+//! Keys are stored as the first 128 bits of their SHA-256, so that a producer cannot construct colliding keys.
 use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
@@ -8,7 +8,7 @@ use std::hash::{BuildHasherDefault, Hasher};
 /// Bytes charged per key: a slot of 25 bytes, a table that may be 7/16 full, and the old table while it grows.
 const BYTES_PER_KEY: u64 = 64;
 
-/// Keys are hashes already; their first 8 bytes will do.
+/// Keys are already hashes, so their first 8 bytes suffice.
 #[derive(Default)]
 struct FirstBytes(u64);
 
@@ -24,7 +24,7 @@ impl Hasher for FirstBytes {
     }
 }
 
-/// Keys as fixed bytes without a length prefix, so that the hasher sees them alone.
+/// A key as a fixed-size array, which is hashed without a length prefix.
 #[derive(PartialEq, Eq, Clone, Copy)]
 struct KeyHash([u8; 16]);
 
@@ -47,7 +47,7 @@ impl KeyHash {
 pub(crate) struct OffsetMap {
     newest: HashMap<KeyHash, i64, BuildHasherDefault<FirstBytes>>,
     keys_max: usize,
-    /// The last offset that was entered.
+    /// The last offset that was added.
     latest: i64,
 }
 
@@ -58,7 +58,7 @@ impl OffsetMap {
         OffsetMap { newest: HashMap::default(), keys_max, latest: -1 }
     }
 
-    /// Enters a key's offset; false if the map is full and the key new.
+    /// Adds a key's offset. Returns false if the key is new and the map is full.
     pub(crate) fn put(&mut self, key: &[u8], offset: i64) -> bool {
         let hash = KeyHash::of(key);
         if self.newest.len() >= self.keys_max && !self.newest.contains_key(&hash) {
@@ -69,7 +69,7 @@ impl OffsetMap {
         true
     }
 
-    /// Notes that everything up to `offset` was looked at.
+    /// Records that everything up to `offset` was scanned.
     pub(crate) fn set_latest(&mut self, offset: i64) {
         self.latest = self.latest.max(offset);
     }

@@ -9,22 +9,22 @@ use std::path::{Path, PathBuf};
 use uuid::Uuid;
 
 const DELETE_SUFFIX: &str = "-delete";
-/// The longest name of a folder; a topic's name is cut so that the rest fits.
+/// The maximum length of a directory name. The topic name is truncated so that the suffix fits.
 const NAME_MAX: usize = 255;
 const METADATA_FILE: &str = "partition.metadata";
 const METADATA_BYTES_MAX: u64 = 4096;
 
-/// What a folder's name says.
+/// A parsed directory name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum DirectoryName {
     /// A log.
     Partition(TopicPartition),
-    /// A log that waits for its removal.
+    /// A log that awaits deletion.
     Deleted,
 }
 
 impl DirectoryName {
-    /// `None` for folders that are none of ours.
+    /// `None` if the name is not that of a log directory.
     pub(crate) fn parse(name: &str) -> Option<DirectoryName> {
         if let Some(rest) = name.strip_suffix(DELETE_SUFFIX)
             && let Some((_, unique)) = rest.rsplit_once('.')
@@ -42,7 +42,7 @@ impl DirectoryName {
         Some(DirectoryName::Partition(TopicPartition::new(topic, partition.parse().ok()?)))
     }
 
-    /// The name of a folder to be removed.
+    /// The name of a directory that is marked for deletion.
     pub(crate) fn deleted(partition: &TopicPartition, unique: Uuid) -> String {
         let suffix = format!("-{}.{}{DELETE_SUFFIX}", partition.partition, unique.simple());
         let mut topic = partition.topic.as_str();
@@ -52,7 +52,8 @@ impl DirectoryName {
     }
 }
 
-/// The partition whose log a folder holds, by its name, with the id of its topic if the folder says it. Nothing is locked or changed.
+/// The partition that a directory holds according to its name, with the topic ID if the directory records one. Locks and modifies
+/// nothing.
 pub fn partition_of(disk: &dyn Disk, dir: &Path) -> Result<Option<(TopicPartition, Option<Uuid>)>, LogError> {
     let name = dir.file_name().and_then(|name| name.to_str()).and_then(DirectoryName::parse);
     let Some(DirectoryName::Partition(partition)) = name else { return Ok(None) };
@@ -75,7 +76,7 @@ impl PartitionMetadata {
         dir.join(METADATA_FILE)
     }
 
-    /// Reads the file of a partition's folder, if it is there.
+    /// Reads the file of a partition directory, if it exists.
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<PartitionMetadata>, LogError> {
         let path = PartitionMetadata::path(dir);
         if !disk.exists(&path) {

@@ -1,7 +1,8 @@
 //! One partition's log: its segments, its offsets, and appending.
 //!
-//! Offsets: `log start <= high watermark <= log end` and `flushed <= log end`. They are four things: what is still
-//! there, what the owner has declared committed, what is appended, and what survives a crash.
+//! Offsets: `log start <= high watermark <= log end` and `flushed <= log end`. The log start offset bounds what is retained, the
+//! high watermark what the owner has declared committed, the log end offset what is appended, and the flushed offset what
+//! survives a crash.
 //!
 //! Locks, in the order they may be taken: cleaning, writer (appends, truncation, deletion), flush, segments, then the short ones
 //! (tail, epochs, writers, config). Readers take none of the first two.
@@ -32,11 +33,11 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use uuid::Uuid;
 
-/// What a log is opened with.
+/// The options for opening a log.
 pub struct LogOptions {
     /// Clock, disk and randomness.
     pub world: World,
-    /// The partition's folder; it is created if need be.
+    /// The partition directory, which is created if necessary.
     pub dir: PathBuf,
     /// The partition, for messages and the files that name it.
     pub partition: TopicPartition,
@@ -54,44 +55,44 @@ pub struct LogOptions {
     pub tail: Arc<TailBudget>,
 }
 
-/// What an append did.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppendInfo {
-    /// How many batches it is about.
+    /// The number of batches that the result covers.
     pub batches: usize,
     /// Their size in bytes.
     pub bytes: u64,
-    /// Offset of the first record; for a repeated batch that of the original.
+    /// Offset of the first record; for a duplicate batch, that of the original.
     pub first_offset: i64,
     /// Offset of the last record.
     pub last_offset: i64,
-    /// Log end offset behind the append.
+    /// Log end offset after the append.
     pub log_end_offset: i64,
-    /// The time given to all records, or -1 where they keep their own.
+    /// The log append time, or -1 if the records keep their own timestamps.
     pub log_append_time: i64,
     /// Log start offset.
     pub log_start_offset: i64,
-    /// Whether the batch was there already (idempotence); nothing was written.
+    /// Whether the batch is a duplicate (idempotence), in which case nothing was written.
     pub duplicate: bool,
-    /// Whether a new segment was begun, so that flushing the old one is due ([`Log::flush_rolled`]).
+    /// Whether a new segment was rolled, so that the previous one needs a flush ([`Log::flush_rolled`]).
     pub rolled: bool,
 }
 
 /// State that only the holder of the append lock changes.
 pub(crate) struct Writer {
     pub(crate) producers: Producers,
-    /// Offsets of the producer snapshots in the folder.
+    /// Offsets of the producer snapshots in the directory.
     pub(crate) snapshots: BTreeSet<i64>,
-    /// Taken off `segment.ms` for the active segment.
+    /// Subtracted from `segment.ms` for the active segment.
     pub(crate) jitter_ms: i64,
     /// Files under the suffix `.deleted`, with the monotonic time from which they may be removed.
     pub(crate) doomed: VecDeque<(u64, PathBuf)>,
-    /// How often the end was taken back; a compaction that began before must not be put in place.
+    /// The number of truncations. A compaction that began before a truncation must not be swapped in.
     pub(crate) truncations: u64,
-    /// The lowest end that the log was taken back to since it was compacted from there on: what lies behind isn't compacted, whatever a
-    /// checkpoint says.
+    /// The lowest offset that the log was truncated to since it was last compacted from there. Later records are dirty,
+    /// regardless of the cleaner checkpoint.
     pub(crate) cut_to: i64,
-    /// The topic that the folder is still to be marked with.
+    /// The topic ID that has yet to be written to `partition.metadata`.
     pub(crate) unmarked: Option<Uuid>,
     /// Whether the files of `writers` and `extent` must be written before the next batch.
     pub(crate) has_unsaved_files: bool,
@@ -116,13 +117,13 @@ pub struct Log {
     pub(crate) config: RwLock<Arc<LogConfig>>,
     pub(crate) writer: Mutex<Writer>,
     pub(crate) flushing: Mutex<()>,
-    /// Held by the one compaction of this log; who deletes the log waits for it.
+    /// Held by the running compaction. Deleting the log waits for it.
     pub(crate) cleaning: Mutex<()>,
     pub(crate) segments: RwLock<BTreeMap<i64, Arc<Segment>>>,
     pub(crate) segment_ends: Mutex<BTreeSet<SegmentEnd>>,
     pub(crate) epochs: RwLock<LeaderEpochs>,
-    /// Whether epochs were begun that their file does not name yet. A flush writes them before it moves the recovery point, and what
-    /// lies behind that is read again after a crash, so that no election has to wait for the medium.
+    /// Whether there are epochs that are not in the checkpoint file yet. A flush writes them before it advances the recovery
+    /// point, and the batches after that point are scanned after a crash, so a leader election never waits for the disk.
     pub(crate) epochs_unsaved: AtomicBool,
     pub(crate) writers: RwLock<WriterSpans>,
     /// A gap between segments is corruption from this offset on.
@@ -132,13 +133,13 @@ pub struct Log {
     pub(crate) log_end: AtomicI64,
     pub(crate) flushed: AtomicI64,
     pub(crate) high_watermark: AtomicI64,
-    /// First offset of an open transaction; the largest number if there is none.
+    /// First offset of an open transaction; `i64::MAX` if there is none.
     pub(crate) first_unstable: AtomicI64,
-    /// No marker of an aborted transaction lies behind this offset.
+    /// There is no abort marker after this offset.
     pub(crate) last_aborted: AtomicI64,
     /// Monotonic time of the last flush, in milliseconds.
     pub(crate) flushed_at_ms: std::sync::atomic::AtomicU64,
-    /// Whether files were created or removed since the folder was last synced.
+    /// Whether files were created or removed since the directory was last fsynced.
     pub(crate) dir_changed: AtomicBool,
     pub(crate) reserve: Option<Arc<Reserve>>,
     pub(crate) integrity: Integrity,
@@ -159,7 +160,7 @@ impl std::fmt::Debug for Log {
 }
 
 impl Log {
-    /// The partition's folder.
+    /// The partition directory.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -169,12 +170,12 @@ impl Log {
         &self.partition
     }
 
-    /// The settings as they are now.
+    /// The current configuration.
     pub fn config(&self) -> Arc<LogConfig> {
         self.config.read().clone()
     }
 
-    /// Swaps the settings; they apply from the next operation on.
+    /// Replaces the configuration, with effect from the next operation.
     pub fn set_config(&self, config: impl Into<Arc<LogConfig>>) {
         *self.config.write() = config.into();
     }
@@ -194,12 +195,12 @@ impl Log {
         self.flushed.load(Ordering::Acquire)
     }
 
-    /// Everything below this offset is committed, as the owner has said.
+    /// The owner has declared everything below this offset committed.
     pub fn high_watermark(&self) -> i64 {
         self.high_watermark.load(Ordering::Acquire)
     }
 
-    /// Raises the high watermark, at most to the log end; lower values are ignored. Returns the one that holds now.
+    /// Raises the high watermark, at most to the log end offset, and ignores lower values. Returns the resulting high watermark.
     pub fn advance_high_watermark(&self, offset: i64) -> i64 {
         let offset = offset.min(self.log_end_offset());
         let now = self.high_watermark.fetch_max(offset, Ordering::AcqRel).max(offset);
@@ -209,8 +210,8 @@ impl Log {
         now
     }
 
-    /// Where readers of committed data must stop: the first offset of a transaction that is undecided, or whose marker is
-    /// not below the high watermark; else the high watermark. Never below the log start.
+    /// The limit for `read_committed` consumers: the first offset of a transaction that is open or whose marker is not below the
+    /// high watermark; otherwise the high watermark. Never below the log start offset.
     pub fn last_stable_offset(&self) -> i64 {
         let high_watermark = self.high_watermark();
         match self.first_unstable.load(Ordering::Acquire) {
@@ -268,12 +269,13 @@ impl Log {
         self.epochs.read().epoch_at(offset)
     }
 
-    /// The largest known epoch up to `epoch` and the offset behind its last record, or (-1, -1) (OffsetForLeaderEpoch).
+    /// The largest known epoch up to `epoch` and its end offset, or (-1, -1) (OffsetForLeaderEpoch).
     pub fn end_offset_for_epoch(&self, epoch: i32) -> (i32, i64) {
         self.epochs.read().end_offset_for(epoch, self.log_end_offset())
     }
 
-    /// Notes that a leader epoch starts at the log end, before its first batch, as a new leader does. It is durable with the next flush.
+    /// Records that a leader epoch starts at the log end offset, as a new leader does before its first batch. The next flush
+    /// makes it durable.
     pub fn start_epoch(&self, epoch: i32) -> Result<(), LogError> {
         let _writer = self.writer.lock();
         self.check_open()?;
@@ -290,21 +292,21 @@ impl Log {
         }
     }
 
-    /// Says which topic the log is for. Its folder is marked with that (`partition.metadata`) by [`Log::mark_folder`], and in any case before
-    /// the first batch: thousands of new partitions needn't wait for as many flushes, and an unmarked folder holds nothing that
-    /// could be taken for another topic's (Kafka's `PartitionMetadataFile` does the same).
+    /// Sets the log's topic ID. It is written to `partition.metadata` by [`Log::mark_folder`], at the latest before the first
+    /// batch. Creating thousands of partitions thus does not wait for one fsync each, and a directory without the file has no
+    /// data that could be attributed to another topic. Kafka's `PartitionMetadataFile` does the same.
     pub fn belongs_to(&self, topic_id: Uuid) {
         self.writer.lock().unmarked = Some(topic_id);
     }
 
-    /// Marks the folder with the topic that it is for, durably, unless that is done.
+    /// Writes and fsyncs `partition.metadata`, unless that is already done.
     pub fn mark_folder(&self) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
         self.check_open()?;
         self.mark(&mut writer)
     }
 
-    /// Whether the folder says which topic the log is for, or needn't.
+    /// Whether `partition.metadata` is written or not needed.
     pub fn is_marked(&self) -> bool {
         self.writer.lock().unmarked.is_none()
     }
@@ -320,7 +322,7 @@ impl Log {
         Ok(())
     }
 
-    /// Writes epochs that were begun since they were last written.
+    /// Writes the epoch checkpoint if it lacks any epochs.
     pub(crate) fn save_begun_epochs(&self) -> Result<(), LogError> {
         if !self.epochs_unsaved.load(Ordering::Acquire) {
             return Ok(());
@@ -342,7 +344,7 @@ impl Log {
         Ok(())
     }
 
-    /// Why the log refuses everything, if it does.
+    /// Why the log is offline, if it is.
     pub fn offline_reason(&self) -> Option<&str> {
         self.offline.get().map(String::as_str)
     }
@@ -382,10 +384,10 @@ impl Log {
         segment.clone()
     }
 
-    /// Appends a validated batch as the partition's leader: it gets the next offset and `leader_epoch`, and with
-    /// `message.timestamp.type=LogAppendTime` the time.
+    /// Appends a validated batch as the partition leader. The batch gets the next offset, `leader_epoch`, and with
+    /// `message.timestamp.type=LogAppendTime` the current time.
     ///
-    /// Costs one vectored write; the body is not copied. A repeated batch of a producer returns where it already is.
+    /// Costs one vectored write; the body is not copied. For a duplicate batch, returns the offsets of the original.
     pub fn append(
         &self,
         batch: Batch,
@@ -395,8 +397,8 @@ impl Log {
         self.append_guarded(batch, leader_epoch, origin, None)
     }
 
-    /// What a transactional batch needs before it is appended: nothing if its transaction is open here, else a guard, with which it
-    /// comes to [`Log::append_guarded`] once the coordinator has confirmed the transaction.
+    /// Returns `None` if the batch's transaction is already open in this partition. Otherwise returns a guard, to be passed to
+    /// [`Log::append_guarded`] once the coordinator has verified the transaction.
     ///
     /// # Errors
     /// The producer has a newer epoch.
@@ -426,9 +428,9 @@ impl Log {
         )
     }
 
-    /// Appends a client's first batch, and with the same vectored write all behind it that continue it, so that what is judged of it holds for them. The
-    /// outcome is that of one [`Log::append_guarded`] after the other. The batches that it is about have their offsets afterwards; a refusal or a
-    /// repetition is about the first alone.
+    /// Appends a client's first batch and, in the same vectored write, the following batches that continue it, for which its
+    /// validation also holds. The outcome equals that of consecutive [`Log::append_guarded`] calls. The batches that the result
+    /// covers are assigned their offsets; an error or a duplicate applies only to the first batch.
     pub fn append_run(
         &self,
         batches: &mut [Batch],
@@ -462,7 +464,8 @@ impl Log {
             let info = self.info(std::slice::from_ref(first), log_append_time, false);
             return Ok(AppendInfo { last_offset: original.last_offset, duplicate: true, ..info });
         }
-        // What already has its offsets gets in at any size, with a segment of its own: others hold it, or count on it.
+        // Only a leader checks this limit. Batches with assigned offsets are accepted at any size, in their own segment, because
+        // other replicas have or expect them.
         let limit = segment_limit(&config);
         if first.size() as u64 > limit {
             return Err(LogError::TooLarge { size: first.size() as u64, limit });
@@ -508,8 +511,8 @@ impl Log {
         Ok(info)
     }
 
-    /// Appends batches that carry their offsets and epochs: a follower's copy, or entries of the znode log. Offsets must
-    /// grow and start at or behind the log end. One vectored write for all that fit the active segment.
+    /// Appends batches with assigned offsets and epochs: batches replicated by a follower, or entries of the znode log. Offsets
+    /// must increase and start at or after the log end offset. Uses one vectored write for all that fit into the active segment.
     pub fn append_with_offsets(&self, batches: &[Batch]) -> Result<AppendInfo, LogError> {
         let config = self.config();
         let mut writer = self.writer.lock();
@@ -537,7 +540,7 @@ impl Log {
         Ok(info)
     }
 
-    /// What an append did whose last batch is the newest; the append lock is held.
+    /// The result of an append that just wrote `batches`. The append lock must be held.
     fn info(&self, batches: &[Batch], log_append_time: i64, rolled: bool) -> AppendInfo {
         let log_end_offset = self.log_end_offset();
         AppendInfo {
@@ -553,7 +556,7 @@ impl Log {
         }
     }
 
-    /// Writes batches with final offsets; true if a segment was begun.
+    /// Writes batches with final offsets. Returns true if a segment was rolled.
     fn write(&self, writer: &mut Writer, config: &LogConfig, batches: &[Batch]) -> Result<bool, LogError> {
         self.mark(writer)?;
         if writer.has_unsaved_files {
@@ -613,7 +616,7 @@ impl Log {
             position += piece.size() as u64;
         }
         if let Some(last) = group.last() {
-            // Published before the end, so that no reader of committed data gets ahead.
+            // Publish this before the log end offset, so that no `read_committed` consumer reads past it.
             self.update_first_unstable(writer);
             writer.last_header = Some(*last.header());
             self.log_end.store(last.header().next_offset(), Ordering::Release);
@@ -657,7 +660,7 @@ impl Log {
         active.index_is_full(config.segment_index_bytes)
     }
 
-    /// Closes the active segment and begins one at `base_offset`, which is at or behind the log end.
+    /// Closes the active segment and starts one at `base_offset`, which is at or after the log end offset.
     pub(crate) fn roll_to(
         &self,
         writer: &mut Writer,
@@ -683,7 +686,7 @@ impl Log {
         {
             let mut segments = self.segments.write();
             if old.size() == 0 {
-                // An empty segment would keep its base offset for good, so it makes room.
+                // Replace an empty segment, which would otherwise keep its base offset forever.
                 segments.remove(&old.base_offset);
             }
             segments.insert(base_offset, fresh.clone());
@@ -706,7 +709,7 @@ impl Log {
         Ok(Arc::new(segment))
     }
 
-    /// A share of `segment.jitter.ms`, so that partitions created together don't roll together.
+    /// A random fraction of `segment.jitter.ms`, so that partitions created together don't roll together.
     pub(crate) fn draw_jitter(&self, config: &LogConfig) -> i64 {
         let most = config.segment_jitter_ms.min(config.segment_ms).max(0) as u64;
         if most == 0 { 0 } else { (self.world.random.u64() % most) as i64 }
@@ -723,8 +726,8 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the producers as of `offset`, which is the log end. It is made durable with the next flush; a torn one is
-    /// noticed by its CRC.
+    /// Writes a producer snapshot at `offset`, which is the log end offset. The next flush makes it durable; a torn snapshot is
+    /// detected by its CRC.
     pub(crate) fn write_producer_snapshot(&self, writer: &mut Writer, offset: i64) -> Result<(), LogError> {
         let path = FileKind::Producers.path(&self.dir, offset);
         let content = crate::producer_snapshot::encode(writer.producers.entries());
@@ -737,12 +740,12 @@ impl Log {
     }
 }
 
-/// How large a segment may become by more than one batch.
+/// The maximum size of a segment that has more than one batch.
 fn segment_limit(config: &LogConfig) -> u64 {
     config.segment_bytes.clamp(SEGMENT_SIZE_MIN, i32::MAX as u64)
 }
 
-/// How many of `batches`, at least one, one write may put into the segment.
+/// How many of `batches`, at least one, fit into the segment in one write.
 fn fitting(
     segment: &Segment,
     writer: &Writer,

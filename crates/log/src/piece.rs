@@ -1,21 +1,21 @@
-//! What one append brings, in the pieces in which it is written and cached.
+//! Splits the batches of one append into the pieces in which they are written and cached.
 //!
-//! The system takes longer over a slice of a vectored write than a copy of a small batch does, and a batch is two slices. So small batches that
-//! come together, as those of the znode log do by the hundred, are joined.
+//! An additional slice in a vectored write costs the kernel more than copying a small batch, and each batch is two slices. So
+//! consecutive small batches, which the znode log appends by the hundred, are joined.
 use crate::batch::Batch;
 use bytes::Bytes;
 use std::io::IoSlice;
 
 /// Batches up to this size are worth a copy.
 pub(crate) const COPIED_MAX: usize = 2048;
-/// No piece is joined of more, so that a cache can let go of a large append bit by bit.
+/// The maximum size of a joined piece, so that the cache can evict a large append gradually.
 const JOINED_MAX: usize = 32 << 10;
 
-/// One batch, or several small ones that follow each other.
+/// One batch, or several consecutive small ones.
 pub(crate) struct Piece<'a> {
     /// At least one.
     pub(crate) batches: &'a [Batch],
-    /// The bytes of all, if they are several.
+    /// The concatenated bytes, if there are several batches.
     pub(crate) joined: Option<Bytes>,
 }
 

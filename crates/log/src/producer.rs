@@ -1,7 +1,7 @@
-//! What a partition knows of its producers: sequences for idempotence (KIP-98) and open transactions.
+//! The producer state of a partition: sequence numbers for idempotence (KIP-98) and open transactions.
 //!
-//! Invariant: the state is a function of the log alone (up to expiry), so a follower or a restarted node that replays
-//! the same batches judges the next batch as the old leader would have.
+//! Invariant: apart from expiry, the state is a function of the log only. A follower or a restarted node that replays the same
+//! batches therefore validates the next batch exactly as the old leader would have.
 use crate::aborted::Aborted;
 use crate::batch::Batch;
 use crate::error::LogError;
@@ -10,12 +10,12 @@ use crate::header::{BatchHeader, NO_PRODUCER_EPOCH, NO_SEQUENCE, NO_TIMESTAMP, i
 use crate::marker::{Marker, MarkerOutcome};
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
-/// Batches per producer that a repeated send is recognized from.
+/// The number of batches per producer that are kept to detect duplicates.
 pub const BATCHES_KEPT: usize = 5;
 /// The coordinator epoch of a producer without a transaction marker.
 const NO_COORDINATOR_EPOCH: i32 = -1;
 
-/// Who asks for an append; it decides how much of a producer's state is checked.
+/// The origin of an append, which determines how much producer state is validated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AppendOrigin {
     /// A producer: epoch and sequence are checked.
@@ -24,7 +24,7 @@ pub enum AppendOrigin {
     Coordinator,
 }
 
-/// What a leader's append is judged by, beyond its header.
+/// What a leader's append is validated against, in addition to its header.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Claim {
     /// Records, with the guard that lets them begin a transaction.
@@ -32,7 +32,7 @@ pub(crate) enum Claim {
     Marker(Marker),
 }
 
-/// A batch that a repeated send is recognized from.
+/// The metadata of a recent batch, kept to detect duplicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchMemory {
     /// Sequence of the last record.
@@ -99,7 +99,7 @@ impl ProducerEntry {
         }
     }
 
-    /// The kept batch that `header` repeats.
+    /// The retained batch of which `header` is a duplicate.
     fn duplicate(&self, header: &BatchHeader) -> Option<BatchMemory> {
         if header.producer_epoch != self.epoch {
             return None;
@@ -124,8 +124,9 @@ impl ProducerEntry {
     fn check_marker(&self, marker: &Marker) -> Result<(), LogError> {
         let Marker { producer_id, producer_epoch: got, coordinator_epoch, is_v2, .. } = *marker;
         self.check_epoch(producer_id, got)?;
-        // In version 2 a marker has the epoch behind its transaction's. With that of an open one it is a late copy of the marker before
-        // (KIP-1228); with nothing open it is a harmless repetition (KAFKA-19999). The last epoch has none behind it.
+        // In version 2 a marker has its transaction's epoch plus one. If it has the epoch of an open transaction, it is a late
+        // duplicate of the previous marker (KIP-1228); if none is open, it is a harmless retry (KAFKA-19999). The maximum epoch
+        // cannot be bumped.
         if is_v2 && self.is_in_transaction(got) && got < i16::MAX {
             return Err(LogError::InvalidProducerEpoch { producer_id, got, current: self.epoch });
         }
@@ -148,16 +149,16 @@ pub(crate) struct Producers {
     entries: HashMap<i64, ProducerEntry>,
     /// First offsets of the transactions without a marker.
     open: BTreeSet<i64>,
-    /// First offsets of those, and of the transactions whose marker isn't below the high watermark.
+    /// First offsets of the open transactions, and of those whose marker isn't below the high watermark.
     unstable: BTreeSet<i64>,
-    /// The latter, in the order of their markers: offset of the marker, first offset.
+    /// The latter, in marker order, as (marker offset, first offset).
     decided: VecDeque<(i64, i64)>,
-    /// Unlike all else they are not in the log: another leader has the first batch verified again.
+    /// Guards are the only state that is not derived from the log: a new leader verifies the first batch again.
     guards: Guards,
 }
 
 impl Producers {
-    /// Judges a batch before it is appended at `offset`. `Some` is the earlier append that it repeats.
+    /// Validates a batch before it is appended at `offset`. Returns the original if the batch is a duplicate.
     pub(crate) fn check(
         &self,
         header: &BatchHeader,
@@ -199,7 +200,7 @@ impl Producers {
                 check_first_sequence(entry, first, header, offset)?;
             }
         }
-        // A producer that the partition doesn't know may start anywhere: retention may have taken its past.
+        // An unknown producer may start at any sequence number, because retention may have deleted its earlier batches.
         if let Some(entry) = entry.filter(|_| origin == AppendOrigin::Client) {
             check_sequence(entry, header, offset)?;
         }
@@ -211,7 +212,7 @@ impl Producers {
         self.entries.get(&producer_id).is_some_and(|entry| entry.is_in_transaction(epoch))
     }
 
-    /// The guard that a batch has to bring; none if its transaction is open.
+    /// The guard that a batch must present; `None` if its transaction is open.
     pub(crate) fn guard(&mut self, candidate: Candidate, now_ms: u64) -> Result<Option<Guard>, LogError> {
         if let Some(entry) = self.entries.get(&candidate.producer_id) {
             entry.check_epoch(candidate.producer_id, candidate.producer_epoch)?;
@@ -222,7 +223,7 @@ impl Producers {
         Ok(Some(self.guards.give(candidate, now_ms)))
     }
 
-    /// Takes an appended batch into account; its offsets are final. Returns the transaction that it aborts.
+    /// Applies an appended batch, whose offsets are final. Returns the transaction that it aborts.
     pub(crate) fn apply(&mut self, batch: &Batch) -> Option<Aborted> {
         let header = batch.header();
         if !header.has_producer_id() {
@@ -235,7 +236,7 @@ impl Producers {
         None
     }
 
-    /// Takes an appended batch of data into account, whose producer has an id.
+    /// Applies an appended data batch that has a producer ID.
     pub(crate) fn add_batch(&mut self, header: &BatchHeader) {
         let entry = self
             .entries
@@ -281,7 +282,7 @@ impl Producers {
         (!verdict.commits).then_some(Aborted { producer_id, first_offset, last_offset, last_stable_offset })
     }
 
-    /// Forgets the transactions whose marker is below the high watermark.
+    /// Drops the transactions whose marker is below the high watermark.
     pub(crate) fn settle(&mut self, high_watermark: i64) {
         while let Some((_, first)) = self.decided.pop_front_if(|(marker, _)| *marker < high_watermark) {
             self.unstable.remove(&first);
@@ -297,17 +298,17 @@ impl Producers {
         self.unstable.first().copied()
     }
 
-    /// Forgets guards that were never used.
+    /// Expires guards that were never used.
     pub(crate) fn expire_guards(&mut self, now_ms: u64) {
         self.guards.expire(now_ms);
     }
 
-    /// Forgets producers that have been idle for `expiration_ms`.
+    /// Expires producers that have been idle for `expiration_ms`.
     pub(crate) fn expire(&mut self, now_ms: i64, expiration_ms: i64) {
         self.entries.retain(|_, entry| !entry.is_expired(now_ms, expiration_ms));
     }
 
-    /// Forgets everything.
+    /// Clears all state.
     pub(crate) fn clear(&mut self) {
         *self = Producers::default();
     }
@@ -317,7 +318,7 @@ impl Producers {
         &self.entries
     }
 
-    /// Takes over a producer from a snapshot.
+    /// Restores a producer from a snapshot.
     pub(crate) fn restore(&mut self, producer_id: i64, entry: ProducerEntry) {
         if let Some(first) = entry.transaction_first_offset {
             self.begin_transaction(first);
@@ -339,14 +340,14 @@ fn check_sequence(entry: &ProducerEntry, header: &BatchHeader, offset: i64) -> R
     Err(LogError::OutOfOrderSequence { producer_id, offset, got, expected })
 }
 
-/// Judges the sequence of a batch that begins a transaction; `first` is the lowest that has asked for the guard.
+/// Validates the sequence number of a batch that begins a transaction. `first` is the lowest one that requested the guard.
 fn check_first_sequence(
     entry: Option<&ProducerEntry>,
     first: Candidate,
     header: &BatchHeader,
     offset: i64,
 ) -> Result<(), LogError> {
-    // In version 2 every transaction has an epoch of its own, and so begins with 0.
+    // In version 2 every transaction has its own epoch, and so starts at sequence number 0.
     let is_new = first.is_v2 && entry.is_none_or(|entry| entry.batches.is_empty());
     let expected = if is_new { 0 } else { first.first_sequence };
     match header.base_sequence {

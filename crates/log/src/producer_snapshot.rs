@@ -1,7 +1,7 @@
 //! The `.snapshot` files of a partition: its producers as of an offset, in Kafka's format (ProducerSnapshot version 1).
 //!
-//! Layout: version (2 bytes), CRC-32C (4) of everything behind it, count (4), then fixed entries of 46 bytes. Only the
-//! last batch of a producer is in it. A file with a wrong CRC is ignored: the log itself has everything.
+//! Layout: version (2 bytes), CRC-32C (4) of everything after it, count (4), then fixed entries of 46 bytes. Only the last batch
+//! of each producer is stored. A file with a wrong CRC is ignored, because the state can be rebuilt from the log.
 use crate::header::NO_SEQUENCE;
 use crate::producer::{BatchMemory, ProducerEntry};
 use std::collections::HashMap;
@@ -76,7 +76,7 @@ fn decode_entry(fields: &mut Fields<'_>) -> Result<(i64, ProducerEntry), String>
     Ok((id, entry))
 }
 
-/// Takes fixed-size fields off a slice.
+/// Reads fixed-size fields from a slice.
 struct Fields<'a>(&'a [u8]);
 
 impl Fields<'_> {
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_kafka_wrote_is_read_and_written_back() {
+    fn snapshot_written_by_kafka_round_trips() {
         let file = include_bytes!("../tests/data/codecs-0/00000000000000000050.snapshot");
         let entries: HashMap<i64, ProducerEntry> = decode(file).expect("readable").into_iter().collect();
         assert_eq!(entries.len(), 10);

@@ -1,8 +1,8 @@
-//! Reading: what batches an answer takes, where they lie, and then their bytes, or the place in the file for others to send from.
+//! Reading: locates the batches for a fetch response, and returns either their bytes or a file range for zero-copy sending.
 //!
-//! What is found are whole batches of one segment. Finding them reads no bodies: at the tail nothing at all, elsewhere the indexes and
-//! the headers between two of their entries. Batches are then verified, unless they were just written or prefetched; a read ends
-//! before a corrupt batch, and fails if it starts with one.
+//! A read returns complete batches of one segment. Locating them reads no bodies: nothing at the tail, and elsewhere only the
+//! indexes and the headers between two index entries. Batches are then verified, unless they were just written or prefetched. A
+//! read ends before a corrupt batch, and fails if it starts with one.
 use crate::error::LogError;
 use crate::partition_log::Log;
 use crate::scan::Located;
@@ -15,43 +15,43 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// From this size on, in bytes, batches are lent: below it copying them costs less than one more system call for their own.
+/// The minimum size in bytes for zero-copy. Below it, copying is cheaper than an additional system call.
 const ZERO_COPY_BYTES_MIN: usize = 16 << 10;
 
-/// What a read may return.
+/// The limits of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadLimits {
-    /// The most bytes.
+    /// The maximum number of bytes.
     pub max_bytes: usize,
     /// Return the first batch even if it is larger than `max_bytes`.
     pub at_least_one: bool,
-    /// Batches at or behind this offset are not returned: the high watermark for consumers, [`i64::MAX`] for replicas.
+    /// Batches at or after this offset are not returned: the high watermark for consumers, [`i64::MAX`] for replicas.
     pub until: i64,
 }
 
-/// Batches, as they lie in the log.
+/// Batches as they are stored in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FetchData {
-    /// The bytes, to be sent one after another. They start with the batch that holds the offset asked for; the last one is whole, but if
-    /// the log was cut during the read.
+    /// The bytes, to be sent in order. They start with the batch that contains the requested offset. The last batch is complete
+    /// unless the log was truncated during the read.
     pub chunks: Vec<Bytes>,
     /// The sum of the chunks' sizes.
     pub size: usize,
-    /// The offset to go on with; none if there are no batches or the last one is cut off.
+    /// The offset for the next read; `None` if there are no batches or the last one is partial.
     pub next_offset: Option<i64>,
 }
 
-/// The file of a segment, kept open for whoever sends from it.
+/// A segment file, kept open while data is sent from it.
 #[derive(Clone, Debug)]
 pub struct ZeroCopyFile {
     pub(crate) file: Arc<fs::File>,
     pub(crate) cuts: Arc<AtomicU64>,
-    /// How often it had been cut when it was lent.
+    /// The file's truncation count when this handle was created.
     pub(crate) cuts_then: u64,
 }
 
 impl ZeroCopyFile {
-    /// Whether nothing was cut off since the file was lent.
+    /// Whether the file has not been truncated since this handle was created.
     pub fn is_intact(&self) -> bool {
         self.cuts.load(Ordering::Acquire) == self.cuts_then
     }
@@ -63,25 +63,25 @@ impl AsFd for ZeroCopyFile {
     }
 }
 
-/// Batches that nobody has read.
+/// A file range of batches for zero-copy sending.
 #[derive(Clone, Debug)]
 pub struct ZeroCopyData {
-    /// The file that they lie in.
+    /// The file that contains them.
     pub file: ZeroCopyFile,
     /// Where they begin.
     pub position: u64,
     /// Their size in bytes.
     pub size: usize,
-    /// The offset to go on with.
+    /// The offset for the next read.
     pub next_offset: i64,
 }
 
-/// Batches for an answer that can be sent from files.
+/// Batches for a response that supports zero-copy sending.
 #[derive(Clone, Debug)]
 pub enum ZeroCopyRead {
-    /// They are in memory: there are few, or the disk has no files of the machine.
+    /// The batches were copied, because they are small or the disk is not backed by OS files.
     Copied(FetchData),
-    /// They lie in a file.
+    /// The batches are a range of a file.
     Lent(ZeroCopyData),
 }
 
@@ -118,8 +118,8 @@ impl Run {
 }
 
 impl Log {
-    /// Reads batches from the one that holds `offset` on. Never crosses the end of a segment, so less than `max_bytes`
-    /// doesn't mean the end. At the log end, or between `until` and it, the result is empty.
+    /// Reads batches, starting with the one that contains `offset`. A read never crosses a segment boundary, so less than
+    /// `max_bytes` doesn't mean the end of the log. The result is empty at the log end offset, or between `until` and it.
     pub fn read(&self, offset: i64, limits: ReadLimits) -> Result<FetchData, LogError> {
         match self.find(offset, limits, usize::MAX, true)? {
             Some((run, _)) => run.read(),
@@ -156,7 +156,8 @@ impl Log {
         }
     }
 
-    /// Finds what a read takes, with its file if that can be lent. Up to `copies_max` bytes come from memory if they are there.
+    /// Locates the batches of a read, with their file if it supports zero-copy. Up to `copies_max` bytes come from the tail cache
+    /// if present.
     pub(crate) fn find(
         &self,
         offset: i64,
@@ -177,7 +178,7 @@ impl Log {
         {
             let mut tail = self.tail.lock();
             if let Some(run) = tail.read(offset, until, portion, copies_max) {
-                // Before a truncation cuts the file, it empties the cache under this lock.
+                // A truncation empties the cache under this lock before it shortens the file.
                 let file = if run.size > copies_max { run.segment.lend() } else { None };
                 return Ok(Some((run, file)));
             }
@@ -221,7 +222,7 @@ impl Log {
             } else if verify && (!is_lent || follows_gap || !self.is_trusted(&run)) {
                 self.verify_run(&mut run, offset, is_lent)?;
             }
-            // Retention may have taken the segment between the first look and this one.
+            // Retention may have deleted the segment since the first check.
             return match self.log_start_offset() {
                 start if offset < start => Err(LogError::OffsetOutOfRange { offset, start, end }),
                 _ => Ok(Some((run, file))),
@@ -283,8 +284,8 @@ impl Log {
         found.map(|(_, segment)| segment.clone())
     }
 
-    /// The segment behind one that has nothing from `offset` on. If that one was replaced meanwhile, the search begins again: a compaction may
-    /// have merged it with what followed.
+    /// The successor of a segment that has no records from `offset` on. If the segment was replaced in the meantime, the search
+    /// restarts, because compaction may have merged it with its successors.
     fn segment_behind(&self, segment: &Arc<Segment>, offset: i64) -> Option<Arc<Segment>> {
         let segments = self.segments.read();
         let base = segment.base_offset;
@@ -295,7 +296,7 @@ impl Log {
         self.segment_at(offset)
     }
 
-    /// The segment whose range holds `offset` and all behind it.
+    /// The segment whose range contains `offset`, and all later ones.
     pub(crate) fn segments_from(&self, offset: i64) -> Vec<Arc<Segment>> {
         let segments = self.segments.read();
         let floor = segments.range(..=offset).next_back().map_or(offset, |(base, _)| *base);

@@ -11,7 +11,7 @@ use thiserror::Error;
 
 /// Bytes of the window through which compressed records are scanned.
 const SCAN_WINDOW: usize = 64 * 1024;
-/// A scratch buffer larger than this is given back after use.
+/// A scratch buffer larger than this is freed after use.
 const SCRATCH_KEPT_MAX: usize = 1 << 20;
 /// The smallest encoding of a record: length, attributes, two deltas, null key, null value, no headers.
 const RECORD_SIZE_MIN: usize = 7;
@@ -19,7 +19,7 @@ const RECORD_SIZE_MIN: usize = 7;
 /// Why the records of a batch can't be read.
 #[derive(Clone, Debug, Error, PartialEq, Eq)]
 pub enum RecordFault {
-    /// The encoding contradicts itself.
+    /// The encoding is inconsistent.
     #[error("malformed record: {0}")]
     Malformed(&'static str),
     /// Bytes are left after the number of records that the header declares.
@@ -53,7 +53,7 @@ pub struct RecordHeader<'a> {
 pub struct RecordView<'a> {
     /// Absolute offset.
     pub offset: i64,
-    /// Milliseconds since 1970; the batch's append time where the batch says so.
+    /// Milliseconds since the Unix epoch; the batch's append time if it uses log append time.
     pub timestamp: i64,
     /// The key.
     pub key: Option<&'a [u8]>,
@@ -122,12 +122,12 @@ pub struct Records<'a> {
 }
 
 impl<'a> Records<'a> {
-    /// The records of `batch`, decompressed into `scratch` if need be.
+    /// The records of `batch`, decompressed into `scratch` if necessary.
     pub fn new(batch: &'a Batch, scratch: &'a mut Scratch) -> Result<Records<'a>, RecordFault> {
         Records::of(batch.header(), batch.body(), scratch)
     }
 
-    /// The same for a header and the bytes that follow it.
+    /// Like `new`, for a header and the bytes that follow it.
     pub fn of(
         header: &BatchHeader,
         body: &'a [u8],
@@ -232,7 +232,7 @@ pub(crate) fn read_record<'a>(input: &mut &'a [u8]) -> Result<RecordView<'a>, Re
     Ok(RecordView { offset: i64::from(offset), timestamp, key, value, header_count, header_bytes })
 }
 
-/// What a scan learns of a record.
+/// The fields of a record that a scan reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ScannedRecord {
     /// Offset minus the batch's base offset.
@@ -244,7 +244,7 @@ pub(crate) struct ScannedRecord {
 }
 
 impl ScannedRecord {
-    /// Of what [`read_record`] gave.
+    /// Converts the result of [`read_record`].
     #[inline(always)]
     fn of(record: &RecordView<'_>) -> ScannedRecord {
         ScannedRecord {
@@ -255,8 +255,8 @@ impl ScannedRecord {
     }
 }
 
-/// Walks the records of a batch in order and checks their whole structure without keeping them: uncompressed records
-/// where they lie, compressed ones through a window, so that memory does not depend on what a payload expands to.
+/// Iterates over the records of a batch and validates their structure without keeping them. Uncompressed records are read in
+/// place and compressed ones through a window, so memory use does not depend on the decompressed size.
 pub(crate) fn scan(
     header: &BatchHeader,
     body: &[u8],
@@ -286,7 +286,7 @@ pub(crate) fn scan(
 }
 
 thread_local! {
-    /// The buffer of this thread's last window, because clearing a new one costs as much as filling it.
+    /// The buffer of this thread's last window, kept because zeroing a new one costs as much as filling it.
     static SPARE: Cell<Option<Box<[u8]>>> = const { Cell::new(None) };
 }
 
@@ -384,7 +384,7 @@ impl<'a> Window<'a> {
         Err(RecordFault::Malformed("a varint is too long"))
     }
 
-    /// Skips a field with a length in front; false if it is null.
+    /// Skips a length-prefixed field. Returns false if it is null.
     fn skip_field(&mut self) -> Result<bool, RecordFault> {
         let length = self.varint()?;
         if length < 0 {
@@ -394,7 +394,7 @@ impl<'a> Window<'a> {
         Ok(true)
     }
 
-    /// The next record. Most lie whole in the window and are read like uncompressed ones.
+    /// The next record. Most are entirely within the window and are parsed like uncompressed ones.
     #[inline]
     fn record(&mut self) -> Result<ScannedRecord, RecordFault> {
         let mut rest = &self.buffer[self.start..self.end];
@@ -403,7 +403,7 @@ impl<'a> Window<'a> {
         Ok(ScannedRecord::of(&record))
     }
 
-    /// The next record wherever it ends, or what is wrong with it.
+    /// The slow path, for a record that extends past the window or is invalid.
     fn record_in_steps(&mut self) -> Result<ScannedRecord, RecordFault> {
         self.left = u64::MAX;
         if self.at_end()? {

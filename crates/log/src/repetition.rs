@@ -1,4 +1,4 @@
-//! Tells a retried transactional batch from a new one with the same producer epoch and sequence numbers.
+//! Distinguishes a retried transactional batch from a new one with the same producer epoch and sequence numbers.
 //!
 //! A coordinator that has lost the end of its log grants producer epochs again. If a new batch were acknowledged as a duplicate, its records
 //! would be lost, and its commit would apply to those of the earlier transaction.

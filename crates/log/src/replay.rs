@@ -1,4 +1,4 @@
-//! Finding out again what a log knew of its producers: from a snapshot, and the batches behind it.
+//! Rebuilds producer state from a snapshot and the batches after it.
 use crate::aborted::Aborted;
 use crate::batch::Batch;
 use crate::error::LogError;
@@ -16,7 +16,7 @@ use std::path::Path;
 /// The largest producer snapshot that is read: over 6 million producers.
 const SNAPSHOT_BYTES_MAX: u64 = 256 << 20;
 
-/// The producers as of `offset`, or why their snapshot is of no use.
+/// The producer state at `offset`, or why the snapshot is unusable.
 pub(crate) fn read_snapshot(
     disk: &dyn Disk,
     dir: &Path,
@@ -26,7 +26,7 @@ pub(crate) fn read_snapshot(
     producer_snapshot::decode(&content.map_err(|error| error.to_string())?)
 }
 
-/// Takes the batches of a segment into account, from the one that holds `from` on.
+/// Replays the batches of a segment, starting with the one that contains `from`.
 pub(crate) fn replay(
     segment: &Segment,
     from: i64,
@@ -54,7 +54,7 @@ pub(crate) fn replay_range(
             continue;
         }
         if !found.header.is_control() {
-            // Their headers say all; only markers have more to tell.
+            // The header is enough for a data batch; only markers need their body read.
             producers.add_batch(&found.header);
             continue;
         }
@@ -68,8 +68,8 @@ pub(crate) fn replay_range(
 }
 
 impl Examined {
-    /// Writes the aborted transactions of the segments anew that were not trusted. `aborting` are those of them that hold the marker of
-    /// an abort: only for these is anything read.
+    /// Rebuilds the transaction indexes of the untrusted segments. `aborting` are those that contain an abort marker; only they
+    /// require reading.
     pub(crate) fn rebuild_aborted(
         &self,
         checked: &BTreeSet<i64>,

@@ -1,7 +1,7 @@
 //! Removing old data: by age, by size, and below the log start offset.
 //!
-//! Files are renamed to `.deleted` at once and removed after `file.delete.delay.ms`, or sooner on a full disk; readers that still hold a segment
-//! read on from the open file.
+//! Files are renamed to `.deleted` immediately and removed after `file.delete.delay.ms`, or sooner on a full disk. Readers that
+//! still hold a segment continue to read from the open file.
 use crate::config::{LogConfig, Retention};
 use crate::error::LogError;
 use crate::partition_log::{Log, Writer};
@@ -18,7 +18,7 @@ impl Log {
         config: &LogConfig,
     ) -> Result<(), LogError> {
         segment.hold_indexes()?;
-        // What the cache holds of it would keep the file's space taken.
+        // Cache entries would keep the file open and its space allocated.
         self.tail.lock().forget_through(segment.base_offset);
         let due = self.world.clock.monotonic_ms().saturating_add(config.file_delete_delay_ms.max(0) as u64);
         for kind in FileKind::ALL {
@@ -38,7 +38,8 @@ impl Log {
         Ok(())
     }
 
-    /// Removes files whose delay has passed. Appends go on meanwhile: a gigabyte takes a good part of a second.
+    /// Removes files whose delay has passed. It does not block appends, because removing a gigabyte takes a large fraction of a
+    /// second.
     pub fn remove_doomed_files(&self) -> Result<(), LogError> {
         self.check_open()?;
         let now = if self.is_disk_full() { u64::MAX } else { self.world.clock.monotonic_ms() };
@@ -49,8 +50,8 @@ impl Log {
         Ok(())
     }
 
-    /// Raises the log start offset (DeleteRecords): what lies below is not readable any more. Segments below it are
-    /// removed at once. The offset may not exceed the high watermark.
+    /// Raises the log start offset (DeleteRecords). Earlier records become unreadable, and segments entirely below it are removed
+    /// immediately. The offset may not exceed the high watermark.
     pub fn delete_records_before(&self, offset: i64) -> Result<i64, LogError> {
         let config = self.config();
         let mut writer = self.writer.lock();
@@ -65,7 +66,7 @@ impl Log {
         Ok(self.log_start_offset())
     }
 
-    /// Writes nothing, because this is what makes room on a full disk. Every start forgets the same epochs again.
+    /// Writes nothing, because this must work on a full disk. Every startup trims the same epochs again.
     fn raise_log_start(&self, offset: i64) {
         if offset > self.log_start.fetch_max(offset, Ordering::AcqRel) {
             self.epochs.write().truncate_from_start(offset);
@@ -82,8 +83,9 @@ impl Log {
 
     /// Applies `retention.ms`, `retention.bytes` and the log start offset. Returns the number of removed segments.
     ///
-    /// Age goes by record timestamp, and the active segment is not spared (it is closed first); only data below the high
-    /// watermark is removed. As in Kafka, an open transaction doesn't hold that up, or one that hangs would fill the disk; it stays open.
+    /// Age is based on record timestamps, and the active segment is included (it is rolled first). Only data below the high
+    /// watermark is removed. As in Kafka, an open transaction doesn't block retention, or a hanging one would fill the disk; it
+    /// remains open.
     pub fn enforce_retention(&self) -> Result<usize, LogError> {
         let config = self.config();
         let mut writer = self.writer.lock();
@@ -103,7 +105,7 @@ impl Log {
         Ok(count)
     }
 
-    /// Segments with the offset behind them, oldest first, as far as they may be removed at all.
+    /// The segments that are eligible for removal, oldest first, with their end offsets.
     pub(crate) fn removable(&self) -> Vec<(Arc<Segment>, i64)> {
         let segments = self.segments.read();
         let high_watermark = self.high_watermark();
@@ -190,7 +192,7 @@ impl Log {
         if count == 0 {
             return Ok(());
         }
-        // The start moves first: who doesn't find a segment any more then knows that its offsets are gone.
+        // Advance the log start offset first, so that a reader that misses a segment sees that its offsets were deleted.
         let first_kept = {
             let segments = self.segments.read();
             segments.keys().nth(count.min(segments.len() - 1)).copied()
@@ -209,8 +211,8 @@ impl Log {
         Ok(())
     }
 
-    /// Forgets idle producers without an open transaction, and guards that were never used. Idleness goes by the time of their records,
-    /// so that who writes old ones is forgotten each time.
+    /// Expires idle producers without an open transaction, and guards that were never used. Idle time is based on record
+    /// timestamps, so a producer that writes old timestamps expires on every run.
     pub fn expire_producers(&self) {
         let expiration = self.config().producer_id_expiration_ms;
         let mut writer = self.writer.lock();
@@ -218,7 +220,7 @@ impl Log {
         writer.producers.expire_guards(self.world.clock.monotonic_ms());
     }
 
-    /// Gives back the memory of cached batches older than `cache_age_ms`.
+    /// Evicts cached batches older than `cache_age_ms`.
     pub fn expire_memory(&self, cache_age_ms: u64) {
         let now = self.world.clock.monotonic_ms();
         self.tail.lock().expire(now.saturating_sub(cache_age_ms));

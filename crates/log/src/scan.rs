@@ -1,6 +1,6 @@
-//! Walks the batches of a segment file in order: headers alone, or whole batches.
+//! Iterates over the batches of a segment file, reading either only headers or whole batches.
 //!
-//! Nothing is allocated beyond what the file still holds, whatever a length field claims.
+//! No allocation exceeds the remaining size of the file, regardless of the length fields.
 use crate::batch::Batch;
 use crate::header::{BatchHeader, HEADER_SIZE};
 use base::File;
@@ -8,14 +8,15 @@ use bytes::{Buf as _, Bytes};
 use std::io;
 use std::ops::RangeInclusive;
 
-/// Bytes that one read asks for when headers are looked for and batches are small.
+/// The read size in bytes when scanning the headers of small batches.
 const HEADER_WINDOW: usize = 8 * 1024;
-/// Behind a batch from this size on, in bytes, only the next header is read: bodies that nobody looks at cost more than another read.
+/// After a batch of at least this many bytes, only the next header is read: reading unused bodies costs more than another read
+/// call.
 const LARGE_BATCH: usize = 2 * 1024;
-/// Bytes that one read asks for when whole batches are.
+/// The read size in bytes when scanning whole batches.
 const BATCH_WINDOW: usize = 256 * 1024;
 
-/// A batch header with its place in the file.
+/// A batch header with its position in the file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Located {
     pub(crate) position: u64,
@@ -32,11 +33,11 @@ impl Located {
 /// What a step of a scan found.
 #[derive(Debug)]
 pub(crate) enum Step<T> {
-    /// A whole one.
+    /// A complete batch or header.
     Found(T),
-    /// The end, exactly.
+    /// The end of the range, at a batch boundary.
     End,
-    /// Bytes that are no whole batch.
+    /// Bytes that are not a complete batch.
     Broken(String),
 }
 
@@ -52,7 +53,7 @@ pub(crate) struct HeaderScan<'a> {
     end: u64,
     window: Vec<u8>,
     window_start: u64,
-    /// How much the next read asks for.
+    /// The size of the next read.
     ahead: usize,
 }
 
@@ -99,7 +100,7 @@ impl<'a> HeaderScan<'a> {
         Ok(Step::Found(found))
     }
 
-    /// Whether the next step finds a batch whose first offset is one of these.
+    /// Whether the next step finds a batch whose first offset is within `offsets`.
     pub(crate) fn begins_within(&mut self, offsets: RangeInclusive<i64>) -> io::Result<bool> {
         let position = self.position;
         let found = self.step()?;
@@ -199,7 +200,7 @@ mod tests {
     use std::io::IoSlice;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
-    /// A file in memory that counts what is read of it.
+    /// An in-memory file that counts reads.
     struct Counted {
         bytes: Vec<u8>,
         reads: AtomicUsize,
@@ -237,7 +238,7 @@ mod tests {
         }
     }
 
-    /// A file of batches with a value of these sizes each; batch `n` is at offset `n`.
+    /// A file with one batch per value size; batch `n` is at offset `n`.
     fn file_of(sizes: &[usize]) -> Counted {
         let mut bytes = Vec::new();
         for (offset, size) in (0..).zip(sizes) {

@@ -1,7 +1,7 @@
 //! A segment: a `.log` file of batches with its indexes, for the offsets from its base to the next segment's.
 //!
-//! Invariant: `size` bytes of the file are whole batches in offset order; readers never look behind `size`, which is
-//! published after the bytes are written. Appending needs the log's append lock; reading needs none.
+//! Invariant: the first `size` bytes of the file are complete batches in offset order. Readers never read past `size`, which is
+//! published after the bytes are written. Appending needs the log's append lock; reading needs no lock.
 use crate::aborted::AbortedIndex;
 use crate::config::LogConfig;
 use crate::error::LogError;
@@ -21,11 +21,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 mod check;
 pub(crate) use check::BatchRequirements;
 
-/// Suffix of files that wait for their removal.
+/// Suffix of files that await deletion.
 pub(crate) const DELETED_SUFFIX: &str = ".deleted";
 /// Suffix of a compaction's result before it is complete.
 pub(crate) const CLEANED_SUFFIX: &str = ".cleaned";
-/// Suffix of a complete result that is being put in place.
+/// Suffix of a complete compaction result that is being swapped in.
 pub(crate) const SWAP_SUFFIX: &str = ".swap";
 
 /// The kinds of files of a segment.
@@ -34,9 +34,9 @@ pub(crate) enum FileKind {
     Log,
     OffsetIndex,
     TimeIndex,
-    /// Aborted transactions; there only if the segment has the marker of one.
+    /// Aborted transactions. Exists only if the segment has an abort marker.
     TransactionIndex,
-    /// The producers as of the base offset.
+    /// The producer snapshot at the base offset.
     Producers,
 }
 
@@ -67,7 +67,7 @@ impl FileKind {
         Some((kind, digits.parse().ok()?))
     }
 
-    /// The file's path in a partition's folder.
+    /// The file's path in a partition directory.
     pub(crate) fn path(self, dir: &Path, base_offset: i64) -> PathBuf {
         dir.join(format!("{base_offset:020}{}", self.suffix()))
     }
@@ -103,17 +103,17 @@ pub(crate) struct Segment {
     path: PathBuf,
     file: Arc<dyn File>,
     size: AtomicU64,
-    /// How often the file was cut, so that nobody sends what was found in it before that.
+    /// The number of truncations, so that a file range located before a truncation is not sent after it.
     cuts: Arc<AtomicU64>,
-    /// Up to where the file holds zeros for what is appended next; at or below `size` if it holds none.
+    /// The end of the zero-filled region for future appends; at or below `size` if there is none.
     zeroed: AtomicU64,
     bytes_since_index: AtomicU64,
     times: Mutex<Times>,
     created_ms: i64,
     pub(crate) trusted: Mutex<Trusted>,
-    /// Whether everything, indexes included, is on the medium.
+    /// Whether everything, including the indexes, is fsynced.
     synced: AtomicBool,
-    /// The system was told that the file's content below this position is not needed in memory.
+    /// The kernel was advised to evict the file's pages below this position.
     forgotten: AtomicU64,
 }
 
@@ -123,7 +123,8 @@ const EIO: i32 = 5;
 /// How many entries of an index are tried before the segment is read from its beginning.
 const ENTRIES_TRIED: usize = 8;
 
-/// How much is let go of at once: often enough that new bytes find memory that was just let go, seldom enough to cost next to nothing.
+/// The unit of page cache eviction: small enough that new writes reuse recently freed pages, large enough that its cost is
+/// negligible.
 const FORGET_BYTES: u64 = 4 << 20;
 
 impl Segment {
@@ -196,8 +197,8 @@ impl Segment {
         self.size.load(Ordering::Acquire)
     }
 
-    /// The file as it is now, for others to send from. None on a disk without files of the machine. Whoever wants to send what he
-    /// finds in it lends it before he looks.
+    /// A handle for zero-copy sending from the file in its current state; `None` if the disk is not backed by OS files. Obtain
+    /// the handle before locating the batches to send.
     pub(crate) fn lend(&self) -> Option<ZeroCopyFile> {
         Some(ZeroCopyFile {
             file: self.file.system_file()?,
@@ -270,9 +271,9 @@ impl Segment {
         Ok(())
     }
 
-    /// Fills the file with zeros for some way behind its batches, once these have reached the end of those that are there. A flush of
-    /// what is then written over them finds the file's size and blocks as they were, and the file system has nothing to note.
-    /// After `appended` bytes that are a good part of that way it doesn't pay: the zeros would be half of what the disk writes.
+    /// Extends the file with zeros once the batches have used up the previous ones. Overwriting zeros changes neither the file's
+    /// size nor its blocks, so an fsync has no metadata to write. This is skipped if `appended` is a large fraction of the fill
+    /// size, because zeros would then be half of all disk writes.
     pub(crate) fn zero_fill(&self, appended: u64, config: &LogConfig) -> Result<(), LogError> {
         let end = self.size();
         let pays = appended <= config.zero_fill_bytes / ZERO_FILL_SHARE;
@@ -286,7 +287,7 @@ impl Segment {
             let zeros = ZEROS.get(..length as usize).unwrap_or(&ZEROS);
             match self.file.write_all_at(zeros, at) {
                 Ok(()) => at += length,
-                // What is left of the disk is for batches; the first that doesn't fit will say so.
+                // Leave the remaining space for batches. The first one that doesn't fit reports the error.
                 Err(error) if is_about_room(&error) => break,
                 Err(error) => return Err(self.io("extending", error)),
             }
@@ -295,7 +296,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Enters a batch that lies at `position` into the indexes and the times.
+    /// Adds the batch at `position` to the indexes and the timestamps.
     pub(crate) fn note_batch(
         &self,
         header: &BatchHeader,
@@ -338,7 +339,7 @@ impl Segment {
         (offset - self.base_offset).clamp(0, i64::from(i32::MAX)) as u32
     }
 
-    /// Completes the indexes and gives back preallocated space: the segment won't be appended to for now.
+    /// Completes the indexes and releases preallocated space, when the segment stops being appended to.
     pub(crate) fn seal(&self) -> Result<(), LogError> {
         let max = self.max_timestamp()?;
         self.append_time(max)?;
@@ -359,7 +360,7 @@ impl Segment {
         self.time_index.write_if_space().map_err(|error| Segment::index_io(error, self.time_index.path()))
     }
 
-    /// Does the writes of [`Segment::sync`] alone, so that a lack of space can be told from a failed fsync.
+    /// Performs only the writes of [`Segment::sync`], so that a full disk can be distinguished from a failed fsync.
     pub(crate) fn write_before_sync(&self, sealed: bool) -> Result<(), LogError> {
         if sealed {
             self.offset_index.write().map_err(|error| Segment::index_io(error, self.offset_index.path()))?;
@@ -387,10 +388,10 @@ impl Segment {
         Ok(())
     }
 
-    /// After a flush: lets the system use the memory of all but the last `keep` bytes for something else. False if it was told so before.
+    /// After a flush, evicts all but the last `keep` bytes from the page cache. Returns false if that was already done.
     pub(crate) fn forget_all_but(&self, keep: u64) -> bool {
         let end = self.size().saturating_sub(keep);
-        // The system keeps pages in groups that lie at multiples of their size, and lets go of whole groups only.
+        // The kernel caches pages in size-aligned folios, and evicts only whole ones.
         let end = if keep == 0 { end } else { end - end % FORGET_BYTES };
         let from = self.forgotten.load(Ordering::Relaxed);
         if end > from {
@@ -438,7 +439,8 @@ impl Segment {
         }
     }
 
-    /// The largest timestamp if this is the largest up to its offset; `None` if the batch there says another one, as after a lost bit.
+    /// The largest timestamp, given the largest one up to `known`'s offset. `None` if the batch there contradicts `known`, as
+    /// after a bit flip.
     fn max_behind(&self, known: Option<MaxTimestamp>) -> Result<Option<MaxTimestamp>, LogError> {
         let mut max = None;
         let mut scan = self.headers_from(known.map_or(self.base_offset, |known| known.offset))?;
@@ -503,7 +505,8 @@ impl Segment {
             || count(self.time_index.count())? >= index_bytes / 12)
     }
 
-    /// Headers from the index entry at or before `offset` on. A disk can lose bits of an index, too: an entry that isn't true is passed over.
+    /// Scans headers from the index entry at or before `offset`. Indexes can be corrupt too, so entries that don't match the log
+    /// are skipped.
     pub(crate) fn headers_from(&self, offset: i64) -> Result<HeaderScan<'_>, LogError> {
         let size = self.size();
         let mut below = offset - self.base_offset;
@@ -536,8 +539,9 @@ impl Segment {
         }
     }
 
-    /// Where the last whole batch ends that is below the offset `until` and ends at or before the position `limit`, and the offset that
-    /// reading goes on with there. `first` is a batch for which both is true. Reads what lies between two entries of the index.
+    /// The end position of the last complete batch that is below the offset `until` and ends at or before the position `limit`,
+    /// and the offset for the next read. `first` is a batch that meets both conditions. Reads only the range between two index
+    /// entries.
     pub(crate) fn end_below(&self, first: &Located, limit: u64, until: i64) -> Result<(u64, i64), LogError> {
         let belongs = |entry: &OffsetEntry| {
             u64::from(entry.position) <= limit && self.base_offset + i64::from(entry.relative_offset) < until
@@ -549,7 +553,7 @@ impl Segment {
         let mut end = (first.end(), first.header.next_offset());
         let from = entry.map_or(end.0, |entry| u64::from(entry.position).max(end.0));
         let mut scan = HeaderScan::new(self.file(), from, self.size());
-        // Broken batches are for whoever reads on from there.
+        // A corrupt batch is reported by the read that starts there.
         while let Step::Found(found) = scan.step().map_err(|error| self.io("reading", error))? {
             if found.header.last_offset() >= until || found.end() > limit {
                 if found.position > end.0 {
@@ -562,7 +566,7 @@ impl Segment {
         Ok(end)
     }
 
-    /// The offset behind the last batch.
+    /// The offset after the last batch.
     pub(crate) fn next_offset(&self) -> Result<i64, LogError> {
         let last = self
             .offset_index
@@ -585,13 +589,13 @@ impl Segment {
         self.cuts.fetch_add(1, Ordering::AcqRel);
     }
 
-    /// Cuts off what the file has behind the segment's end, durably.
+    /// Truncates the file to the end of the segment and fsyncs it.
     pub(crate) fn cut_tail(&self) -> Result<(), LogError> {
         self.file.set_len(self.size()).map_err(|error| self.io("truncating", error))?;
         self.file.sync_data().map_err(|error| self.io("flushing", error))
     }
 
-    /// Removes the batch that holds `offset` and everything behind it. Returns the new end.
+    /// Removes the batch that contains `offset` and everything after it.
     pub(crate) fn truncate_to(&self, offset: i64) -> Result<(), LogError> {
         let Some(found) = self.locate(offset)? else { return Ok(()) };
         let base = found.header.base_offset;
@@ -619,7 +623,7 @@ impl Segment {
         Ok(())
     }
 
-    /// Reads up to `length` bytes from `position` on; fewer if the file ends or was cut meanwhile.
+    /// Reads up to `length` bytes from `position`; fewer if the file ends or was truncated concurrently.
     pub(crate) fn read(&self, position: u64, length: usize) -> Result<bytes::Bytes, LogError> {
         let mut buffer = Vec::with_capacity(length);
         while buffer.len() < length {
@@ -642,9 +646,9 @@ pub(crate) fn is_about_room(error: &io::Error) -> bool {
     )
 }
 
-/// What is appended at once may be this part of what is written ahead at most.
+/// Zero-filling is skipped after an append that is larger than the fill size divided by this.
 const ZERO_FILL_SHARE: u64 = 8;
-/// What is written ahead, a piece at a time.
+/// The buffer from which zeros are written, one chunk at a time.
 static ZEROS: [u8; 64 << 10] = [0; 64 << 10];
 
 /// The smallest segment that can hold a batch at all.

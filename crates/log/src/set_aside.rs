@@ -32,7 +32,7 @@ impl Log {
     /// As [`Log::truncate_to`], for a follower: records that may have been committed are set aside. Returns the new log end offset.
     ///
     /// # Errors
-    /// If there is no space for a copy, the log stays as it is.
+    /// There is no space for the copy. The log is unchanged.
     pub fn truncate_and_set_aside(&self, offset: i64) -> Result<i64, LogError> {
         let (end, high_watermark) = (self.log_end_offset(), self.high_watermark());
         let first_removed = offset.max(self.log_start_offset());
@@ -55,7 +55,7 @@ impl Log {
     /// with [`Notice::RecordsSetAside`]. Returns the new log end offset.
     ///
     /// # Errors
-    /// If there is no space for a copy, the log stays as it is.
+    /// There is no space for the copy. The log is unchanged.
     pub fn set_aside_diverging(&self, offset: i64, reason: &str) -> Result<i64, LogError> {
         let (end, high_watermark) = (self.log_end_offset(), self.high_watermark());
         self.report_set_aside(offset, reason);

@@ -1,9 +1,9 @@
-//! Where the newest batches of a log lie, and the small ones of them in memory, so that a reader at the tail looks for nothing and small
-//! answers need no read.
+//! The tail cache: the locations of a log's latest batches, and copies of the small ones. A reader at the tail needs no index
+//! lookup, and a small response needs no disk read.
 //!
-//! Invariants: the entries are a gapless suffix of the log; within a segment they lie one behind the other. A large batch is not kept,
-//! because what is large is sent from the page cache; a small one is kept as a copy, so that a few bytes don't keep a whole network frame alive.
-//! A cache that has overflowed without anybody reading stays empty until somebody does: nobody reads most followers.
+//! Invariants: the entries are a gapless suffix of the log, and are contiguous within a segment. A large batch is not stored,
+//! because it is sent from the page cache. A small one is copied, so that a few bytes don't keep a whole network frame alive. A
+//! cache that overflows without being read stays empty until the next read, because most followers have no readers.
 use crate::batch::Batch;
 use crate::piece::{COPIED_MAX, Piece};
 use crate::segment::Segment;
@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What the allocation of a copy takes beyond its bytes.
+/// The allocation overhead of a copy, in bytes.
 const COPY_OVERHEAD: u64 = 48;
 
 /// Memory that the tail caches of all logs may take together.
@@ -44,10 +44,10 @@ struct End {
 
 /// A [`Piece`].
 struct Entry {
-    /// Held, so that the batches are found where they were written even if the segment is compacted meanwhile.
+    /// Held so that the batches remain at their positions even if the segment is compacted in the meantime.
     segment: Arc<Segment>,
     position: u64,
-    /// Of the batches before the last.
+    /// The ends of all batches but the last.
     earlier: Box<[End]>,
     last: End,
     copy: Option<Bytes>,
@@ -67,7 +67,7 @@ impl Entry {
         (position, self.earlier.get(place).copied().unwrap_or(self.last))
     }
 
-    /// What it has in memory of the bytes between two positions.
+    /// The bytes between two positions, if they are cached.
     fn copy_between(&self, from: u64, to: u64) -> Option<Bytes> {
         let within =
             |position: u64| (position.clamp(self.position, self.last.position) - self.position) as usize;
@@ -75,14 +75,14 @@ impl Entry {
     }
 }
 
-/// Batches that lie one behind the other in a segment.
+/// Contiguous batches in a segment.
 pub(crate) struct Run {
     pub(crate) segment: Arc<Segment>,
     pub(crate) position: u64,
     pub(crate) size: usize,
-    /// The offset behind the last of them.
+    /// The offset after the last batch.
     pub(crate) next_offset: i64,
-    /// Them, if all are in memory and they are no more than was asked for as copies.
+    /// The bytes, if all are cached and they do not exceed the requested copy limit.
     pub(crate) chunks: Option<Vec<Bytes>>,
 }
 
@@ -90,10 +90,10 @@ pub(crate) struct Run {
 pub(crate) struct TailCache {
     budget: Arc<TailBudget>,
     entries: VecDeque<Entry>,
-    /// The first offset that the cache holds everything from.
+    /// The first offset from which the cache is complete.
     start: i64,
     used: u64,
-    /// What was cached since the last read.
+    /// The bytes cached since the last read.
     unread: u64,
 }
 
@@ -146,7 +146,7 @@ impl TailCache {
         true
     }
 
-    /// Drops batches that were cached before `before_ms`, so that an idle log gives its share back.
+    /// Drops batches that were cached before `before_ms`, so that an idle log releases its share of the budget.
     pub(crate) fn expire(&mut self, before_ms: u64) {
         while self.entries.front().is_some_and(|entry| entry.cached_at_ms < before_ms) {
             self.pop();
@@ -163,14 +163,14 @@ impl TailCache {
         }
     }
 
-    /// Forgets everything; the log now ends at `log_end`.
+    /// Empties the cache. The log ends at `log_end`.
     pub(crate) fn reset(&mut self, log_end: i64) {
         while self.pop() {}
         self.start = log_end;
     }
 
-    /// Whole batches from the one that holds `offset` on, below `until`, of one segment. `None` if the cache starts later or there are
-    /// none; a run of size 0 if the first is larger than `max_bytes`, which it may only be if `at_least_one` is set.
+    /// Complete batches of one segment below `until`, starting with the one that contains `offset`. `None` if the cache starts
+    /// later or there are none. The run is empty if the first batch exceeds `max_bytes` and `at_least_one` is not set.
     pub(crate) fn read(
         &mut self,
         offset: i64,
@@ -210,7 +210,8 @@ impl TailCache {
         })
     }
 
-    /// The last batch that fits, with the place of its entry, in the segment of the entry at `from`, of which one does.
+    /// The last batch that fits, with the index of its entry, within the segment of entry `from`. At least one batch of that
+    /// entry must fit.
     fn last_fitting(&self, from: usize, fits: impl Fn(&End) -> bool) -> Option<(usize, End)> {
         let segment = &self.entries.get(from)?.segment;
         let begins_to_fit = |entry: &Entry| {

@@ -1,4 +1,4 @@
-//! Offsets by time: the first record at or behind a timestamp, and the record with the largest one (ListOffsets).
+//! Offset lookup by time: the first record at or after a timestamp, and the record with the largest timestamp (ListOffsets).
 use crate::batch::Batch;
 use crate::error::LogError;
 use crate::header::NO_TIMESTAMP;
@@ -19,8 +19,8 @@ pub struct TimestampOffset {
 }
 
 impl Log {
-    /// The first record, in offset order, whose timestamp is at least `timestamp`. Decompresses at most the batches that
-    /// reach it.
+    /// The first record, in offset order, whose timestamp is at least `timestamp`. Decompresses only batches whose maximum
+    /// timestamp is at least that.
     pub fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<TimestampOffset>, LogError> {
         self.check_open()?;
         self.confirming(|reached| self.first_at(timestamp, reached))
@@ -59,7 +59,7 @@ impl Log {
     }
 }
 
-/// The first record of a segment at or behind `timestamp` and `start`.
+/// The first record of a segment at or after both `timestamp` and `start`.
 fn first_in_segment(
     log: &Log,
     segment: &Segment,

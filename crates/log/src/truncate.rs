@@ -1,7 +1,7 @@
-//! Taking back the end of a log: a follower that diverged, or one that starts over elsewhere.
+//! Log truncation, for a follower that has diverged or restarts at another offset.
 //!
-//! Invariant: what was taken back is durably gone before anything else is appended. If it came back behind newer batches when the
-//! power goes, the log would pass for one of the newer epoch while it holds what an older leader wrote.
+//! Invariant: a truncation is durable before anything else is appended. If truncated data reappeared after newer batches
+//! following a power loss, the log would appear to be of the newer epoch while it contains records of an older leader.
 use crate::error::LogError;
 use crate::extent::Extent;
 use crate::partition_log::{Log, Writer};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Log {
-    /// Removes everything at and behind `offset`; a batch that holds it goes as a whole. Returns the new log end.
+    /// Removes everything at and after `offset`, including the whole batch that contains it. Returns the new log end offset.
     pub fn truncate_to(&self, offset: i64) -> Result<i64, LogError> {
         self.truncate(offset, None)
     }
@@ -22,7 +22,7 @@ impl Log {
         let _flushing = self.flushing.lock();
         self.check_open()?;
         if offset >= self.log_end_offset() {
-            // A leader that appended nothing has left its epoch at the end, which the next leader does not know.
+            // A leader that appended nothing has left an epoch at the log end that the next leader does not have.
             self.forget_epochs_from(self.log_end_offset())?;
             return Ok(self.log_end_offset());
         }
@@ -55,7 +55,7 @@ impl Log {
         writer.truncations += 1;
         writer.last_header = None;
         if self.last_aborted.load(Ordering::Acquire) >= offset {
-            // An aborted transaction is about to be open again. Until it is known which, nothing is stable.
+            // The truncation reopens an aborted transaction. Until it is known which one, no offset is stable.
             self.first_unstable.store(i64::MIN, Ordering::Release);
         }
         if self.config().cleanup.compact && offset < self.active().base_offset {
@@ -67,10 +67,10 @@ impl Log {
             let keep = segments.range(..=offset).next_back().map_or(offset, |(base, _)| *base);
             segments.split_off(&keep.saturating_add(1))
         };
-        // The cache goes first: nobody may read there what the files don't hold.
+        // Clear the cache first, so that it never serves data that the files don't contain.
         self.tail.lock().reset(offset);
         let config = self.config();
-        // The last one goes first and their names are durably gone before the cut, so that a crash meanwhile leaves no hole.
+        // Remove segments in reverse order and fsync the directory before truncating, so that a crash leaves no gap.
         for segment in removed.values().rev() {
             self.rename_aside(segment, aside_ms)?;
             self.doom_segment(writer, segment, &config)?;
@@ -94,7 +94,7 @@ impl Log {
         active.aborted.truncate_to(active.next_offset()?)?;
         active.sync(false)?;
         active.max_timestamp()?;
-        // The log may start within the batch that went.
+        // The log start offset may be within the removed batch.
         self.set_end(active.next_offset()?.max(self.log_start_offset()))?;
         let end = self.log_end_offset();
         writer.cut_to = writer.cut_to.min(end);
@@ -102,7 +102,7 @@ impl Log {
         self.load_producers(writer)
     }
 
-    /// Lowers the log end, and whatever can't lie behind it.
+    /// Lowers the log end offset, and the offsets that must not exceed it.
     fn set_end(&self, end: i64) -> Result<(), LogError> {
         self.log_end.store(end, Ordering::Release);
         self.note_truncation(end);
@@ -118,7 +118,7 @@ impl Log {
         if epochs.truncate_from_end(end) { self.save_epochs(&epochs) } else { Ok(()) }
     }
 
-    /// Removes everything and starts again at `offset`, as a follower whose position the leader no longer has.
+    /// Removes everything and restarts at `offset`, for a follower whose fetch offset the leader no longer has.
     pub fn truncate_fully_and_start_at(&self, offset: i64) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
         let _flushing = self.flushing.lock();

@@ -1,9 +1,9 @@
-//! Checks a client's batch once, where it lies, before it is appended.
+//! Validates a client's batch once, in place, before it is appended.
 //!
 //! The rules are those of Kafka's LogValidator and UnifiedLog: lengths, magic, CRC-32C, record count, offsets 0..n,
 //! control bit, sequences, keys of compacted topics, timestamps, and that a compressed payload decodes to exactly the
-//! records that the header declares. What a broker corrects instead of refusing (maximum timestamp, log-append-time
-//! bit, codec of the topic, relative offsets of compressed records) is corrected here.
+//! records that the header declares. The fields that a broker corrects instead of rejecting (maximum timestamp, log-append-time
+//! bit, the topic's codec, relative offsets of compressed records) are also corrected here.
 use crate::batch::{Batch, ParseFault};
 use crate::builder::{BatchBuilder, BuildError};
 use crate::compression::{Codec, Compression};
@@ -13,10 +13,10 @@ use crate::records::{self, RecordFault, Records, ScannedRecord, Scratch};
 use bytes::Bytes;
 use thiserror::Error;
 
-/// The most records that one refusal names; the rest is counted.
+/// The maximum number of records that one error lists; the rest are only counted.
 const RECORD_ERRORS_MAX: usize = 100;
 
-/// What a batch of a client must keep to.
+/// The constraints on a client's batch.
 #[derive(Clone, Copy, Debug)]
 pub struct Rules {
     /// The largest batch in bytes (`max.message.bytes`).
@@ -25,9 +25,9 @@ pub struct Rules {
     pub compacted: bool,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
-    /// How far a timestamp may lie in the past.
+    /// How far a timestamp may be in the past.
     pub before_max_ms: i64,
-    /// How far a timestamp may lie in the future.
+    /// How far a timestamp may be in the future.
     pub after_max_ms: i64,
     /// The broker's wall clock.
     pub now_ms: i64,
@@ -36,7 +36,7 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// The rules that a log's settings amount to.
+    /// The rules for a log's configuration.
     pub fn new(config: &LogConfig, now_ms: i64) -> Rules {
         Rules {
             max_bytes: config.max_message_bytes,
@@ -50,7 +50,7 @@ impl Rules {
     }
 }
 
-/// One record of a batch that was refused (KIP-467).
+/// One invalid record of a rejected batch (KIP-467).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordError {
     /// Position of the record in its batch, from 0.
@@ -59,10 +59,10 @@ pub struct RecordError {
     pub message: String,
 }
 
-/// Why a batch is refused. The numbers are Kafka's error codes.
+/// Why a batch is rejected. The numbers are Kafka's error codes.
 #[derive(Debug, Error)]
 pub enum BatchError {
-    /// The CRC or the lengths don't fit the bytes (2, CORRUPT_MESSAGE).
+    /// The CRC or the lengths don't match the bytes (2, CORRUPT_MESSAGE).
     #[error("corrupt record batch: {0}")]
     Corrupt(String),
     /// Larger than the topic allows (10, MESSAGE_TOO_LARGE).
@@ -76,10 +76,10 @@ pub enum BatchError {
     /// The batch as a whole breaks a rule (87, INVALID_RECORD).
     #[error("invalid record batch: {0}")]
     Invalid(String),
-    /// Single records break a rule (87, INVALID_RECORD).
+    /// Individual records break a rule (87, INVALID_RECORD).
     #[error("{message}")]
     InvalidRecords {
-        /// The sentence for the whole batch.
+        /// The error message for the whole batch.
         message: String,
         /// The records.
         records: Vec<RecordError>,
@@ -87,20 +87,20 @@ pub enum BatchError {
     /// Timestamps are too far from the broker's clock (32, INVALID_TIMESTAMP).
     #[error("{message}")]
     InvalidTimestamp {
-        /// The sentence for the whole batch.
+        /// The error message for the whole batch.
         message: String,
         /// The records.
         records: Vec<RecordError>,
     },
-    /// The codec is unknown or the payload doesn't decode (-1, UNKNOWN_SERVER_ERROR, as Kafka answers).
+    /// The codec is unknown or the payload doesn't decode (-1, UNKNOWN_SERVER_ERROR, as in Kafka).
     #[error("the records can't be decompressed: {0}")]
     Undecodable(String),
 }
 
 /// Checks the batch that `bytes` starts with, and that no second one follows.
 ///
-/// A partial batch behind the first is ignored, as Kafka does. The result has the maximum timestamp and the timestamp
-/// type that the topic asks for; the offset, the leader epoch and the append time are set when it is appended.
+/// A partial batch after the first is ignored, as in Kafka. The result has the correct maximum timestamp and the topic's
+/// timestamp type. The offset, the leader epoch and the append time are set when it is appended.
 pub fn validate(bytes: &Bytes, rules: &Rules) -> Result<Batch, BatchError> {
     let batch = parse_single(bytes)?;
     check_header(batch.header(), rules)?;
@@ -177,7 +177,7 @@ fn refuse_records(header: &BatchHeader, fault: RecordFault) -> BatchError {
     }
 }
 
-/// Looks at the records one after the other.
+/// Validates the records one by one.
 struct RecordCheck<'a> {
     rules: &'a Rules,
     header: &'a BatchHeader,
@@ -188,17 +188,17 @@ struct RecordCheck<'a> {
     faults: Option<Box<Faults>>,
 }
 
-/// What is wrong with single records.
+/// The errors of individual records.
 #[derive(Default)]
 struct Faults {
-    /// Records have other relative offsets than their places, and get the right ones.
+    /// Relative offsets differ from the records' indexes and will be corrected.
     is_misnumbered: bool,
     invalid: Vec<RecordError>,
     untimely: Vec<RecordError>,
     refused: usize,
 }
 
-/// What the records of a good batch are like.
+/// A summary of the records of a valid batch.
 struct Found {
     max_timestamp: i64,
     is_misnumbered: bool,
@@ -233,8 +233,8 @@ impl<'a> RecordCheck<'a> {
         age <= self.rules.before_max_ms && age.saturating_neg() <= self.rules.after_max_ms
     }
 
-    /// Whether wrong relative offsets are put right. Kafka does it wherever compression makes it read the records anyway, for old clients that
-    /// number them wrongly (LogValidator).
+    /// Whether wrong relative offsets are corrected. Kafka does that whenever compression makes it read the records anyway, for
+    /// old clients that number them wrongly (LogValidator).
     fn renumbers(&self) -> bool {
         let own = self.header.codec() != Some(Codec::None);
         own || self.rules.compression.is_some_and(|compression| compression.codec != Codec::None)
@@ -267,8 +267,8 @@ impl<'a> RecordCheck<'a> {
         }
     }
 
-    /// What was found, or the refusal. As in Kafka, a batch with any invalid record is 87 even if others are
-    /// only untimely.
+    /// The summary, or the error. As in Kafka, a batch with any invalid record gets error 87, even if other records only have
+    /// out-of-range timestamps.
     fn finish(self) -> Result<Found, BatchError> {
         let max_timestamp = self.max_timestamp;
         let Some(faults) = self.faults else { return Ok(Found { max_timestamp, is_misnumbered: false }) };
@@ -300,20 +300,20 @@ fn finish(mut batch: Batch, found: Found, rules: &Rules) -> Result<Batch, BatchE
             return Err(BatchError::TooLarge { size: batch.size() as u64, limit: rules.max_bytes });
         }
     }
-    // A log of append time sets the time of the append itself; until then the batch may carry anything.
+    // With `LogAppendTime` the append sets the timestamp, so the batch may carry any value until then.
     if rules.timestamp_type == TimestampType::CreateTime {
         batch.set_create_time(found.max_timestamp);
     }
     Ok(batch)
 }
 
-/// Encodes a batch anew with a codec, its records numbered in their order; everything else stays. This is the only path that copies a body.
+/// Re-encodes a batch with a codec and consecutive offsets, preserving everything else. This is the only path that copies a body.
 fn encode_anew(batch: &Batch, compression: Compression) -> Result<Batch, BatchError> {
     let header = batch.header();
     let mut scratch = Scratch::new();
     let undecodable = |fault: RecordFault| BatchError::Undecodable(fault.to_string());
     let failed = |error: BuildError| BatchError::Undecodable(error.to_string());
-    // Timestamps are copied as the records carry them, whatever the log-append-time bit says.
+    // Copy the records' own timestamps, regardless of the log-append-time bit.
     let plain = BatchHeader { attributes: header.codec().unwrap_or(Codec::None).number(), ..*header };
     let mut builder = BatchBuilder::new(header.base_offset).compression(compression).producer(
         header.producer_id,

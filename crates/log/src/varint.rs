@@ -33,7 +33,7 @@ fn read_u64(input: &mut &[u8], bytes_max: usize) -> Option<u64> {
     Some(value)
 }
 
-/// The value, and how many bytes it takes if it ends in time. A pair of numbers is returned in registers.
+/// The value, and its length if it ends within `bytes_max`. A pair of integers is returned in registers.
 #[inline(never)]
 fn read_long(input: &[u8], bytes_max: usize) -> (u64, Option<NonZeroUsize>) {
     let mut value = 0;
@@ -91,13 +91,13 @@ fn size_u64(value: u64) -> usize {
     bits.div_ceil(7)
 }
 
-/// The number that a zigzag code stands for.
+/// Decodes a zigzag-encoded value.
 #[inline]
 pub(crate) fn zigzag_i32(value: u32) -> i32 {
     (value >> 1) as i32 ^ -((value & 1) as i32)
 }
 
-/// The number that a zigzag code stands for.
+/// Decodes a zigzag-encoded value.
 #[inline]
 pub(crate) fn zigzag_i64(value: u64) -> i64 {
     (value >> 1) as i64 ^ -((value & 1) as i64)
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn an_endless_varint_is_refused() {
+    fn an_unterminated_varint_is_rejected() {
         assert_eq!(read_i32(&mut &[0x80; 16][..]), None);
         assert_eq!(read_i64(&mut &[0x80; 16][..]), None);
     }

@@ -94,7 +94,8 @@ fn decode(content: &[u8]) -> Option<Vec<WriterSpan>> {
 }
 
 impl Log {
-    /// Records who wrote the batches that are appended next. A span that starts earlier counts from the log end.
+    /// Records which leader process wrote the batches that are appended next. A span that starts earlier takes effect at the log
+    /// end offset.
     /// The file is written with the next batch, so that an election does not wait for the disk.
     pub fn add_writers(&self, spans: impl IntoIterator<Item = WriterSpan>) {
         let mut writer = self.writer.lock();

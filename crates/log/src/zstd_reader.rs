@@ -1,4 +1,4 @@
-//! Reads zstd frames with a context that a thread keeps: creating one costs more than a small batch.
+//! Reads zstd frames with a thread-local context, because creating one costs more than decompressing a small batch.
 use std::cell::Cell;
 use std::io::{self, Read};
 use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective, get_error_name};
@@ -6,7 +6,7 @@ use zstd::zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer, ResetDirective, get
 /// The largest window that is accepted, as a power of two: what level 22 of a streaming producer declares. The memory is
 /// only touched as far as output is really produced.
 const WINDOW_LOG_MAX: u32 = 27;
-/// A context that has grown beyond this is given back; the default level needs about 2.5 MiB.
+/// A context that has grown beyond this is freed. The default level needs about 2.5 MiB.
 const CONTEXT_KEPT_MAX: usize = 4 << 20;
 
 thread_local! {
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_context_is_kept_by_its_thread_and_survives_errors() {
+    fn the_thread_local_context_is_reused_and_survives_errors() {
         let frame = zstd::stream::encode_all(&b"abc"[..], 3).expect("compresses");
         for _ in 0..3 {
             assert!(unpack(&frame[..frame.len() - 1]).is_err());

@@ -1,15 +1,15 @@
-//! What a compaction knows of transactions: which records were aborted, and which markers still end something.
+//! Transaction state during compaction: which records were aborted, and which markers are still needed.
 //!
-//! Invariant: every cleaning goes through the log from its first segment on, so that it has seen a transaction's records before its marker.
+//! Invariant: every cleaning starts at the first segment, so it sees a transaction's records before its marker.
 use crate::aborted::Aborted;
 use crate::header::BatchHeader;
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
 pub(super) struct Transactions {
-    /// The offsets of each producer's aborted transactions, in their order.
+    /// The offset ranges of each producer's aborted transactions, in order.
     aborted: HashMap<i64, Vec<Range<i64>>>,
-    /// Producers of whom a batch was seen since their last marker.
+    /// Producers with a batch since their last marker.
     with_batches: HashSet<i64>,
 }
 
@@ -32,14 +32,14 @@ impl Transactions {
         header.is_transactional() && self.aborted.get(&header.producer_id).is_some_and(holds)
     }
 
-    /// Notes a batch of data, whether it stays or not: a reader may just have got it, and needs its marker for a while.
+    /// Records a data batch, even one that is removed: a consumer may just have read it, and still needs its marker for a while.
     pub(super) fn note_batch(&mut self, header: &BatchHeader) {
         if header.is_transactional() {
             self.with_batches.insert(header.producer_id);
         }
     }
 
-    /// Notes a marker; whether its transaction still had a batch.
+    /// Records a marker. Returns whether its transaction still had a batch.
     pub(super) fn note_marker(&mut self, header: &BatchHeader) -> bool {
         self.with_batches.remove(&header.producer_id)
     }

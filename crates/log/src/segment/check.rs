@@ -1,6 +1,6 @@
-//! Judging what a segment's file holds, batch for batch, and finding where it can be read again behind damage.
+//! Validates a segment file batch by batch, and finds the next readable batch after a corrupt region.
 //!
-//! Invariant: nothing here changes a file. The indexes are made anew in memory; [`Segment::keep_check`] writes them.
+//! Invariant: validation modifies no file. The indexes are rebuilt in memory; [`Segment::keep_check`] writes them.
 use super::{MaxTimestamp, Segment, Times, ZEROS};
 use crate::batch::Batch;
 use crate::error::LogError;
@@ -9,18 +9,18 @@ use crate::index::OffsetEntry;
 use crate::scan::{BatchScan, Step};
 use std::sync::atomic::Ordering;
 
-/// How many bytes are searched at once for the next whole batch.
+/// How many bytes are searched at once for the next valid batch.
 const SEARCH_BYTES: usize = 256 << 10;
-/// Where a batch says the version of its format.
+/// The position of the magic byte in a batch.
 const MAGIC_AT: usize = 16;
 const MAGIC: u8 = 2;
 
-/// What the batches of a segment must fulfil beyond their checksums.
+/// The requirements on a segment's batches, in addition to their checksums.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BatchRequirements {
     /// Bytes between two entries of the index.
     pub(crate) index_interval: u64,
-    /// Whether every offset is there: nothing was ever compacted.
+    /// Whether offsets must be contiguous, because the log was never compacted.
     pub(crate) gapless: bool,
     /// The base offset of the next segment, if there is one.
     pub(crate) next_base: Option<i64>,
@@ -32,19 +32,19 @@ pub(crate) struct BatchRequirements {
     pub(crate) wrong_epoch_at: Option<i64>,
 }
 
-/// How far a check came.
+/// How far a check got.
 #[derive(Clone, Debug)]
 pub(crate) struct Checked {
-    /// Behind the last good batch.
+    /// The position after the last valid batch.
     pub(crate) position: u64,
-    /// The offset that is due there.
+    /// The offset expected there.
     pub(crate) next_offset: i64,
-    /// Why it didn't come to the end of the file.
+    /// Why the check stopped before the end of the file.
     pub(crate) broken: Option<String>,
 }
 
 impl Segment {
-    /// Forgets what is known of the batches, and takes them to begin at `position` with the offset `offset`.
+    /// Resets the segment's state, so that its batches begin at `position` with `offset`.
     pub(crate) fn begin_check(&self, position: u64, offset: i64) -> Result<(), LogError> {
         self.offset_index.restart();
         self.time_index.restart();
@@ -53,13 +53,13 @@ impl Segment {
         if position == 0 {
             return Ok(());
         }
-        // Whoever looks for an offset from here on begins to read here, and not at what can't be read.
+        // Lookups of this or a later offset start here, after the unreadable part.
         let entry = OffsetEntry { relative_offset: self.relative(offset), position: position as u32 };
         self.offset_index.append(entry).map_err(|error| Segment::index_io(error, self.offset_index.path()))
     }
 
-    /// Checks the batches from `position` on, where `offset` is due, up to the first that can't be part of the segment. `visit` sees every
-    /// good one.
+    /// Checks the batches from `position`, where `offset` is expected, up to the first invalid one. Calls `visit` for each valid
+    /// batch.
     pub(crate) fn check(
         &self,
         position: u64,
@@ -93,13 +93,13 @@ impl Segment {
         Ok(checked)
     }
 
-    /// Takes the segment to end at `position`, whatever the file has behind it.
+    /// Sets the end of the segment to `position`, ignoring the rest of the file.
     pub(crate) fn end_check(&self, position: u64) {
         self.size.store(position, Ordering::Release);
         self.times.lock().max.get_or_insert(MaxTimestamp { timestamp: -1, offset: self.base_offset });
     }
 
-    /// Writes the indexes that a check has made.
+    /// Writes the indexes that a check has built.
     pub(crate) fn keep_check(&self) -> Result<(), LogError> {
         self.write_sparse_indexes()
     }
@@ -109,7 +109,7 @@ impl Segment {
         self.file.length().map_err(|error| self.io("reading", error))
     }
 
-    /// Whether there are nothing but zeros from `position` to the end of the file: its space was preallocated, or filled ahead.
+    /// Whether the file contains only zeros from `position` on, because its space was preallocated or zero-filled.
     pub(crate) fn is_zero_from(&self, mut position: u64) -> Result<bool, LogError> {
         let length = self.length()?;
         while position < length {
@@ -150,7 +150,7 @@ impl Segment {
         if demands.gapless {
             return Ok(Some(format!("found offset {offset}, expected {due}")));
         }
-        // The CRC doesn't cover the offset. If compaction had left this gap, what follows would lie behind it.
+        // The CRC doesn't cover the offset. If compaction had created this gap, the next batch would have a higher offset still.
         let behind = self.read(position + batch.size() as u64, HEADER_SIZE)?;
         let next = BatchHeader::parse(&behind).ok().map(|header| header.base_offset).or(demands.next_base);
         let is_recorded =
@@ -162,10 +162,10 @@ impl Segment {
         Ok(is_false.then(|| format!("offset {offset} before {}", next.unwrap_or_default())))
     }
 
-    /// The first whole batch behind the one at `position`, which can't be read, with its place. Its offset is at least `due`.
+    /// The first valid batch after the unreadable one at `position`, with its position. Its offset is at least `due`.
     pub(crate) fn whole_behind(&self, position: u64, due: i64) -> Result<Option<(u64, Batch)>, LogError> {
         let length = self.length()?;
-        // Mostly the damage is in the body, and the header still tells where the next batch is.
+        // Usually only the body is corrupt, and the header still gives the position of the next batch.
         let header = BatchHeader::parse(&self.read(position, HEADER_SIZE)?);
         if let Ok(header) = header
             && let Some(batch) = self.whole_at(position + header.size() as u64, due, length)?
@@ -195,7 +195,7 @@ impl Segment {
         Ok(None)
     }
 
-    /// The batch at `position`, if there is a whole one.
+    /// The batch at `position`, if it is complete and valid.
     pub(crate) fn whole_at(&self, position: u64, due: i64, length: u64) -> Result<Option<Batch>, LogError> {
         let mut scan = BatchScan::new(self.file(), position, length);
         match scan.step().map_err(|error| self.io("reading", error))? {

@@ -1,4 +1,4 @@
-//! A log from the outside: append, read, roll, reopen.
+//! Tests of the public log API: append, read, roll, reopen.
 
 use crate::common::{Bench, NOW, batch, batch_at, contents};
 use log::{AppendOrigin, LogConfig, LogError, ReadLimits};
@@ -99,7 +99,7 @@ fn reads_stop_below_the_bound() {
 }
 
 #[test]
-fn the_three_ends_are_three_things() {
+fn log_end_high_watermark_and_flushed_offset_are_independent() {
     let bench = Bench::new();
     let log = bench.open();
     log.append(batch(&["a", "b"]), 0, AppendOrigin::Client).expect("append");
@@ -111,7 +111,7 @@ fn the_three_ends_are_three_things() {
 }
 
 #[test]
-fn flush_messages_and_flush_ms_flush() {
+fn flush_messages_and_flush_ms_trigger_a_flush() {
     let mut bench = Bench::new();
     bench.config = LogConfig { flush_messages: 2, flush_ms: 500, ..bench.config };
     let log = bench.open();
@@ -128,7 +128,7 @@ fn flush_messages_and_flush_ms_flush() {
 }
 
 #[test]
-fn only_what_is_flushed_and_far_behind_the_end_is_let_go_of() {
+fn only_old_flushed_data_is_evicted_from_the_page_cache() {
     const MIB: u64 = 1 << 20;
     for (cached, expected) in [(MIB, 8 * MIB), (u64::MAX, 0)] {
         let mut bench = Bench::without_tail();
@@ -148,7 +148,7 @@ fn only_what_is_flushed_and_far_behind_the_end_is_let_go_of() {
 }
 
 #[test]
-fn the_ends_of_earlier_segments_are_let_go_of_too() {
+fn earlier_segments_are_fully_evicted_from_the_page_cache() {
     let mut bench = Bench::without_tail();
     let one = batch(&[&"x".repeat(1000)]);
     let size = one.size() as u64;
@@ -212,7 +212,7 @@ fn a_clean_shutdown_is_trusted_and_a_crash_recovers() {
 }
 
 #[test]
-fn appenders_readers_and_maintenance_at_once() {
+fn appends_reads_and_maintenance_run_concurrently() {
     let mut bench = Bench::new();
     bench.config =
         LogConfig { segment_bytes: 2000, retention_bytes: 8000, file_delete_delay_ms: 0, ..bench.config };
@@ -270,7 +270,7 @@ fn appenders_readers_and_maintenance_at_once() {
 
 #[test]
 fn batches_that_were_appended_together_are_read_from_memory_as_from_the_file() {
-    // Small ones that are joined, a large one between them, more than one piece holds, and a segment's end among them.
+    // Small batches that are joined, a large one between them, more than fit into one piece, and a segment boundary.
     let groups: [&[usize]; 5] = [&[1], &[1, 20, 5], &[9, 3000, 9, 9], &[1900; 20], &[7, 7]];
     let benches = [Bench::new(), Bench::without_tail()]
         .map(|bench| Bench { config: LogConfig { segment_bytes: 40_000, ..bench.config.clone() }, ..bench });
@@ -297,7 +297,7 @@ fn batches_that_were_appended_together_are_read_from_memory_as_from_the_file() {
 }
 
 #[test]
-fn a_reader_far_behind_costs_as_few_reads_in_a_long_segment_as_in_a_short_one() {
+fn read_count_of_a_lagging_reader_is_independent_of_segment_size() {
     let [short, long] = [500, 20_000].map(|count| {
         let base = Bench::without_tail();
         let bench = Bench { config: LogConfig { index_interval_bytes: 0, ..base.config.clone() }, ..base };

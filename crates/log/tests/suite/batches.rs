@@ -18,7 +18,7 @@ fn compacted() -> Rules {
     Rules::new(&LogConfig { cleanup, ..LogConfig::default() }, NOW)
 }
 
-/// The batch's bytes with a changed header field, and a CRC that fits again.
+/// The batch's bytes with a changed header field and a recomputed CRC.
 fn patched(batch: &Batch, at: usize, value: &[u8]) -> Bytes {
     let mut bytes = batch.to_bytes().to_vec();
     bytes[at..at + value.len()].copy_from_slice(value);
@@ -49,7 +49,7 @@ fn headers_that_are_encoded_one_by_one_make_the_same_batch() {
 }
 
 #[test]
-fn a_changed_head_shows_in_the_bytes_and_a_wrong_crc_is_never_taken_as_known() {
+fn header_changes_are_encoded_and_a_wrong_crc_is_never_cached_as_valid() {
     let mut built = batch(&["a", "b"]);
     let before = built.to_bytes();
     assert!(built.crc_is_valid() && Batch::parse_one(&before).expect("a batch").check_crc());
@@ -116,7 +116,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn what_was_built_is_read_back(
+    fn built_batches_round_trip(
         records in prop::collection::vec(plain(), 1..30),
         codec in prop::sample::select(&CODECS[..]),
         base in 0..1i64 << 40,
@@ -143,7 +143,7 @@ proptest! {
     }
 
     #[test]
-    fn what_stays_of_a_batch_keeps_its_bytes(records in prop::collection::vec(plain(), 1..30), every in 1usize..4) {
+    fn retained_records_keep_their_encoding(records in prop::collection::vec(plain(), 1..30), every in 1usize..4) {
         let whole = build(&records, Codec::None, 7, true);
         let keep = |kept: &dyn Fn(usize) -> bool| {
             let mut builder = BatchBuilder::in_place_of(whole.header());
@@ -154,7 +154,7 @@ proptest! {
             }
             builder.build().expect("a batch")
         };
-        // Each record has the same bytes with or without the others, so that those of the whole are as they were.
+        // A record's encoding does not depend on the other records, so retaining all of them reproduces the batch.
         prop_assert_eq!(&keep(&|_| true), &whole);
         let parts = [keep(&|index| index % every == 0), keep(&|index| index % every != 0)];
         prop_assert_eq!(parts.iter().map(|part| part.body().len()).sum::<usize>(), whole.body().len());
@@ -178,7 +178,7 @@ proptest! {
     }
 
     #[test]
-    fn damage_is_noticed_and_never_panics(
+    fn corruption_is_detected_without_panicking(
         records in prop::collection::vec(plain(), 1..10),
         codec in prop::sample::select(&CODECS[..]),
         at in any::<prop::sample::Index>(),
@@ -197,7 +197,7 @@ proptest! {
         let bytes = Bytes::from(bytes);
         let lenient = Rules { after_max_ms: i64::MAX, ..rules() };
         let result = validate(&bytes, &lenient);
-        // The leader epoch (12..16) is the broker's to set; everything else is covered.
+        // The broker sets the leader epoch (12..16); everything else is covered.
         if !same && !fix_crc && !(12..16).contains(&at) {
             prop_assert!(result.is_err(), "byte {} changed unnoticed", at);
         }
@@ -209,7 +209,7 @@ proptest! {
     }
 
     #[test]
-    fn every_truncation_is_refused(records in prop::collection::vec(plain(), 1..4), codec in prop::sample::select(&CODECS[..])) {
+    fn every_truncated_batch_is_rejected(records in prop::collection::vec(plain(), 1..4), codec in prop::sample::select(&CODECS[..])) {
         let bytes = build(&records, codec, 0, false).to_bytes();
         for length in 0..bytes.len() {
             prop_assert!(validate(&bytes.slice(..length), &rules()).is_err());
@@ -218,7 +218,7 @@ proptest! {
 }
 
 #[test]
-fn kafka_2_07_one_batch_with_a_true_count() {
+fn kafka_2_07_exactly_one_batch_with_a_correct_record_count() {
     let one = batch(&["a", "b"]);
     let two = [one.to_bytes(), one.to_bytes()].concat();
     assert!(is_invalid(validate(&two.into(), &rules())));
@@ -256,7 +256,7 @@ fn kafka_2_07_one_batch_with_a_true_count() {
 }
 
 #[test]
-fn kafka_2_07_timestamps_out_of_range_name_their_records() {
+fn kafka_2_07_out_of_range_timestamps_are_reported_per_record() {
     let mut builder = BatchBuilder::new(0);
     for timestamp in [NOW, NOW + 3_600_001, -1] {
         builder.append(timestamp, None, Some(b"v"), &[]).expect("a record");
@@ -308,7 +308,7 @@ fn kafka_2_09_a_compacted_topic_needs_keys() {
 }
 
 #[test]
-fn kafka_2_27_what_is_refused_and_what_is_corrected() {
+fn kafka_2_27_invalid_fields_are_rejected_or_corrected() {
     let one = batch(&["a"]);
     assert!(is_invalid(validate(&patched(&one, 0, &1i64.to_be_bytes()), &rules())), "base offset 1");
     let stamped = patched(&one, 21, &0x08i16.to_be_bytes());
@@ -338,7 +338,7 @@ fn misnumbered(codec: Codec) -> Bytes {
 }
 
 #[test]
-fn kafka_2_27_wrong_relative_offsets_are_put_right_where_there_is_compression() {
+fn kafka_2_27_wrong_relative_offsets_are_corrected_with_compression() {
     let packed = CODECS.into_iter().filter(|codec| *codec != Codec::None);
     let own = packed.clone().map(|codec| (codec, None, codec));
     let of_topic = packed.map(|codec| (Codec::None, Some(codec), codec));
@@ -362,7 +362,7 @@ fn kafka_2_27_wrong_relative_offsets_are_put_right_where_there_is_compression() 
 }
 
 #[test]
-fn wrong_relative_offsets_excuse_nothing_else() {
+fn correcting_relative_offsets_does_not_skip_other_checks() {
     let Err(BatchError::InvalidRecords { records, .. }) = validate(&misnumbered(Codec::None), &rules())
     else {
         panic!("Kafka stores it as it is; then no consumer would find the second record")
@@ -381,7 +381,7 @@ fn wrong_relative_offsets_excuse_nothing_else() {
 }
 
 #[test]
-fn a_decompression_bomb_is_refused_without_being_unpacked() {
+fn a_decompression_bomb_is_rejected_without_being_buffered() {
     // 300 MiB of one record in a few hundred KiB.
     let zeros = vec![0; 300 << 20];
     for codec in [Codec::Zstd, Codec::Gzip] {

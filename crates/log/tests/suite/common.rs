@@ -1,4 +1,4 @@
-//! What the tests of this crate share: a world with a clock by hand and a disk that can fail, and small batches.
+//! Shared test helpers: a `World` with a manual clock and a fault-injecting disk, and small batches.
 
 use base::disk::Entry;
 use base::reserve::Reserve;
@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, OnceLock};
 
-/// A clock that only moves when it is told to.
+/// A clock that advances only when the test sets it.
 pub(crate) struct ManualClock(pub(crate) AtomicI64);
 
 impl Clock for ManualClock {
@@ -29,27 +29,27 @@ impl Clock for ManualClock {
     }
 }
 
-/// What a disk is told to refuse, and what it has done.
+/// The faults to inject into a disk, and counters of its operations.
 #[derive(Default)]
 pub(crate) struct Faults {
     pub(crate) fail_writes: AtomicBool,
     pub(crate) fail_syncs: AtomicBool,
     /// Let this many bytes of the next failing write through.
     pub(crate) torn_bytes: AtomicU64,
-    /// Do none of the changes that come after so many: to lengths and names of files. Unlimited if it was never set.
+    /// Fail all changes to file lengths and names after this many, to simulate a crash. Unlimited if never set.
     pub(crate) dies_after: OnceLock<AtomicI64>,
     pub(crate) vectored_writes: AtomicU64,
     pub(crate) syncs: AtomicU64,
     pub(crate) reads: AtomicU64,
-    /// Bytes that need not be cached any more.
+    /// Bytes evicted from the page cache.
     pub(crate) forgotten: AtomicU64,
     /// Removals of files.
     pub(crate) removals: Gate,
-    /// Results that compactions begin to write.
+    /// Creation of compaction output files.
     pub(crate) compactions: Gate,
     /// Reads.
     pub(crate) reading: Gate,
-    /// Take no new files' contents.
+    /// Simulate a full disk: new files accept no data.
     pub(crate) is_full: AtomicBool,
     /// Fail appends with ENOSPC, after `torn_bytes`.
     pub(crate) appends_find_no_space: AtomicBool,
@@ -63,32 +63,32 @@ pub(crate) struct Faults {
     pub(crate) synced_dirs: Mutex<Vec<PathBuf>>,
 }
 
-/// Where the disk can be made to wait once.
+/// A point at which one disk operation can be blocked.
 #[derive(Default)]
 pub(crate) struct Gate(Mutex<Option<Receiver<()>>>);
 
 impl Gate {
-    /// Lets the next one wait until the returned end is used or dropped.
+    /// Blocks the next operation until the returned sender is used or dropped.
     pub(crate) fn hold(&self) -> Sender<()> {
         let (release, held) = channel();
         *self.0.lock() = Some(held);
         release
     }
 
-    /// Whether the one that is to wait has come.
+    /// Whether an operation has reached the gate.
     pub(crate) fn is_reached(&self) -> bool {
         self.0.lock().is_none()
     }
 
     fn pass(&self) {
         let held = self.0.lock().take();
-        // An error means that it is let go by dropping the other end.
+        // An error means that the sender was dropped, which also releases the gate.
         let _released = held.map(|held| held.recv());
     }
 }
 
 impl Faults {
-    /// Does a change to a file's length or name, unless the process would have died before.
+    /// Changes a file's length or name, unless the simulated crash has happened.
     fn change(&self, does: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         match self.dies_after.get().is_some_and(|left| left.fetch_sub(1, Ordering::Relaxed) <= 0) {
             true => Err(refused()),
@@ -97,7 +97,7 @@ impl Faults {
     }
 }
 
-/// The machine's disk with faults on demand.
+/// The real disk with fault injection.
 pub(crate) struct FaultyDisk(pub(crate) Arc<Faults>);
 
 struct FaultyFile {
@@ -225,7 +225,7 @@ impl Disk for FaultyDisk {
     }
 }
 
-/// A folder of its own, a clock by hand, a disk with faults.
+/// A test fixture: a temporary directory, a manual clock and a fault-injecting disk.
 pub(crate) struct Bench {
     pub(crate) dir: tempfile::TempDir,
     pub(crate) world: World,
@@ -246,7 +246,7 @@ impl Bench {
             World { clock: clock.clone(), disk: Arc::new(FaultyDisk(faults.clone())), ..World::system() };
         let config =
             LogConfig { index_interval_bytes: 200, file_delete_delay_ms: 1000, ..LogConfig::default() };
-        let dir = tempfile::tempdir().expect("a temporary folder");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         Bench { dir, world, clock, faults, config, tail: TailBudget::new(1 << 20, 1 << 20) }
     }
 
@@ -298,7 +298,7 @@ impl Bench {
     }
 
     pub(crate) fn files(&self) -> Vec<String> {
-        let names = std::fs::read_dir(self.log_path()).expect("the folder");
+        let names = std::fs::read_dir(self.log_path()).expect("the directory");
         let mut names: Vec<String> =
             names.map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned()).collect();
         names.sort();

@@ -1,4 +1,4 @@
-//! Compaction keeps the latest record of every key at its offset, and what must outlive it.
+//! Compaction retains the latest record of every key at its offset, along with tombstones, markers and producer state.
 use crate::common::{Bench, NOW};
 use log::{
     AppendOrigin, Batch, BatchBuilder, Cleaned, CleanupPolicy, Codec, Compression, Log, LogConfig, LogError,
@@ -11,7 +11,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 const DEDUPE_BYTES: u64 = 1 << 20;
-/// Where a batch says which format it has.
+/// The position of the magic byte in a batch.
 const MAGIC_AT: usize = 16;
 
 fn bench(segment_bytes: u64) -> Bench {
@@ -195,7 +195,7 @@ fn control_records_stay() {
 }
 
 #[test]
-fn what_is_due_for_cleaning() {
+fn cleanable_range_follows_ratio_lags_and_last_stable_offset() {
     let mut bench = bench(150);
     bench.config.min_cleanable_dirty_ratio = 0.5;
     let log = bench.open();
@@ -211,7 +211,7 @@ fn what_is_due_for_cleaning() {
     let clean = log.cleanable(Some(cleaned.first_dirty)).expect("cleanable");
     assert!(!clean.is_due(&bench.config));
     assert_eq!(clean.cleanable_bytes, 0);
-    // Lags: the young are spared, the old are overdue.
+    // Compaction lag: recent records are excluded, old ones are overdue.
     put(&log, 2, Some(1));
     put(&log, 2, Some(2));
     put(&log, 2, Some(3));
@@ -224,7 +224,7 @@ fn what_is_due_for_cleaning() {
         LogConfig { min_cleanable_dirty_ratio: 1.0, max_compaction_lag_ms: 1000, ..bench.config.clone() };
     log.set_config(config.clone());
     assert!(log.cleanable(Some(cleaned.first_dirty)).expect("cleanable").is_due(&config));
-    // Nothing behind the last stable offset.
+    // Nothing after the last stable offset is cleanable.
     let uncommitted = self::bench(150);
     let log = uncommitted.open();
     for _ in 0..5 {
@@ -234,7 +234,7 @@ fn what_is_due_for_cleaning() {
 }
 
 #[test]
-fn a_truncation_meanwhile_wins() {
+fn a_concurrent_truncation_aborts_compaction() {
     let bench = bench(150);
     let log = bench.open();
     for value in 0..10 {
@@ -267,7 +267,7 @@ fn a_log_is_deleted_once_its_compaction_has_ended() {
             log.discard();
             discarded.send(())
         });
-        // The compaction goes by names of files. Were the deletion through now, a later log could have these names.
+        // Compaction accesses files by name. If the deletion completed now, a new log could reuse these names.
         let early = heard.recv_timeout(Duration::from_millis(300));
         drop(release);
         assert_eq!(early, Err(RecvTimeoutError::Timeout));
@@ -278,7 +278,7 @@ fn a_log_is_deleted_once_its_compaction_has_ended() {
 }
 
 #[test]
-fn what_lies_behind_damage_is_not_compacted_away() {
+fn compaction_does_not_drop_data_after_corruption() {
     let bench = bench(10_000);
     let log = bench.open();
     for key in 0..12 {
@@ -299,7 +299,7 @@ fn what_lies_behind_damage_is_not_compacted_away() {
 
 #[test]
 fn a_crash_at_any_rename_of_the_swap_loses_nothing() {
-    // The steps of a swap, as they would lie on the disk when the process stops after each.
+    // The on-disk state after a crash at each step of a swap.
     for stop in 0..4 {
         let bench = bench(150);
         let log = bench.open();
@@ -312,7 +312,7 @@ fn a_crash_at_any_rename_of_the_swap_loses_nothing() {
             all[..all.len() - 1].to_vec()
         };
         log.flush().expect("flush");
-        let copy = tempfile::tempdir().expect("a folder");
+        let copy = tempfile::tempdir().expect("a directory");
         for name in bench.files() {
             std::fs::copy(bench.log_path().join(&name), copy.path().join(&name)).expect("a copy");
         }
@@ -326,7 +326,7 @@ fn a_crash_at_any_rename_of_the_swap_loses_nothing() {
         let result_index =
             std::fs::read(bench.log_path().join("00000000000000000000.index")).expect("its index");
         std::fs::remove_dir_all(bench.log_path()).expect("removed");
-        std::fs::create_dir(bench.log_path()).expect("a folder");
+        std::fs::create_dir(bench.log_path()).expect("a directory");
         for entry in std::fs::read_dir(copy.path()).expect("the copy") {
             let entry = entry.expect("an entry");
             std::fs::copy(entry.path(), bench.log_path().join(entry.file_name())).expect("a copy");
@@ -374,7 +374,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(32))]
 
     #[test]
-    fn compaction_never_changes_what_is_latest(
+    fn compaction_preserves_the_latest_value_of_every_key(
         writes in prop::collection::vec(prop::collection::vec((0..6u8, prop::option::of(any::<u8>())), 1..5), 1..40),
         codec in prop::sample::select(&[Codec::None, Codec::Lz4, Codec::Snappy][..]),
         segment_bytes in 220..800u64,
@@ -409,7 +409,7 @@ proptest! {
 }
 
 #[test]
-fn a_compaction_that_finds_no_room_gives_back_what_it_took() {
+fn compaction_on_a_full_disk_removes_its_output() {
     let bench = bench(150);
     let log = bench.open();
     for round in 0..12 {
@@ -442,7 +442,7 @@ fn a_reader_misses_nothing_while_segments_are_merged() {
     let limits = ReadLimits { max_bytes: 1 << 20, at_least_one: true, until: i64::MAX };
     let release = bench.faults.reading.hold();
     std::thread::scope(|scope| {
-        // Offset 1 was compacted away, so that the reader goes on to the next segment.
+        // Offset 1 was compacted away, so the reader continues with the next segment.
         let reading = scope.spawn(|| log.read(1, limits));
         while !bench.faults.reading.is_reached() {
             std::thread::yield_now();
@@ -456,7 +456,7 @@ fn a_reader_misses_nothing_while_segments_are_merged() {
 }
 
 #[test]
-fn what_came_after_a_truncation_is_not_taken_for_compacted() {
+fn records_appended_after_a_truncation_are_dirty() {
     let bench = bench(150);
     let log = bench.open();
     put(&log, 1, Some(1));

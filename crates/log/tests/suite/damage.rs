@@ -1,4 +1,4 @@
-//! Bits that are lost below the flushed point: what stays readable, what is set aside, and that looking changes nothing.
+//! Corruption below the flushed offset: what remains readable, what is set aside, and that scanning modifies nothing.
 use crate::common::{Bench, NOW, batch, batch_at, contents};
 use base::World;
 use log::{AppendOrigin, Batch, Log, LogConfig, LogOptions, ReadLimits, TopicPartition, Trust};
@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-/// Where a batch says its leader's epoch, which only the scrub checks.
+/// The position of the leader epoch in a batch, which only the scrub checks.
 pub(crate) const EPOCH: std::ops::Range<usize> = 12..16;
 
-/// A bench whose log has so many batches of two records each, flushed, in segments of this size.
+/// A fixture whose log has `count` flushed batches of two records each, in segments of `segment_bytes`.
 pub(crate) fn filled(count: i64, segment_bytes: u64) -> (Bench, Vec<(i64, String)>) {
     let mut bench = Bench::without_tail();
     bench.config = LogConfig { segment_bytes, ..bench.config };
@@ -25,9 +25,9 @@ pub(crate) fn filled(count: i64, segment_bytes: u64) -> (Bench, Vec<(i64, String
     (bench, before)
 }
 
-/// Every file of a folder with its content.
+/// Every file of a directory with its content.
 pub(crate) fn files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
-    let entries = std::fs::read_dir(dir).expect("the folder").map(|entry| entry.expect("an entry"));
+    let entries = std::fs::read_dir(dir).expect("the directory").map(|entry| entry.expect("an entry"));
     entries
         .map(|entry| {
             (entry.file_name().to_string_lossy().into_owned(), std::fs::read(entry.path()).expect("a file"))
@@ -39,7 +39,7 @@ pub(crate) fn log_file(base: i64) -> String {
     format!("{base:020}.log")
 }
 
-/// Changes a bit, or changes it back. In place: the file system would flush a file that is written anew.
+/// Flips a bit in place, because the file system would flush a file that is rewritten.
 pub(crate) fn flip(path: &Path, position: usize) {
     let file = std::fs::OpenOptions::new().read(true).write(true).open(path).expect("the file");
     let mut byte = [0];
@@ -62,7 +62,7 @@ fn options(bench: &Bench) -> LogOptions {
 }
 
 #[test]
-fn what_was_flushed_is_set_aside_and_can_be_put_back() {
+fn flushed_data_is_set_aside_and_can_be_restored() {
     let (bench, before) = filled(40, 600);
     let whole = files(&bench.log_path());
     let log = bench.open();
@@ -72,7 +72,7 @@ fn what_was_flushed_is_set_aside_and_can_be_put_back() {
     let last = whole[&log_file(bases[2])].len() - 1;
     flip(&victim, last);
     let damaged = std::fs::read(&victim).expect("the file");
-    // Everything is known to be flushed up to somewhere in the third segment, which is therefore read again.
+    // The recovery point is within the third segment, which is therefore scanned again.
     let log = bench.open_with(false, bases[3] - 1);
     let after = contents(&log, 0);
     assert!(after.len() < before.len() && after == before[..after.len()], "a prefix is served");
@@ -83,7 +83,7 @@ fn what_was_flushed_is_set_aside_and_can_be_put_back() {
     for base in &bases[3..] {
         assert_eq!(found[&format!("{}.damaged", log_file(*base))], whole[&log_file(*base)], "segment {base}");
     }
-    // An operator who mends the bit puts the files back, as docs/operating/failures.md says.
+    // An operator repairs the bit and restores the files, as docs/operating/failures.md describes.
     for (name, content) in found {
         if let Some(name) = name.strip_suffix(".damaged") {
             std::fs::write(bench.log_path().join(name), content).expect("put back");
@@ -96,7 +96,7 @@ fn what_was_flushed_is_set_aside_and_can_be_put_back() {
 }
 
 #[test]
-fn a_second_loss_takes_nothing_from_what_the_first_set_aside() {
+fn a_second_corruption_preserves_the_files_set_aside_by_the_first() {
     let (bench, _) = filled(10, 100_000);
     let victim = bench.log_path().join(log_file(0));
     for _ in 0..2 {
@@ -112,7 +112,7 @@ fn a_second_loss_takes_nothing_from_what_the_first_set_aside() {
 }
 
 #[test]
-fn a_torn_tail_that_was_never_flushed_leaves_nothing_aside() {
+fn an_unflushed_torn_tail_is_not_set_aside() {
     let (bench, _) = filled(10, 100_000);
     flip(&bench.log_path().join(log_file(0)), 300);
     let log = bench.open_with(false, 2);
@@ -120,9 +120,9 @@ fn a_torn_tail_that_was_never_flushed_leaves_nothing_aside() {
     assert_eq!(bench.files().into_iter().find(|name| name.contains("damaged")), None);
 }
 
-/// The process dies after each change to a file in turn. Whatever it had come to, every segment is still there as it was, here or aside.
+/// Crashes after each file change in turn. Every segment must still exist unchanged, either in place or set aside.
 #[test]
-fn a_death_while_files_are_set_aside_destroys_nothing() {
+fn a_crash_while_files_are_set_aside_loses_nothing() {
     for changes in 0.. {
         let (bench, before) = filled(24, 600);
         let bases = bench.open().segment_offsets();
@@ -149,7 +149,7 @@ fn a_death_while_files_are_set_aside_destroys_nothing() {
 }
 
 #[test]
-fn looking_changes_nothing() {
+fn scanning_modifies_nothing() {
     let (bench, _) = filled(40, 600);
     let bases = bench.open().segment_offsets();
     let path = bench.log_path();
@@ -174,9 +174,9 @@ fn looking_changes_nothing() {
     }
 }
 
-/// Whatever bit is lost below the offset that is needed, everything from there on is served, and nothing that is damaged.
+/// Whichever bit is flipped below the first needed offset, everything from that offset on is served, and nothing corrupt is.
 #[test]
-fn damage_below_what_is_needed_moves_the_start() {
+fn corruption_below_the_needed_offset_advances_the_log_start() {
     let (bench, before) = filled(24, 900);
     let needed_from = 30;
     let whole = files(&bench.log_path());
@@ -211,11 +211,11 @@ fn damage_below_what_is_needed_moves_the_start() {
     }
     let log =
         Log::examine(options(&bench), Trust::Nothing { needed_from }).expect("read").open().expect("opened");
-    assert_eq!(contents(&log, 0), before, "mended, it is whole again");
+    assert_eq!(contents(&log, 0), before, "the repaired log is complete");
 }
 
 #[test]
-fn a_segment_that_is_gone_is_damage_where_every_offset_must_be() {
+fn a_missing_segment_is_corruption_in_a_gapless_log() {
     let (bench, _) = filled(40, 600);
     let bases = bench.open().segment_offsets();
     std::fs::remove_file(bench.log_path().join(log_file(bases[2]))).expect("removed");
@@ -226,7 +226,7 @@ fn a_segment_that_is_gone_is_damage_where_every_offset_must_be() {
     assert_eq!((examined.damage(), examined.start_offset()), (None, bases[3]));
 }
 
-/// An index only says where to begin to read, so no bit of it may change what is read.
+/// An index only provides a starting position, so no bit flip in it may change the result of a read.
 #[test]
 fn no_bit_of_an_index_changes_what_is_served() {
     let (bench, before) = filled(60, 2500);

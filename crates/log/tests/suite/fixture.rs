@@ -16,7 +16,7 @@ fn bench() -> Bench {
         producer_id_expiration_ms: i64::MAX,
         ..bench.config
     };
-    std::fs::create_dir(bench.log_path()).expect("a folder");
+    std::fs::create_dir(bench.log_path()).expect("a directory");
     for entry in std::fs::read_dir(data().join("codecs-0")).expect("the fixture") {
         let entry = entry.expect("an entry");
         std::fs::copy(entry.path(), bench.log_path().join(entry.file_name())).expect("a copy");
@@ -45,7 +45,7 @@ fn same_file(bench: &Bench, name: &str) {
 }
 
 #[test]
-fn a_folder_of_kafka_is_read_in_all_codecs() {
+fn a_kafka_partition_directory_is_read_in_all_codecs() {
     let bench = bench();
     let log = bench.open_with(true, 0);
     assert_eq!(contents(&log, 0), expected());
@@ -79,7 +79,7 @@ fn rebuilt_indexes_and_snapshots_equal_those_of_kafka() {
 fn meta_properties_of_kafka_is_understood() {
     let bench = Bench::new();
     std::fs::copy(data().join("meta.properties"), bench.dir.path().join("meta.properties")).expect("a copy");
-    let dir = LogDir::open(bench.world.clone(), bench.dir.path()).expect("the folder opens");
+    let dir = LogDir::open(bench.world.clone(), bench.dir.path()).expect("the directory opens");
     let meta = dir.meta().expect("meta").expect("the file is there");
     assert_eq!(meta.node_id, Some(1));
     assert!(meta.directory_id.is_some());

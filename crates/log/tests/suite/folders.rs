@@ -1,20 +1,20 @@
-//! Data folders: lock, checkpoints, names, deletion.
+//! Data directories: lock, checkpoints, names, deletion.
 use crate::common::{Bench, batch, contents};
 use log::{AppendOrigin, Checkpoint, LogDir, LogDirError, TopicPartition};
 
 #[test]
-fn a_data_folder_has_one_owner() {
+fn a_data_directory_is_locked_exclusively() {
     let bench = Bench::new();
-    let dir = LogDir::open(bench.world.clone(), bench.dir.path()).expect("the folder opens");
+    let dir = LogDir::open(bench.world.clone(), bench.dir.path()).expect("the directory opens");
     let second = LogDir::open(bench.world.clone(), bench.dir.path()).expect_err("it is in use");
     assert!(matches!(second, LogDirError::Locked { .. }));
     assert!(second.to_string().contains("in use by another process"), "{second}");
     drop(dir);
-    LogDir::open(bench.world.clone(), bench.dir.path()).expect("the folder is free again");
+    LogDir::open(bench.world.clone(), bench.dir.path()).expect("the directory is free again");
 }
 
 #[test]
-fn a_clean_shutdown_counts_once() {
+fn the_clean_shutdown_marker_applies_once() {
     let bench = Bench::new();
     let dir = LogDir::open(bench.world.clone(), bench.dir.path()).expect("opens");
     assert!(!dir.was_clean());
@@ -24,7 +24,7 @@ fn a_clean_shutdown_counts_once() {
     assert!(dir.was_clean());
     drop(dir);
     let dir = LogDir::open(bench.world.clone(), bench.dir.path()).expect("opens");
-    assert!(dir.was_clean(), "nobody has opened a log since");
+    assert!(dir.was_clean(), "no log was opened since");
     dir.begin_changes().expect("taken away");
     assert!(dir.was_clean(), "what is opened now needs no recovery");
     drop(dir);
@@ -50,7 +50,7 @@ fn checkpoints_have_the_format_of_kafka() {
 }
 
 #[test]
-fn folders_are_found_by_name() {
+fn partition_directories_are_found_by_name() {
     let bench = Bench::new();
     let dir = LogDir::open(bench.world.clone(), bench.dir.path()).expect("opens");
     for name in [
@@ -62,7 +62,7 @@ fn folders_are_found_by_name() {
         "-1",
         "a-1x",
     ] {
-        std::fs::create_dir(bench.dir.path().join(name)).expect("a folder");
+        std::fs::create_dir(bench.dir.path().join(name)).expect("a directory");
     }
     std::fs::write(bench.dir.path().join("file-0"), b"").expect("a file");
     let id = uuid::Uuid::from_u128(0x1234);
@@ -78,7 +78,7 @@ fn folders_are_found_by_name() {
 }
 
 #[test]
-fn a_folder_is_marked_with_its_topic_before_it_holds_anything() {
+fn partition_metadata_is_written_before_the_first_batch() {
     let bench = Bench::new();
     let (log, id) = (bench.open(), uuid::Uuid::from_u128(0x1234));
     log.belongs_to(id);
@@ -108,7 +108,7 @@ fn a_deleted_topic_does_not_come_back() {
     dir.remove_folder(&doomed).expect("gone already");
     assert!(dir.doomed_folders().expect("scanned").is_empty());
     let long = TopicPartition::new("t".repeat(249), 7);
-    std::fs::create_dir(dir.partition_dir(&long)).expect("a folder");
+    std::fs::create_dir(dir.partition_dir(&long)).expect("a directory");
     let doomed = dir.doom_folder(&dir.partition_dir(&long), &long).expect("renamed");
     assert_eq!(doomed.file_name().map(|name| name.len()), Some(255));
 }

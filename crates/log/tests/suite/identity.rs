@@ -1,4 +1,4 @@
-//! Whose the folders of a node are: its own, copies of another node's, or a mix.
+//! The identity of a node's data directories: its own, copies of another node's, or a mix.
 use base::World;
 use log::{Identity, LogDir, LogDirError, MetaProperties};
 use std::path::{Path, PathBuf};
@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 const CLUSTER: &str = "4L6g3nShT-eMCtK--X86sw";
 
-/// A node's folders, the one that decides last.
+/// A node's directories. The last one takes precedence.
 struct Directories(tempfile::TempDir);
 
 impl Directories {
     fn new() -> Directories {
-        Directories(tempfile::tempdir().expect("a folder"))
+        Directories(tempfile::tempdir().expect("a directory"))
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -40,7 +40,7 @@ fn reason(refused: Result<Identity, LogDirError>) -> String {
 }
 
 #[test]
-fn new_folders_are_the_nodes_own_and_stay_so() {
+fn new_directories_get_and_keep_the_node_id() {
     let folders = Directories::new();
     let mut identity = folders.establish(4, &["a", "b"]).expect("new");
     assert_eq!((identity.cluster_id(), identity.is_taken_over()), (None, false));
@@ -52,7 +52,7 @@ fn new_folders_are_the_nodes_own_and_stay_so() {
     assert_ne!(first.directory_id, last.directory_id);
     identity.settle(Some(CLUSTER)).expect("written");
     drop(identity);
-    let again = folders.establish(4, &["c", "a", "b"]).expect("one more folder");
+    let again = folders.establish(4, &["c", "a", "b"]).expect("one more directory");
     assert_eq!(
         (again.cluster_id(), again.directory_id()),
         (Some(CLUSTER), last.directory_id.expect("an id"))
@@ -62,12 +62,12 @@ fn new_folders_are_the_nodes_own_and_stay_so() {
 }
 
 #[test]
-fn folders_of_another_node_change_once_the_cluster_is_found() {
+fn directories_of_another_node_are_adopted_once_the_cluster_is_found() {
     let folders = Directories::new();
     folders.establish(0, &["a", "b"]).expect("new").settle(Some(CLUSTER)).expect("written");
     let before = [folders.text("a"), folders.text("b")];
     let mut ids = Vec::new();
-    // Each start that comes to nothing is another disk for the others, whatever it promised.
+    // Each unfinished startup gets a new directory ID, so its peers treat it as a new disk, regardless of its earlier promises.
     for _ in 0..2 {
         let identity = folders.establish(1, &["a", "b"]).expect("taken over");
         assert!(identity.is_taken_over() && identity.former_node_ids() == [0]);
@@ -82,7 +82,7 @@ fn folders_of_another_node_change_once_the_cluster_is_found() {
     ids.dedup();
     assert_eq!(ids.len(), 4);
     drop(identity);
-    // A folder that the node did without meanwhile comes along.
+    // A directory that was absent during the adoption is adopted too.
     folders.establish(0, &["c"]).expect("new").settle(Some(CLUSTER)).expect("written");
     let mut identity = folders.establish(1, &["a", "c", "b"]).expect("its own now");
     assert!(!identity.is_taken_over() && identity.former_node_ids() == [0]);
@@ -92,14 +92,14 @@ fn folders_of_another_node_change_once_the_cluster_is_found() {
 }
 
 #[test]
-fn a_move_that_was_interrupted_goes_on() {
+fn an_interrupted_adoption_resumes() {
     let folders = Directories::new();
     folders.establish(0, &["a", "b"]).expect("new").settle(Some(CLUSTER)).expect("written");
     let last = folders.text("b");
     folders.establish(1, &["a", "b"]).expect("taken over").settle(Some(CLUSTER)).expect("written");
     // The process was killed before it wrote the last file.
     std::fs::write(MetaProperties::path(&folders.path("b")), last).expect("written");
-    // Its number may be another one by now.
+    // The node ID may have changed again.
     for id in [1, 2] {
         let identity = folders.establish(id, &["a", "b"]).expect("one move");
         assert!(identity.is_taken_over() && identity.former_node_ids() == [0], "{id}");
@@ -110,7 +110,7 @@ fn a_move_that_was_interrupted_goes_on() {
 }
 
 #[test]
-fn folders_of_different_nodes_or_clusters_are_refused() {
+fn directories_of_different_nodes_or_clusters_are_rejected() {
     let folders = Directories::new();
     for (id, name, cluster) in [(1, "a", CLUSTER), (2, "b", CLUSTER), (1, "c", "AAAAAAAAAAAAAAAAAAAAAQ")] {
         folders.establish(id, &[name]).expect("new").settle(Some(cluster)).expect("written");
@@ -126,11 +126,11 @@ fn folders_of_different_nodes_or_clusters_are_refused() {
 }
 
 #[test]
-fn an_older_file_gets_what_it_lacks_and_keeps_the_rest() {
+fn an_older_file_is_upgraded_and_keeps_its_other_keys() {
     let folders = Directories::new();
     let write = |text: &str| {
         let path: &Path = &folders.path("a");
-        std::fs::create_dir_all(path).expect("a folder");
+        std::fs::create_dir_all(path).expect("a directory");
         std::fs::write(MetaProperties::path(path), text).expect("written");
     };
     write("#\nbroker.id=3\ncluster.id=x\nversion=0\nextra=1\n");

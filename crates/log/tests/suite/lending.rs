@@ -1,4 +1,4 @@
-//! What a read takes, and where it lies: the same batches whether they come from memory, from a read, or from a lent file.
+//! Zero-copy reads: the same batches are returned from the tail cache, from a copying read, and as a file range.
 
 use crate::common::{Bench, batch};
 use base::SystemDisk;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 const ALL: ReadLimits = ReadLimits { max_bytes: 10 << 20, at_least_one: true, until: i64::MAX };
 
-/// A folder on the machine's disk, with segments of a few batches.
+/// A directory on the real disk, with segments of a few batches.
 fn bench(tail: u64) -> Bench {
     let mut bench = Bench::new();
     bench.world.disk = Arc::new(SystemDisk);
@@ -24,7 +24,7 @@ fn bench(tail: u64) -> Bench {
     bench
 }
 
-/// Batches of many sizes, small ones and such that are never kept in memory.
+/// Batches of many sizes, both small ones and ones that are too large for the tail cache.
 fn fill(log: &Log, count: usize) {
     for index in 0..count {
         let size = [40, 700, 3000, 20_000, 1500][index % 5] + index;
@@ -47,7 +47,7 @@ fn written(log: &Log) -> Vec<Vec<(i64, i64, Vec<u8>)>> {
     segments.collect()
 }
 
-/// What a read has to give: whole batches of one segment, and the offset to go on with.
+/// The expected result of a read: complete batches of one segment, and the next offset.
 fn expected(written: &[Vec<(i64, i64, Vec<u8>)>], offset: i64, limits: ReadLimits) -> (Vec<u8>, Option<i64>) {
     let holds = |segment: &&Vec<(i64, i64, Vec<u8>)>| segment.last().is_some_and(|last| last.1 >= offset);
     let segment = written.iter().find(holds).expect("an offset of the log");
@@ -71,7 +71,7 @@ fn bytes_of(lent: &ZeroCopyData) -> Vec<u8> {
 }
 
 #[test]
-fn memory_files_and_lent_files_give_the_same_whole_batches() {
+fn cached_copied_and_zero_copy_reads_return_the_same_batches() {
     for tail in [0, 8000, 1 << 20] {
         let bench = bench(tail);
         let log = bench.open();
@@ -115,7 +115,7 @@ fn memory_files_and_lent_files_give_the_same_whole_batches() {
 }
 
 #[test]
-fn a_lent_file_knows_that_it_was_cut_and_outlives_everything_else() {
+fn a_zero_copy_file_detects_truncation_and_survives_other_changes() {
     for tail in [0, 1 << 20] {
         let mut bench = bench(tail);
         bench.config.retention_bytes = 100_000;
@@ -145,7 +145,7 @@ fn a_lent_file_knows_that_it_was_cut_and_outlives_everything_else() {
 }
 
 #[test]
-fn what_was_removed_or_is_old_is_no_longer_held() {
+fn removed_and_expired_batches_leave_the_cache() {
     let mut bench = bench(1 << 20);
     bench.config.retention_bytes = 1;
     let log = bench.open();
@@ -161,7 +161,7 @@ fn what_was_removed_or_is_old_is_no_longer_held() {
 }
 
 #[test]
-fn a_disk_without_files_of_the_machine_lends_nothing() {
+fn a_disk_without_os_files_does_not_use_zero_copy() {
     let bench = Bench::without_tail();
     let log = bench.open();
     fill(&log, 20);

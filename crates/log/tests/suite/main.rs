@@ -1,4 +1,4 @@
-//! The tests of the crate `log` from the outside, in one binary.
+//! The integration tests of the `log` crate, in one binary.
 mod append_read;
 mod batches;
 mod common;

@@ -38,7 +38,7 @@ fn limits() -> log::ReadLimits {
 }
 
 #[test]
-fn kafka_2_36_retention_goes_by_record_time_and_takes_the_active_segment() {
+fn kafka_2_36_retention_uses_record_time_and_includes_the_active_segment() {
     let config = Bench::new().config;
     let bench = bench(LogConfig { retention_ms: 1000, ..config });
     let log = bench.open();
@@ -60,7 +60,7 @@ fn kafka_2_36_retention_goes_by_record_time_and_takes_the_active_segment() {
 }
 
 #[test]
-fn appends_go_on_while_files_are_removed() {
+fn appends_continue_while_files_are_removed() {
     let config = Bench::new().config;
     let bench = bench(LogConfig { retention_ms: 1000, ..config });
     let log = bench.open();
@@ -87,7 +87,7 @@ fn appends_go_on_while_files_are_removed() {
 }
 
 #[test]
-fn kafka_2_21_retention_spares_what_is_not_committed_and_compacted_topics() {
+fn kafka_2_21_retention_skips_uncommitted_data_and_compacted_topics() {
     let config = Bench::new().config;
     let mut bench = bench(LogConfig { retention_ms: 1000, ..config });
     let log = bench.open();
@@ -119,13 +119,13 @@ fn kafka_2_21_delete_records_moves_the_log_start() {
     assert_eq!(log.delete_records_before(3).expect("a lower offset is ignored"), 5);
     assert_eq!(log.delete_records_before(10).expect("everything"), 10);
     log.close().expect("close");
-    // The start offset is the owner's to checkpoint; the folder alone knows the first segment.
+    // The owner checkpoints the log start offset. The directory itself only reveals the first segment.
     let log = bench.open_with(true, 0);
     assert!(log.log_start_offset() <= 10 && log.log_end_offset() == 10);
 }
 
 #[test]
-fn a_reader_of_a_removed_segment_reads_on() {
+fn a_removed_segment_remains_readable_by_its_reader() {
     let base = Bench::without_tail();
     let bench = Bench { config: LogConfig { segment_bytes: 200, ..base.config.clone() }, ..base };
     let log = bench.open();
@@ -179,7 +179,7 @@ fn kafka_2_17_epochs_end_where_the_next_begins() {
 }
 
 #[test]
-fn kafka_2_17_truncation_takes_epochs_along() {
+fn kafka_2_17_truncation_removes_epochs() {
     let bench = bench(Bench::new().config);
     let log = bench.open();
     for epoch in 0..10 {
@@ -224,7 +224,7 @@ fn kafka_2_19_offsets_by_time() {
         let log = bench.open();
         assert_eq!(log.offset_for_timestamp(0).expect("empty"), None);
         assert_eq!(log.max_timestamp_offset().expect("empty"), None);
-        // Time goes forth and back: 0, 10, 5, 30, 20, ...
+        // Timestamps are not monotonic: 0, 10, 5, 30, 20, ...
         let times = [0, 10, 5, 30, 20, 50, 40, 45, 60, 60, 55];
         for (index, time) in times.iter().enumerate() {
             let mut builder = log::BatchBuilder::new(0).compression(Compression::new(Codec::Lz4));
@@ -267,7 +267,7 @@ fn log_append_time_stamps_the_whole_batch() {
 }
 
 #[test]
-fn the_tail_cache_keeps_to_its_budget() {
+fn the_tail_cache_stays_within_its_budget() {
     let bench = Bench { tail: log::TailBudget::new(2000, 1500), ..Bench::new() };
     let log = bench.open();
     for value in 0..100 {
@@ -289,7 +289,7 @@ fn the_tail_cache_keeps_to_its_budget() {
 }
 
 #[test]
-fn the_tail_cache_holds_nothing_for_a_log_that_nobody_reads() {
+fn the_tail_cache_is_empty_for_a_log_without_readers() {
     let bench = Bench { tail: log::TailBudget::new(2000, 1500), ..Bench::new() };
     let log = bench.open();
     let append = || log.append(batch(&["value"]), 0, AppendOrigin::Client).expect("append");
@@ -304,7 +304,7 @@ fn the_tail_cache_holds_nothing_for_a_log_that_nobody_reads() {
 }
 
 #[test]
-fn a_full_disk_does_not_keep_old_segments_from_going() {
+fn old_segments_are_deleted_on_a_full_disk() {
     let config = Bench::new().config;
     let bench = bench(LogConfig { retention_bytes: 500, ..config });
     let log = bench.open();

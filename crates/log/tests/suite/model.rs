@@ -1,4 +1,4 @@
-//! Random histories of a log against a list of records.
+//! Model-based test: random operations on a log, compared with a list of records.
 use crate::common::{Bench, NOW, batch_at, contents};
 use log::{AppendOrigin, Log, LogConfig, LogOptions, TailBudget, TopicPartition};
 use proptest::prelude::*;
@@ -7,16 +7,16 @@ use proptest::prelude::*;
 enum Step {
     /// As a leader: this many records in a batch.
     Append(usize),
-    /// As a follower: batches of these sizes, each behind a gap.
+    /// As a follower: batches of these sizes, each after a gap.
     Copy(Vec<(i64, usize)>),
-    /// Take back to this share of the log.
+    /// Truncate to this fraction of the log.
     Truncate(u8),
-    /// Delete records up to this share of the log.
+    /// Delete records up to this fraction of the log.
     Delete(u8),
     StartOver(i64),
     Roll,
     Flush,
-    /// Closed properly or not.
+    /// Whether the shutdown is clean.
     Reopen(bool),
 }
 
@@ -77,7 +77,7 @@ impl Model {
         let before = self.end;
         self.batches.retain(|batch| batch.end() <= offset);
         if offset < before {
-            // A gap in front of what was removed goes too.
+            // A gap before the removed batches is removed too.
             self.end = self.batches.last().map_or(self.start, Kept::end);
         }
     }
@@ -101,7 +101,7 @@ impl Model {
     }
 }
 
-/// The same of a log.
+/// The same for a log.
 fn records(log: &Log) -> Vec<(i64, String, i32)> {
     let found = contents(log, log.log_start_offset()).into_iter();
     found.map(|(offset, value)| (offset, value, log.epoch_at(offset).unwrap_or(-1))).collect()
@@ -151,7 +151,7 @@ fn apply(bench: &Bench, mut log: Log, model: &mut Model, step: &Step) -> Log {
             let offset = model.start + (model.end - model.start) * i64::from(*share) / 255;
             log.truncate_to(offset).expect("truncate");
             model.truncate(offset);
-            // Where nothing is left, the end may be anywhere from the start to the first gap; take the log's word.
+            // If nothing is left, the end may be anywhere from the start to the first gap, so use the log's value.
             model.end = log.log_end_offset();
         }
         Step::Delete(share) => {
@@ -182,7 +182,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn a_log_holds_what_was_put_into_it(
+    fn a_log_matches_its_model(
         steps in prop::collection::vec(step(), 1..40),
         segment_bytes in 150..2000u64,
         tail_bytes in prop::sample::select(&[0u64, 1000, 1 << 20][..]),

@@ -1,4 +1,4 @@
-//! Idempotent producers: sequences, repeated batches, epochs, snapshots.
+//! Idempotent producers: sequence numbers, duplicate batches, epochs, snapshots.
 use crate::common::{Bench, sequenced};
 use log::{AppendOrigin, Log, LogConfig, LogError};
 use std::sync::atomic::Ordering;
@@ -65,7 +65,7 @@ fn kafka_2_15_the_last_five_batches_are_recognized() {
 }
 
 #[test]
-fn kafka_2_15_a_follower_knows_what_its_leader_knew() {
+fn kafka_2_15_a_follower_has_the_producer_state_of_its_leader() {
     let home = Bench::new();
     let leader = home.open();
     let bench = Bench::new();
@@ -121,7 +121,7 @@ fn a_torn_snapshot_is_replaced_by_a_replay() {
 }
 
 #[test]
-fn idle_producers_are_forgotten() {
+fn idle_producers_expire() {
     let mut bench = Bench::new();
     bench.config = LogConfig { producer_id_expiration_ms: 1000, ..bench.config };
     let log = bench.open();
@@ -136,7 +136,7 @@ fn idle_producers_are_forgotten() {
 }
 
 #[test]
-fn truncation_takes_sequences_back() {
+fn truncation_rolls_back_sequence_numbers() {
     let mut bench = Bench::new();
     bench.config = LogConfig { segment_bytes: 200, ..bench.config };
     let log = bench.open();
@@ -150,7 +150,7 @@ fn truncation_takes_sequences_back() {
 }
 
 #[test]
-fn a_truncation_reads_headers_to_know_its_producers() {
+fn truncation_rebuilds_producer_state_from_headers() {
     let bench = Bench::without_tail();
     let log = bench.open();
     for sequence in 0..200 {
@@ -165,7 +165,7 @@ fn a_truncation_reads_headers_to_know_its_producers() {
 }
 
 #[test]
-fn snapshots_of_old_shutdowns_do_not_pile_up() {
+fn snapshots_of_old_shutdowns_do_not_accumulate() {
     let bench = Bench::new();
     for sequence in 0..5 {
         let log = bench.open_with(sequence > 0, 0);

@@ -1,4 +1,4 @@
-//! Crashes, damage and failing disks.
+//! Crashes, corruption and disk failures.
 use crate::common::{Bench, batch, batch_at, contents};
 use base::World;
 use log::{AppendOrigin, Batch, Log, LogConfig, LogError, ReadLimits};
@@ -58,7 +58,7 @@ proptest! {
         content.truncate(kept as usize);
         content.extend_from_slice(&garbage);
         std::fs::write(&path, content).expect("torn");
-        // Only what lies behind the recovery point may be torn.
+        // Only data after the recovery point may be torn.
         let recovery_point = flushed.min(last);
         let log = bench.open_with(false, recovery_point);
         let after = contents(&log, 0);
@@ -74,7 +74,7 @@ proptest! {
     }
 
     #[test]
-    fn any_damage_leaves_a_prefix(count in 5..40i64, segment_bytes in 200..2000u64, at in any::<prop::sample::Index>(), bit in 0..8u8, lost_indexes: bool) {
+    fn any_corruption_leaves_a_prefix(count in 5..40i64, segment_bytes in 200..2000u64, at in any::<prop::sample::Index>(), bit in 0..8u8, lost_indexes: bool) {
         let bench = bench(segment_bytes);
         let log = bench.open();
         fill(&log, count);
@@ -106,8 +106,8 @@ proptest! {
     }
 }
 
-/// Does something to a log of many segments in a process that dies after so many changes to its files, for every such number. Whatever
-/// it had come to, the next start finds the beginning of what was there, without a hole.
+/// Runs an operation on a log of many segments, with a crash after each possible number of file changes. The next startup must
+/// find a gapless prefix of the log.
 fn at_every_death(prepare: impl Fn(&Bench), does: impl Fn(&Bench) -> Result<(), LogError>) {
     for changes in 0.. {
         let bench = bench(600);
@@ -132,7 +132,7 @@ fn at_every_death(prepare: impl Fn(&Bench), does: impl Fn(&Bench) -> Result<(), 
 }
 
 #[test]
-fn a_death_while_damage_is_cut_off_leaves_no_hole() {
+fn a_crash_while_corruption_is_truncated_leaves_no_gap() {
     let damage = |bench: &Bench| {
         let offsets = bench.open().segment_offsets();
         let path = bench.log_path().join(format!("{:020}.log", offsets[1]));
@@ -145,12 +145,12 @@ fn a_death_while_damage_is_cut_off_leaves_no_hole() {
 }
 
 #[test]
-fn a_death_during_a_truncation_leaves_no_hole() {
+fn a_crash_during_a_truncation_leaves_no_gap() {
     at_every_death(|_| (), |bench| bench.try_open(false, 0)?.truncate_to(7).map(drop));
 }
 
 #[test]
-fn what_a_dead_process_had_not_flushed_is_flushed_before_it_is_served_if_every_record_is_to_be() {
+fn unflushed_records_are_flushed_at_recovery_if_every_record_must_be() {
     let mut bench = bench(100_000);
     fill(&bench.open(), 3);
     assert_eq!(bench.open().flushed_offset(), 0, "by default the system flushes when it likes");
@@ -160,7 +160,7 @@ fn what_a_dead_process_had_not_flushed_is_flushed_before_it_is_served_if_every_r
 }
 
 #[test]
-fn what_is_taken_back_is_durably_gone() {
+fn truncation_is_durable() {
     let bench = bench(100_000);
     let log = bench.open();
     fill(&log, 10);
@@ -170,7 +170,7 @@ fn what_is_taken_back_is_durably_gone() {
     log.truncate_to(7).expect("truncated");
     assert!(syncs() > before, "the cut is not durable");
     drop(log);
-    // A torn batch that recovery cuts off could come back behind what is appended next.
+    // A torn batch that recovery truncates could otherwise reappear after the next append.
     let path = bench.log_path().join("00000000000000000000.log");
     let mut content = std::fs::read(&path).expect("the file");
     content.extend_from_slice(&[7; 30]);
@@ -181,7 +181,7 @@ fn what_is_taken_back_is_durably_gone() {
 }
 
 #[test]
-fn lost_or_damaged_indexes_are_rebuilt_even_after_a_clean_shutdown() {
+fn lost_or_corrupt_indexes_are_rebuilt_even_after_a_clean_shutdown() {
     let bench = bench(1000);
     let log = bench.open();
     fill(&log, 60);
@@ -257,7 +257,7 @@ fn one_flush_covers_everything_appended_before_it() {
 }
 
 #[test]
-fn preallocated_space_is_not_taken_for_data() {
+fn preallocated_space_is_not_mistaken_for_data() {
     for clean in [true, false] {
         let mut bench = bench(4096);
         bench.config.preallocate = true;
@@ -278,7 +278,7 @@ fn preallocated_space_is_not_taken_for_data() {
 
 /// The file's length changes only when the zeros are used up, which is what makes flushes cheap.
 #[test]
-fn zeros_are_written_ahead_and_not_taken_for_data() {
+fn zeros_are_written_ahead_and_not_mistaken_for_data() {
     for clean in [true, false] {
         let mut bench = bench(100_000);
         bench.config.zero_fill_bytes = 8192;
@@ -296,7 +296,7 @@ fn zeros_are_written_ahead_and_not_taken_for_data() {
         assert!((2..appends / 10).contains(&lengths.len()), "{lengths:?}");
         let content = std::fs::read(&path).expect("the file");
         assert!(content[log.size() as usize..].iter().all(|byte| *byte == 0));
-        // What is cut makes room for zeros, too.
+        // Truncated space is zero-filled too.
         log.truncate_to(log.log_end_offset() - 1).expect("truncate");
         fill(&log, 1);
         let before = contents(&log, 0);
@@ -319,7 +319,7 @@ fn a_segment_is_not_filled_beyond_its_size() {
     bench.config.zero_fill_bytes = 8192;
     let log = bench.open();
     fill(&log, 100);
-    for entry in std::fs::read_dir(bench.log_path()).expect("the folder") {
+    for entry in std::fs::read_dir(bench.log_path()).expect("the directory") {
         let entry = entry.expect("an entry");
         if entry.path().extension().is_some_and(|ending| ending == "log") {
             assert!(entry.metadata().expect("its length").len() <= 1_000, "{entry:?}");
@@ -389,7 +389,7 @@ fn a_log_that_was_opened_after_a_crash_holds_one_file_per_segment() {
 }
 
 #[test]
-fn the_start_after_a_crash_changes_no_file_of_an_empty_log() {
+fn recovery_changes_no_file_of_an_empty_log() {
     let bench = Bench::new();
     drop(bench.open());
     bench.faults.dies_after.set(0.into()).expect("it is set once");
@@ -421,7 +421,7 @@ fn copy_at(log: &log::Log, offset: i64) -> u64 {
 }
 
 #[test]
-fn a_follower_tells_a_copied_gap_between_segments_from_a_lost_batch() {
+fn a_follower_distinguishes_a_replicated_gap_between_segments_from_a_lost_batch() {
     let mut bench = Bench::new();
     let size = batch(&["a"]).size() as u64;
     bench.config.segment_bytes = 2 * size;

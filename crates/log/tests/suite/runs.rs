@@ -1,4 +1,4 @@
-//! Batches that a client's requests bring together: one write, and the outcome of one append after the other.
+//! Batches from pipelined produce requests: one write, with the same outcome as consecutive appends.
 use crate::common::{Bench, NOW, sequenced};
 use log::{Batch, BatchBuilder, Candidate, Log, LogConfig, TimestampType};
 use proptest::prelude::*;
@@ -12,7 +12,7 @@ struct Sent {
     /// -1 for none.
     producer_id: i64,
     epoch: i16,
-    /// How far its sequence is from the one behind the producer's last batch.
+    /// The distance of its sequence number from the producer's next expected one.
     skips: i32,
     is_transactional: bool,
     later_ms: i64,
@@ -20,7 +20,7 @@ struct Sent {
     record_bytes: usize,
 }
 
-/// Mostly what a log takes.
+/// Mostly valid batches.
 fn sent() -> impl Strategy<Value = Sent> {
     let source =
         (prop_oneof![2 => Just(-1), 6 => Just(1), 2 => Just(TRANSACTING)], prop::bool::weighted(0.05));
@@ -67,7 +67,7 @@ fn open_with_transaction(bench: &Bench) -> Log {
     log
 }
 
-/// Appends all, at most so many at once; of each its offset and time and whether it is a repetition, or its refusal.
+/// Appends all batches, at most `at_once` per call. Returns each one's offset, time and duplicate flag, or its error.
 fn append(log: &Log, mut batches: Vec<Batch>, at_once: usize) -> Vec<Result<(i64, i64, bool), String>> {
     let mut outcomes = Vec::new();
     while outcomes.len() < batches.len() {
@@ -99,7 +99,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(96))]
 
     #[test]
-    fn a_run_comes_to_the_same_as_its_batches_one_by_one(
+    fn a_run_is_equivalent_to_appending_its_batches_one_by_one(
         all in prop::collection::vec(sent(), 1..30),
         segment_bytes in prop::sample::select(&[600u64, 1 << 20][..]),
         timestamp_type in prop::sample::select(&[TimestampType::CreateTime, TimestampType::LogAppendTime][..]),

@@ -1,4 +1,4 @@
-//! Producers' transactions: guards, markers, the last stable offset, the list of aborted ones, and what compaction leaves of them.
+//! Producer transactions: guards, markers, the last stable offset, the transaction index, and compaction.
 use crate::common::{Bench, NOW, sequenced};
 use log::{
     Aborted, AppendInfo, AppendOrigin, Batch, BatchBuilder, Candidate, CleanupPolicy, Guard, Log, LogConfig,
@@ -27,7 +27,7 @@ fn append(log: &Log, batch: Batch, guard: Option<Guard>) -> Result<AppendInfo, L
     log.append_guarded(batch, 0, AppendOrigin::Client, guard)
 }
 
-/// Writes a record in the producer's transaction, which begins if need be; its offset.
+/// Writes a record in the producer's transaction, beginning one if necessary. Returns its offset.
 pub(crate) fn write(log: &Log, producer_id: i64, key: u8) -> i64 {
     let (epoch, sequence) =
         log.producer(producer_id).map_or((0, 0), |known| (known.epoch, known.last_sequence() + 1));
@@ -52,7 +52,8 @@ pub(crate) fn end(log: &Log, producer_id: i64, commits: bool, is_v2: bool) -> i6
     log.append_marker(marker(producer_id, epoch, commits, is_v2), 0).expect("a marker").first_offset
 }
 
-/// The offsets of the records that a consumer with `isolation.level=read_committed` gets, who does what Kafka's does.
+/// The offsets of the records that a consumer with `isolation.level=read_committed` returns, using the algorithm of Kafka's
+/// consumer.
 pub(crate) fn consume(log: &Log, mut offset: i64, max_bytes: usize) -> Vec<i64> {
     let limits = ReadLimits { max_bytes, at_least_one: true, until: log.last_stable_offset() };
     let mut seen = Vec::new();
@@ -100,11 +101,11 @@ fn other_records_under_a_reused_producer_epoch_are_not_a_duplicate() {
 }
 
 #[test]
-fn a_transaction_begins_with_a_guard_that_no_marker_has_taken() {
+fn a_transaction_begins_with_a_guard_that_no_marker_has_revoked() {
     let bench = Bench::new();
     let log = bench.open();
     assert!(is_refused(append(&log, batch(1, 0, 0, 0), None)));
-    assert!(is_refused(append(&log, batch(-1, -1, -1, 0), None)), "nobody could end it");
+    assert!(is_refused(append(&log, batch(-1, -1, -1, 0), None)), "no coordinator could end it");
     let (own, other) = (guard(&log, 1, 0, 0, false), guard(&log, 2, 0, 0, false));
     assert!(is_refused(append(&log, batch(1, 0, 0, 0), other)));
     append(&log, batch(1, 0, 0, 0), own).expect("verified");
@@ -121,7 +122,7 @@ fn a_transaction_begins_with_a_guard_that_no_marker_has_taken() {
 }
 
 #[test]
-fn the_first_batch_is_the_lowest_that_has_asked() {
+fn the_first_batch_must_be_the_lowest_that_requested_verification() {
     let bench = Bench::new();
     let log = bench.open();
     let is_out_of_order = |result| matches!(result, Err(LogError::OutOfOrderSequence { .. }));
@@ -145,7 +146,7 @@ fn a_marker_of_version_2_leaves_the_guard_of_the_next_transaction() {
 }
 
 #[test]
-fn guards_that_are_never_used_do_not_pile_up() {
+fn unused_guards_do_not_accumulate() {
     let bench = Bench::new();
     let log = bench.open();
     let first = guard(&log, 0, 0, 0, false);
@@ -159,7 +160,7 @@ fn guards_that_are_never_used_do_not_pile_up() {
 }
 
 #[test]
-fn markers_are_judged_by_both_epochs() {
+fn markers_are_validated_against_producer_and_coordinator_epochs() {
     let bench = Bench::new();
     let log = bench.open();
     let is_stale = |result| matches!(result, Err(LogError::InvalidProducerEpoch { .. }));
@@ -201,7 +202,7 @@ fn kafka_2_14_the_last_stable_offset_waits_for_the_marker() {
 }
 
 #[test]
-fn a_transaction_stays_open_when_retention_has_taken_its_beginning() {
+fn a_transaction_stays_open_when_retention_deletes_its_beginning() {
     let bench = Bench::new();
     let log = bench.open();
     write(&log, 1, 0);
@@ -240,7 +241,7 @@ fn the_index_of_aborted_transactions_has_kafkas_format() {
 }
 
 #[test]
-fn a_torn_index_is_made_anew_even_after_a_clean_stop() {
+fn a_torn_index_is_rebuilt_even_after_a_clean_shutdown() {
     let bench = Bench::new();
     let log = bench.open();
     write(&log, 1, 0);
@@ -261,7 +262,7 @@ fn compacted() -> Bench {
     Bench { config: LogConfig { cleanup, delete_retention_ms: 1000, ..base.config.clone() }, ..base }
 }
 
-/// Cleans all that is there; the offsets of the records that are left, markers included.
+/// Compacts the whole log. Returns the offsets of the remaining records, including markers.
 fn clean(log: &Log) -> Vec<i64> {
     log.roll().expect("roll");
     commit_all(log);
@@ -270,7 +271,7 @@ fn clean(log: &Log) -> Vec<i64> {
 }
 
 #[test]
-fn aborted_records_displace_nothing_and_markers_go_in_the_end() {
+fn aborted_records_supersede_nothing_and_markers_are_eventually_removed() {
     let bench = compacted();
     let log = bench.open();
     let committed = write(&log, 1, 1);

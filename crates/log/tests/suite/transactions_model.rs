@@ -1,4 +1,4 @@
-//! Random histories of transactions in a log, against a list of what was written and decided.
+//! Model-based test: random transactions in a log, compared with a list of records and markers.
 use crate::common::Bench;
 use crate::transactions::{consume, end, write, write_plain};
 use log::{Batch, CleanupPolicy, Log, LogConfig, LogOptions, ReadLimits};
@@ -12,15 +12,15 @@ enum Step {
     Plain(u8),
     /// A producer commits or aborts, in version 2 or not.
     End(i64, bool, bool),
-    /// The high watermark rises by this share of what lies behind it.
+    /// The high watermark advances by this fraction of the records after it.
     Replicate(u8),
-    /// This share of what lies behind the high watermark stays.
+    /// Truncation keeps this fraction of the records after the high watermark.
     Truncate(u8),
-    /// This share of what is committed is deleted.
+    /// This fraction of the committed records is deleted.
     Delete(u8),
     Roll,
     Flush,
-    /// With memory for so many keys.
+    /// With memory for this many keys.
     Compact(u64),
     Restart(Stop),
 }
@@ -49,7 +49,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What lies at an offset.
+/// The entry at an offset.
 #[derive(Clone, Copy, Debug)]
 enum Entry {
     Record { producer: Option<i64>, key: u8 },
@@ -66,7 +66,7 @@ struct Model {
 }
 
 impl Model {
-    /// The marker that decides over a record of a transaction: its offset, and whether it commits.
+    /// The marker that ends a record's transaction: its offset, and whether it commits.
     fn verdict(&self, offset: i64, of: i64) -> Option<(i64, bool)> {
         (0..).zip(&self.entries).skip(offset as usize).find_map(|(at, entry)| match entry {
             Entry::Marker { producer, commits } if *producer == of => Some((at, *commits)),
@@ -74,7 +74,8 @@ impl Model {
         })
     }
 
-    /// The first record from `from` on whose transaction has no marker below the high watermark, or that.
+    /// The first record at or after `from` whose transaction has no marker below the high watermark; otherwise the high
+    /// watermark.
     fn stable(&self, from: i64) -> i64 {
         let is_unstable = |offset: &i64| match self.entries[*offset as usize] {
             Entry::Record { producer: Some(of), .. } => {
@@ -99,7 +100,7 @@ impl Model {
 
     fn check(&self, log: &Log) {
         let stable = log.last_stable_offset();
-        // Of a transaction whose beginning is deleted, a log may or may not know.
+        // A log may or may not track a transaction whose beginning is deleted.
         let latest = self.stable(self.start);
         assert!((self.stable(0)..=latest).contains(&stable), "stable up to {stable}");
         let committed = self.committed(stable);
@@ -184,7 +185,7 @@ fn run(bench: &Bench, model: &mut Model, log: Log, step: Step) -> Log {
     log
 }
 
-/// A follower that has copied all that the log holds now.
+/// A follower that has replicated the whole log.
 fn follower(bench: &Bench, log: &Log) -> Log {
     let copy = bench.open();
     copy.truncate_fully_and_start_at(log.log_start_offset()).expect("empty");
@@ -203,7 +204,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn a_reader_of_committed_data_gets_just_that(steps in prop::collection::vec(step(), 1..90), compact: bool) {
+    fn a_read_committed_consumer_gets_exactly_the_committed_records(steps in prop::collection::vec(step(), 1..90), compact: bool) {
         let mut bench = Bench::new();
         let cleanup = CleanupPolicy { delete: true, compact };
         bench.config = LogConfig { segment_bytes: 500, cleanup, delete_retention_ms: 1000, ..bench.config };
