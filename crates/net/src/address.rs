@@ -1,7 +1,7 @@
-//! Where a node listens, and how files and the command line write that: `host:port`, `[IPv6 address]:port`.
+//! A node's listener address, and its syntax in files and on the command line: `host:port`, `[IPv6 address]:port`.
 use std::fmt;
 
-/// The name of this machine's way to itself.
+/// The loopback host name.
 pub const LOCAL_HOST: &str = "localhost";
 
 /// Where a node listens for the Kafka protocol.
@@ -22,7 +22,7 @@ impl fmt::Display for Address {
     }
 }
 
-/// Reads `host:port`; an IPv6 address stands in brackets. `None` if it is something else, or the port is 0.
+/// Parses `host:port`, with an IPv6 address in brackets. `None` if the syntax is invalid or the port is 0.
 pub fn parse_address(text: &str) -> Option<Address> {
     let (host, port) = text.trim().rsplit_once(':')?;
     let port = port.parse().ok().filter(|port| *port != 0)?;
@@ -40,12 +40,12 @@ pub fn parse_host(text: &str) -> Option<String> {
     (!host.is_empty() && host.chars().all(is_host)).then(|| host.to_owned())
 }
 
-/// Whether a host stands for every address of the machine.
+/// Whether a host is the wildcard address.
 pub fn is_unspecified(host: &str) -> bool {
     host.parse().is_ok_and(|address: std::net::IpAddr| address.is_unspecified())
 }
 
-/// Whether a host is this machine's way to itself.
+/// Whether a host is a loopback name or address.
 pub fn is_loopback(host: &str) -> bool {
     host == LOCAL_HOST || host.parse().is_ok_and(|address: std::net::IpAddr| address.is_loopback())
 }
@@ -65,13 +65,13 @@ mod tests {
     }
 
     #[test]
-    fn the_way_of_a_machine_to_itself() {
+    fn loopback_hosts_are_recognized() {
         assert!(is_loopback("localhost") && is_loopback("127.0.0.3") && is_loopback("::1"));
         assert!(!is_loopback("0.0.0.0") && !is_loopback("node"));
     }
 
     #[test]
-    fn the_address_of_every_interface() {
+    fn wildcard_addresses_are_recognized() {
         assert!(is_unspecified("0.0.0.0") && is_unspecified("::"));
         assert!(!is_unspecified("127.0.0.1") && !is_unspecified("localhost"));
     }

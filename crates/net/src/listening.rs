@@ -1,7 +1,7 @@
-//! The sockets that a port is listened on with: one for both families of addresses where the machine has them; two at `localhost`, which some
-//! clients take for 127.0.0.1 and others for ::1.
+//! The listening sockets of a port: one dual-stack socket where the host supports it, and two for `localhost`, which some clients
+//! resolve to 127.0.0.1 and others to ::1.
 //!
-//! Invariant: the second socket has the port of the first. A machine without IPv6 has one socket.
+//! Invariant: the second socket has the same port as the first. A host without IPv6 has one socket.
 use crate::LOCAL_HOST;
 use base::Descriptors;
 use std::io;
@@ -22,10 +22,10 @@ impl<S> From<S> for Sockets<S> {
 }
 
 impl<S> Sockets<S> {
-    /// Opens a port at a host, or at every address of the machine. `address` tells where a socket is.
+    /// Binds a port on `host`, or on all interfaces. `address` returns a socket's local address.
     ///
     /// # Errors
-    /// The port can't be had at any address that the host has.
+    /// The port can't be bound on any of the host's addresses.
     pub async fn open(
         host: Option<&str>,
         port: u16,
@@ -33,7 +33,7 @@ impl<S> Sockets<S> {
         address: impl Fn(&S) -> io::Result<SocketAddr>,
     ) -> io::Result<Sockets<S>> {
         let Some(host) = host else {
-            // One IPv6 socket takes both families; a machine without IPv6 gets an IPv4 socket.
+            // One IPv6 socket accepts both address families. A host without IPv6 gets an IPv4 socket.
             let socket = match open(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port))) {
                 Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
                     open(SocketAddr::from((Ipv4Addr::UNSPECIFIED, port)))
@@ -55,10 +55,10 @@ impl<S> Sockets<S> {
         Err(last)
     }
 
-    /// Opens a port at both addresses of `localhost`. `address` tells where a socket is.
+    /// Binds a port on both addresses of `localhost`. `address` returns a socket's local address.
     ///
     /// # Errors
-    /// The port can't be had at the first of the two that this machine has.
+    /// The port can't be bound on the first of the two addresses that this host has.
     fn at_localhost(
         port: u16,
         open: impl Fn(SocketAddr) -> io::Result<S>,
@@ -86,25 +86,25 @@ impl<S> Sockets<S> {
         Ok(Sockets { first, second })
     }
 
-    /// The socket whose address is told.
+    /// The socket whose address is reported.
     pub fn first(&self) -> &S {
         &self.first
     }
 
-    /// Does the next step with each socket.
+    /// Applies `step` to each socket.
     ///
     /// # Errors
-    /// The first that fails.
+    /// The first error of `step`.
     pub fn try_map<T>(self, step: impl Fn(S) -> io::Result<T>) -> io::Result<Sockets<T>> {
         Ok(Sockets { first: step(self.first)?, second: self.second.map(step).transpose()? })
     }
 }
 
 impl Sockets<TcpListener> {
-    /// The next connection to any of them. Can be dropped halfway.
+    /// Accepts the next connection on any of the sockets. Cancel safe.
     ///
     /// # Errors
-    /// The system has none to give, or it was closed because the last descriptors are kept for files.
+    /// The accept call failed, or the connection was closed because the remaining descriptors are reserved for files.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         let (socket, remote) = match &self.second {
             None => self.first.accept().await,
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_port_that_is_taken_is_an_error() {
+    async fn a_port_in_use_is_an_error() {
         let taken = Sockets::at_localhost(0, listen, TcpListener::local_addr).expect("a free port");
         let port = taken.first().local_addr().expect("an address").port();
         let error = Sockets::at_localhost(port, listen, TcpListener::local_addr).expect_err("it is taken");

@@ -1,7 +1,7 @@
-//! A connection within one process, for simulators: two ends, each of which reads what the other writes.
+//! An in-process connection for simulators: two ends, each of which reads what the other writes.
 //!
-//! Invariants: each way holds at most [`WAY_BYTES_MAX`]; what was written before an end went is still read; nothing here depends on a clock or on
-//! chance.
+//! Invariants: each direction buffers at most [`WAY_BYTES_MAX`]. Data written before an end was dropped can still be read.
+//! Nothing here depends on time or randomness.
 use base::Mutex;
 use bytes::{Buf, BufMut, BytesMut};
 use std::io::{self, IoSlice};
@@ -9,14 +9,14 @@ use std::sync::Arc;
 use tokio::io::{Interest, Ready};
 use tokio::sync::Notify;
 
-/// How much may be written and not read yet, as in the buffers of a socket.
+/// The buffer size of each direction, like a socket buffer.
 const WAY_BYTES_MAX: usize = 256 << 10;
 
 /// One end. Dropping it closes the connection.
 #[derive(Debug)]
 pub struct MemoryStream {
     shared: Arc<Shared>,
-    /// Which of the ways it writes to.
+    /// The direction that this end writes to.
     side: usize,
 }
 
@@ -42,7 +42,7 @@ impl MemoryStream {
 
     pub(crate) async fn ready(&self, interest: Interest) -> io::Result<Ready> {
         loop {
-            // From here on no change is missed.
+            // Register before checking, so that no change is missed.
             let changed = self.shared.changed.notified();
             let ready = self.possible(interest);
             if !ready.is_empty() {
@@ -101,7 +101,7 @@ impl MemoryStream {
         Ok(written)
     }
 
-    /// Says that nothing more will be written.
+    /// Shuts down the write direction.
     pub(crate) fn finish(&self) {
         self.shared.ways.lock()[self.side].is_closed = true;
         self.shared.changed.notify_waiters();
@@ -121,7 +121,7 @@ mod tests {
     use crate::Stream;
 
     #[tokio::test]
-    async fn more_than_a_way_holds_arrives_whole_and_then_the_end() {
+    async fn more_than_the_buffer_size_arrives_completely_before_eof() {
         let [writer, reader] = Stream::pair();
         let sent: Vec<u8> = (0..3 * WAY_BYTES_MAX).map(|at| (at % 251) as u8).collect();
         assert_eq!(writer.try_write(&sent).expect("room"), WAY_BYTES_MAX);
@@ -134,6 +134,6 @@ mod tests {
         let reading = async { while reader.read_buf(&mut got).await.expect("bytes or the end") > 0 {} };
         tokio::join!(writing, reading);
         assert!(got == sent);
-        assert_eq!(reader.try_write(b"x").expect_err("nobody reads").kind(), io::ErrorKind::BrokenPipe);
+        assert_eq!(reader.try_write(b"x").expect_err("the other end is closed").kind(), io::ErrorKind::BrokenPipe);
     }
 }

@@ -1,6 +1,7 @@
-//! A connection with or without TLS, or in memory, used the same way: wait until it is ready, then read or write what goes at once.
+//! One readiness-based interface for plaintext, TLS and in-memory connections: wait for readiness, then read or write without
+//! blocking.
 //!
-//! Invariant: what a plain connection costs is what its socket costs.
+//! Invariant: a plaintext connection has no overhead over its socket.
 use crate::memory::MemoryStream;
 use crate::tls::TlsStream;
 use bytes::{BufMut, BytesMut};
@@ -13,17 +14,17 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::runtime::Handle;
 
-/// How long the last bytes of a connection may take.
+/// How long sending the last bytes of a connection may take.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection.
 #[derive(Debug)]
 pub enum Stream {
-    /// Bytes go as they are.
+    /// A plaintext socket.
     Plain(TcpStream),
-    /// Bytes go within a TLS session.
+    /// A TLS session.
     Tls(Arc<TlsStream>),
-    /// Bytes stay in this process.
+    /// An in-process connection.
     Memory(Arc<MemoryStream>),
 }
 
@@ -42,7 +43,7 @@ impl From<TlsStream> for Stream {
 /// Registers a socket with the I/O driver of another runtime.
 ///
 /// # Errors
-/// The system refuses the registration; the socket is closed.
+/// The registration fails. The socket is closed.
 pub fn move_socket(socket: TcpStream, runtime: &Handle) -> io::Result<TcpStream> {
     let socket = socket.into_std()?;
     let _entered = runtime.enter();
@@ -61,7 +62,7 @@ fn read_plain(socket: &TcpStream, room: &mut impl BufMut) -> io::Result<usize> {
 }
 
 impl Stream {
-    /// The same connection, driven by another runtime from now on.
+    /// Moves the connection to another runtime.
     ///
     /// # Errors
     /// As for [`move_socket`], or the TLS session is shared.
@@ -82,7 +83,7 @@ impl Stream {
         MemoryStream::pair().map(|end| Stream::Memory(Arc::new(end)))
     }
 
-    /// The socket, if bytes can go over it as they are.
+    /// The socket, if the connection is plaintext.
     pub fn plain(&self) -> Option<&TcpStream> {
         match self {
             Stream::Plain(socket) => Some(socket),
@@ -98,7 +99,7 @@ impl Stream {
         }
     }
 
-    /// Waits until one of these is possible. Can be dropped halfway.
+    /// Waits for any readiness in `interest`. Cancel safe.
     ///
     /// # Errors
     /// The connection has failed.
@@ -110,7 +111,7 @@ impl Stream {
         }
     }
 
-    /// Waits until there may be something to read. Can be dropped halfway.
+    /// Waits until the connection may be readable. Cancel safe.
     ///
     /// # Errors
     /// The connection has failed.
@@ -122,7 +123,7 @@ impl Stream {
         }
     }
 
-    /// Waits until a write may take something. Can be dropped halfway.
+    /// Waits until the connection may be writable. Cancel safe.
     ///
     /// # Errors
     /// The connection has failed.
@@ -134,10 +135,10 @@ impl Stream {
         }
     }
 
-    /// Takes what has arrived; 0 is the end.
+    /// Reads the available data without blocking. Returns 0 at end of stream.
     ///
     /// # Errors
-    /// `WouldBlock` if nothing has; else the connection has failed.
+    /// `WouldBlock` if no data is available; otherwise the connection has failed.
     pub fn try_read_buf(&self, room: &mut impl BufMut) -> io::Result<usize> {
         match self {
             Stream::Plain(socket) => read_plain(socket, room),
@@ -146,10 +147,10 @@ impl Stream {
         }
     }
 
-    /// Puts the beginning of these bytes on its way; how many.
+    /// Writes a prefix of the slices without blocking, and returns its length.
     ///
     /// # Errors
-    /// `WouldBlock` if it takes none at the moment; else the connection has failed.
+    /// `WouldBlock` if nothing can be written at the moment; otherwise the connection has failed.
     pub fn try_write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         match self {
             Stream::Plain(socket) => socket.try_write_vectored(slices),
@@ -158,10 +159,10 @@ impl Stream {
         }
     }
 
-    /// Puts the beginning of these bytes on its way; how many.
+    /// Writes a prefix of the bytes without blocking, and returns its length.
     ///
     /// # Errors
-    /// `WouldBlock` if it takes none at the moment; else the connection has failed.
+    /// `WouldBlock` if nothing can be written at the moment; otherwise the connection has failed.
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Stream::Plain(socket) => socket.try_write(bytes),
@@ -170,7 +171,7 @@ impl Stream {
         }
     }
 
-    /// Waits until something has arrived, and takes it; 0 is the end. Can be dropped halfway.
+    /// Waits for data and reads it. Returns 0 at end of stream. Cancel safe.
     ///
     /// # Errors
     /// The connection has failed.
@@ -184,7 +185,7 @@ impl Stream {
         }
     }
 
-    /// Puts all of these bytes on their way.
+    /// Writes all of the bytes.
     ///
     /// # Errors
     /// The connection has failed.
@@ -199,10 +200,10 @@ impl Stream {
         Ok(())
     }
 
-    /// Says that nothing more will be written, once what was is gone. What the other side still sends can be read. It takes a moment at most.
+    /// Sends any buffered data and shuts down the write direction, within a short timeout. The connection remains readable.
     ///
     /// # Errors
-    /// The connection has failed, or the other side takes nothing.
+    /// The connection has failed, or the peer does not read.
     pub async fn finish(&self) -> io::Result<()> {
         if let Stream::Tls(stream) = self {
             tokio::time::timeout(FINISH_TIMEOUT, stream.finish()).await??;
@@ -218,7 +219,7 @@ impl Stream {
         rustix::net::shutdown(socket, rustix::net::Shutdown::Write).map_err(io::Error::from)
     }
 
-    /// One half to read and one to write, which can be used at the same time.
+    /// Splits the connection into a read half and a write half, which can be used concurrently.
     pub fn into_split(self) -> (Reader, Writer) {
         match self {
             Stream::Plain(socket) => {
@@ -231,30 +232,30 @@ impl Stream {
     }
 }
 
-/// The half of a connection that is read.
+/// The read half of a connection.
 #[derive(Debug)]
 pub enum Reader {
-    /// Of a plain connection.
+    /// A plaintext socket.
     Plain(OwnedReadHalf),
-    /// Of one with TLS.
+    /// A TLS session.
     Tls(Arc<TlsStream>),
-    /// Of one in memory.
+    /// An in-process connection.
     Memory(Arc<MemoryStream>),
 }
 
-/// The half of a connection that is written.
+/// The write half of a connection.
 #[derive(Debug)]
 pub enum Writer {
-    /// Of a plain connection.
+    /// A plaintext socket.
     Plain(OwnedWriteHalf),
-    /// Of one with TLS.
+    /// A TLS session.
     Tls(Arc<TlsStream>),
-    /// Of one in memory.
+    /// An in-process connection.
     Memory(Arc<MemoryStream>),
 }
 
 impl Reader {
-    /// Waits until one of these is possible. Can be dropped halfway.
+    /// Waits for any readiness in `interest`. Cancel safe.
     ///
     /// # Errors
     /// The connection has failed.
@@ -266,14 +267,14 @@ impl Reader {
         }
     }
 
-    /// Takes what has arrived; 0 is the end.
+    /// Reads the available data without blocking. Returns 0 at end of stream.
     ///
     /// # Errors
-    /// `WouldBlock` if nothing has; else the connection has failed.
+    /// `WouldBlock` if no data is available; otherwise the connection has failed.
     pub fn try_read_buf(&mut self, room: &mut BytesMut) -> io::Result<usize> {
         match self {
-            // Unlike `try_read`, this knows after a short read that the socket is empty, which saves every second call to the system. It
-            // isn't waited for, so the task's budget must not hold it up.
+            // Unlike `try_read`, this infers from a short read that the socket is empty, which saves every second system call.
+            // The future is polled only once, so the task's cooperative budget must not make it yield.
             Reader::Plain(half) => tokio::task::unconstrained(half.read_buf(room))
                 .now_or_never()
                 .unwrap_or_else(|| Err(io::ErrorKind::WouldBlock.into())),
@@ -303,10 +304,10 @@ impl Reader {
 }
 
 impl Writer {
-    /// Puts the beginning of these bytes on its way; how many. It can be called by any thread.
+    /// Writes a prefix of the bytes without blocking, and returns its length. Any thread may call it.
     ///
     /// # Errors
-    /// `WouldBlock` if it takes none at the moment; else the connection has failed.
+    /// `WouldBlock` if nothing can be written at the moment; otherwise the connection has failed.
     pub fn try_write(&self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Writer::Plain(half) => half.try_write(bytes),

@@ -9,22 +9,22 @@ use tokio::net::TcpStream;
 /// The first byte of every TLS connection: a handshake. No request of HTTP begins with it, and a frame that did would be longer than 350 MiB.
 const TLS_HANDSHAKE: u8 = 22;
 
-/// How connections begin at a port.
+/// Whether a listener uses TLS.
 #[derive(Clone, Debug)]
 pub enum TlsMode {
-    /// At once.
+    /// Plaintext only.
     Plain,
-    /// With a TLS handshake.
+    /// TLS only.
     Tls(Arc<TlsServer>),
-    /// As they like, which ZooKeeper calls port unification.
+    /// The client chooses, which ZooKeeper calls port unification.
     Either(Arc<TlsServer>),
 }
 
 impl TlsMode {
-    /// Greets who has connected. Where he has the choice, this waits for his first byte for as long as the caller lets it.
+    /// Sets up an accepted connection. If the client may choose, this waits for its first byte, without a timeout.
     ///
     /// # Errors
-    /// He has gone, or the handshake failed.
+    /// The client disconnected, or the handshake failed.
     pub async fn greet(&self, socket: TcpStream) -> io::Result<Stream> {
         let mut first = [0];
         match self {

@@ -1,16 +1,16 @@
-//! Gets one small document from a web server that the configuration names, such as the keys of an OAuth service.
+//! Fetches one small document from a configured HTTP server, such as the keys of an OAuth provider.
 //!
-//! Invariants: it takes at most [`TIMEOUT`] and as much memory as the caller allows; only the server that was named is asked, so a redirection is
-//! an error; a document is whole or it is none.
+//! Invariants: a request takes at most [`TIMEOUT`] and as much memory as the caller allows. Only the configured server is
+//! contacted, so a redirect is an error. A partial document is never returned.
 use crate::calls::connect;
 use crate::{Address, Stream, TlsClient, parse_address, parse_host};
 use httparse::Status;
 use std::time::Duration;
 use std::{fmt, io};
 
-/// How long all of it may take.
+/// The timeout for the whole request.
 const TIMEOUT: Duration = Duration::from_secs(20);
-/// How many headers an answer may have.
+/// The maximum number of response headers.
 const HEADERS_MAX: usize = 128;
 /// How many interim (1xx) responses may precede the final one.
 const INTERIM_RESPONSES_MAX: usize = 16;
@@ -33,11 +33,11 @@ pub enum WebError {
     Io(#[from] io::Error),
 }
 
-/// An address that begins with `http://` or `https://`.
+/// An `http://` or `https://` URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebAddress {
     is_encrypted: bool,
-    /// The host, and the port if it is written.
+    /// The host, and the port if it is specified.
     authority: String,
     server: Address,
     /// Path and query.
@@ -45,7 +45,7 @@ pub struct WebAddress {
 }
 
 impl WebAddress {
-    /// Reads an address; `None` if it is something else, or has a user and a password in it.
+    /// Parses a URL; `None` if it is invalid or contains credentials.
     pub fn parse(text: &str) -> Option<WebAddress> {
         let (scheme, rest) = text.split('#').next()?.split_once("://")?;
         let (is_encrypted, port) = match scheme.to_ascii_lowercase().as_str() {
@@ -71,10 +71,11 @@ impl WebAddress {
         &self.server.host
     }
 
-    /// The document there. `tls` says whom to trust if the address is encrypted.
+    /// Fetches the document. `tls` provides the trusted certificates for HTTPS.
     ///
     /// # Errors
-    /// The server can't be reached or trusted, takes too long, says anything but 200, or more than `bytes_max` in all.
+    /// The server is unreachable or untrusted, times out, returns a status other than 200, or sends more than `bytes_max` in
+    /// total.
     pub async fn get(&self, tls: Option<&TlsClient>, bytes_max: usize) -> Result<Vec<u8>, WebError> {
         tokio::time::timeout(TIMEOUT, self.request("GET", "", b"", tls, bytes_max))
             .await
@@ -129,7 +130,7 @@ impl fmt::Display for WebAddress {
     }
 }
 
-/// The document in an answer; `None` if more has to come.
+/// The body of a response; `None` if it is incomplete.
 fn document(answer: &[u8], has_ended: bool) -> Result<Option<Vec<u8>>, WebError> {
     let answer = skip_interim_responses(answer);
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
@@ -172,7 +173,7 @@ fn skip_interim_responses(mut response: &[u8]) -> &[u8] {
     response
 }
 
-/// A body that comes in chunks; `None` if more has to come.
+/// Decodes a chunked body; `None` if it is incomplete.
 fn chunks(mut body: &[u8]) -> Result<Option<Vec<u8>>, WebError> {
     let mut document = Vec::new();
     loop {
@@ -202,7 +203,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     #[test]
-    fn addresses_of_the_web() {
+    fn urls_are_parsed() {
         let parsed = |text| WebAddress::parse(text).map(|it| (it.server.to_string(), it.target));
         let both = |server: &str, target: &str| Some((server.to_owned(), target.to_owned()));
         assert_eq!(parsed("HTTPS://id.example/a/b?c=d#e"), both("id.example:443", "/a/b?c=d"));
@@ -224,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_document_is_whole_or_none() {
+    fn a_partial_document_is_never_returned() {
         for rest in [
             "Content-Length: 5\r\n\r\nhello",
             "transfer-encoding: chunked\r\n\r\n2\r\nhe\r\n3;x\r\nllo\r\n0\r\n",
@@ -256,7 +257,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_without_an_end_is_given_up() {
+    async fn an_endless_response_is_aborted() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = format!("http://{}/keys", listener.local_addr().expect("its address"));
         let serving = async {

@@ -1,7 +1,7 @@
-//! An open connection: requests go out in one vectored write as they come, responses are matched to them in order.
+//! An open connection to a peer: queued requests are sent in one vectored write, and responses are matched to them in order.
 //!
-//! Invariants: a response belongs to the oldest request without one and carries its correlation id, or the connection is given up; records
-//! are not copied on the way out, and on the way in a response is one piece of memory.
+//! Invariants: a response belongs to the oldest in-flight request and carries its correlation ID, or the connection is closed.
+//! Outgoing records are not copied, and an incoming response is one contiguous buffer.
 use super::lane::{Calls, Queued};
 use super::rejection::Rejections;
 use super::tcp::RESPONSE_BYTES_MAX;
@@ -15,33 +15,35 @@ use tokio::io::Interest;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-/// Up to this size a response gets its whole memory at once, so that its bytes are never moved. It is what a fetch usually brings at most.
+/// The buffer for a response up to this size is allocated up front, so that its bytes are never moved. It is the usual maximum of
+/// a fetch.
 const UPFRONT_BYTES: usize = 16 << 20;
-/// How many pieces one system call takes.
+/// The maximum number of slices in one system call.
 const WRITE_SLICES: usize = 64;
 /// How many calls are taken from the queue at once.
 const TAKEN_MAX: usize = 64;
-/// How long an answer that has begun to arrive may stand still. What comes from a host that is back after a cut takes longer to go on.
+/// How long a partially received response may stall. Data from a host that returns after a network partition takes longer to
+/// resume.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// How much later than it is due an answer may end that keeps arriving.
+/// How long after its deadline a response may complete, as long as it keeps arriving.
 const ARRIVAL_MAX: Duration = Duration::from_secs(30);
 
 /// How a connection ended.
 pub(crate) enum End {
     /// There were no calls for a long time.
     Idle,
-    /// The transport is gone.
+    /// The transport was dropped.
     Dropped,
     /// A call is overdue.
     Overdue,
-    /// The other side closed it.
+    /// The peer closed it.
     Closed,
-    /// It failed, or something came that is no answer.
+    /// It failed, or the peer sent an invalid response.
     Broken(String),
 }
 
 impl End {
-    /// A process that ends with unread requests in its sockets closes its connections by a reset.
+    /// A process that exits with unread requests in its sockets resets its connections.
     fn of(error: &io::Error) -> End {
         match error.kind() {
             io::ErrorKind::ConnectionReset | io::ErrorKind::ConnectionAborted | io::ErrorKind::BrokenPipe => {
@@ -52,7 +54,7 @@ impl End {
     }
 }
 
-/// What came is no answer.
+/// An invalid response.
 #[derive(Debug, thiserror::Error)]
 enum BadAnswer {
     #[error(transparent)]
@@ -65,7 +67,7 @@ enum BadAnswer {
     Unasked,
 }
 
-/// Carries calls until the connection ends; how it ended and how many responses it gave.
+/// Serves calls until the connection ends. Returns how it ended and the number of responses received.
 pub(crate) async fn converse(
     stream: &Stream,
     calls: &mut Calls,
@@ -91,19 +93,19 @@ struct Connection<'a> {
     stream: &'a Stream,
     rejections: &'a mut Rejections,
     frames: Frames,
-    /// What is to be written.
+    /// The data to write.
     outbox: VecDeque<Bytes>,
     responses: u64,
-    /// How many bytes have come.
+    /// The number of bytes received.
     arrived: u64,
-    /// The answer that is overdue and still arrives.
+    /// The response that is overdue but still arriving.
     late: Option<Late>,
 }
 
-/// An answer that is overdue.
+/// An overdue response.
 struct Late {
     since: Instant,
-    /// How much had come when it was looked at last, and when to look again.
+    /// The bytes received at the last check, and the time of the next check.
     arrived: u64,
     look_at: Instant,
 }
@@ -171,7 +173,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Whether the answer that is overdue has begun to come and goes on coming.
+    /// Whether the overdue response has started to arrive and is making progress.
     fn still_arrives(&mut self, now: Instant) -> bool {
         let before = self.late.take();
         let since = before.as_ref().map_or(now, |late| late.since);
@@ -183,7 +185,7 @@ impl Connection<'_> {
         true
     }
 
-    /// Puts everything that waits on its way.
+    /// Moves all waiting calls to the outbox.
     fn send(&mut self, calls: &mut Calls) {
         for mut call in calls.waiting.drain(..) {
             self.outbox.extend(std::mem::take(&mut call.chunks));
@@ -191,7 +193,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Writes what the socket takes.
+    /// Writes as much as the socket accepts.
     fn write(&mut self) -> io::Result<()> {
         while !self.outbox.is_empty() {
             let mut slices = [IoSlice::new(&[]); WRITE_SLICES];
@@ -220,7 +222,7 @@ impl Connection<'_> {
         Ok(())
     }
 
-    /// Takes what has arrived; the end if it brought that.
+    /// Reads the available data. Returns the reason if the connection has ended.
     fn read(&mut self, calls: &mut Calls) -> Option<End> {
         loop {
             let end = match self.frames.fill(|room| self.stream.try_read_buf(room)) {
@@ -239,7 +241,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Hands the responses that arrived to those who wait for them.
+    /// Delivers the received responses to their callers.
     fn answer(&mut self, calls: &mut Calls) -> Result<(), BadAnswer> {
         while let Some(frame) = self.frames.next_frame()? {
             let Queued { api, version, correlation_id: expected, .. } =
@@ -251,7 +253,7 @@ impl Connection<'_> {
             if let Some(call) = calls.sent.pop_front() {
                 self.responses += 1;
                 self.rejections.answered(&response);
-                // Who no longer waits needs no answer.
+                // The caller may have stopped waiting.
                 let _unread = call.answer.send(Ok(response));
             }
         }

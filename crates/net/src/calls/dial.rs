@@ -1,8 +1,8 @@
-//! Opening a connection to a host that may be cut off, or may just be back.
+//! Connects to a host that may be unreachable, or may just have become reachable again.
 //!
-//! The system repeats a lost handshake ever less often: after 1, 3, 7 and 15 s. So a host that comes back is knocked at anew every second, and
-//! the earlier knocks go on beside it, for a host that is far away. Invariants: a few attempts at a time; a refusal ends the dialling as soon as
-//! every address of the host has refused.
+//! The kernel retransmits a lost SYN with exponential backoff: after 1, 3, 7 and 15 s. To reach a returning host sooner, a new
+//! attempt starts every second, while earlier attempts continue for the sake of high-latency hosts. Invariants: only a few
+//! attempts run at a time; connecting fails as soon as every address of the host has refused.
 use crate::Address;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -11,16 +11,16 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// How long an attempt has the host for itself.
+/// The delay before another attempt starts in parallel.
 const CONNECT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// How long an attempt may take. A host that needs longer for a handshake can't be reached.
+/// The timeout of one attempt. A host whose handshake takes longer is unreachable.
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 
-/// Opens a connection, however long that takes: the caller knows when it is of no use any more.
+/// Opens a connection. There is no overall timeout: the caller cancels it.
 pub(crate) async fn connect(to: &Address) -> io::Result<TcpStream> {
     let addresses: Vec<SocketAddr> = tokio::net::lookup_host((to.host.as_str(), to.port)).await?.collect();
     let stream = dial(&addresses, TcpStream::connect).await?;
-    // Nobody listens on a port that the system has just given to this very socket: it is connected with itself.
+    // TCP self-connection: nothing listens on the port, and the kernel chose it as this socket's source port.
     if stream.local_addr()? == stream.peer_addr()? {
         return Err(io::ErrorKind::ConnectionRefused.into());
     }
@@ -28,7 +28,7 @@ pub(crate) async fn connect(to: &Address) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Tries the addresses in turns until one answers or all have failed.
+/// Tries the addresses in rotation until one accepts or all have failed.
 async fn dial<T, A: Future<Output = io::Result<T>>>(
     addresses: &[SocketAddr],
     attempt: impl Fn(SocketAddr) -> A,
@@ -53,7 +53,7 @@ async fn dial<T, A: Future<Output = io::Result<T>>>(
                         failure = error;
                         break;
                     }
-                    // It was knocked at again meanwhile.
+                    // A newer attempt has started in the meantime.
                     Err(_) => {}
                 },
                 () = &mut next => break,
@@ -73,7 +73,7 @@ mod tests {
         (1..=count).map(|port| SocketAddr::from(([127, 0, 0, 1], port))).collect()
     }
 
-    /// The handshake of a system that repeats it after 1, 3 and 7 s, with a host that is cut off until `back`.
+    /// Simulates a handshake with retransmissions after 1, 3 and 7 s, to a host that is unreachable until `back`.
     async fn handshake(back: Instant, round_trip: Duration) -> io::Result<()> {
         for pause in [0, 1, 2, 4] {
             tokio::time::sleep(Duration::from_secs(pause)).await;
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_host_that_is_far_away_is_reached() {
+    async fn a_high_latency_host_is_reached() {
         let begun = Instant::now();
         let done = dial(&addresses(1), |_| handshake(begun, Duration::from_millis(3_500))).await;
         done.expect("it is connected");
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_refusal_counts_when_every_address_has_refused() {
+    async fn connecting_fails_once_every_address_has_refused() {
         let begun = Instant::now();
         let tried = RefCell::new(Vec::new());
         let refuse = |to: SocketAddr| {
@@ -115,11 +115,11 @@ mod tests {
         assert_eq!((refused.kind(), begun.elapsed()), (io::ErrorKind::ConnectionRefused, Duration::ZERO));
         tried.borrow_mut().sort_unstable();
         assert_eq!(*tried.borrow(), [1, 2, 3]);
-        // A silent address doesn't hide one that answers.
+        // An unresponsive address doesn't hide one that accepts.
         let answer = |to: SocketAddr| async move {
             if to.port() == 1 { std::future::pending().await } else { Ok(to.port()) }
         };
-        assert_eq!(dial(&addresses(2), answer).await.expect("one answers"), 2);
+        assert_eq!(dial(&addresses(2), answer).await.expect("one accepts"), 2);
         assert!(dial(&[], answer).await.is_err());
     }
 }

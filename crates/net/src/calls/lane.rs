@@ -1,7 +1,7 @@
-//! One lane to one address: the queue of its calls, and the task that opens the connection and opens it again.
+//! One lane to one address: its call queue, and the task that connects and reconnects.
 //!
-//! Invariants: calls are sent in the order in which they were queued; what was sent over a connection that broke is never sent again,
-//! because nobody knows whether it was executed; a refused connection ends every call that waits, at once.
+//! Invariants: calls are sent in queue order. A request that was sent over a failed connection is never resent, because it may
+//! have been executed. A refused connection immediately fails every waiting call.
 use super::connection::{self, End};
 use super::login::log_in;
 use super::rejection::Rejections;
@@ -20,32 +20,32 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
-/// The pause before a connection is tried again that could not be opened, or broke before it gave a single response.
+/// The initial backoff after a connection could not be opened, or failed before its first response.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
-/// Pauses double up to this.
+/// The backoff doubles up to this.
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
-/// A call in its lane.
+/// A queued call.
 #[derive(Debug)]
 pub(crate) struct Queued {
     pub(crate) api: ApiKey,
     pub(crate) version: i16,
     pub(crate) correlation_id: i32,
-    /// The request's frame; empty once it is on its way.
+    /// The request's frame; empty once it is sent.
     pub(crate) chunks: Vec<Bytes>,
     pub(crate) deadline: Instant,
     pub(crate) answer: oneshot::Sender<Result<Response, CallError>>,
     pub(crate) _share: Share,
 }
 
-/// What the calls of a lane take together.
+/// The total number and size of a lane's calls.
 #[derive(Debug, Default)]
 pub(crate) struct Load {
     calls: AtomicUsize,
     bytes: AtomicUsize,
 }
 
-/// One call's part of the load; given back when dropped.
+/// One call's part of the load, released on drop.
 #[derive(Debug)]
 pub(crate) struct Share {
     load: Arc<Load>,
@@ -53,7 +53,7 @@ pub(crate) struct Share {
 }
 
 impl Share {
-    /// A share for a request of so many bytes; none if the lane is full. Called by one thread at a time.
+    /// Reserves a share for a request of `bytes`; `None` if the lane is full. Called by one thread at a time.
     pub(crate) fn of(load: &Arc<Load>, bytes: usize) -> Option<Share> {
         let taken = load.bytes.load(Relaxed);
         if load.calls.load(Relaxed) >= CALLS_MAX || (taken > 0 && taken.saturating_add(bytes) > BYTES_MAX) {
@@ -78,12 +78,12 @@ pub(crate) struct Lanes {
     by_key: Mutex<HashMap<(Address, Lane), Entrance>>,
     runtime: Handle,
     idle_max: Duration,
-    /// What the connections are secured with.
+    /// The TLS configuration of the connections.
     tls: Option<Arc<TlsClient>>,
     login: Option<NodeLogin>,
 }
 
-/// Where calls enter a lane.
+/// The sending side of a lane's queue.
 #[derive(Debug)]
 struct Entrance {
     queue: mpsc::UnboundedSender<Queued>,
@@ -104,7 +104,7 @@ impl Lanes {
         self.by_key.lock().len()
     }
 
-    /// Queues the call that `make` makes of the lane's load, unless it finds the lane full.
+    /// Queues the call that `make` builds from the lane's load, unless `make` finds the lane full.
     pub(crate) fn push(
         self: &Arc<Self>,
         to: &Address,
@@ -114,7 +114,7 @@ impl Lanes {
         let mut lanes = self.by_key.lock();
         let acceptor = lanes.entry((to.clone(), lane)).or_insert_with(|| self.open(to.clone(), lane));
         let call = make(&acceptor.load).ok_or_else(|| CallError::Busy(to.clone()))?;
-        // Only a lane that ended with the runtime takes nothing more; the call ends with it, unanswered.
+        // The send fails only if the lane ended with the runtime. The call is then dropped without a response.
         let _unqueued = acceptor.queue.send(call);
         Ok(())
     }
@@ -135,7 +135,7 @@ impl Lanes {
 pub(crate) struct Calls {
     /// Not sent.
     pub(crate) waiting: VecDeque<Queued>,
-    /// Sent and not answered.
+    /// Sent, and awaiting a response.
     pub(crate) sent: VecDeque<Queued>,
     /// No deadline is earlier than this.
     earliest: Option<Instant>,
@@ -151,7 +151,7 @@ impl Calls {
         self.waiting.push_back(call);
     }
 
-    /// When to look again whether a call is overdue; none while there is no call.
+    /// When to check next for overdue calls; `None` while there are no calls.
     pub(crate) fn look_at(&self) -> Option<Instant> {
         if self.is_empty() { None } else { self.earliest }
     }
@@ -165,11 +165,11 @@ impl Calls {
         self.earliest.is_some_and(|earliest| earliest <= now)
     }
 
-    /// Ends all calls.
+    /// Fails all calls.
     fn fail(&mut self, error: &CallError) {
         self.earliest = None;
         for call in self.sent.drain(..).chain(self.waiting.drain(..)) {
-            // Who no longer waits needs no answer.
+            // The caller may have stopped waiting.
             let _unread = call.answer.send(Err(error.clone()));
         }
     }
@@ -187,11 +187,11 @@ struct LaneTask {
     queue: mpsc::UnboundedReceiver<Queued>,
 }
 
-/// Why waiting for something else ended early.
+/// Why a wait was interrupted.
 enum Interrupted {
     /// A call is overdue.
     Overdue,
-    /// The transport is gone.
+    /// The transport was dropped.
     Dropped,
 }
 
@@ -250,7 +250,7 @@ impl LaneTask {
         }
     }
 
-    /// Waits until there are calls; false if the lane is to end.
+    /// Waits until there are calls. Returns false if the lane should end.
     async fn has_calls(&mut self, idle_max: Duration) -> bool {
         while self.calls.is_empty() {
             match tokio::time::timeout(idle_max, self.queue.recv()).await {
@@ -263,7 +263,7 @@ impl LaneTask {
         true
     }
 
-    /// Leaves the transport's lanes, unless a call has come meanwhile.
+    /// Removes the lane from the transport, unless a call has arrived in the meantime.
     fn retire(&mut self) -> bool {
         let Some(lanes) = self.lanes.upgrade() else { return true };
         let mut by_key = lanes.by_key.lock();
@@ -298,19 +298,19 @@ impl LaneTask {
         self.fail(&CallError::Lost { to: self.to.clone(), reason: reason.to_owned() });
     }
 
-    /// Ends the calls that the task has taken.
+    /// Fails the calls that the task has dequeued.
     fn fail(&mut self, error: &CallError) {
         tracing::debug!(to = %self.to, lane = ?self.lane, %error, "closing a peer connection");
         self.calls.fail(error);
     }
 }
 
-/// The pause after one more failure.
+/// The backoff after one more failure.
 fn longer(pause: Duration) -> Duration {
     (pause * 2).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
-/// Takes calls in while something else is under way, for as long as none is overdue.
+/// Keeps dequeuing calls while it awaits a future, until a call is overdue.
 async fn waiting_for<T>(
     calls: &mut Calls,
     queue: &mut mpsc::UnboundedReceiver<Queued>,

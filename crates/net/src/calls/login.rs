@@ -9,27 +9,27 @@ use security::Secret;
 use security::sasl::{Mechanism, RANDOM_BYTES, SaslClient};
 use std::io;
 
-/// The largest answer to a login.
+/// The maximum size of a response during authentication.
 const ANSWER_BYTES_MAX: usize = 64 << 10;
-/// The version of SaslHandshake behind which tokens come as requests.
+/// The SaslHandshake version after which tokens are sent as SaslAuthenticate requests.
 const HANDSHAKE_VERSION: i16 = 1;
 const AUTHENTICATE_VERSION: i16 = 2;
 
-/// Who a node says that it is to others.
+/// The credentials with which a node authenticates to its peers.
 #[derive(Clone, Debug, PartialEq)]
 pub struct NodeLogin {
     /// The SASL mechanism.
     pub mechanism: Mechanism,
-    /// The name.
+    /// The user name.
     pub name: String,
     /// Its password.
     pub password: Secret,
 }
 
-/// Logs in over a connection that has just been opened.
+/// Authenticates a newly opened connection.
 ///
 /// # Errors
-/// The other side refuses, says what makes no sense, or has gone.
+/// The peer rejects the credentials, sends an invalid response, or disconnects.
 pub(crate) async fn log_in(stream: &Stream, login: &NodeLogin) -> io::Result<()> {
     let mut talk = Talk { stream, frames: Frames::new(ANSWER_BYTES_MAX, 0), last_id: 0 };
     let handshake = SaslHandshakeRequest { mechanism: Str::from_static(login.mechanism.name()) };

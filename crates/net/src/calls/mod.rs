@@ -1,8 +1,8 @@
-//! Calls to other nodes: who is called, in which lane, and how a call ends.
+//! Calls to other nodes: addresses, lanes and outcomes.
 //!
-//! Invariants: calls of one lane to one address are written in the order in which they were made and answered in that order, as on any Kafka
-//! connection; lanes don't wait for each other; whatever waits is bounded by a named limit; a call ends exactly once, with a response or with a
-//! reason.
+//! Invariants: the requests of one lane to one address are sent in call order and get their responses in that order, as on any
+//! Kafka connection. Lanes don't block each other. Every queue is bounded by a named limit. A call completes exactly once, with a
+//! response or an error.
 mod connection;
 mod dial;
 mod lane;
@@ -21,29 +21,30 @@ pub(crate) use dial::connect;
 pub use login::NodeLogin;
 pub use tcp::{BYTES_MAX, CALLS_MAX, IDLE_MAX, RESPONSE_BYTES_MAX, TIMEOUT_MAX, Tcp, TcpOptions};
 
-/// Which traffic a call belongs to. Each lane to an address has a connection of its own, because a Kafka connection
-/// answers in order and a parked fetch would hold up whatever is behind it.
+/// The kind of traffic that a call belongs to. Each lane to an address has its own connection, because Kafka responses are
+/// ordered and a delayed fetch would block the requests after it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Lane {
-    /// Votes, the begin and end of epochs, changes of the voters.
+    /// Votes, the beginning and end of epochs, voter changes.
     Quorum,
     /// Fetches of the znode log.
     ZnodeFetch,
-    /// Writes, session keep-alives and syncs on their way to the quorum's leader.
+    /// Writes, session keep-alives and syncs that are forwarded to the quorum leader.
     Forward,
     /// Fetches of partitions; the number is the fetcher's (`num.replica.fetchers`).
     ReplicaFetch(u16),
-    /// Reads and writes of the state of share groups, which wait for their replicas; the number tells apart those that need no order.
+    /// Reads and writes of share group state, which wait for replication. Requests that need no mutual ordering use different
+    /// numbers.
     ShareState(u8),
-    /// What partitions ask their coordinators. An answer waits for replicas, so there are several.
+    /// Requests from partition leaders to coordinators. There are several lanes, because a response waits for replication.
     Coordinator(u8),
-    /// Markers of transactions. They have lanes of their own, because a coordinator's answer may wait for them.
+    /// Transaction markers. They have their own lanes, because a coordinator's response may wait for them.
     Markers(u8),
     /// Requests of the schema registry, by kind.
     SchemaRegistry(u8),
     /// Queries about a node's clock and identity. Their timeouts must not close a connection that the quorum uses.
     Probe,
-    /// Whatever else brokers ask each other.
+    /// All other inter-broker requests.
     Broker,
 }
 
@@ -53,13 +54,13 @@ pub enum CallError {
     /// The host refused the connection: no process listens there.
     #[error("{0} refused the connection")]
     Refused(Address),
-    /// The other side closed the connection. Whether the request was executed is unknown.
+    /// The peer closed the connection. Whether the request was executed is unknown.
     #[error("{0} closed the connection")]
     Closed(Address),
-    /// The connection failed, the answer was no answer, or nothing came in time. Whether the request was executed is unknown.
+    /// The connection failed, the response was invalid, or the call timed out. Whether the request was executed is unknown.
     #[error("the request to {to} failed: {reason}")]
     Lost {
-        /// Who was called.
+        /// The peer's address.
         to: Address,
         /// What happened.
         reason: String,
@@ -69,14 +70,14 @@ pub enum CallError {
     Busy(Address),
 }
 
-/// A call under way. The request is in its lane's order as soon as [`Transport::call`] has returned, before the first poll;
-/// dropping the future leaves the request sent and its response unread.
+/// A call in progress. The request's order in its lane is fixed when [`Transport::call`] returns, before the first poll. Dropping
+/// the future does not cancel the request; its response is discarded.
 pub type PendingCall = Pin<Box<dyn Future<Output = Result<Response, CallError>> + Send>>;
 
 /// Carries requests to other nodes: over TCP in production, over a simulated network in tests.
 pub trait Transport: Send + Sync + 'static {
-    /// Sends a request. `version` is that of its API. `timeout` counts from now and is how long a peer that lives may need to begin its answer:
-    /// nothing else tells a peer that is cut off. An answer that is arriving is waited for.
+    /// Sends a request with the API version `version`. `timeout` starts now and is how long a live peer may take to begin its
+    /// response; it is the only way to detect an unreachable peer. A response that is still arriving does not time out.
     fn call(
         &self,
         to: &Address,

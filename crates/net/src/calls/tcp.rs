@@ -1,8 +1,7 @@
 //! Calls over TCP: one connection for each address and lane, opened when it is first needed.
 //!
-//! Invariants: a call is in its lane's queue when [`Transport::call`] returns; each lane is one task, which alone touches its
-//! connection; the calls of a lane together take no more than [`CALLS_MAX`] places and [`BYTES_MAX`] bytes; a lane in which nothing happens ends
-//! with its connection.
+//! Invariants: a call is in its lane's queue when [`Transport::call`] returns. Each lane is one task, which owns its connection.
+//! A lane holds at most [`CALLS_MAX`] calls and [`BYTES_MAX`] bytes. An idle lane ends and closes its connection.
 use super::lane::{Lanes, Queued, Share};
 use super::{CallError, Lane, NodeLogin, PendingCall, Transport};
 use crate::{Address, TlsClient};
@@ -14,36 +13,36 @@ use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// How many calls of one lane may wait, those that are sent included.
+/// The maximum number of outstanding calls in one lane, including those in flight.
 pub const CALLS_MAX: usize = 8192;
-/// How many bytes the requests of one lane may have together; a single one may always be as large as it is.
+/// The maximum total size of the requests in one lane. A single request may exceed it.
 pub const BYTES_MAX: usize = 64 << 20;
 /// The largest response. It holds a fetch of twice the largest usual `replica.fetch.response.max.bytes`, and a single batch of any size that
 /// a topic may sensibly allow.
 pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
-/// What a call may take at most, so that no timeout is for ever.
+/// The upper limit on a call's timeout, so that no call waits forever.
 pub const TIMEOUT_MAX: Duration = Duration::from_secs(3600);
-/// How long a connection without calls is kept. It is shorter than `connections.max.idle.ms`, so that it is not the other side that closes
-/// a connection just when it is used again.
+/// How long an idle connection is kept. It is shorter than `connections.max.idle.ms`, so that the peer does not close a
+/// connection just as it is reused.
 pub const IDLE_MAX: Duration = Duration::from_secs(60);
 
-/// What the calls of a node are made with.
+/// The options of a node's TCP transport.
 #[derive(Clone, Debug)]
 pub struct TcpOptions {
-    /// The name that the node gives itself in its requests.
+    /// The client ID in the node's requests.
     pub client_id: String,
-    /// How long a connection without calls is kept.
+    /// How long an idle connection is kept.
     pub idle_max: Duration,
     /// Where the connections' tasks run.
     pub runtime: Handle,
-    /// What the connections are secured with; none where they are plain.
+    /// The TLS configuration; `None` for plaintext.
     pub tls: Option<Arc<TlsClient>>,
-    /// Who the node says that it is where one has to log in.
+    /// The node's credentials, if its peers require authentication.
     pub login: Option<NodeLogin>,
 }
 
 impl TcpOptions {
-    /// The usual options of a node.
+    /// The default options of a node.
     pub fn new(node_id: i32, runtime: Handle) -> TcpOptions {
         TcpOptions {
             client_id: format!("broker-{node_id}"),
@@ -55,7 +54,7 @@ impl TcpOptions {
     }
 }
 
-/// The transport over TCP. Dropping it ends all calls.
+/// The TCP transport. Dropping it fails all calls.
 #[derive(Debug)]
 pub struct Tcp {
     lanes: Arc<Lanes>,
@@ -119,7 +118,7 @@ impl Transport for Tcp {
         };
         let to = to.clone();
         Box::pin(async move {
-            // A lane that ends without an answer was dropped with the transport or the runtime.
+            // A lane ends without a result only when it is dropped with the transport or the runtime.
             let ended = |_| Err(CallError::Lost { to, reason: "this node is stopping".to_owned() });
             receiver.await.unwrap_or_else(ended)
         })

@@ -1,4 +1,4 @@
-//! From [`TlsOptions`] to what rustls is told.
+//! Builds rustls configurations from [`TlsOptions`].
 use super::options::{ClientAuth, Store, TlsError, TlsOptions};
 use super::store::Contents;
 use super::verify::{Authorities, Clients, Servers, key_of, weak_key};
@@ -14,7 +14,7 @@ const TRUST_STORE: &str = "ssl.truststore.location";
 const PROTOCOLS: &str = "ssl.enabled.protocols";
 const CIPHER_SUITES: &str = "ssl.cipher.suites";
 
-/// What clients are greeted with.
+/// The server configuration.
 pub(super) fn server(options: &TlsOptions) -> Result<ServerConfig, TlsError> {
     let provider = provider(options)?;
     let store = options.key_store.as_ref().ok_or_else(|| {
@@ -33,7 +33,7 @@ pub(super) fn server(options: &TlsOptions) -> Result<ServerConfig, TlsError> {
     Ok(config.with_client_cert_verifier(verifier).with_cert_resolver(Arc::new(key)))
 }
 
-/// What servers are greeted with.
+/// The client configuration.
 pub(super) fn client(options: &TlsOptions) -> Result<ClientConfig, TlsError> {
     let provider = provider(options)?;
     let (_, authorities) = authorities(options, &provider)?;
@@ -51,7 +51,7 @@ pub(super) fn client(options: &TlsOptions) -> Result<ClientConfig, TlsError> {
 pub(super) fn provider(options: &TlsOptions) -> Result<Arc<CryptoProvider>, TlsError> {
     let mut provider = aws_lc_rs::default_provider();
     if !options.cipher_suites.is_empty() {
-        // rustls tells those of TLS 1.3 from the others by their names; Java doesn't.
+        // rustls gives TLS 1.3 cipher suites their own name prefix; Java doesn't.
         let name = |suite: &rustls::SupportedCipherSuite| {
             suite.suite().as_str().unwrap_or_default().replacen("TLS13_", "TLS_", 1)
         };
@@ -83,7 +83,7 @@ fn versions(options: &TlsOptions) -> Result<Vec<&'static SupportedProtocolVersio
     }
 }
 
-/// Those whom the trust store names, and the setting that says where it is.
+/// The CAs in the trust store, and the name of the setting that specifies it.
 pub(super) fn authorities<'a>(
     options: &'a TlsOptions,
     provider: &CryptoProvider,
@@ -102,7 +102,7 @@ pub(super) fn authorities<'a>(
     Ok((&store.setting, authorities))
 }
 
-/// The first key of a store that has a certificate there, with those that vouch for it.
+/// The first key in a store that has a certificate, with its certificate chain.
 pub(super) fn certified_key(store: &Store, provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
     let refuse = |reason: &str| TlsError::new(&store.setting, reason);
     let Contents { keys, certificates, locked, .. } = store.open()?;
@@ -127,7 +127,7 @@ pub(super) fn certified_key(store: &Store, provider: &CryptoProvider) -> Result<
     Err(refuse("the key store has no certificate for its private key; add the matching certificate"))
 }
 
-/// A certificate with those that vouch for it, as far as they are known, in their order.
+/// Orders a certificate and its known issuers into a chain.
 fn chain(own: &CertificateDer<'static>, known: &[CertificateDer<'static>]) -> Vec<CertificateDer<'static>> {
     let mut chain = vec![own.clone()];
     while let Some(issuer) = chain.last().and_then(|last| issuer(last, known)) {

@@ -1,7 +1,7 @@
-//! TLS of both doors and between nodes.
+//! TLS for the ZooKeeper and Kafka listeners, and between nodes.
 //!
-//! [`TlsServer`] and [`TlsClient`] are what connections are made with, by [`TlsOptions`]: `store` reads keys and certificates, `verify` judges those of
-//! the other side, and `renewal` notices when files have changed.
+//! [`TlsServer`] and [`TlsClient`] establish connections according to [`TlsOptions`]. `store` reads keys and certificates,
+//! `verify` validates the peer's certificates, and `renewal` reloads changed files.
 mod check;
 mod config;
 mod expiry;
@@ -28,25 +28,25 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-/// How long a handshake may take. Whoever needs longer is not worth the place.
+/// The handshake timeout. A slower peer would only tie up a connection slot.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What clients are greeted with.
+/// The server side of TLS.
 #[derive(Debug)]
 pub struct TlsServer {
     current: ArcSwap<Current<ServerConfig>>,
 }
 
 impl TlsServer {
-    /// Greets clients as this says.
+    /// A server with a fixed configuration.
     pub fn new(config: Arc<ServerConfig>) -> TlsServer {
         TlsServer { current: Current::fixed(config).into() }
     }
 
-    /// Greets clients as the options say. Files that change are read anew.
+    /// A server that is configured from `options` and reloads changed files.
     ///
     /// # Errors
-    /// A store can't be used, or nothing that is allowed is safe.
+    /// A store is unusable, or none of the allowed protocols or cipher suites is secure.
     pub fn open(options: &TlsOptions) -> Result<TlsServer, TlsError> {
         Current::open(options, config::server).map(|current| TlsServer { current: current.into() })
     }
@@ -56,37 +56,38 @@ impl TlsServer {
         self.current.store(other.current.load_full());
     }
 
-    /// Looks at the files now, and not within a minute.
+    /// Checks for changed files immediately, instead of within a minute.
     pub async fn look_at_files(&self) {
         self.current.load_full().look().await;
     }
 
-    /// Answers the handshake of a client that has connected.
+    /// Performs the server side of the handshake.
     ///
     /// # Errors
-    /// It took too long, or the client doesn't speak TLS, wants what isn't allowed, proves nothing where it has to, or has gone.
+    /// The handshake times out, or the client doesn't use TLS, offers only disallowed parameters, lacks a required certificate,
+    /// or disconnects.
     pub async fn accept(&self, socket: TcpStream) -> io::Result<TlsStream> {
         let config = self.current.load_full().get().await;
         tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsStream::accept(socket, config)).await?
     }
 }
 
-/// What servers are greeted with.
+/// The client side of TLS.
 #[derive(Debug)]
 pub struct TlsClient {
     current: ArcSwap<Current<ClientConfig>>,
 }
 
 impl TlsClient {
-    /// Greets servers as this says.
+    /// A client with a fixed configuration.
     pub fn new(config: Arc<ClientConfig>) -> TlsClient {
         TlsClient { current: Current::fixed(config).into() }
     }
 
-    /// Greets servers as the options say. Files that change are read anew.
+    /// A client that is configured from `options` and reloads changed files.
     ///
     /// # Errors
-    /// A store can't be used, or nothing that is allowed is safe.
+    /// A store is unusable, or none of the allowed protocols or cipher suites is secure.
     pub fn open(options: &TlsOptions) -> Result<TlsClient, TlsError> {
         Current::open(options, config::client).map(|current| TlsClient { current: current.into() })
     }
@@ -96,15 +97,15 @@ impl TlsClient {
         self.current.store(other.current.load_full());
     }
 
-    /// Looks at the files now, and not within a minute.
+    /// Checks for changed files immediately, instead of within a minute.
     pub async fn look_at_files(&self) {
         self.current.load_full().look().await;
     }
 
-    /// Begins the handshake with a host that it has connected to.
+    /// Performs the client side of the handshake on a connected socket.
     ///
     /// # Errors
-    /// It took too long, or the server isn't who it is to be, wants what isn't allowed, or has gone.
+    /// The handshake times out, or the server fails verification, requires disallowed parameters, or disconnects.
     pub async fn connect(&self, socket: TcpStream, host: &str) -> io::Result<TlsStream> {
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             io::Error::new(io::ErrorKind::InvalidInput, format!("invalid server name {host}"))

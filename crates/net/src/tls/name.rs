@@ -1,9 +1,10 @@
-//! The subject of a certificate as Java writes it by RFC 2253. Rules and ACLs are written for exactly that text, so its oddities are kept.
+//! Formats a certificate's subject as Java does for RFC 2253. Mapping rules and ACLs match exactly that text, so its quirks are
+//! preserved.
 use std::fmt::Write as _;
 use x509_parser::asn1_rs::{Tag, ToDer as _};
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
-/// The attributes that have a name; others go by their number.
+/// The attributes that have a keyword; others are written as an OID.
 const KEYWORDS: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -15,10 +16,10 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.1", "UID"),
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
-/// What stands behind a backslash, wherever it is.
+/// The characters that are escaped with a backslash in any position.
 const ESCAPED: &str = ",=+<>#;\"\\";
 
-/// The subject of a certificate, the most particular part first; none if it is no certificate.
+/// The subject of a certificate, most specific RDN first; `None` if it is not a certificate.
 pub(super) fn subject(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
     Some(written(certificate.subject()))
@@ -84,7 +85,7 @@ fn attribute(attribute: &AttributeTypeAndValue<'_>) -> String {
 fn escaped(value: &str) -> String {
     let is_blank = |c: char| matches!(c, ' ' | '\r');
     let inner = value.trim_matches(is_blank);
-    // Of a value that is nothing but blanks all are in front.
+    // In a value that consists only of spaces, all of them count as leading.
     let lead = value.len() - value.trim_start_matches(is_blank).len();
     let mut text = String::with_capacity(value.len());
     for (at, c) in value.char_indices() {
@@ -105,9 +106,9 @@ fn escaped(value: &str) -> String {
 mod tests {
     use super::*;
 
-    /// What Java 17 says of the same values.
+    /// The expected values are the output of Java 17.
     #[test]
-    fn what_has_a_meaning_is_escaped() {
+    fn special_characters_are_escaped() {
         assert_eq!(escaped("a=b#c+d,e;f<g>h\\i\"j/k'l"), r#"a\=b\#c\+d\,e\;f\<g\>h\\i\"j/k'l"#);
         assert_eq!(escaped(" x y  "), r"\ x y\ \ ");
         assert_eq!(escaped("  "), r"\ \ ");

@@ -1,32 +1,32 @@
-//! What one end of TLS connections is told: its own key, whom it trusts, and how it speaks.
+//! The configuration of a TLS endpoint: its key, its trusted certificates, and its protocols and cipher suites.
 use security::Secret;
 use std::path::PathBuf;
 
-/// What one end of TLS connections is told.
+/// The configuration of a TLS endpoint.
 #[derive(Clone, Debug, Default)]
 pub struct TlsOptions {
-    /// This end's key with its certificates. A server can't do without.
+    /// This endpoint's key and certificate chain. Required for a server.
     pub key_store: Option<Store>,
-    /// The certificates of those whose word counts. A client can't do without, nor can a server that asks for certificates.
+    /// The trusted certificates. Required for a client, and for a server that requests client certificates.
     pub trust_store: Option<Store>,
-    /// Whether a server asks its clients for certificates.
+    /// Whether a server requests client certificates.
     pub client_auth: ClientAuth,
-    /// The versions that may be spoken, by Java's names, such as `TLSv1.3`. None stands for all that are safe.
+    /// The enabled protocol versions by their Java names, such as `TLSv1.3`. Empty means all secure ones.
     pub protocols: Vec<String>,
-    /// The cipher suites that may be used, by Java's names. None stands for all that are safe.
+    /// The enabled cipher suites by their Java names. Empty means all secure ones.
     pub cipher_suites: Vec<String>,
-    /// Whether a server's certificate must name the host that a client connects to.
+    /// Whether a client verifies the host name in the server's certificate.
     pub checks_names: bool,
 }
 
-/// Keys and certificates. Whether they are PEM, PKCS12 or JKS is told by their bytes.
+/// A key store or trust store. The format (PEM, PKCS12 or JKS) is detected from the content.
 #[derive(Clone, Debug)]
 pub struct Store {
-    /// The setting that says where they are, for messages: `ssl.keystore.location`.
+    /// The name of the setting that specifies the store, for messages: `ssl.keystore.location`.
     pub setting: String,
-    /// Where they are.
+    /// The location of the store.
     pub source: StoreSource,
-    /// The password of the store, which is that of its keys, too, unless they have their own.
+    /// The password of the store, and of its keys unless they have their own.
     pub password: Option<Password>,
     /// The password of the keys.
     pub key_password: Option<Password>,
@@ -50,20 +50,20 @@ pub enum Password {
     File(PathBuf),
 }
 
-/// Whether a server asks its clients for certificates.
+/// Whether a server requests client certificates.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// It doesn't ask.
+    /// No certificate is requested.
     #[default]
     None,
-    /// It asks. Who has none may come in all the same.
+    /// A certificate is requested, but clients without one are accepted.
     Requested,
-    /// Who has none is refused.
+    /// Clients without a certificate are rejected.
     Required,
 }
 
 impl ClientAuth {
-    /// Reads Kafka's words (`none`, `requested`, `required`) and ZooKeeper's (`none`, `want`, `need`).
+    /// Parses Kafka's values (`none`, `requested`, `required`) and ZooKeeper's (`none`, `want`, `need`).
     pub fn from_name(name: &str) -> Option<ClientAuth> {
         match name.trim().to_ascii_lowercase().as_str() {
             "none" => Some(ClientAuth::None),
@@ -74,7 +74,7 @@ impl ClientAuth {
     }
 }
 
-/// Why TLS can't be had with these options.
+/// Why the TLS options are unusable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{setting}: {reason}")]
 pub struct TlsError {

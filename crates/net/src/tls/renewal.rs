@@ -1,7 +1,7 @@
-//! What connections are made with, kept as new as its files.
+//! Reloads a TLS configuration when its files change.
 //!
-//! Invariants: files are looked at when a connection or a scrape needs them, at most once in [`POLL_INTERVAL`]; what can't be used changes nothing and is told
-//! once; connections that there are keep what they began with.
+//! Invariants: files are checked when a connection or a scrape needs them, at most once per [`POLL_INTERVAL`]. Unusable files
+//! change nothing and are reported once. Existing connections keep their configuration.
 use super::expiry::{self, CertificateExpiries, Loaded};
 use super::options::{TlsError, TlsOptions};
 use super::store::read_file;
@@ -12,17 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long changed files may be unknown.
+/// The maximum delay before changed files are detected.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// What connections are made with.
+/// The current TLS configuration.
 #[derive(Debug)]
 pub(super) struct Current<C> {
     config: ArcSwap<C>,
     origin: Option<Origin<C>>,
 }
 
-/// What it is made of.
+/// The inputs from which the configuration is built.
 #[derive(Debug)]
 struct Origin<C> {
     options: TlsOptions,
@@ -30,7 +30,7 @@ struct Origin<C> {
     looked: Mutex<Looked>,
 }
 
-/// What the files were when they were last looked at.
+/// The state of the files at the last check.
 #[derive(Debug)]
 struct Looked {
     at: Instant,
@@ -38,11 +38,11 @@ struct Looked {
     expiries: CertificateExpiries,
 }
 
-/// The content of each file, as far as it can be read.
+/// The content of each file, if it is readable.
 #[derive(PartialEq, Eq)]
 struct Files(Vec<Option<Vec<u8>>>);
 
-/// Keys are among them.
+/// Omits the content, which includes private keys.
 impl std::fmt::Debug for Files {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} files", self.0.len())
@@ -57,17 +57,17 @@ impl Files {
 }
 
 impl<C: Send + Sync + 'static> Current<C> {
-    /// Always the same.
+    /// A configuration that never changes.
     pub(super) fn fixed(config: Arc<C>) -> Arc<Current<C>> {
         Arc::new(Current { config: ArcSwap::new(config), origin: None })
     }
 
-    /// What `make` makes of the options, and of what their files become.
+    /// A configuration that `make` builds from the options, and rebuilds when their files change.
     pub(super) fn open(
         options: &TlsOptions,
         make: fn(&TlsOptions) -> Result<C, TlsError>,
     ) -> Result<Arc<Current<C>>, TlsError> {
-        // Before they are used: a change in between is found at the next look.
+        // Read the files before using them, so that a change in between is detected by the next check.
         let files = Files::read(options);
         let config = ArcSwap::from_pointee(make(options)?);
         let looked = Mutex::new(Looked { at: Instant::now(), files, expiries: expiry::read(options) });
@@ -77,7 +77,7 @@ impl<C: Send + Sync + 'static> Current<C> {
         Ok(current)
     }
 
-    /// What the next connection is made with.
+    /// The configuration for the next connection.
     pub(super) async fn get(self: &Arc<Current<C>>) -> Arc<C> {
         if self.is_due() {
             self.look().await;
@@ -85,14 +85,14 @@ impl<C: Send + Sync + 'static> Current<C> {
         self.config.load_full()
     }
 
-    /// Looks at the files.
+    /// Checks the files for changes.
     pub(super) async fn look(self: &Arc<Current<C>>) {
         let current = self.clone();
-        // It ends early only with the runtime.
+        // This fails only when the runtime shuts down.
         let _ended = tokio::task::spawn_blocking(move || current.look_now()).await;
     }
 
-    /// Whether it is time to look at the files; whoever hears that has to do it.
+    /// Whether a check of the files is due. A caller that gets true must perform it.
     fn is_due(&self) -> bool {
         self.origin.as_ref().is_some_and(|origin| {
             let mut looked = origin.looked.lock();

@@ -1,7 +1,7 @@
-//! One end of a TLS connection without its socket: what came from the other side goes in, what it is to get comes out.
+//! One end of a TLS connection, without I/O: it consumes the bytes from the peer and produces the bytes to send.
 //!
-//! Invariants: nothing is held that was taken; what the other side makes us hold is bounded by [`UNREAD_BYTES_MAX`] and by what [`Session::seal`]
-//! was given; after an error the session says nothing but why.
+//! Invariants: consumed data is not retained. The memory that the peer can make it hold is bounded by [`UNREAD_BYTES_MAX`] and by
+//! the input of [`Session::seal`]. After an error the session sends only an alert.
 use bytes::{Buf, BufMut, BytesMut};
 use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -11,14 +11,14 @@ use rustls::{ClientConfig, ServerConfig};
 use std::io::IoSlice;
 use std::sync::Arc;
 
-/// The longest record, of which each has some bytes around it.
+/// The maximum payload of a TLS record.
 const RECORD_BYTES: usize = 16 << 10;
-/// More than the bytes around a record, in every version and cipher.
+/// An upper bound on the overhead of a record, for every version and cipher.
 const RECORD_OVERHEAD: usize = 64;
-/// What may lie here unread: the longest message of a handshake, and a read behind it.
+/// The limit on buffered input: the largest handshake message plus one read.
 const UNREAD_BYTES_MAX: usize = 160 << 10;
 
-/// Why a session is over.
+/// Why a session failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SessionError {
     #[error("{}", super::verify::describe(.0))]
@@ -29,60 +29,60 @@ pub(crate) enum SessionError {
     Exhausted,
 }
 
-/// Which end it is.
+/// The client or server side.
 enum End {
     Server(UnbufferedServerConnection),
     Client(UnbufferedClientConnection),
 }
 
-/// What is to be done with the session once it is ready for it.
+/// The operation to perform once the session is ready for it.
 enum Task<'a> {
-    /// Nothing: only what has arrived is of interest.
+    /// Only process the received data.
     Read,
-    /// This goes to the other side.
+    /// Encrypt this data for the peer.
     Seal(&'a [u8]),
-    /// There will be nothing more.
+    /// Send `close_notify`.
     Close,
 }
 
-/// Where a session stands after a step.
+/// The state of a session after a step.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Step {
     /// There may be more to do.
     More,
-    /// The handshake needs something of the other side.
+    /// The handshake needs data from the peer.
     Blocked,
-    /// The handshake is done, and the task.
+    /// The handshake and the task are complete.
     Ready,
-    /// The other side says that there will be nothing more.
+    /// The peer has sent `close_notify`.
     Ended,
-    /// Neither side has anything more to say.
+    /// Both sides have closed.
     Closed,
 }
 
 /// The session.
 pub(crate) struct Session {
     end: End,
-    /// What came from the socket and isn't opened.
+    /// Received data that is not decrypted yet.
     unread: BytesMut,
-    /// What was opened and nobody had room for.
+    /// Decrypted data that did not fit into the caller's buffer.
     opened: BytesMut,
-    /// What the socket is to get.
+    /// Encrypted data to write to the socket.
     unsent: BytesMut,
     is_ready: bool,
-    /// Whether the other side has said that there will be nothing more.
+    /// Whether the peer has sent `close_notify`.
     is_closed: bool,
-    /// Whether there may be something to open in what is unread.
+    /// Whether `unread` may contain a complete record.
     has_more: bool,
 }
 
 impl Session {
-    /// The end that was connected to.
+    /// The server side of a session.
     pub(crate) fn server(config: Arc<ServerConfig>) -> Result<Session, rustls::Error> {
         UnbufferedServerConnection::new(config).map(|end| Session::new(End::Server(end)))
     }
 
-    /// The end that connects.
+    /// The client side of a session.
     pub(crate) fn client(
         config: Arc<ClientConfig>,
         name: ServerName<'static>,
@@ -107,12 +107,12 @@ impl Session {
         self.is_ready
     }
 
-    /// Whether [`Session::open`] may have something to tell without another read of the socket.
+    /// Whether [`Session::open`] may have a result without another read from the socket.
     pub(crate) fn has_news(&self) -> bool {
         !self.opened.is_empty() || self.has_more || self.is_closed
     }
 
-    /// The certificates that the other side has shown, its own first.
+    /// The peer's certificate chain, leaf first.
     pub(crate) fn certificates(&self) -> &[CertificateDer<'static>] {
         let shown = match &self.end {
             End::Server(end) => end.peer_certificates(),
@@ -121,17 +121,17 @@ impl Session {
         shown.unwrap_or_default()
     }
 
-    /// Where bytes of the socket go; [`Session::open`] is to be called after each read.
+    /// The buffer for data from the socket. Call [`Session::open`] after each read.
     pub(crate) fn unread(&mut self) -> &mut BytesMut {
         &mut self.unread
     }
 
-    /// What the socket is to get.
+    /// The data to write to the socket.
     pub(crate) fn unsent(&mut self) -> &mut BytesMut {
         &mut self.unsent
     }
 
-    /// Gives back memory that holds nothing.
+    /// Frees empty buffers.
     pub(crate) fn shrink(&mut self) {
         for buffer in [&mut self.unread, &mut self.opened, &mut self.unsent] {
             if buffer.is_empty() && buffer.capacity() > 0 {
@@ -140,12 +140,12 @@ impl Session {
         }
     }
 
-    /// Goes on with the handshake as far as what has arrived allows.
+    /// Advances the handshake as far as the received data allows.
     pub(crate) fn shake(&mut self) -> Result<(), SessionError> {
         self.run(&Task::Read, &mut BytesMut::new().limit(0)).map(drop)
     }
 
-    /// Opens what has arrived into `room`; how many bytes that gave, and none if the other side has ended.
+    /// Decrypts the received data into `room`. Returns the number of bytes, or `None` if the peer has closed.
     pub(crate) fn open(&mut self, room: &mut impl BufMut) -> Result<Option<usize>, SessionError> {
         let before = room.remaining_mut();
         if !self.opened.is_empty() {
@@ -160,7 +160,7 @@ impl Session {
         Ok((count > 0 || step != Step::Closed).then_some(count))
     }
 
-    /// Puts the beginning of `slices` on its way, at most about `max` bytes; how many those were.
+    /// Encrypts a prefix of `slices` of at most about `max` bytes, and returns its length.
     pub(crate) fn seal(&mut self, slices: &[IoSlice<'_>], max: usize) -> Result<usize, SessionError> {
         let mut count = 0;
         let mut joined = Vec::new();
@@ -168,7 +168,7 @@ impl Session {
             if count >= max {
                 break;
             }
-            // Whole records are made where their bytes lie; small pieces share one.
+            // Full records are encrypted directly from their slice; small slices are joined into one record.
             if joined.is_empty() && slice.len() >= RECORD_BYTES {
                 let part = slice.get(..max - count).unwrap_or(slice);
                 self.put(&Task::Seal(part))?;
@@ -195,21 +195,21 @@ impl Session {
         Ok(count)
     }
 
-    /// Tells the other side that there will be nothing more.
+    /// Queues a `close_notify` alert.
     pub(crate) fn close(&mut self) -> Result<(), SessionError> {
         if self.is_ready && !self.is_closed { self.put(&Task::Close) } else { Ok(()) }
     }
 
-    /// Does something that needs a session that is ready, and keeps what arrived meanwhile.
+    /// Performs a task that needs a completed handshake, and buffers any data that is decrypted meanwhile.
     fn put(&mut self, task: &Task<'_>) -> Result<(), SessionError> {
         let mut opened = std::mem::take(&mut self.opened);
         let outcome = self.run(task, &mut opened);
-        // What had no room is behind what had, and there is room for all.
+        // `opened` served as the output buffer. It grows as needed, so nothing overflowed and the order is preserved.
         self.opened = opened;
         outcome.map(drop)
     }
 
-    /// Takes steps until there is nothing more to do.
+    /// Runs steps until there is nothing more to do.
     fn run(&mut self, task: &Task<'_>, room: &mut impl BufMut) -> Result<Step, SessionError> {
         loop {
             let mut work = Work { task, room, opened: &mut self.opened, unsent: &mut self.unsent };
@@ -222,7 +222,7 @@ impl Session {
                 Ok(Step::More) if self.opened.is_empty() || !matches!(task, Task::Read) => {}
                 Ok(Step::Ended) => self.is_closed = true,
                 Ok(step) => {
-                    // Nothing is opened before the handshake is done; what came together with its end is.
+                    // Decrypted data implies that the handshake is complete: it can arrive along with the last handshake message.
                     self.is_ready |= step == Step::Ready || !self.opened.is_empty();
                     self.has_more = step == Step::More;
                     if self.unread.len() > UNREAD_BYTES_MAX {
@@ -238,7 +238,7 @@ impl Session {
         }
     }
 
-    /// Puts on its way why the session is over.
+    /// Queues the alert that reports the failure to the peer.
     fn explain(&mut self) {
         let mut nobody = BytesMut::new();
         let mut work =
@@ -260,7 +260,7 @@ struct Work<'a, R> {
 }
 
 impl<R: BufMut> Work<'_, R> {
-    /// Does what the session's state asks for; how much of the unread bytes is done with.
+    /// Performs the action that the session's state requires. Returns the number of input bytes consumed.
     fn step<D>(&mut self, status: UnbufferedStatus<'_, '_, D>) -> (usize, Result<Step, SessionError>) {
         let UnbufferedStatus { mut discard, state } = status;
         let step = match state {
@@ -286,21 +286,21 @@ impl<R: BufMut> Work<'_, R> {
                 .map(|()| Step::More)
             }
             Ok(ConnectionState::TransmitTlsData(data)) => {
-                // It lies in front of whatever is sealed next.
+                // The data is already in the send buffer, ahead of the next record.
                 data.done();
                 Ok(Step::More)
             }
             Ok(ConnectionState::WriteTraffic(traffic)) => self.write(traffic).map(|()| Step::Ready),
             Ok(ConnectionState::PeerClosed) => Ok(Step::Ended),
             Ok(ConnectionState::Closed) => Ok(Step::Closed),
-            // Data before the end of a handshake is switched off.
+            // Early data is disabled.
             Ok(_) => Ok(Step::Blocked),
             Err(error) => Err(error.into()),
         };
         (discard, step)
     }
 
-    /// Hands on what was opened, and keeps what finds no room.
+    /// Passes decrypted data to the caller, and buffers what does not fit.
     fn take(&mut self, payload: &[u8]) {
         let fits = if self.opened.is_empty() { payload.len().min(self.room.remaining_mut()) } else { 0 };
         self.room.put_slice(&payload[..fits]);
@@ -327,14 +327,14 @@ impl<R: BufMut> Work<'_, R> {
     }
 }
 
-/// What became of an attempt to write into some room.
+/// The result of an attempt to write into a buffer.
 enum Put {
     Done(usize),
     Needs(usize),
     Exhausted,
 }
 
-/// Lets `write` put bytes behind those of `buffer`, with more room if it says so.
+/// Lets `write` append to `buffer`, and retries with more space if it requires that.
 fn put(
     buffer: &mut BytesMut,
     size: usize,

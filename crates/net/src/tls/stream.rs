@@ -1,7 +1,8 @@
-//! A socket with a TLS session, which is used like a plain one: wait until it is ready, then read or write what goes at once.
+//! A socket with a TLS session, used like a plain one: wait for readiness, then read or write without blocking.
 //!
-//! Invariants: what a write took is on its way as soon as the socket takes it, whoever waits for whatever ([`TlsStream::ready`]); a connection
-//! that waits holds no buffers; a handshake takes no longer than its caller allows and no more memory than a session holds unread.
+//! Invariants: data that a write accepted is sent as soon as the socket is writable, regardless of which readiness a task waits
+//! for ([`TlsStream::ready`]). An idle connection holds no buffers. A handshake takes no longer than its caller allows, and no
+//! more memory than a session's input limit.
 use super::session::{Session, SessionError};
 use base::Mutex;
 use bytes::{Buf as _, BufMut};
@@ -13,32 +14,32 @@ use tokio::io::{Interest, Ready};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 
-/// How much is asked of the socket at once: several records.
+/// The read size: several records.
 const READ_BYTES: usize = 64 << 10;
-/// How much a write takes at most, and what may lie here unsent beside the answers of a handshake.
+/// The maximum size of one write, and so of the unsent data apart from handshake messages.
 const WRITE_BYTES: usize = 128 << 10;
 
-/// The socket.
+/// A TLS connection.
 pub struct TlsStream {
     socket: TcpStream,
     session: Mutex<Session>,
-    /// Notified when a write has left something unsent, which whoever waits for the socket has to send.
+    /// Notified when a write leaves unsent data, which the task that waits on the socket must send.
     left: Notify,
 }
 
 impl TlsStream {
-    /// Answers the handshake of who has connected. Can take for ever.
+    /// Performs the server side of the handshake, without a timeout.
     ///
     /// # Errors
-    /// The other side doesn't speak TLS, wants what isn't allowed, proves nothing where it has to, or has gone.
+    /// The client doesn't use TLS, offers only disallowed parameters, lacks a required certificate, or disconnects.
     pub async fn accept(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<TlsStream> {
         TlsStream::shake_hands(socket, Session::server(config)).await
     }
 
-    /// Begins the handshake with the server of this name. Can take for ever.
+    /// Performs the client side of the handshake with the server `name`, without a timeout.
     ///
     /// # Errors
-    /// The server isn't who it is to be, wants what isn't allowed, or has gone.
+    /// The server fails verification, requires disallowed parameters, or disconnects.
     pub async fn connect(
         socket: TcpStream,
         config: Arc<ClientConfig>,
@@ -55,7 +56,7 @@ impl TlsStream {
         let stream = TlsStream { socket, session, left: Notify::new() };
         loop {
             let outcome = stream.session.lock().shake();
-            // What it says to a failure, too.
+            // This also sends the alert after a failure.
             while !stream.send()? {
                 stream.socket.writable().await?;
             }
@@ -72,12 +73,13 @@ impl TlsStream {
         }
     }
 
-    /// The certificates that the other side has shown, its own first; none if it has none.
+    /// The peer's certificate chain, leaf first; empty if it presented none.
     pub fn certificates(&self) -> Vec<CertificateDer<'static>> {
         self.session.lock().certificates().to_vec()
     }
 
-    /// The subject of the other side's certificate, as Java writes it by RFC 2253: `CN=ann,OU=payments,O=Shop,C=DE`. None if it has shown none.
+    /// The subject of the peer's certificate in Java's RFC 2253 format: `CN=ann,OU=payments,O=Shop,C=DE`. `None` if it presented
+    /// none.
     pub fn subject(&self) -> Option<String> {
         super::name::subject(self.session.lock().certificates().first()?)
     }
@@ -87,12 +89,12 @@ impl TlsStream {
         Ok(TlsStream { socket: crate::move_socket(self.socket, runtime)?, ..self })
     }
 
-    /// The socket below.
+    /// The underlying socket.
     pub fn socket(&self) -> &TcpStream {
         &self.socket
     }
 
-    /// Waits until there may be something to read, or a write may take something. Can be dropped halfway.
+    /// Waits until the connection may be readable or writable. Cancel safe.
     ///
     /// # Errors
     /// The connection has failed.
@@ -119,10 +121,10 @@ impl TlsStream {
         }
     }
 
-    /// Takes what has arrived; 0 is the end.
+    /// Reads the available data without blocking. Returns 0 at end of stream.
     ///
     /// # Errors
-    /// `WouldBlock` if nothing has; else the connection has failed.
+    /// `WouldBlock` if no data is available; otherwise the connection has failed.
     pub fn try_read_buf(&self, room: &mut impl BufMut) -> io::Result<usize> {
         let mut session = self.session.lock();
         loop {
@@ -131,22 +133,22 @@ impl TlsStream {
                 Ok(Some(0)) => {}
                 Ok(Some(count)) => return Ok(count),
                 Err(error) => {
-                    // The other side learns why, if it can.
+                    // Send the alert, if possible.
                     let _explained = self.send_of(&mut session);
                     return Err(invalid(error));
                 }
             }
-            // Java's clients end without a word, and lose nothing by it: frames tell their lengths.
+            // Java clients close without `close_notify`. That is safe, because frames are length-prefixed.
             if self.receive(&mut session)? == 0 {
                 return Ok(0);
             }
         }
     }
 
-    /// Puts the beginning of these bytes on its way; how many.
+    /// Writes a prefix of the slices without blocking, and returns its length.
     ///
     /// # Errors
-    /// `WouldBlock` if earlier ones have not gone; else the connection has failed.
+    /// `WouldBlock` if earlier data is still unsent; otherwise the connection has failed.
     pub fn try_write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         let mut session = self.session.lock();
         if !self.send_of(&mut session)? {
@@ -159,7 +161,7 @@ impl TlsStream {
         Ok(count)
     }
 
-    /// Sends what is left and says that there will be nothing more.
+    /// Sends the remaining data and `close_notify`.
     ///
     /// # Errors
     /// The connection has failed.
@@ -177,7 +179,7 @@ impl TlsStream {
         self.socket.try_read_buf(unread)
     }
 
-    /// Sends what the socket takes at once; whether that was all.
+    /// Sends as much as the socket accepts. Returns whether everything was sent.
     fn send(&self) -> io::Result<bool> {
         self.send_of(&mut self.session.lock())
     }

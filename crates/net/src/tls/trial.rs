@@ -10,8 +10,8 @@ use std::sync::Arc;
 /// TLS 1.3 with a HelloRetryRequest takes three round trips.
 const ROUND_TRIPS_MAX: usize = 4;
 
-/// Connects a client to a server and returns the subject of the certificate that the server saw, if it asked for one. Without a `host`, the
-/// server's name is not verified. Reads the stores from disk.
+/// Connects a client to a server and returns the subject of the certificate that the server saw, if it requested one. Without a
+/// `host`, the server's name is not verified. Reads the stores from disk.
 ///
 /// # Errors
 /// A store cannot be loaded, or one side rejects the other.

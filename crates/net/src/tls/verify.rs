@@ -81,7 +81,7 @@ impl Authorities {
         }
     }
 
-    /// Whether whoever holds the certificate's key has signed this, in a handshake of TLS 1.2.
+    /// Verifies a TLS 1.2 handshake signature against the certificate's key.
     fn check_tls12(
         &self,
         message: &[u8],
@@ -154,7 +154,7 @@ pub(super) fn key_of(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKe
     Ok(SubjectPublicKeyInfoDer::from(parse(certificate)?.public_key().raw.to_vec()))
 }
 
-/// Judges the certificates of clients.
+/// Verifies client certificates.
 #[derive(Debug)]
 pub(super) struct Clients {
     pub(super) authorities: Authorities,
@@ -205,11 +205,11 @@ impl ClientCertVerifier for Clients {
     }
 }
 
-/// Judges the certificates of servers.
+/// Verifies server certificates.
 #[derive(Debug)]
 pub(super) struct Servers {
     pub(super) authorities: Authorities,
-    /// Whether a certificate must name the host that was connected to.
+    /// Whether the host name is verified.
     pub(super) checks_names: bool,
 }
 
@@ -252,7 +252,7 @@ impl ServerCertVerifier for Servers {
     }
 }
 
-/// Whether the certificate is that of this host: by its alternative names, and by its CN if those name no host.
+/// Verifies the host name against the subject alternative names, or against the CN if they contain no host name.
 pub(super) fn check_name(der: &CertificateDer<'_>, name: &ServerName<'_>) -> Result<(), Error> {
     let certificate = Certificate::parse(der)?;
     let (mut hosts, mut addresses) = (Vec::from_iter(certificate.fallback_host_name()), Vec::new());
@@ -279,10 +279,10 @@ pub(super) fn check_name(der: &CertificateDer<'_>, name: &ServerName<'_>) -> Res
     }
 }
 
-/// Whether a name, whose first part may be `*`, is that of the host.
+/// Whether a name, whose first label may be `*`, matches the host.
 fn fits(name: &str, host: &str) -> bool {
     match name.strip_prefix("*.") {
-        // As everywhere, `*.com` is nobody's.
+        // As elsewhere, `*.com` matches nothing.
         Some(domain) => {
             domain.contains('.')
                 && host.split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain))
@@ -296,7 +296,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_stands_for_one_part_of_a_name() {
+    fn a_wildcard_matches_exactly_one_label() {
         assert!(fits("Node1.example", "node1.example") && fits("*.shop.example", "node1.Shop.example"));
         for (name, host) in [
             ("*.example", "node1.example"),

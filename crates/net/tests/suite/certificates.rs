@@ -1,5 +1,5 @@
-//! Keys and certificates as people have them: every kind of store, and certificates that are odd or wrong. OpenSSL and keytool make what `rcgen`
-//! doesn't.
+//! Real-world keys and certificates: every store format, and unusual or invalid certificates. OpenSSL and keytool create those
+//! that `rcgen` can't.
 use net::{
     ClientAuth, Password, Store, StoreSource, Stream, TlsClient, TlsError, TlsOptions, TlsServer, TlsStream,
 };
@@ -15,10 +15,10 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::net::{TcpListener, TcpStream};
 
-/// Long enough for the slowest machine; only failures take it.
+/// Long enough for the slowest host; only failing tests reach it.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A folder with `ca.pem`, `ca.key`, and what that authority has signed.
+/// A directory with `ca.pem`, `ca.key`, and the certificates that this CA has signed.
 pub(crate) struct Directory {
     dir: TempDir,
     authority: CertifiedIssuer<'static, KeyPair>,
@@ -31,7 +31,7 @@ fn authority(name: &str) -> CertifiedIssuer<'static, KeyPair> {
     CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key")).expect("a certificate")
 }
 
-/// What a server of these names shows.
+/// The certificate parameters of a server with these names.
 pub(crate) fn named(names: &[&str]) -> CertificateParams {
     CertificateParams::new(names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>())
         .expect("names of hosts")
@@ -40,7 +40,7 @@ pub(crate) fn named(names: &[&str]) -> CertificateParams {
 impl Directory {
     pub(crate) fn new() -> Directory {
         let folder =
-            Directory { dir: tempfile::tempdir().expect("a folder"), authority: authority("authority") };
+            Directory { dir: tempfile::tempdir().expect("a directory"), authority: authority("authority") };
         folder.write("ca.pem", &folder.authority.pem());
         folder.write("ca.key", &folder.authority.key().serialize_pem());
         folder
@@ -58,14 +58,14 @@ impl Directory {
         std::fs::read_to_string(self.path().join(name)).expect("it is there")
     }
 
-    /// Writes a key and its certificate, signed by this folder's authority, into one PEM file.
+    /// Writes a key and its certificate, signed by this directory's CA, into one PEM file.
     pub(crate) fn sign(&self, name: &str, params: &CertificateParams) {
         let key = KeyPair::generate().expect("a key");
         let certificate = params.signed_by(&key, &self.authority).expect("a certificate");
         self.write(name, &(key.serialize_pem() + &certificate.pem()));
     }
 
-    /// Runs commands in the folder.
+    /// Runs commands in the directory.
     pub(crate) fn run(&self, script: &str) {
         let ran = Command::new("bash").args(["-ec", script]).current_dir(self.path()).output();
         let ran = ran.expect("there is a bash");
@@ -86,7 +86,7 @@ impl Directory {
         }
     }
 
-    /// A server with the key of this file, and a client that trusts the folder's authority.
+    /// A server with the key in this file, and a client that trusts the directory's CA.
     pub(crate) fn ends(&self, key: &str) -> (TlsOptions, TlsOptions) {
         let trust_store = Some(self.store("ca.pem", None, None));
         let client =
@@ -97,14 +97,14 @@ impl Directory {
     }
 }
 
-/// Greets a server at this name: what each side makes of it. Both have sent and read a byte if there is no error.
+/// Connects to a server under the name `host` and returns both ends. On success, each has sent and read a byte.
 async fn greet(server: &TlsServer, client: &TlsClient, host: &str) -> io::Result<(TlsStream, TlsStream)> {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("an address");
     let serve = async { server.accept(listener.accept().await.expect("a connection").0).await };
     let ask = async { client.connect(TcpStream::connect(address).await.expect("it is open"), host).await };
     let (served, asked) = tokio::time::timeout(TIMEOUT, async { tokio::join!(serve, ask) }).await?;
-    // A client whose certificate is refused hears it only later.
+    // A client whose certificate is rejected only finds out at its first read.
     let (asked, served) = (asked?, served?);
     Ok((served, asked))
 }
@@ -124,7 +124,7 @@ async fn refusal(ends: &(TlsOptions, TlsOptions), host: &str) -> String {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
-async fn stores_of_every_kind_give_the_same_key() {
+async fn all_store_formats_yield_the_same_key() {
     let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
     folder.run(
@@ -185,7 +185,7 @@ async fn stores_of_every_kind_give_the_same_key() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
-async fn trust_stores_of_every_kind_name_the_same_authority() {
+async fn all_trust_store_formats_yield_the_same_ca() {
     let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
     folder.run(
@@ -211,7 +211,7 @@ async fn trust_stores_of_every_kind_name_the_same_authority() {
         let client = with(folder.store(name, password, None));
         greet(&server, &client, "localhost").await.unwrap_or_else(|error| panic!("{name}: {error}"));
     }
-    // Who takes a key store for it trusts that key's certificate, and nobody else whom its authority has signed.
+    // A key store used as a trust store trusts that key's certificate, but no other certificate from the same CA.
     folder.sign("other.pem", &named(&["localhost"]));
     let other = TlsServer::open(&folder.ends("other.pem").0).expect("a server");
     for name in ["server.p12", "server.jks"] {
@@ -223,7 +223,7 @@ async fn trust_stores_of_every_kind_name_the_same_authority() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
-async fn what_is_wrong_with_a_store_is_told_without_its_secrets() {
+async fn store_errors_contain_no_secrets() {
     let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
     folder.run(
@@ -284,7 +284,7 @@ async fn what_is_wrong_with_a_store_is_told_without_its_secrets() {
 }
 
 #[tokio::test]
-async fn servers_are_who_their_certificates_say() {
+async fn server_certificates_are_verified() {
     let folder = Directory::new();
     folder.sign("named.pem", &named(&["node1.example", "127.0.0.1"]));
     folder.sign("star.pem", &named(&["*.shop.example"]));
@@ -297,7 +297,7 @@ async fn servers_are_who_their_certificates_say() {
     let mut wrong_use = named(&["node1.example"]);
     wrong_use.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     folder.sign("client.pem", &wrong_use);
-    // One whose authority is known only by another one.
+    // A certificate from an intermediate CA.
     let mut middle = CertificateParams::default();
     middle.distinguished_name.push(DnType::CommonName, "middle");
     middle.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -307,7 +307,7 @@ async fn servers_are_who_their_certificates_say() {
     let last = named(&["node1.example"]).signed_by(&key, &middle).expect("a certificate");
     folder.write("chain.pem", &(middle.pem() + &key.serialize_pem() + &last.pem()));
     folder.write("gap.pem", &(key.serialize_pem() + &last.pem()));
-    // One that nobody else vouches for.
+    // A self-signed certificate.
     let alone = authority("node1.example");
     folder.write("alone.pem", &(alone.key().serialize_pem() + &alone.pem()));
 
@@ -335,19 +335,19 @@ async fn servers_are_who_their_certificates_say() {
         let reason = refusal(&folder.ends(key), host).await;
         assert!(reason.contains(said), "{key} {host}: {reason}");
     }
-    // The names don't count if the client says so; who signed does.
+    // With host name verification disabled, the issuer is still verified.
     let (server, client) = folder.ends("named.pem");
     let careless = TlsOptions { checks_names: false, ..client };
-    meet(&(server, careless.clone()), "elsewhere").await.expect("nobody asks for its name");
+    meet(&(server, careless.clone()), "elsewhere").await.expect("the host name is not verified");
     refusal(&(folder.ends("alone.pem").0, careless.clone()), "elsewhere").await;
-    // A certificate that is trusted itself needs nobody else, though it could sign for others.
+    // A directly trusted certificate needs no issuer, even if it is a CA certificate.
     let pinned = TlsOptions { trust_store: Some(folder.store("alone.pem", None, None)), ..careless };
     let pinned = TlsOptions { checks_names: true, ..pinned };
     meet(&(folder.ends("alone.pem").0, pinned.clone()), "node1.example").await.expect("it is trusted itself");
     refusal(&(folder.ends("named.pem").0, pinned), "node1.example").await;
 }
 
-/// What makes certificates of version 1; newer ones of OpenSSL have to be asked for it.
+/// A script that creates version 1 certificates. Newer OpenSSL releases need an option for that.
 const VERSION_1: &str = "
     one() {
       openssl req -newkey rsa:2048 -nodes -keyout $1.key -out $1.csr -subj \"$2\"
@@ -362,7 +362,7 @@ const VERSION_1: &str = "
 
 #[tokio::test]
 #[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
-async fn certificates_of_version_1_prove_who_somebody_is() {
+async fn version_1_certificates_authenticate_clients() {
     let folder = Directory::new();
     let strange = authority("authority");
     folder.write("strange.pem", &strange.pem());
@@ -390,7 +390,7 @@ async fn certificates_of_version_1_prove_who_somebody_is() {
         let (served, _) =
             meet(&(server.clone(), with("ann.pem")), "node1.example").await.expect("it is signed");
         assert_eq!(served.subject().as_deref(), Some("CN=ann,OU=payments,O=Shop,C=DE"));
-        // Its authority has the right name and another key; or it is signed by somebody who may not.
+        // The issuer has the right name but another key, or is not allowed to sign certificates.
         for key in ["liar.pem", "child.pem"] {
             refusal(&(server.clone(), with(key)), "node1.example").await;
         }
@@ -399,7 +399,7 @@ async fn certificates_of_version_1_prove_who_somebody_is() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
-async fn clients_show_certificates_where_they_are_asked_to() {
+async fn clients_present_certificates_when_requested() {
     let folder = Directory::new();
     folder.sign("server.pem", &named(&["localhost"]));
     folder.run(
@@ -423,7 +423,7 @@ async fn clients_show_certificates_where_they_are_asked_to() {
             assert_eq!(subject.as_ref().map(Option::as_deref), expected, "{client_auth:?}: {met:?}");
         }
     }
-    // One from elsewhere is refused, also where none would do.
+    // An untrusted certificate is rejected, even where a certificate is optional.
     let strange = authority("strange");
     folder.write("strange.pem", &(strange.key().serialize_pem() + &strange.pem()));
     let strange = TlsOptions { key_store: Some(folder.store("strange.pem", None, None)), ..client };
@@ -431,7 +431,7 @@ async fn clients_show_certificates_where_they_are_asked_to() {
 }
 
 #[tokio::test]
-async fn changed_files_are_used_and_bad_ones_change_nothing() {
+async fn changed_files_are_reloaded_and_invalid_ones_are_ignored() {
     let folder = Directory::new();
     folder.sign("server.pem", &named(&["one.example"]));
     let (server, client) = folder.ends("server.pem");
@@ -451,16 +451,16 @@ async fn changed_files_are_used_and_bad_ones_change_nothing() {
     std::fs::remove_file(folder.path().join("server.pem")).expect("the disk works");
     server.look_at_files().await;
     greet(&server, &client, "two.example").await.expect("it keeps what it had");
-    // Whom a client trusts changes the same way.
+    // A client's trust store is reloaded in the same way.
     let other = authority("other");
     folder.write("ca.pem", &other.pem());
     client.look_at_files().await;
-    greet(&server, &client, "two.example").await.map(drop).expect_err("nobody vouches for it any more");
+    greet(&server, &client, "two.example").await.map(drop).expect_err("its CA is not trusted any more");
     assert!(first.try_write_vectored(&[io::IoSlice::new(b"still there")]).is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn certificates_change_under_load_and_nobody_notices() {
+async fn certificates_are_rotated_under_load_without_errors() {
     let folder = Directory::new();
     let renew = |number: usize| {
         let mut params = named(&["localhost"]);
@@ -472,7 +472,7 @@ async fn certificates_change_under_load_and_nobody_notices() {
     let ends =
         Arc::new((TlsServer::open(&server).expect("a server"), TlsClient::open(&client).expect("a client")));
     let (newest, mut seen) = tokio::sync::watch::channel(String::new());
-    // Each has one connection all the time, and makes new ones beside it.
+    // Each task keeps one connection open, and also opens new ones.
     let busy = [0, 1, 2].map(|_| {
         let (ends, newest) = (ends.clone(), newest.clone());
         tokio::spawn(async move {
@@ -487,13 +487,13 @@ async fn certificates_change_under_load_and_nobody_notices() {
         })
     });
     for number in 1..=10 {
-        // As somebody who copies a file leaves it for a moment.
+        // A partial file, as during a copy.
         folder.write("server.pem", &folder.read("server.pem")[..100]);
         ends.0.look_at_files().await;
         renew(number);
         ends.0.look_at_files().await;
         let is_new = seen.wait_for(|subject| *subject == format!("CN={number}"));
-        tokio::time::timeout(TIMEOUT, is_new).await.expect("timed out").expect("they go on");
+        tokio::time::timeout(TIMEOUT, is_new).await.expect("timed out").expect("the tasks continue");
     }
     drop(seen);
     for task in busy {

@@ -1,4 +1,4 @@
-//! Certificate chains as company CAs issue them, and chains that must not authenticate anybody. OpenSSL creates them.
+//! Certificate chains as company CAs issue them, and chains that must be rejected. OpenSSL creates them.
 use crate::certificates::{Directory, meet, named};
 use net::{ClientAuth, TlsOptions};
 

@@ -80,7 +80,7 @@ const DIFFERENCES: [(&str, &[&str]); 6] = [
 
 #[tokio::test]
 #[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and java")]
-async fn chains_are_validated_as_in_java_except_where_the_manual_says_so() {
+async fn chains_are_validated_as_in_java_except_as_documented() {
     let folder = create("");
     let mut expired = named(&[]);
     expired.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);

@@ -1,4 +1,4 @@
-//! The tests of the crate `net` from the outside, in one binary.
+//! The integration tests of the `net` crate, in one binary.
 mod certificates;
 mod chains;
 mod java_chains;

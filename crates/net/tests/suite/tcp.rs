@@ -1,4 +1,4 @@
-//! Calls over real sockets, against a server that does what each test says.
+//! Calls over real sockets, against a server that each test scripts.
 use kafka_wire::messages::heartbeat::{HeartbeatRequest, HeartbeatResponse};
 use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
 use kafka_wire::messages::{EnvelopeRequest, EnvelopeResponse, ProduceRequest};
@@ -9,11 +9,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 
-/// Long enough for the slowest machine; only failures take it.
+/// Long enough for the slowest host; only failing tests reach it.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const VERSION: i16 = 4;
 
-/// The bytes that answer the request with a correlation id.
+/// Builds the response bytes for a correlation ID.
 type Answer<'a> = &'a dyn Fn(i32) -> Vec<u8>;
 
 struct Server {
@@ -52,7 +52,7 @@ impl Connection {
         (header, request)
     }
 
-    /// The session that a heartbeat names; the tests number their calls with it.
+    /// The session ID in a heartbeat, which the tests use to number their calls.
     async fn number(&mut self) -> (i32, i32) {
         let (header, request) = self.request().await;
         let Request::Heartbeat(request) = request else { panic!("{request:?}") };
@@ -68,7 +68,7 @@ impl Connection {
         self.stream.write_all(bytes).await.expect("the other side reads");
     }
 
-    /// Waits for the other side to close, whatever it sends before.
+    /// Waits for the peer to close, discarding what it sends.
     async fn expect_close(&mut self) {
         let rest = async { while self.stream.read(&mut [0; 100]).await.is_ok_and(|count| count > 0) {} };
         tokio::time::timeout(TIMEOUT, rest).await.expect("the connection is closed in time");
@@ -103,10 +103,10 @@ async fn lost(calling: PendingCall) -> String {
 }
 
 #[tokio::test]
-async fn calls_are_sent_in_their_order_before_anyone_polls_them_and_answered_in_it() {
+async fn calls_are_sent_in_order_without_being_polled_and_complete_in_order() {
     let (server, tcp) = (Server::start().await, tcp());
     let mut calls: Vec<_> = (0..500).map(|number| call(&tcp, &server.address, number)).collect();
-    // Who stops waiting changes nothing for the others.
+    // Dropping one call does not affect the others.
     drop(calls.remove(1));
     let mut connection = server.accept().await;
     let mut ids = Vec::new();
@@ -124,7 +124,7 @@ async fn calls_are_sent_in_their_order_before_anyone_polls_them_and_answered_in_
 }
 
 #[tokio::test]
-async fn requests_carry_the_name_of_the_node_and_their_version() {
+async fn requests_carry_the_client_id_and_their_version() {
     let (server, tcp) = (Server::start().await, tcp());
     let calling = tcp.call(&server.address, Lane::Quorum, 2, request(1), TIMEOUT);
     let (header, _) = server.accept().await.request().await;
@@ -134,7 +134,7 @@ async fn requests_carry_the_name_of_the_node_and_their_version() {
 }
 
 #[tokio::test]
-async fn a_refused_connection_ends_all_calls_that_wait() {
+async fn a_refused_connection_fails_all_waiting_calls() {
     let server = Server::start().await;
     let (address, tcp) = (server.address.clone(), tcp());
     drop(server);
@@ -170,7 +170,7 @@ async fn a_node_that_comes_back_is_reached_again() {
 }
 
 #[tokio::test]
-async fn a_response_that_is_cut_in_the_middle_loses_all_calls() {
+async fn a_truncated_response_fails_all_calls() {
     let (server, tcp) = (Server::start().await, tcp());
     let (first, second) = (call(&tcp, &server.address, 1), call(&tcp, &server.address, 2));
     let mut connection = server.accept().await;
@@ -184,7 +184,7 @@ async fn a_response_that_is_cut_in_the_middle_loses_all_calls() {
 }
 
 #[tokio::test]
-async fn what_is_no_answer_ends_the_connection() {
+async fn an_invalid_response_closes_the_connection() {
     let (server, tcp) = (Server::start().await, tcp());
     let wrong_id = |id: i32| response(1).to_frame(VERSION, id + 1).expect("a good response").concat();
     let garbage =
@@ -216,7 +216,7 @@ async fn what_is_no_answer_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_response_that_nobody_asked_for_ends_the_connection() {
+async fn an_unsolicited_response_closes_the_connection() {
     let (server, tcp) = (Server::start().await, tcp());
     let calling = call(&tcp, &server.address, 1);
     let mut connection = server.accept().await;
@@ -237,7 +237,7 @@ async fn an_overdue_call_closes_the_connection_and_loses_the_others() {
     assert!(said.contains("timed out"), "{said}");
     lost(patient).await;
     connection.expect_close().await;
-    // The lane goes on with a new connection.
+    // The lane continues with a new connection.
     let calling = call(&tcp, &server.address, 3);
     let mut connection = server.accept().await;
     let (id, number) = connection.number().await;
@@ -268,7 +268,7 @@ async fn a_lane_takes_no_more_calls_than_its_limit() {
     let (server, tcp) = (Server::start().await, tcp());
     let calls: Vec<_> = (0..CALLS_MAX as i32).map(|number| call(&tcp, &server.address, number)).collect();
     assert_eq!(ended(call(&tcp, &server.address, -1)).await, Err(CallError::Busy(server.address.clone())));
-    // One that is answered makes room for one.
+    // A completed call makes room for one more.
     let mut connection = server.accept().await;
     let (id, number) = connection.number().await;
     connection.respond(id, number).await;
@@ -351,7 +351,7 @@ async fn calls_end_when_the_transport_is_dropped() {
 }
 
 #[tokio::test]
-async fn a_name_without_an_address_loses_the_call() {
+async fn an_unresolvable_host_name_fails_the_call() {
     let tcp = tcp();
     let nowhere = Address { host: "no-such-host.invalid".to_owned(), port: 1 };
     assert_eq!(lost(call(&tcp, &nowhere, 1)).await.split(':').next(), Some("no connection"));

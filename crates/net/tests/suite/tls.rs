@@ -1,4 +1,4 @@
-//! Connections with TLS are used like plain ones, whatever the other side does.
+//! TLS connections behave like plaintext ones, regardless of what the peer does.
 use net::{Stream, TlsClient, TlsServer};
 use rcgen::{CertificateParams, KeyPair};
 use rustls::pki_types::PrivateKeyDer;
@@ -9,10 +9,10 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Long enough for the slowest machine; only failures take it.
+/// Long enough for the slowest host; only failing tests reach it.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Both ends' settings: the server is `localhost`, and the client knows nobody else.
+/// The configurations of both ends: the server is `localhost`, and the client trusts only that server.
 fn configs() -> (Arc<ServerConfig>, Arc<ClientConfig>) {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let key = KeyPair::generate().expect("a key");
@@ -59,7 +59,7 @@ fn pattern(len: usize, salt: usize) -> Vec<u8> {
     (0..len).map(|index| (index * 7 + index / 251 + salt) as u8).collect()
 }
 
-/// Writes it in pieces of many sizes; how often the stream took nothing.
+/// Writes the bytes in pieces of various sizes. Returns how often the write would have blocked.
 async fn write_all(stream: &Stream, mut bytes: &[u8]) -> usize {
     let mut full = 0;
     while !bytes.is_empty() {
@@ -84,7 +84,7 @@ async fn write_all(stream: &Stream, mut bytes: &[u8]) -> usize {
     full
 }
 
-/// Reads so many bytes, never more than `room` at once.
+/// Reads `len` bytes, at most `room` at a time.
 async fn read_exact(stream: &Stream, len: usize, room: usize) -> Vec<u8> {
     use bytes::BufMut as _;
     let mut got = Vec::new();
@@ -124,13 +124,13 @@ async fn bytes_arrive_in_both_directions_at_once_whatever_the_sizes() {
 }
 
 #[tokio::test]
-async fn what_comes_together_with_the_end_of_the_handshake_is_not_waited_for() {
+async fn data_that_arrives_with_the_end_of_the_handshake_is_readable_immediately() {
     let (server, client) = configs();
     let (accepted, connected) = sockets().await;
     let (server, client) = (TlsServer::new(server), TlsClient::new(client));
     let ask = async {
         let client = client.connect(connected, "localhost").await.expect("a handshake");
-        // The server has had no turn since.
+        // The server has not been polled since.
         client.try_write_vectored(&[IoSlice::new(b"hello")]).expect("it is taken");
         client
     };
@@ -140,11 +140,11 @@ async fn what_comes_together_with_the_end_of_the_handshake_is_not_waited_for() {
 }
 
 #[tokio::test]
-async fn what_a_write_left_goes_while_its_writer_waits_for_something_else() {
+async fn unsent_data_is_flushed_while_the_writer_waits_to_read() {
     let (server, client) = pair().await;
     let bytes = pattern(120_000, 3);
     assert_eq!(server.try_write(&bytes).expect("it is taken"), bytes.len(), "the socket has room for less");
-    // Nobody asks to write any more.
+    // No task waits for writability from here on.
     let waiting = async {
         server.readable().await.expect("it is open");
         read_exact(&server, 2, 2).await
@@ -158,11 +158,11 @@ async fn what_a_write_left_goes_while_its_writer_waits_for_something_else() {
 }
 
 #[tokio::test]
-async fn halves_can_be_used_by_two() {
+async fn halves_can_be_used_by_two_tasks() {
     let (server, client) = pair().await;
     let (mut reader, writer) = server.into_split();
     let waiting = async {
-        // It waits before anything is written; what the write leaves is sent all the same.
+        // The reader starts waiting before the write, and the unsent data must still be flushed.
         let mut got = bytes::BytesMut::new();
         while got.is_empty() {
             reader.ready(Interest::READABLE).await.expect("it is open");
@@ -186,7 +186,7 @@ async fn halves_can_be_used_by_two() {
 }
 
 #[tokio::test]
-async fn an_end_is_heard_and_the_other_half_still_works() {
+async fn a_half_close_is_detected_and_the_other_direction_still_works() {
     let (server, client) = pair().await;
     write_all(&server, &pattern(90_000, 5)).await;
     let (finished, got) =
@@ -200,7 +200,7 @@ async fn an_end_is_heard_and_the_other_half_still_works() {
 }
 
 #[tokio::test]
-async fn who_speaks_no_tls_is_refused_with_an_alert() {
+async fn a_plaintext_client_is_rejected_with_an_alert() {
     let (server, _) = configs();
     for greeting in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0; 64], &[22, 3, 1, 255, 255, 1]] {
         let (accepted, mut connected) = sockets().await;
@@ -219,7 +219,7 @@ async fn who_speaks_no_tls_is_refused_with_an_alert() {
 }
 
 #[tokio::test]
-async fn a_server_with_another_name_or_of_unknown_origin_is_refused() {
+async fn a_server_with_another_name_or_an_unknown_ca_is_rejected() {
     let ((server, client), (_, stranger)) = (configs(), configs());
     for (client, name) in [(&client, "127.0.0.1"), (&client, "elsewhere"), (&stranger, "localhost")] {
         let (accepted, connected) = sockets().await;
@@ -232,7 +232,7 @@ async fn a_server_with_another_name_or_of_unknown_origin_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_handshake_that_never_ends_is_given_up() {
+async fn a_stalled_handshake_times_out() {
     let (server, _) = configs();
     let (accepted, _connected) = sockets().await;
     let refused = TlsServer::new(server).accept(accepted).await.expect_err("nothing comes");

@@ -1,4 +1,5 @@
-//! JKS, the older format of Java's stores: entries with their lengths, and a hash over all. Keys are hidden by a stream of SHA-1.
+//! JKS, Java's older key store format: length-prefixed entries and a hash over all of them. Keys are encrypted with a SHA-1 key
+//! stream.
 use super::{Contents, Passwords};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer};
 use sha1::{Digest as _, Sha1};
@@ -9,7 +10,7 @@ const KEY: u32 = 1;
 const TRUSTED: u32 = 2;
 /// What Java puts between the password and the entries when it hashes them.
 const SALT: &[u8] = b"Mighty Aphrodite";
-/// The type of a key that is hidden this way, as DER.
+/// The OID of this key protection algorithm, as DER.
 const HIDDEN: &[u8] = &[0x06, 0x0a, 0x2b, 0x06, 0x01, 0x04, 0x01, 0x2a, 0x02, 0x11, 0x01, 0x01];
 
 const DAMAGED: &str = "it is corrupt; replace the file";
@@ -18,7 +19,7 @@ const OTHER_PASSWORD: &str = "the password is incorrect, or the file is corrupt"
 /// Reads a store.
 pub(super) fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<Contents, String> {
     let (entries, hash) = bytes.split_last_chunk::<HASH_BYTES>().ok_or(DAMAGED)?;
-    // Java opens a store without a password, too, and then believes it.
+    // Java also opens a store without a password, and then skips the integrity check.
     if let Some(password) = passwords.store {
         let whole = Sha1::new().chain_update(in_utf16(password)).chain_update(SALT).chain_update(entries);
         if whole.finalize()[..] != hash[..] {
@@ -51,7 +52,7 @@ fn read_entries(
                 contents.add_key(uncover(hidden, password));
                 for at in 0..reader.number()? {
                     let certificate = reader.certificate(version)?;
-                    // Java trusts the key's own certificate, and not those behind it.
+                    // Java trusts the key's own certificate, but not the rest of its chain.
                     if at == 0 {
                         contents.trusted.push(certificate.clone());
                     }
@@ -69,7 +70,7 @@ fn read_entries(
     Ok(())
 }
 
-/// Gives a hidden key back its bytes.
+/// Decrypts a key.
 fn uncover(hidden: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
     let password = in_utf16(password.ok_or("it contains a private key; set the key store password")?);
     let hidden = content(hidden).ok_or(DAMAGED)?;
@@ -87,7 +88,7 @@ fn uncover(hidden: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'stati
     Ok(PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key)))
 }
 
-/// What an envelope holds that says how its content is hidden.
+/// The encrypted data of an `EncryptedPrivateKeyInfo` structure.
 fn content(envelope: &[u8]) -> Option<&[u8]> {
     let (_, envelope) = Any::from_der(envelope).ok()?;
     let (rest, way) = Any::from_der(envelope.data).ok()?;
@@ -99,7 +100,7 @@ fn in_utf16(password: &str) -> Vec<u8> {
     password.encode_utf16().flat_map(u16::to_be_bytes).collect()
 }
 
-/// What is still to be read.
+/// The remaining input.
 struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {

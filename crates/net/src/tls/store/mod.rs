@@ -1,6 +1,6 @@
-//! Files with keys and certificates: PEM, PKCS12 and JKS, told apart by their first bytes.
+//! Key stores and trust stores: PEM, PKCS12 and JKS, distinguished by their first bytes.
 //!
-//! Invariants: a file is read as far as [`STORE_BYTES_MAX`]; no message has anything of a key or a password in it.
+//! Invariants: at most [`STORE_BYTES_MAX`] of a file are read. No message contains any part of a key or password.
 mod jks;
 mod pem;
 mod pkcs12;
@@ -10,19 +10,19 @@ use base::{Disk as _, SystemDisk};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::path::{Path, PathBuf};
 
-/// The largest file. The authorities that a JDK trusts take a fiftieth of it.
+/// The maximum file size, about 50 times that of a JDK's trust store.
 const STORE_BYTES_MAX: u64 = 16 << 20;
 
-/// What a store has.
+/// The contents of a store.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    /// The keys that could be opened.
+    /// The keys that could be decrypted.
     pub(super) keys: Vec<PrivateKeyDer<'static>>,
     /// All certificates.
     pub(super) certificates: Vec<CertificateDer<'static>>,
-    /// Those that count if the store says whom to trust.
+    /// The certificates that are trusted if this is used as a trust store.
     pub(super) trusted: Vec<CertificateDer<'static>>,
-    /// Why a key couldn't be opened. Whoever only wants to know whom to trust needs none.
+    /// Why a key couldn't be decrypted. A trust store needs no keys.
     pub(super) locked: Option<String>,
 }
 
@@ -43,7 +43,7 @@ struct Passwords<'a> {
 }
 
 impl Store {
-    /// The files that it is made of.
+    /// The files that the store depends on.
     pub(super) fn files(&self) -> impl Iterator<Item = &Path> {
         let location = match &self.source {
             StoreSource::File(path) => Some(path),
@@ -59,7 +59,7 @@ impl Store {
             .map(PathBuf::as_path)
     }
 
-    /// Reads it.
+    /// Reads the store.
     pub(super) fn open(&self) -> Result<Contents, TlsError> {
         let refuse = |reason: String| match &self.source {
             StoreSource::File(path) => {
@@ -81,7 +81,7 @@ impl Store {
     }
 }
 
-/// Reads a file of a store; a longer one than that is an error.
+/// Reads a file of a store. A file above the size limit is an error.
 pub(super) fn read_file(path: &Path) -> std::io::Result<Vec<u8>> {
     SystemDisk.read_file(path, STORE_BYTES_MAX)
 }
@@ -107,7 +107,7 @@ fn read(bytes: &[u8], passwords: Passwords<'_>) -> Result<Contents, String> {
              -deststoretype PKCS12"
                 .to_owned(),
         ),
-        // A sequence with its length, unlike text that begins with a nought.
+        // A DER sequence with a long-form length, as opposed to text that begins with the digit 0.
         [0x30, 0x80..=0xff, ..] => pkcs12::read(bytes, passwords.store),
         _ => pem::read(&String::from_utf8_lossy(bytes), passwords.key),
     }

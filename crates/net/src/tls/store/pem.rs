@@ -1,4 +1,4 @@
-//! PEM: certificates and keys as text between two lines. In a properties file all of it may stand in one line.
+//! PEM: certificates and keys as text between BEGIN and END lines. In a properties file all of it may be on one line.
 use super::{Contents, pkcs12};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -37,7 +37,7 @@ pub(super) fn read(text: &str, key_password: Option<&str>) -> Result<Contents, S
                 contents.keys.push(PrivateKeyDer::Sec1(PrivateSec1KeyDer::from(bytes()?)));
             }
             "ENCRYPTED PRIVATE KEY" => contents.add_key(pkcs12::open_key(&bytes()?, key_password)),
-            // Parameters and requests, which nobody needs here.
+            // Parameters and certificate requests are ignored.
             _ => {}
         }
     }

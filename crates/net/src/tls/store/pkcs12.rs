@@ -6,7 +6,7 @@ use p12_keystore::error::Error;
 use pkcs5 as _;
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 
-/// The types of data and of an encrypted key in a store, as DER.
+/// The OIDs of data and of an encrypted key in a store, as DER.
 const DATA: &[u8] = &[0x06, 0x09, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07, 0x01];
 const ENCRYPTED_KEY: &[u8] = &[0x06, 0x0b, 0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x0c, 0x0a, 0x01, 0x02];
 const SEQUENCE: u8 = 0x30;
@@ -17,7 +17,7 @@ const CONTENT: u8 = 0xa0;
 pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Contents, String> {
     let archive = Pkcs12Archive::from_pkcs12(bytes, password.unwrap_or_default())
         .map_err(|error| explain(&error, password))?;
-    // Java marks whom to trust; beside a key it trusts that key's own certificate alone. OpenSSL marks nothing.
+    // Java marks trusted certificates; of a key's chain it trusts only the key's own certificate. OpenSSL marks nothing.
     let is_chosen = |certificate: &p12_keystore::CertificateBag| {
         certificate.trusted || certificate.local_key_id.is_some()
     };
@@ -31,7 +31,7 @@ pub(super) fn read(bytes: &[u8], password: Option<&str>) -> Result<Contents, Str
     })
 }
 
-/// Opens an encrypted key (PKCS8).
+/// Decrypts a PKCS8 key.
 pub(super) fn open_key(encrypted: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
     let Some(password) = password else {
         return Err("its key is encrypted; set the key password".to_owned());
@@ -69,12 +69,12 @@ fn explain(error: &Error, password: Option<&str>) -> String {
     }
 }
 
-/// Bytes as the content of a store.
+/// Wraps bytes as the content of a store.
 fn data(content: &[u8]) -> Vec<u8> {
     der(SEQUENCE, &[DATA, &der(CONTENT, &[&der(OCTETS, &[content])])])
 }
 
-/// A value of DER with its tag and length.
+/// Encodes a DER value with its tag and length.
 fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     let mut value = vec![tag];
