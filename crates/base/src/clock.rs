@@ -3,10 +3,10 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 /// A source of time readings.
 pub trait Clock: Send + Sync {
-    /// Milliseconds since the Unix epoch, as users read them; may jump when the machine's clock is set.
+    /// Milliseconds since the Unix epoch. May jump when the host's clock is set.
     fn wall_ms(&self) -> i64;
     /// The time by which data expires. Code that deletes anything because of its age uses this instead of [`Clock::wall_ms`].
-    /// It is earlier while a node cannot tell whether its clock is right.
+    /// It lags behind while a node cannot verify that its clock is correct.
     fn expiry_ms(&self) -> i64 {
         self.wall_ms()
     }
@@ -20,7 +20,7 @@ pub trait Clock: Send + Sync {
     fn monotonic_us(&self) -> u64;
 }
 
-/// The machine's clock.
+/// The system clock.
 #[derive(Debug)]
 pub struct SystemClock {
     origin: Instant,

@@ -1,21 +1,22 @@
-//! How the descriptors of the process are shared out between files and connections.
+//! Divides the file descriptors of the process between files and connections.
 //!
-//! The system always gives the lowest free number. So the highest ones stay free for files if no client's connection may keep one of them.
+//! The kernel always allocates the lowest free number, so the highest ones stay available for files if client connections may not
+//! keep them.
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::io;
 use std::os::fd::AsRawFd;
 
-/// How many descriptors the process may have.
+/// The descriptor limit of the process.
 #[derive(Clone, Copy, Debug)]
 pub struct Descriptors(u64);
 
 impl Descriptors {
-    /// As it is now.
+    /// The current limit.
     pub fn of_process() -> Descriptors {
         Descriptors(getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX))
     }
 
-    /// Lets the process have as many as the machine's administrator allows.
+    /// Raises the soft limit to the hard limit.
     pub fn raise() -> io::Result<Descriptors> {
         let maximum = getrlimit(Resource::Nofile).maximum;
         setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum })?;
@@ -27,7 +28,7 @@ impl Descriptors {
         usize::try_from(self.0 - self.0 / 4 - self.reserved()).unwrap_or(usize::MAX)
     }
 
-    /// Whether this is one of those that no client's connection may keep.
+    /// Whether the descriptor is reserved for files, so that a client connection may not keep it.
     pub fn is_reserved(self, descriptor: &impl AsRawFd) -> bool {
         u64::from(descriptor.as_raw_fd().unsigned_abs()) >= self.0 - self.reserved()
     }

@@ -1,4 +1,4 @@
-//! Files and folders behind a trait, so that tests can make a disk fail and a simulator can own it.
+//! Files and directories behind a trait, so that tests can inject faults and a simulator can replace the disk.
 //!
 //! Reads and writes are positioned: a [`File`] has no cursor and can be shared by readers and one writer.
 #![allow(unsafe_code, reason = "sync_file_range, and reads into uninitialized memory")]
@@ -38,7 +38,7 @@ pub enum OpenMode {
 pub trait File: Send + Sync {
     /// Reads up to `buffer.len()` bytes at `offset`; 0 means the end of the file.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
-    /// Appends up to `length` bytes at `offset` to `buffer`, and says how many; 0 means the end of the file.
+    /// Appends up to `length` bytes at `offset` to `buffer`, and returns their number; 0 means the end of the file.
     fn append_to(&self, buffer: &mut Vec<u8>, length: usize, offset: u64) -> io::Result<usize> {
         let start = buffer.len();
         buffer.resize(start + length, 0);
@@ -50,13 +50,13 @@ pub trait File: Send + Sync {
     fn write_all_at(&self, buffer: &[u8], offset: u64) -> io::Result<()>;
     /// Writes all slices one after another from `offset` on, in as few system calls as possible.
     fn write_all_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<()>;
-    /// Returns once the content (not the times) is on the medium: fdatasync. Much content goes there in pieces, so that flushes of other
-    /// files come in between.
+    /// fdatasync: returns once the content, but not the timestamps, is on disk. A large amount is written back in pieces, so that
+    /// fsyncs of other files can interleave.
     fn sync_data(&self) -> io::Result<()>;
-    /// Says that nobody is expected to read these bytes soon, so that the system may use the memory that caches them for something
-    /// else. A hint: it changes no content, what is not on the medium stays in memory, and a failure means nothing.
+    /// Advises the kernel to evict a range from the page cache. This is only a hint: it changes no content, dirty pages stay in
+    /// memory, and failures are ignored.
     fn forget(&self, _offset: u64, _length: u64) {}
-    /// Cuts or extends the file to `length` bytes.
+    /// Truncates or extends the file to `length` bytes.
     fn set_len(&self, length: u64) -> io::Result<()>;
     /// Extends the file to at least `length` bytes that occupy space on the disk, which [`File::set_len`] does not.
     fn allocate(&self, length: u64) -> io::Result<()> {
@@ -64,7 +64,7 @@ pub trait File: Send + Sync {
     }
     /// The length in bytes.
     fn length(&self) -> io::Result<u64>;
-    /// The file of the machine that this is, for system calls that move its bytes elsewhere. Who gets none reads them.
+    /// The underlying OS file, for system calls such as `sendfile`. If there is none, the caller must read the bytes.
     fn system_file(&self) -> Option<Arc<fs::File>> {
         None
     }
@@ -94,7 +94,7 @@ fn extend_with_zeros(file: &(impl File + ?Sized), length: u64) -> io::Result<()>
     Ok(())
 }
 
-/// What a folder entry is.
+/// A directory entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// The entry's full path.
@@ -103,10 +103,10 @@ pub struct Entry {
     pub is_dir: bool,
 }
 
-/// How large a file system is.
+/// The capacity of a file system.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Space {
-    /// Bytes in all.
+    /// The total size in bytes.
     pub total: u64,
     /// Bytes that this process can still fill.
     pub usable: u64,
@@ -116,17 +116,17 @@ pub struct Space {
 pub trait Disk: Send + Sync {
     /// Opens or creates a file.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn File>>;
-    /// Creates a folder and its missing parents.
+    /// Creates a directory and its missing parents.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// The entries of a folder, sorted by path.
+    /// The entries of a directory, sorted by path.
     fn read_dir(&self, path: &Path) -> io::Result<Vec<Entry>>;
-    /// Atomically renames a file or folder, replacing a file of the new name.
+    /// Atomically renames a file or directory, replacing any file with the new name.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes one name of a file. Other hard links and open descriptors keep the content.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
     /// Removes a directory with its content; of a symbolic link to a directory, the link and the files in its target.
     fn remove_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// Makes created, renamed and removed entries of a folder durable.
+    /// Fsyncs a directory, which makes created, renamed and removed entries durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
     /// Whether something exists at the path.
     fn exists(&self, path: &Path) -> bool;
@@ -201,7 +201,7 @@ pub trait Disk: Send + Sync {
     }
 }
 
-/// The machine's file system.
+/// The real file system.
 #[derive(Debug)]
 pub struct SystemDisk;
 
@@ -230,7 +230,7 @@ impl SystemFile {
         options.open(path).map(SystemFile::new)
     }
 
-    /// Whether somebody holds what [`File::system_file`] gave.
+    /// Whether a handle from [`File::system_file`] is still held.
     pub(crate) fn is_lent(&self) -> bool {
         Arc::strong_count(&self.file) > 1
     }
@@ -240,8 +240,8 @@ impl SystemFile {
     }
 }
 
-/// Hands a range of a file to the medium and waits for it. Nothing is durable by that. The system tells a failure once per open file, so that the
-/// flush that follows would succeed.
+/// Writes back a range of a file and waits for completion, without making it durable. The kernel reports a write error only once
+/// per open file, so it must be returned here: the following fsync would succeed.
 #[cfg(target_os = "linux")]
 fn write_back(file: &fs::File, range: Range<u64>) -> io::Result<()> {
     let (Ok(offset), Ok(length)) =
@@ -256,7 +256,7 @@ fn write_back(file: &fs::File, range: Range<u64>) -> io::Result<()> {
         return Ok(());
     }
     let error = io::Error::last_os_error();
-    // Where there is no such call, or it is forbidden, the flush does it all.
+    // If the call is unsupported or forbidden, the fsync writes everything.
     match error.raw_os_error() {
         Some(libc::ENOSYS | libc::EPERM | libc::EINVAL) => Ok(()),
         _ => Err(error),
@@ -274,13 +274,13 @@ impl File for SystemFile {
             .map_or_else(|| self.file.read_at(buffer, offset), Ok)
     }
 
-    /// Without filling the memory first: catching up reads a lot.
+    /// Avoids zeroing the buffer first, because lagging readers read a lot.
     fn append_to(&self, buffer: &mut Vec<u8>, length: usize, offset: u64) -> io::Result<usize> {
         page_cache::check(self.file.as_fd(), offset, length)?;
         buffer.reserve(length);
         let count =
             rustix::io::pread(&self.file, &mut buffer.spare_capacity_mut()[..length], offset)?.0.len();
-        // SAFETY: the kernel has written so many bytes behind the old end.
+        // SAFETY: the kernel has written `count` bytes after the old end.
         unsafe { buffer.set_len(buffer.len() + count) };
         Ok(count)
     }
@@ -361,7 +361,7 @@ impl Disk for SystemDisk {
             let is_dir = kind.is_dir() || (kind.is_symlink() && path.is_dir());
             entries.push(Entry { path, is_dir });
         }
-        // Within one folder bytes have the order of paths, and are compared several times sooner.
+        // Within one directory, byte order equals path order, and bytes compare several times faster.
         entries.sort_unstable_by(|left, right| left.path.as_os_str().cmp(right.path.as_os_str()));
         Ok(entries)
     }
@@ -454,8 +454,8 @@ mod tests {
     }
 
     #[test]
-    fn much_that_was_written_is_there_after_a_flush_in_pieces() {
-        let dir = tempfile::tempdir().expect("a folder");
+    fn a_large_write_is_intact_after_a_flush_in_pieces() {
+        let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("file");
         let file = SystemDisk.open(&path, OpenMode::ReadWrite).expect("a file");
         let content: Vec<u8> = (0..6_000_000_u32).map(|at| (at / 7) as u8).collect();

@@ -1,6 +1,6 @@
 //! A tally of measurements with percentiles.
 //!
-//! Invariants: as those of [`Tally`]: adding never blocks, and a reader may see values that are one measurement apart.
+//! Invariants: the same as for [`Tally`]. Adding never blocks, and a reader may see values that are one measurement apart.
 use crate::Tally;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -33,7 +33,7 @@ impl Histogram {
         }
     }
 
-    /// Forgets everything.
+    /// Discards all measurements.
     pub fn reset(&self) {
         self.tally.reset();
         for bucket in &self.buckets {

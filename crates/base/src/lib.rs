@@ -37,12 +37,12 @@ pub use problems::{Problem, Problems};
 pub use random::{Random, SystemRandom};
 pub use worker::Workers;
 
-/// The outside world of one node. Cheap to clone; every part is shared.
+/// A node's interface to its environment. Cheap to clone; every part is shared.
 #[derive(Clone)]
 pub struct World {
     /// Wall and monotonic time.
     pub clock: Arc<dyn Clock>,
-    /// Files and folders.
+    /// Files and directories.
     pub disk: Arc<dyn Disk>,
     /// Unpredictable bytes, for ids and passwords.
     pub random: Arc<dyn Random>,
@@ -53,7 +53,7 @@ pub struct World {
 }
 
 impl World {
-    /// The machine that the process runs on.
+    /// The real environment of the process.
     pub fn system() -> World {
         World {
             clock: Arc::new(SystemClock::new()),

@@ -1,8 +1,8 @@
-//! Locks that wait asleep: the standard library's, without poisoning.
+//! Locks that sleep when contended: the standard library's, without poisoning.
 //!
-//! Invariant: who has to wait for a lock gives its turn on the processor to nobody before it sleeps. Locks that call `sched_yield` while
-//! they spin (parking_lot's do) hand a busy processor to whoever computes there, for up to a whole slice of 3 ms, and come
-//! back long after the lock was let go; with few processors that decided the latency of one write in a hundred.
+//! Invariant: a waiting thread never yields the CPU before it sleeps. Locks that call `sched_yield` while they spin, such as
+//! parking_lot's, give a busy CPU to another thread for up to a whole 3 ms time slice, and resume long after the lock was
+//! released. With few CPUs, that dominates the p99 write latency.
 use std::fmt;
 use std::sync::{LockResult, PoisonError, TryLockError, TryLockResult};
 
@@ -39,17 +39,17 @@ fn contended<G>(attempt: impl Fn() -> TryLockResult<G>, sleep: impl Fn() -> Lock
     guard.expect("the wait ends only with the lock")
 }
 
-/// Lets one at a time at a value. A panic under the lock leaves the value as it is for the next.
+/// A mutex without poisoning: after a panic, the next holder gets the value as it was left.
 #[derive(Default)]
 pub struct Mutex<T: ?Sized>(std::sync::Mutex<T>);
 
 impl<T> Mutex<T> {
-    /// A free lock.
+    /// Creates an unlocked mutex.
     pub const fn new(value: T) -> Mutex<T> {
         Mutex(std::sync::Mutex::new(value))
     }
 
-    /// The value, without the lock.
+    /// Consumes the mutex and returns the value.
     pub fn into_inner(self) -> T {
         self.0.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
@@ -66,7 +66,7 @@ impl<T: ?Sized> Mutex<T> {
         acquired(self.0.try_lock())
     }
 
-    /// The value; nobody else can hold the lock.
+    /// The value, without locking: the exclusive borrow rules out other holders.
     pub fn get_mut(&mut self) -> &mut T {
         self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
@@ -78,24 +78,24 @@ impl<T: ?Sized + fmt::Debug> fmt::Debug for Mutex<T> {
     }
 }
 
-/// Lets many readers or one writer at a value. Readers that come while a writer waits wait behind it.
+/// A read-write lock without poisoning. Readers that arrive while a writer waits queue behind it.
 #[derive(Default)]
 pub struct RwLock<T: ?Sized>(std::sync::RwLock<T>);
 
 impl<T> RwLock<T> {
-    /// A free lock.
+    /// Creates an unlocked lock.
     pub const fn new(value: T) -> RwLock<T> {
         RwLock(std::sync::RwLock::new(value))
     }
 }
 
 impl<T: ?Sized> RwLock<T> {
-    /// Waits until nobody writes, and reads.
+    /// Acquires the lock for reading.
     pub fn read(&self) -> RwLockReadGuard<'_, T> {
         acquire(|| self.0.try_read(), || self.0.read())
     }
 
-    /// Waits until the lock is free, and takes it alone.
+    /// Acquires the lock for writing.
     pub fn write(&self) -> RwLockWriteGuard<'_, T> {
         acquire(|| self.0.try_write(), || self.0.write())
     }

@@ -1,4 +1,4 @@
-//! Running numbers for monitoring: how often, how long, how large.
+//! Metrics for monitoring: counts, durations and sizes.
 //!
 //! Invariants: adding is a handful of relaxed atomic operations and never blocks; a reader that races with writers sees values
 //! that may be one measurement apart, which is all that monitoring needs.
@@ -7,22 +7,22 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 /// No measurement yet.
 const NONE: u64 = u64::MAX;
 
-/// How often something happened.
+/// An event counter.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// It happened so many times more.
+    /// Adds `times` events.
     pub fn add(&self, times: u64) {
         self.0.fetch_add(times, Relaxed);
     }
 
-    /// How often it happened.
+    /// The number of events.
     pub fn count(&self) -> u64 {
         self.0.load(Relaxed)
     }
 
-    /// Forgets everything.
+    /// Resets the count to zero.
     pub fn reset(&self) {
         self.0.store(0, Relaxed);
     }
@@ -56,7 +56,7 @@ impl Tally {
         widen(&self.min, &self.max, value);
     }
 
-    /// Forgets everything.
+    /// Discards all measurements.
     pub fn reset(&self) {
         self.count.store(0, Relaxed);
         self.sum.store(0, Relaxed);
@@ -96,7 +96,7 @@ impl Tally {
     }
 }
 
-/// Has a range take in a value. Most values are neither the smallest nor the largest, and looking is cheaper than comparing and storing at once.
+/// Extends a range to include `value`. Most values are within the range, and a load is cheaper than an atomic read-modify-write.
 fn widen(min: &AtomicU64, max: &AtomicU64, value: u64) {
     if value < min.load(Relaxed) {
         min.fetch_min(value, Relaxed);
@@ -121,7 +121,7 @@ impl Default for Sizes {
 }
 
 impl Sizes {
-    /// Notes a size.
+    /// Records a size.
     pub fn note(&self, size: u64) {
         widen(&self.min, &self.max, size);
         self.last.store(size, Relaxed);
@@ -135,7 +135,7 @@ impl Sizes {
         }
     }
 
-    /// Forgets everything.
+    /// Discards all measurements.
     pub fn reset(&self) {
         self.last.store(NONE, Relaxed);
         self.min.store(NONE, Relaxed);

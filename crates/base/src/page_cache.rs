@@ -40,7 +40,7 @@ pub fn only<T>(read: impl FnOnce() -> T) -> Option<T> {
     (MODE.get() != Mode::Missed).then_some(result)
 }
 
-/// Called by a file before it waits for its medium.
+/// Called by a file before it blocks on the disk.
 ///
 /// # Errors
 /// `WouldBlock` inside [`only`].
@@ -52,7 +52,7 @@ pub fn miss() -> io::Result<()> {
     Err(io::ErrorKind::WouldBlock.into())
 }
 
-/// Checks a range without copying it, before a call that cannot give up, such as `sendfile`.
+/// Checks that a range is cached without copying it, before a call that has no non-blocking mode, such as `sendfile`.
 ///
 /// # Errors
 /// `WouldBlock` inside [`only`], if a sample is not cached.

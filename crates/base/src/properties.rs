@@ -1,9 +1,9 @@
 //! Java property files (`server.properties`, `zoo.cfg`, `meta.properties`), read and written as java.util.Properties does.
 //!
-//! Invariants: entries keep the order and the line number of the file, so that a message about a value can say where it
-//! stands; for a key that occurs twice the last value counts; no input makes the parser panic or hold more than a small
-//! multiple of [`FILE_BYTES_MAX`]. Two differences from Java: a file in UTF-8 or UTF-16 is read as such and not as
-//! Latin-1, and a lone backslash at the end of the file makes no entry with an empty key.
+//! Invariants: entries keep their order and line number, so that a message about a value can give its location. If a key occurs
+//! twice, the last value takes effect. No input makes the parser panic or use more than a small multiple of [`FILE_BYTES_MAX`].
+//! There are two differences from Java: a file in UTF-8 or UTF-16 is decoded as such and not as Latin-1, and a lone backslash at
+//! the end of the file does not create an entry with an empty key.
 use std::fmt::Write as _;
 use std::io::{self, Read};
 
@@ -17,7 +17,7 @@ pub struct Property {
     pub key: String,
     /// The value, with escapes resolved; empty if the line has only a key.
     pub value: String,
-    /// The line that the entry starts at, from 1; 0 for an entry that is from no file.
+    /// The entry's first line, starting at 1; 0 if the entry is not from a file.
     pub line: u32,
 }
 
@@ -75,17 +75,17 @@ impl Properties {
         Ok(Properties { entries })
     }
 
-    /// The value that counts for `key`: the last one.
+    /// The effective value of `key`: the last one.
     pub fn get(&self, key: &str) -> Option<&str> {
         self.entries.iter().rev().find(|entry| entry.key == key).map(|entry| entry.value.as_str())
     }
 
-    /// The entry that counts for `key`: the last one.
+    /// The effective entry of `key`: the last one.
     pub fn entry(&self, key: &str) -> Option<&Property> {
         self.entries.iter().rev().find(|entry| entry.key == key)
     }
 
-    /// Adds an entry that is from no file, for example from the command line. It wins over earlier ones.
+    /// Adds an entry that is not from a file, for example from the command line. It overrides earlier ones.
     pub fn push(&mut self, key: impl Into<String>, value: impl Into<String>) {
         self.entries.push(Property { key: key.into(), value: value.into(), line: 0 });
     }
@@ -95,7 +95,7 @@ impl Properties {
         &self.entries
     }
 
-    /// The entries that count, in order: of each key only the last.
+    /// The effective entries, in order: the last one of each key.
     pub fn effective(&self) -> impl Iterator<Item = &Property> {
         let last = self.last_positions();
         self.entries
@@ -148,13 +148,13 @@ impl<K: Into<String>, V: Into<String>> FromIterator<(K, V)> for Properties {
     }
 }
 
-/// The text of a file that a person wrote: UTF-8, UTF-16 as Windows' editors and shells write it, or else Latin-1. A byte-order mark
-/// is no part of it.
+/// Decodes a text file as UTF-8, as UTF-16 (which Windows editors and shells write), or else as Latin-1. A byte-order mark is
+/// removed.
 pub fn text_of(bytes: &[u8]) -> String {
     let text = match (bytes, std::str::from_utf8(bytes)) {
         ([0xff, 0xfe, ..], _) => from_utf16(bytes, u16::from_le_bytes),
         ([0xfe, 0xff, ..], _) => from_utf16(bytes, u16::from_be_bytes),
-        // Without a mark: a line begins with a character of ASCII, whose other byte is 0.
+        // Without a byte-order mark: the first character is ASCII, so its other byte is 0.
         ([1..=0xff, 0, ..], _) => from_utf16(bytes, u16::from_le_bytes),
         ([0, 1..=0xff, ..], _) => from_utf16(bytes, u16::from_be_bytes),
         (_, Ok(text)) => text.to_owned(),
@@ -189,7 +189,7 @@ fn is_blank(c: char) -> bool {
 /// Joins continued lines and drops comments and blank lines.
 ///
 /// A comment line is never continued; a continuation line that starts with `#` is text; a blank continuation line ends
-/// the entry; a line of nothing but a backslash is no beginning of an entry.
+/// the entry; a line with only a backslash does not begin an entry.
 fn logical_lines(text: &str) -> Vec<LogicalLine> {
     let mut lines = Vec::new();
     let mut open: Option<LogicalLine> = None;

@@ -2,7 +2,7 @@
 
 /// A source of random bytes.
 pub trait Random: Send + Sync {
-    /// Fills `buffer` with bytes that nobody can predict (in production; a simulator's are from its seed).
+    /// Fills `buffer` with unpredictable bytes. A simulator derives them from its seed instead.
     fn fill(&self, buffer: &mut [u8]);
 
     /// A random 64-bit number.
@@ -26,7 +26,7 @@ pub struct SystemRandom;
 
 impl Random for SystemRandom {
     fn fill(&self, buffer: &mut [u8]) {
-        // Without entropy no session password could be trusted, so the node must not go on.
+        // Without entropy no session password could be trusted, so the node must stop.
         getrandom::fill(buffer).expect("the operating system has a random generator");
     }
 }

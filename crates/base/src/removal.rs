@@ -68,7 +68,7 @@ fn free_in_steps(file: &fs::File, mut length: u64) {
     let syncs = !has_dirty_pages(file);
     while length > 0 {
         length = (length - 1) / STEP_BYTES * STEP_BYTES;
-        // The name is gone, which is what was asked for; closing the descriptor frees the rest.
+        // The file is already unlinked, as requested. Closing the descriptor frees the remaining space.
         if file.set_len(length).is_err() || (syncs && file.sync_data().is_err()) {
             break;
         }
@@ -94,7 +94,7 @@ fn is_only_descriptor(_: &fs::File) -> bool {
     false
 }
 
-/// Whether the page cache has dirty pages of a file (cachestat(2), since Linux 6.5); false if the system cannot tell.
+/// Whether a file has dirty pages in the page cache (cachestat(2), since Linux 6.5); false if the kernel cannot report that.
 #[cfg(target_os = "linux")]
 fn has_dirty_pages(file: &fs::File) -> bool {
     use std::os::fd::AsRawFd;
@@ -204,7 +204,7 @@ mod tests {
             let counts = fs::read_to_string("/proc/self/io").ok()?;
             counts.lines().find_map(|line| line.strip_prefix("cancelled_write_bytes: "))?.parse().ok()
         };
-        // The system may write everything back at any moment, so that one attempt proves nothing.
+        // The kernel may write everything back at any moment, so one attempt proves nothing.
         let is_cancelled = (0..ATTEMPTS).any(|_| {
             fs::write(&path, vec![1; BYTES]).unwrap();
             let is_dirty = has_dirty_pages(&fs::File::open(&path).unwrap());

@@ -1,18 +1,18 @@
-//! Which part of a file was written since its last flush, so that a large flush can go to the medium piece by piece.
+//! Tracks the range of a file that was written since its last flush, so that a large flush can be written back in pieces.
 //!
-//! A flush of hundreds of megabytes in one go fills the medium's queue, and whoever flushes a few bytes of another file meanwhile, as a log
-//! does for every write that it acknowledges, waits behind all of it.
+//! Flushing hundreds of megabytes at once fills the device queue. A small fsync of another file, such as a log needs for every
+//! write that it acknowledges, would wait for all of it.
 //!
-//! It is a hint: what it leaves out is flushed all the same, only not in pieces.
+//! The range is only a hint: data outside it is still flushed, though not in pieces.
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// One piece; another file's flush waits for about as much.
+/// The size of a piece. Another file's fsync waits for about this much.
 const PIECE_BYTES: u64 = 1 << 20;
-/// What is flushed in one go: as little as this holds nobody up for long, and pieces cost system calls.
+/// Up to this size a flush is not split: it delays other files only briefly, and pieces cost system calls.
 const WHOLE_BYTES_MAX: u64 = 4 * PIECE_BYTES;
 
-/// The range that all writes since the last flush lie in.
+/// The range that covers all writes since the last flush.
 #[derive(Debug)]
 pub(crate) struct Unflushed {
     from: AtomicU64,
@@ -26,13 +26,13 @@ impl Default for Unflushed {
 }
 
 impl Unflushed {
-    /// Notes a write.
+    /// Records a write.
     pub(crate) fn note(&self, offset: u64, length: usize) {
         self.from.fetch_min(offset, Ordering::Relaxed);
         self.to.fetch_max(offset.saturating_add(length as u64), Ordering::Relaxed);
     }
 
-    /// The pieces in which to write back what was noted, none if it is little; forgets it.
+    /// Returns the pieces to write back, none if the range is small, and resets the range.
     pub(crate) fn take(&self) -> impl Iterator<Item = Range<u64>> + use<> {
         let from = self.from.swap(u64::MAX, Ordering::Relaxed);
         let to = self.to.swap(0, Ordering::Relaxed);
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_cover_what_was_written_and_nothing_twice() {
+    fn pieces_cover_the_written_range_without_overlap() {
         let unflushed = Unflushed::default();
         unflushed.note(9 * PIECE_BYTES, 5);
         unflushed.note(700, 100);
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn little_is_flushed_in_one_go() {
+    fn a_small_range_is_flushed_at_once() {
         let unflushed = Unflushed::default();
         assert_eq!(unflushed.take().count(), 0);
         unflushed.note(1 << 40, WHOLE_BYTES_MAX as usize);

@@ -27,7 +27,7 @@ pub enum Worker {
 }
 
 impl Workers {
-    /// Runs `work` to its end on a worker of its own. `name` is what operators see in thread listings.
+    /// Runs `work` to completion on its own worker. `name` is what operators see in thread listings.
     ///
     /// Must be called inside a tokio runtime: the loop may use that runtime's timers.
     pub fn spawn<F>(self, name: &str, work: F) -> io::Result<Worker>
@@ -47,7 +47,7 @@ impl Workers {
     }
 }
 
-/// Work that may block, under way or done. Dropping it leaves the work going.
+/// Blocking work that is running or finished. Dropping this does not cancel it.
 #[derive(Debug)]
 pub enum Blocking<R> {
     /// On a thread of the runtime's pool.
@@ -57,7 +57,7 @@ pub enum Blocking<R> {
 }
 
 impl Workers {
-    /// Does `work`, which may block: beside the runtime's tasks, or at once in a simulation. It is under way when this returns.
+    /// Runs `work`, which may block, on the blocking pool, or inline in a simulation. The work has started when this returns.
     ///
     /// Must be called inside a tokio runtime. A panic of the work is an error of the future.
     pub fn blocking<F, R>(self, work: F) -> Blocking<R>
@@ -71,13 +71,13 @@ impl Workers {
         }
     }
 
-    /// Gives memory that was freed back to the system. The allocator keeps what a busy time leaves between what lives on, and would not
-    /// look at it again. It takes locks that every allocation needs, so that it is for a quiet moment and may block. A simulated node
-    /// has no process of its own, and nothing is done.
+    /// Returns freed memory to the operating system. After a load peak, the allocator would otherwise keep the free pages between
+    /// live allocations indefinitely. This takes locks that every allocation needs and may block, so call it when the node is
+    /// idle. It does nothing in a simulation, where a node has no process of its own.
     pub fn give_memory_back(self) {
         #[cfg(all(target_os = "linux", target_env = "gnu"))]
         if self == Workers::Threads {
-            // SAFETY: it takes no pointer and touches only pages that the allocator holds and nobody else.
+            // SAFETY: the call takes no pointer and touches only pages that the allocator owns exclusively.
             unsafe { libc::malloc_trim(0) };
         }
     }

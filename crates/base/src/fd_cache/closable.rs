@@ -25,11 +25,11 @@ pub(super) struct ClosableFile {
 struct State {
     path: PathBuf,
     held: Held,
-    /// Since it was last asked to close.
+    /// Whether it was used since the last attempt to close it.
     is_used: bool,
-    /// Its folder is removed, so nobody needs what it holds.
+    /// Its directory was removed, so its content is not needed.
     is_abandoned: bool,
-    /// Of the flush before it was closed; the next flush tells it.
+    /// The error of the flush before it was closed, which the next flush returns.
     failure: Option<io::Error>,
 }
 
@@ -38,10 +38,10 @@ enum Held {
     Closed(Identity),
 }
 
-/// The file while it is open. It stays so as long as anybody holds this.
+/// The open file. It stays open while any reference to this exists.
 pub(super) struct Descriptor {
     file: SystemFile,
-    /// Set behind a write, and cleared before a flush.
+    /// Set after a write, and cleared before a flush.
     is_written: AtomicBool,
 }
 
@@ -51,7 +51,7 @@ impl Descriptor {
     }
 }
 
-/// What tells a file from another of the same name. The number of a removed one is given again, but not its time.
+/// Distinguishes files with the same name. Inode numbers are reused, but creation times differ.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Identity {
     device: u64,
@@ -91,7 +91,7 @@ impl ClosableFile {
         Ok(file)
     }
 
-    /// Opens it again if need be.
+    /// Reopens the file if necessary.
     pub(super) fn descriptor(&self) -> io::Result<Arc<Descriptor>> {
         self.if_open().map_or_else(|| self.ledger.open(|| self.reopen()), Ok)
     }
@@ -121,7 +121,7 @@ impl ClosableFile {
         Ok(descriptor)
     }
 
-    /// Closes it unless it was used since the last time that this was asked; says whether it did.
+    /// Closes the file unless it was used since the previous call. Returns whether it was closed.
     pub(super) fn close_if_idle(&self) -> bool {
         let State { path, held, is_used, is_abandoned, failure } = &mut *self.state.lock();
         let Held::Open(descriptor) = held else { return false };
@@ -130,7 +130,7 @@ impl ClosableFile {
         let Some(Descriptor { file, is_written }) = idle else { return false };
         self.ledger.forget_open(self.id);
         let (own, named) = (file.metadata().map(Identity::of), fs::metadata(path).map(Identity::of));
-        // One that has lost its name stays open for good.
+        // An unlinked file can't be reopened, so it stays open.
         let Some(identity) = own.ok().filter(|own| *is_abandoned || named.ok() == Some(*own)) else {
             return false;
         };
@@ -144,12 +144,13 @@ impl ClosableFile {
         true
     }
 
-    /// Lets it be closed for good.
+    /// Allows the file to be closed permanently.
     pub(super) fn abandon(&self) {
         self.state.lock().is_abandoned = true;
     }
 
-    /// Has `files` follow a `rename` of themselves or of a folder above them. None of them is closed or opened meanwhile.
+    /// Updates the paths of `files` for a `rename` of them or of an ancestor directory. None of them is closed or opened
+    /// meanwhile.
     pub(super) fn follow(
         files: &[Arc<ClosableFile>],
         from: &Path,
@@ -201,7 +202,7 @@ impl File for ClosableFile {
         self.write(|file| file.write_all_vectored_at(slices, offset))
     }
 
-    /// Also of a closed one: an earlier process may have left something unflushed in it.
+    /// Also flushes a closed file, because an earlier process may have left unflushed data in it.
     fn sync_data(&self) -> io::Result<()> {
         let descriptor = self.descriptor()?;
         descriptor.is_written.store(false, Ordering::SeqCst);
@@ -227,7 +228,7 @@ impl File for ClosableFile {
         self.descriptor()?.file.length()
     }
 
-    /// None if it can't be opened, which reading it explains; and none while those that are lent take all the room.
+    /// `None` if the file can't be opened, which a read then reports, or while zero-copy handles use up the limit.
     fn system_file(&self) -> Option<Arc<fs::File>> {
         self.descriptor().ok().filter(|_| !self.ledger.is_crowded())?.file.system_file()
     }

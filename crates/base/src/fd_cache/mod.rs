@@ -15,18 +15,18 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The machine's file system, with a limit on how many of its files are open at once.
+/// The real file system, with a limit on the number of open files.
 pub struct FdCacheDisk {
     ledger: Arc<FileRegistry>,
 }
 
 impl FdCacheDisk {
-    /// Keeps about `open_max` files open: more while they are in the middle of a call, or have lost their names.
+    /// Keeps about `open_max` files open. Files that are in the middle of a call or unlinked can exceed the limit.
     pub fn new(open_max: usize) -> FdCacheDisk {
         FdCacheDisk { ledger: Arc::new(FileRegistry::new(open_max)) }
     }
 
-    /// Opens the files at a path that are about to lose their name. One that can't be opened tells its next user.
+    /// Opens the files at a path that is about to be unlinked. If one can't be opened, its next user gets the error.
     fn hold(&self, path: &Path) -> Vec<Arc<Descriptor>> {
         self.ledger.below(path).iter().filter_map(|file| file.descriptor().ok()).collect()
     }

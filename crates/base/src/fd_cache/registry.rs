@@ -9,25 +9,25 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Once, Weak};
 
-/// Tells files apart; several may have one path.
+/// Identifies a file; several may have the same path.
 pub(super) type FileId = u64;
 
 pub(super) struct FileRegistry {
     open_max: usize,
     next_id: AtomicU64,
     lists: Mutex<Lists>,
-    /// How many are in the list of open ones; every fetch from a file asks.
+    /// The number of open files, cached because every fetch from a file checks it.
     open_count: AtomicUsize,
     warning: Once,
 }
 
 #[derive(Default)]
 struct Lists {
-    /// By [`spelling`]; so all that is below a folder lies side by side.
+    /// Keyed by [`spelling`], so that the files under a directory are adjacent.
     by_path: BTreeMap<(Box<[u8]>, FileId), Weak<ClosableFile>>,
     /// Those that are open and can be closed.
     open: BTreeMap<FileId, Weak<ClosableFile>>,
-    /// Where the search for an idle file goes on; it goes round like the hand of a clock.
+    /// The hand of the clock algorithm: where the search for an idle file resumes.
     hand: FileId,
 }
 
@@ -80,13 +80,13 @@ impl FileRegistry {
         found.values().filter_map(Weak::upgrade).collect()
     }
 
-    /// Opens a file, after idle ones have made room for it.
+    /// Opens a file, after closing idle ones to stay within the limit.
     pub(super) fn open<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         while self.open_count() >= self.open_max && self.close_one() {}
         self.insist(open)
     }
 
-    /// Does what takes a descriptor, in the place of an idle file if the system has none to give.
+    /// Runs an operation that needs a descriptor, and closes an idle file to retry if none is available.
     pub(super) fn insist<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         loop {
             match open() {
@@ -105,7 +105,7 @@ impl FileRegistry {
         self.open_count.load(Ordering::Relaxed)
     }
 
-    /// False if all are in use. A file that was used since the hand last came by is passed over, so the hand may go round twice.
+    /// Returns false if all files are in use. A file that was used since the last pass is skipped, so this may take two passes.
     fn close_one(&self) -> bool {
         let open = self.open_count();
         let has_closed = (0..2 * open).any(|_| self.next_open().is_some_and(|file| file.close_if_idle()));
@@ -136,7 +136,7 @@ impl FileRegistry {
     }
 }
 
-/// A path's parts, each with a slash behind it. Bytes are compared several times sooner than paths are.
+/// A path's components, each followed by a slash. Bytes compare several times faster than paths.
 fn spelling(path: &Path) -> Box<[u8]> {
     let mut bytes = Vec::with_capacity(path.as_os_str().len() + 2);
     for part in path {

@@ -13,17 +13,17 @@ struct Case {
 
 impl Case {
     fn new() -> Case {
-        Case { disk: FdCacheDisk::new(OPEN_MAX), folder: tempfile::tempdir().expect("a folder") }
+        Case { disk: FdCacheDisk::new(OPEN_MAX), folder: tempfile::tempdir().expect("a directory") }
     }
 
     fn path(&self, name: &str) -> std::path::PathBuf {
         self.folder.path().join(name)
     }
 
-    /// A file that holds its name.
+    /// Creates a file whose content is its name.
     fn create(&self, name: &str) -> Arc<dyn File> {
         let path = self.path(name);
-        self.disk.create_dir_all(path.parent().expect("a parent")).expect("its folder");
+        self.disk.create_dir_all(path.parent().expect("a parent")).expect("its directory");
         let file = self.disk.open(&path, OpenMode::Truncate).expect("a file");
         file.write_all_at(name.as_bytes(), 0).expect("written");
         file
@@ -65,7 +65,7 @@ fn many_files_are_read_and_written_with_few_descriptors() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn no_more_files_are_lent_than_may_be_open() {
+fn zero_copy_handles_do_not_exceed_the_open_file_limit() {
     let case = Case::new();
     let files: Vec<_> = (0..20).map(|number| case.create(&number.to_string())).collect();
     let lent: Vec<_> = files.iter().filter_map(|file| file.system_file()).collect();
@@ -76,7 +76,7 @@ fn no_more_files_are_lent_than_may_be_open() {
 }
 
 #[test]
-fn a_closed_file_follows_its_own_name_and_that_of_its_folder() {
+fn a_closed_file_follows_renames_of_itself_and_its_directory() {
     let case = Case::new();
     let (moved, beside) = (case.create("a/x"), case.create("a-b/x"));
     case.crowd_out();
@@ -90,7 +90,7 @@ fn a_closed_file_follows_its_own_name_and_that_of_its_folder() {
 }
 
 #[test]
-fn a_closed_file_outlasts_its_name() {
+fn a_closed_file_stays_usable_after_unlink() {
     let case = Case::new();
     let names = ["removed", "replaced"];
     let files = names.map(|name| case.create(name));
@@ -103,7 +103,7 @@ fn a_closed_file_outlasts_its_name() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn the_files_of_a_removed_folder_take_no_room_from_others() {
+fn files_of_a_removed_directory_do_not_use_up_the_limit() {
     let case = Case::new();
     let files: Vec<_> = (0..20).map(|number| case.create(&format!("folder/{number}"))).collect();
     case.disk.remove_dir_all(&case.path("folder")).expect("removed");
@@ -114,7 +114,7 @@ fn the_files_of_a_removed_folder_take_no_room_from_others() {
 }
 
 #[test]
-fn what_others_have_done_to_a_closed_file_is_an_error() {
+fn external_changes_to_a_closed_file_are_an_error() {
     let case = Case::new();
     let (removed, replaced) = (case.create("removed"), case.create("replaced"));
     case.crowd_out();
@@ -128,10 +128,10 @@ fn what_others_have_done_to_a_closed_file_is_an_error() {
 
 #[cfg(target_os = "linux")]
 #[test]
-fn a_flush_tells_the_failure_of_the_one_before_the_file_was_closed() {
+fn a_flush_reports_the_failure_of_the_flush_before_closing() {
     let case = Case::new();
     let device = case.disk.open(Path::new("/dev/null"), OpenMode::ReadWrite).expect("a device");
-    // So much is flushed in pieces, which a device refuses with another error than a plain flush.
+    // This much is flushed in pieces, which a device rejects with a different error than a plain fsync.
     device.write_all_at(&vec![0; 5 << 20], 0).expect("written");
     case.crowd_out();
     let failure = || device.sync_data().expect_err("a device has no flush").raw_os_error();
@@ -139,7 +139,7 @@ fn a_flush_tells_the_failure_of_the_one_before_the_file_was_closed() {
 }
 
 #[test]
-fn idle_files_make_room_when_the_system_has_no_descriptor() {
+fn idle_files_are_closed_when_descriptors_run_out() {
     let case = Case::new();
     let file = case.create("idle");
     let tries = Cell::new(0);
@@ -153,7 +153,7 @@ fn idle_files_make_room_when_the_system_has_no_descriptor() {
 }
 
 #[test]
-fn files_are_used_side_by_side_while_their_folder_is_renamed() {
+fn files_are_used_concurrently_while_their_directory_is_renamed() {
     const ROUNDS: u64 = 20;
     let case = Case::new();
     let files: Vec<_> = (0..8).map(|number| case.create(&format!("0/{number}"))).collect();

@@ -139,7 +139,7 @@ fn properties_written_text_reads_back_the_same() {
 }
 
 #[test]
-fn properties_any_bytes_are_survived() {
+fn properties_arbitrary_bytes_do_not_panic() {
     let alphabet = b"a=: \\\n\r#!u0\xc3\xa4\t";
     let mut state: u32 = 1;
     for _ in 0..2000 {

@@ -15,7 +15,7 @@ pub struct ReservedDisk {
 }
 
 impl ReservedDisk {
-    /// `share_of` says how much of the ballast the writes to a path may use.
+    /// `share_of` returns how much of the ballast the writes to a path may use.
     pub fn new(
         inner: Arc<dyn Disk>,
         reserves: Vec<Arc<Reserve>>,

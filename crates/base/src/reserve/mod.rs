@@ -1,7 +1,8 @@
 //! Keeps part of a directory's file system free, so that bulk writes stop while small and important ones still fit.
 //!
-//! Bulk writers ask for [admission](Reserve::admit) first, and each [`Priority`] stops at its own level of free space. That protects
-//! against this process. Against other programs there is a ballast file, which is [released](Reserve::release_ballast) when a write fails.
+//! Bulk writers request [admission](Reserve::admit) first, and each [`Priority`] stops at its own level of free space. That
+//! protects against this process. Against other processes there is a ballast file, which is [released](Reserve::release_ballast)
+//! when a write fails.
 //!
 //! Invariant: the bytes admitted since the last measurement, including writes that were still in progress then, never exceed what that
 //! measurement left for their priority. So no writer is fast enough to overrun the reserve. The counters are shared by all directories,
