@@ -1,4 +1,5 @@
-//! A seed of whole nodes runs the same twice. The step `nodes` of `cargo xtask test` plays fixed seeds, and `cargo xtask soak` fresh ones.
+//! Checks that the whole-node simulation is deterministic. The `nodes` step of `cargo xtask test` runs fixed seeds, and `cargo
+//! xtask soak` random ones.
 use std::process::{Command, Output};
 
 fn nodes(arguments: &[&str]) -> Output {

@@ -1,8 +1,9 @@
-//! The gate `cargo xtask sim --nodes`: whole nodes in virtual worlds, one seed after another. Prints the first seed, and for a seed that
-//! breaks a law what happened and the one command that replays it. With planted bugs it is the other way round: each must be caught.
+//! The check `cargo xtask sim --nodes`: simulates whole nodes, one seed after another. Prints the first seed and, for a seed that
+//! violates an invariant, what happened and the command that replays it. With injected bugs the expectation is reversed: each
+//! must be caught.
 //!
-//! Every seed runs in a process of its own, because hash tables take their order from random keys and runtimes theirs from counters of the
-//! process; this binary answers for the machine's randomness itself (see [`getrandom`]), so that a seed always runs the same.
+//! Every seed runs in its own process, because hash table order depends on random keys and runtime scheduling on process-wide
+//! counters. This binary replaces the operating system's randomness (see [`getrandom`]), so that a seed is deterministic.
 #![allow(unsafe_code, reason = "replaces getrandom of the C library")]
 use clap::{Parser, ValueEnum};
 use sim::nodes::{Mutant, Options, Scenario, StageCost, panics, run, tour};
@@ -12,29 +13,29 @@ use std::panic::UnwindSafe;
 use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// How many seeds a planted bug is given unless told.
+/// The default number of seeds for each injected bug.
 const MUTANT_SEEDS: u64 = 10_000;
 
 /// The command line.
 #[derive(Parser)]
 #[command(name = "cargo xtask sim --nodes", about = "Run whole nodes under faults, in virtual worlds")]
 struct Arguments {
-    /// How many seeds; 1 unless told, 10,000 for each planted bug
+    /// How many seeds; by default 1, or 10,000 for each injected bug
     #[arg(long)]
     seeds: Option<u64>,
-    /// The first seed; a fresh one unless told
+    /// The first seed; random by default
     #[arg(long)]
     seed: Option<u64>,
-    /// How many nodes there are; by the seed unless told
+    /// How many nodes there are; by default derived from the seed
     #[arg(long)]
     count: Option<usize>,
-    /// Whether the nodes have a broker; by the seed unless told
+    /// Whether the nodes have a broker; by default derived from the seed
     #[arg(long)]
     brokers: Option<bool>,
-    /// Whether the topic is tiered; by the scenario or the seed unless told
+    /// Whether the topic is tiered; by default derived from the scenario or the seed
     #[arg(long)]
     tiered: Option<bool>,
-    /// The kind of run; by the seed unless told
+    /// The kind of run; by default derived from the seed
     #[arg(long)]
     scenario: Option<Scenario>,
     /// Plant this bug, and demand that it is caught
@@ -46,7 +47,7 @@ struct Arguments {
     /// No faults, but a loss, a rolling restart and a rebalance of so many nodes; prints what each costs
     #[arg(long, value_name = "NODES", conflicts_with_all = ["seeds", "count", "brokers", "mutant", "mutants"])]
     tour: Option<usize>,
-    /// How many seeds run at a time; as many as there are cores unless told
+    /// How many seeds run at a time; by default the number of CPUs
     #[arg(long)]
     jobs: Option<usize>,
     /// Print every event of the run; for one seed
@@ -87,7 +88,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs all seeds; whether all were clean.
+/// Runs all seeds. Returns whether all passed.
 fn sweep(arguments: &Arguments, first: u64) -> io::Result<bool> {
     let seeds = arguments.seeds.unwrap_or(1);
     let mut failed = 0;
@@ -106,7 +107,7 @@ fn sweep(arguments: &Arguments, first: u64) -> io::Result<bool> {
     Ok(failed == 0)
 }
 
-/// Runs seeds until one shows a planted bug; whether one did.
+/// Runs seeds until one detects an injected bug. Returns whether one did.
 fn hunt(arguments: &Arguments, first: u64, mutant: Mutant) -> io::Result<bool> {
     let seeds = arguments.seeds.unwrap_or(MUTANT_SEEDS);
     let mut caught = false;
@@ -129,13 +130,13 @@ fn hunt(arguments: &Arguments, first: u64, mutant: Mutant) -> io::Result<bool> {
     Ok(caught)
 }
 
-/// How a seed ended, with what it said.
+/// The outcome of a seed, with its output.
 enum End {
     Clean(String),
     Broken(String),
 }
 
-/// Runs seeds, some at a time, and hands their ends out in order until `take` has had enough.
+/// Runs seeds in parallel and passes their outcomes to `take` in order, until it stops the run.
 fn each_seed(
     arguments: &Arguments,
     first: u64,
@@ -180,7 +181,7 @@ fn replay(arguments: &Arguments, seed: u64, mutant: Option<Mutant>) -> String {
     format!("cargo xtask sim --nodes --loud --seeds 1 {}", words(arguments, seed, mutant).join(" "))
 }
 
-/// What makes a run what it is.
+/// The command-line arguments that reproduce a run.
 fn words(arguments: &Arguments, seed: u64, mutant: Option<Mutant>) -> Vec<String> {
     let mut words = vec!["--seed".to_owned(), seed.to_string()];
     if let Some(scenario) = arguments.scenario.and_then(|scenario| scenario.to_possible_value()) {
@@ -201,7 +202,7 @@ fn words(arguments: &Arguments, seed: u64, mutant: Option<Mutant>) -> Vec<String
     words
 }
 
-/// Simulates in this process, whose randomness is the seed's from now on.
+/// Runs a simulation in this process, with all randomness derived from the seed.
 fn with_seed<T>(seed: u64, simulate: impl FnOnce() -> Result<T, String> + UnwindSafe) -> Result<T, String> {
     STREAM.store(seed, Relaxed);
     panics::keep();
@@ -253,7 +254,7 @@ fn run_tour(arguments: &Arguments, nodes: usize) -> ExitCode {
     }
 }
 
-/// A seed that nobody chose.
+/// A random seed.
 fn fresh_seed() -> u64 {
     let mut bytes = [0; 8];
     let device = std::fs::File::open("/dev/urandom");
@@ -263,19 +264,20 @@ fn fresh_seed() -> u64 {
     }
 }
 
-/// Where the machine's randomness is up to.
+/// The state of the generator behind `getrandom`.
 static STREAM: AtomicU64 = AtomicU64::new(0);
 
-/// Stands in front of the C library's function of this name: the standard library and everything else take their random keys from here.
+/// Overrides the C library's function of this name, so that the standard library and all other code get their random keys from
+/// here.
 ///
 /// # Safety
-/// `buffer` must be writable for `length` bytes, as the C library asks it.
+/// `buffer` must be valid for writes of `length` bytes, as the C library requires.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn getrandom(buffer: *mut u8, length: usize, _flags: u32) -> isize {
     for at in 0..length {
         let mut word = STREAM.fetch_add(0x9e37_79b9_7f4a_7c15, Relaxed);
         word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        // SAFETY: the caller says that so many bytes may be written.
+        // SAFETY: the caller guarantees that `length` bytes are writable.
         unsafe { buffer.add(at).write((word >> 40) as u8) };
     }
     length as isize

@@ -59,7 +59,7 @@ struct State {
     now_ms: u64,
     objects: Objects,
     late: Vec<(u64, Write)>,
-    /// The objects that were deleted or replaced since the simulator last asked.
+    /// The objects that were deleted or replaced since the simulator last checked.
     removed: Vec<String>,
     record_reads: u64,
 }
@@ -174,7 +174,7 @@ impl SimBucket {
         }
     }
 
-    /// `handle` is told whether the outcome is [`Outcome::Anomaly`].
+    /// The flag passed to `handle` is whether the outcome is [`Outcome::Anomaly`].
     async fn request<T>(
         self,
         name: String,

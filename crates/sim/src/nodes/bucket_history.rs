@@ -1,7 +1,7 @@
 //! The scenario `bucket-history`: copies of a standalone node share one bucket, and the node and the bucket go back in time.
 //!
 //! The checks of the other scenarios assume one tree that only advances, so this one has its own model: the records that
-//! each copy has acknowledged. All copies have the same address, which is the hardest case for telling them apart.
+//! each copy has acknowledged. All copies have the same address, which makes them hardest to distinguish.
 //!
 //! Invariants that it checks: only the owner changes segments and backups, and every other copy reports a problem. The
 //! owner reads exactly its records. A take-over keeps the abandoned uploads. No record is lost without a report. An

@@ -1,16 +1,16 @@
-//! A node's clock: tokio's paused one, as its own runtime shows it, and a wall clock that may be wrong.
+//! A node's clock: the paused Tokio clock of its own runtime, and a wall clock that may be wrong.
 //!
-//! Invariant: readings are taken inside the node's runtime, or the machine's clock would show through.
+//! Invariant: the clock is only read inside the node's runtime; elsewhere it would return real time.
 use base::Clock;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use tokio::time::Instant;
 
-/// The clock of one run of a node.
+/// The clock of one incarnation of a node.
 pub(super) struct SimClock {
     origin: Instant,
     /// The time of a process with two runtimes. Their own clocks differ while one is blocked.
     shared_ms: Option<AtomicU64>,
-    /// What the wall clock showed at the origin; faults move it.
+    /// The wall-clock time at the origin. Faults change it.
     wall_ms: AtomicI64,
 }
 

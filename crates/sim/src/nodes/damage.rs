@@ -8,13 +8,13 @@ use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
 
-/// The folder of the znode log.
+/// The directory of the znode log.
 pub(super) const ZNODES: &str = "__znodes-0";
-/// Where a node notes what it has flushed.
+/// The file in which a node records its flushed offset.
 const FLUSHED_MARK: &str = ".zoolog_flushed";
 /// Where it notes what is committed.
 pub(super) const COMMITTED_MARK: &str = ".zoolog_committed";
-/// That a node lost what it had flushed.
+/// The marker file of a node that lost flushed data.
 const DAMAGE_MARK: &str = ".zoolog_damaged";
 /// The parts of a batch: base offset, its lowest byte, length, leader epoch, the rest of the header, records. The CRC omits the first four.
 pub(super) const BATCH_FIELDS: [Range<usize>; 6] = [0..8, 7..8, 8..12, 12..16, 16..61, 61..usize::MAX];
@@ -34,7 +34,7 @@ pub(super) fn files<'a>(medium: &'a Medium, folder: &str, ending: &str) -> Vec<(
     listed.filter(|(path, _)| path.extension().is_some_and(|found| found == ending)).collect()
 }
 
-/// The whole batches of a file, and whether there is something else behind them than zeros that were written ahead.
+/// The complete batches of a file, and whether anything other than zero fill follows them.
 pub(super) fn batches(path: &Path, content: &[u8]) -> (Vec<Place>, bool) {
     let (mut places, mut at) = (Vec::new(), 0);
     for batch in Batch::iter(Bytes::copy_from_slice(content)).map_while(Result::ok) {
@@ -48,7 +48,7 @@ pub(super) fn batches(path: &Path, content: &[u8]) -> (Vec<Place>, bool) {
     (places, content.get(at..).is_some_and(|rest| rest.iter().any(|byte| *byte != 0)))
 }
 
-/// How far a node has noted that it has flushed its znode log.
+/// The flushed offset of the znode log that a node has recorded.
 pub(super) fn noted(medium: &Medium) -> i64 {
     let mark = Path::new(DATA).join(ZNODES).join(FLUSHED_MARK);
     std::str::from_utf8(medium.flushed(&mark)).ok().and_then(|text| text.trim().parse().ok()).unwrap_or(0)
@@ -60,13 +60,13 @@ pub(super) fn committed_end(medium: &Medium) -> i64 {
     note.and_then(|(_, note)| std::str::from_utf8(note).ok()?.split_once(' ')?.0.parse().ok()).unwrap_or(0)
 }
 
-/// Whether a node knows that it lost something of its znode log, and has not got it again.
+/// Whether a node has recorded a loss in its znode log, and has not recovered the data yet.
 pub(super) fn is_noted(medium: &Medium) -> bool {
     let mark = Path::new(DATA).join(ZNODES).join(DAMAGE_MARK);
     !medium.list(&mark).is_empty()
 }
 
-/// Where the log in a folder would end if the power went now.
+/// The end offset that a directory's log would have after a power loss at this moment.
 pub(super) fn flushed_end(medium: &Medium, folder: &str) -> i64 {
     let places = files(medium, folder, "log").into_iter();
     places
@@ -75,15 +75,15 @@ pub(super) fn flushed_end(medium: &Medium, folder: &str) -> i64 {
         .unwrap_or(0)
 }
 
-/// Up to where two disks would have the same batches of the log in a folder if the power went now. Beyond it one may have more, or
-/// both have what different leaders wrote.
+/// The offset up to which two disks would have identical batches in a log after a power loss at this moment. Beyond it, one may
+/// have more batches, or they may have batches of different leaders.
 pub(super) fn agreed_end(one: &Medium, other: &Medium, folder: &str) -> i64 {
     let (one, other) = (flushed_batches(one, folder), flushed_batches(other, folder));
     let agreed = one.iter().filter(|(base, batch)| other.get(*base) == Some(*batch));
     agreed.last().map_or(0, |(_, batch)| batch.header().next_offset())
 }
 
-/// What the log in a folder would consist of if the power went now, by base offset.
+/// The batches that a directory's log would have after a power loss at this moment, by base offset.
 pub(super) fn flushed_batches(medium: &Medium, folder: &str) -> BTreeMap<i64, Batch> {
     let files = files(medium, folder, "log").into_iter();
     let batches = files.flat_map(|(path, _)| {
@@ -101,7 +101,7 @@ pub(super) fn snapshot_end(medium: &Medium) -> i64 {
     ends.max().unwrap_or(0)
 }
 
-/// Damages a batch of the znode log that ends within these offsets. What it did, if there was something to damage.
+/// Corrupts a batch of the znode log that ends within these offsets. Returns a description, if there was such a batch.
 pub(super) fn rot_znodes(
     medium: &mut Medium,
     dice: &mut SeededRandom,
@@ -110,7 +110,7 @@ pub(super) fn rot_znodes(
     rot(medium, dice, "log", ends)
 }
 
-/// Damages a batch of a segment that the newest snapshot covers, so that no start reads it.
+/// Corrupts a batch in a segment that the latest snapshot covers, so that startup does not read it.
 pub(super) fn rot_old_znodes(medium: &mut Medium, dice: &mut SeededRandom) -> Option<String> {
     let snapshot = snapshot_end(medium);
     let bases = files(medium, ZNODES, "log").into_iter();
@@ -119,7 +119,7 @@ pub(super) fn rot_old_znodes(medium: &mut Medium, dice: &mut SeededRandom) -> Op
     rot_znodes(medium, dice, 0..=below)
 }
 
-/// Damages a snapshot.
+/// Corrupts a snapshot.
 pub(super) fn rot_snapshot(medium: &mut Medium, dice: &mut SeededRandom) -> Option<String> {
     rot(medium, dice, "checkpoint", 0..=i64::MAX)
 }
@@ -155,7 +155,7 @@ pub(super) fn is_rotten(medium: &Medium) -> bool {
     files.any(|path| path.extension().is_some_and(|kind| kind == "log" || kind == "checkpoint"))
 }
 
-/// The state of a node's znode log on its disk, for people.
+/// A human-readable description of a node's znode log on disk.
 pub(super) fn shown(medium: &Medium) -> String {
     let found = [files(medium, ZNODES, "log"), files(medium, ZNODES, "checkpoint")].into_iter().flatten();
     let shown: Vec<String> = found

@@ -1,8 +1,9 @@
-//! A node's disk in memory: what its files show, what of that would survive a loss of power, and what goes wrong.
+//! A simulated in-memory disk: the visible content of files, the part that would survive a power loss, and injected faults.
 //!
-//! Invariants: a write is visible at once and durable only after `sync_data`; the entry of a created, renamed or removed file is durable
-//! only after `sync_dir` of its folder; a killed process loses nothing, a machine without power loses what was not durable, in whole or
-//! in part, down to single sectors. A [`SimDisk`] belongs to one run of a node and refuses everything once that run is over.
+//! Invariants: a write is visible immediately and durable only after `sync_data`. Creating, renaming or removing a file is
+//! durable only after `sync_dir` of its directory. Killing a process loses nothing. A power loss drops all or part of what was
+//! not durable, at sector granularity. A [`SimDisk`] belongs to one incarnation of a node, and all its operations fail once that
+//! has ended.
 use super::damage::ZNODES;
 use super::executor::block_for;
 use super::node::DATA;
@@ -16,12 +17,12 @@ use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What a medium writes at once; a torn write ends at such a boundary.
+/// The unit of atomic writes. A torn write ends at a sector boundary.
 const SECTOR: usize = 512;
 /// The size of the file system.
 const TOTAL_BYTES: u64 = 1 << 40;
 
-/// Where files lie, and what becomes of them.
+/// The storage device and its files.
 #[derive(Clone, Default)]
 pub(super) struct Medium {
     files: BTreeMap<u64, Content>,
@@ -31,10 +32,10 @@ pub(super) struct Medium {
     /// Paths as they would be after a loss of power.
     durable_names: BTreeMap<PathBuf, u64>,
     folders: BTreeSet<PathBuf>,
-    /// Changes of names that no `sync_dir` has covered, oldest first.
+    /// Directory changes that no `sync_dir` has covered, oldest first.
     pending_names: Vec<NameChange>,
     locked: BTreeSet<PathBuf>,
-    /// The run that may use the disk.
+    /// The incarnation that may use the disk.
     run: u64,
     trouble: PendingFaults,
     /// The space that another program leaves for all files together.
@@ -54,7 +55,7 @@ pub(super) enum Latency {
     HangsOnce(u64),
 }
 
-/// What is about to go wrong.
+/// The faults that are about to be injected.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PendingFaults {
     /// The next write fails.
@@ -63,13 +64,13 @@ pub(super) struct PendingFaults {
     pub(super) sync_fails: bool,
     /// Every write that would make a file longer fails.
     pub(super) full: bool,
-    /// The process ends in the middle of the operation that comes after so many.
+    /// The process crashes during the operation that follows this many operations.
     pub(super) dies_after: Option<u64>,
     pub(super) latency: Option<Latency>,
 }
 
 impl PendingFaults {
-    /// Whether an operation may fail because of it.
+    /// Whether an injected fault may make an operation fail.
     pub(super) fn is_planted(&self) -> bool {
         self.write_fails || self.sync_fails || self.full
     }
@@ -77,9 +78,9 @@ impl PendingFaults {
 
 #[derive(Clone, Default)]
 struct Content {
-    /// What reads show.
+    /// The content that reads return.
     cached: Vec<u8>,
-    /// What is on the medium.
+    /// The durable content.
     durable: Vec<u8>,
     /// Writes since the last flush, oldest first.
     dirty: Vec<Dirty>,
@@ -102,7 +103,7 @@ enum NameChange {
 }
 
 impl NameChange {
-    /// The folder whose flush makes the change durable.
+    /// The directory whose fsync makes the change durable.
     fn folder(&self) -> Option<&Path> {
         match self {
             NameChange::Set(path, _)
@@ -123,7 +124,7 @@ impl NameChange {
             NameChange::Rename(from, to) => {
                 for path in within(names, from) {
                     let file = names.remove(&path).expect("it was just listed");
-                    let rest = path.strip_prefix(from).expect("it is within the folder");
+                    let rest = path.strip_prefix(from).expect("it is within the directory");
                     // Joining an empty rest would add a slash.
                     let path = if rest.as_os_str().is_empty() { to.clone() } else { to.join(rest) };
                     names.insert(path, file);
@@ -164,11 +165,11 @@ impl Content {
         self.durable.truncate(self.cached.len());
     }
 
-    /// What a machine without power leaves of the writes that were not flushed.
+    /// Applies a power loss to the unflushed writes.
     fn lose_power(&mut self, dice: &mut SeededRandom) {
         let dirty = std::mem::take(&mut self.dirty);
         let (whole, torn) = (dice.index(dirty.len() + 1), dice.chance(500));
-        // Either a prefix of the writes survives, the last one perhaps torn, or any of them do.
+        // Either a prefix of the writes survives, the last one possibly torn, or an arbitrary subset does.
         let any = dice.chance(300);
         for (index, change) in dirty.iter().enumerate() {
             let survives = if any { dice.chance(500) } else { index < whole };
@@ -189,7 +190,7 @@ fn resize(bytes: &mut Vec<u8>, length: usize) {
     bytes.extend_from_slice(&vec![0; length - bytes.len()]);
 }
 
-/// Brings one change to the medium, no more than its first `limit` bytes up to a sector's end.
+/// Makes one change durable, but at most its first `limit` bytes, up to a sector boundary.
 fn persist(durable: &mut Vec<u8>, cached: &[u8], change: &Dirty, limit: usize) {
     match *change {
         Dirty::Length(length) => resize(durable, length),
@@ -198,7 +199,7 @@ fn persist(durable: &mut Vec<u8>, cached: &[u8], change: &Dirty, limit: usize) {
             if limit < length {
                 end = (at + limit) / SECTOR * SECTOR;
             }
-            // A later change of the length may have cut what was written.
+            // A later length change may have truncated the written range.
             let end = end.min(cached.len());
             if end > at {
                 if durable.len() < end {
@@ -211,7 +212,7 @@ fn persist(durable: &mut Vec<u8>, cached: &[u8], change: &Dirty, limit: usize) {
 }
 
 impl Medium {
-    /// The process is gone; its locks with it. Nothing that it wrote is lost.
+    /// The process has ended, which releases its locks. None of its writes are lost.
     pub(super) fn process_ended(&mut self) {
         self.run += 1;
         self.version += 1;
@@ -219,7 +220,7 @@ impl Medium {
         self.trouble = PendingFaults::default();
     }
 
-    /// The machine lost its power: what was not durable is lost or torn.
+    /// Simulates a power loss: data that was not durable is lost or torn.
     pub(super) fn lose_power(&mut self, dice: &mut SeededRandom) {
         self.process_ended();
         let kept = dice.index(self.pending_names.len() + 1);
@@ -240,12 +241,12 @@ impl Medium {
         }
     }
 
-    /// Another disk, an empty one, takes the place of this one. Whoever used it must be gone.
+    /// Replaces the disk with an empty one. The process that used it must have ended.
     pub(super) fn replace(&mut self) {
         self.become_again(Medium::default());
     }
 
-    /// The disk as it was once.
+    /// Restores an earlier state of the disk.
     pub(super) fn become_again(&mut self, before: Medium) {
         *self = Medium { run: self.run, version: self.version, capacity: None, ..before };
         self.process_ended();
@@ -301,8 +302,7 @@ impl Medium {
         self.names.iter().filter(move |(_, file)| has_flip(&self.files[file])).map(|(path, _)| path.as_path())
     }
 
-    /// Changes bits of a byte that is on the medium; a cache that holds it as it was is dropped. False if a write of it is still to
-    /// come, which would mend it.
+    /// Flips bits of a durable byte, and invalidates its cached copy. Returns false if a pending write would overwrite the byte.
     pub(super) fn rot(&mut self, path: &Path, at: usize, bits: u8) -> bool {
         let Some(content) = self.names.get(path).and_then(|file| self.files.get_mut(file)) else {
             return false;
@@ -333,17 +333,17 @@ impl Medium {
         self.version += 1;
     }
 
-    /// What would be left of a file if the power went now.
+    /// The content of a file after a power loss at this moment.
     pub(super) fn flushed(&self, path: &Path) -> &[u8] {
         self.names.get(path).and_then(|file| self.files.get(file)).map_or(&[], |content| &content.durable)
     }
 
-    /// Plants trouble.
+    /// Gives access to the faults to inject.
     pub(super) fn trouble(&mut self) -> &mut PendingFaults {
         &mut self.trouble
     }
 
-    /// The files below a folder with what they show.
+    /// The files under a directory, with their visible content.
     pub(super) fn list(&self, folder: &Path) -> Vec<(PathBuf, &[u8])> {
         let names = self.names.range(folder.to_owned()..).take_while(|(path, _)| path.starts_with(folder));
         names.filter_map(|(path, file)| Some((path.clone(), &*self.files.get(file)?.cached))).collect()
@@ -355,7 +355,7 @@ impl Medium {
     }
 }
 
-/// A disk as one run of a node sees it.
+/// A disk as one incarnation of a node sees it.
 #[derive(Clone)]
 pub(super) struct SimDisk {
     medium: Arc<Mutex<Medium>>,
@@ -379,7 +379,7 @@ impl SimDisk {
         self.medium.lock().trouble.latency.is_some()
     }
 
-    /// Does something with the medium, unless this run is over.
+    /// Accesses the device, unless this incarnation has ended.
     fn with<R>(&self, work: impl FnOnce(&mut Medium) -> io::Result<R>) -> io::Result<R> {
         let mut medium = self.medium.lock();
         if medium.run != self.run {
@@ -388,7 +388,7 @@ impl SimDisk {
         work(&mut medium)
     }
 
-    /// The same for what changes something: the process may die instead.
+    /// Like `with`, for operations that modify the device. The process may crash instead.
     fn change<R>(&self, work: impl FnOnce(&mut Medium) -> io::Result<R>) -> io::Result<R> {
         self.with(|medium| {
             match &mut medium.trouble.dies_after {
@@ -479,7 +479,7 @@ impl File for SimFile {
             let fails = std::mem::take(&mut medium.trouble.sync_fails);
             let content = content_of(medium, self.file)?;
             if fails {
-                // The pages count as clean and are dropped; what the medium has is what the next reader sees.
+                // The pages are marked clean and dropped, so the next read returns the durable content.
                 content.dirty.clear();
                 content.cached = content.durable.clone();
                 return Err(io::Error::other("the medium refused a flush"));
@@ -605,7 +605,7 @@ impl Disk for SimDisk {
         self.change(|medium| {
             let pending = std::mem::take(&mut medium.pending_names);
             let last = pending.iter().rposition(|change| change.folder() == Some(path));
-            // A journal keeps its order: what came before goes with it.
+            // The journal is ordered, so earlier changes become durable too.
             for (index, change) in pending.into_iter().enumerate() {
                 match last.is_some_and(|last| index <= last) {
                     true => change.apply(&mut medium.durable_names),
@@ -641,7 +641,7 @@ impl Disk for SimDisk {
     }
 }
 
-/// A lock on a file; it goes with whoever holds it.
+/// A file lock, released on drop.
 struct Lock {
     disk: SimDisk,
     path: PathBuf,
@@ -649,7 +649,7 @@ struct Lock {
 
 impl Drop for Lock {
     fn drop(&mut self) {
-        // The lock of an earlier run is gone already, and may be another's by now.
+        // The lock of an earlier incarnation is already released, and another one may hold it.
         let _ended = self.disk.with(|medium| {
             medium.locked.remove(&self.path);
             Ok(())

@@ -1,8 +1,9 @@
-//! Whole nodes in one thread: the real ensemble, controller, broker and door of Kafka, on a virtual clock, network and disk, from one seed.
+//! Deterministic simulation of whole nodes in one thread: the real ensemble, controller, broker and Kafka front end, on a virtual
+//! clock, network and disk, from one seed.
 //!
-//! [`run`] plays a seed: nodes and clients under faults, then peace in which everything has to come back, then the laws. Whoever runs it
-//! must do so in a process of its own whose random keys are the seed's, or the orders of hash tables differ from run to run; the binary
-//! `nodes` does.
+//! [`run`] runs a seed: nodes and clients under faults, then a fault-free phase in which everything must recover, then the
+//! invariant checks. It must run in its own process whose random keys derive from the seed, or hash table order differs between
+//! runs. The `nodes` binary does that.
 mod bit_flips;
 mod bucket;
 mod bucket_history;

@@ -1,6 +1,6 @@
-//! Bugs that are planted into whole nodes, to show that the laws find them. Invariant: the node's own code is the one that runs in
-//! production; a bug is something that another one does beside it in its process ([`Mutant::haunt`], [`Mutant::haunt_broker`]), or a
-//! change of what passes between the node and its clients ([`Mutant::overtakes`], [`Mutant::twist_request`],
+//! Bugs that are injected into whole nodes, to show that the invariant checks detect them. Invariant: the node runs unmodified
+//! production code. A bug is either an additional task in the node's process ([`Mutant::haunt`], [`Mutant::haunt_broker`]), or a
+//! modification of the traffic between the node and its clients ([`Mutant::overtakes`], [`Mutant::twist_request`],
 //! [`Mutant::twist_response`], [`Tamper`]) or its bucket.
 use super::damage::{COMMITTED_MARK, ZNODES};
 use super::kafka::{ACCEPT, RELEASE, twist_verdicts};
@@ -21,35 +21,35 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-/// How often what was planted beside a node acts.
+/// How often an injected task acts.
 const PACE: Duration = Duration::from_millis(50);
 
-/// A planted bug.
+/// An injected bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mutant {
     /// A watch fires before the tree shows its change.
     WatchBeforeApply,
-    /// A node that doesn't lead ends sessions by its own clock.
+    /// A node that isn't the leader expires sessions by its own clock.
     ExpireOnFollowerClock,
-    /// A refusal is answered before what it rests on is committed.
+    /// An error is returned before the state that it depends on is committed.
     ErrorBeforeCommitted,
     /// A session that moved is served an older state.
     StaleReadAfterMove,
-    /// A replica joins the in-sync ones before it has caught up.
+    /// A replica joins the ISR before it has caught up.
     IsrBeforeCatchUp,
-    /// A record that a member of a share group releases is done with.
+    /// A record that a share group member releases is never redelivered.
     ReleasedRecordLost,
-    /// Some accepts of a share group are confirmed and not kept.
+    /// Some accepts of a share group are confirmed but not stored.
     AcceptForgotten,
-    /// A fetch names no aborted transactions.
+    /// A fetch response lists no aborted transactions.
     AbortedListEmpty,
     /// The last stable offset is the high watermark.
     StableAtHighWatermark,
     /// A commit is acknowledged, and its markers abort.
     CommitAborts,
-    /// An offset of a transaction never gets to its group.
+    /// A transactional offset commit never reaches its group.
     OffsetOfTransactionLost,
-    /// A transaction that its producer has left is never aborted.
+    /// An abandoned transaction is never aborted.
     TransactionNeverTimesOut,
     /// A member of a group is given partitions that others own.
     PartitionGivenTwice,
@@ -57,11 +57,11 @@ pub enum Mutant {
     TaskGivenTwice,
     /// After all ISR members were down, the first one to return leads, as at level 2.
     ElectionWithoutEvidence,
-    /// A broker that is cut off keeps answering from its view.
+    /// An isolated broker keeps serving requests from its view.
     LeaseNeverEnds,
     /// A leader without a lease keeps counting the last fetches of its followers as new ones.
     ConfirmationNeverExpires,
-    /// A broker that no longer leads answers fetches with OFFSET_OUT_OF_RANGE.
+    /// A deposed leader responds to fetches with OFFSET_OUT_OF_RANGE.
     OutOfRangeWhenDeposed,
     /// A node has no space to release when its disk is full.
     NoBallast,
@@ -200,12 +200,12 @@ impl Mutant {
         }
     }
 
-    /// The bug of a name.
+    /// The bug with this name.
     pub fn of_name(name: &str) -> Option<Mutant> {
         Mutant::ALL.into_iter().find(|mutant| mutant.name() == name)
     }
 
-    /// Whether nodes need a broker to show it; where they need none they have none, because that is faster.
+    /// Whether the bug needs brokers. Otherwise nodes run without them, which is faster.
     pub(super) fn needs_brokers(self) -> bool {
         !matches!(
             self,
@@ -256,14 +256,14 @@ impl Mutant {
         }
     }
 
-    /// Plants what acts beside the ensemble of a node. Must be called inside the node's runtime.
+    /// Starts the bug's task that acts on a node's ensemble. Must be called inside the node's runtime.
     pub(super) fn haunt(self, node: i32, ensemble: &Ensemble) {
         if self == Mutant::ExpireOnFollowerClock {
             drop(tokio::spawn(end_sessions(node, ensemble.clone())));
         }
     }
 
-    /// Plants what acts beside the broker of a node. Must be called inside the node's runtime.
+    /// Starts the bug's task that acts on a node's broker. Must be called inside the node's runtime.
     pub(super) fn haunt_broker(self, node: &node::Node) {
         let Some((controller, broker)) = node.controller().zip(node.broker()) else { return };
         if self == Mutant::LeaseNeverEnds {
@@ -378,7 +378,7 @@ impl Mutant {
         }
     }
 
-    /// Changes what a client of Kafka asks.
+    /// Modifies a Kafka client's request.
     pub(super) fn twist_request(self, request: &mut Request) {
         match (self, request) {
             (Mutant::ReleasedRecordLost, Request::ShareFetch(fetch)) => twist_verdicts(fetch, ACCEPT),
@@ -398,7 +398,7 @@ impl Mutant {
         }
     }
 
-    /// Changes what a client of Kafka is answered.
+    /// Modifies the response to a Kafka client.
     pub(super) fn twist_response(self, response: &mut Response) {
         if let (Mutant::PartitionGivenTwice, Response::ConsumerGroupHeartbeat(beat)) = (self, &mut *response)
         {
@@ -429,15 +429,15 @@ impl Mutant {
         }
     }
 
-    /// Whether a parcel doesn't wait for those that went to the same client before it. A watch event that overtakes answers shows a
-    /// change to a client that is then shown the tree without it.
+    /// Whether a packet overtakes earlier ones to the same client. A watch event that overtakes responses notifies the client of
+    /// a change that its next responses do not reflect.
     pub(super) fn overtakes(self, parcel: &Packet) -> bool {
         self == Mutant::WatchBeforeApply
             && matches!(parcel, Packet::ToClient { said: ServerMessage::Event(_), .. })
     }
 }
 
-/// Ends the sessions that this node hasn't heard of for their timeout, while another one leads.
+/// Closes the sessions that this node hasn't heard from within their timeout, while another node is the leader.
 async fn end_sessions(node: i32, ensemble: Ensemble) {
     loop {
         tokio::time::sleep(PACE).await;
@@ -447,7 +447,7 @@ async fn end_sessions(node: i32, ensemble: Ensemble) {
         let now = ensemble.world().clock.monotonic_ms();
         let due = ensemble.sessions_by_expiry().into_iter().filter(|(at_ms, _)| *at_ms <= now);
         for id in due.flat_map(|(_, ids)| ids) {
-            // One that has ended already is refused.
+            // This fails if the session is already closed.
             let _ended = ensemble.close_session(id).await;
         }
     }
@@ -504,7 +504,7 @@ async fn repeat_old_fetches(broker: std::sync::Arc<broker::Broker>) {
     }
 }
 
-/// Takes every replica that lives into the in-sync ones of the partitions that this node leads, wherever its log ends.
+/// Adds every live replica to the ISR of the partitions that this node leads, regardless of its log end offset.
 async fn widen_in_sync_replicas(controller: Controller) {
     loop {
         tokio::time::sleep(PACE).await;
@@ -530,17 +530,17 @@ async fn widen_in_sync_replicas(controller: Controller) {
         });
         let changes: Vec<IsrChange> = changes.collect();
         if !changes.is_empty() {
-            // What was refused is asked for again.
+            // Rejected changes are retried in the next round.
             let _changed = controller.alter_isr(changes).await;
         }
     }
 }
 
-/// What becomes of the answers of one process to clients of ZooKeeper. Without a planted bug: nothing.
+/// Modifies the responses of one process to ZooKeeper clients. Does nothing without an injected bug.
 #[derive(Default)]
 pub(super) struct Tamper {
     mutant: Option<Mutant>,
-    /// What sessions that never moved were shown last, by path.
+    /// The last response for each path to sessions that never moved.
     shown: Mutex<BTreeMap<String, (i64, Body)>>,
 }
 
@@ -549,8 +549,8 @@ impl Tamper {
         Tamper { mutant, ..Tamper::default() }
     }
 
-    /// The zxid that a refusal is answered at. It is due at `zxid`, where everything that it rests on is committed; the request came at
-    /// `came_at`, and the client was told of `told` since.
+    /// The zxid in an error response. The correct one is `zxid`, at which all state that the error depends on is committed. The
+    /// request arrived at `came_at`, and the client has since seen `told`.
     pub(super) fn refused_at(&self, zxid: i64, came_at: i64, told: i64) -> i64 {
         match self.mutant {
             Some(Mutant::ErrorBeforeCommitted) => came_at.max(told),
@@ -558,7 +558,7 @@ impl Tamper {
         }
     }
 
-    /// What a session is shown of a path, instead of what there is at a zxid.
+    /// The response that a session gets for a path, in place of the real state at `zxid`.
     pub(super) fn show(&self, path: &str, zxid: i64, body: Body, has_moved: bool) -> (i64, Body) {
         if self.mutant != Some(Mutant::StaleReadAfterMove) {
             return (zxid, body);

@@ -1,9 +1,9 @@
-//! The wire between the nodes and to the clients: delay, loss, partitions, resets, refusals.
+//! The simulated network between nodes and to clients: delay, loss, partitions, resets, refused connections.
 //!
-//! Invariants: whatever is sent arrives in a later step of the simulation, so that nodes can be run one after another; one connection
-//! keeps its order, connections overtake each other; bytes that are lost on a connection take everything behind them with them, as
-//! TCP does, until a call's timeout brings a new connection; what was sent to a process never reaches its successor. Frames are encoded
-//! and decoded by the wire's own codec.
+//! Invariants: every packet arrives in a later simulation step, so nodes can be run one after another. Order is preserved within
+//! a connection but not across connections. As with TCP, lost bytes block everything after them on that connection, until a
+//! call's timeout causes a reconnect. Data sent to a process never reaches its successor. Frames are encoded and decoded with the
+//! real codec.
 use super::mutant::Mutant;
 use super::random::SeededRandom;
 use super::trace::Trace;
@@ -21,14 +21,14 @@ use tokio::sync::oneshot;
 /// The port that simulated nodes have.
 const PORT: u16 = 9092;
 
-/// One run of one node.
+/// One incarnation of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Run {
     pub(super) node: usize,
     pub(super) number: u64,
 }
 
-/// A connection between two nodes: who called, whom, for what, and how often it was opened anew.
+/// A connection between two nodes: caller, callee, lane, and the number of reconnects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Line {
     pub(super) from: Run,
@@ -37,19 +37,19 @@ pub(super) struct Line {
     pub(super) number: u64,
 }
 
-/// Something that arrives.
+/// A message in transit.
 pub(super) enum Packet {
     /// A request of another node.
     Call { line: Line, call: u64, frame: Bytes, again: bool },
-    /// The end of a call.
+    /// The result of a call.
     Return { call: u64, result: Result<Bytes, Loss> },
-    /// From a client of ZooKeeper to a node.
+    /// From a ZooKeeper client to a node.
     ToNode { node: usize, client: usize, connection: u64, sent: Sent },
-    /// From a node to a client of ZooKeeper.
+    /// From a node to a ZooKeeper client.
     ToClient { client: usize, connection: u64, said: ServerMessage },
-    /// From a client of Kafka to a node.
+    /// From a Kafka client to a node.
     KafkaRequest { node: usize, client: usize, connection: u64, frame: Bytes },
-    /// From a node to a client of Kafka; without a frame the socket was closed.
+    /// From a node to a Kafka client. No frame means that the socket was closed.
     KafkaResponse { client: usize, connection: u64, run: u64, frame: Option<Bytes> },
 }
 
@@ -65,18 +65,18 @@ pub(super) enum Loss {
 pub(super) struct NetworkConditions {
     /// The usual delay, in milliseconds.
     pub(super) delay_ms: (u64, u64),
-    /// So many parcels in a thousand are late.
+    /// The fraction of packets that are delayed, per mille.
     pub(super) late_per_mille: u64,
-    /// By how much.
+    /// The additional delay.
     pub(super) late_ms: u64,
-    /// So many calls in a thousand break their connection, before or after they are executed.
+    /// The fraction of calls, per mille, whose connection is reset before or after they are executed.
     pub(super) reset_per_mille: u64,
-    /// So many calls of the quorum in a thousand arrive twice.
+    /// The fraction of quorum calls, per mille, that are delivered twice.
     pub(super) again_per_mille: u64,
 }
 
 impl NetworkConditions {
-    /// A network without trouble.
+    /// A network without faults.
     pub(super) fn fair(delay_ms: (u64, u64)) -> NetworkConditions {
         NetworkConditions { delay_ms, late_per_mille: 0, late_ms: 0, reset_per_mille: 0, again_per_mille: 0 }
     }
@@ -116,7 +116,7 @@ struct LineState {
     broken: bool,
     last_out_ms: u64,
     last_back_ms: u64,
-    /// The run that it was accepted by.
+    /// The incarnation that accepted it.
     accepted_by: Option<u64>,
 }
 
@@ -133,22 +133,22 @@ struct State {
     order: u64,
     dice: SeededRandom,
     weather: NetworkConditions,
-    /// Ways from node to node that carry nothing.
+    /// The directed links that drop all traffic.
     cut: BTreeMap<(usize, usize), ()>,
     /// Nodes whose connections of the quorum carry nothing, while those between brokers work.
     without_quorum: BTreeSet<usize>,
     lines: BTreeMap<LineKey, LineState>,
     calls: BTreeMap<u64, Call>,
     next_call: u64,
-    /// The last parcel of each direction of each client's connection.
+    /// The last packet in each direction of each client connection.
     client_order: BTreeMap<(usize, u64, bool), u64>,
-    /// The run that each client's connection was opened to, by node, client and connection; none if none was there.
+    /// The incarnation that each client connection was opened to, by node, client and connection; `None` if the node was down.
     client_runs: BTreeMap<(usize, usize, u64), Option<u64>>,
-    /// The run of each node that is up.
+    /// The incarnation of each node that is up.
     up: BTreeMap<usize, u64>,
     /// A second process of a node. It can call the others, but has no address.
     clone: Option<Run>,
-    /// The bug that is planted.
+    /// The injected bug.
     mutant: Option<Mutant>,
     trace: Trace,
 }
@@ -187,7 +187,7 @@ impl Network {
         })
     }
 
-    /// Moves the time on.
+    /// Advances the time.
     pub(super) fn at(&self, now_ms: u64) {
         self.state.lock().now_ms = now_ms;
     }
@@ -209,7 +209,7 @@ impl Network {
         self.state.lock().weather = weather;
     }
 
-    /// Lets a way carry nothing, or everything again.
+    /// Cuts or restores a directed link.
     pub(super) fn cut(&self, from: usize, to: usize, cut: bool) {
         let mut state = self.state.lock();
         match cut {
@@ -228,12 +228,12 @@ impl Network {
         };
     }
 
-    /// Lets all ways carry again.
+    /// Restores all links.
     pub(super) fn heal(&self) {
         self.state.lock().cut.clear();
     }
 
-    /// A node's process listens from now on, or does not any more. Calls of a run that is over are forgotten.
+    /// Records that a node's process has started or stopped listening. Drops the calls of an ended incarnation.
     pub(super) fn listens(&self, node: usize, run: Option<u64>) {
         let mut state = self.state.lock();
         match run {
@@ -257,7 +257,7 @@ impl Network {
         }
     }
 
-    /// The next parcel whose time has come.
+    /// The next packet that is due.
     pub(super) fn arrived(&self) -> Option<Packet> {
         let mut state = self.state.lock();
         if state.queue.peek()?.0.at_ms > state.now_ms {
@@ -287,13 +287,13 @@ impl Network {
         state.push(if overtakes { at_ms } else { in_order_ms }, parcel);
     }
 
-    /// The bug that is planted.
+    /// The injected bug.
     pub(super) fn mutant(&self) -> Option<Mutant> {
         self.state.lock().mutant
     }
 
-    /// Whether a node's process is the one that a parcel was sent to. The process that a client has opened its connection to may be gone:
-    /// its successor must not execute what was late, after what the client asked for meanwhile.
+    /// Whether a packet was sent to the node's current process. If the process that the client connected to has ended, its
+    /// successor must not execute a delayed request after the client's later ones.
     pub(super) fn reaches(&self, node: usize, parcel: &Packet) -> bool {
         let (client, connection) = match parcel {
             Packet::ToNode { client, connection, .. } | Packet::KafkaRequest { client, connection, .. } => {
@@ -314,7 +314,7 @@ impl Network {
         reaches
     }
 
-    /// A request reached its node. False if the connection is not what it was, and nothing may be executed.
+    /// Handles the arrival of a request. Returns false if its connection is gone, in which case it must not be executed.
     pub(super) fn accept(&self, line: &Line, call: u64) -> bool {
         let mut state = self.state.lock();
         let Some(run) = state.up.get(&line.to).copied() else {
@@ -329,7 +329,7 @@ impl Network {
             return false;
         }
         if *found.accepted_by.get_or_insert(run) != run {
-            // The process that had the connection is gone; its successor knows nothing of it.
+            // The process that accepted the connection has ended, and its successor doesn't know the connection.
             state.reset(line);
             return false;
         }
@@ -360,7 +360,7 @@ impl Network {
         }
     }
 
-    /// The end of a call reached its caller.
+    /// Delivers the result of a call to its caller.
     pub(super) fn finish(&self, call: u64, result: Result<Bytes, Loss>) {
         let found = self.state.lock().calls.remove(&call);
         if let Some(call) = found {
@@ -369,7 +369,7 @@ impl Network {
         }
     }
 
-    /// The run that made a call that is still waited for.
+    /// The incarnation that made a pending call.
     pub(super) fn caller(&self, call: u64) -> Option<Run> {
         self.state.lock().calls.get(&call).map(|call| call.line.from)
     }
@@ -380,7 +380,7 @@ impl Network {
         state.next_call += 1;
         let call = state.next_call;
         if state.up.get(&from.node) != Some(&from.number) && state.clone != Some(from) {
-            // A destructor of a process that is gone.
+            // Called from a destructor of a process that has ended.
             return (call, answering);
         }
         let key = (from, to, lane);
@@ -414,7 +414,7 @@ impl Network {
         (call, answering)
     }
 
-    /// A call took too long: its connection is given up, and every call on it.
+    /// Handles a call's timeout: closes its connection and fails every call on it.
     fn give_up(&self, call: u64) {
         let mut state = self.state.lock();
         if let Some(line) = state.calls.remove(&call).map(|call| call.line) {
@@ -423,7 +423,7 @@ impl Network {
     }
 }
 
-/// How long a call may take. If nobody waits for it any more, its connection is given up all the same, as over TCP.
+/// The timeout of a call. As with TCP, it closes the connection even if the caller has stopped waiting.
 struct Patience {
     network: Arc<Network>,
     call: u64,
@@ -477,7 +477,7 @@ impl State {
         self.push(at_ms, Packet::Return { call, result: Err(loss) });
     }
 
-    /// Ends a connection: whoever waits on it hears of it, and the next call opens a new one.
+    /// Closes a connection: its pending calls fail, and the next call opens a new one.
     fn reset(&mut self, line: &Line) {
         let Some(found) = self.lines.get_mut(&(line.from, line.to, line.lane)) else { return };
         if found.number != line.number {
@@ -501,7 +501,7 @@ fn node_at(address: &Address) -> Option<usize> {
     address.host.strip_prefix("node")?.parse().ok()
 }
 
-/// The transport of one run of a node.
+/// The transport of one incarnation of a node.
 pub(super) struct SimPeers {
     pub(super) network: Arc<Network>,
     pub(super) run: Run,

@@ -1,4 +1,4 @@
-//! The node of the binary in a simulated world: with its settings, and with both doors, which have no sockets.
+//! The production node in a simulated environment, with its settings and with both front ends, which run without sockets.
 use super::bucket::SimBucket;
 use super::mutant::Mutant;
 use super::network::address;
@@ -24,7 +24,7 @@ pub(super) const SESSION_TIMEOUT_MS: u64 = 1_200;
 pub(super) const RESERVE_BYTES: u64 = 8 << 20;
 /// `remote.log.delete.delay.ms`.
 const DELETE_DELAY_MS: u64 = 600;
-/// The keys that say when data expires by age.
+/// The settings that control when age-based expiry runs.
 const EXPIRY_INTERVALS: [&str; 5] = [
     "log.initial.task.delay.ms",
     "log.retention.check.interval.ms",
@@ -48,31 +48,31 @@ pub(super) struct Parts {
     /// Whether `zoolog recover --restored` runs first.
     pub(super) begins_timeline: bool,
     pub(super) broker_runtime: Option<Handle>,
-    /// The bug that is planted.
+    /// The injected bug.
     pub(super) mutant: Option<Mutant>,
 }
 
-/// What a node tells the simulator.
+/// What a node reports to the simulator.
 #[derive(Default)]
 pub(super) struct Report {
     pub(super) ensemble: Option<Ensemble>,
     pub(super) controller: Option<Controller>,
     pub(super) broker: Option<Arc<broker::Broker>>,
-    /// The way in for frames of Kafka's protocol.
+    /// The entry point for Kafka frames.
     pub(super) frontend: Option<InProcess>,
-    /// The way in for bytes of ZooKeeper's.
+    /// The entry point for ZooKeeper connections.
     pub(super) zookeeper: Option<zookeeper::InProcess>,
     /// Whether clients are served.
     pub(super) serving: bool,
     /// Whether it has begun a timeline.
     pub(super) has_recovered: bool,
-    /// Why it ended by itself.
+    /// Why the node failed.
     pub(super) failure: Option<String>,
-    /// Whether a clean stop has ended.
+    /// Whether a clean shutdown has completed.
     pub(super) stopped: bool,
 }
 
-/// The node's main function: it ends after a clean stop, or when the node can't go on.
+/// The node's main function. It returns after a clean shutdown or a fatal error.
 pub(super) async fn live(parts: Parts, report: Arc<Mutex<Report>>, stop: Arc<Notify>) {
     let ended = run(parts, &report, &stop).await;
     let mut report = report.lock();
@@ -138,7 +138,7 @@ fn settings(parts: &Parts) -> node::Settings {
     }
 }
 
-/// Settings of Kafka that make things happen within seconds.
+/// Kafka settings with timeouts and intervals of seconds.
 fn broker_config(parts: &Parts) -> BrokerConfig {
     let (node, nodes, durable) = (parts.node, parts.nodes, parts.settings.durable);
     let (session_timeout_ms, reserve_bytes) = (SESSION_TIMEOUT_MS.to_string(), RESERVE_BYTES.to_string());
@@ -253,10 +253,10 @@ fn ensemble_config(node: usize, nodes: usize, settings: &Settings) -> EnsembleCo
         snapshots_kept: 2,
         container_check_ms: 1_000,
         segment_bytes: settings.segment_bytes,
-        // So that nodes that were away for a moment make way for others, too.
+        // Low, so that nodes that were only briefly down also throttle their catch-up.
         far_behind: settings.snapshot_every / 4,
         cluster: ClusterConfig {
-            // As the binary has it: a voter that lost its disk comes back as one.
+            // As in the binary: a voter that lost its disk rejoins as a voter.
             auto_join: voters.iter().any(|voter| voter.id == node as i32),
             voters,
             election_timeout_ms: election_ms,

@@ -1,7 +1,7 @@
-//! An operator who changes the voters with Kafka's tools: AddRaftVoter and RemoveRaftVoter, sent to any node.
+//! A simulated operator that changes the voters as Kafka's tools do: with AddRaftVoter and RemoveRaftVoter, sent to any node.
 //!
-//! Invariants: one change at a time is asked for, and never one that leaves fewer voters than a majority of three needs; what was
-//! acknowledged is in the committed history of the voters.
+//! Invariants: one change is requested at a time, and none leaves fewer than three voters. Every acknowledged change is in the
+//! committed history of the voters.
 use super::network::{Network, Packet, address};
 use super::random::SeededRandom;
 use bytes::Bytes;
@@ -12,17 +12,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// The operator's number among the clients.
+/// The operator's client ID.
 pub(super) const OPERATOR: usize = 90;
-/// Fewer voters are never left.
+/// The minimum number of voters.
 const VOTERS_MIN: usize = 3;
 /// How long the leader may take.
 const TIMEOUT_MS: i32 = 1_000;
-/// How long the operator waits for an answer.
+/// How long the operator waits for a response.
 const RESPONSE_TIMEOUT_MS: u64 = 3_000;
-/// How long it waits before it asks another node.
+/// The backoff before it tries another node.
 const BACKOFF_MS: u64 = 50;
-/// How often it asks for a change before it gives up.
+/// The maximum number of attempts for one change.
 const ATTEMPTS: u32 = 20;
 /// The version of both requests.
 const VERSION: i16 = 0;
@@ -50,9 +50,9 @@ pub(super) struct Operator {
     connection: u64,
     flight: Option<Flight>,
     next_ms: u64,
-    /// How many more attempts the present wish is worth.
+    /// The remaining attempts for the current change.
     attempts: u32,
-    /// Changes that were acknowledged, and how many voter sets had been committed when each was asked for.
+    /// The acknowledged changes, each with the number of voter sets that were committed when it was requested.
     acknowledged: Vec<(Change, usize)>,
 }
 
@@ -70,17 +70,17 @@ impl Operator {
         }
     }
 
-    /// Another voter is wanted, or one less.
+    /// Schedules the addition or removal of a voter.
     pub(super) fn wish(&mut self) {
         self.attempts = ATTEMPTS;
     }
 
-    /// Whether nothing is under way.
+    /// Whether no change is in progress.
     pub(super) fn is_idle(&self) -> bool {
         self.flight.is_none()
     }
 
-    /// Asks for a change if one is wanted and allowed. `directories` tells the disk of each node.
+    /// Requests a change if one is scheduled and allowed. `directories` provides each node's directory ID.
     pub(super) fn tick(
         &mut self,
         now_ms: u64,
@@ -144,7 +144,7 @@ impl Operator {
         });
     }
 
-    /// Hears an answer; none means that the socket was closed.
+    /// Handles a response; `None` means that the socket was closed.
     pub(super) fn hear(&mut self, connection: u64, frame: Option<Bytes>, now_ms: u64) -> Result<(), String> {
         if connection != self.connection {
             return Ok(());
@@ -176,7 +176,7 @@ impl Operator {
         self.next_ms = now_ms + BACKOFF_MS;
     }
 
-    /// Whether every change that was acknowledged was made, after it was asked for.
+    /// Checks that every acknowledged change was committed after it was requested.
     pub(super) fn judge(&self, voters: &[BTreeMap<i32, Uuid>]) -> Result<(), String> {
         for (change, known) in &self.acknowledged {
             let since = voters.get(known.saturating_sub(1)..).unwrap_or_default();
@@ -189,7 +189,7 @@ impl Operator {
 }
 
 impl Change {
-    /// Whether the disk is not known.
+    /// Whether the directory ID is unknown.
     fn is_vague(self) -> bool {
         let (Change::Add(_, directory) | Change::Remove(_, directory)) = self;
         directory.is_nil()

@@ -1,4 +1,4 @@
-//! Panics of the nodes' code: a runtime keeps them in its tasks, but each is a bug.
+//! Collects panics in node code. A runtime contains them within their tasks, but each is a bug.
 use std::sync::Mutex;
 
 static LAST: Mutex<Option<String>> = Mutex::new(None);

@@ -1,10 +1,10 @@
-//! What a seed stands for: how many nodes and clients, their settings, which faults there are and how often.
+//! The parameters derived from a seed: the number of nodes and clients, their settings, and the kinds and frequency of faults.
 use super::network::NetworkConditions;
 use super::random::SeededRandom;
 use super::scenario::{Scenario, old_levels};
 use controller::ClusterLevel;
 
-/// The least and the most time that faults go on for.
+/// The minimum and maximum duration of the fault phase.
 const TROUBLE_MS: (u64, u64) = (2_500, 6_000);
 
 /// The plan of one run.
@@ -19,7 +19,7 @@ pub(super) struct Plan {
     pub(super) think_ms: u64,
     pub(super) nodes: usize,
     pub(super) clients: usize,
-    /// Producers and consumers of Kafka; none means that the nodes have no broker.
+    /// The number of Kafka producers and consumers; `None` means that the nodes have no broker.
     pub(super) agents: Option<(usize, usize)>,
     pub(super) trouble_ms: u64,
     /// The mean time between two faults.
@@ -39,9 +39,9 @@ pub(super) struct Settings {
     pub(super) snapshot_every: u64,
     pub(super) segment_bytes: u32,
     pub(super) election_ms: u64,
-    /// How much faster or slower each node's clock runs, in parts of a thousand.
+    /// The drift of each node's clock, per mille.
     pub(super) drift_per_mille: Vec<i64>,
-    /// How wrong each node's wall clock is.
+    /// The skew of each node's wall clock.
     pub(super) wall_skew_ms: Vec<i64>,
     /// Whether all partitions flush every append, so that any number of nodes may lose their power.
     pub(super) durable: bool,
@@ -80,20 +80,20 @@ impl TieringSettings {
     }
 }
 
-/// What can go wrong.
+/// The kinds of fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     /// kill -9; the page cache survives.
     Kill,
-    /// The machine's power: what was not flushed is lost or torn.
+    /// Power loss: unflushed data is lost or torn.
     Power,
-    /// The process ends in the middle of work on the disk, with or without the machine's power.
+    /// The process crashes during a disk operation, with or without a power loss.
     DieWriting,
     /// SIGTERM.
     Stop,
     /// SIGSTOP, then SIGCONT.
     Pause,
-    /// One way between two nodes carries nothing.
+    /// One direction of a link between two nodes drops all traffic.
     CutOneWay,
     /// A node is cut off from the others.
     Isolate,
@@ -105,15 +105,15 @@ pub(super) enum Fault {
     DiskFull,
     /// Bits of a disk change that were flushed: in the znode log or in a snapshot.
     BitRot,
-    /// A node gets another disk, an empty one.
+    /// A node's disk is replaced with an empty one.
     EmptyDisk,
-    /// An operator changes who votes, one node at a time.
+    /// An operator changes the voters, one node at a time.
     Voters,
     /// The wall clock jumps.
     WallJumps,
-    /// A client leaves for another node.
+    /// A client reconnects to another node.
     ClientMoves,
-    /// A client is never heard of again.
+    /// A client becomes permanently unresponsive.
     ClientDies,
     /// Bits flip in any other file.
     BitFlip,
@@ -164,7 +164,7 @@ const ALL: [Fault; 23] = [
 ];
 
 impl Plan {
-    /// A cluster as an operator would set it up, to which nothing happens by chance.
+    /// A realistically configured cluster without random faults.
     pub(super) fn calm(nodes: usize) -> Plan {
         let fair = NetworkConditions::fair((1, 2));
         let settings = Settings {
@@ -200,7 +200,7 @@ impl Plan {
         }
     }
 
-    /// What a seed stands for. `nodes` overrides how many nodes there are, `brokers` whether they have one.
+    /// Derives the plan from a seed. `nodes` overrides the number of nodes, and `brokers` whether they have a broker.
     pub(super) fn of(dice: &mut SeededRandom, nodes: Option<usize>, brokers: Option<bool>) -> Plan {
         let nodes = nodes.unwrap_or_else(|| *dice.pick(&[1, 3, 3, 3, 3, 3, 3, 4, 4, 5]));
         let share = dice.between(200, 1_000);

@@ -1,7 +1,7 @@
-//! One node: a machine with a disk, and on it a process, which is a runtime of its own under the simulator's time.
+//! One node: a host with a disk and a process. The process is a separate runtime under the simulator's clock.
 //!
-//! Invariants: everything that the node's code spawns runs in that runtime and ends with it, so that dropping it is kill -9; a process
-//! runs only inside [`Process::advance`]; what a dead process still does in its destructors reaches neither disk nor network.
+//! Invariants: every task that the node spawns runs in that runtime and ends with it, so dropping the runtime is kill -9. A
+//! process runs only inside [`Process::advance`]. The destructors of a dead process reach neither the disk nor the network.
 use super::bucket::SimBucket;
 use super::clock::SimClock;
 use super::disk::{Medium, SimDisk};
@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::sync::{Notify, mpsc};
 use uuid::Uuid;
 
-/// What wall clocks show at the beginning, in milliseconds since 1970.
+/// The initial wall-clock time, in milliseconds since the Unix epoch.
 const WALL_MS: i64 = 1_700_000_000_000;
 
 /// Kafka's listener.
@@ -49,7 +49,7 @@ pub(super) struct Process {
     /// The simulator's time at the start.
     started_ms: u64,
     drift_per_mille: i64,
-    /// How far the ledger has followed this process' log.
+    /// How far the ledger has read this process's log.
     pub(super) followed: Option<i64>,
 }
 
@@ -126,7 +126,7 @@ impl Process {
         }
     }
 
-    /// Lets the node run until its clock shows what it has to show at the simulator's time.
+    /// Runs the node until its clock reaches the simulator's time, adjusted for drift.
     pub(super) fn advance(&mut self, now_ms: u64) {
         let own_ms = self.own_ms(now_ms);
         self.clock.set_shared(own_ms);
@@ -135,7 +135,7 @@ impl Process {
         }
     }
 
-    /// Moves the node's clock on at once: it was stopped meanwhile, and finds all its timers due.
+    /// Advances the node's clock in one jump after a pause, so that all its timers are due.
     pub(super) fn wake(&mut self, now_ms: u64) {
         let own_ms = self.own_ms(now_ms).saturating_sub(1);
         self.executors.iter().for_each(|executor| executor.skip_to(own_ms));
@@ -168,12 +168,12 @@ impl Process {
         drop(executors);
     }
 
-    /// Asks the node to stop, as SIGTERM does.
+    /// Requests a shutdown, as SIGTERM does.
     pub(super) fn stop(&self) {
         self.stop.notify_one();
     }
 
-    /// Whether the process is at its end, and why: the reason is none if it was asked to stop, or died of the disk.
+    /// Whether the process has ended, and why. The reason is `None` after a requested shutdown or a crash injected by the disk.
     pub(super) fn ended(&self) -> Option<Option<String>> {
         if self.disk.has_died() {
             return Some(None);
@@ -201,7 +201,7 @@ impl Process {
         self.report.lock().broker.clone()
     }
 
-    /// The id of the disk that it found.
+    /// The directory ID that it found on its disk.
     pub(super) fn directory(&self) -> Option<Uuid> {
         self.ensemble().map(|ensemble| ensemble.config().directory_id)
     }
@@ -231,7 +231,7 @@ impl Process {
         self.clock.set_wall(by_ms);
     }
 
-    /// Something arrived for the node.
+    /// Delivers a packet to the node.
     pub(super) fn deliver(&mut self, parcel: Packet) {
         let is_for_broker = match &parcel {
             Packet::Call { line, .. } => {
@@ -288,7 +288,7 @@ impl Process {
                     )));
                     send
                 });
-                // A connection that has ended tells its client so.
+                // A connection that has ended notifies its client itself.
                 let _ended = sender.send(frame);
             }
             Packet::ToClient { .. } | Packet::KafkaResponse { .. } => {}
@@ -301,7 +301,7 @@ impl Process {
         self.network.carry(Packet::ToClient { client, connection, said });
     }
 
-    /// What the clients hear when the process ends: their connections break.
+    /// The disconnects that clients receive when the process ends.
     pub(super) fn farewells(&self) -> Vec<Packet> {
         let zookeeper = self.connections.keys();
         let zookeeper = zookeeper.map(|&(client, connection)| Packet::ToClient {
@@ -319,7 +319,7 @@ impl Process {
         zookeeper.chain(kafka).collect()
     }
 
-    /// Looks at the node from inside its runtime, where its clock is the right one.
+    /// Inspects the node from inside its runtime, where its clock is valid.
     pub(super) fn look<R>(&self, look: impl FnOnce() -> R) -> R {
         let _entered = self.executors.first().map(|executor| executor.handle().enter());
         look()
@@ -362,7 +362,7 @@ async fn answer_line(
     }
 }
 
-/// Serves one connection of a client of Kafka.
+/// Serves one connection of a Kafka client.
 async fn serve_kafka(
     (client, connection): (usize, u64),
     run: u64,

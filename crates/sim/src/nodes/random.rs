@@ -1,7 +1,7 @@
 //! Seeded random numbers, for the simulator's decisions and for the nodes.
 use base::{Mutex, Random};
 
-/// A generator of numbers from a seed (SplitMix64). Not secret, but the same on every machine.
+/// A seeded generator (SplitMix64). It is not cryptographic, but is the same on every host.
 #[derive(Clone, Debug)]
 pub(super) struct SeededRandom(u64);
 
@@ -10,7 +10,7 @@ impl SeededRandom {
         SeededRandom(seed)
     }
 
-    /// A generator of its own, so that its draws don't move those of others.
+    /// An independent generator, whose draws don't affect those of others.
     pub(super) fn fork(&mut self) -> SeededRandom {
         SeededRandom(self.next())
     }
@@ -38,12 +38,12 @@ impl SeededRandom {
         self.below(length as u64) as usize
     }
 
-    /// True so many times in a thousand.
+    /// True with a probability of `per_mille` / 1000.
     pub(super) fn chance(&mut self, per_mille: u64) -> bool {
         self.below(1000) < per_mille
     }
 
-    /// One of several.
+    /// A random element.
     pub(super) fn pick<'a, T>(&mut self, of: &'a [T]) -> &'a T {
         &of[self.index(of.len())]
     }

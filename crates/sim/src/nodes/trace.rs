@@ -1,4 +1,4 @@
-//! What happened, as a hash by which two runs are compared, and as lines for whoever replays a seed.
+//! The event trace: a hash for comparing two runs, and printed lines for replaying a seed.
 use base::Mutex;
 use std::fmt::{self, Write};
 use tracing_subscriber::fmt::format::Writer;

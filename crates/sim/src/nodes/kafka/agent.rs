@@ -1,6 +1,6 @@
-//! What producers, consumers and groups have in common: one request at a time, metadata, and nodes that come and go.
+//! The common part of simulated Kafka clients: one request at a time, metadata, and reconnection.
 //!
-//! Invariant: at most one request is under way; an answer on a connection that was given up is never looked at.
+//! Invariant: at most one request is in flight, and responses on an abandoned connection are ignored.
 use super::committer::Committer;
 use super::consumer::Consumer;
 use super::member::{Member, Protocol};
@@ -21,21 +21,21 @@ use kafka_wire::{ApiKey, ErrorCode, Request, RequestHeader, Response, Str, decod
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The number of the first client of Kafka; those below are ZooKeeper's.
+/// The ID of the first Kafka client; lower IDs are ZooKeeper clients.
 pub(in crate::nodes) const FIRST_CLIENT: usize = 100;
-/// How long a client waits for an answer.
+/// The request timeout.
 const TIMEOUT_MS: u64 = 1_500;
-/// How long it waits after an error.
+/// The backoff after an error.
 const BACKOFF_MS: u64 = 30;
 const METADATA_VERSION: i16 = 9;
 const CREATE_VERSION: i16 = 6;
-/// The topic's creation may take so long.
+/// The timeout for creating the topic.
 const CREATE_TIMEOUT_MS: i32 = 500;
 
 /// A request with its version.
 pub(super) type VersionedRequest = (Request, i16);
 
-/// What an agent is for.
+/// The kind of client.
 pub(super) enum Role {
     Producer(Producer),
     Sharer(ShareConsumer),
@@ -63,9 +63,9 @@ pub(in crate::nodes) struct Agent {
     node: usize,
     flight: Option<Flight>,
     wait_until_ms: u64,
-    /// Who leads which partition; empty if that is to be asked.
+    /// The leader of each partition; empty if the metadata must be refreshed.
     leaders: BTreeMap<i32, usize>,
-    /// The newest epoch of each partition's leader that it heard of.
+    /// The latest leader epoch seen for each partition.
     epochs: BTreeMap<i32, i32>,
     role: Role,
 }
@@ -165,7 +165,7 @@ impl Agent {
         }
     }
 
-    /// No new records are produced any more.
+    /// Stops producing new records.
     pub(in crate::nodes) fn rest(&mut self) {
         match &mut self.role {
             Role::Sharer(sharer) => sharer.rest(),
@@ -177,7 +177,7 @@ impl Agent {
         }
     }
 
-    /// Whether it has nothing unfinished: no batch without its acknowledgement, no record that is committed and not consumed.
+    /// Whether the client has no unacknowledged batch and no committed record left to consume.
     pub(in crate::nodes) fn is_done(&self, ends: &BTreeMap<i32, i64>) -> bool {
         match &self.role {
             Role::Sharer(sharer) => sharer.is_at(ends),
@@ -201,7 +201,7 @@ impl Agent {
         }
     }
 
-    /// Lets the client do what its time has come for.
+    /// Performs the client's actions that are due.
     pub(in crate::nodes) fn tick(&mut self, now_ms: u64, tally: &mut Tally) {
         if let Some(flight) = &self.flight {
             if now_ms > flight.sent_ms + TIMEOUT_MS {
@@ -233,7 +233,7 @@ impl Agent {
         }
     }
 
-    /// Hears an answer; none means that the socket was closed.
+    /// Handles a response; `None` means that the socket was closed.
     pub(in crate::nodes) fn hear(
         &mut self,
         (connection, run): (u64, u64),
@@ -258,7 +258,7 @@ impl Agent {
         self.network.note(format_args!("kafka client {}: {}", self.id, shown(&response)));
         let went_well = match response {
             Response::Metadata(metadata) => self.learn(&metadata, now_ms),
-            // Whether it worked shows in the metadata.
+            // The next metadata response shows whether it succeeded.
             Response::CreateTopics(_) => false,
             response => match &mut self.role {
                 Role::Sharer(sharer) => sharer.hear(response, tally)?,
@@ -278,9 +278,9 @@ impl Agent {
         Ok(())
     }
 
-    /// Takes the partitions' leaders from the metadata, or creates the topic. As Kafka's clients do (`Metadata.updateLatestMetadata`), a
-    /// consumer takes no leader of an older epoch than it heard of: a node that is cut off may still tell of one. Producers do, because a
-    /// deposed leader must not acknowledge anything.
+    /// Updates the partition leaders from the metadata, or creates the topic. Like Kafka's clients
+    /// (`Metadata.updateLatestMetadata`), a consumer ignores a leader with an older epoch than it has seen, which an isolated
+    /// node may still report. Producers accept such leaders, to test that a deposed leader acknowledges nothing.
     fn learn(&mut self, metadata: &MetadataResponse, now_ms: u64) -> bool {
         let topic = metadata.topics.first();
         if topic.is_none_or(|topic| topic.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
@@ -305,7 +305,7 @@ impl Agent {
                 self.leaders.insert(index, leader);
             }
         }
-        // All partitions must be led, so that nobody waits for one that isn't.
+        // Every partition must have a leader, so that no client waits for a leaderless one.
         self.leaders.len() == PARTITIONS as usize
     }
 
@@ -345,7 +345,7 @@ impl Agent {
     }
 }
 
-/// A response as the trace shows it; records would be too long.
+/// Formats a response for the trace, without records, which would be too long.
 fn shown(response: &Response) -> String {
     match response {
         Response::Fetch(fetch) => {

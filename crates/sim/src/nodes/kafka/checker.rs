@@ -4,7 +4,7 @@ use super::Tally;
 use bytes::Bytes;
 use std::collections::BTreeMap;
 
-/// Judges the books once every consumer has read everything.
+/// Validates the recorded history once every consumer has read everything.
 pub(in crate::nodes) fn judge(tally: &Tally, has_groups: bool) -> Result<(), String> {
     if has_groups {
         tally.shares.judge(tally.shown.keys())?;

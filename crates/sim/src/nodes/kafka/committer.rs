@@ -1,7 +1,7 @@
-//! A consumer group's commits: one offset after another for each partition, and now and then a look at what the coordinator has.
+//! A client that commits increasing offsets for each partition, and occasionally fetches them from the coordinator.
 //!
-//! Invariants: a commit is sent again until it is acknowledged, before the next one; an offset that was acknowledged is never forgotten,
-//! whoever coordinates the group by then.
+//! Invariants: a commit is retried until it is acknowledged, before the next one is sent. An acknowledged offset is never lost,
+//! even if the coordinator changes.
 use super::agent::VersionedRequest;
 use super::{PARTITIONS, TOPIC};
 use crate::nodes::random::SeededRandom;
@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const COMMIT_VERSION: i16 = 7;
 const FETCH_VERSION: i16 = 5;
 const FIND_VERSION: i16 = 2;
-/// Errors after which the coordinator is looked for, and the request is sent again.
+/// Errors after which the client rediscovers the coordinator and retries.
 const RETRIED: [ErrorCode; 6] = [
     ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
     ErrorCode::COORDINATOR_NOT_AVAILABLE,
@@ -24,7 +24,7 @@ const RETRIED: [ErrorCode; 6] = [
     ErrorCode::KAFKA_STORAGE_ERROR,
 ];
 
-/// What was asked last.
+/// The last request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Asked {
     Coordinator,
@@ -44,7 +44,7 @@ pub(super) struct Committer {
     next_ms: u64,
     rests: bool,
     acknowledged: u64,
-    /// The partitions whose offset was seen again since it rests.
+    /// The partitions whose offset was fetched again since the client stopped committing.
     looked_at: BTreeSet<i32>,
 }
 
@@ -73,7 +73,7 @@ impl Committer {
         self.rests = true;
     }
 
-    /// Whether nothing is pending and every offset was seen again.
+    /// Whether nothing is pending and every offset was fetched again.
     pub(super) fn is_done(&self) -> bool {
         self.pending.is_none() && self.looked_at.len() == PARTITIONS as usize
     }
@@ -82,7 +82,7 @@ impl Committer {
         self.acknowledged
     }
 
-    /// The connection broke: the coordinator may be another one.
+    /// Called on disconnect, because the coordinator may have changed.
     pub(super) fn forget_coordinator(&mut self) {
         self.coordinator = None;
     }
@@ -147,7 +147,7 @@ impl Committer {
         (Request::OffsetFetch(request), FETCH_VERSION)
     }
 
-    /// Takes an answer; false if it is to be asked again after a pause.
+    /// Handles a response. Returns false if the request must be retried after a backoff.
     pub(super) fn hear(&mut self, response: Response) -> Result<bool, String> {
         let error = match (&response, self.asked) {
             (Response::FindCoordinator(found), Asked::Coordinator) => {
@@ -188,7 +188,7 @@ impl Committer {
         }
     }
 
-    /// Nobody else commits, and nothing is pending while this is asked.
+    /// The offsets must match, because this is the only committer and no commit is pending during the fetch.
     fn compare(&mut self, partition: i32, offset: i64) -> Result<(), String> {
         let known = self.committed.get(&partition).copied().unwrap_or(-1);
         if offset != known {

@@ -1,7 +1,8 @@
 //! A consumer that reads every partition from its beginning, at the leader: all records, or the committed ones.
 //!
-//! Invariants: no offset is skipped, and no leader says that its position is out of range; what it was shown stays as it was. It says which
-//! epoch it takes the leader to be of (KIP-320): one that was deposed and has not heard of it yet may lack what its successor has shown.
+//! Invariants: no offset is skipped, no leader reports the position as out of range, and consumed records never change. The
+//! consumer sends the current leader epoch (KIP-320), because a deposed leader that is unaware of it may lack records that its
+//! successor has served.
 use super::agent::VersionedRequest;
 use super::{PARTITIONS, TOPIC, Tally};
 use bytes::Bytes;
@@ -12,10 +13,10 @@ use log::{Batch, MarkerOutcome, Scratch};
 use std::collections::{BTreeMap, BTreeSet};
 
 const FETCH_VERSION: i16 = 12;
-/// How long a leader may wait for something new.
+/// The maximum wait time of a fetch.
 const WAIT_MS: i32 = 50;
 const MAX_BYTES: i32 = 1 << 16;
-/// The epoch that says that there is no fetch session.
+/// The session epoch of a fetch without a session.
 const NO_SESSION: i32 = -1;
 
 /// The consumer.
@@ -25,7 +26,7 @@ pub(super) struct Consumer {
     positions: BTreeMap<i32, i64>,
     turn: i32,
     consumed: u64,
-    /// The high watermark that each partition's leader showed last, and who that was in which run.
+    /// The last high watermark of each partition, with the node and incarnation that reported it.
     shown: BTreeMap<i32, ((usize, u64), i64)>,
     asked: usize,
 }
@@ -51,12 +52,12 @@ impl Consumer {
         self.positions.get(&partition).copied().unwrap_or(0)
     }
 
-    /// The connection is another one, or the leader: its successor, or its next run, may know of less for a while.
+    /// Called when the connection or the leader changes: a new or restarted leader may temporarily report a lower high watermark.
     pub(super) fn forget_shown(&mut self) {
         self.shown.clear();
     }
 
-    /// What to ask of whom; `epochs` are those of the leaders.
+    /// The next request and its destination. `epochs` are the leader epochs.
     pub(super) fn next(
         &mut self,
         leaders: &BTreeMap<i32, usize>,
@@ -85,7 +86,7 @@ impl Consumer {
         Some((Some(leader), (Request::Fetch(request), FETCH_VERSION)))
     }
 
-    /// Takes an answer; false if the metadata is to be asked anew.
+    /// Handles a response. Returns false if the metadata must be refreshed.
     pub(super) fn hear(&mut self, response: Response, run: u64, tally: &mut Tally) -> Result<bool, String> {
         let Response::Fetch(fetched) = response else {
             return Err(format!("a consumer got {response:?}"));
@@ -139,13 +140,13 @@ impl Consumer {
         let mut position = self.position(partition);
         let bytes = fetched.records.map(|records| records.to_bytes()).unwrap_or_default();
         let mut listed = fetched.aborted_transactions.unwrap_or_default();
-        // The producers whose batches are aborted ones, up to their next marker of an abort.
+        // The producers whose batches are aborted, up to their next abort marker.
         let mut aborting = BTreeSet::new();
-        // The last batch may be cut off.
+        // The last batch may be partial.
         for batch in Batch::iter(bytes).map_while(Result::ok) {
             let header = batch.header();
             if !batch.crc_is_valid() {
-                // A real consumer reports the error, so this is not a silent wrong answer.
+                // A real consumer reports the error, so this is not silent corruption.
                 if tally.expects_corruption {
                     break;
                 }

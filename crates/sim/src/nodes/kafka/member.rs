@@ -1,7 +1,8 @@
-//! A member of a consumer group of KIP-848 or of a streams group, whose tasks are the topic's partitions: it takes what it is assigned, commits for it, and now and then leaves or dies.
+//! A member of a KIP-848 consumer group, or of a streams group whose tasks are the topic's partitions. It accepts its assignment,
+//! commits offsets for it, and occasionally leaves or crashes.
 //!
-//! Laws: in one epoch a partition has one owner; a member whose partition another one has got since can't commit; in the end the living
-//! members share all partitions.
+//! Invariants: a partition has one owner per epoch. A member can't commit for a partition that was since reassigned. In the end,
+//! all partitions are assigned to live members.
 use super::agent::VersionedRequest;
 use super::{PARTITIONS, TOPIC};
 use crate::nodes::random::SeededRandom;
@@ -19,7 +20,7 @@ const REBALANCE_TIMEOUT_MS: i32 = 2_000;
 /// The epochs with which a member joins and leaves.
 const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
-/// Errors after which the coordinator is looked for, and the member goes on as it is.
+/// Errors after which the member rediscovers the coordinator and keeps its state.
 const RETRIED: [ErrorCode; 6] = [
     ErrorCode::COORDINATOR_LOAD_IN_PROGRESS,
     ErrorCode::COORDINATOR_NOT_AVAILABLE,
@@ -47,12 +48,12 @@ impl Protocol {
     }
 }
 
-/// Who was told to own what, in one group.
+/// The assignments in one group.
 #[derive(Default)]
 pub(super) struct Owners {
     /// By partition and epoch.
     told: BTreeMap<(i32, i32), Str>,
-    /// What each client owns at the moment, as far as it knows.
+    /// The partitions that each client currently believes it owns.
     owned: BTreeMap<usize, BTreeSet<i32>>,
 }
 
@@ -69,7 +70,7 @@ impl Owners {
         self.told.clear();
     }
 
-    /// Whether somebody else has got a partition in a later epoch.
+    /// Whether the partition was assigned to another member in a later epoch.
     fn is_overtaken(&self, partition: i32, epoch: i32, member: &Str) -> bool {
         self.told.range((partition, epoch + 1)..(partition + 1, 0)).any(|(_, other)| other != member)
     }
@@ -83,7 +84,7 @@ pub(super) struct Member {
     epoch: i32,
     topic_id: Uuid,
     coordinator: Option<usize>,
-    /// The partition of the commit that is under way, if it must be refused.
+    /// The partition of the in-flight commit, if that commit must be rejected.
     overtaken: Option<i32>,
     next_ms: u64,
     rests: bool,
@@ -115,7 +116,7 @@ impl Member {
         self.acknowledged
     }
 
-    /// The connection broke: the coordinator may be another one.
+    /// Called on disconnect, because the coordinator may have changed.
     pub(super) fn forget_coordinator(&mut self) {
         self.coordinator = None;
     }
@@ -124,7 +125,7 @@ impl Member {
         Str::from(format!("member{}.{}", self.name, self.lives))
     }
 
-    /// Gives up everything, to join as another one.
+    /// Discards all state, to rejoin as a new member.
     fn begin_anew(&mut self, owners: &mut Owners) {
         self.lives += 1;
         self.epoch = JOINS;
@@ -150,13 +151,13 @@ impl Member {
         self.next_ms = now_ms + dice.below(120);
         let owned: Vec<i32> = owners.owned.entry(self.name).or_default().iter().copied().collect();
         let ask = match dice.below(if self.rests { 1 } else { 200 }) {
-            // It dies, or leaves.
+            // It crashes or leaves.
             1 | 2 if self.epoch != JOINS => {
                 let farewell = dice.chance(700).then(|| self.heartbeat(LEAVES, Vec::new()));
                 self.begin_anew(owners);
                 farewell?
             }
-            // It stands still for longer than its session lasts, and goes on as if nothing had happened.
+            // It pauses for longer than its session timeout, and then continues unaware.
             3 => {
                 self.next_ms += 2_000;
                 return None;
@@ -232,7 +233,7 @@ impl Member {
         (request.into(), 9)
     }
 
-    /// Takes an answer; false if it is to go on after a pause.
+    /// Handles a response. Returns false if the member must back off.
     pub(super) fn hear(&mut self, response: Response, groups: &mut [Owners]) -> Result<bool, String> {
         let owners = &mut groups[self.protocol as usize];
         let error = match response {
@@ -282,7 +283,7 @@ impl Member {
         Ok(false)
     }
 
-    /// Takes its epoch, and its partitions if they have changed.
+    /// Adopts the new epoch, and the assignment if it has changed.
     fn take(
         &mut self,
         epoch: i32,

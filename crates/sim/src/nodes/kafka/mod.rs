@@ -1,5 +1,5 @@
-//! Kafka's half of the workload: idempotent and transactional producers with acks=all and consumers, which speak the wire's own frames to the real door,
-//! and the laws by which they are judged.
+//! The Kafka workload: consumers, and idempotent and transactional producers with acks=all, which send encoded frames to the real
+//! Kafka front end; and the invariants that their results are checked against.
 mod agent;
 mod checker;
 mod committer;

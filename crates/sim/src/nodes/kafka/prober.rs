@@ -1,7 +1,7 @@
 //! A client with outdated metadata and no leader epochs: it sends requests to any node, whether that leads or not.
 //!
-//! Invariants that it checks: no node says that an acknowledged offset is out of range, and a node that has been cut off from its peers for
-//! longer than its session lasts answers no request from its view of the cluster.
+//! Invariants that it checks: no node reports an acknowledged offset as out of range, and a node that has been isolated from its
+//! peers for longer than its session timeout serves no request from its view of the cluster.
 use super::{PARTITIONS, TOPIC, Tally};
 use crate::nodes::network::{Network, Packet};
 use crate::nodes::random::SeededRandom;

@@ -1,6 +1,6 @@
 //! An idempotent producer with acks=all: one batch at a time, sent again with the same sequence until it is acknowledged.
 //!
-//! Invariant: a batch is never given up, so that its fate is known at the end.
+//! Invariant: a batch is never abandoned, so its outcome is known at the end.
 use super::agent::VersionedRequest;
 use super::{PARTITIONS, TOPIC, Tally};
 use crate::nodes::random::SeededRandom;
@@ -15,10 +15,11 @@ const PRODUCE_VERSION: i16 = 9;
 const INIT_VERSION: i16 = 4;
 /// `acks=all`.
 const ACKS_ALL: i16 = -1;
-/// How long the leader may wait for the others.
+/// How long the leader may wait for its followers.
 const TIMEOUT_MS: i32 = 1_000;
-/// Errors after which the batch is sent again. A gap in the sequence is one of them because a leader that was deposed and has not heard of
-/// it yet may lack what its successor acknowledged; if anything were lost, no other leader would take the batch.
+/// Errors after which the batch is retried. They include an out-of-order sequence number, because a deposed leader that is
+/// unaware of it may lack batches that its successor acknowledged. If a batch were really lost, no other leader would accept the
+/// retry either.
 const RETRIED: [ErrorCode; 8] = [
     ErrorCode::NOT_LEADER_OR_FOLLOWER,
     ErrorCode::LEADER_NOT_AVAILABLE,
@@ -128,7 +129,7 @@ impl Producer {
         Batch { partition, records, bytes }
     }
 
-    /// Takes an answer; false if the metadata is to be asked anew.
+    /// Handles a response. Returns false if the metadata must be refreshed.
     pub(super) fn hear(&mut self, response: Response, tally: &mut Tally) -> Result<bool, String> {
         let produced = match response {
             Response::InitProducerId(given) => {

@@ -19,7 +19,7 @@ use log::{Batch, Scratch};
 use std::collections::BTreeMap;
 
 const GROUP: &str = "sharers";
-/// What acknowledgements say.
+/// The acknowledgement types.
 pub(in crate::nodes) const ACCEPT: i8 = 1;
 pub(in crate::nodes) const RELEASE: i8 = 2;
 
@@ -32,13 +32,13 @@ pub(super) struct ShareConsumer {
     topic_id: Option<Uuid>,
     /// The next epoch of its session with each node.
     sessions: BTreeMap<usize, i32>,
-    /// The node that was asked for records last, and the moment of that.
+    /// The node of the last fetch, and the logical time of that fetch.
     asked: (usize, usize),
-    /// The records that it has from there.
+    /// The records acquired from that node.
     held: Vec<Place>,
-    /// What it has said in the request under way, and the moment at which it had asked for these records.
+    /// The acknowledgements in the in-flight request, and the logical time at which their records were fetched.
     said: (Vec<(Place, i8)>, usize),
-    /// Where the coordinator says that the group starts.
+    /// The group's start offsets, as reported by the coordinator.
     starts: BTreeMap<i32, i64>,
     rests: bool,
     confirmed: u64,
@@ -65,7 +65,7 @@ impl ShareConsumer {
         self.rests = true;
     }
 
-    /// Whether the group is said to be done with everything before these ends.
+    /// Whether the group's reported start offsets have reached these end offsets.
     pub(super) fn is_at(&self, ends: &BTreeMap<i32, i64>) -> bool {
         ends.iter().all(|(partition, end)| self.starts.get(partition) == Some(end))
     }
@@ -136,7 +136,7 @@ impl ShareConsumer {
         let epoch = self.sessions.get(&node).copied().unwrap_or(0);
         self.sessions.insert(node, epoch + 1);
         let mut held = std::mem::take(&mut self.held);
-        // The request that opens a session says nothing of records.
+        // The request that opens a session carries no acknowledgements.
         if epoch == 0 || (!self.rests && dice.chance(20)) {
             held.clear();
         }
@@ -176,7 +176,7 @@ impl ShareConsumer {
         request.into()
     }
 
-    /// Takes an answer; false if the metadata is to be asked anew, after a pause.
+    /// Handles a response. Returns false if the metadata must be refreshed after a backoff.
     pub(super) fn hear(&mut self, response: Response, tally: &mut Tally) -> Result<bool, String> {
         let error = match response {
             Response::ShareFetch(fetched) => return self.take(fetched, tally),
@@ -189,7 +189,7 @@ impl ShareConsumer {
                 return Ok(self.is_configured);
             }
             Response::ShareGroupHeartbeat(beaten) => {
-                // All partitions have their states at once, but for faults; then it is told of the rest by the leaders.
+                // All partitions are initialized together unless a fault intervenes; the leaders then return errors for the rest.
                 let assigned = beaten
                     .assignment
                     .and_then(|assignment| Some(assignment.topic_partitions.first()?.topic_id));
@@ -231,7 +231,7 @@ impl ShareConsumer {
         Ok(went_well)
     }
 
-    /// Keeps the acquired records, each of which must be in the answer and be what consumers are shown there.
+    /// Stores the acquired records. Each must be in the response and match what consumers read at that offset.
     fn hold(&mut self, fetched: &PartitionData, tally: &mut Tally) -> Result<(), String> {
         let (mut values, mut scratch) = (BTreeMap::new(), Scratch::new());
         for batch in Batch::iter(fetched.records.to_bytes()) {
@@ -254,7 +254,7 @@ impl ShareConsumer {
     }
 }
 
-/// The group reads from the first record on, and gives up none that faults keep from it.
+/// The group starts at the first record, and has a high delivery limit so that faults don't make it discard records.
 fn configuration() -> Request {
     let config = |(name, value): (&str, &str)| AlterableConfig {
         name: name.into(),
@@ -267,7 +267,7 @@ fn configuration() -> Request {
     IncrementalAlterConfigsRequest { resources, validate_only: false }.into()
 }
 
-/// Has a request say one thing of all its records, whatever its member meant.
+/// Overwrites all acknowledgements in a request with one type.
 pub(in crate::nodes) fn twist_verdicts(request: &mut ShareFetchRequest, verdict: i8) {
     let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for batch in partitions.flat_map(|partition| &mut partition.acknowledgement_batches) {

@@ -1,22 +1,22 @@
-//! The laws of share groups: no record is lost, and none is worked on again once its accept was confirmed.
+//! The invariants of share groups: no record is lost, and none is processed again after its accept was confirmed.
 //!
-//! A leader that is deposed and has not heard of it may still hand out such a record. Nothing that a member says of it then is confirmed.
+//! A deposed leader that is unaware of it may still deliver such a record, but no acknowledgement of that delivery is confirmed.
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A partition and an offset.
 pub(super) type Place = (i32, i64);
 
-/// What the members of the share group have said and were told.
+/// The acknowledgements of the share group's members, and their confirmations.
 #[derive(Default)]
 pub(super) struct Shares {
-    /// Records that somebody has accepted, whether he was answered or not.
+    /// Records for which a member has sent an accept, with or without a response.
     accepted: BTreeSet<Place>,
-    /// Those whose accept was confirmed, with how many were before them.
+    /// Records whose accept was confirmed, with the number of earlier confirmations.
     confirmed: BTreeMap<Place, usize>,
 }
 
 impl Shares {
-    /// The moment, for [`Shares::confirm`].
+    /// The logical time, for [`Shares::confirm`].
     pub(super) fn moment(&self) -> usize {
         self.confirmed.len()
     }
@@ -29,7 +29,7 @@ impl Shares {
         self.accepted.insert(place);
     }
 
-    /// What a member has said of a record is confirmed; he had asked for it at `fetched`.
+    /// Records that an acknowledgement was confirmed. The member fetched the record at logical time `fetched`.
     pub(super) fn confirm(&mut self, place: Place, is_accept: bool, fetched: usize) -> Result<(), String> {
         let moment = self.moment();
         if self.confirmed.get(&place).is_some_and(|confirmed| *confirmed < fetched) {
@@ -44,7 +44,7 @@ impl Shares {
         Ok(())
     }
 
-    /// Judges once the group is said to be done with every record.
+    /// Checks the invariants once the group's start offsets have passed every record.
     pub(super) fn judge<'a>(&self, mut records: impl Iterator<Item = &'a Place>) -> Result<(), String> {
         match records.find(|place| !self.accepted.contains(place)) {
             Some((partition, offset)) => {

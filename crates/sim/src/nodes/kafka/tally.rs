@@ -1,20 +1,20 @@
-//! What producers were promised and consumers were shown.
+//! The records that were acknowledged to producers and returned to consumers.
 //!
-//! Invariant: what a consumer was shown at an offset stays there, whoever leads.
+//! Invariant: the record that a consumer read at an offset never changes, regardless of leader changes.
 use super::member::{Owners, Protocol};
 use super::shares::Shares;
 use super::transactions::Transactions;
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The books of the topic.
+/// The recorded history of the topic.
 #[derive(Default)]
 pub(in crate::nodes) struct Tally {
-    /// Acknowledged batches by partition and base offset: their records. An offset of none is a duplicate whose place is not known.
+    /// Acknowledged batches: partition, base offset and records. The offset is `None` for a duplicate whose offset is unknown.
     pub(super) acknowledged: Vec<(i32, Option<i64>, Vec<Bytes>)>,
-    /// What the members of the share group have said.
+    /// The acknowledgements of the share group.
     pub(super) shares: Shares,
-    /// What was shown, by partition and offset.
+    /// The consumed records, by partition and offset.
     pub(super) shown: BTreeMap<(i32, i64), Bytes>,
     pub(super) transactions: Transactions,
     pub(super) owners: [Owners; Protocol::ALL.len()],
@@ -22,7 +22,7 @@ pub(in crate::nodes) struct Tally {
     pub(in crate::nodes) expects_corruption: bool,
     /// For each tiered partition, the offset below which records may have been deleted.
     pub(in crate::nodes) log_starts: BTreeMap<i32, i64>,
-    /// The next number of a record.
+    /// The next unique record number.
     unique: u64,
 }
 
@@ -106,7 +106,7 @@ impl Tally {
         Bytes::from(format!("record {}", self.unique))
     }
 
-    /// A consumer was shown a record.
+    /// Records that a consumer read a record.
     pub(super) fn show(&mut self, partition: i32, offset: i64, data: Bytes) -> Result<(), String> {
         let place = self.shown.entry((partition, offset)).or_insert_with(|| data.clone());
         match *place == data {

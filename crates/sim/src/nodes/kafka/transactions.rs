@@ -1,13 +1,14 @@
-//! The books of transactions, and their laws: what is committed is shown whole to a reader of committed data, and nothing else is.
+//! The history of transactions, and its invariant: a `read_committed` consumer reads all records of committed transactions and
+//! none of the others.
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a producer knows of how its transaction ends.
+/// What a producer knows about the outcome of its transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KnownOutcome {
-    /// It has not asked for a commit: the transaction is open, aborted, or left to its timeout.
+    /// No commit was requested: the transaction is open, aborted, or left to time out.
     Uncommitted,
-    /// It has asked for one, and doesn't know what came of that.
+    /// A commit was requested, and the outcome is unknown.
     Doubtful,
     Committed,
 }
@@ -25,9 +26,9 @@ struct Transaction {
 pub(super) struct Transactions {
     all: Vec<Transaction>,
     of_record: BTreeMap<Bytes, usize>,
-    /// What the reader of committed data was shown.
+    /// The records that the `read_committed` consumer has read.
     shown: BTreeSet<Bytes>,
-    /// The transactions whose offset a group's coordinator has told.
+    /// The transactions whose offset a group coordinator has returned.
     told: BTreeSet<usize>,
     /// The offset that each producer's group had in the end.
     last_offsets: BTreeMap<usize, i64>,
@@ -38,7 +39,7 @@ pub(super) struct Transactions {
 }
 
 impl Transactions {
-    /// Begins one; its number.
+    /// Begins a transaction and returns its number.
     pub(super) fn begin(&mut self, producer: usize, has_offset: bool) -> usize {
         self.all.push(Transaction {
             producer,
@@ -73,7 +74,7 @@ impl Transactions {
         self.shown.contains(record)
     }
 
-    /// The reader of committed data was shown a record.
+    /// Records that the `read_committed` consumer read a record.
     pub(super) fn show(&mut self, record: Bytes) -> Result<(), String> {
         if let Some(number) =
             self.of_record.get(&record).filter(|number| self.all[**number].fate == KnownOutcome::Uncommitted)
@@ -86,7 +87,8 @@ impl Transactions {
         Ok(())
     }
 
-    /// A producer's group has this offset, -1 for none. A deposed coordinator may tell an old one, so only the last has to be the newest.
+    /// Records the committed offset of a producer's group, -1 for none. A deposed coordinator may return a stale one, so only the
+    /// last must be current.
     pub(super) fn tell(&mut self, producer: usize, offset: i64, is_last: bool) -> Result<(), String> {
         if let Ok(number) = usize::try_from(offset) {
             if self
@@ -106,7 +108,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Judges once everything was read. `written` are all records that the log holds.
+    /// Checks the invariants once everything was read. `written` are all records in the log.
     pub(super) fn judge<'a>(&self, mut written: impl Iterator<Item = &'a Bytes>) -> Result<(), String> {
         if let Some(record) =
             written.find(|record| !self.of_record.contains_key(*record) && !self.shown.contains(*record))

@@ -1,9 +1,9 @@
-//! A transactional producer, of version 1 or 2: records and an offset of its group, and then a commit or an abort. Now and then it dies
-//! in the middle, and comes back under the same transactional id or another one.
+//! A transactional producer of version 1 or 2. It writes records and an offset of its group, and then commits or aborts.
+//! Occasionally it crashes mid-transaction and restarts with the same or another transactional ID.
 //!
-//! Invariants: a request is sent again until it is answered or the transaction is lost; after a loss the producer gets a new epoch. In
-//! version 1 it does so after every transaction, because there a marker or an EndTxn that comes twice would end the next one (KIP-890).
-//! Only where no request is delayed does it keep its epoch, as real producers do.
+//! Invariants: a request is retried until it gets a response or the transaction fails; after a failure the producer gets a new
+//! epoch. In version 1 it does so after every transaction, because a duplicate marker or EndTxn would end the next one (KIP-890).
+//! It keeps its epoch, as real producers do, only in runs where no request is delayed.
 use super::agent::VersionedRequest;
 use super::transactions::KnownOutcome;
 use super::{PARTITIONS, TOPIC, Tally};
@@ -21,9 +21,9 @@ use kafka_wire::{ErrorCode, Request, Response, Str};
 use log::BatchBuilder;
 use std::collections::{BTreeMap, VecDeque};
 
-/// After so long the coordinator aborts a transaction.
+/// The transaction timeout.
 const TRANSACTION_TIMEOUT_MS: i32 = 2_000;
-/// How long a leader may wait for the others.
+/// How long a leader may wait for its followers.
 const PRODUCE_TIMEOUT_MS: i32 = 1_000;
 /// Errors after which the request is sent again.
 const RETRIED: [ErrorCode; 12] = [
@@ -40,7 +40,7 @@ const RETRIED: [ErrorCode; 12] = [
     ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND,
     ErrorCode::KAFKA_STORAGE_ERROR,
 ];
-/// Errors that lose the transaction: it has timed out, or a node that was deposed and has not heard of it lacks what its successor knows.
+/// Errors that fail the transaction: it has timed out, or a deposed node that is unaware of it lacks its successor's state.
 const LOSING: [ErrorCode; 6] = [
     ErrorCode::INVALID_PRODUCER_EPOCH,
     ErrorCode::PRODUCER_FENCED,
@@ -57,10 +57,11 @@ enum Coordinator {
     Transaction = 1,
 }
 
-/// What is to be asked.
+/// A request to send.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Begins an epoch; if `is_another`, under a new transactional id, so that only its timeout ends what the old one has left.
+    /// Begins an epoch. With `is_another` it uses a new transactional ID, so that only the timeout ends the old ID's open
+    /// transaction.
     Init {
         is_another: bool,
     },
@@ -71,9 +72,9 @@ enum Step {
     End {
         commits: bool,
     },
-    /// A batch of a transaction that is aborted by now. It is sent once, and must not open another one.
+    /// A batch of a transaction that is already aborted. It is sent once, and must not open another transaction.
     Late(Batch),
-    /// Asks for the group's offset.
+    /// Fetches the group's offset.
     Look {
         is_last: bool,
     },
@@ -96,7 +97,7 @@ pub(super) struct Transactor {
     keeps_epoch: bool,
     /// The next sequence number in each partition.
     sequences: BTreeMap<i32, i32>,
-    /// How many transactional ids it has left behind.
+    /// How many transactional IDs it has abandoned.
     lives: u32,
     coordinators: BTreeMap<Coordinator, usize>,
     looks_for: Option<Coordinator>,
@@ -142,7 +143,7 @@ impl Transactor {
         }
     }
 
-    /// Whether it rests, and has seen its group's offset since.
+    /// Whether it has stopped producing, and has fetched its group's offset since.
     pub(super) fn is_done(&self) -> bool {
         self.is_done
     }
@@ -151,7 +152,7 @@ impl Transactor {
         self.committed
     }
 
-    /// The connection broke: the coordinators may be others.
+    /// Called on disconnect, because the coordinators may have changed.
     pub(super) fn forget_coordinators(&mut self) {
         self.coordinators.clear();
     }
@@ -229,7 +230,7 @@ impl Transactor {
             steps.push_back(Step::CommitOffset);
         }
         if dice.chance(80) {
-            // It dies.
+            // It crashes.
             steps.push_back(Step::Init { is_another: dice.chance(300) });
             return steps;
         }
@@ -303,7 +304,7 @@ impl Transactor {
         }
     }
 
-    /// Takes an answer; false if the metadata is to be asked anew, after a pause.
+    /// Handles a response. Returns false if the metadata must be refreshed after a backoff.
     pub(super) fn hear(&mut self, response: Response, tally: &mut Tally) -> Result<bool, String> {
         let (error, number) =
             outcome(&response).ok_or_else(|| format!("transactor {} got {response:?}", self.name))?;
@@ -376,7 +377,7 @@ fn produce(transactional_id: Str, batch: &Batch) -> Request {
     .into()
 }
 
-/// An answer's error, and the number that it is about: a node or an offset. None for an answer about nothing.
+/// A response's error code and its value, a node ID or an offset. `None` for an empty response.
 fn outcome(response: &Response) -> Option<(ErrorCode, i64)> {
     Some(match response {
         Response::FindCoordinator(found) => (found.error_code, found.node_id.into()),

@@ -97,7 +97,7 @@ impl Simulation {
         self.require_progress()
     }
 
-    /// All nodes lose their unflushed pages. That loses acknowledged records, and leaves the logs in disagreement with each other.
+    /// All nodes lose their unflushed pages. That loses acknowledged records, and leaves the logs inconsistent with each other.
     fn power_outage(&mut self) -> Result<(), String> {
         for node in 0..self.machines.len() {
             self.end(node, false);
@@ -108,7 +108,7 @@ impl Simulation {
         self.start_in_any_order()
     }
 
-    /// Tells the clients and their checks that acknowledged records may be lost.
+    /// Notifies the clients and their checks that acknowledged records may be lost.
     pub(super) fn forget_lost_records(&mut self) -> Result<(), String> {
         // Responses that are on their way still arrive.
         self.pass_time(&[100])?;

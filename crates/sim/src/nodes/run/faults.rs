@@ -1,10 +1,10 @@
-//! Faults: what happens to nodes, disks, ways and clients while there is trouble, and when it ends.
+//! Injects faults into nodes, disks, links and clients during the fault phase, and ends them.
 use super::super::plan::Fault;
 use super::Simulation;
 use super::repair::DiskFault;
 
 impl Simulation {
-    /// Lets the next fault happen.
+    /// Injects the next fault.
     pub(super) fn fault(&mut self) {
         if self.plan.faults.is_empty() {
             return;
@@ -78,7 +78,7 @@ impl Simulation {
                 self.clients[client].move_on(self.now_ms, politely);
             }
             Fault::ClientDies => {
-                // Somebody must be left to make progress.
+                // At least one client must remain to make progress.
                 let client = self.dice.index(self.clients.len());
                 if self.clients.iter().filter(|client| !client.is_silent()).count() > 1 {
                     self.clients[client].fall_silent();
@@ -111,7 +111,7 @@ impl Simulation {
         }
     }
 
-    /// Ends those that last no longer.
+    /// Ends the faults whose duration has elapsed.
     pub(super) fn end_of_faults(&mut self) {
         let (now_ms, network) = (self.now_ms, &self.network);
         let ended: Vec<_> = self.cuts.extract_if(.., |(until, ..)| now_ms >= *until).collect();

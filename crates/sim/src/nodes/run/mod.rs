@@ -1,7 +1,7 @@
-//! One run of one seed: time, faults, nodes and clients in turn; then peace, in which everything must come back; then judgement.
+//! One run of one seed: a fault phase, a fault-free phase in which everything must recover, and the final checks.
 //!
-//! Invariant: time moves in steps of [`STEP_MS`]; within a step parcels are delivered, then nodes run one after another, then clients
-//! act. Nothing that one of them does in a step reaches another one in the same step, so that their order decides nothing.
+//! Invariant: time advances in steps of [`STEP_MS`]. Within a step, packets are delivered, then nodes run one after another, then
+//! clients act. No action is visible to another participant within the same step, so their order does not matter.
 mod balancing;
 mod data_loss;
 mod episodes;
@@ -43,44 +43,44 @@ use uuid::Uuid;
 
 pub use scaling::{StageCost, tour};
 
-/// One step of the simulation. Nothing travels faster.
+/// One step of the simulation, and the minimum network delay.
 const STEP_MS: u64 = 2;
-/// How long everything may take to come back once there are no faults.
+/// How long recovery may take once the faults have ended.
 const TIMEOUT_MS: u64 = 20_000;
 /// How often the trees of the nodes are compared.
 const COMPARE_MS: u64 = 400;
-/// How many writes each client must have acknowledged in peace.
+/// How many acknowledged writes each client needs in the fault-free phase.
 const PROGRESS: u64 = 5;
 
-/// How a run is made.
+/// The options of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// The kind of run; by the planted bug or the seed unless told.
+    /// The kind of run; by default derived from the injected bug or the seed.
     pub scenario: Option<Scenario>,
-    /// How many nodes; by the seed unless told.
+    /// The number of nodes; by default derived from the seed.
     pub nodes: Option<usize>,
-    /// Whether nodes have a broker; by the seed unless told.
+    /// Whether nodes have a broker; by default derived from the seed.
     pub brokers: Option<bool>,
-    /// Whether the topic is tiered; by the scenario or the seed unless told.
+    /// Whether the topic is tiered; by default derived from the scenario or the seed.
     pub tiered: Option<bool>,
-    /// The bug that is planted.
+    /// The injected bug.
     pub mutant: Option<Mutant>,
     /// Whether every event is printed.
     pub loud: bool,
 }
 
-/// A run without a fault of ours.
+/// The result of a run that violated no invariant.
 #[derive(Clone, Copy, Debug)]
 pub struct Clean {
     /// The hash of everything that happened.
     pub trace: u64,
-    /// How many events that were.
+    /// The number of events.
     pub events: u64,
     /// How many writes were acknowledged.
     pub writes: u64,
 }
 
-/// A machine with its process.
+/// A host with its process.
 #[derive(Default)]
 struct Machine {
     medium: Arc<Mutex<Medium>>,
@@ -90,23 +90,23 @@ struct Machine {
     started_at_zxid: i64,
     /// When the next process starts, if there is none.
     starts_at_ms: u64,
-    /// Until when the process is stopped.
+    /// Until when the process is paused.
     paused_until_ms: Option<u64>,
-    /// What waits in its sockets meanwhile.
+    /// The packets that are buffered in its sockets meanwhile.
     waiting: Vec<Packet>,
-    /// Whether the disk was made to fail since the process started, so that it may end by itself.
+    /// Whether a disk fault was injected since the process started, so that it is allowed to exit.
     disk_failed: bool,
-    /// Whether the machine loses its power when the process dies in the middle of work on the disk.
+    /// Whether a crash during a disk operation is accompanied by a power loss.
     dies_with_power: bool,
     disk_full_until_ms: Option<u64>,
     quorum_cut_until_ms: Option<u64>,
-    /// The id of the disk, once a process has looked.
+    /// The directory ID, once a process has read it.
     directory: Option<Uuid>,
     /// What happens to the disk once the process has ended.
     harm_at_end: Option<DiskFault>,
     /// Whether `zoolog recover --restored` runs before the next start.
     begins_timeline: bool,
-    /// Whether no process starts, whatever `starts_at_ms` says.
+    /// Whether the node stays down, regardless of `starts_at_ms`.
     stays_down: bool,
     /// Whether a process has served clients from this disk.
     has_served: bool,
@@ -145,7 +145,7 @@ struct Simulation {
     tally: Tally,
     traffic: Traffic,
     ledger: Ledger,
-    /// The largest zxid of a write that any client was told of.
+    /// The largest zxid of a write that was acknowledged to any client.
     floor: i64,
     writes: u64,
     digests: BTreeMap<i64, (usize, Digest)>,
@@ -153,9 +153,9 @@ struct Simulation {
     /// The newest epoch in which any node led.
     newest_reign: i32,
     cuts: Vec<(u64, usize, usize)>,
-    /// What is to be done to a disk as soon as the others can do without it.
+    /// A disk fault to inject as soon as the other nodes can tolerate it.
     harm: Option<(DiskFault, usize)>,
-    /// The node that lacks what it had flushed.
+    /// The node that has lost flushed data.
     frail: Option<usize>,
     /// The fault of several steps that is due or under way, and its node.
     episode: Option<(Fault, usize)>,
@@ -170,7 +170,7 @@ struct Simulation {
 /// Runs a seed.
 ///
 /// # Errors
-/// What law was broken, and how.
+/// The invariant that was violated, and how.
 pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
     let mut dice = SeededRandom::new(seed);
     let brokers = options
@@ -256,7 +256,7 @@ impl Simulation {
         }
     }
 
-    /// Faults, until their time is over.
+    /// Runs the fault phase.
     fn trouble(&mut self) -> Result<(), String> {
         if self.plan.scenario != Scenario::Mixed {
             self.until_clients_have_begun()?;
@@ -294,8 +294,8 @@ impl Simulation {
         })
     }
 
-    /// No more faults: every node comes back, every client makes progress, all nodes get to the same tree, and sessions that fell
-    /// silent end.
+    /// Runs the fault-free phase: every node recovers, every client makes progress, all trees converge, and the sessions of
+    /// unresponsive clients expire.
     fn peace(&mut self) -> Result<(), String> {
         self.trouble = false;
         self.network.note(format_args!("peace"));
@@ -407,7 +407,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// A line on where everybody is.
+    /// A one-line summary of the current state.
     fn state(&self) -> String {
         let nodes: Vec<String> = (0..self.machines.len())
             .map(|node| match self.ensemble(node) {
@@ -469,7 +469,7 @@ impl Simulation {
         self.machines[node].process.as_ref()?.ensemble()
     }
 
-    /// Whether all nodes have applied the same, all that was ever committed.
+    /// Whether every node has applied everything that was ever committed.
     fn is_level(&self) -> bool {
         (0..self.machines.len()).all(|node| {
             let process = self.machines[node].process.as_ref();
@@ -578,7 +578,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Lets a stopped process go on, if its time has come: it finds its clock far ahead and its sockets full.
+    /// Resumes a paused process when it is due. Its clock jumps ahead and its sockets are full.
     fn resume(&mut self, node: usize) -> Result<(), String> {
         let machine = &mut self.machines[node];
         if machine.paused_until_ms.is_none_or(|until| self.now_ms < until) {
@@ -588,7 +588,7 @@ impl Simulation {
         if let Some(process) = &mut machine.process {
             process.wake(self.now_ms);
         }
-        // One that led when it was paused may answer once more before it hears that it does not lead any longer.
+        // A node that was the leader when it was paused may respond once more before it learns that it was deposed.
         self.reigns.push((self.now_ms, None));
         for parcel in std::mem::take(&mut machine.waiting) {
             self.deliver(parcel)?;
@@ -639,7 +639,7 @@ impl Simulation {
         self.follow(node)
     }
 
-    /// Reads what the node shows as committed.
+    /// Reads the entries that the node reports as committed.
     fn follow(&mut self, node: usize) -> Result<(), String> {
         let machine = &mut self.machines[node];
         let Some(process) = &mut machine.process else { return Ok(()) };
@@ -661,7 +661,7 @@ impl Simulation {
             self.network.note(format_args!("{zxid} {path} = {}", String::from_utf8_lossy(data)));
         }
         let followed = match followed {
-            // What its disk has lost the others have.
+            // The other nodes have the data that this disk has lost.
             Err(_) if machine.disk_failed => return Ok(()),
             followed => followed.map_err(|what| format!("{what}; its files: {}", files(&medium)))?,
         };
@@ -669,7 +669,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Lets the operator work. Disks and voters are not changed at the same time.
+    /// Runs the operator. Disks and voters are never changed at the same time.
     fn operate(&mut self) {
         let may_change = self.trouble && self.frail.is_none();
         let directories = |node: usize| self.machines[node].directory;
@@ -686,7 +686,7 @@ impl Simulation {
         self.newest_reign = epochs.fold(self.newest_reign, i32::max);
         let is_paused = |node: usize| self.machines[node].paused_until_ms.is_some();
         let mut leaders = leaders.into_iter().filter(|(_, node)| !is_paused(*node));
-        // One that is cut off and hasn't heard of a newer epoch leads nobody, even if whoever led that one is gone again.
+        // An isolated leader that is unaware of a newer epoch doesn't count, even if that epoch's leader is gone too.
         let leader = leaders.next().filter(|(epoch, _)| *epoch == self.newest_reign);
         let leader = leader.map(|(_, node)| node).filter(|_| leaders.next().is_none());
         if self.reigns.last().map(|(_, leader)| *leader) != Some(leader) {
@@ -734,7 +734,7 @@ impl Simulation {
         self.network.listens(node, Some(machine.runs));
     }
 
-    /// Ends a process; it starts anew after a while.
+    /// Ends a process, which restarts after a delay.
     fn end(&mut self, node: usize, power: bool) {
         let machine = &mut self.machines[node];
         let Some(mut process) = machine.process.take() else { return };
@@ -779,7 +779,7 @@ fn log_of(medium: &Medium, partition: i32) -> Option<Vec<u8>> {
     (!segments.is_empty()).then(|| segments.concat())
 }
 
-/// The files of a node's znode log with their sizes, for people.
+/// A human-readable list of the files of a node's znode log, with their sizes.
 fn files(medium: &Medium) -> String {
     let files = medium.list(&Path::new(DATA).join("__znodes-0")).into_iter();
     let shown: Vec<String> =

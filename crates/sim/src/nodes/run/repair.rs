@@ -1,7 +1,8 @@
-//! Disks that lose what they had flushed, and what an operator does about it.
+//! Disks that lose flushed data, and the operator's repairs.
 //!
-//! Invariants: one node at a time lacks entries of the znode log that it had flushed, until it has them again; `data_loss` has the rule for
-//! partitions. A corrupt `meta.properties` is corrected. A node that refuses to start on another corrupt file gets an empty disk.
+//! Invariants: only one node at a time lacks flushed entries of the znode log, until it has recovered them; `data_loss` has the
+//! rule for partitions. A corrupt `meta.properties` is corrected. A node that refuses to start because of another corrupt file
+//! gets an empty disk.
 use super::super::damage::{self, ZNODES};
 use super::super::node::DATA;
 use super::super::process::Process;
@@ -17,7 +18,7 @@ const IDENTITY: &str = "meta.properties";
 /// How often the disks are looked at.
 const CHECK_MS: u64 = 50;
 
-/// What is to be done to a disk.
+/// A fault to inject into a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DiskFault {
     /// A flipped bit in the znode log or a snapshot.
@@ -29,7 +30,7 @@ pub(super) enum DiskFault {
 }
 
 impl Simulation {
-    /// Harms the disk that is to be harmed, if the others can do without it, and looks after the one that was.
+    /// Injects the pending disk fault if the other nodes can tolerate it, and monitors the recovery from the previous one.
     pub(super) fn look_after_disks(&mut self) {
         if !self.now_ms.is_multiple_of(CHECK_MS) {
             return;
@@ -113,13 +114,13 @@ impl Simulation {
         self.may_lose_znodes(node) && self.may_lose_records(node)
     }
 
-    /// Whether the others have the znode log, and can tell the node's next disk from this one.
+    /// Whether the other nodes have the znode log, and can distinguish the node's next disk from this one.
     pub(super) fn may_lose_znodes(&self, node: usize) -> bool {
         let voters = self.ledger.voters();
-        // Whoever was made a voter by an operator would have to be replaced by one, too.
+        // A voter that an operator added would also have to be replaced by an operator.
         let is_known =
             voters.get(&(node as i32)).is_none_or(|directory| !directory.is_nil() && self.is_to_vote(node));
-        // Who has not heard which disk a voter has would take another one for it.
+        // A node that doesn't know a voter's directory ID would mistake a new disk for the old one.
         let mut others = self.machines.iter().enumerate().filter(|(other, _)| *other != node);
         voters.len() >= VOTERS_MIN
             && is_known
@@ -129,7 +130,7 @@ impl Simulation {
             && others.all(|(_, other)| other.committed_end >= self.ledger.voters_end())
     }
 
-    /// Whether a node has everything that was ever committed, as a voter if it is to be one.
+    /// Whether a node has everything that was ever committed, and is a voter if it is configured as one.
     fn is_whole(&self, node: usize) -> bool {
         let machine = &self.machines[node];
         let votes = self.ledger.voters().get(&(node as i32)).copied();
@@ -147,7 +148,7 @@ impl Simulation {
         node < self.plan.settings.voters
     }
 
-    /// kill -9, and another disk.
+    /// Kills the node and replaces its disk.
     fn empty(&mut self, node: usize) {
         self.network.note(format_args!("node {node} gets an empty disk"));
         self.end(node, false);
@@ -190,10 +191,10 @@ impl Simulation {
         others.map(|(_, other)| damage::agreed_end(&own, &other.medium.lock(), ZNODES)).min().unwrap_or(0)
     }
 
-    /// The znode log of a node that is down loses bits: of what the node has noted as flushed, or of anything if all others have
-    /// all of it, byte for byte: what another leader wrote at the same offsets is nothing to get it back from. What was flushed
-    /// since looks like a torn write if it is damaged, and takes all behind it along. If it was stopped properly, only what the
-    /// next start reads is damaged: the rest would stay unseen until a snapshot is newer.
+    /// Corrupts the znode log of a node that is down. The target is data that the node has recorded as flushed, or any data if
+    /// all other nodes have identical bytes (batches of another leader at the same offsets can't restore it). Corruption in data
+    /// that was flushed later looks like a torn write, and truncates everything after it. After a clean shutdown, only data that
+    /// the next startup reads is corrupted, because the rest would remain undetected until a newer snapshot exists.
     fn rot_znodes(&mut self, node: usize, was_stopped: bool) {
         let agreed = self.znodes_agreed_end(node);
         let mut medium = self.machines[node].medium.lock();

@@ -18,7 +18,7 @@ const WIDE: &str = "wide";
 const PARTITIONS_OF_A_NODE: usize = 20;
 const COPIES: usize = 3;
 
-/// What went between the nodes.
+/// The traffic between nodes.
 #[derive(Default)]
 pub(super) struct Traffic {
     /// By the node that was called.
@@ -37,18 +37,18 @@ impl Traffic {
     }
 }
 
-/// What one thing cost, with what the clients' work cost meanwhile.
+/// The cost of one stage, including the concurrent client workload.
 #[derive(Clone, Copy, Debug)]
 pub struct StageCost {
     /// What was done.
     pub name: &'static str,
-    /// Simulated time, in which only messages and timers take any.
+    /// Simulated time, which only messages and timers consume.
     pub ms: u64,
     /// Calls between nodes.
     pub calls: u64,
-    /// Those of them to the node that got most.
+    /// The calls to the node that received the most.
     pub calls_of_busiest: u64,
-    /// Of all calls and their answers.
+    /// The size of all requests and responses.
     pub bytes: usize,
 }
 
@@ -63,10 +63,10 @@ const LEGS: [(&str, Act); 6] = [
     ("each partition moves one replica", Simulation::rebalance),
 ];
 
-/// Takes a cluster of three nodes or more through all legs.
+/// Runs a cluster of three or more nodes through all stages.
 ///
 /// # Errors
-/// What did not come about in time, or what law was broken.
+/// A stage timed out, or an invariant was violated.
 pub fn tour(seed: u64, nodes: usize, loud: bool) -> Result<Vec<StageCost>, String> {
     if nodes < COPIES {
         return Err(format!("a tour takes {COPIES} nodes or more"));
@@ -105,7 +105,7 @@ impl Simulation {
         self.machines.iter().filter_map(|machine| machine.process.as_ref()?.controller())
     }
 
-    /// Steps until every node that serves sees that of each partition of the wide topic.
+    /// Steps until `holds` is true for each partition of the wide topic, in the view of every serving node.
     fn until_all(&mut self, what: &str, holds: impl Fn(usize, &PartitionView) -> bool) -> Result<(), String> {
         let is_seen = |controller: Controller| {
             let view = controller.view();
@@ -115,7 +115,7 @@ impl Simulation {
         self.until(self.now_ms, what, |simulation| simulation.controllers().all(&is_seen))
     }
 
-    /// Lets the first node do something. What comes of it shows in the views.
+    /// Starts an operation on the first node. Its result appears in the views.
     fn ask<F: Future<Output: Send> + Send + 'static>(
         &self,
         work: impl FnOnce(Controller) -> F,
@@ -194,7 +194,8 @@ fn is_whole(partition: &PartitionView) -> bool {
     partition.leader >= 0 && partition.isr.len() == COPIES
 }
 
-/// Three of a row of nodes, from the `first` of them on. The rows have different strides, so that a node has many neighbours.
+/// Three nodes of a partition's node sequence, starting at index `first`. Strides differ between partitions, so that each node
+/// shares replicas with many others.
 fn replicas(index: usize, nodes: usize, first: usize) -> Vec<i32> {
     let stride = 1 + index / nodes % ((nodes - 1) / COPIES).max(1);
     (first..first + COPIES).map(|place| ((index + place * stride) % nodes) as i32).collect()

@@ -129,7 +129,7 @@ impl Simulation {
         Ok(())
     }
 
-    /// Checks that the log start offset rises only on request, and tells the clients' checks of it.
+    /// Checks that the log start offset rises only on request, and passes it to the clients' checks.
     fn follow_log_start(&mut self, index: i32) -> Result<(), String> {
         let Some(remote) = self.tiering.history.partition(index) else { return Ok(()) };
         if remote.state.generation > 0 && !self.tiering.config.contains_key("remote.log.delete.on.disable") {

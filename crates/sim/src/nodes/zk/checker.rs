@@ -17,10 +17,10 @@ use ensemble::OpResult;
 use std::collections::BTreeMap;
 use tree::{Stat, TreeError};
 
-/// Who led, since when, as the simulator saw it: none while nobody did or faults were about.
+/// The leader history as the simulator observed it, with start times; `None` while there was no leader or a fault was active.
 pub(in crate::nodes) type Reigns = [(u64, Option<usize>)];
 
-/// Judges all sessions.
+/// Validates all sessions.
 pub(in crate::nodes) fn judge(lives: &[&Life], ledger: &Ledger, reigns: &Reigns) -> Result<(), String> {
     each_write_once(ledger)?;
     for life in lives {
@@ -39,7 +39,7 @@ pub(in crate::nodes) fn judge(lives: &[&Life], ledger: &Ledger, reigns: &Reigns)
     Ok(())
 }
 
-/// Every write has data of its own, so what is there twice was executed twice.
+/// Every write has unique data, so data that appears twice was executed twice.
 fn each_write_once(ledger: &Ledger) -> Result<(), String> {
     let mut written: BTreeMap<&Bytes, i64> = BTreeMap::new();
     for (zxid, transaction) in &ledger.transactions {
@@ -162,7 +162,7 @@ impl Sessionwise<'_> {
         Ok(())
     }
 
-    /// An error must be right at some zxid between what was known when it was asked and its answer.
+    /// An error must be valid at some zxid between the one known when the request was sent and that of its response.
     fn refused(
         &self,
         changes: &[Change],
@@ -206,7 +206,7 @@ impl Sessionwise<'_> {
     }
 }
 
-/// Whether what a client was shown is the node.
+/// Checks that what a client read matches the znode.
 fn same(node: &Node, data: Option<&Bytes>, stat: &Stat) -> Result<(), String> {
     let shown = (stat.version, stat.czxid.0, stat.mzxid.0, stat.ephemeral_owner);
     let fits = shown == (node.version, node.czxid, node.mzxid, node.owner)
@@ -217,7 +217,7 @@ fn same(node: &Node, data: Option<&Bytes>, stat: &Stat) -> Result<(), String> {
     }
 }
 
-/// A session that was heard of by the leader itself, often enough and through one connection, must not have been expired.
+/// A session must not expire while it sends requests to the leader itself, often enough and over one connection.
 fn ended_rightly(life: &Life, ledger: &Ledger, reigns: &Reigns) -> Result<(), String> {
     let Some(span) = ledger.sessions.get(&life.id) else {
         return Err("was opened, but no committed transaction says so".to_owned());
@@ -233,7 +233,7 @@ fn ended_rightly(life: &Life, ledger: &Ledger, reigns: &Reigns) -> Result<(), St
     if by == Some(life.id) {
         return Ok(());
     }
-    // Clocks run at rates of their own, within a few hundredths.
+    // Clocks drift by up to a few percent.
     let from_ms = at_ms.saturating_sub(life.timeout_ms * 9 / 10);
     let Some(leader) = reign(reigns, from_ms, at_ms) else { return Ok(()) };
     let (mut node, mut since) = (None, 0);
@@ -246,7 +246,7 @@ fn ended_rightly(life: &Life, ledger: &Ledger, reigns: &Reigns) -> Result<(), St
             _ => {}
         }
     }
-    // Requests that were answered while the leader was the one who heard them: the last one counts.
+    // Of the completed requests that the leader itself received, the last one is decisive.
     let recent = heard.iter().filter(|sent| **sent > from_ms).max();
     if node == Some(leader)
         && since <= from_ms
@@ -260,7 +260,7 @@ fn ended_rightly(life: &Life, ledger: &Ledger, reigns: &Reigns) -> Result<(), St
     Ok(())
 }
 
-/// Who led without a break from one time to another, no fault being about.
+/// The node that was the leader throughout an interval without faults.
 fn reign(reigns: &Reigns, from_ms: u64, to_ms: u64) -> Option<usize> {
     let begun = reigns.partition_point(|(at, _)| *at <= from_ms).checked_sub(1)?;
     let leader = reigns[begun].1?;

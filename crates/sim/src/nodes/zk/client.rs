@@ -1,7 +1,7 @@
-//! A client of ZooKeeper: one session after another, requests in flight, watches, moves from node to node.
+//! A simulated ZooKeeper client: successive sessions, pipelined requests, watches, and reconnection to other nodes.
 //!
-//! Invariants: every write carries data that no other write has; what was sent and heard is kept in order, for the judge; the client
-//! never asks a question whose answer the judge could not check.
+//! Invariants: every write has unique data. Requests and responses are recorded in order for the checker. The client only sends
+//! requests whose responses the checker can validate.
 use super::connection::NO_SESSION;
 use super::{Body, Change, Ledger, Operation, Sent, ServerMessage, Waits};
 use crate::nodes::network::{Network, Packet};
@@ -12,29 +12,29 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use tree::{EventKind, SessionId};
 
-/// Where clients work. It is made before they begin.
+/// The parent znode of the workload, which is created before the clients start.
 pub(in crate::nodes) const TOP: &str = "/sim";
-/// How many znodes they fight for.
+/// The number of znodes that the clients contend for.
 const NAMES: usize = 5;
 /// How long a client waits before it tries the next node.
 const RETRY_MS: u64 = 20;
 /// The longest wait for a session to open.
 const OPEN_TIMEOUT_MS: u64 = 700;
 
-/// A request with its answer.
+/// A request with its response.
 #[derive(Debug)]
 pub(in crate::nodes) struct Asked {
     pub(super) deed: Operation,
     pub(super) xid: u32,
-    /// The largest zxid that any client had been told of when it was sent.
+    /// The largest zxid that any client had seen when it was sent.
     pub(super) floor: i64,
-    /// The largest zxid that this client itself had been told of when it was sent.
+    /// The largest zxid that this client had seen when it was sent.
     pub(super) known: i64,
     pub(super) answer: Option<(i64, Body)>,
 }
 
 impl Asked {
-    /// The watch that its answer set.
+    /// The watch that the request set, given its response.
     pub(super) fn sets(&self) -> Option<(String, Waits)> {
         let (_, body) = self.answer.as_ref()?;
         match (&self.deed, body) {
@@ -53,9 +53,9 @@ impl Asked {
 /// What a client saw, in order.
 #[derive(Debug)]
 pub(in crate::nodes) enum Seen {
-    /// It attached to a node, through a connection of its own.
+    /// It connected to a node, over a new connection.
     Attached { node: usize, at_ms: u64 },
-    /// A request, by its index, was answered; it had been sent at that time.
+    /// The request with this index got its response; `sent_ms` is when it was sent.
     Answered { index: usize, sent_ms: u64, at_ms: u64 },
     /// A watch fired.
     Event(WatchEvent),
@@ -72,7 +72,7 @@ pub(in crate::nodes) struct Life {
     password: [u8; 16],
     pub(super) asked: Vec<Asked>,
     pub(super) seen: Vec<Seen>,
-    /// Whether a node said that it is over, or closed it at the client's wish.
+    /// Whether a node reported the session as expired, or closed it on request.
     pub(super) told_expired: bool,
 }
 
@@ -97,7 +97,7 @@ enum State {
         since_ms: u64,
     },
     Open,
-    /// It is gone for good, without a word.
+    /// It has stopped permanently, without closing its session.
     Silent,
 }
 
@@ -118,14 +118,14 @@ pub(in crate::nodes) struct Client {
     pace_ms: u64,
     last_sent_ms: u64,
     last_zxid: i64,
-    /// The zxid of the last answer. Watches are set again as of it, as ZooKeeper's clients do: of the events of one transaction some may
-    /// have been lost with the connection.
+    /// The zxid of the last response. As in ZooKeeper's clients, watches are re-registered relative to it, because some events of
+    /// one transaction may have been lost with the connection.
     answered_zxid: i64,
     unique: u64,
     /// Watches that were set and have not fired as far as it knows.
     watches: BTreeSet<(String, Waits)>,
     pub(in crate::nodes) lives: Vec<Life>,
-    /// Whether new requests are made; pings go on.
+    /// Whether new requests are sent. Pings continue regardless.
     pub(in crate::nodes) works: bool,
     /// Writes that were acknowledged since this was last set to 0.
     pub(in crate::nodes) done: u64,
@@ -165,7 +165,7 @@ impl Client {
         }
     }
 
-    /// Falls silent for ever: its session must end by its timeout.
+    /// Stops sending permanently, so that the session must expire.
     pub(in crate::nodes) fn fall_silent(&mut self) {
         self.state = State::Silent;
     }
@@ -188,7 +188,7 @@ impl Client {
         self.flying.is_empty()
     }
 
-    /// Leaves its node for another one.
+    /// Moves to another node.
     pub(in crate::nodes) fn move_on(&mut self, now_ms: u64, politely: bool) {
         if politely && self.is_open() {
             self.send(Sent::Bye);
@@ -219,7 +219,7 @@ impl Client {
         self.state = State::Away { until_ms: now_ms + RETRY_MS + self.dice.below(RETRY_MS) };
     }
 
-    /// Lets the client do what its time has come for. `floor` is the largest zxid that any client was told of.
+    /// Performs the client's actions that are due. `floor` is the largest zxid that any client has seen.
     pub(in crate::nodes) fn tick(&mut self, now_ms: u64, floor: i64) {
         match self.state {
             State::Silent => {}
@@ -241,7 +241,7 @@ impl Client {
             Some(life) => (SessionId(life.id), life.password.to_vec()),
             None => (NO_SESSION, vec![0; 16]),
         };
-        // A new session of the same client knows what the client knows.
+        // A new session keeps the client's last seen zxid.
         let (timeout_ms, last_zxid) = (self.timeout_ms, self.last_zxid);
         self.send(Sent::Open { session, password, timeout_ms, last_zxid });
         self.state = State::Opening { since_ms: now_ms };
@@ -332,7 +332,7 @@ impl Client {
         }
     }
 
-    /// Hears something. The largest zxid that it was told of by an answer to a write, if it was.
+    /// Handles a message from the server. Returns the zxid if it is the response to a write.
     pub(in crate::nodes) fn hear(
         &mut self,
         connection: u64,
@@ -359,7 +359,7 @@ impl Client {
                 Ok(None)
             }
             ServerMessage::Event(event) => {
-                // What a watch missed comes without a zxid.
+                // An event for a change that a watch missed has no zxid.
                 if let Some(zxid) = event.zxid {
                     self.last_zxid = self.last_zxid.max(zxid.0);
                 }
@@ -399,7 +399,7 @@ impl Client {
         }
     }
 
-    /// Takes out the watches that an event is the end of.
+    /// Removes the watches that an event triggers.
     fn forget_watches(&mut self, event: &WatchEvent) {
         let ended: &[Waits] = match event.kind {
             EventKind::Created | EventKind::DataChanged => &[Waits::Data, Waits::Exist],

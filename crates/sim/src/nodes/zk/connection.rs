@@ -1,6 +1,8 @@
-//! A client's connection at its node: what the client sends goes through the door of ZooKeeper as bytes, and what comes out is carried back.
+//! The node's side of a simulated client connection: requests are encoded and passed to the ZooKeeper front end, and its output
+//! is sent back.
 //!
-//! Invariant: nothing is decided here. Order, sessions and watches are the door's; this only translates, and lets a planted bug lie.
+//! Invariant: there is no protocol logic here. The front end handles ordering, sessions and watches; this module only translates,
+//! and lets an injected bug falsify responses.
 use super::{Body, Operation, Sent, ServerMessage, wire};
 use crate::nodes::mutant::Tamper;
 use crate::nodes::network::{Network, Packet};
@@ -14,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use tokio::task::JoinHandle;
 use tree::SessionId;
 
-/// The id that asks for a new session.
+/// The session ID that requests a new session.
 pub(super) const NO_SESSION: SessionId = SessionId(0);
 
 /// The connection. Dropping it closes the client's end.
@@ -23,7 +25,7 @@ pub(in crate::nodes) struct Connection {
     hearing: JoinHandle<()>,
 }
 
-/// What the sending and the hearing half share.
+/// The state shared by the sending and receiving halves.
 struct Line {
     network: Arc<Network>,
     /// Whether the process still runs; what it did not send by its end is never sent.
@@ -40,19 +42,19 @@ struct State {
     unanswered: Vec<Unanswered>,
     /// Whether the session was opened through another connection.
     has_moved: bool,
-    /// The largest zxid that the client was told of here.
+    /// The largest zxid that the client has seen on this connection.
     told: i64,
 }
 
 struct Unanswered {
     xid: u32,
     deed: Operation,
-    /// The zxid that the tree was at when it came.
+    /// The tree's zxid when the request arrived.
     came_at: i64,
 }
 
 impl Connection {
-    /// The client's end of a connection to the door. Must be called inside the node's runtime.
+    /// The client's end of a connection to the front end. Must be called inside the node's runtime.
     pub(in crate::nodes) fn new(
         network: Arc<Network>,
         alive: Arc<AtomicBool>,
@@ -64,7 +66,7 @@ impl Connection {
         Connection { hearing: tokio::spawn(line.clone().hear()), line }
     }
 
-    /// Takes what the client sent.
+    /// Handles a message from the client.
     pub(in crate::nodes) fn take(&self, sent: Sent, ensemble: &Ensemble) {
         let frame = match sent {
             Sent::Open { session, password, timeout_ms, last_zxid } => {
@@ -78,7 +80,7 @@ impl Connection {
             }
             Sent::Bye => return,
         };
-        // Clients have few small requests under way, so there is room. Of a door that has closed they hear by the other half.
+        // Clients have few small requests in flight, so there is buffer space. The receiving half reports a closed connection.
         let _closed = self.line.stream.try_write(&frame);
     }
 }
@@ -90,7 +92,7 @@ impl Drop for Connection {
 }
 
 impl Line {
-    /// Tells the client what the door says, until that closes the connection.
+    /// Forwards the front end's output to the client until the connection closes.
     async fn hear(self: Arc<Self>) {
         let (mut arrived, mut is_open) = (BytesMut::new(), false);
         while self.stream.read_buf(&mut arrived).await.is_ok_and(|count| count > 0) {
@@ -104,7 +106,7 @@ impl Line {
     }
 
     fn packet(&self, mut frame: Bytes) -> ServerMessage {
-        let header = ReplyHeader::decode(&mut frame).expect("the door begins each packet with a header");
+        let header = ReplyHeader::decode(&mut frame).expect("each packet begins with a header");
         let mut state = self.state.lock();
         let told = state.told;
         state.told = told.max(header.zxid);
@@ -112,7 +114,7 @@ impl Line {
             return ServerMessage::Event(wire::event(header.zxid, frame));
         }
         let at = state.unanswered.iter().position(|it| wire::xid_of(it.xid, &it.deed) == header.xid);
-        let at = at.unwrap_or_else(|| panic!("client {} got an answer to nothing: {header:?}", self.client));
+        let at = at.unwrap_or_else(|| panic!("client {} got an unsolicited response: {header:?}", self.client));
         let Unanswered { xid, deed, came_at } = state.unanswered.remove(at);
         let (zxid, body) = match (wire::body(&deed, header.err, frame), &deed) {
             (body @ Body::Failed { .. }, _) => (self.tamper.refused_at(header.zxid, came_at, told), body),
@@ -129,7 +131,7 @@ impl Line {
     }
 }
 
-/// The first frame without its length, once it is whole.
+/// The first frame without its length prefix, once it is complete.
 fn next_frame(arrived: &mut BytesMut) -> Option<Bytes> {
     let (length, rest) = arrived.split_first_chunk()?;
     let length = u32::from_be_bytes(*length) as usize;

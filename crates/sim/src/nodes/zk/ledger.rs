@@ -1,6 +1,7 @@
-//! The committed history of `__znodes`, as the nodes show it, and what every znode was at every zxid.
+//! The committed history of `__znodes`, as the nodes report it, and the state of every znode at every zxid.
 //!
-//! Invariant: what any node ever showed as committed stays as it is: every node that shows the same offset later must show the same bytes.
+//! Invariant: an entry that any node has reported as committed never changes. Every node that later reports that offset must have
+//! the same bytes.
 use bytes::Bytes;
 use controller::layout::{self, PartitionState, TopicAssignment};
 use kafka_wire::messages::control_records::VotersRecord;
@@ -14,7 +15,7 @@ const HEADER_SIZE: usize = 61;
 
 /// The type of the control record that lists the voters.
 const VOTERS: i16 = 6;
-/// Below here is the state of each partition.
+/// The parent of the partition state znodes.
 const TOPICS: &str = "/brokers/topics/";
 /// The topic that consensus replicates.
 const ZNODES: &str = "/brokers/topics/__znodes/";
@@ -30,11 +31,11 @@ pub(in crate::nodes) struct Node {
     pub(super) owner: i64,
 }
 
-/// A session's place in the history.
+/// A session's lifetime in the history.
 #[derive(Clone, Debug)]
 pub(super) struct Span {
     pub(super) opened: i64,
-    /// The transaction that closed it, when it was first seen, and who asked.
+    /// The transaction that closed it, when that was first seen, and the session that requested it.
     pub(super) closed: Option<(i64, u64, Option<i64>)>,
 }
 
@@ -63,9 +64,9 @@ pub(in crate::nodes) struct Ledger {
     pub(super) transactions: BTreeMap<i64, Transaction>,
     paths: BTreeMap<String, Vec<(i64, Option<Node>)>>,
     pub(super) sessions: BTreeMap<i64, Span>,
-    /// Living ephemerals by owner.
+    /// Live ephemeral znodes by owner.
     ephemerals: BTreeMap<i64, BTreeSet<String>>,
-    /// The voters of the quorum with the ids of their disks, as each committed record had them, oldest first.
+    /// The voters with their directory IDs, for each committed voters record, oldest first.
     voter_sets: Vec<BTreeMap<i32, Uuid>>,
     /// The end of the last of these records.
     voters_end: i64,
@@ -88,17 +89,17 @@ impl Ledger {
         changes.filter(|(_, path, _)| path.starts_with("/brokers") || path.starts_with("/controller"))
     }
 
-    /// The voters of the quorum with the ids of their disks, which are nil as long as they aren't known.
+    /// The voters with their directory IDs, which are nil while unknown.
     pub(in crate::nodes) fn voters(&self) -> BTreeMap<i32, Uuid> {
         self.voter_sets.last().cloned().unwrap_or_default()
     }
 
-    /// Where the log must reach at least to hold all of these records.
+    /// The minimum log end offset that includes all voters records.
     pub(in crate::nodes) fn voters_end(&self) -> i64 {
         self.voters_end
     }
 
-    /// The same as of each committed record, oldest first.
+    /// The voters as of each committed record, oldest first.
     pub(in crate::nodes) fn voter_sets(&self) -> &[BTreeMap<i32, Uuid>] {
         &self.voter_sets
     }
@@ -128,8 +129,8 @@ impl Ledger {
         self.end
     }
 
-    /// Reads what a node has on its disk from `from` on and calls committed, up to `end`; where that ended. `segments` are the files of
-    /// its log by base offset; `removed` those that it is about to remove, since a snapshot may take their place at once.
+    /// Reads a node's committed entries from its disk, from `from` up to `end`, and returns the offset reached. `segments` are
+    /// its log files by base offset; `removed` are those that await deletion, since a snapshot can replace them at any time.
     pub(in crate::nodes) fn follow(
         &mut self,
         node: usize,
@@ -182,7 +183,7 @@ impl Ledger {
         Ok(from)
     }
 
-    /// Takes what is new up to `to` from segments that are about to be removed.
+    /// Reads new entries up to `to` from segments that await deletion.
     fn catch_up(
         &mut self,
         node: usize,
@@ -242,7 +243,7 @@ impl Ledger {
         Ok(())
     }
 
-    /// Two majorities must share a voter, so that a set and its successor may differ by one.
+    /// Any two majorities must share a voter, so consecutive voter sets may differ by at most one.
     fn voters_change(&mut self, at: i64, voters: BTreeMap<i32, Uuid>) -> Result<(), String> {
         if let Some(before) = self.voter_sets.last() {
             let gone = before.keys().filter(|id| !voters.contains_key(id)).count();
@@ -377,7 +378,7 @@ impl Ledger {
             .collect()
     }
 
-    /// The zxids above `after` at which children of a znode came or went, in no order.
+    /// The zxids above `after` at which children of a znode were created or deleted, unordered.
     pub(super) fn child_changes(&self, path: &str, after: i64) -> Vec<i64> {
         let prefix = format!("{path}/");
         let below = self.paths.range(prefix.clone()..).take_while(|(name, _)| name.starts_with(&prefix));

@@ -1,4 +1,4 @@
-//! ZooKeeper's half of the workload: clients with sessions, what they ask and are told, and the laws by which that is judged.
+//! The ZooKeeper workload: clients with sessions, their requests and responses, and the invariants that they are checked against.
 mod checker;
 mod client;
 mod connection;
@@ -18,7 +18,7 @@ use tree::{SessionId, Stat, TreeError};
 /// What a client sends on a connection.
 #[derive(Clone, Debug)]
 pub(super) enum Sent {
-    /// The first thing: a new session, or the old one.
+    /// The first message, which opens a new session or resumes one.
     Open { session: SessionId, password: Vec<u8>, timeout_ms: i32, last_zxid: i64 },
     /// A request.
     Ask { xid: u32, deed: Operation },
@@ -44,8 +44,7 @@ pub(super) enum Operation {
         watch: bool,
     },
     Sync,
-    /// The first request on another connection: the watches that have not fired as far as the client knows, which has seen everything
-    /// up to a zxid.
+    /// The first request after a reconnect: the watches that the client considers unfired, and the last zxid that it has seen.
     SetWatches {
         relative: i64,
         watches: Vec<(String, Waits)>,
@@ -58,11 +57,11 @@ pub(super) enum Operation {
 /// What a watch of a client waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Waits {
-    /// A znode changes or goes.
+    /// A znode is changed or deleted.
     Data,
-    /// A znode comes.
+    /// A znode is created.
     Exist,
-    /// A znode's children come or go, or it goes.
+    /// A child is created or deleted, or the znode itself is deleted.
     Child,
 }
 
@@ -82,14 +81,14 @@ impl Change {
     }
 }
 
-/// What a client is told on a connection.
+/// What a client receives on a connection.
 #[derive(Clone, Debug)]
 pub(super) enum ServerMessage {
     /// The session is open.
     Opened { session: SessionId, password: [u8; 16], timeout_ms: i32 },
-    /// It isn't.
+    /// The session was rejected.
     Refused(ConnectError),
-    /// The answer to a request.
+    /// The response to a request.
     Answer { xid: u32, zxid: i64, body: Body },
     /// A watch fired.
     Event(WatchEvent),
@@ -97,7 +96,7 @@ pub(super) enum ServerMessage {
     Gone,
 }
 
-/// An answer's content.
+/// The body of a response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Body {
     Written(Vec<OpResult>),

@@ -1,7 +1,8 @@
-//! The law of watches: each fires once, for the first change after it was set, before any answer that shows that change or a later one.
+//! The watch invariant: each watch fires once, for the first change after it was set, and before any response that reflects that
+//! change or a later one.
 //!
-//! On another connection the client sets its watches again. Then each fires at once, without a zxid, if what it waits for happened
-//! meanwhile, and else waits on: neither is one lost that way, nor does one fire for nothing.
+//! After a reconnect the client re-registers its watches. Each then fires immediately, without a zxid, if its change happened in
+//! the meantime, and otherwise keeps waiting. No watch is lost, and none fires spuriously.
 use super::client::{Asked, Life, Seen};
 use super::ledger::Ledger;
 use super::{Operation, Waits};
@@ -13,7 +14,7 @@ struct Watch {
     path: String,
     waits: Waits,
     set_at: i64,
-    /// Whether it is set at a node: not after the connection was lost, until it is set again.
+    /// Whether it is registered at a node. False from a disconnect until it is re-registered.
     is_set: bool,
 }
 
@@ -30,7 +31,7 @@ impl Watch {
         }
     }
 
-    /// What it tells if it is set again at a zxid: nothing if what it waits for has not happened.
+    /// The event that it fires if it is re-registered at `zxid`; `None` if its change has not happened.
     fn catches_up(&self, ledger: &Ledger, zxid: i64) -> Option<EventKind> {
         let exists = ledger.at(&self.path, zxid).is_some();
         if self.waits == Waits::Exist {
@@ -45,7 +46,7 @@ impl Watch {
     }
 }
 
-/// Judges what a session was told of its watches.
+/// Validates the watch events that a session received.
 pub(super) fn judge(life: &Life, ledger: &Ledger) -> Result<(), String> {
     let of = |what: String| format!("client {} (session 0x{:x}): {what}", life.client, life.id);
     let mut watching = Watching { ledger, watches: Vec::new(), caught_up: Vec::new(), last: 0 };
@@ -62,13 +63,13 @@ pub(super) fn judge(life: &Life, ledger: &Ledger) -> Result<(), String> {
 struct Watching<'a> {
     ledger: &'a Ledger,
     watches: Vec<Watch>,
-    /// Watches that told what they had missed, with what that was, until the answer says as of when.
+    /// Watches that fired for a missed change, with the event, kept until the response provides the zxid.
     caught_up: Vec<(Watch, EventKind)>,
     last: i64,
 }
 
 impl Watching<'_> {
-    /// The connection is another one.
+    /// Handles a change of connection.
     fn lose(&mut self) {
         self.caught_up.clear();
         for watch in &mut self.watches {
@@ -96,7 +97,7 @@ impl Watching<'_> {
         if let Some((path, waits)) = asked.sets() {
             let of_children = waits == Waits::Child;
             let is_same = |watch: &Watch| watch.path == path && (watch.waits == Waits::Child) == of_children;
-            // Setting a watch again leaves it as it is; the earlier place is as good as the later one.
+            // Setting an existing watch has no effect, so the earlier registration is kept.
             if !self.watches.iter().any(is_same) {
                 self.watches.push(Watch { path, waits, set_at: zxid, is_set: true });
             }
@@ -104,7 +105,7 @@ impl Watching<'_> {
         Ok(())
     }
 
-    /// All watches were set again as of a zxid.
+    /// All watches were re-registered as of `zxid`.
     fn set_again(&mut self, zxid: i64) -> Result<(), String> {
         for (watch, kind) in self.caught_up.drain(..) {
             let due = watch.catches_up(self.ledger, zxid);
@@ -151,7 +152,8 @@ impl Watching<'_> {
         Ok(())
     }
 
-    /// A watch that is being set again tells what it has missed. A client takes a deletion for the end of all its watches of the path.
+    /// Handles an event for a change that a re-registered watch missed. A deletion triggers all of the client's watches on the
+    /// path.
     fn caught_up(&mut self, event: &WatchEvent) -> Result<(), String> {
         let waits = |watch: &Watch| !watch.is_set && watch.path == *event.path && fits(watch, event.kind);
         let (fired, rest): (Vec<Watch>, Vec<Watch>) =

@@ -1,6 +1,7 @@
-//! What clients ask and are told, as the bytes of ZooKeeper's protocol.
+//! Encodes client requests and decodes responses in the ZooKeeper protocol.
 //!
-//! Invariant: what the door says is read to its last byte, and what is no answer to its request ends the run.
+//! Invariant: every frame from the front end is decoded to its last byte, and a response that doesn't match its request fails the
+//! run.
 use super::connection::NO_SESSION;
 use super::{Body, Change, Operation, ServerMessage, Waits};
 use bytes::{Bytes, BytesMut};
@@ -26,7 +27,7 @@ pub(super) fn opening(
     frame
 }
 
-/// The answer to it.
+/// Decodes the connect response.
 pub(super) fn opened(frame: Bytes) -> ServerMessage {
     let ConnectResponse { session_id, password, timeout_ms, .. } = whole(frame, ConnectResponse::decode);
     if SessionId(session_id) == NO_SESSION {
@@ -36,7 +37,7 @@ pub(super) fn opened(frame: Bytes) -> ServerMessage {
     ServerMessage::Opened { session: SessionId(session_id), password, timeout_ms }
 }
 
-/// The number of a request on the wire, where two kinds have numbers of their own.
+/// The xid of a request. Two kinds of request have reserved xids.
 pub(super) fn xid_of(number: u32, deed: &Operation) -> i32 {
     match deed {
         Operation::Ping => xid::PING,
@@ -109,7 +110,7 @@ fn op_of(change: &Change) -> MultiOp {
     }
 }
 
-/// What an answer with this error code says.
+/// Decodes the body of a response with this error code.
 pub(super) fn body(deed: &Operation, err: i32, frame: Bytes) -> Body {
     match (deed, TreeError::from_code(err)) {
         (Operation::Get { .. } | Operation::Exists { .. }, Some(TreeError::NoNode)) => {
@@ -131,10 +132,10 @@ pub(super) fn body(deed: &Operation, err: i32, frame: Bytes) -> Body {
                     MultiResult::Create2(response) => results.push(created(response.path, response.stat)),
                     MultiResult::SetData(stat) => results.push(OpResult::Set(stat_of(stat))),
                     MultiResult::Delete => results.push(OpResult::Deleted),
-                    // It would have been done, but for a later one.
+                    // This operation was rolled back because a later one failed.
                     MultiResult::Error(0) => {}
                     MultiResult::Error(err) => return failed(err, index),
-                    other => panic!("a write is answered by {other:?}"),
+                    other => panic!("a write got the result {other:?}"),
                 }
             }
             Body::Written(results)
@@ -151,7 +152,7 @@ pub(super) fn body(deed: &Operation, err: i32, frame: Bytes) -> Body {
 }
 
 fn failed(err: i32, index: usize) -> Body {
-    let error = TreeError::from_code(err).unwrap_or_else(|| panic!("the door answers with the error {err}"));
+    let error = TreeError::from_code(err).unwrap_or_else(|| panic!("the front end returned the error {err}"));
     Body::Failed { error, index }
 }
 
@@ -181,7 +182,7 @@ fn stat_of(stat: jute::Stat) -> Stat {
 
 fn whole<T>(mut frame: Bytes, decode: impl FnOnce(&mut Bytes) -> Result<T, jute::DecodeError>) -> T {
     let decoded =
-        decode(&mut frame).unwrap_or_else(|error| panic!("what the door says can't be read: {error}"));
-    assert!(frame.is_empty(), "the door says {} bytes too many", frame.len());
+        decode(&mut frame).unwrap_or_else(|error| panic!("a frame from the front end can't be decoded: {error}"));
+    assert!(frame.is_empty(), "the front end sent {} bytes too many", frame.len());
     decoded
 }
