@@ -79,7 +79,7 @@ pub fn new_folder() -> TempDir {
     tempfile::tempdir().expect("a temporary directory")
 }
 
-/// Starts a node that is alone; `adjust` changes its settings.
+/// Starts a standalone node; `adjust` changes its settings.
 pub async fn start(adjust: impl FnOnce(&mut Settings)) -> Running {
     start_in(new_folder(), 0, adjust).await
 }
@@ -177,7 +177,7 @@ pub async fn open_ensemble_in(folders: Vec<TempDir>, adjust: impl Fn(&mut Settin
     opened
 }
 
-/// Lets all of them serve.
+/// Makes all of the nodes serve clients.
 pub async fn serve_all(opened: Vec<Running>) -> Vec<Running> {
     let serving = opened.into_iter().map(|mut running| {
         tokio::spawn(async move {

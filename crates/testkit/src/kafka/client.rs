@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Sends a request and takes the response of its API apart: `ask!(client, Metadata 12, MetadataRequest { .. })`.
+/// Sends a request and unwraps the response of its API: `ask!(client, Metadata 12, MetadataRequest { .. })`.
 #[macro_export]
 macro_rules! ask {
     ($client:expr, $api:ident $version:expr, $request:expr) => {
@@ -27,10 +27,10 @@ pub use ask;
 
 pub struct Client {
     pub stream: TcpStream,
-    /// What it calls itself.
+    /// The client ID.
     id: &'static str,
     next: i32,
-    /// How long it waits for an answer.
+    /// The response timeout.
     time_limit: Duration,
 }
 
@@ -41,12 +41,12 @@ impl Client {
         Client { stream, id: "test", next: 0, time_limit: TIMEOUT }
     }
 
-    /// The same for answers that take a debug build seconds of processor time, of which a busy machine makes a minute.
+    /// Uses a longer timeout, for requests that take seconds of CPU time in a debug build and up to a minute on a busy host.
     pub fn patient(self) -> Client {
         Client { time_limit: 10 * TIMEOUT, ..self }
     }
 
-    /// The same with another client id.
+    /// Uses another client ID.
     pub fn called(self, id: &'static str) -> Client {
         Client { id, ..self }
     }
@@ -60,7 +60,7 @@ impl Client {
         response
     }
 
-    /// Sends a request; its correlation id.
+    /// Sends a request and returns its correlation ID.
     pub async fn send(&mut self, version: i16, request: &Request) -> i32 {
         let frame = self.frame(version, request);
         self.write(&frame).await;
@@ -95,26 +95,26 @@ impl Client {
             self.stream.read_exact(&mut frame).await?;
             Ok::<_, std::io::Error>(Bytes::from(frame))
         };
-        tokio::time::timeout(self.time_limit, read).await.expect("an answer in time").expect("an answer")
+        tokio::time::timeout(self.time_limit, read).await.expect("a response in time").expect("a response")
     }
 
-    /// Waits until the server closes the connection; whatever it says before is a failure.
+    /// Waits until the server closes the connection. Receiving any data first is a failure.
     pub async fn expect_close(&mut self) {
         let mut byte = [0];
         let read = tokio::time::timeout(TIMEOUT, self.stream.read(&mut byte)).await;
         match read.expect("the server closes the connection in time") {
             Ok(0) => {}
-            Ok(_) => panic!("the server answered instead of closing"),
+            Ok(_) => panic!("the server responded instead of closing"),
             Err(error) => assert_eq!(error.kind(), std::io::ErrorKind::ConnectionReset),
         }
     }
 
-    /// Creates a topic; its id.
+    /// Creates a topic and returns its ID.
     pub async fn create_topic(&mut self, name: &str, partitions: i32) -> Uuid {
         self.create_topic_with(name, partitions, &[]).await
     }
 
-    /// Creates a topic with settings; its id.
+    /// Creates a topic with a configuration and returns its ID.
     pub async fn create_topic_with(&mut self, name: &str, partitions: i32, configs: &[(&str, &str)]) -> Uuid {
         let configs =
             configs.iter().map(|(key, value)| kafka_wire::messages::create_topics::CreatableTopicConfig {
@@ -134,7 +134,7 @@ impl Client {
         response.topics[0].topic_id
     }
 
-    /// Produces one batch to a partition with acks=all; the result.
+    /// Produces one batch to a partition with acks=all and returns the result.
     pub async fn produce(&mut self, topic: &str, partition: i32, records: Bytes) -> PartitionProduceResponse {
         let response: ProduceResponse = ask!(self, Produce 9, produce_request(topic, partition, -1, records));
         response.responses[0].partition_responses[0].clone()

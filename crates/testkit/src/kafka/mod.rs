@@ -21,7 +21,7 @@ pub struct Node {
     /// A client of the tree in the same process.
     pub tree: EmbeddedClient,
     pub node: node::Node,
-    /// What the node keeps on the disk.
+    /// The node's data directory.
     pub folder: TempDir,
 }
 
@@ -31,7 +31,7 @@ impl Running {
         Bound::new(settings).await.open().await
     }
 
-    /// Starts the rest and serves clients.
+    /// Completes the startup and serves clients.
     pub async fn serve(self) -> Node {
         let address = self.kafka();
         let Running { mut node, folder } = self;
@@ -66,13 +66,14 @@ impl Node {
         self.node.ensemble().status().mode == Mode::Leader
     }
 
-    /// Closes the port and all connections at once, as the end of a process does. The rest lives on in what is given back.
+    /// Closes the listener and all connections abruptly, as a process exit does. The rest of the node lives on in the returned
+    /// value.
     pub fn vanish(self) -> impl Sized {
         let Node { node, tree, folder, .. } = self;
         (node.vanish(), tree, folder)
     }
 
-    /// Stops the node as a process does it.
+    /// Shuts the node down cleanly.
     pub async fn stop(self) {
         Running { node: self.node, folder: self.folder }.stop().await;
     }

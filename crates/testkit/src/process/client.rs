@@ -9,16 +9,16 @@ fn connect(address: SocketAddr) -> TcpStream {
     stream
 }
 
-/// The answer to a four-letter word.
+/// The response to a four-letter command.
 pub fn four_letter_word(address: SocketAddr, word: &str) -> String {
     let mut stream = connect(address);
     stream.write_all(word.as_bytes()).expect("the word is sent");
     let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer in text");
+    stream.read_to_string(&mut answer).expect("a text response");
     answer
 }
 
-/// The error code of an ApiVersions request in version 0, and how many APIs the answer lists.
+/// The error code of an ApiVersions request in version 0, and how many APIs the response lists.
 pub fn api_versions(address: SocketAddr) -> (i16, i32) {
     const API_VERSIONS: i16 = 18;
     let mut body = Vec::new();
@@ -29,7 +29,7 @@ pub fn api_versions(address: SocketAddr) -> (i16, i32) {
     let mut stream = connect(address);
     send_frame(&mut stream, &body);
     let answer = read_frame(&mut stream);
-    assert_eq!(answer[..4], 7_i32.to_be_bytes(), "the answer is to this request");
+    assert_eq!(answer[..4], 7_i32.to_be_bytes(), "the response matches the request");
     let error = i16::from_be_bytes([answer[4], answer[5]]);
     (error, i32::from_be_bytes([answer[6], answer[7], answer[8], answer[9]]))
 }
@@ -60,7 +60,7 @@ impl Session {
         Session::try_open(address).expect("the node opens a session")
     }
 
-    /// Opens a session; `None` if the node is gone or serves nobody.
+    /// Opens a session; `None` if the node is down or not serving.
     pub fn try_open(address: SocketAddr) -> Option<Session> {
         let mut stream = TcpStream::connect(address).ok()?;
         stream.set_read_timeout(Some(TIMEOUT)).expect("a limit for reading");
@@ -81,7 +81,7 @@ impl Session {
         Some(Session { stream, next: 0 })
     }
 
-    /// Sends a request without waiting for its answer.
+    /// Sends a request without waiting for its response.
     pub fn send(&mut self, operation: i32, body: &[u8]) {
         self.next += 1;
         let mut request = self.next.to_be_bytes().to_vec();
@@ -90,20 +90,20 @@ impl Session {
         send_frame(&mut self.stream, &request);
     }
 
-    /// The error code and the body of the answer to the oldest request without one.
+    /// The error code and body of the response to the oldest outstanding request.
     fn receive(&mut self) -> (i32, Vec<u8>) {
         let answer = read_frame(&mut self.stream);
         let error = i32::from_be_bytes([answer[12], answer[13], answer[14], answer[15]]);
         (error, answer[16..].to_vec())
     }
 
-    /// Creates a persistent znode that anyone may use; its error code.
+    /// Creates a persistent znode with an open ACL and returns the error code.
     pub fn create(&mut self, path: &str, data: &[u8]) -> i32 {
         self.send_create(path, data);
         self.receive().0
     }
 
-    /// The error code of the next answer; `None` if the node is gone.
+    /// The error code of the next response; `None` if the node is down.
     pub fn try_receive(&mut self) -> Option<i32> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).ok()?;
@@ -112,7 +112,7 @@ impl Session {
         Some(i32::from_be_bytes([answer[12], answer[13], answer[14], answer[15]]))
     }
 
-    /// Asks for a persistent znode that anyone may use, without reading the answer.
+    /// Sends a create request for a persistent znode with an open ACL, without reading the response.
     pub fn send_create(&mut self, path: &str, data: &[u8]) {
         const CREATE: i32 = 1;
         let mut body = buffer(path.as_bytes());
@@ -134,14 +134,14 @@ impl Session {
         (error == 0).then(|| body[4..4 + length(&body[..4]).expect("a length")].to_vec())
     }
 
-    /// Waits until everything that was written anywhere before is seen here.
+    /// Waits until this node has applied all earlier writes.
     pub fn sync(&mut self) {
         const SYNC: i32 = 9;
         self.send(SYNC, &buffer(b"/"));
         assert_eq!(self.receive().0, 0, "the node is up to date with the leader");
     }
 
-    /// Asks for the data of a znode without reading the answer.
+    /// Sends a getData request without reading the response.
     pub fn send_get(&mut self, path: &str) {
         const GET_DATA: i32 = 4;
         let mut body = buffer(path.as_bytes());

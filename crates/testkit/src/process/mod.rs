@@ -33,10 +33,10 @@ impl Home {
         self.0.path().join(name)
     }
 
-    /// Writes a file and gives its path.
+    /// Writes a file and returns its path.
     pub fn write(&self, name: &str, content: &str) -> PathBuf {
         let path = self.path(name);
-        std::fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+        std::fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
         std::fs::write(&path, content).expect("a file");
         path
     }
@@ -54,7 +54,7 @@ impl Home {
         command
     }
 
-    /// The binary without arguments, in this folder.
+    /// The binary without arguments, in this directory.
     pub fn command(&self) -> Command {
         let mut command = Command::new(binary());
         command.current_dir(self.0.path()).env_remove("RUST_LOG");
@@ -67,7 +67,7 @@ impl Home {
     }
 }
 
-/// What a process left behind.
+/// The exit status and output of a process.
 #[derive(Debug)]
 pub struct Ended {
     pub status: ExitStatus,
@@ -76,26 +76,26 @@ pub struct Ended {
 }
 
 impl Ended {
-    /// The lines that say why the process ended.
+    /// The error messages that explain why the process exited.
     pub fn reasons(&self) -> Vec<&str> {
         self.stderr.iter().filter_map(|line| line.strip_prefix("zoolog: ")).collect()
     }
 
-    /// Asserts that the process gave up with one reason that contains all of `parts`.
+    /// Asserts that the process failed with one error message that contains all of `parts`.
     pub fn assert_failed_with(&self, parts: &[&str]) {
         assert_eq!(self.status.code(), Some(1), "{self:#?}");
         let reasons = self.reasons();
-        assert_eq!(reasons.len(), 1, "one line says why: {self:#?}");
+        assert_eq!(reasons.len(), 1, "exactly one error message: {self:#?}");
         for part in parts {
             assert!(reasons[0].contains(part), "{part:?} is not in {reasons:?}");
         }
     }
 
-    /// Asserts that the process never served and ended with this code and one reason that contains all of `parts`.
+    /// Asserts that the process never served, and exited with this code and one error message that contains all of `parts`.
     pub fn assert_refused(&self, code: i32, parts: &[&str]) {
         assert_eq!(self.status.code(), Some(code), "{self:#?}");
         let reasons = self.reasons();
-        assert_eq!(reasons.len(), 1, "one line says why: {self:#?}");
+        assert_eq!(reasons.len(), 1, "exactly one error message: {self:#?}");
         for part in parts {
             assert!(reasons[0].contains(part), "{part:?} is not in {reasons:?}");
         }
@@ -117,7 +117,7 @@ impl Server {
     /// Starts a process without waiting for anything.
     pub fn spawn(mut command: Command) -> Server {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        // Whoever runs the tests may have been started to ignore it, which processes inherit.
+        // The test runner may ignore SIGHUP, which child processes inherit.
         // SAFETY: signal is safe to call between fork and exec, and touches nothing but the new process itself.
         unsafe {
             command.pre_exec(|| {
@@ -176,7 +176,7 @@ impl Server {
         self.all_said_after("kafka listening on ")[0].parse().expect("an address")
     }
 
-    /// Waits until the process says something on its standard error; false if it ends first.
+    /// Waits until the process prints `text` to standard error. Returns false if it exits first.
     pub fn wait_to_say(&self, text: &str) -> bool {
         loop {
             match self.stderr.recv_timeout(TIMEOUT) {
@@ -208,13 +208,13 @@ impl Server {
         Ended { status, stdout, stderr }
     }
 
-    /// Sends a signal and waits for the end.
+    /// Sends a signal and waits for the process to exit.
     pub fn end(self, signal: libc::c_int) -> Ended {
         self.signal(signal);
         self.wait()
     }
 
-    /// A clean stop.
+    /// Shuts the process down cleanly.
     pub fn stop(self) {
         let ended = self.end(libc::SIGTERM);
         assert_eq!(ended.status.code(), Some(0), "{ended:#?}");
@@ -229,7 +229,7 @@ impl Drop for Server {
     }
 }
 
-/// Runs a command to its end.
+/// Runs a command to completion.
 pub fn run(command: Command) -> Ended {
     Server::spawn(command).wait()
 }

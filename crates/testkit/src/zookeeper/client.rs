@@ -25,7 +25,7 @@ impl Packet {
         response
     }
 
-    /// The watch event that it is: zxid, type and path.
+    /// Decodes the packet as a watch event: zxid, type and path.
     #[track_caller]
     pub fn event(mut self) -> (i64, i32, String) {
         assert_eq!(self.header.xid, jute::xid::WATCH_EVENT, "not an event: {:?}", self.header);
@@ -40,7 +40,7 @@ impl Packet {
         assert_eq!((self.header.err, self.body.len()), (code, 0), "{:?}", self.header);
     }
 
-    /// Asserts that it is no error.
+    /// Asserts that it is not an error.
     #[track_caller]
     pub fn expect_ok(self) -> Packet {
         assert_eq!(self.header.err, 0, "{:?}", self.header);
@@ -63,7 +63,7 @@ impl Client {
         client
     }
 
-    /// Sends a connect request; `None` if the server drops the socket without an answer.
+    /// Sends a connect request; `None` if the server closes the socket without a response.
     pub async fn connect_with(address: SocketAddr, request: &ConnectRequest) -> Option<Client> {
         let mut stream = TcpStream::connect(address).await.expect("a connection");
         let mut out = BytesMut::new();
@@ -128,7 +128,7 @@ impl Client {
         self.packet().await.event()
     }
 
-    /// Sends a request and returns its answer, which must be the next packet.
+    /// Sends a request and returns its response, which must be the next packet.
     pub async fn call(&mut self, request: Request) -> Packet {
         let xid = self.send(&request).await;
         let packet = self.packet().await;
@@ -139,7 +139,7 @@ impl Client {
     /// Asserts that the server has closed the connection.
     pub async fn expect_end(&mut self) {
         if let Some(packet) = self.next().await {
-            panic!("the connection goes on: {packet:?}");
+            panic!("the connection is still open: {packet:?}");
         }
     }
 
@@ -186,7 +186,7 @@ impl Client {
     }
 }
 
-/// What a client sends that wants a new session of ten seconds.
+/// A connect request for a new session with a timeout of ten seconds.
 pub fn connect_request() -> ConnectRequest {
     ConnectRequest {
         timeout_ms: 10_000,

@@ -21,7 +21,7 @@ pub struct Node {
     _folder: tempfile::TempDir,
 }
 
-/// Starts a node with quick sessions.
+/// Starts a node with short session timeouts.
 pub async fn node() -> Node {
     node_with(|_, _| {}).await
 }
@@ -34,7 +34,7 @@ pub async fn node_with(adjust: impl FnOnce(&mut ZooKeeperConfig, &mut EnsembleCo
     ensemble_config.session_timeout_min_ms = 200;
     let mut config = zookeeper_config();
     adjust(&mut config, &mut ensemble_config);
-    // Only a member of an ensemble has local sessions, be it the only one so far.
+    // Only a member of an ensemble has local sessions, even if it is the only member.
     let is_member = ensemble_config.local_sessions;
     let peers = is_member.then(|| Arc::new(Tcp::new(TcpOptions::new(1, Handle::current()))) as Peers);
     let running =
