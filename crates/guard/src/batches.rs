@@ -1,4 +1,4 @@
-//! The batch that everything of Kafka is measured with.
+//! The batch that all Kafka paths are measured with.
 use crate::world::WALL_MS;
 use anyhow::Result;
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! A client of either door: sends bytes that were made before and cuts what comes back into frames.
+//! A client for either protocol: sends pre-encoded bytes and splits the responses into frames.
 //!
 //! Invariant: sending never runs the server, because the requests of a round fit the socket's buffers.
 use anyhow::{Context, Result, ensure};
@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Room that is kept for answers.
+/// The buffer size for responses.
 const ROOM_BYTES: usize = 64 << 10;
 /// The length in front of a frame.
 const LENGTH_BYTES: usize = 4;
@@ -37,7 +37,7 @@ impl Client {
         Ok(self.stream.readable().await?)
     }
 
-    /// Receives so many frames, without their lengths.
+    /// Receives `count` frames, without their length prefixes.
     pub(crate) async fn receive(&mut self, count: usize) -> Result<Vec<Bytes>> {
         let mut frames = Vec::with_capacity(count);
         while frames.len() < count {

@@ -4,15 +4,15 @@
 #![allow(unsafe_code, reason = "callgrind finds a function by its exported name")]
 use anyhow::{Context, Result};
 
-/// How often a path is gone: first to warm up what is allocated or looked up once, then to be counted.
+/// How often a path runs: first to warm up one-time allocations and lookups, then to be counted.
 pub(crate) struct Rounds {
     pub(crate) warm: usize,
     pub(crate) counted: usize,
 }
 
 impl Rounds {
-    /// Goes the path: in each round `prepare` makes its input, `work` is counted once it is warm, and `check` judges what came out. All
-    /// of them have `state`.
+    /// Runs the path. In each round `prepare` builds the input, `work` runs and is counted after the warm-up, and `check`
+    /// validates the output. All of them get `state`.
     pub(crate) fn run<S, I, O>(
         &self,
         state: &mut S,
@@ -35,11 +35,11 @@ impl Rounds {
     }
 }
 
-/// Does `work` and has it counted. xtask/src/guard.rs names this function to callgrind.
+/// Runs `work` with counting enabled. xtask/src/guard.rs passes this function's name to callgrind.
 #[unsafe(export_name = "guard_counted")]
 #[inline(never)]
 pub(crate) fn counted(work: &mut dyn FnMut()) {
     work();
-    // With something behind it, the call can't become a jump, which would leave this function too early.
+    // Prevents a tail call, which would leave this function too early.
     std::hint::black_box(());
 }

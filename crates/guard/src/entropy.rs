@@ -1,20 +1,20 @@
-//! The operating system's random bytes, replaced: the standard library seeds its hash tables with them, and the places of keys in a
-//! table decide over some instructions.
+//! Replaces the operating system's randomness. The standard library seeds its hash tables from it, and the positions of keys in a
+//! table affect the instruction count.
 //!
-//! Invariant: nothing of this program needs to be unpredictable.
+//! Invariant: nothing in this binary needs to be unpredictable.
 #![allow(unsafe_code, reason = "replaces getrandom of the C library")]
 use std::ffi::{c_uint, c_void};
 
-/// What every random byte is.
+/// The value of every random byte.
 const BYTE: u8 = 0x5a;
 
-/// Takes the place of the C library's function of this name.
+/// Overrides the C library's function of this name.
 ///
 /// # Safety
-/// `buffer` must be valid for writes of `length` bytes, as of the original.
+/// `buffer` must be valid for writes of `length` bytes, as for the original.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn getrandom(buffer: *mut c_void, length: usize, _flags: c_uint) -> isize {
-    // SAFETY: the caller vouches for the buffer.
+    // SAFETY: the caller guarantees that the buffer is valid.
     unsafe { buffer.cast::<u8>().write_bytes(BYTE, length) };
     length.cast_signed()
 }

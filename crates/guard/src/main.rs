@@ -1,10 +1,11 @@
 //! Runs one hot path of the server under callgrind, which counts its instructions; `cargo xtask guard` does that for all of
 //! them and compares the counts with baseline.txt.
 //!
-//! `guard` prints the names of the paths; `guard PATH FOLDER` runs one in an empty folder and prints how many operations were counted.
+//! `guard` prints the names of the paths; `guard PATH DIRECTORY` runs one in an empty directory and prints how many operations
+//! were counted.
 //!
-//! Invariants: one thread, one seed, a clock that stands still, and hash tables that are seeded alike in every run, so that a
-//! path takes the same instructions every time; whatever is not the server's work is done while nothing is counted.
+//! Invariants: one thread, one seed, a frozen clock and identically seeded hash tables, so that a path executes the same
+//! instructions in every run. Work that is not the server's is done while counting is off.
 mod batches;
 mod client;
 mod counting;
@@ -22,10 +23,10 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-/// What the node says that is shown. There is a filter as in the binary, so that asking it costs the same.
+/// The log level. The filter is the same kind as in the binary, so that checking it costs the same.
 const LOG_LEVEL: LevelFilter = LevelFilter::WARN;
 
-/// Runs a path in this folder; how many operations were counted.
+/// Runs a path in a directory and returns the number of counted operations.
 type Run = fn(&Path) -> Result<u64>;
 
 /// Every path.
@@ -67,7 +68,7 @@ fn run(arguments: &[String]) -> Result<()> {
             let (_, run) = found.with_context(|| format!("there is no path {name}"))?;
             println!("{}", run(Path::new(folder))?);
         }
-        _ => bail!("usage: guard [PATH FOLDER]"),
+        _ => bail!("usage: guard [PATH DIRECTORY]"),
     }
     Ok(())
 }

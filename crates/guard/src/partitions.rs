@@ -1,4 +1,4 @@
-//! Produce and fetch from frame to frame, through the door of Kafka.
+//! Produce and fetch from request frame to response frame, through the Kafka front end.
 use crate::batches;
 use crate::client::Client;
 use crate::counting::Rounds;
@@ -14,7 +14,7 @@ use uuid::Uuid;
 
 /// Partitions of the topic; a fetch names all of them.
 const PARTITIONS: i32 = 10;
-/// Produce requests of a round, as many as Kafka's producer has on their way.
+/// Produce requests per round: as many as Kafka's producer has in flight.
 const IN_FLIGHT: usize = 5;
 const PRODUCES: Rounds = Rounds { warm: 20, counted: 100 };
 const FETCHES: Rounds = Rounds { warm: 20, counted: 200 };
@@ -45,12 +45,12 @@ impl Setting {
             client.send(&request).await?;
             client.receive(1).await
         })?;
-        let answer = answers.pop().context("an answer")?;
+        let answer = answers.pop().context("a response")?;
         let Response::CreateTopics(response) = read::<CreateTopicsRequest>(ApiKey::CreateTopics, answer)?
         else {
-            anyhow::bail!("no answer to CreateTopics");
+            anyhow::bail!("no response to CreateTopics");
         };
-        let created = response.topics.first().context("an answer for the topic")?;
+        let created = response.topics.first().context("a result for the topic")?;
         ensure!(created.error_code == ErrorCode::NONE, "creating the topic: {:?}", created.error_code);
         Ok(Setting { topic_id: created.topic_id, node, client })
     }
@@ -91,7 +91,7 @@ impl Setting {
         frame(ApiKey::Fetch, &request)
     }
 
-    /// In each round sends these requests, so many, and has the node answer them.
+    /// In each round, sends these requests and runs the node until it has responded to all of them.
     fn run(
         &mut self,
         rounds: &Rounds,
@@ -109,7 +109,7 @@ impl Setting {
     }
 }
 
-/// A batch from a client's frame to the log, and the answer.
+/// A batch from the request frame to the log, and the response.
 pub(crate) fn produce(folder: &Path) -> Result<u64> {
     let mut setting = Setting::new(folder)?;
     let requests = setting.produce_frame(0)?.repeat(IN_FLIGHT);
@@ -132,18 +132,18 @@ pub(crate) fn fetch(folder: &Path) -> Result<u64> {
 
 fn produced(answer: Bytes) -> Result<()> {
     let Response::Produce(response) = read::<ProduceRequest>(ApiKey::Produce, answer)? else {
-        anyhow::bail!("no answer to Produce");
+        anyhow::bail!("no response to Produce");
     };
     let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
     let mut errors = partitions.map(|partition| partition.error_code);
-    let error = errors.next().context("an answer for the partition")?;
+    let error = errors.next().context("a result for the partition")?;
     ensure!(error == ErrorCode::NONE, "producing: {error:?}");
     Ok(())
 }
 
 fn fetched(answer: Bytes, bytes: usize) -> Result<()> {
     let Response::Fetch(response) = read::<FetchRequest>(ApiKey::Fetch, answer)? else {
-        anyhow::bail!("no answer to Fetch");
+        anyhow::bail!("no response to Fetch");
     };
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
     let found: usize = partitions.filter_map(|partition| partition.records.as_ref()).map(|it| it.len()).sum();
@@ -158,7 +158,7 @@ fn frame<M: Message>(api: ApiKey, request: &M) -> Result<Vec<u8>> {
     Ok(encode_request(&header, request)?.concat())
 }
 
-/// The answer to a request that [`frame`] made.
+/// Decodes the response to a request that [`frame`] built.
 fn read<M: Message>(api: ApiKey, answer: Bytes) -> Result<Response> {
     Ok(decode_response(api, M::VERSIONS.max, answer)?.1)
 }

@@ -1,4 +1,4 @@
-//! Single parts of the way of a produced and a fetched batch: the codec, the check, the log.
+//! Individual stages of the produce and fetch paths: the codec, validation, the log.
 use crate::batches;
 use crate::counting::Rounds;
 use crate::world::{self, WALL_MS};
@@ -11,14 +11,14 @@ use log::{AppendOrigin, Batch, Log, LogConfig, LogOptions, Rules, TailBudget, To
 use std::path::Path;
 use uuid::Uuid;
 
-/// How often each part is gone.
+/// How often each stage runs.
 const ROUNDS: Rounds = Rounds { warm: 100, counted: 1_000 };
 /// Partitions of a fetch response.
 const PARTITIONS: i32 = 10;
 /// Memory for the newest batches.
 const TAIL_BYTES: u64 = 1 << 20;
 
-/// A produce request's frame to the batch that may be appended.
+/// Decodes a produce request and validates its batch.
 pub(crate) fn decode_produce(_: &Path) -> Result<u64> {
     let partition = PartitionProduceData { index: 0, records: Some(batches::sample()?) };
     let topic = TopicProduceData {
@@ -54,7 +54,7 @@ fn decode_and_validate(frame: Bytes, rules: &Rules) -> Result<Batch> {
     Ok(validate(records, rules)?)
 }
 
-/// A batch to the partition's log.
+/// Appends a batch to a partition's log.
 pub(crate) fn append(folder: &Path) -> Result<u64> {
     let (world, clock) = world::world();
     clock.stop();
@@ -83,7 +83,7 @@ pub(crate) fn append(folder: &Path) -> Result<u64> {
     Ok(ROUNDS.counted as u64)
 }
 
-/// A fetch response with records of several partitions to its frame.
+/// Encodes a fetch response with records of several partitions.
 pub(crate) fn encode_fetch(_: &Path) -> Result<u64> {
     let batch = Batch::parse_one(&batches::sample()?)?;
     let head = Bytes::copy_from_slice(batch.head());

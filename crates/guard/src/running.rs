@@ -1,6 +1,6 @@
-//! The node of the binary in one thread, with a clock that can be stopped: either with the door of ZooKeeper alone or with that of Kafka alone.
+//! The production node in one thread, with a clock that can be stopped, and with only the ZooKeeper or only the Kafka front end.
 //!
-//! Invariant: everything runs only while the runtime is driven, that is inside of [`Runtime::block_on`].
+//! Invariant: the node runs only while the runtime is driven, that is, inside [`Runtime::block_on`].
 use crate::world::{self, StoppableClock};
 use anyhow::{Context, Result, anyhow};
 use base::World;
@@ -13,7 +13,7 @@ use tokio::runtime::{Builder, Runtime};
 use zookeeper::ZooKeeperConfig;
 
 const NODE: i32 = 0;
-/// Far beyond the time that a path takes, so that no timer of a session or of a tick comes in between.
+/// Much longer than any path takes, so that no session or tick timer fires during it.
 const LONG_MS: i32 = 3_600_000;
 
 /// A node, and the thread that it runs in.
@@ -40,7 +40,7 @@ impl Running {
 
     /// Where ZooKeeper clients connect.
     pub(crate) fn zookeeper(&self) -> Result<SocketAddr> {
-        self.node.places().zookeeper.context("a door for ZooKeeper clients")
+        self.node.places().zookeeper.context("a listener for ZooKeeper clients")
     }
 
     /// Where Kafka clients connect.
@@ -48,7 +48,7 @@ impl Running {
         self.node.places().kafka.first().copied().context("a listener")
     }
 
-    /// Stops the node properly.
+    /// Shuts the node down cleanly.
     pub(crate) fn stop(self) -> Result<()> {
         self.runtime.block_on(self.node.stop()).map_err(|reason| anyhow!(reason))?;
         Ok(())

@@ -1,21 +1,21 @@
-//! The outside world of the measured node: the machine's disk, and a clock and random numbers that are alike in every run.
+//! The environment of the measured node: the real disk, and a deterministic clock and random numbers.
 use base::{Clock, Random, SystemClock, SystemDisk, Workers, World};
 use std::sync::Arc;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What the wall clock shows, in milliseconds since 1970.
+/// The wall-clock time, in milliseconds since the Unix epoch.
 pub(crate) const WALL_MS: i64 = 1_700_000_000_000;
 
-/// A wall clock that stands still, and a monotonic one that runs until it is stopped: then no session expires, however long
-/// the path takes under valgrind.
+/// A frozen wall clock, and a monotonic clock that runs until it is stopped. After that no session expires, however long the path
+/// takes under valgrind.
 pub(crate) struct StoppableClock {
     running: SystemClock,
     stopped_us: OnceLock<u64>,
 }
 
 impl StoppableClock {
-    /// Lets no more time pass.
+    /// Freezes the clock.
     pub(crate) fn stop(&self) {
         self.stopped_us.get_or_init(|| self.running.monotonic_us());
     }
@@ -35,7 +35,7 @@ impl Clock for StoppableClock {
     }
 }
 
-/// Numbers that follow from how many were drawn before (SplitMix64).
+/// A deterministic sequence of numbers (SplitMix64).
 #[derive(Default)]
 struct Sequence(AtomicU64);
 

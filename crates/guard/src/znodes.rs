@@ -1,4 +1,5 @@
-//! Creates, reads and watches of znodes from frame to frame, through the door of ZooKeeper; and the log applied to a tree.
+//! Znode creates, reads and watches from request frame to response frame, through the ZooKeeper front end; and applying the log
+//! to a tree.
 use crate::client::Client;
 use crate::counting::Rounds;
 use crate::running::{self, Running};
@@ -12,26 +13,26 @@ use node::{Network, Node};
 use std::net::SocketAddr;
 use std::path::Path;
 
-/// Requests of a round, all on their way at the same time.
+/// Requests per round, all in flight at once.
 const IN_FLIGHT: usize = 32;
 const CREATES: Rounds = Rounds { warm: 20, counted: 100 };
 const GETS: Rounds = Rounds { warm: 20, counted: 200 };
 const EVENTS: Rounds = Rounds { warm: 2, counted: 5 };
-/// How many watch one znode.
+/// The number of sessions that watch one znode.
 const WATCHERS: usize = 1_000;
-/// Both ends of the watchers' connections, and what a node has open besides.
+/// Both ends of the watchers' connections, plus the node's other open files.
 const DESCRIPTORS: usize = 2 * WATCHERS + 200;
 /// How many creates are in the log that is applied.
 const APPLIED: usize = 6_400;
 /// Bytes of a znode's data.
 const DATA_BYTES: usize = 100;
 const SESSION_TIMEOUT_MS: i32 = 600_000;
-/// Every request has it: answers come in order.
+/// The xid of every request, which suffices because responses are ordered.
 const XID: i32 = 1;
 const PARENT: &str = "/guard";
 const PERMS_ALL: i32 = 31;
 
-/// Creates one after another, some of them on their way at a time.
+/// Pipelined creates.
 pub(crate) fn create(folder: &Path) -> Result<u64> {
     let mut setting = Setting::new(folder)?;
     setting.run(&CREATES, |round| creates(round * IN_FLIGHT, IN_FLIGHT))?;
@@ -71,7 +72,7 @@ pub(crate) fn apply(folder: &Path) -> Result<u64> {
     Ok(APPLIED as u64)
 }
 
-/// A change of a znode that many sessions watch: what each of them costs.
+/// The cost per session of changing a znode that many sessions watch.
 pub(crate) fn watch(folder: &Path) -> Result<u64> {
     let available = base::Descriptors::raise()?.for_files();
     anyhow::ensure!(
@@ -135,7 +136,7 @@ impl Setting {
         Ok(setting)
     }
 
-    /// In each round sends the requests, [`IN_FLIGHT`] of them, and has the node answer them.
+    /// In each round, sends [`IN_FLIGHT`] requests and runs the node until it has responded to them.
     fn run(&mut self, rounds: &Rounds, make: impl Fn(usize) -> Vec<u8>) -> Result<()> {
         let runtime = &self.node.runtime;
         rounds.run(
@@ -179,7 +180,7 @@ async fn connect_all(address: SocketAddr, count: usize) -> Result<Vec<Client>> {
     Ok(clients)
 }
 
-/// Has every client ask the same.
+/// Sends the same request from every client.
 async fn ask_all(clients: &mut [Client], request: &[u8], check: impl Fn(Bytes) -> Result<()>) -> Result<()> {
     for client in clients.iter_mut() {
         client.send(request).await?;
@@ -190,7 +191,7 @@ async fn ask_all(clients: &mut [Client], request: &[u8], check: impl Fn(Bytes) -
     Ok(())
 }
 
-/// Whether an answer is a success.
+/// Checks that a response is a success.
 fn answered(mut answer: Bytes) -> Result<()> {
     let header = ReplyHeader::decode(&mut answer)?;
     ensure!(header.xid == XID && header.err == 0, "a request was refused: {header:?}");
