@@ -11,7 +11,7 @@ use crate::{compat, process, programs, toolbox};
 const JAR_SETS: [&str; 2] = ["zookeeper-3.9.5", "kafka-4.3.1"];
 const NISSHI: &str = "nisshi@0.8.1";
 
-/// Measures the server beside its peers and writes bench/results and the figures of docs/internals/performance.md.
+/// Benchmarks the server against other systems, and writes bench/results and the figures of docs/internals/performance.md.
 pub(crate) fn peers(root: &Path, arguments: &[String]) -> Result<()> {
     let jars = root.join("target").join("bench").join("jars");
     toolbox::copy_jars(&root.join("bench").join("pom.xml"), &JAR_SETS, &jars)?;
@@ -49,13 +49,14 @@ fn build_etcd(root: &Path, arguments: &[String]) -> Result<Option<PathBuf>> {
     Ok(Some(program))
 }
 
-/// Builds Nisshi with its default store and returns the program. That takes long, so a run that doesn't ask for it gets it only if it is there.
+/// Builds Nisshi with its default store and returns the binary. The build is slow, so a run that doesn't select Nisshi only uses
+/// an existing binary.
 fn build_nisshi(root: &Path, arguments: &[String]) -> Result<Option<PathBuf>> {
     let folder = root.join("target").join("bench").join(NISSHI);
     let program = folder.join("bin").join("nisshi");
     if !program.exists() && asks_for_nisshi(arguments) {
         let mut cargo = Command::new("cargo");
-        // One of its libraries asks for a newer compiler than ours, and does without.
+        // One of its dependencies declares a newer Rust version than ours, but builds without it.
         cargo.args(["install", NISSHI, "--locked", "--ignore-rust-version", "--root"]).arg(folder);
         process::run(cargo.args(["--no-default-features", "--features", "dynostore"]))?;
     }
@@ -67,13 +68,13 @@ fn asks_for_nisshi(arguments: &[String]) -> bool {
     !["--quick", "--list", "--flames", "--help"].into_iter().any(has) && has("nisshi")
 }
 
-/// A profile names functions, which the stripped release binary can't.
+/// Profiling needs symbols, which the stripped release binary lacks.
 fn build_with_symbols(root: &Path) -> Result<()> {
     let server = ["rustc", "--release", "--locked", "--package", "zoolog", "--bin", "zoolog"];
     process::run(Command::new("cargo").current_dir(root).args(server).args(["--", "-Cstrip=none"]))
 }
 
-/// Writes the same pages and plots again from the figures of earlier runs.
+/// Regenerates the pages and plots from the results of earlier runs.
 pub(crate) fn report(root: &Path) -> Result<()> {
     process::run(&mut bench(root, "report"))
 }

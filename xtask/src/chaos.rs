@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use crate::{compat, process, toolbox};
 
-/// Plays rounds of faults; an error if anything acknowledged is lost or any other promise is broken.
+/// Runs rounds of fault injection. Fails if an acknowledged write is lost or any other guarantee is violated.
 pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
     program(root, "chaos", arguments)
 }
@@ -16,7 +16,7 @@ pub(crate) fn scale(root: &Path, arguments: &[String]) -> Result<()> {
     program(root, "scale", arguments)
 }
 
-/// Builds the server unless `ZOOLOG_BIN` names one, and runs one program of compat/.
+/// Builds the server unless `ZOOLOG_BIN` is set, and runs a Python module of compat/.
 fn program(root: &Path, module: &str, arguments: &[String]) -> Result<()> {
     compat::build_faced(root)?;
     let mut command = compat::python(root, &toolbox::python(root)?);

@@ -1,6 +1,6 @@
-//! The outside suites: every folder of compat/ with tests in it, run by pytest against the built server.
+//! The black-box suites: every directory of compat/ that contains tests, run by pytest against the built server.
 //!
-//! Invariant: a test that fails beside other suites is run once more alone, and how that ends is what counts.
+//! Invariant: a test that fails while suites run in parallel is rerun in isolation, and that result is final.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,36 +10,36 @@ use anyhow::{Context, Result, bail};
 
 use crate::{process, programs, release, toolbox};
 
-/// The folders that face a cluster of three nodes too, where every topic has three copies.
+/// The suites that also run against a three-node cluster with a replication factor of three.
 const CLUSTERED: [&str; 3] = ["kafka-python", "kazoo", "librdkafka"];
 
-/// One suite and what it faces.
+/// One suite and its target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Suite {
-    /// Its folder below compat/.
+    /// Its directory under compat/.
     pub(crate) folder: String,
-    /// Whether it faces a cluster instead of one node.
+    /// Whether it runs against a cluster instead of one node.
     pub(crate) is_clustered: bool,
 }
 
 /// How much of a suite runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
-    /// What `cargo xtask test` has time for: always the same tests.
+    /// The fixed subset that `cargo xtask test` has time for.
     Slice,
     /// Every test.
     Whole,
 }
 
-/// How a suite ended that ran beside others.
+/// The outcome of a suite that ran in parallel with others.
 pub(crate) enum Ending {
     Passed,
-    /// It failed, and left notes on which tests did.
+    /// It failed, and recorded which tests did.
     Failed(anyhow::Error),
 }
 
 impl Suite {
-    /// Every suite, by name. Those that face a cluster come first, because side by side the long ones should begin early.
+    /// Every suite, by name. Cluster suites come first, because long suites should start early in a parallel run.
     pub(crate) fn all(root: &Path) -> Result<Vec<Suite>> {
         let one = folders(root)?.into_iter().map(|folder| Suite { folder, is_clustered: false });
         let clustered = CLUSTERED.map(|folder| Suite { folder: folder.to_owned(), is_clustered: true });
@@ -52,7 +52,7 @@ impl Suite {
         format!("{kind}-{}", self.folder)
     }
 
-    /// Runs it beside others, with its output in `log`; see [`Suite::run_again`].
+    /// Runs the suite in parallel with others, with its output in `log`; see [`Suite::run_again`].
     pub(crate) fn run_beside_others(&self, root: &Path, extent: Extent, log: &Path) -> Result<Ending> {
         let notes = notes(log);
         for old in [log, &notes] {
@@ -68,8 +68,8 @@ impl Suite {
         })
     }
 
-    /// Runs the tests once more that failed beside others; returns their names if they pass now. If no test failed but the suite as a
-    /// whole did, that stands.
+    /// Reruns the tests that failed in the parallel run, and returns their names if they pass. A failure of the suite without a
+    /// failed test is final.
     pub(crate) fn run_again(
         &self,
         root: &Path,
@@ -92,7 +92,7 @@ impl Suite {
         Ok(own.chain(listed.iter().copied()).map(str::to_owned).collect())
     }
 
-    /// Pytest, told what the suite faces.
+    /// The pytest command, configured for the suite's target.
     fn command(&self, root: &Path, extent: Extent) -> Result<Command> {
         let mut command = pytest(root)?;
         if self.is_clustered {
@@ -105,7 +105,7 @@ impl Suite {
     }
 }
 
-/// What stands in the notes before a test of somebody else's suite, which ran below one of ours.
+/// In the list of failures, the prefix of a third-party suite's test that one of our tests ran.
 const OF_A_LEDGER: &str = "ledger ";
 
 /// Whether a test belongs to another project's suite.
@@ -113,12 +113,12 @@ pub(crate) fn is_upstream(test: &str) -> bool {
     test.starts_with(OF_A_LEDGER) || test.contains("_upstream.py")
 }
 
-/// Where a suite notes which tests failed.
+/// The file in which a suite lists its failed tests.
 fn notes(log: &Path) -> PathBuf {
     log.with_extension("failures")
 }
 
-/// The folders with tests in them, by name.
+/// The directories that contain tests, by name.
 fn folders(root: &Path) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(root.join("compat")).context("cannot list compat/")? {
@@ -152,13 +152,13 @@ pub(crate) fn server(root: &Path) -> PathBuf {
     toolbox::target(root).join("release").join("zoolog")
 }
 
-/// Builds the server, unless the caller's environment names what the suites face.
+/// Builds the server, unless the environment specifies the suites' target.
 pub(crate) fn build_faced(root: &Path) -> Result<()> {
     let is_named = |name: &&str| std::env::var_os(name).is_some();
     if ["ZOOLOG_BIN", "ZOOLOG_ZK", "ZOOLOG_KAFKA"].iter().any(is_named) {
         return Ok(());
     }
-    // Not the server alone: the guard may turn on features of libraries, and then that would be another build.
+    // Build the guard too: it may enable features of dependencies, so building only the server would compile them again.
     release::build(root)?;
     let faced = faced(root);
     let unfinished = faced.with_extension(std::process::id().to_string());
@@ -168,12 +168,12 @@ pub(crate) fn build_faced(root: &Path) -> Result<()> {
     copied.with_context(|| format!("cannot copy the server to {}", faced.display()))
 }
 
-/// The copy of the server that suites face. Some of their tests make other builds, which take the place of [`server`].
+/// The copy of the server that the suites test. Some tests run other builds, which overwrite [`server`].
 fn faced(root: &Path) -> PathBuf {
     toolbox::target(root).join("faced").join("zoolog")
 }
 
-/// The interpreter of `venv` in compat/, told where the server is unless the caller's environment says so.
+/// The Python interpreter of `venv`, run in compat/, with `ZOOLOG_BIN` set unless the environment already has it.
 pub(crate) fn python(root: &Path, venv: &Path) -> Command {
     let mut command = Command::new(venv.join("bin").join("python"));
     command.current_dir(root.join("compat"));
@@ -192,8 +192,8 @@ fn pytest(root: &Path) -> Result<Command> {
     Ok(command)
 }
 
-/// `cargo xtask compat`: runs the whole of one suite; `ZOOLOG_BIN` names another binary, `ZOOLOG_ZK` and `ZOOLOG_KAFKA` a server that
-/// already runs, `ZOOLOG_NODES` how many nodes are started.
+/// `cargo xtask compat`: runs one whole suite. `ZOOLOG_BIN` specifies another binary, `ZOOLOG_ZK` and `ZOOLOG_KAFKA` a running
+/// server, and `ZOOLOG_NODES` how many nodes to start.
 pub(crate) fn run(root: &Path, folder: &str, arguments: &[String]) -> Result<()> {
     if !root.join("compat").join(folder).is_dir() {
         bail!("compat/ has no suite `{folder}`; it has: {}", folders(root)?.join(", "));
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_suite_that_faces_a_cluster_faces_one_node_too() {
+    fn every_cluster_suite_also_runs_against_one_node() {
         let suites = Suite::all(&crate::root()).expect("the suites");
         for clustered in suites.iter().filter(|suite| suite.is_clustered) {
             let alone = Suite { is_clustered: false, ..clustered.clone() };

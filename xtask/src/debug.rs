@@ -1,7 +1,8 @@
 //! The debug build that the checks need: every target of the workspace, compiled once, with clippy as the compiler of our own crates.
 //!
-//! Clippy is rustc with more lints. `cargo clippy` beside `cargo test` would read every crate twice, the outside ones included.
-//! Cargo repeats the warnings of a crate that it need not build again, so a warm checkout fails as a fresh one does.
+//! Clippy is rustc with more lints. Running both `cargo clippy` and `cargo test` would process every crate twice, including
+//! dependencies. Cargo replays the warnings of crates that it does not rebuild, so an incremental build fails just as a fresh one
+//! does.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -10,7 +11,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-/// What the build made and said.
+/// The artifacts and diagnostics of the build.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Build {
     pub(crate) tests: Vec<TestProgram>,
@@ -22,13 +23,13 @@ pub(crate) struct Build {
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct TestProgram {
     pub(crate) executable: PathBuf,
-    /// The folder of its crate.
+    /// The directory of its crate.
     pub(crate) folder: PathBuf,
-    /// The first file of its source.
+    /// Its root source file.
     pub(crate) source: PathBuf,
 }
 
-/// Builds what has changed; an error with the compiler's words if that fails.
+/// Builds what has changed. On failure, the error contains the compiler's diagnostics.
 pub(crate) fn build(root: &Path) -> Result<Build> {
     let output = Command::new("cargo")
         .current_dir(root)
@@ -45,7 +46,7 @@ pub(crate) fn build(root: &Path) -> Result<Build> {
     Ok(build)
 }
 
-/// Builds; an error if rustc or clippy warn of anything.
+/// Builds, and fails on any warning of rustc or clippy.
 pub(crate) fn lint(root: &Path) -> Result<()> {
     let build = build(root)?;
     if !build.remarks.is_empty() {
@@ -55,7 +56,7 @@ pub(crate) fn lint(root: &Path) -> Result<()> {
 }
 
 impl Build {
-    /// Reads cargo's messages, one to a line.
+    /// Parses cargo's JSON messages, one per line.
     fn read(messages: &str) -> Build {
         let mut build = Build::default();
         for message in messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
@@ -71,7 +72,7 @@ impl Build {
 }
 
 impl TestProgram {
-    /// The program that a message of cargo announces, if it is one of tests.
+    /// The binary that a cargo message announces, if it is a test binary.
     fn of(message: &Value) -> Option<TestProgram> {
         let path = |value: &Value| value.as_str().map(PathBuf::from);
         let program = TestProgram {
@@ -88,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_build_names_its_test_programs_and_each_warning_once() {
+    fn a_build_lists_its_test_binaries_and_each_warning_once() {
         let messages = r#"
 {"reason":"compiler-message","message":{"rendered":"warning: unused variable\n"}}
 {"reason":"compiler-artifact","manifest_path":"log/Cargo.toml","target":{"src_path":"log/src/lib.rs"},"profile":{"test":false},"executable":null}

@@ -1,8 +1,8 @@
 //! `cargo xtask guard`: counts the instructions of the server's hot paths (crates/guard) under callgrind and compares them with
 //! crates/guard/baseline.txt.
 //!
-//! Invariants: instructions are compared, never times, so a busy machine changes nothing; a path without a baseline, a baseline without a
-//! path and a machine without valgrind are errors, so that nothing is left out in silence.
+//! Invariants: instruction counts are compared, never times, so load on the host has no effect. A path without a baseline, a
+//! baseline without a path and a missing valgrind are errors, so that nothing is skipped silently.
 
 use std::fmt::Write;
 use std::fs;
@@ -14,11 +14,11 @@ use anyhow::{Context, Result, bail};
 use crate::toolbox::target;
 use crate::{pool, process, release};
 
-/// By how many per cent a count may differ from its baseline: more is an error, less is news.
+/// The percentage by which a count may differ from its baseline. A larger increase is an error; a larger decrease is reported.
 const TOLERANCE_PERCENT: u64 = 10;
 /// The function of crates/guard inside of which callgrind counts.
 const COUNTED: &str = "guard_counted";
-/// What the baseline file begins with.
+/// The header of the baseline file.
 const ABOUT: &str = "# Instructions per operation. `cargo xtask guard` compares with them, `cargo xtask guard --accept` writes them.";
 
 /// The arguments of `cargo xtask guard`.
@@ -32,16 +32,16 @@ pub(crate) struct Arguments {
     paths: Vec<String>,
 }
 
-/// The counts of a commit and what they were counted with.
+/// The counts of a commit, and the toolchain that produced them.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Baseline {
-    /// The compiler and the machine's kind: another one gives other counts for the same code.
+    /// The compiler and the architecture, which both affect the counts.
     counted_with: String,
     /// Paths with their instructions per operation.
     counts: Vec<(String, u64)>,
 }
 
-/// What a count says beside its baseline.
+/// How a count compares with its baseline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Comparison {
     Same,
@@ -51,7 +51,7 @@ enum Comparison {
     New,
 }
 
-/// Counts, and compares or accepts; an error if a path takes too many instructions more than it did.
+/// Counts, and then compares or accepts. Fails if a path exceeds its baseline by more than the tolerance.
 pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     crate::programs::require(&[crate::programs::VALGRIND])?;
     release::build(root)?;
@@ -83,7 +83,7 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     judge(&baseline, &names, &counts, &counted_with)
 }
 
-/// Runs one path under callgrind; its instructions per operation. The profile stays behind for `callgrind_annotate`.
+/// Runs one path under callgrind and returns its instructions per operation. The profile is kept for `callgrind_annotate`.
 fn count(root: &Path, program: &Path, name: &str) -> Result<u64> {
     let folder = target(root).join("guard");
     let data = folder.join(name);
@@ -93,7 +93,7 @@ fn count(root: &Path, program: &Path, name: &str) -> Result<u64> {
     fs::create_dir_all(&data).context("cannot create a directory for the data")?;
     let profile = folder.join(format!("{name}.callgrind"));
     let mut command = Command::new("valgrind");
-    // The size of the environment decides where the stack lies, and its variables what the C library does.
+    // The size of the environment affects stack addresses, and its variables affect the C library.
     command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
     command.args(["--quiet", "--tool=callgrind", "--collect-atstart=no"]);
     command.arg(format!("--toggle-collect={COUNTED}"));
@@ -106,7 +106,7 @@ fn count(root: &Path, program: &Path, name: &str) -> Result<u64> {
     per_operation(instructions(&profile)?, operations)
 }
 
-/// How many instructions a profile of callgrind counts in all.
+/// The total instruction count of a callgrind profile.
 fn instructions(profile: &str) -> Result<u64> {
     let field = |name: &str| profile.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
     match field("events:") {
@@ -125,7 +125,7 @@ fn per_operation(instructions: u64, operations: u64) -> Result<u64> {
     }
 }
 
-/// The compiler's version and the kind of machine.
+/// The compiler version and the architecture.
 fn compiler() -> Result<String> {
     let about = process::output(Command::new("rustc").arg("-vV"))?;
     let field = |name: &str| about.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_default();
@@ -156,7 +156,7 @@ impl Comparison {
 }
 
 impl Baseline {
-    /// Reads the file; an empty text is a baseline of nothing.
+    /// Parses the file. Empty text is an empty baseline.
     fn parse(text: &str) -> Result<Baseline> {
         let mut baseline = Baseline::default();
         for line in text.lines().filter(|line| !line.trim().is_empty() && *line != ABOUT) {
@@ -195,7 +195,7 @@ impl std::fmt::Display for Baseline {
     }
 }
 
-/// The counts beside their baselines.
+/// A table of the counts and their baselines.
 fn table(baseline: &Baseline, counts: &[(String, u64)]) -> String {
     let mut text = format!("{:16} {:>12} {:>12} {:>7}\n", "path", "baseline", "now", "ratio");
     for (name, count) in counts {
@@ -213,7 +213,7 @@ fn ratio(before: u64, now: u64) -> String {
     format!("{:.3}", now as f64 / before as f64)
 }
 
-/// An error if the counts are not to be accepted without a word; says if the baseline lags behind.
+/// Fails if the counts need an explicit `--accept`, and reports an outdated baseline.
 fn judge(baseline: &Baseline, names: &[&str], counts: &[(String, u64)], counted_with: &str) -> Result<()> {
     let of = |wanted: Comparison| -> Vec<&str> {
         let is_wanted =
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn a_profile_tells_its_instructions() {
+    fn the_instruction_count_is_parsed_from_a_profile() {
         assert_eq!(instructions(PROFILE).expect("a sum"), 3_200_640);
         assert_eq!(per_operation(3_200_640, 3_200).expect("some"), 1_000);
         let older = PROFILE.replace("summary: 3200640\n", "");
@@ -285,7 +285,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenth_more_is_allowed_and_not_one_instruction_beyond() {
+    fn the_tolerance_is_exactly_ten_percent() {
         assert_eq!(Comparison::of(Some(1_000), 1_100), Comparison::Same);
         assert_eq!(Comparison::of(Some(1_000), 1_101), Comparison::Worse);
         assert_eq!(Comparison::of(Some(1_000), 900), Comparison::Same);
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_got_worse_or_is_unknown_fails() {
+    fn only_regressions_and_unknown_paths_fail() {
         let before = baseline(&[("create", 1_000), ("get", 1_000)]);
         let names = ["create", "get"];
         let judged =
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_read_as_it_was_written() {
+    fn the_baseline_file_round_trips() {
         let written = baseline(&[("create", 1_000), ("get", 7)]);
         assert_eq!(Baseline::parse(&written.to_string()).expect("our own"), written);
         assert_eq!(Baseline::parse("").expect("nothing yet"), Baseline::default());
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn accepting_some_keeps_the_others_and_drops_what_is_gone() {
+    fn accepting_some_paths_keeps_the_others_and_drops_removed_ones() {
         let before = baseline(&[("create", 1_000), ("get", 7), ("old", 1)]);
         let accepted =
             before.with(&["get", "create", "watch"], counts(&[("create", 900)]), "rustc 2, here".to_owned());

@@ -37,7 +37,7 @@ struct Arguments {
     command: Command,
 }
 
-/// One subcommand each.
+/// The subcommands.
 #[derive(Subcommand)]
 enum Command {
     /// Run every check of the project, or the named steps
@@ -106,9 +106,9 @@ enum Command {
     },
 }
 
-/// The root of the checkout: the folder above this package.
+/// The root of the checkout: the parent directory of this package.
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package lies in the checkout").to_path_buf()
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package is in the checkout").to_path_buf()
 }
 
 fn main() -> ExitCode {

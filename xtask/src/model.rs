@@ -1,4 +1,4 @@
-//! `cargo xtask model`: the exhaustive check of the consensus core, in the profile of checkers.
+//! `cargo xtask model`: the exhaustive model check of the consensus core, built with the `sim` profile.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::process;
 
-/// Runs the checker; an error if a law is broken, a search is not exhausted, or a planted bug gets through.
+/// Runs the checker. Fails if an invariant is violated, a search is incomplete, or an injected bug is not detected.
 pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
     let mut command = Command::new("cargo");
     command.current_dir(root).args(["run", "--quiet", "--profile", "sim", "--locked"]);

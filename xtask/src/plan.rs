@@ -1,9 +1,10 @@
-//! `cargo xtask test`: the list of steps, their order, and the account of them at the end.
+//! `cargo xtask test`: the steps, their order, and the final summary.
 //!
-//! A failed step does not stop the ones after it: one run tells everything that is wrong. The outside suites run side by side, because
-//! they wait for timers and programs more than they compute. The last line has the form `N passed, N failed`, counted in steps.
+//! A failed step does not stop later ones, so one run reports every problem. The black-box suites run in parallel, because they
+//! mostly wait for timers and other processes. The last line has the form `N passed, N failed`, counted in steps.
 //!
-//! Invariant: every seed is fixed, so that the same commit gives the same result; fresh seeds and everything long are `cargo xtask soak`.
+//! Invariant: every seed is fixed, so the same commit gives the same result. Random seeds and long-running checks are in `cargo
+//! xtask soak`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -36,7 +37,7 @@ enum Check {
     Guard,
 }
 
-/// What one run does: first the checks, then the suites side by side.
+/// The steps of one run: first the checks, then the suites in parallel.
 struct Plan {
     checks: Vec<Check>,
     suites: Vec<Suite>,
@@ -45,12 +46,12 @@ struct Plan {
 /// How a step ended.
 enum Outcome {
     Passed,
-    /// These tests failed beside others and passed alone.
+    /// These tests failed in the parallel run and passed in isolation.
     Flaky(Vec<String>),
     Failed(String),
 }
 
-/// What the account says of a step.
+/// A step's entry in the summary.
 struct Entry {
     name: String,
     outcome: Outcome,
@@ -58,7 +59,7 @@ struct Entry {
 }
 
 impl Check {
-    /// Quick ones first, so that a slip shows early.
+    /// Fast checks come first, so that simple mistakes are reported early.
     const ALL: [Check; 9] = [
         Check::Format,
         Check::Tidy,
@@ -71,7 +72,7 @@ impl Check {
         Check::Nodes,
     ];
 
-    /// The checks run in two lanes side by side, one behind each build, so that no core is idle while a build or a test comes to its end.
+    /// The checks run in two parallel lanes, one after each build, so that no CPU is idle while a build or a test finishes.
     const fn is_in_first_lane(self) -> bool {
         !matches!(self, Check::Server | Check::Guard | Check::Nodes)
     }
@@ -90,7 +91,7 @@ impl Check {
         }
     }
 
-    /// Performs it between two lines that say so.
+    /// Runs the check, and prints a line before and after it.
     fn run(self, root: &Path) -> Entry {
         println!("\n==> {}", self.name());
         let begun = now();
@@ -100,7 +101,7 @@ impl Check {
         entry
     }
 
-    /// Returns the tests that failed at first and passed alone.
+    /// Returns the tests that failed at first and passed in isolation.
     fn perform(self, root: &Path) -> Result<Vec<String>> {
         let done = match self {
             Check::Unit => return unit::run(root),
@@ -148,7 +149,7 @@ impl Plan {
         checks.chain(self.suites.iter().map(Suite::name)).collect()
     }
 
-    /// Keeps the steps that `only` names, all of them if it names none; an unknown name is an error.
+    /// Keeps the steps that `only` lists, or all if it is empty. An unknown name is an error.
     fn only(mut self, only: &[String]) -> Result<Plan> {
         let names = self.names();
         if let Some(unknown) = only.iter().find(|name| !names.contains(name)) {
@@ -163,7 +164,7 @@ impl Plan {
 }
 
 impl Outcome {
-    /// Of the tests that passed only alone, or of an error.
+    /// Converts a list of flaky tests, or an error.
     fn of(result: Result<Vec<String>>) -> Self {
         Outcome::classify(result, std::env::var_os(STRICT_VARIABLE).is_some())
     }
@@ -214,14 +215,14 @@ pub(crate) fn run(root: &Path, only: &[String]) -> Result<()> {
     conclude(&account)
 }
 
-/// Runs the whole of every suite.
+/// Runs every suite in full.
 pub(crate) fn run_suites(root: &Path) -> Result<()> {
     let plan = Plan { checks: Vec::new(), suites: Suite::all(root)? };
     plan.install_tools(root)?;
     conclude(&side_by_side(root, &plan.suites, Extent::Whole)?)
 }
 
-/// Runs suites side by side and then, alone, what failed there.
+/// Runs suites in parallel, and then reruns the failed tests in isolation.
 fn side_by_side(root: &Path, suites: &[Suite], extent: Extent) -> Result<Vec<Entry>> {
     compat::build_faced(root)?;
     toolbox::python(root)?;
@@ -250,7 +251,7 @@ fn side_by_side(root: &Path, suites: &[Suite], extent: Extent) -> Result<Vec<Ent
     Ok(entries.collect())
 }
 
-/// Prints the account; an error if a step failed.
+/// Prints the summary. Fails if a step failed.
 fn conclude(account: &[Entry]) -> Result<()> {
     println!("\nsteps:");
     for entry in account {
@@ -269,12 +270,12 @@ fn conclude(account: &[Entry]) -> Result<()> {
     Ok(())
 }
 
-/// The file with the seconds that each step took when it ran last.
+/// The file with each step's duration in its last run.
 fn times(root: &Path) -> PathBuf {
     toolbox::target(root).join("test-times.txt")
 }
 
-/// The seconds of each step, by its name; none before the first run.
+/// The duration of each step in seconds, by name; empty before the first run.
 fn remembered(root: &Path) -> BTreeMap<String, f64> {
     let text = fs::read_to_string(times(root)).unwrap_or_default();
     let lines = text.lines().filter_map(|line| line.split_once(' '));
@@ -288,7 +289,7 @@ fn remember(root: &Path, account: &[Entry]) -> Result<()> {
     fs::write(times(root), text).context("cannot note how long the steps took")
 }
 
-/// Prints the names of the steps, with the seconds that each took when it ran last.
+/// Prints the names of the steps, with their durations in the last run.
 pub(crate) fn list(root: &Path) -> Result<()> {
     let seconds = remembered(root);
     for name in Plan::whole(root)?.names() {
@@ -355,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn the_account_names_tests_that_passed_only_alone() {
+    fn the_summary_lists_flaky_tests() {
         let outcome = Outcome::Flaky(vec!["kazoo/test_a.py::test_b".to_owned()]);
         let entry = Entry { name: "compat-kazoo".to_owned(), outcome, took: Duration::from_secs(2) };
         assert_eq!(entry.line(), "compat-kazoo: ok, 2.0 s, but FLAKY: kazoo/test_a.py::test_b");

@@ -1,9 +1,9 @@
-//! Jobs side by side, a few at a time.
+//! Runs jobs in parallel, with limited concurrency.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-/// Does `work` for every job, beginning them in their order; returns the results in that order.
+/// Runs `work` for every job, starting them in order, and returns the results in that order.
 pub(crate) fn map<J: Sync, R: Send>(jobs: &[J], at_a_time: usize, work: impl Fn(&J) -> R + Sync) -> Vec<R> {
     let next = AtomicUsize::new(0);
     let take = || {
@@ -27,7 +27,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn jobs_run_side_by_side_and_their_results_keep_the_order() {
+    fn jobs_run_in_parallel_and_their_results_keep_the_order() {
         let three = Barrier::new(3);
         let doubled = map(&[1, 2, 3, 4, 5, 6], 3, |job| {
             three.wait();

@@ -1,5 +1,5 @@
-//! Child processes: each one is run in the foreground with its output passed through, and a failure names the command and repeats what it
-//! said last, because the end of a long log is what survives of it.
+//! Child processes. Each runs in the foreground with its output passed through. An error contains the command and repeats its
+//! last lines of output, because often only the end of a long log is kept.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -19,7 +19,7 @@ pub(crate) fn run(command: &mut Command) -> Result<()> {
     follow(command, io::stdout(), io::stderr())
 }
 
-/// The same with its output at the end of a file, for commands that run side by side.
+/// Like `run`, but appends the output to a file, for commands that run in parallel.
 pub(crate) fn run_into(command: &mut Command, path: &Path) -> Result<()> {
     let open = || {
         let file = File::options().create(true).append(true).open(path);
@@ -31,11 +31,11 @@ pub(crate) fn run_into(command: &mut Command, path: &Path) -> Result<()> {
 /// How a command ended, with everything that it printed.
 pub(crate) struct Ended {
     pub(crate) result: Result<()>,
-    /// Its errors, and then its output.
+    /// Its standard error, followed by its standard output.
     pub(crate) printed: String,
 }
 
-/// Runs `command` in silence and keeps what it prints.
+/// Runs `command` and captures its output.
 pub(crate) fn listen(command: &mut Command) -> Ended {
     let (mut output, mut printed) = (Vec::new(), Vec::new());
     let result = follow(command, &mut output, &mut printed);
@@ -43,7 +43,7 @@ pub(crate) fn listen(command: &mut Command) -> Ended {
     Ended { result, printed: String::from_utf8_lossy(&printed).into_owned() }
 }
 
-/// Runs `command` and passes on what it prints.
+/// Runs `command` and forwards its output.
 fn follow(command: &mut Command, to_out: impl Write, to_err: impl Write + Send) -> Result<()> {
     let line = display(command);
     let started = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
@@ -64,7 +64,7 @@ fn follow(command: &mut Command, to_out: impl Write, to_err: impl Write + Send) 
     Ok(())
 }
 
-/// Passes on line by line what a command prints and keeps the last lines of it.
+/// Forwards a command's output line by line, and keeps the last lines.
 fn pass(from: impl Read, mut to: impl Write, last: &Mutex<VecDeque<String>>) -> io::Result<()> {
     let mut from = BufReader::new(from);
     let mut line = Vec::new();
@@ -80,7 +80,7 @@ fn pass(from: impl Read, mut to: impl Write, last: &Mutex<VecDeque<String>>) -> 
     to.flush()
 }
 
-/// The last lines as they stand below an error, nothing if there are none.
+/// Formats the last lines for an error message; empty if there are none.
 fn repeated(last: &VecDeque<String>) -> String {
     last.iter().map(|line| format!("\n    | {line}")).collect()
 }
@@ -131,7 +131,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failing_command_is_an_error_that_ends_with_what_it_said_last() {
+    fn the_error_of_a_failing_command_ends_with_its_last_output() {
         let error = run(Command::new("git").arg("no-such-command")).expect_err("git must refuse");
         assert!(
             format!("{error:#}").contains("\n    | git: 'no-such-command' is not a git command"),
@@ -140,19 +140,19 @@ mod tests {
     }
 
     #[test]
-    fn whoever_listens_gets_all_that_a_failed_command_printed() {
+    fn all_output_of_a_failed_command_is_captured() {
         let Ended { result, printed } = listen(Command::new("git").arg("no-such-command"));
         assert!(result.is_err());
         assert!(printed.contains("'no-such-command' is not a git command"), "{printed}");
     }
 
     #[test]
-    fn of_a_long_output_only_the_last_lines_are_kept() {
+    fn only_the_last_lines_of_a_long_output_are_kept() {
         let printed: String = (0..100).map(|at| format!("line {at}\n")).collect();
         let (mut passed, last) = (Vec::new(), Mutex::default());
         pass(printed.as_bytes(), &mut passed, &last).expect("nothing can fail");
         assert_eq!(passed, printed.as_bytes());
-        let last = last.into_inner().expect("nobody panicked");
+        let last = last.into_inner().expect("no thread panicked");
         assert_eq!((last.len(), last.front().map(String::as_str)), (REPEATED_LINES, Some("line 70")));
     }
 

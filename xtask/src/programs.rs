@@ -1,6 +1,6 @@
 //! System programs that the tests need, installed from Debian or conda-forge packages if they are missing.
 //!
-//! Invariant: a program that is on the PATH is taken as it is, and nothing is installed that would start a service.
+//! Invariant: a program that is on the PATH is used as it is, and nothing is installed that would start a service.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -63,7 +63,7 @@ pub(crate) fn require(tools: &[Tool]) -> Result<()> {
     Ok(())
 }
 
-/// Installs what the suite of a folder needs and the machine lacks.
+/// Installs the missing programs that a suite needs.
 pub(crate) fn for_suite(root: &Path, folder: &str) -> Result<()> {
     match folder {
         "console" => require(&[CHROMIUM]),

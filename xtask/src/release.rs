@@ -1,6 +1,7 @@
-//! The release build that the checks need: the server for the outside suites, and the program whose instructions the guard counts.
+//! The release build that the checks need: the server for the black-box suites, and the binary whose instructions the guard
+//! counts.
 //!
-//! Both come from one call of cargo, so that they share every crate below them and are linked side by side.
+//! Both come from one cargo invocation, so that they share all dependencies and are linked in parallel.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! The Python files of the project: those that are not named in compat/older.txt are linted and, but for tests, type-checked.
+//! Lints the project's Python files, and type-checks those that are not tests. Files listed in compat/older.txt are skipped.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_files_that_are_no_older_than_the_checks_are_checked() {
+    fn files_listed_as_older_are_not_checked() {
         let tracked = "compat/a.py\ncompat/b/test_b.py\ncompat/c.py\n";
         assert_eq!(checked(tracked, "compat/a.py\n"), ["compat/b/test_b.py", "compat/c.py"]);
         assert!(is_test("compat/b/test_b.py") && is_test("compat/conftest.py") && !is_test("compat/c.py"));

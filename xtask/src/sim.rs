@@ -1,6 +1,6 @@
-//! `cargo xtask sim`: storms over the consensus core, or over whole nodes, one seed after another; and planted bugs that
-//! the storms must find. Invariants: the first seed is printed, and a seed that fails comes with the command that replays
-//! it; what runs is built in the profile of checkers.
+//! `cargo xtask sim`: randomized fault simulation of the consensus core or of whole nodes, one seed after another, and injected
+//! bugs that it must detect. Invariants: the first seed is printed, and a failing seed is reported with the command that replays
+//! it. The simulators are built with the `sim` profile.
 
 use std::path::Path;
 use std::process::Command;
@@ -48,17 +48,17 @@ pub(crate) struct Arguments {
     /// Whether the topic is tiered [default: derived from the seed]
     #[arg(long, requires = "nodes")]
     tiered: Option<bool>,
-    /// The kind of run, such as full-stop or slow-disks; by the seed unless told
+    /// The kind of run, such as full-stop or slow-disks; by default derived from the seed
     #[arg(long, requires = "nodes", value_name = "NAME")]
     scenario: Option<String>,
 }
 
-/// Runs what the arguments say; an error if a seed breaks a promise or a planted bug is not found.
+/// Runs the selected simulation. Fails if a seed violates an invariant or an injected bug is not detected.
 pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     if arguments.nodes { nodes(root, arguments) } else { core(root, arguments) }
 }
 
-/// What `cargo xtask test` runs of whole nodes, in the build that the unit tests have.
+/// The whole-node simulations of `cargo xtask test`, which use the same build as the unit tests.
 pub(crate) fn slice(root: &Path) -> Result<()> {
     debug::build(root)?;
     let nodes = toolbox::target(root).join("debug").join("nodes");
@@ -69,7 +69,7 @@ pub(crate) fn slice(root: &Path) -> Result<()> {
     process::run(Command::new(&nodes).args(["--scenario", "no-quorum", "--seed", "0", "--seeds", "1"]))
 }
 
-/// Storms over the core, or the bugs that they find.
+/// Simulates the consensus core, with or without injected bugs.
 fn core(root: &Path, arguments: &Arguments) -> Result<()> {
     let mut command = checker("quorum-sim", "storms", "sim", root);
     let numbers = [
@@ -81,7 +81,7 @@ fn core(root: &Path, arguments: &Arguments) -> Result<()> {
     process::run(&mut command)
 }
 
-/// A program that checks something, in a profile.
+/// The command that builds and runs a checker with a cargo profile.
 fn checker(package: &str, program: &str, profile: &str, root: &Path) -> Command {
     let mut command = Command::new("cargo");
     command.current_dir(root).args(["run", "--quiet", "--locked", "--profile", profile]);
@@ -89,7 +89,7 @@ fn checker(package: &str, program: &str, profile: &str, root: &Path) -> Command 
     command
 }
 
-/// Hands on what both checkers know.
+/// Forwards the arguments that both checkers accept.
 fn pass_on(arguments: &Arguments, numbers: &[(&str, Option<u64>)], command: &mut Command) {
     for (flag, number) in numbers {
         if let Some(number) = number {

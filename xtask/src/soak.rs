@@ -1,8 +1,8 @@
-//! `cargo xtask soak`: everything long, with fresh seeds, for as long as one likes: storms over the core and over whole nodes, properties,
-//! chaos, rolling upgrades, the whole of the outside suites, planted bugs, and the exhaustive model.
+//! `cargo xtask soak`: all long-running checks, with random seeds, for any duration: simulations of the core and of whole nodes,
+//! property tests, chaos tests, rolling upgrades, the full black-box suites, injected bugs, and the exhaustive model check.
 //!
-//! Invariant: what runs are commands that one can type, with their seeds in them; so what fails is replayed by the line that the account
-//! at the end names.
+//! Invariant: every part is a shell command that includes its seed, so a failure is reproduced by the line that the final summary
+//! prints.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::Path;
@@ -56,7 +56,7 @@ enum Part {
 }
 
 impl Part {
-    /// In the order of a round: what finds most in a minute comes first.
+    /// In the order of a round: parts that find the most bugs per minute come first.
     const ALL: [Part; 13] = [
         Part::Builds,
         Part::Storms,
@@ -73,12 +73,12 @@ impl Part {
         Part::Model,
     ];
 
-    /// Whether it has seeds, so that another round finds more.
+    /// Whether the part is randomized, so that another round can find more.
     const fn has_seeds(self) -> bool {
         matches!(self, Part::Storms | Part::Nodes | Part::Properties | Part::Chaos | Part::Sql)
     }
 
-    /// The commands of one round, as one types them.
+    /// The command lines of one round.
     fn commands(self, seed: u64) -> Vec<String> {
         let one = |command: String| vec![command];
         match self {
@@ -154,14 +154,14 @@ fn conclude(ran: usize, failed: &[String]) -> Result<()> {
     bail!("replay what failed:\n  {}", failed.join("\n  "))
 }
 
-/// Runs a command whose words hold no spaces.
+/// Runs a command line whose arguments contain no spaces.
 fn typed(root: &Path, line: &str) -> Result<()> {
     let mut words = line.split(' ');
     let program = words.next().unwrap_or_default();
     process::run(Command::new(program).current_dir(root).args(words).env(plan::STRICT_VARIABLE, "1"))
 }
 
-/// A seed that nobody chose; short enough to be typed.
+/// A random seed that is short enough to type.
 pub(crate) fn fresh_seed() -> u64 {
     RandomState::new().build_hasher().finish() >> 24
 }
@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_part_has_commands_and_those_with_seeds_name_theirs() {
+    fn every_part_has_commands_and_randomized_ones_include_their_seed() {
         for part in Part::ALL {
             let commands = part.commands(4711);
             assert!(!commands.is_empty(), "{part:?}");
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_failed_is_named_at_the_end() {
+    fn failed_commands_are_listed_at_the_end() {
         let error = conclude(2, &["cargo xtask model --large".to_owned()]).expect_err("one of two failed");
         assert!(error.to_string().ends_with("\n  cargo xtask model --large"), "{error}");
     }

@@ -84,12 +84,12 @@ fn cargo(workspace: &Path) -> Command {
     command
 }
 
-/// Where a release build puts the program.
+/// The path of the binary in a release build.
 pub(crate) fn release_program(root: &Path) -> PathBuf {
     root.join("sql/target/release/zoolog-sql")
 }
 
-/// A Python environment with the packages of the suite, apart from that of `cargo xtask test`; returns its folder.
+/// Creates a Python environment with the suite's packages, separate from that of `cargo xtask test`, and returns its directory.
 fn environment(folder: &Path) -> Result<PathBuf> {
     let venv = folder.join("target").join("venv");
     if !venv.exists() {

@@ -1,7 +1,7 @@
 //! Tools that the checks need and that a fresh machine lacks: Python packages, cargo-deny and Apache's jars.
 //!
-//! Everything lands in `target/compat` of the checkout. An install is marked by a stamp file that holds its input, so a
-//! changed requirements file or pom installs again and an unchanged one costs nothing.
+//! Everything is installed in `target/compat` of the checkout. A stamp file records the input of each installation, so a changed
+//! requirements file or pom triggers a reinstall and an unchanged one costs nothing.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use anyhow::{Context, Result};
 
 use crate::process;
 
-/// Where the outside tools live.
+/// The directory of the third-party tools.
 pub(crate) fn folder(root: &Path) -> PathBuf {
     root.join("target").join("compat")
 }
@@ -21,10 +21,10 @@ pub(crate) fn target(root: &Path) -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from)
 }
 
-/// The jar sets that the suites use; each is a profile of compat/apache/pom.xml and a folder of `jars/`.
+/// The jar sets that the suites use. Each is a profile of compat/apache/pom.xml and a subdirectory of `jars/`.
 pub(crate) const JAR_SETS: [&str; 4] = ["zookeeper-3.9.5", "kafka-4.3.1", "kafka-3.9.1", "streams-4.3.1"];
 
-/// A Python virtual environment with the packages of compat/requirements.txt; returns its folder.
+/// Creates a Python virtual environment with the packages of compat/requirements.txt, and returns its directory.
 pub(crate) fn python(root: &Path) -> Result<PathBuf> {
     let requirements = root.join("compat").join("requirements.txt");
     let wanted = fs::read_to_string(&requirements).context("cannot read compat/requirements.txt")?;
@@ -50,7 +50,7 @@ pub(crate) fn jars(root: &Path) -> Result<()> {
     copy_jars(&pom, &JAR_SETS, &folder(root).join("jars"))
 }
 
-/// Copies the jars of the profiles `sets` of a pom into a folder each, below `into`.
+/// Copies the jars of each of a pom's profiles `sets` into its own directory under `into`.
 pub(crate) fn copy_jars(pom: &Path, sets: &[&str], into: &Path) -> Result<()> {
     let wanted = fs::read_to_string(pom).with_context(|| format!("cannot read {}", pom.display()))?;
     for set in sets {

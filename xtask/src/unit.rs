@@ -1,5 +1,5 @@
-//! The tests of the crates. All of them run whatever fails, and what failed runs once more alone, as in the outside suites: how that ends is
-//! what counts, and the account names it.
+//! Runs the crates' tests. All of them run regardless of failures. As in the black-box suites, a failed test is rerun in
+//! isolation; that result is final, and the summary lists the test.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,10 +10,10 @@ use crate::debug::{self, TestProgram};
 use crate::process::{self, Ended};
 use crate::{plan, pool};
 
-/// How many test programs run at a time: many of their tests wait for timers, and the last test of a program leaves a core idle.
+/// How many test binaries run at a time. Many tests wait for timers, and the last test of a binary leaves a CPU idle.
 const PROGRAMS_AT_A_TIME: usize = 3;
 
-/// Runs every test; returns the names of those that passed only alone.
+/// Runs every test, and returns the names of those that passed only in isolation.
 pub(crate) fn run(root: &Path) -> Result<Vec<String>> {
     let programs = debug::build(root)?.tests;
     ensure!(!programs.is_empty(), "cargo names no program of tests; has the form of its messages changed?");
@@ -31,7 +31,7 @@ pub(crate) fn run(root: &Path) -> Result<Vec<String>> {
     for (program, Ended { result, printed }) in programs.iter().zip(ended) {
         let Err(error) = result else { continue };
         let failed = failed_tests(&printed);
-        // The program died.
+        // The binary crashed.
         if failed.is_empty() {
             return Err(error);
         }
@@ -42,14 +42,14 @@ pub(crate) fn run(root: &Path) -> Result<Vec<String>> {
     Ok(unsteady)
 }
 
-/// The program, in the folder in which `cargo test` would start it.
+/// The command for a test binary, with the working directory that `cargo test` would use.
 fn command(program: &TestProgram) -> Command {
     let mut command = Command::new(&program.executable);
     command.current_dir(&program.folder).env("CARGO_MANIFEST_DIR", &program.folder).arg("--quiet");
     command
 }
 
-/// The names of the tests that a program calls failed.
+/// The names of the tests that a binary reports as failed.
 fn failed_tests(printed: &str) -> Vec<String> {
     let listed = printed.rsplit_once("\nfailures:\n").map_or("", |(_, listed)| listed);
     listed.lines().map_while(|line| line.strip_prefix("    ")).map(str::to_owned).collect()
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_failed_program_names_its_tests_also_those_that_printed_nothing() {
+    fn failed_tests_are_listed_even_if_they_printed_nothing() {
         let printed = "
 failures:
 

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use super::{VERSION, Workshop, copy, folder, libraries, on_path, put};
 use crate::process;
 
-/// The scripts of packaging/image/bin, and where the other images have them, too.
+/// The scripts of packaging/image/bin, with the paths at which other images provide them.
 const SCRIPTS: [(&str, &[&str]); 8] = [
     ("run", &["etc/kafka/docker/run", "etc/confluent/docker/run"]),
     ("kafka-topics", &["usr/bin/kafka-topics", "opt/kafka/bin/kafka-topics.sh"]),
@@ -32,7 +32,7 @@ pub(super) fn build(shop: &Workshop) -> Result<PathBuf> {
     let context = shop.scratch.join("image");
     fill(shop, &context.join("root"))?;
     put(shop.text("image/Containerfile")?.as_bytes(), &context, "Containerfile", 0o644)?;
-    // A store of its own that needs neither a daemon nor a special file system.
+    // Use a private store that needs neither a daemon nor a special file system.
     let buildah = || {
         let mut buildah = Command::new("buildah");
         buildah.args(["--storage-driver", "vfs", "--root"]).arg(shop.scratch.join("store"));
@@ -65,7 +65,7 @@ fn fill(shop: &Workshop, tree: &Path) -> Result<()> {
     let applets = process::output(Command::new(&busybox).arg("--list"))?;
     let applets = applets.lines().filter(|name| !["busybox", "sh", "nc"].contains(name));
     let applets = applets.map(|name| (format!("bin/{name}"), "/bin/busybox"));
-    // BusyBox's own shell would take its nc whatever the path says.
+    // BusyBox's shell would run its built-in nc regardless of the PATH.
     let others = [("bin/sh".to_owned(), "/bin/bash"), ("usr/bin/env".to_owned(), "/bin/busybox")];
     for (link, to) in applets.chain(others) {
         symlink(to, tree.join(&link)).with_context(|| format!("cannot make the link {link}"))?;
@@ -88,7 +88,7 @@ fn fill(shop: &Workshop, tree: &Path) -> Result<()> {
             copy(&installed, tree, &notice, 0o644)?;
         }
     }
-    // Whoever the container is run as can write to these.
+    // These must be writable for any user that the container runs as.
     for (path, mode) in [("tmp", 0o1777), ("var/lib/kafka/data", 0o777)] {
         folder(tree, path)?;
         fs::set_permissions(tree.join(path), fs::Permissions::from_mode(mode))?;

@@ -1,7 +1,7 @@
-//! `cargo xtask package`: everything that people install, made of one binary and the files of packaging/.
+//! `cargo xtask package`: builds all release artifacts from one binary and the files of packaging/.
 //!
-//! Invariants: every package holds the same stripped binary; what is installed never depends on who built it or with which umask; a tool that
-//! is missing is named before anything is built.
+//! Invariants: every package contains the same stripped binary. The installed files never depend on the build user or umask. A
+//! missing tool is reported before anything is built.
 
 mod image;
 mod system;
@@ -17,7 +17,7 @@ use clap::ValueEnum;
 use crate::{process, toolbox};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// The processor that packages are for: this machine's.
+/// The architecture of the packages, which is that of this host.
 const PROCESSOR: &str = std::env::consts::ARCH;
 
 /// The arguments of `cargo xtask package`.
@@ -66,15 +66,15 @@ impl Kind {
     }
 }
 
-/// What packages are made of, and where.
+/// The inputs and directories of a package build.
 struct Workshop {
     root: PathBuf,
     into: PathBuf,
-    /// A folder that is removed afterwards.
+    /// A temporary directory.
     scratch: PathBuf,
     /// The stripped binary.
     binary: PathBuf,
-    /// `zoolog-sql`, if the packages are to hold it.
+    /// `zoolog-sql`, if the packages include it.
     sql: Option<PathBuf>,
 }
 
@@ -130,7 +130,7 @@ fn build_static_sql(root: &Path) -> Result<PathBuf> {
 }
 
 impl Workshop {
-    /// The programs that packages install, each with its path there.
+    /// The binaries that packages install, each with its installed path.
     fn programs(&self) -> Vec<(&Path, &'static str)> {
         let sql = self.sql.as_deref().map(|program| (program, "usr/bin/zoolog-sql"));
         [(self.binary.as_path(), "usr/bin/zoolog")].into_iter().chain(sql).collect()
@@ -151,7 +151,7 @@ impl Workshop {
         let name = format!("zoolog-{VERSION}-{PROCESSOR}");
         copy(&self.symbols(), &self.into, &format!("{name}.debug"), 0o644)?;
         if let Some(sql) = &self.sql {
-            // `zoolog` looks for this name beside itself.
+            // `zoolog` looks for this name in its own directory.
             copy(sql, &self.into, "zoolog-sql", 0o755)?;
         }
         copy(&self.binary, &self.into, &name, 0o755)
@@ -175,7 +175,7 @@ impl Workshop {
     }
 }
 
-/// Writes a file below `tree`; everybody may enter the folders that are made for it.
+/// Writes a file under `tree`. Directories that are created for it are world-accessible.
 fn put(content: &[u8], tree: &Path, path: &str, mode: u32) -> Result<PathBuf> {
     let file = tree.join(path);
     folder(tree, path.rsplit_once('/').map_or("", |(parent, _)| parent))?;
@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_chart_has_the_version_of_the_program() {
+    fn the_chart_has_the_version_of_the_binary() {
         let chart = include_str!("../../../packaging/chart/Chart.yaml");
         assert!(chart.contains(&format!("\nversion: {VERSION}\nappVersion: \"{VERSION}\"\n")), "{chart}");
     }

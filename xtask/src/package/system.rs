@@ -1,4 +1,4 @@
-//! The deb and the rpm: the same files, and the same script that makes the user.
+//! The deb and rpm packages: the same files, and the same script that creates the user.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -57,7 +57,7 @@ fn filled_in(shop: &Workshop, name: &str) -> Result<String> {
         .replace("@PREPARE@", shop.text("system/prepare.sh")?.trim_end()))
 }
 
-/// What both install. Systems differ in where zsh looks.
+/// Adds the files that both packages install. The directory for zsh completions differs between distributions.
 fn fill(shop: &Workshop, tree: &Path, zsh_folder: &str) -> Result<()> {
     for (program, path) in shop.programs() {
         copy(program, tree, path, 0o755)?;

@@ -73,7 +73,7 @@ pub(super) fn messages_and_help(file: &File) -> Vec<Range<usize>> {
     found
 }
 
-/// True for files that hold nothing but tests: `tests.rs`, and everything below a folder `tests` or `benches`.
+/// True for files that contain only tests: `tests.rs`, and everything under a `tests` or `benches` directory.
 pub(super) fn is_test_file(path: &str) -> bool {
     path.ends_with("/tests.rs")
         || path.ends_with("_tests.rs")
@@ -166,7 +166,7 @@ fn raw_string(rest: &[u8]) -> Option<usize> {
     Some(hashes + 1 + end + closing.len())
 }
 
-/// Where the item after the attribute at `start` ends: behind its `;`, or behind the brace that closes it.
+/// Where the item after the attribute at `start` ends: after its `;` or its closing brace.
 fn item_end(code: &[u8], start: usize) -> usize {
     let mut depth = 0_usize;
     let mut brackets = 0_usize;

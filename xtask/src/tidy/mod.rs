@@ -1,7 +1,7 @@
-//! The rules on tracked files that no compiler knows: what may depend on what, what a file looks like, what stays out.
+//! Rules on tracked files that the compiler does not enforce: allowed dependencies, file structure, forbidden content.
 //!
-//! A rule is a pure function from files to violations, so that its test can plant one. `run` applies all of them to the
-//! tracked files of the checkout; an ordinary test of this package does the same.
+//! A rule is a pure function from files to violations, so that its test can supply a violating file. `run` applies all rules to
+//! the tracked files of the checkout; an ordinary test of this package does the same.
 
 mod mask;
 mod pages;
@@ -21,13 +21,13 @@ use crate::process;
 
 /// One tracked file.
 pub(crate) struct File {
-    /// The path below the root, with `/` between its parts.
+    /// The path relative to the root, with `/` as the separator.
     pub(crate) path: String,
-    /// Empty if the file is no text.
+    /// Empty if the file is not text.
     pub(crate) text: String,
 }
 
-/// One broken rule, at a place that an editor can open.
+/// One violation, with a location that an editor can open.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Violation {
     pub(crate) path: String,

@@ -1,12 +1,12 @@
-//! What Markdown pages promise: links lead somewhere, every numbered behaviour that code cites has its paragraph, and every crate is on
-//! the map.
+//! Rules for Markdown pages: links resolve, every numbered behaviour that code cites has a section, and the architecture page
+//! lists every crate.
 
 use super::{File, Violation};
 use std::collections::{HashMap, HashSet};
 
-/// Where numbers are cited: what stands before one, and the page that has its heading, such as `### 3.6 ...`.
+/// The forms of citation: the prefix before a number, and the page that has its heading, such as `### 3.6 ...`.
 ///
-/// `zk_3_6_...` and `kafka_2_15_...` are names of tests; `(reference 3.6)` stands in comments.
+/// `zk_3_6_...` and `kafka_2_15_...` are test names; the `reference` prefixes are for comments.
 const CITATIONS: [(&str, &str, &str); 5] = [
     ("zk_3_", "3", ZOOKEEPER),
     ("_and_3_", "3", ZOOKEEPER),
@@ -17,7 +17,7 @@ const CITATIONS: [(&str, &str, &str); 5] = [
 
 const ZOOKEEPER: &str = "docs/compatibility/zookeeper.md";
 const KAFKA: &str = "docs/compatibility/kafka.md";
-/// Where a newcomer finds the crate that he needs.
+/// The page that lists all crates.
 const MAP: &str = "docs/internals/architecture.md";
 
 pub(super) fn check(files: &[File]) -> Vec<Violation> {
@@ -71,7 +71,7 @@ fn citations(files: &[File]) -> Vec<Violation> {
     violations
 }
 
-/// Crates that the map doesn't name.
+/// Crates that the architecture page doesn't list.
 fn off_the_map(files: &[File]) -> Vec<Violation> {
     let map = files.iter().find(|file| file.path == MAP).map_or("", |file| file.text.as_str());
     let manifests = files.iter().filter_map(|file| {
@@ -85,7 +85,7 @@ fn off_the_map(files: &[File]) -> Vec<Violation> {
     manifests.map(report).collect()
 }
 
-/// The path itself and every folder above it.
+/// The path itself and all its ancestor directories.
 fn folders_and_file(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').map(|(at, _)| &path[..at]).chain([path])
 }
@@ -105,7 +105,7 @@ fn links(line: &str) -> impl Iterator<Item = &str> {
     line.match_indices("](").filter_map(|(at, mark)| line[at + mark.len()..].split(')').next())
 }
 
-/// What is wrong with a link, if anything is. Links to other hosts are not looked at.
+/// What is wrong with a link, if anything. External links are not checked.
 fn broken(
     from: &str,
     target: &str,
@@ -125,7 +125,7 @@ fn broken(
     (!is_there).then_some("leads to a heading that isn't there")
 }
 
-/// A path below the root, from a link and the file that it stands in.
+/// Resolves a link to a path relative to the root, given the file that contains it.
 fn resolve(from: &str, target: &str) -> String {
     let mut parts: Vec<&str> = from.split('/').collect();
     parts.pop();
@@ -141,7 +141,8 @@ fn resolve(from: &str, target: &str) -> String {
     parts.join("/")
 }
 
-/// The anchors that GitHub gives to a page's headings: small letters, digits, `-` and `_`, spaces as `-`, repeated ones with a number.
+/// The anchors that GitHub generates for a page's headings: lowercase letters, digits, `-` and `_`, spaces as `-`, duplicates
+/// numbered.
 fn anchors(text: &str) -> Vec<String> {
     let mut times: HashMap<String, usize> = HashMap::new();
     let mut anchors = Vec::new();
@@ -190,14 +191,14 @@ mod tests {
     }
 
     #[test]
-    fn a_crate_that_the_map_doesnt_name_is_caught() {
+    fn a_crate_missing_from_the_architecture_page_is_caught() {
         let map = (MAP, "| 1 | `log` | files |\n");
         assert_eq!(found(&[map, ("crates/log/Cargo.toml", "")]).len(), 0);
         assert_eq!(found(&[map, ("crates/lo/Cargo.toml", "")]).len(), 1);
     }
 
     #[test]
-    fn a_link_that_leads_nowhere_is_caught() {
+    fn a_broken_link_is_caught() {
         let others = [("docs/a.md", "# One thing\n## `b-c` & 3.6\n## One thing\n"), ("bench/p.svg", "")];
         let cases = [
             ("[a](a.md) ![p](../bench/p.svg) [folder](../bench/)", 0),

@@ -1,9 +1,10 @@
-//! The rows of docs/internals/architecture.md: a crate depends only on crates of lower rows, and the pure ones on nothing that acts.
+//! The rows of docs/internals/architecture.md: a crate depends only on crates of lower rows, and pure crates on nothing with side
+//! effects.
 
 use super::{File, Violation};
 
-/// Every crate of `crates/` with its row. Crates of one row don't know each other; the last row is
-/// for development, and nothing depends on it.
+/// Every crate of `crates/` with its row. Crates in one row don't depend on each other. The last row is for development, and
+/// nothing depends on it.
 const ROWS: &[(&str, u8)] = &[
     ("base", 0),
     ("jute", 0),
@@ -42,10 +43,10 @@ const FOR_TESTS: [&str; 2] = ["node", "testkit"];
 /// Crates that are pure functions of their input: no disk, network, clock, threads or randomness.
 const PURE: [&str; 7] = ["jute", "kafka-wire", "quorum", "schemas", "security", "settings", "tree"];
 
-/// Packages that act, which a pure crate must not use outside its tests.
+/// Packages with side effects, which a pure crate must not use outside its tests.
 const ACTING: [&str; 6] = ["base", "getrandom", "libc", "rand", "tokio", "tracing-subscriber"];
 
-/// Names of the standard library that act. Of `std::net` only sockets do; addresses are values.
+/// Standard library paths with side effects. In `std::net` that means only sockets; addresses are plain values.
 const ACTING_PATHS: [&str; 10] = [
     "std::env",
     "std::fs",
@@ -63,7 +64,7 @@ fn row(name: &str) -> Option<u8> {
     ROWS.iter().find(|(crate_name, _)| *crate_name == name).map(|(_, row)| *row)
 }
 
-/// Whose manifest or source `path` is, if it lies in a crate.
+/// The crate that `path` belongs to, if any.
 fn owner(path: &str) -> Option<&str> {
     path.strip_prefix("crates/")?.split('/').next()
 }
@@ -118,7 +119,7 @@ fn manifest(name: &str, file: &File, violations: &mut Vec<Violation>) {
     }
 }
 
-/// Checks that a pure crate's code, tests aside, names nothing that acts.
+/// Checks that a pure crate's non-test code uses nothing with side effects.
 fn pure_source(file: &File, violations: &mut Vec<Violation>) {
     let code = super::mask::code_outside_tests(file);
     for (index, line) in code.lines().enumerate() {
@@ -184,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pure_crate_that_depends_on_something_that_acts_is_caught() {
+    fn a_pure_crate_with_an_impure_dependency_is_caught() {
         assert_eq!(found("crates/tree/Cargo.toml", "[dependencies]\ntokio.workspace = true\n").len(), 1);
         assert_eq!(found("crates/tree/Cargo.toml", "[dev-dependencies]\ntokio.workspace = true\n").len(), 0);
     }

@@ -1,15 +1,15 @@
-//! What a Rust file looks like: a header, a bounded length, no unfinished or silenced code, no `unwrap` on the way.
+//! Rules for Rust files: a header, a maximum length, no unfinished code or suppressed lints, no `unwrap` outside tests.
 
 use super::mask::{code, code_outside_tests, is_test_file};
 use super::{File, Violation};
 
-/// The longest file of ordinary code, in lines: one noun per file.
+/// The maximum length of a non-test file, in lines. A file should cover one concept.
 const LINES_MAX: usize = 800;
 
-/// The longest file of tests, in lines. Cases are lists, and a list is not harder to read for being long.
+/// The maximum length of a test file, in lines. It is higher because a long list of cases is no harder to read than a short one.
 const TEST_LINES_MAX: usize = 1600;
 
-/// Marks of unfinished or silenced code, looked for in code with comments and strings blanked out.
+/// Markers of unfinished code or suppressed lints, matched with comments and strings blanked out.
 const BANNED_CODE: [(&str, &str); 6] = [
     ("todo!", "finish it"),
     ("unimplemented!", "finish it"),
@@ -19,7 +19,7 @@ const BANNED_CODE: [(&str, &str); 6] = [
     ("dbg!", "remove it"),
 ];
 
-/// Marks in comments; looked for as whole words in the raw text.
+/// Markers in comments, matched as whole words in the raw text.
 const BANNED_WORDS: [&str; 3] = [concat!("FIX", "ME"), concat!("XX", "X"), concat!("TO", "DO")];
 
 pub(super) fn check(files: &[File]) -> Vec<Violation> {
@@ -70,7 +70,7 @@ pub(super) fn check(files: &[File]) -> Vec<Violation> {
     violations
 }
 
-/// The lines at which doc comments open a block that rustdoc would take for Rust.
+/// The lines at which doc comments open a code block that rustdoc would treat as Rust.
 fn examples(text: &str) -> impl Iterator<Item = usize> {
     let fences = text.lines().zip(1..).filter_map(|(line, number)| {
         let comment = ["///", "//!"].iter().find_map(|mark| line.trim_start().strip_prefix(mark))?;
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_in_comments_are_caught_and_words_that_hold_them_are_not() {
+    fn markers_in_comments_are_caught_only_as_whole_words() {
         for word in BANNED_WORDS {
             caught("xtask/src/a.rs", &format!("//! A header.\n// {word}: later\n"), "file an issue");
             assert_eq!(

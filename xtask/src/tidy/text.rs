@@ -1,11 +1,11 @@
-//! What no tracked file says: paths of somebody's machine, and hosts of package registries.
+//! Text that no tracked file may contain: host-specific paths, and host names of package registries.
 
 use super::{File, Violation};
 
-/// The only tracked files that name registries by right: Cargo writes them.
+/// The only tracked files that may contain registry hosts, because Cargo generates them.
 const EXEMPT: &str = "Cargo.lock";
 
-/// Folders that exist on one machine only. Split, so that this file passes its own rule.
+/// Host-specific directories. The literals are split so that this file passes its own rule.
 const MACHINE_PATHS: [&str; 5] = [
     concat!("/wo", "rk/"),
     concat!("/ro", "ot/"),
@@ -14,7 +14,7 @@ const MACHINE_PATHS: [&str; 5] = [
     concat!("/tmp/", "target"),
 ];
 
-/// Hosts of package registries; the clients know them, and a company's machines use others.
+/// Hosts of package registries. Package managers know them by default, and companies use mirrors.
 const REGISTRY_HOSTS: [&str; 10] = [
     concat!("pypi", ".org"),
     concat!("pythonhosted", ".org"),
@@ -49,7 +49,7 @@ pub(super) fn check(files: &[File]) -> Vec<Violation> {
     violations
 }
 
-/// True if `path` stands in `line` as the beginning of an absolute path.
+/// True if `path` occurs in `line` as the beginning of an absolute path.
 fn starts_a_path(line: &str, path: &str) -> bool {
     let inner = |c: char| c.is_alphanumeric() || matches!(c, '.' | '_' | '-' | '}' | ')' | '$' | '*');
     line.match_indices(path).any(|(at, _)| !line[..at].chars().next_back().is_some_and(inner))
