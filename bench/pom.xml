@@ -1,5 +1,5 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<!-- The servers that ours is measured beside, one profile for each; nothing is compiled here. `cargo xtask bench` copies the jars of a
+<!-- The servers that Zoolog is compared with, one profile for each; nothing is compiled here. `cargo xtask bench` copies the jars of a
      profile to target/bench/jars/PROFILE with the goal dependency:copy-dependencies. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0"
          xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance"

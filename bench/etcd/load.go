@@ -15,10 +15,10 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// A load that has not ended after this won't.
+// The timeout of a load.
 const patience = 10 * time.Minute
 
-// What a load is to do.
+// The parameters of a load.
 type plan struct {
 	operation   string
 	root        string
@@ -29,7 +29,7 @@ type plan struct {
 	requests    int
 }
 
-// What it was answered.
+// The results of a load.
 type outcome struct {
 	Operations int   `json:"operations"`
 	ElapsedUs  int64 `json:"elapsed_us"`
@@ -38,8 +38,8 @@ type outcome struct {
 	P999Us     int64 `json:"p999_us"`
 }
 
-// Sets up and prints `ready`; works once a line comes, and prints the outcome; cleans up if another line comes.
-// So the bench reads the servers' processor time around the work alone.
+// Sets up and prints `ready`. Runs the load when a line arrives, and prints the results. Cleans up if another line arrives.
+// This lets the benchmark measure the servers' CPU time for the load only.
 func load(arguments []string) error {
 	p, endpoints := parse(arguments)
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -88,7 +88,7 @@ func parse(arguments []string) (plan, []string) {
 	return p, strings.Split(*endpoints, ",")
 }
 
-// Clients with one connection each, round and round over the nodes.
+// Clients with one connection each, spread round-robin over the nodes.
 func connect(ctx context.Context, endpoints []string, count int) ([]*clientv3.Client, error) {
 	clients := make([]*clientv3.Client, count)
 	for number := range clients {
@@ -104,7 +104,7 @@ func connect(ctx context.Context, endpoints []string, count int) ([]*clientv3.Cl
 	return clients, nil
 }
 
-// Makes what the work needs, and returns the work, which returns the latency of each operation.
+// Prepares the load, and returns a function that runs it and returns the latency of each operation.
 func prepare(ctx context.Context, p plan, clients []*clientv3.Client) (func() ([]time.Duration, error), error) {
 	if p.operation == "watch" {
 		return watchers(ctx, p, clients)
@@ -140,7 +140,7 @@ func summarize(latencies []time.Duration, elapsed time.Duration) outcome {
 	return outcome{len(latencies), elapsed.Microseconds(), at(0.5), at(0.99), at(0.999)}
 }
 
-// Removes the keys and their history, which etcd would keep until its disk's quota is used up.
+// Removes the keys and their history, which etcd would keep until its storage quota is exhausted.
 func remove(ctx context.Context, client *clientv3.Client, root string) error {
 	deleted, err := client.Delete(ctx, root, clientv3.WithPrefix())
 	if err != nil {

@@ -1,4 +1,4 @@
-// etcd for the bench: `serve` is its server with its own flags, `load` is its own client at work.
+// etcd for the benchmarks: `serve` runs its server with its own flags, and `load` generates load with its own client.
 package main
 
 import (

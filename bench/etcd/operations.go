@@ -9,16 +9,16 @@ import (
 )
 
 const (
-	// As many as the znodes that gets and sets go to.
+	// The same as the number of znodes in the get and set workloads.
 	keys = 1000
 	// The puts of a transaction.
 	puts = 10
 )
 
-// Sends the request of a number and checks its answer.
+// Sends the request with the given number and checks its response.
 type asking func(client *clientv3.Client, number int) error
 
-// The request that does what the ZooKeeper operation of that name does, in the way that costs etcd least.
+// The cheapest etcd request that is equivalent to the named ZooKeeper operation.
 func request(ctx context.Context, p plan, clients []*clientv3.Client) (asking, error) {
 	fresh := func(number int) string { return fmt.Sprintf("%s/%010d", p.root, number) }
 	standing := func(number int) string { return fresh(number % keys) }
@@ -38,7 +38,7 @@ func request(ctx context.Context, p plan, clients []*clientv3.Client) (asking, e
 			return err
 		}
 	}
-	// From the node's own copy, as a ZooKeeper server answers; etcd's default asks the leader first.
+	// A serializable read from the local replica, as in ZooKeeper. By default etcd contacts the leader first.
 	get := func(client *clientv3.Client, number int) error {
 		found, err := client.Get(ctx, standing(number), clientv3.WithSerializable())
 		if err == nil && (len(found.Kvs) != 1 || len(found.Kvs[0].Value) != len(p.value)) {
@@ -61,7 +61,7 @@ func request(ctx context.Context, p plan, clients []*clientv3.Client) (asking, e
 	return nil, fmt.Errorf("there is no operation %q", p.operation)
 }
 
-// Writes the standing keys, and waits until every node has them.
+// Writes the fixed key set, and waits until every node has it.
 func fill(ctx context.Context, clients []*clientv3.Client, write asking) error {
 	for number := range keys / puts {
 		if err := write(clients[0], number); err != nil {
@@ -76,7 +76,7 @@ func fill(ctx context.Context, clients []*clientv3.Client, write asking) error {
 	return nil
 }
 
-// All clients but the first watch one key. The work: the first sets it and waits until all have heard, again and again.
+// All clients but the first watch one key. The first repeatedly sets it and waits until all are notified.
 func watchers(ctx context.Context, p plan, clients []*clientv3.Client) (func() ([]time.Duration, error), error) {
 	heard := make(chan time.Time, len(clients))
 	for _, client := range clients[1:] {

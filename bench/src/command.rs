@@ -156,7 +156,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     Ok(())
 }
 
-/// Writes the pages and the plots from the figures that are there; without any, the earlier ones stay.
+/// Regenerates the pages and plots from the stored results. Without results, the existing ones are kept.
 pub(crate) fn report_again(arguments: &ReportArguments) -> Result<()> {
     let directory = arguments.root.join(plots::DIRECTORY);
     let (mut store, workloads) = (report::read(&directory)?, published());
@@ -179,7 +179,7 @@ fn append_raw(root: &Path, line: &Value) -> Result<()> {
 /// The setup of a benchmark that starts now.
 fn setup(arguments: &Arguments, now_ms: i64) -> Result<Setup> {
     let zoolog = first_line(Command::new(&arguments.binary).arg("--version"))?;
-    // Not every copy of the sources is a checkout.
+    // The source tree may not be a Git checkout.
     let commit = first_line(Command::new("git").current_dir(&arguments.out.root).args([
         "rev-parse",
         "--short",
@@ -221,7 +221,7 @@ fn workloads(quick: bool) -> Vec<Workload> {
     workloads
 }
 
-/// The workloads whose names contain one of `only` (all if there is none), and those whose figures they need.
+/// The workloads whose names contain one of `only` (all if it is empty), and those whose results they depend on.
 fn choose<'a>(workloads: &'a [Workload], only: &[String], store: &Store) -> Vec<&'a Workload> {
     let named =
         |workload: &&Workload| only.is_empty() || only.iter().any(|part| workload.name.contains(part));
@@ -250,9 +250,9 @@ mod tests {
         assert_eq!(std::fs::read_to_string(&page).expect("the page"), "measured");
     }
 
-    /// Whoever changes what the pages say, or the figures, has to write them again: `cargo xtask bench --report`.
+    /// After changing the page text or the results, regenerate the pages with `cargo xtask bench --report`.
     #[test]
-    fn the_pages_in_the_repository_are_those_of_their_figures() {
+    fn the_checked_in_pages_match_the_stored_results() {
         let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the checkout");
         let directory = root.join(plots::DIRECTORY);
         let store = report::read(&directory).expect("the results");

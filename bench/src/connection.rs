@@ -1,10 +1,10 @@
-//! A blocking connection to a Kafka door: one request, one answer, in their order.
+//! A blocking connection to a Kafka listener, with responses in request order.
 use anyhow::{Context, Result, ensure};
 use kafka_wire::{ApiKey, Bytes, Message, RequestHeader, encode_request};
 use std::io::{BufReader, IoSlice, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-/// One connection; answers are read whole.
+/// One connection. Responses are read in full.
 pub(crate) struct Connection {
     reader: BufReader<TcpStream>,
 }
@@ -50,7 +50,7 @@ impl Connection {
     }
 }
 
-/// The header of every request; answers come in order, so that one correlation id does.
+/// The header of every request. Responses are ordered, so one correlation ID suffices.
 pub(crate) fn header(api: ApiKey, version: i16) -> RequestHeader {
     RequestHeader { api, version, correlation_id: 1, client_id: Some("bench".into()) }
 }

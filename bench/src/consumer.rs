@@ -1,4 +1,5 @@
-//! A Kafka consumer of a topic's one partition, which waits at the tail. Invariant: the offset is behind the last whole batch that came.
+//! A Kafka consumer that long-polls the tail of a single partition. Invariant: its offset follows the last complete batch
+//! received.
 use crate::connection::{Connection, header};
 use anyhow::{Context, Result, ensure};
 use kafka_wire::messages::fetch::{FetchPartition, FetchRequest, FetchResponse, FetchTopic};
@@ -9,7 +10,7 @@ use std::net::SocketAddr;
 /// The last version that names topics and has no tagged fields.
 const FETCH_VERSION: i16 = 11;
 const FETCH_BYTES_MAX: i32 = 1 << 20;
-/// How long the broker holds an answer back while there is nothing.
+/// The maximum wait time of a fetch.
 const FETCH_WAIT_MS: i32 = 100;
 
 /// The consumer.
@@ -30,7 +31,7 @@ impl Consumer {
         Ok(consumer)
     }
 
-    /// Asks for what follows, waiting for it if there is nothing yet.
+    /// Sends a fetch, which waits if there are no new records.
     pub(crate) fn send(&mut self) -> Result<()> {
         let partition = FetchPartition {
             partition: 0,
@@ -53,17 +54,17 @@ impl Consumer {
         self.connection.send(&encode_request(&header(ApiKey::Fetch, FETCH_VERSION), &request)?)
     }
 
-    /// Reads the answer to [`Consumer::send`]; the records that came.
+    /// Reads the response to [`Consumer::send`] and returns its records.
     pub(crate) fn receive(&mut self) -> Result<Bytes> {
         let (records, _) = self.answer()?;
-        // The last batch may be cut off.
+        // The last batch may be partial.
         for batch in Batch::iter(records.clone()).map_while(Result::ok) {
             self.offset = batch.header().next_offset();
         }
         Ok(records)
     }
 
-    /// The records of an answer and the high watermark.
+    /// The records of a response, and the high watermark.
     fn answer(&mut self) -> Result<(Bytes, i64)> {
         let mut response: FetchResponse = self.connection.receive(ApiKey::Fetch, FETCH_VERSION)?;
         let topic = response.responses.first_mut().context("the response lacks the topic")?;

@@ -3,13 +3,13 @@ use serde::Serialize;
 
 /// Operations (requests, records, sessions) completed per second.
 pub(crate) const PER_SECOND: &str = "per second";
-/// Operations completed per second of processor time that all nodes of the server spent, user and system.
+/// Operations completed per second of CPU time, user and system, summed over all nodes.
 pub(crate) const PER_CPU_SECOND: &str = "per server CPU-second";
 /// Latency percentiles in microseconds; in an open loop from the intended send time.
 pub(crate) const P50_US: &str = "p50 us";
 pub(crate) const P99_US: &str = "p99 us";
 pub(crate) const P999_US: &str = "p99.9 us";
-/// The same of the shortest program that flushes before it answers, under the same load: the machine's part of [`P99_US`].
+/// The same for the minimal server that fsyncs before it responds, under the same load: the host's share of [`P99_US`].
 pub(crate) const MINIMAL_P99_US: &str = "p99 us of the minimal server";
 /// Latency percentiles of znode requests in the isolation workloads.
 pub(crate) const GET_P50_US: &str = "get p50 us";
@@ -18,12 +18,12 @@ pub(crate) const SET_P50_US: &str = "set p50 us";
 pub(crate) const SET_P99_US: &str = "set p99 us";
 /// Resident memory of all nodes.
 pub(crate) const RSS_MIB: &str = "RSS MiB";
-/// The most that was resident so far.
+/// The peak resident memory.
 pub(crate) const RSS_PEAK_MIB: &str = "RSS peak MiB";
-/// How long something took as a whole.
+/// The total elapsed time.
 pub(crate) const TOOK_MS: &str = "ms";
 
-/// Which of two values of a figure wins.
+/// Which direction of a figure is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub(crate) enum Better {
     /// The larger one.
@@ -49,12 +49,12 @@ pub(crate) struct Figure {
 }
 
 impl Figure {
-    /// A figure of which more is better.
+    /// A figure for which higher is better.
     pub(crate) fn higher(name: &'static str, value: f64) -> Figure {
         Figure { name, value, better: Better::Higher }
     }
 
-    /// A figure of which less is better.
+    /// A figure for which lower is better.
     pub(crate) fn lower(name: &'static str, value: f64) -> Figure {
         Figure { name, value, better: Better::Lower }
     }

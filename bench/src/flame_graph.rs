@@ -1,6 +1,6 @@
-//! Where the processor time of our server goes in a workload: `perf` samples its stacks during one turn, and they are drawn as a flame graph.
+//! CPU profiles of Zoolog: `perf` samples its stacks during one run of a workload, and they are drawn as a flame graph.
 //!
-//! Invariant: the figures of a sampled turn are thrown away, because sampling costs time, too.
+//! Invariant: the results of a profiled run are discarded, because sampling has overhead.
 use super::plots::{FONT, GAP, GRID, INK, OURS, TITLE_FONT, write};
 use super::process::Process;
 use super::runner::{FULL, rate};
@@ -16,12 +16,12 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
 
-/// Where the drawings go, below the root of the checkout.
+/// The output directory, relative to the root of the checkout.
 const DIRECTORY: &str = "target/bench/flames";
 const SAMPLES_PER_SECOND: &str = "199";
 /// The release build keeps no frame pointers, so that a part of each stack is copied and unwound afterwards.
 const STACKS: &str = "dwarf,16384";
-/// What a thread begins with says nothing about the server.
+/// Frames at the base of a thread's stack, which are not informative.
 const RUNTIME: [&str; 10] = [
     "clone",
     "start_thread",
@@ -37,13 +37,13 @@ const RUNTIME: [&str; 10] = [
 const WIDTH: i32 = 1400;
 const LINE: i32 = 15;
 const TOP: i32 = 34;
-/// The width of a letter, more or less.
+/// The approximate width of a letter.
 const LETTER: i32 = 6;
 /// Narrower frames are left out.
 const NARROWEST: f64 = 2.0;
 const KERNEL: RGBColor = RGBColor(217, 119, 6);
 
-/// Samples one turn of each workload and draws it.
+/// Profiles one run of each workload and draws the graph.
 pub(crate) fn run(context: &Context, workloads: &[&Workload], store: &Store, root: &Path) -> Result<()> {
     let directory = root.join(DIRECTORY);
     std::fs::create_dir_all(&directory).with_context(|| format!("creating {}", directory.display()))?;
@@ -123,7 +123,7 @@ impl Frame {
         }
     }
 
-    /// How many frames lie above one another, as far as they are wide enough.
+    /// The depth of the tree, counting only frames that are wide enough to draw.
     fn depth(&self, widest: f64) -> i32 {
         let wide = self.called.values().filter(|frame| frame.samples as f64 * widest >= NARROWEST);
         wide.map(|frame| 1 + frame.depth(widest)).max().unwrap_or(0)
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_graph_names_what_is_wide_enough() {
+    fn a_graph_labels_frames_that_are_wide_enough() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("graph.svg");
         Frame::of(SCRIPT).draw(&path, "kafka/catch-up").expect("drawn");

@@ -1,4 +1,4 @@
-//! From a znode's change to the Kafka consumer of `__znodes`: what no peer has.
+//! The latency from a znode change to a Kafka consumer of `__znodes`. No other system has an equivalent.
 use super::figures::{Figure, P50_US, P99_US, P999_US};
 use super::server::{Cluster, Kind};
 use super::workload::{Plan, Workload};
@@ -49,7 +49,7 @@ fn changes(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
     ])
 }
 
-/// Reads what comes until a record of that znode is there; the last fetch is on its way already.
+/// Consumes until a record of that znode arrives. A fetch is already in flight.
 fn until(consumer: &mut Consumer, path: &str) -> Result<()> {
     loop {
         let records = consumer.receive()?;

@@ -1,4 +1,5 @@
-//! How each server is configured and started: files in its directory and a command line, as its own start script makes it.
+//! How each server is configured and started: the files in its directory, and the command line that its own start script would
+//! use.
 //!
 //! Invariant: both sides of a comparison get the same settings where they have the same meaning; everything else stays at its default.
 use super::server::{Context, Kind, Variant};
@@ -13,11 +14,11 @@ use std::process::{Command, Stdio};
 /// The directories of `Context::jars`, which are profiles of bench/pom.xml.
 pub(crate) const ZOOKEEPER: &str = "zookeeper-3.9.5";
 pub(crate) const KAFKA: &str = "kafka-4.3.1";
-/// What bench/etcd/go.mod asks for.
+/// The version that bench/etcd/go.mod requires.
 pub(crate) const ETCD: &str = "etcd-3.7.4";
-/// What xtask installs.
+/// The version that xtask installs.
 pub(crate) const NISSHI: &str = "nisshi-0.8.1";
-/// zkServer.sh's and zkEnv.sh's.
+/// The JVM options of zkServer.sh and zkEnv.sh.
 pub(crate) const ZOOKEEPER_JVM: &str = "-Xmx1000m -XX:+HeapDumpOnOutOfMemoryError -Dcom.sun.management.jmxremote \
      -Dcom.sun.management.jmxremote.local.only=false";
 /// kafka-server-start.sh's and kafka-run-class.sh's. The last option keeps compiler threads alive, so that their CPU time can be subtracted.
@@ -28,10 +29,10 @@ pub(crate) const KAFKA_JVM: &str = "-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGC
 const CLUSTER_ID: &str = "em9vbG9nLWJlbmNoLTAwMQ";
 const PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT";
 const REPLICAS_MAX: usize = 3;
-/// What a turn wrote leaves the disk soon after it, so that none pays for the one before.
+/// A run's data is deleted soon after it, so that the next run does not pay for that.
 const DELETE_DELAY_MS: &str = "500";
 
-/// The ports of all nodes; node `i` has the number `i + 1`.
+/// The ports of all nodes. Node `i` has the ID `i + 1`.
 #[derive(Debug, Default)]
 pub(crate) struct Layout {
     /// Where ZooKeeper clients connect.
@@ -85,7 +86,7 @@ impl Launch {
             Kind::Zoolog => self.zoolog(node),
             Kind::ZooKeeper => self.zookeeper(node),
             Kind::Kafka | Kind::ZooKeeperAndKafka => self.kafka(node),
-            // They are told everything by flags.
+            // These are configured entirely by flags.
             Kind::Etcd | Kind::Nisshi => return Ok(()),
         };
         let mut text = settings.iter().fold(String::new(), |mut text, (key, value)| {
@@ -158,7 +159,7 @@ impl Launch {
         command
     }
 
-    /// kafka-storage.sh.
+    /// The equivalent of kafka-storage.sh.
     fn format(&self, node: usize) -> Result<()> {
         let mut command = self.java(KAFKA, "-Xmx256M", "kafka.tools.StorageTool");
         command.args(["format", "-t", CLUSTER_ID, "-c"]).arg(self.file(node)).current_dir(&self.directory);
@@ -227,13 +228,13 @@ impl Launch {
         settings
     }
 
-    /// The listeners for Kafka clients. Topics are made through the plain one in any case.
+    /// The listeners for Kafka clients. Topics are always created through the plaintext one.
     fn for_clients(&self, node: usize) -> String {
         let secured = self.certificate.as_ref().map(|_| format!(",SSL://{}", self.layout.secured[node]));
         format!("PLAINTEXT://{}{}", self.layout.kafka[node], secured.unwrap_or_default())
     }
 
-    /// What ours and Kafka get alike: internal topics with as many copies as there are nodes, and files that go soon.
+    /// The settings common to Zoolog and Kafka: internal topics with a replica on every node, and a short file deletion delay.
     fn broker(&self) -> Vec<(&'static str, String)> {
         let replicas = self.nodes().min(REPLICAS_MAX).to_string();
         let mut settings = vec![
@@ -245,7 +246,7 @@ impl Launch {
             ("log.segment.delete.delay.ms", DELETE_DELAY_MS.to_owned()),
         ];
         if let Some(certificate) = &self.certificate {
-            // Beside a listener with TLS Kafka doesn't guess that of its controller.
+            // With a TLS listener, Kafka doesn't infer the protocol of its controller listener.
             settings.push(("listener.security.protocol.map", PROTOCOLS.to_owned()));
             settings.push(("ssl.keystore.type", "PEM".to_owned()));
             settings.push(("ssl.keystore.location", path(&certificate.file)));

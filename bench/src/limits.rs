@@ -1,6 +1,6 @@
-//! What plain programs reach on this machine, to judge by it what the servers reach: flushes, pauses, writing and sending files.
+//! The limits of this host, as a reference for the servers' results: fsyncs, scheduling pauses, writing and sending files.
 //!
-//! Invariant: nothing here runs any code of a server; each measurement is the shortest program that does the one thing.
+//! Invariant: no server code runs here. Each measurement is a minimal loop of one operation.
 use super::zk::load::histogram;
 use crate::ratios::Spread;
 use anyhow::{Context as _, Result};
@@ -15,15 +15,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 const ROUNDS: usize = 3;
-/// Of a short run.
+/// The number of rounds in a quick run.
 const ROUNDS_QUICK: usize = 1;
 /// How long a round of fsyncs takes.
 const ROUND_US: u64 = 1_000_000;
-/// What a small group of transactions takes.
+/// The size of a small group of transactions.
 const FLUSHED_BYTES: usize = 4 << 10;
 const PIECE_BYTES: usize = 64 << 10;
 const FILE_BYTES: u64 = 256 << 20;
-/// A program that only reads the clock sees shorter gaps between two readings all the time.
+/// Shorter gaps between two clock readings occur constantly, and are not counted as pauses.
 const PAUSE_US_MIN: u64 = 20;
 const MIB: f64 = (1 << 20) as f64;
 
@@ -64,7 +64,7 @@ fn round(directory: &Path, clock: &SystemClock) -> Result<Vec<(&'static str, f64
     ])
 }
 
-/// Fills the file; how many MiB that is for each second of this thread's processor time.
+/// Fills the file, and returns the MiB written per second of this thread's CPU time.
 fn written_per_cpu_second(file: &File) -> Result<f64> {
     let piece = vec![0; PIECE_BYTES];
     let before = thread_cpu_seconds();
@@ -74,7 +74,7 @@ fn written_per_cpu_second(file: &File) -> Result<f64> {
     Ok(FILE_BYTES as f64 / MIB / (thread_cpu_seconds() - before))
 }
 
-/// Writes and flushes for one round, in place of what the file has already; the median and the 99th percentile in microseconds.
+/// Overwrites and fsyncs the file for one round. Returns the median and the 99th percentile in microseconds.
 fn flush(file: &File, clock: &SystemClock) -> Result<(f64, f64)> {
     let piece = vec![1; FLUSHED_BYTES];
     let mut took_us = histogram()?;
@@ -93,10 +93,10 @@ fn flush(file: &File, clock: &SystemClock) -> Result<(f64, f64)> {
     Ok((took_us.value_at_quantile(0.5) as f64, took_us.value_at_quantile(0.99) as f64))
 }
 
-/// The times in which a thread that always could run didn't.
+/// The periods in which an always runnable thread was not running.
 #[derive(Default)]
 struct Pauses {
-    /// Of the whole time, from 0 to 1.
+    /// Their fraction of the total time, from 0 to 1.
     share: f64,
     longest_us: u64,
 }

@@ -1,8 +1,8 @@
-//! What the figures were measured on.
+//! Describes the benchmark host.
 use std::fs;
 use std::path::Path;
 
-/// Processor, memory, kernel, file system.
+/// CPU, memory, kernel, file system.
 pub(crate) fn describe(directory: &Path) -> String {
     let cpu = value("/proc/cpuinfo", "model name").unwrap_or_else(|| std::env::consts::ARCH.to_owned());
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
@@ -21,7 +21,7 @@ pub(crate) fn describe(directory: &Path) -> String {
     )
 }
 
-/// What follows the colon behind `key` in a file of /proc.
+/// The value after `key` and a colon in a file of /proc.
 fn value(path: &str, key: &str) -> Option<String> {
     let text = fs::read_to_string(path).ok()?;
     let line = text.lines().find(|line| line.starts_with(key))?;

@@ -44,7 +44,7 @@ struct Arguments {
     command: Command,
 }
 
-/// One subcommand each.
+/// The subcommands.
 #[derive(Subcommand)]
 enum Command {
     /// Compare Zoolog with Apache ZooKeeper, Apache Kafka, etcd and Nisshi

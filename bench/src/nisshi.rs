@@ -1,8 +1,8 @@
-//! Nisshi beside the broker: workloads of Kafka clients on one node, with Nisshi in Kafka's place.
+//! The comparison with Nisshi: single-node Kafka workloads, with Nisshi in place of Kafka.
 //!
-//! It runs as it does without settings, with its records in memory. Its brokers share a store instead of copying, so it has no part in
-//! workloads of three nodes. Nor has it in `tail`: behind several producers it hands out a batch before an earlier one is stored, and our
-//! consumer stops at the gap.
+//! It runs with its defaults, which keep records in memory. Its brokers share a store instead of replicating, so it is excluded
+//! from three-node workloads. It is also excluded from `tail`: with several producers it returns a batch before an earlier one is
+//! stored, and our consumer stops at the gap.
 use super::kafka;
 use super::server::Kind;
 use super::workload::Workload;
@@ -20,7 +20,7 @@ const SHARED: [&str; 9] = [
     "memory/idle",
 ];
 
-/// All of them; the short run has none.
+/// All workloads; a quick run has none.
 pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     kafka::workloads(false).into_iter().filter(|_| !quick).filter_map(beside_nisshi).collect()
 }

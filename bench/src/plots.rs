@@ -28,7 +28,7 @@ const GOAL: RGBColor = RGBColor(200, 50, 50);
 pub(crate) const INK: RGBColor = RGBColor(40, 40, 40);
 pub(crate) const GRID: RGBColor = RGBColor(225, 225, 225);
 const WIDTH: i32 = 960;
-/// For the labels, and for the numbers behind the bars.
+/// The margins for the labels, and for the numbers after the bars.
 const LEFT: i32 = 420;
 const RIGHT: i32 = 90;
 const TOP: i32 = 64;
@@ -54,7 +54,7 @@ struct Row {
 enum Form {
     /// Ours and the peer's value, from the left.
     Pairs,
-    /// How many times better ours is: to the right of 1 if it is, to the left if it is worse.
+    /// The factor by which Zoolog is better: to the right of 1 if it is better, to the left if it is worse.
     Advantages,
 }
 
@@ -108,7 +108,7 @@ fn rows(store: &Store, figures: &[&str]) -> Vec<Row> {
     rows
 }
 
-/// Where values are: powers of ten are at equal distances.
+/// A logarithmic scale.
 struct Scale {
     low: f64,
     high: f64,

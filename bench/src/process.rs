@@ -1,4 +1,4 @@
-//! One server process under measurement: its processor time and memory from /proc, and how it ends.
+//! One server process under measurement: its CPU time and memory from /proc, and its termination.
 use anyhow::{Context as _, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 use std::fs::{self, File, OpenOptions};
@@ -14,7 +14,7 @@ pub(crate) struct Usage {
     pub(crate) cpu: Duration,
     /// Bytes resident now.
     pub(crate) rss: u64,
-    /// The most bytes that were resident so far.
+    /// The peak resident bytes.
     pub(crate) rss_peak: u64,
 }
 
@@ -26,13 +26,13 @@ impl AddAssign for Usage {
     }
 }
 
-/// A running process, ended when dropped.
+/// A running process, killed on drop.
 pub(crate) struct Process {
     child: Child,
 }
 
 impl Process {
-    /// Starts it with its output at the end of a file.
+    /// Starts the process, with its output appended to a file.
     pub(crate) fn spawn(command: &mut Command, output: &Path) -> Result<Process> {
         let file: File = OpenOptions::new()
             .create(true)
@@ -44,7 +44,7 @@ impl Process {
         Ok(Process { child })
     }
 
-    /// The number that the system knows it by.
+    /// The process ID.
     pub(crate) fn id(&self) -> u32 {
         self.child.id()
     }
@@ -89,7 +89,7 @@ impl Drop for Process {
     }
 }
 
-/// Processor time of this process, the load generator.
+/// The CPU time of this process, the load generator.
 pub(crate) fn own_cpu() -> Result<Duration> {
     cpu(std::process::id())
 }

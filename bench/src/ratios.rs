@@ -4,7 +4,7 @@ use crate::store::{Store, Turns};
 use crate::tables::distinct;
 use crate::workload::{Goal, Workload};
 
-/// One figure of one workload over all turns.
+/// One figure of one workload over all runs.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Comparison {
     pub(crate) figure: String,
@@ -65,7 +65,7 @@ pub(crate) fn compare(turns: &Turns, goals: &[Goal]) -> Vec<Comparison> {
     comparisons
 }
 
-/// A figure in every turn that has it.
+/// A figure's value in every run that has it.
 fn values(turns: &[Vec<Figure>], name: &str) -> Vec<f64> {
     turns.iter().flatten().filter(|figure| figure.name == name).map(|figure| figure.value).collect()
 }
@@ -83,7 +83,7 @@ impl GoalResult<'_> {
         self.share() >= 1.0
     }
 
-    /// How much of the goal is reached: 1 is all.
+    /// The fraction of the goal that is reached; 1 means that it is met.
     pub(crate) fn share(&self) -> f64 {
         self.better.advantage(self.ratio.median) / self.wanted()
     }

@@ -1,4 +1,4 @@
-//! When a node serves: it gives a ZooKeeper client a session, and tells a Kafka client of all brokers; etcd takes a write.
+//! Readiness checks: a node grants a ZooKeeper session and lists all brokers in its metadata; etcd accepts a write.
 use super::etcd::gateway;
 use super::server::{Cluster, Kind};
 use super::zk::session::Session;

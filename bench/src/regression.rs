@@ -1,6 +1,6 @@
-//! What a change of ours is worth: the same workloads, turn by turn, with an earlier build in the peer's place.
+//! Measures the effect of a change: the same workloads in alternating runs, with an earlier build in place of the peer.
 //!
-//! Invariant: nothing of it is kept; the ratios belong into the message of the commit.
+//! Invariant: no results are stored; the ratios belong in the commit message.
 use super::ratios::compare;
 use super::runner::Runner;
 use super::server::Context;
@@ -40,7 +40,7 @@ mod tests {
     use crate::figures::Figure;
 
     #[test]
-    fn a_line_has_both_figures_and_the_ratios_of_the_turns() {
+    fn a_line_has_both_figures_and_the_ratios_of_the_runs() {
         let turns = |values: [f64; 2]| values.map(|value| vec![Figure::higher("speed", value)]).to_vec();
         let turns = Turns { ours: turns([300.0, 500.0]), theirs: turns([200.0, 200.0]) };
         assert_eq!(lines("zk/a", &turns), "zk/a, speed: 200 before, 400 now, 2.00 (1.50 - 2.50)\n");

@@ -1,8 +1,8 @@
-//! Runs workloads turn by turn: ours, the peer's, ours, the peer's.
+//! Runs workloads, alternating between Zoolog and the peer.
 //!
-//! Workloads that follow each other and want the same warm clusters share them. Both sides are warmed up by the workload itself before
-//! its turns count, a peer in Java for longer, because its code is compiled while it runs. A workload that fails is reported and left out;
-//! the clusters that it may have spoiled are not used again.
+//! Consecutive workloads that need the same warm clusters share them. Both sides are warmed up by the workload itself before
+//! measurement, a JVM peer for longer because of JIT compilation. A workload that fails is reported and omitted, and its clusters
+//! are not reused.
 use super::figures::{Figure, PER_CPU_SECOND, PER_SECOND};
 use super::server::{Cluster, Context, Kind, Variant};
 use super::store::{Store, Turns};
@@ -10,25 +10,25 @@ use super::workload::{Plan, State, Workload};
 use anyhow::{Context as _, Result};
 use std::time::Duration;
 
-/// Background work of the last turn (a snapshot, a collection of garbage) shouldn't count for the next.
+/// Background work of the previous run (a snapshot, garbage collection) shouldn't count towards the next.
 pub(crate) const SETTLE: Duration = Duration::from_millis(100);
 
-/// A peer that does better by more than this from one turn to the next isn't warm.
+/// A peer that improves by more than this factor from one run to the next is not warm yet.
 const STILL_RISING: f64 = 1.1;
-/// So many turns in a row must not rise: one may have been held up, and slow rises add up only over several.
+/// This many consecutive runs must show no improvement: one may have been delayed, and slow improvements only show over several.
 const LEVEL_TURNS: usize = 2;
-/// After this a peer counts as warm in any case. Turns with thousands of partitions take so long that few of them are enough.
+/// The maximum warm-up time of a peer. Runs with thousands of partitions are so long that a few suffice.
 const WARM_UP_MAX_US: u64 = 60_000_000;
 
-/// How long things take.
+/// The durations of runs and warm-ups.
 pub(crate) struct Lengths {
     pub(crate) turn: Duration,
-    /// The peer's warm-up by the first workload of a cluster, for each of its nodes, and by the later ones.
+    /// The peer's warm-up time per node for the first workload on a cluster, and for later workloads.
     peer_first: Duration,
     peer_later: Duration,
-    /// How many more turns the peer may take to become warm.
+    /// How many additional warm-up runs the peer may get.
     peer_again: usize,
-    /// The warm-up of ours.
+    /// Zoolog's warm-up time.
     pub(crate) ours: Duration,
 }
 
@@ -47,11 +47,11 @@ const QUICK: Lengths = Lengths {
     ours: Duration::from_millis(500),
 };
 
-/// What is shared out in a short run. It is to take less than ten minutes on slow machines, too, and some workloads need more than their
-/// share for a single turn.
+/// The time budget of a quick run. It should take less than ten minutes even on slow hosts, and some workloads exceed their share
+/// in a single run.
 const QUICK_LIMIT_US: u64 = 6 * 60 * 1_000_000;
 
-/// The time of a short run, shared out among its workloads: who is behind it takes one turn only.
+/// Divides the time budget of a quick run among its workloads. A workload that is behind schedule gets only one run.
 struct Schedule {
     begun_us: u64,
     share_us: u64,
@@ -87,7 +87,7 @@ impl Pair {
     }
 }
 
-/// Operations per second of processor time, of workloads that have such a figure.
+/// Operations per second of CPU time, for workloads that have such a figure.
 fn throughput(figures: &[Figure]) -> Option<f64> {
     figures.iter().find(|figure| figure.name == PER_CPU_SECOND).map(|figure| figure.value)
 }
@@ -103,22 +103,22 @@ fn key(workload: &Workload) -> (Kind, usize, Variant) {
     (workload.peer, workload.nodes, workload.variant)
 }
 
-/// Whom ours is compared with, and where its program is.
+/// The system that Zoolog is compared with, and the location of its binary.
 type Peer<'a> = (&'a Context, Kind);
 
 /// Runs workloads.
 pub(crate) struct Runner<'a> {
     context: &'a Context,
-    /// An earlier build of ours, which stands for every peer.
+    /// An earlier Zoolog build, which replaces every peer.
     earlier: Option<&'a Context>,
-    /// Of a short run.
+    /// Present in a quick run.
     schedule: Option<Schedule>,
     pair: Option<Pair>,
     turns: usize,
 }
 
 impl<'a> Runner<'a> {
-    /// For a full run, or a short one of so many workloads.
+    /// For a full run, or a quick run of this many workloads.
     pub(crate) fn new(context: &'a Context, quick: Option<usize>) -> Runner<'a> {
         let schedule = quick.map(|workloads| Schedule::new(crate::now_us(&context.clock), workloads));
         Runner { context, earlier: None, schedule, pair: None, turns: 0 }
@@ -138,7 +138,7 @@ impl<'a> Runner<'a> {
         if self.schedule.is_some() { &QUICK } else { &FULL }
     }
 
-    /// Whether a workload that has had so many turns gets another one.
+    /// Whether a workload that has had `turns` runs gets another one.
     fn goes_on(&self, workload: &Workload, turns: usize) -> bool {
         let now = crate::now_us(&self.context.clock);
         let is_behind = self.schedule.as_ref().is_some_and(|schedule| schedule.is_behind(now));
@@ -161,7 +161,7 @@ impl<'a> Runner<'a> {
 
     fn warm(&mut self, workload: &Workload, rate: Option<f64>, turns: &mut Turns) -> Result<()> {
         let lengths = self.lengths();
-        // The pair comes back only after a success.
+        // The pair is only put back after a success.
         let pair = self.pair.take().filter(|pair| pair.key == key(workload));
         let mut pair = match pair {
             Some(pair) => pair,
@@ -171,7 +171,8 @@ impl<'a> Runner<'a> {
         if let Some(theirs) = pair.theirs.as_mut().filter(|theirs| !theirs.kind().uses_jit()) {
             self.warm_up(workload, theirs, lengths.ours, rate).context("warming up the peer")?;
         } else if let Some(theirs) = &mut pair.theirs {
-            // The nodes share the processors, and each has to compile its code. One turn as long as all would outlast sessions that are silent.
+            // The nodes share the CPUs, and each must JIT-compile its code. One run of the total length would outlast idle
+            // sessions.
             let (length, count) =
                 if pair.warmed { (lengths.peer_later, 1) } else { (lengths.peer_first, workload.nodes) };
             for _ in 1..count {
@@ -190,7 +191,7 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    /// Repeats the workload until the peer does hardly better than before: its code is compiled while it runs, the busiest parts several times.
+    /// Repeats the workload until the peer hardly improves. Its code is JIT-compiled, the hottest parts several times.
     fn warm_peer(
         &mut self,
         workload: &Workload,
@@ -199,9 +200,9 @@ impl<'a> Runner<'a> {
         rate: Option<f64>,
     ) -> Result<()> {
         let first = throughput(&self.warm_up(workload, theirs, length, rate)?);
-        // The first turn may have made a topic that serves the others, too.
+        // The first run may have created a topic that later runs reuse.
         let begun = crate::now_us(&self.context.clock);
-        // What has no rate can't be seen to rise, and may take minutes.
+        // Without a rate, improvement can't be detected, and a run may take minutes.
         let Some(mut best) = first else { return Ok(()) };
         let mut level = 0;
         for _ in 0..self.lengths().peer_again {
@@ -217,7 +218,7 @@ impl<'a> Runner<'a> {
     }
 
     fn fresh(&mut self, workload: &Workload, rate: Option<f64>, turns: &mut Turns) -> Result<()> {
-        // Other clusters would share memory and processors with those that are looked at.
+        // Other clusters would compete for memory and CPU with those being measured.
         self.pair = None;
         while self.goes_on(workload, turns.ours.len()) {
             turns.ours.push(self.fresh_turn(workload, (self.context, Kind::Zoolog), rate)?);
@@ -245,7 +246,8 @@ impl<'a> Runner<'a> {
         cluster: &mut Cluster,
         rate: Option<f64>,
     ) -> Result<Vec<Figure>> {
-        // What the last turn left to the system to write would be written in this one, and its server would pay for the other's files.
+        // Otherwise the previous run's dirty pages would be written during this run, and one server would pay for the other's
+        // files.
         rustix::fs::sync();
         std::thread::sleep(SETTLE);
         let figures = self.run(workload, cluster, self.lengths().turn, rate, false)?;

@@ -15,19 +15,19 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 
-/// Ports below those that the system gives to connections, so that none of ten thousand of them takes a port that a node will want.
+/// Ports below the ephemeral range, so that none of ten thousand connections takes a port that a node will need.
 const PORT_FIRST: u16 = 20_000;
 const PORT_LAST: u16 = 32_000;
 /// The end of a node's output that an error shows.
 const OUTPUT_SHOWN: usize = 3_000;
-/// Between two attempts of a client that waits for a server, and for how long it tries.
+/// The retry interval and the timeout of a client that waits for a server.
 const PAUSE: Duration = Duration::from_millis(1);
 const TIMEOUT_US: u64 = 120_000_000;
 
 /// Which server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
-    /// Ours.
+    /// Zoolog.
     Zoolog,
     /// Apache ZooKeeper.
     ZooKeeper,
@@ -42,7 +42,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// What its makers call it.
+    /// The product name.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Kind::Zoolog => "Zoolog",
@@ -54,7 +54,7 @@ impl Kind {
         }
     }
 
-    /// Whether its code is compiled while it runs, so that it needs a long warm-up.
+    /// Whether it is JIT-compiled, so that it needs a long warm-up.
     pub(crate) const fn uses_jit(self) -> bool {
         matches!(self, Kind::ZooKeeper | Kind::Kafka | Kind::ZooKeeperAndKafka)
     }
@@ -71,7 +71,7 @@ pub(crate) struct Variant {
     pub(crate) schema_registry: bool,
 }
 
-/// Where everything is.
+/// The paths and resources of a benchmark session.
 #[derive(Clone, Debug)]
 pub(crate) struct Context {
     /// The checkout.
@@ -80,9 +80,9 @@ pub(crate) struct Context {
     pub(crate) binary: PathBuf,
     /// The directory with a directory of jars for each of Apache's servers.
     pub(crate) jars: PathBuf,
-    /// The program of bench/etcd, where Go could build it.
+    /// The binary of bench/etcd, if Go could build it.
     pub(crate) etcd: Option<PathBuf>,
-    /// Nisshi's program, if it was built.
+    /// Nisshi's binary, if it was built.
     pub(crate) nisshi: Option<PathBuf>,
     /// A Python with the client libraries of compat/requirements.txt.
     pub(crate) python: PathBuf,
@@ -92,7 +92,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// The program of bench/etcd.
+    /// The binary of bench/etcd.
     pub(crate) fn etcd(&self) -> Result<&Path> {
         self.etcd.as_deref().context("etcd is not built; install Go")
     }
@@ -104,7 +104,7 @@ pub(crate) struct Cluster {
     /// The ZooKeeper ensemble of [`Kind::ZooKeeperAndKafka`], whose `nodes` are the Kafka brokers.
     ensemble: Option<Box<Cluster>>,
     launch: Launch,
-    /// What the nodes that were killed had used.
+    /// The CPU time of nodes that were killed.
     ended: Duration,
     spawned_us: u64,
     _directory: TempDir,
@@ -204,17 +204,17 @@ impl Cluster {
         self.spawned_us
     }
 
-    /// Where ZooKeeper clients connect, by node; nobody listens there in a Kafka cluster.
+    /// The ZooKeeper client address of each node. Unused in a Kafka cluster.
     pub(crate) fn zookeeper(&self) -> &[SocketAddr] {
         &self.ensemble.as_deref().unwrap_or(self).launch.layout.zookeeper
     }
 
-    /// Where Kafka clients connect, by node (the number of node `i` is `i + 1`); nobody listens there in a ZooKeeper ensemble.
+    /// The Kafka client address of each node (node `i` has the ID `i + 1`). Unused in a ZooKeeper ensemble.
     pub(crate) fn kafka(&self) -> &[SocketAddr] {
         &self.launch.layout.kafka
     }
 
-    /// Where the load connects to a node with TLS, and what it is shown there; none if it connects without.
+    /// A node's TLS address and certificate; `None` if the load uses plaintext.
     pub(crate) fn secured(&self, node: usize) -> Option<(SocketAddr, &Certificate)> {
         Some((self.launch.layout.secured[node], self.launch.certificate.as_ref()?))
     }
@@ -234,7 +234,7 @@ impl Cluster {
         self.nodes.iter_mut().flatten().try_for_each(Process::check)
     }
 
-    /// Tries until it works; what it returned, and the milliseconds since `begun_us`.
+    /// Retries until success. Returns the result and the milliseconds since `begun_us`.
     pub(crate) fn until<T>(
         &mut self,
         begun_us: u64,
@@ -257,7 +257,7 @@ impl Cluster {
         self.nodes.iter().flatten().map(Process::id)
     }
 
-    /// What all nodes have used: processor time also of those that are gone, memory of those that run.
+    /// The resource usage of all nodes: CPU time including killed nodes, and the memory of running ones.
     pub(crate) fn usage(&self) -> Result<Usage> {
         let mut sum = Usage { cpu: self.ended, ..Usage::default() };
         for process in self.nodes.iter().flatten() {
@@ -266,7 +266,7 @@ impl Cluster {
         Ok(sum)
     }
 
-    /// Kills a node at once; the system closes its connections.
+    /// Kills a node immediately. The kernel closes its connections.
     pub(crate) fn kill(&mut self, node: usize) -> Result<()> {
         self.stop(node, Signal::KILL)
     }
@@ -299,11 +299,11 @@ impl Cluster {
     }
 }
 
-/// A port of this machine that nobody listens on. Ports are handed out once, round and round.
+/// A free local port. Ports are allocated in rotation.
 fn free_address() -> Result<SocketAddr> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let span = PORT_LAST - PORT_FIRST;
-    // Two benches on one machine rarely begin at the same place.
+    // Two benchmarks on one host rarely start at the same port.
     let begin = (std::process::id() % u32::from(span)) as u16;
     for _ in 0..span {
         let offset = NEXT.fetch_add(1, Ordering::Relaxed).wrapping_add(begin) % span;

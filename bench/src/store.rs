@@ -65,7 +65,7 @@ impl Store {
         self.records.iter().find(|record| record.name == name)
     }
 
-    /// The median of a figure over the peer's turns.
+    /// The median of a figure over the peer's runs.
     pub(crate) fn peer_median(&self, name: &str, figure: &str) -> Option<f64> {
         self.get(name)?.comparison(figure)?.theirs
     }

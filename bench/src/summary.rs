@@ -177,7 +177,7 @@ fn peers_ahead(store: &Store) -> String {
     format!("Apache's servers are ahead in these workloads:\n\n{lines}")
 }
 
-/// A value as people say it.
+/// Formats a value with a readable unit.
 fn with_unit(figure: &str, value: f64) -> String {
     match figure {
         _ if figure.ends_with(" us") && value < 1_000.0 => format!("{} µs", number(value)),
@@ -196,7 +196,7 @@ mod tests {
     use crate::store::{Record, Setup, Turns};
 
     #[test]
-    fn a_section_is_replaced_and_says_where_the_peer_is_ahead() {
+    fn a_section_is_replaced_and_reports_where_the_peer_is_ahead() {
         let (what, name, figure) = HEADLINE[0];
         let workload = Workload::new(name, Kind::Kafka, 3, |_, _| Ok(Vec::new()));
         let [ours, theirs] = [100.0, 200.0].map(|rate| vec![vec![Figure::higher(figure, rate)]]);

@@ -1,6 +1,7 @@
-//! TLS 1.3 between the load and a cluster: one certificate for all nodes, and the client's side of a connection that doesn't block.
+//! TLS 1.3 between the load generator and a cluster: one certificate for all nodes, and the client side of a non-blocking
+//! connection.
 //!
-//! Invariant: every server is spoken to with the same cipher, the one that Java's clients ask for first.
+//! Invariant: every server uses the same cipher suite, the one that Java clients prefer.
 use anyhow::{Context as _, Result};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::{cipher_suite, default_provider};
@@ -13,7 +14,7 @@ use std::sync::Arc;
 /// How much of the socket is read at once.
 const READ_BYTES: usize = 256 << 10;
 
-/// What the nodes of a cluster show, and who believes it.
+/// The certificate of a cluster's nodes, and a client configuration that trusts it.
 #[derive(Debug)]
 pub(crate) struct Certificate {
     /// The key and the certificate, as PEM.
@@ -22,7 +23,7 @@ pub(crate) struct Certificate {
 }
 
 impl Certificate {
-    /// Makes one for this machine.
+    /// Creates a certificate for this host.
     pub(crate) fn make(directory: &Path) -> Result<Certificate> {
         let made = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()])?;
         let file = directory.join("node.pem");
@@ -41,7 +42,7 @@ impl Certificate {
         Ok(Certificate { file, client: Arc::new(client) })
     }
 
-    /// Shakes hands over a socket that still blocks.
+    /// Performs the handshake while the socket is still blocking.
     pub(crate) fn greet(&self, socket: &mut TcpStream) -> Result<Session> {
         let mut connection = ClientConnection::new(self.client.clone(), Ipv4Addr::LOCALHOST.into())?;
         while connection.is_handshaking() || connection.wants_write() {
@@ -58,7 +59,7 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Takes the beginning of `bytes` once all earlier ones have gone; how many.
+    /// Accepts a prefix of `bytes` once all earlier data is sent, and returns its length.
     pub(crate) fn write(&mut self, socket: &mut TcpStream, bytes: &[u8]) -> io::Result<usize> {
         if !self.send(socket)? {
             return Err(ErrorKind::WouldBlock.into());
@@ -66,7 +67,7 @@ impl Session {
         self.connection.writer().write(bytes)
     }
 
-    /// Sends what the socket takes; whether that was all.
+    /// Sends as much as the socket accepts. Returns whether everything was sent.
     pub(crate) fn send(&mut self, socket: &mut TcpStream) -> io::Result<bool> {
         while self.connection.wants_write() {
             match self.connection.write_tls(socket) {
@@ -77,7 +78,8 @@ impl Session {
         Ok(true)
     }
 
-    /// Reads the socket once and puts all that it says into `inbox` from `end` on, which moves; how many bytes the socket had.
+    /// Reads from the socket once, and decrypts into `inbox` at `end`, which it advances. Returns the number of bytes read from
+    /// the socket.
     pub(crate) fn read(
         &mut self,
         socket: &mut TcpStream,

@@ -1,36 +1,36 @@
-//! A workload: a name, the cluster that it wants, and the function that drives one cluster and returns figures.
+//! A workload: a name, the cluster that it needs, and the function that drives one cluster and returns figures.
 //!
-//! The same function runs against ours and against the peer's cluster, turn by turn; it must leave the cluster fit for the next turn
-//! (unless the workload asks for a fresh cluster per turn), and must fail if an answer is not what it should be.
+//! The same function runs alternately against Zoolog and the peer. It must leave the cluster usable for the next run, unless the
+//! workload uses a fresh cluster per run, and must fail on any incorrect response.
 use super::figures::Figure;
 use super::server::{Cluster, Kind, Variant};
 use anyhow::Result;
 use std::time::Duration;
 
-/// Turns of each side, unless the workload says otherwise.
+/// The default number of runs per side.
 pub(crate) const ROUNDS: usize = 5;
 
-/// What a workload is told of the run.
+/// The parameters of one run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
     /// How long to measure, for workloads whose length can be chosen.
     pub(crate) seconds: Duration,
     /// Operations per second of an open loop: half of what the peer reached in the workload that `half_of` names.
     pub(crate) rate: Option<f64>,
-    /// Different in every turn on a cluster, warm-ups included, so that names made of it are new.
+    /// Unique for each run on a cluster, including warm-ups, so that names derived from it are new.
     pub(crate) turn: usize,
     /// Whether the figures are discarded, so that baselines can be skipped.
     pub(crate) is_warm_up: bool,
 }
 
-/// In which state a workload wants its cluster.
+/// The state in which a workload needs its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
     /// Running and warmed up by the same workload; shared with other workloads.
     Warm,
-    /// Started anew for each turn, and ready.
+    /// Newly started for each run, and ready.
     Fresh,
-    /// Prepared for each turn and not started: the workload calls [`Cluster::spawn`] itself.
+    /// Prepared for each run but not started: the workload calls [`Cluster::spawn`] itself.
     Prepared,
 }
 
@@ -43,9 +43,9 @@ pub(crate) struct Goal {
     pub(crate) row: &'static str,
     /// The name of the figure.
     pub(crate) figure: &'static str,
-    /// At least this for a figure of which more is better, at most this for the others.
+    /// The minimum ratio for a figure where higher is better, and the maximum for the others.
     pub(crate) ratio: f64,
-    /// What the figure is compared with in the peer's place.
+    /// What the figure is compared with instead of the peer.
     pub(crate) baseline: Option<Baseline>,
 }
 
@@ -57,35 +57,35 @@ impl Goal {
     }
 }
 
-/// What no server is expected to beat. Our turns bring it along as one more figure.
+/// A limit that no server is expected to beat. Zoolog's runs report it as an additional figure.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Baseline {
-    /// What the report calls it.
+    /// Its name in the report.
     pub(crate) name: &'static str,
     pub(crate) figure: &'static str,
 }
 
-/// Drives one cluster for one turn.
+/// Drives one cluster for one run.
 pub(crate) type Run = Box<dyn Fn(&mut Cluster, &Plan) -> Result<Vec<Figure>>>;
 
 /// One workload.
 pub(crate) struct Workload {
     /// Such as `zk/create/100B/32x32/1node`; the parts before the second `/` are its group in the report.
     pub(crate) name: String,
-    /// Whom ours is compared with; [`Kind::Zoolog`] if nobody else can do it.
+    /// The system that Zoolog is compared with; [`Kind::Zoolog`] if no other supports the workload.
     pub(crate) peer: Kind,
     pub(crate) nodes: usize,
     pub(crate) variant: Variant,
     pub(crate) state: State,
     pub(crate) rounds: usize,
-    /// The workload half of whose rate ([`super::figures::PER_SECOND`], the peer's) is the rate of this one.
+    /// This workload runs at half of the rate ([`super::figures::PER_SECOND`]) that the peer reached in the named one.
     pub(crate) half_of: Option<String>,
     pub(crate) goals: Vec<Goal>,
     pub(crate) run: Run,
 }
 
 impl Workload {
-    /// A workload on warm clusters with default settings, [`ROUNDS`] turns each.
+    /// A workload on warm clusters with default settings, with [`ROUNDS`] runs per side.
     pub(crate) fn new(
         name: impl Into<String>,
         peer: Kind,

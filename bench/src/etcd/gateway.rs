@@ -1,4 +1,4 @@
-//! Single questions to etcd, through the JSON gateway that it serves beside gRPC.
+//! Individual requests to etcd, through the JSON gateway that it serves alongside gRPC.
 use anyhow::{Context as _, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
@@ -6,9 +6,10 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// For what may have to walk all keys.
+/// For requests that may scan all keys.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// etcd drops a write that reaches a dead leader, and lets its client wait for seconds. A client that tries again soon sees its best.
+/// etcd drops a write that is sent to a dead leader, and lets its client wait for seconds. A short timeout with retries gives its
+/// best result.
 const WRITE_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Writes one key.
@@ -19,13 +20,13 @@ pub(crate) fn put(address: SocketAddr) -> Result<()> {
 
 /// How many keys a node has below a root.
 pub(super) fn count(address: SocketAddr, root: &str) -> Result<usize> {
-    // A zero follows the slash.
+    // The digit 0 is the character after the slash.
     let [key, end] = ['/', '0'].map(|behind| BASE64_STANDARD.encode(format!("{root}{behind}")));
     let request = json!({ "key": key, "range_end": end, "count_only": true });
     Ok(ask(address, "kv/range", &request, TIMEOUT)?["count"].as_str().unwrap_or("0").parse()?)
 }
 
-/// Whether a node says that it leads.
+/// Whether a node reports itself as the leader.
 pub(super) fn leads(address: SocketAddr) -> Result<bool> {
     let status = ask(address, "maintenance/status", &json!({}), TIMEOUT)?;
     Ok(status["leader"] == status["header"]["member_id"])

@@ -1,4 +1,4 @@
-//! A load of etcd's own Go client, which bench/etcd runs in a process of its own and checks every answer of.
+//! Load from etcd's own Go client. bench/etcd runs it in a separate process and checks every response.
 use crate::figures::{Figure, P50_US, P99_US, P999_US, PER_CPU_SECOND, PER_SECOND};
 use crate::server::Cluster;
 use crate::workload::Plan;
@@ -12,11 +12,11 @@ use std::process::{Command, Stdio};
 pub(super) struct Load {
     operation: &'static str,
     connections: usize,
-    /// Requests on their way on each connection.
+    /// In-flight requests per connection.
     window: usize,
 }
 
-/// What they were answered.
+/// The results of a load.
 #[derive(Debug, Deserialize)]
 pub(super) struct Outcome {
     pub(super) operations: f64,
@@ -24,31 +24,31 @@ pub(super) struct Outcome {
     p50_us: f64,
     p99_us: f64,
     p999_us: f64,
-    /// The servers' processor time meanwhile.
+    /// The servers' CPU time during the load.
     #[serde(skip)]
     cpu_seconds: f64,
 }
 
-/// When a load ends, and what it leaves.
+/// When a load ends, and what data it leaves.
 pub(super) enum End<'a> {
-    /// After the time of a turn, with its keys removed.
+    /// After the duration of a run, with its keys removed.
     Turn(&'a Plan),
-    /// After so many requests, with its keys below this root.
+    /// After this many requests, with its keys left under this root.
     Filled(&'a str, usize),
 }
 
 impl Load {
-    /// The load that keeps a server busy.
+    /// The load that saturates a server.
     pub(super) fn busy(operation: &'static str) -> Load {
         Load { operation, connections: 32, window: 32 }
     }
 
-    /// Clients that wait for every answer.
+    /// Synchronous clients, with one request in flight each.
     pub(super) fn patient(operation: &'static str, connections: usize) -> Load {
         Load { operation, connections, window: 1 }
     }
 
-    /// One turn.
+    /// One benchmark run.
     pub(super) fn turn(self, cluster: &Cluster, plan: &Plan) -> Result<Vec<Figure>> {
         let outcome = self.run(cluster, &End::Turn(plan))?;
         Ok(vec![
@@ -60,14 +60,14 @@ impl Load {
         ])
     }
 
-    /// Runs it to its end.
+    /// Runs the load to completion.
     pub(super) fn run(self, cluster: &Cluster, end: &End<'_>) -> Result<Outcome> {
         let mut command = self.command(cluster, end)?;
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("starting etcd's client")?;
         let pipes = child.stdin.take().zip(child.stdout.take()).context("the pipes of etcd's client");
         let outcome = pipes.and_then(|(told, said)| converse(cluster, end, told, BufReader::new(said)));
-        // It ends when its input does.
+        // It exits when its standard input is closed.
         let status = child.wait()?;
         ensure!(status.success(), "etcd's client ended with {status}");
         outcome
@@ -91,7 +91,7 @@ impl Load {
 /// Waits until the client is ready, lets it work, and then lets it clean up.
 fn converse(cluster: &Cluster, end: &End<'_>, mut told: impl Write, said: impl BufRead) -> Result<Outcome> {
     let mut lines = said.lines();
-    let mut next = || lines.next().context("etcd's client says no more")?.map_err(anyhow::Error::from);
+    let mut next = || lines.next().context("etcd's client closed its output")?.map_err(anyhow::Error::from);
     ensure!(next()? == "ready", "etcd's client is not ready");
     let before = cluster.usage()?.cpu;
     writeln!(told, "work")?;

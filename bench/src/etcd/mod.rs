@@ -1,6 +1,6 @@
-//! etcd beside the coordination side: ours does a workload of ZooKeeper clients, and etcd what its users would do instead.
+//! The comparison with etcd: Zoolog runs a ZooKeeper workload, and etcd the equivalent that its users would choose.
 //!
-//! `load` drives etcd's own client, `gateway` asks single questions over HTTP, `life` starts and kills.
+//! `load` drives etcd's own client, `gateway` sends individual requests over HTTP, and `recovery` starts and kills nodes.
 pub(crate) mod gateway;
 mod load;
 mod recovery;
@@ -12,10 +12,10 @@ use super::zk;
 use anyhow::Result;
 use load::Load;
 
-/// What etcd does in a turn.
+/// One benchmark run against etcd.
 type Run = fn(&mut Cluster, &Plan) -> Result<Vec<Figure>>;
 
-/// Workloads of ZooKeeper clients, by their names behind `zk/`, with what etcd does for them; of one node and of three.
+/// ZooKeeper workloads, by their names after `zk/`, with their etcd equivalents; for one node and for three.
 const COUNTERPARTS: [(&str, Run); 9] = [
     ("create/100B/32x32/", |cluster, plan| Load::busy("create").turn(cluster, plan)),
     ("set/100B/32x32/", |cluster, plan| Load::busy("set").turn(cluster, plan)),
@@ -30,7 +30,7 @@ const COUNTERPARTS: [(&str, Run); 9] = [
     ("recovery/3nodes", recovery::recovery),
 ];
 
-/// All of them; the short run has none.
+/// All workloads; a quick run has none.
 pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     zk::workloads(false).into_iter().filter(|_| !quick).filter_map(beside_etcd).collect()
 }

@@ -1,4 +1,4 @@
-//! etcd's life: its start, a start with a million keys, and how long clients wait when its leader is killed.
+//! etcd's startup time, empty and with a million keys, and its failover time when the leader is killed.
 use super::gateway;
 use super::load::{End, Load};
 use crate::figures::{Figure, PER_SECOND, TOOK_MS};
@@ -17,7 +17,7 @@ pub(super) fn start(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> 
     Ok(vec![Figure::lower(TOOK_MS, took)])
 }
 
-/// Memory with many keys, and the start after a kill with them.
+/// Memory use with many keys, and the restart time after a kill.
 pub(super) fn million(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     let outcome = Load::busy("create10").run(cluster, &End::Filled(ROOT, ZNODES / MULTI_OPS))?;
     std::thread::sleep(REST);
@@ -36,7 +36,7 @@ pub(super) fn million(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>
 pub(super) fn recovery(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     let mut survivors = cluster.zookeeper().to_vec();
     let leader = survivors.iter().position(|address| gateway::leads(*address).unwrap_or(false));
-    let leader = leader.context("no node says that it leads")?;
+    let leader = leader.context("no node reports itself as the leader")?;
     survivors.remove(leader);
     let killed = crate::now_us(cluster.clock());
     cluster.kill(leader)?;

@@ -1,6 +1,6 @@
-//! A blocking connection that asks one request at a time, in the newest version that both sides have.
+//! A blocking connection that sends one request at a time, in the latest version that both sides support.
 //!
-//! It is for everything but the load itself: topics, groups, producer ids, and who leads what.
+//! It is for everything but the load itself: topics, groups, producer IDs and metadata.
 use anyhow::{Context, Result, ensure};
 use kafka_wire::messages::api_versions::{ApiVersionsRequest, ApiVersionsResponse};
 use kafka_wire::messages::incremental_alter_configs::{
@@ -12,15 +12,15 @@ use std::io::{BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// How long one answer may take. A server that is silent for longer has failed the run.
+/// The response timeout. A server that exceeds it has failed the run.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// Of ApiVersions: every server answers this one.
+/// The version of ApiVersions that every server supports.
 const API_VERSIONS: i16 = 3;
 const CLIENT_ID: &str = "bench";
-/// The largest answer to anything but a fetch.
+/// The maximum size of any response except a fetch.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-/// A connection and what the server said that it speaks.
+/// A connection and the API versions that the server supports.
 pub(super) struct Client {
     reader: BufReader<TcpStream>,
     theirs: HashMap<i16, Versions>,
@@ -28,12 +28,12 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Connects and asks for the versions.
+    /// Connects and requests the API versions.
     pub(super) fn open(address: SocketAddr) -> Result<Client> {
         Client::open_within(address, TIMEOUT)
     }
 
-    /// Connects for answers that may take `timeout` each.
+    /// Connects with a response timeout of `timeout`.
     pub(super) fn open_within(address: SocketAddr, timeout: Duration) -> Result<Client> {
         let stream = TcpStream::connect_timeout(&address, timeout)?;
         stream.set_nodelay(true)?;
@@ -53,7 +53,7 @@ impl Client {
         Ok(client)
     }
 
-    /// The newest version of a request that both sides have.
+    /// The latest version of a request that both sides support.
     pub(super) fn version<Q: Message>(&self, api: ApiKey) -> Result<i16> {
         let theirs = self.theirs.get(&api.key()).with_context(|| format!("the server has no {api:?}"))?;
         let version = theirs.max.min(Q::VERSIONS.max);
@@ -65,19 +65,19 @@ impl Client {
         Ok(version)
     }
 
-    /// Sends a request without waiting for its answer.
+    /// Sends a request without waiting for its response.
     pub(super) fn send<Q: Message>(&mut self, api: ApiKey, request: &Q) -> Result<()> {
         let version = self.version::<Q>(api)?;
         self.send_as(api, version, request)
     }
 
-    /// Waits for the answer to the oldest request without one, whose type was `Q`.
+    /// Waits for the response to the oldest outstanding request, whose type was `Q`.
     pub(super) fn receive<Q: Message, A: Message>(&mut self, api: ApiKey) -> Result<A> {
         let version = self.version::<Q>(api)?;
         self.receive_as(api, version)
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub(super) fn ask<Q: Message, A: Message>(&mut self, api: ApiKey, request: &Q) -> Result<A> {
         self.send(api, request)?;
         self.receive::<Q, A>(api)
@@ -125,7 +125,7 @@ impl Client {
     }
 }
 
-/// A request's frame in one piece of memory.
+/// A request's frame as one contiguous buffer.
 pub(super) fn frame<Q: Message>(
     api: ApiKey,
     version: i16,

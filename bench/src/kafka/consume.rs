@@ -1,6 +1,7 @@
-//! Consuming at full speed: from the beginning of what is there already (catch-up), or behind producers (tail), by one reader or several.
+//! Consumer throughput, with one or several readers: of existing data from the beginning (catch-up), or concurrently with
+//! producers (tail).
 //!
-//! A reader has a connection to every node that leads something, as Kafka's consumer.
+//! Like Kafka's consumer, a reader has a connection to every node that leads a partition.
 use super::ALL;
 use super::client::Client;
 use super::consumer::Consumer;
@@ -16,25 +17,25 @@ use crate::workload::Plan;
 use anyhow::{Context as _, Result, ensure};
 use std::time::Duration;
 
-/// How many of the same records the shortest program sends from a file.
+/// The baseline: the same records sent from a file by a minimal `sendfile` loop.
 pub(super) const SENDFILE_PER_CPU_SECOND: &str = "per CPU-second of bare sendfile";
-/// What is there to catch up with, on all nodes together.
+/// The size of the backlog for catch-up, summed over all nodes.
 const FILLED: u64 = 384 << 20;
 /// How far producers may be ahead of the slowest reader at the tail.
 const AHEAD_BYTES: u64 = 8 << 20;
-/// What all nodes together may write in one turn at the tail.
+/// The maximum bytes written in one tail run, summed over all nodes.
 const WRITTEN_MAX: u64 = 2 << 30;
 
 /// A load of consumers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Consume {
-    /// What writes.
+    /// The producers' load.
     pub(super) produce: Produce,
     pub(super) readers: usize,
 }
 
 impl Consume {
-    /// Readers that read what is there again and again. The first turn on a cluster writes it.
+    /// Readers that read the existing data repeatedly. The first run on a cluster writes it.
     pub(super) fn catch_up(&self, cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
         self.read_repeatedly(cluster, plan, false)
     }
@@ -79,7 +80,7 @@ impl Consume {
         Ok(figures)
     }
 
-    /// Writes what is there to catch up with.
+    /// Writes the backlog.
     pub(super) fn fill(
         &self,
         cluster: &Cluster,
@@ -87,13 +88,13 @@ impl Consume {
         template: &Template,
         bytes: u64,
     ) -> Result<()> {
-        // With acks=1 the followers would still copy while the readers are measured.
+        // With acks=1 the followers would still be replicating while the readers are measured.
         let filling = Produce { acks: ALL, ..self.produce };
         let mut filling = Traffic::new(filling.producers(cluster, topic, template)?, Vec::new());
         pump(cluster, &mut filling, &mut NoObserver, |traffic| traffic.bytes() < bytes)
     }
 
-    /// Readers that get everything while it is produced. Counted is what arrives at each of them.
+    /// Readers that consume everything while it is produced. Records are counted at each reader.
     pub(super) fn tail(&self, cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
         let topic = Topic::create(cluster, &format!("tail-{}", plan.turn), self.produce.partitions)?;
         let (mut traffic, ahead) = self.traffic(cluster, &topic)?;
@@ -106,7 +107,7 @@ impl Consume {
         Ok(figures)
     }
 
-    /// Everything for producers with readers, and how many records the producers may be ahead.
+    /// The connections of the producers and readers, and how many records the producers may be ahead.
     pub(super) fn traffic(&self, cluster: &Cluster, topic: &Topic) -> Result<(Traffic, u64)> {
         let template = Template::with_bytes(cluster.clock(), self.produce.payload, self.produce.batch_bytes)?;
         let producers = self.produce.producers(cluster, topic, &template)?;
@@ -149,7 +150,7 @@ impl Consume {
         }
     }
 
-    /// Records of the reader that has the fewest.
+    /// The record count of the slowest reader.
     fn slowest(&self, traffic: &Traffic) -> u64 {
         let per_reader = (traffic.consumers.len() / self.readers).max(1);
         let readers = traffic.consumers.chunks(per_reader);
@@ -176,7 +177,7 @@ impl Consume {
     }
 }
 
-/// Nobody watches.
+/// An observer that does nothing.
 pub(super) struct NoObserver;
 
 impl Observer for NoObserver {

@@ -1,6 +1,7 @@
 //! A consumer: one connection to one node, and a fetch session (KIP-227) over partitions that the node leads.
 //!
-//! Invariants: at most one fetch is on its way; batches arrive without a gap and each is the one that was produced, by size and count.
+//! Invariants: at most one fetch is in flight. Batches arrive without gaps, and each matches the produced one in size and record
+//! count.
 use super::client::{Client, frame};
 use super::cursor::Cursor;
 use super::link::Link;
@@ -11,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use kafka_wire::messages::fetch::{FetchPartition, FetchRequest, FetchTopic};
 use kafka_wire::{ApiKey, ErrorCode, Uuid};
 
-/// The first version whose topics have ids instead of names; the answers of older ones look different.
+/// The first version that identifies topics by ID. Older responses have a different layout.
 const FETCH_WITH_IDS: i16 = 13;
 /// The defaults of Kafka's consumer: `fetch.max.wait.ms`, `fetch.max.bytes`, `max.partition.fetch.bytes`.
 const MAX_WAIT_MS: i32 = 500;
@@ -26,7 +27,7 @@ const RECORD_COUNT_AT: usize = 57;
 /// A partition that is consumed.
 struct Position {
     offset: i64,
-    /// Whether the session has to be told of the offset.
+    /// Whether the offset has changed, so that the next fetch must include it.
     moved: bool,
     /// Whether this consumer reads the partition at all.
     wanted: bool,
@@ -52,7 +53,7 @@ pub(super) struct Consumer {
     written: usize,
     batch_bytes: usize,
     batch_records: usize,
-    /// Records of one pass over the partitions, after which it begins anew; what is left of this pass.
+    /// The records in one pass over the partitions, after which it restarts; and the records left in this pass.
     pass: Option<(u64, u64)>,
     /// Records that have arrived.
     pub(super) records: u64,
@@ -94,13 +95,13 @@ impl Consumer {
         })
     }
 
-    /// Lets it begin anew whenever it has read so many records, which are all that there are.
+    /// Makes it restart whenever it has read `records` records, which is all of them.
     pub(super) fn again_after(mut self, records: u64) -> Consumer {
         self.pass = Some((records, records));
         self
     }
 
-    /// Asks for what follows, and waits for it if there is nothing yet.
+    /// Sends the next fetch, which waits if there are no new records.
     pub(super) fn fetch(&mut self) -> Result<()> {
         let moved = self.positions.iter_mut().zip(0..).filter(|(position, _)| position.moved);
         let partitions: Vec<FetchPartition> = moved
@@ -130,14 +131,14 @@ impl Consumer {
         self.flush()
     }
 
-    /// Writes what is left of the fetch, as far as the socket takes it.
+    /// Writes as much of the pending fetch as the socket accepts.
     pub(super) fn flush(&mut self) -> Result<()> {
         self.written += self.link.write(&self.outbox[self.written..])?;
         Ok(())
     }
 
-    /// Reads what has arrived. Whether that was the end of an answer, so that the next fetch may go out; `seen` gets partition and base
-    /// offset of each batch.
+    /// Reads the available data. Returns whether a response is complete, so that the next fetch can be sent. `seen` gets the
+    /// partition and base offset of each batch.
     pub(super) fn receive(&mut self, mut seen: impl FnMut(usize, i64)) -> Result<bool> {
         self.link.fill()?;
         let Some(at) = self.link.next_answer()? else { return Ok(false) };
@@ -148,7 +149,7 @@ impl Consumer {
         let error = cursor.i16()?;
         ensure!(error == 0, "fetching: {:?}", ErrorCode(error));
         self.session = cursor.i32()?;
-        // A server that has no room for the session wants a whole fetch every time.
+        // A server that has no room for the session needs a full fetch every time.
         self.epoch = if self.session == 0 { 0 } else { self.epoch.checked_add(1).unwrap_or(1) };
         let expected = (self.batch_bytes, self.batch_records);
         let before = self.records;
@@ -158,7 +159,7 @@ impl Consumer {
             for _ in 0..cursor.length()? {
                 let (index, records) = partition(&mut cursor)?;
                 let position = self.positions.get_mut(index).filter(|position| position.wanted);
-                let position = position.context("a response for a partition that was not asked for")?;
+                let position = position.context("a response for a partition that was not requested")?;
                 let from = position.offset;
                 position.offset = advance(records, from, expected, |offset| seen(index, offset))?;
                 position.moved |= position.offset != from;
@@ -184,7 +185,7 @@ impl Consumer {
     }
 }
 
-/// One partition of an answer: its index and its records.
+/// Parses one partition of a response: its index and its records.
 fn partition<'a>(cursor: &mut Cursor<'a>) -> Result<(usize, &'a [u8])> {
     let (index, error) = (cursor.i32()?, cursor.i16()?);
     ensure!(error == 0, "fetching: {:?}", ErrorCode(error));
@@ -198,8 +199,8 @@ fn partition<'a>(cursor: &mut Cursor<'a>) -> Result<(usize, &'a [u8])> {
     Ok((usize::try_from(index)?, records))
 }
 
-/// Walks over whole batches from offset `next` on, all of one size and count, and answers the offset behind the last. An answer may end
-/// in the middle of a batch.
+/// Iterates over complete batches from offset `next`, all of one size and count, and returns the offset after the last. A
+/// response may end with a partial batch.
 fn advance(
     mut records: &[u8],
     mut next: i64,
@@ -239,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn gaps_and_foreign_batches_are_found_and_a_cut_batch_is_left() {
+    fn gaps_and_unexpected_batches_are_detected_and_a_partial_batch_is_ignored() {
         let mut seen = Vec::new();
         let two = [batch(10, 5, 80), batch(15, 5, 80)].concat();
         let end = advance(&[&two[..], &batch(20, 5, 80)[..70]].concat(), 10, (80, 5), |at| seen.push(at));

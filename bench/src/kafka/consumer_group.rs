@@ -1,7 +1,6 @@
-//! Rebalances of a group of the consumer protocol (KIP-848): from the moment at which a member comes or goes until every partition has its
-//! new owner.
+//! Rebalance time with the consumer protocol (KIP-848): from a member joining or leaving until every partition has its new owner.
 //!
-//! The members are driven at full speed: each sends its next heartbeat as soon as all have their answer to the last.
+//! The members are driven at full speed: each sends its next heartbeat as soon as all have the response to the previous one.
 use super::client::Client;
 use super::coordinator::{self, OF_GROUP, patiently};
 use super::group::{MEMBERS, REBALANCE_MS, REBALANCES_PER_CPU};
@@ -17,21 +16,21 @@ use kafka_wire::{ApiKey, ErrorCode, Str};
 
 const PARTITIONS: usize = 2 * MEMBERS;
 const REBALANCE_TIMEOUT_MS: i32 = 60_000;
-/// Rounds of heartbeats after which a group that has not settled never will.
+/// The rounds of heartbeats after which a group is considered unable to stabilize.
 const ROUNDS_MAX: usize = 10_000;
-/// The epochs by which a member comes and goes.
+/// The epochs with which a member joins and leaves.
 const JOIN: i32 = 0;
 const LEAVE: i32 = -1;
 
 /// A member with its connection.
 struct Member {
     client: Client,
-    /// Its next heartbeat, which names only what is new.
+    /// Its next heartbeat, which contains only changed fields.
     heartbeat: ConsumerGroupHeartbeatRequest,
     owned: usize,
 }
 
-/// One turn: a group forms, its last member goes and comes again and again, and all leave.
+/// One run: a group forms, its last member repeatedly leaves and rejoins, and all leave.
 pub(super) fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
     let (topic, _) = Topic::get_or_create(cluster, "assigned", PARTITIONS)?;
     let name: Str = format!("consumer-group-{}", plan.turn).into();
@@ -61,7 +60,7 @@ pub(super) fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
     ])
 }
 
-/// Rounds of heartbeats until all have one epoch, and each its even share of the partitions.
+/// Sends rounds of heartbeats until all members have the same epoch and an even share of the partitions.
 fn settle(members: &mut [Member]) -> Result<()> {
     for _ in 0..ROUNDS_MAX {
         for member in members.iter_mut() {
@@ -105,7 +104,7 @@ impl Member {
         self.take(response)
     }
 
-    /// Takes an answer; a new assignment is confirmed by the next heartbeat.
+    /// Handles a response. A new assignment is acknowledged by the next heartbeat.
     fn take(&mut self, response: ConsumerGroupHeartbeatResponse) -> Result<()> {
         ensure!(response.error_code == ErrorCode::NONE, "a heartbeat: {:?}", response.error_code);
         let assigned: Option<Vec<TopicPartitions>> =

@@ -12,7 +12,7 @@ use std::time::Duration;
 pub(super) const OF_GROUP: i8 = 0;
 pub(super) const OF_TRANSACTION: i8 = 1;
 
-/// Shorter than any client's, so that a server's refusals cost it as little as they can.
+/// Shorter than any client's backoff, so that retriable errors penalize a server as little as possible.
 const PAUSE: Duration = Duration::from_millis(1);
 const TRIES: usize = 60_000;
 
@@ -29,7 +29,7 @@ pub(super) fn find(cluster: &Cluster, key_type: i8, key: &Str) -> Result<SocketA
     Ok(cluster.kafka()[node_at(cluster, port).context("a coordinator is a node")?])
 }
 
-/// Repeats a request while its error is one that clients try again after.
+/// Repeats a request while it fails with a retriable error.
 pub(super) fn patiently<T>(what: &str, mut ask: impl FnMut() -> Result<(ErrorCode, T)>) -> Result<T> {
     for _ in 0..TRIES {
         match ask()? {

@@ -1,9 +1,9 @@
-//! Reads the fields of an answer where it lies, for the hot loops; everything else is decoded by `kafka-wire`.
+//! Reads the fields of a response in place, for the hot loops. Everything else is decoded by `kafka-wire`.
 //!
-//! Invariant: nothing is allocated, and an answer that ends too early is an error.
+//! Invariant: nothing is allocated, and a truncated response is an error.
 use anyhow::{Context, Result, ensure};
 
-/// A position in an answer of a flexible version: compact lengths and tagged fields.
+/// A position in a response of a flexible version, with compact lengths and tagged fields.
 pub(super) struct Cursor<'a> {
     rest: &'a [u8],
 }
@@ -65,7 +65,7 @@ impl<'a> Cursor<'a> {
         self.take(length)
     }
 
-    /// Steps over tagged fields.
+    /// Skips tagged fields.
     pub(super) fn tags(&mut self) -> Result<()> {
         for _ in 0..self.varint()? {
             let _tag = self.varint()?;
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_and_tags_are_read_and_short_answers_are_refused() {
+    fn lengths_and_tags_are_read_and_truncated_responses_are_rejected() {
         let mut cursor = Cursor::new(&[0, 7, 3, b'a', b'b', 1, 5, 2, 9, 9, 0x81, 0x01]);
         assert_eq!(cursor.i16().expect("two bytes"), 7);
         assert_eq!(cursor.bytes().expect("a field"), b"ab");

@@ -1,4 +1,4 @@
-//! What a server costs before it does anything much: start, idle memory, memory under load, and what 2,000 partitions add.
+//! A server's footprint: startup time, idle memory, memory under load, and the cost of 2,000 partitions.
 use super::client::Client;
 use super::consume::Consume;
 use super::meter::Meter;
@@ -10,13 +10,13 @@ use crate::workload::Plan;
 use anyhow::{Result, ensure};
 use std::time::Duration;
 
-/// The time until a topic's partitions all take writes.
+/// The time until all partitions of a topic accept writes.
 pub(super) const CREATE_MS: &str = "ms to create";
-/// Processor time of all nodes while nobody asks for anything, as a part of one processor.
+/// The idle CPU time of all nodes, as a percentage of one CPU.
 pub(super) const IDLE_CPU: &str = "idle CPU %";
 
 const MIB: f64 = 1_048_576.0;
-/// What a server does behind a start or a creation has ended after this.
+/// Background work after a startup or a topic creation has finished by this time.
 const SETTLE: Duration = Duration::from_secs(3);
 /// An idle server is watched for longer than a run, to include its periodic work.
 const IDLE_TURNS: u32 = 3;
@@ -44,7 +44,7 @@ fn first_write(cluster: &Cluster) -> Result<()> {
     write.send(&mut leader).map(drop)
 }
 
-/// Memory after one topic and one write, when all is quiet.
+/// Idle memory after one topic and one write.
 pub(super) fn idle(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
     let topic = Topic::create(cluster, "idle", 1)?;
     let write = Write::to(cluster, &topic)?;
@@ -67,7 +67,7 @@ pub(super) fn loaded(load: &Consume, cluster: &mut Cluster, plan: &Plan) -> Resu
     Ok(vec![rss(cluster)?, Figure::lower(RSS_PEAK_MIB, peak)])
 }
 
-/// How long many partitions take to come, and what they cost while nobody uses them.
+/// How long it takes to create many partitions, and what they cost while idle.
 pub(super) fn partitions(count: usize, cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
     let begun = crate::now_us(cluster.clock());
     let topic = Topic::create(cluster, &format!("many-{}", plan.turn), count)?;

@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 pub(super) const MEMBERS: usize = 100;
-/// Rebalances that are too few for a figure.
+/// The minimum number of rebalances for a result.
 const ROUNDS_MIN: u64 = 3;
 const SESSION_TIMEOUT_MS: i32 = 45_000;
 const REBALANCE_TIMEOUT_MS: i32 = 60_000;
@@ -28,9 +28,9 @@ const ASSIGNMENT: &[u8] = &[0; 64];
 const COORDINATOR_TRIES: usize = 500;
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A time of one rebalance.
+/// The duration of one rebalance.
 pub(super) const REBALANCE_MS: &str = "ms per rebalance";
-/// Rebalances that a second of the servers' processor time is enough for.
+/// Rebalances per second of server CPU time.
 pub(super) const REBALANCES_PER_CPU: &str = "rebalances per server CPU-second";
 
 /// A member with its connection.
@@ -47,7 +47,7 @@ struct Group {
     rebalances: u64,
 }
 
-/// One turn: a group forms, rebalances again and again, and leaves.
+/// One run: a group forms, rebalances repeatedly, and leaves.
 pub(super) fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
     let name: Str = format!("group-{}", plan.turn).into();
     let coordinator = coordinator::find(cluster, OF_GROUP, &name)?;
@@ -68,8 +68,8 @@ pub(super) fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
 }
 
 impl Group {
-    /// A stable group. The first member has it for itself for a moment; the others get their ids before they join, and a rebalance waits
-    /// for everybody who has an id.
+    /// Forms a stable group. The first member is briefly the only one. The others get their member IDs before they join, and a
+    /// rebalance waits for every member that has an ID.
     fn form(coordinator: SocketAddr, name: Str) -> Result<Group> {
         let mut group = Group { name, members: Vec::new(), generation: 0, rebalances: 0 };
         group.add(coordinator)?;
@@ -89,24 +89,24 @@ impl Group {
                 self.members.push(Member { client, id });
                 return Ok(());
             }
-            // A coordinator that is loading its groups refuses for a moment.
+            // A coordinator that is loading its groups briefly rejects requests.
             std::thread::sleep(PAUSE);
         }
         bail!("the coordinator gives no member id")
     }
 
-    /// Asks for a member id (KIP-394); none if the coordinator is not ready.
+    /// Requests a member ID (KIP-394); `None` if the coordinator is not ready.
     fn introduce(&self, client: &mut Client) -> Result<Option<Str>> {
         let response: JoinGroupResponse = client.ask(ApiKey::JoinGroup, &self.join(&Str::default()))?;
         match response.error_code {
             ErrorCode::MEMBER_ID_REQUIRED => Ok(Some(response.member_id.detached())),
             error if error.is_retriable() => Ok(None),
-            error => bail!("asking for a member id: {error:?}"),
+            error => bail!("requesting a member id: {error:?}"),
         }
     }
 
     fn join(&self, member: &Str) -> JoinGroupRequest {
-        // A member whose subscription is another one than before makes the group rebalance.
+        // A changed subscription makes the group rebalance.
         let metadata = Bytes::copy_from_slice(&self.rebalances.to_be_bytes());
         JoinGroupRequest {
             group_id: self.name.clone(),
@@ -127,7 +127,7 @@ impl Group {
         Ok(())
     }
 
-    /// All join; the number of the one that leads.
+    /// Sends JoinGroup for all members, and returns the index of the group leader.
     fn join_all(&mut self) -> Result<usize> {
         for at in 0..self.members.len() {
             let request = self.join(&self.members[at].id);
@@ -154,7 +154,7 @@ impl Group {
         leader.context("a generation has a leader")
     }
 
-    /// All ask for their assignments, which the leader brings.
+    /// Sends SyncGroup for all members. The group leader provides the assignments.
     fn sync_all(&mut self, leader: usize) -> Result<()> {
         let assignments: Vec<SyncGroupRequestAssignment> = self
             .members
@@ -180,7 +180,7 @@ impl Group {
             let response: SyncGroupResponse =
                 member.client.receive::<SyncGroupRequest, _>(ApiKey::SyncGroup)?;
             let error = response.error_code;
-            ensure!(error == ErrorCode::NONE, "asking for an assignment: {error:?}");
+            ensure!(error == ErrorCode::NONE, "requesting an assignment: {error:?}");
             ensure!(response.assignment == ASSIGNMENT, "an assignment for an unknown member");
         }
         Ok(())

@@ -1,8 +1,8 @@
-//! End-to-end latency: from the moment at which a record should be sent until a consumer at the tail has it.
+//! End-to-end latency: from the intended send time of a record until a consumer at the tail has it.
 //!
-//! An open loop: every millisecond a batch is due, whether or not the server has answered the ones before, and its time is the moment at
-//! which it was due. So small are the batches of producers without linger. With one, a batch is due at its end, and its time is that of its
-//! oldest record.
+//! This is an open loop: a batch is due every millisecond, whether or not the server has responded to earlier ones, and its
+//! latency counts from when it was due. Producers without linger send batches this small. With linger, a batch is due at the end
+//! of the linger time, and its latency is that of its oldest record.
 use super::consumer::Consumer;
 use super::meter::{self, Meter};
 use super::payload::{Payload, Template};
@@ -18,11 +18,11 @@ use hdrhistogram::Histogram;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Between two batches without linger.
+/// The interval between two batches without linger.
 const CADENCE_US: u64 = 1_000;
-/// The beginning of a turn, which is not recorded: connections and fetch sessions are new.
+/// The warm-up at the start of a run, which is not recorded because connections and fetch sessions are new.
 const SETTLE_US: u64 = 500_000;
-/// Requests of a producer that may be on their way. What is due beyond that waits, and its time goes on.
+/// The maximum in-flight requests of a producer. Further batches wait, and that counts towards their latency.
 const IN_FLIGHT: usize = 32;
 /// How long the last records may take to arrive.
 const TIMEOUT_US: u64 = 30_000_000;
@@ -32,19 +32,19 @@ const TIMEOUT_US: u64 = 30_000_000;
 pub(super) struct Latency {
     pub(super) payload: Payload,
     pub(super) per_second: u64,
-    /// How long records are gathered for a batch; 0 for not at all.
+    /// The linger time; 0 disables it.
     pub(super) linger_us: u64,
-    /// Partitions, each with a producer of its own; batches are due at one after the other.
+    /// The number of partitions, each with its own producer. Batches are due at them in round-robin order.
     pub(super) partitions: usize,
     /// 1, or -1 for all.
     pub(super) acks: i16,
 }
 
 impl Latency {
-    /// One turn.
+    /// One benchmark run.
     pub(super) fn run(&self, cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
         let topic = Topic::create(cluster, &format!("latency-{}", plan.turn), self.partitions)?;
-        // Each partition's batches follow each other at the distance of the linger.
+        // The batches of each partition are one linger time apart.
         let cadence_us = CADENCE_US.max(self.linger_us / self.partitions as u64);
         let records = usize::try_from(self.per_second * cadence_us / 1_000_000)?;
         let template = Template::with_records(cluster.clock(), self.payload, records)?;
@@ -157,7 +157,7 @@ struct Arrivals<'a> {
     from: u64,
     linger_us: u64,
     batch_records: i64,
-    /// By partition and number of the batch in it.
+    /// The due times, by partition and batch number.
     due: Vec<Vec<u64>>,
     latencies: Histogram<u64>,
 }

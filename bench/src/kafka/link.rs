@@ -1,4 +1,4 @@
-//! A non-blocking connection for load: frames go out of memory that stays where it is, answers are read where they arrived.
+//! A non-blocking connection for load generation. Frames are sent from their own buffers, and responses are parsed in place.
 use crate::server::Cluster;
 use crate::tls::Session;
 use anyhow::{Context, Result, bail, ensure};
@@ -7,10 +7,10 @@ use std::net::TcpStream;
 use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd};
 
-/// How much is read at once at least, if it is there.
+/// The minimum read size.
 const READ_BYTES: usize = 256 << 10;
 const PREFIX_BYTES: usize = 4;
-/// More than a fetch may bring, which is 50 MiB by default and one batch more.
+/// More than the largest fetch response, which by default is 50 MiB plus one batch.
 const ANSWER_BYTES_MAX: usize = 128 << 20;
 
 /// One connection.
@@ -18,7 +18,7 @@ pub(super) struct Link {
     stream: TcpStream,
     tls: Option<Session>,
     inbox: Vec<u8>,
-    /// What of the inbox has arrived and was not handed out.
+    /// The range of the inbox that was received and not consumed yet.
     filled: Range<usize>,
     /// Whether the last write found the socket full.
     pub(super) full: bool,
@@ -35,7 +35,7 @@ impl Link {
         Ok(Link { stream, tls, inbox: vec![0; READ_BYTES], filled: 0..0, full: false })
     }
 
-    /// Writes what the socket takes of `bytes`, and how much that was.
+    /// Writes as much of `bytes` as the socket accepts, and returns that length.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<usize> {
         let mut written = 0;
         while written < bytes.len() {
@@ -55,7 +55,7 @@ impl Link {
         Ok(written)
     }
 
-    /// Reads once what has arrived.
+    /// Performs one read.
     pub(super) fn fill(&mut self) -> Result<()> {
         self.make_room()?;
         let end = &mut self.filled.end;
@@ -72,7 +72,7 @@ impl Link {
         Ok(())
     }
 
-    /// Room behind what has arrived for the rest of the answer that has begun, or for a piece of a next one.
+    /// Makes room in the inbox for the rest of a partial response, or for part of the next one.
     fn make_room(&mut self) -> Result<()> {
         if self.filled.is_empty() {
             self.filled = 0..0;
@@ -88,7 +88,7 @@ impl Link {
         Ok(())
     }
 
-    /// The size of the next answer with its prefix, once that has arrived.
+    /// The size of the next response including its length prefix, once the prefix has arrived.
     fn announced(&self) -> Result<Option<usize>> {
         let Some(prefix) = self.inbox[self.filled.clone()].first_chunk::<PREFIX_BYTES>() else {
             return Ok(None);
@@ -98,7 +98,7 @@ impl Link {
         Ok(Some(PREFIX_BYTES + size))
     }
 
-    /// Where the next whole answer lies, without its size.
+    /// The range of the next complete response, without its length prefix.
     pub(super) fn next_answer(&mut self) -> Result<Option<Range<usize>>> {
         let Some(whole) = self.announced()?.filter(|whole| *whole <= self.filled.len()) else {
             return Ok(None);
@@ -108,7 +108,7 @@ impl Link {
         Ok(Some(answer))
     }
 
-    /// The bytes of an answer, which stay until the next [`Link::fill`].
+    /// The bytes of a response, which are valid until the next [`Link::fill`].
     pub(super) fn answer(&self, at: Range<usize>) -> &[u8] {
         &self.inbox[at]
     }

@@ -1,4 +1,5 @@
-//! How long a node that was killed needs until it coordinates many groups and transactional ids again, its start included.
+//! Coordinator load time: how long a killed node needs, including startup, until it coordinates many groups and transactional IDs
+//! again.
 use super::client::Client;
 use super::coordinator::{self, OF_GROUP, OF_TRANSACTION, patiently};
 use super::topic::{Topic, first};
@@ -14,10 +15,10 @@ use kafka_wire::messages::{
 };
 use kafka_wire::{ApiKey, ErrorCode, Str};
 
-/// Of groups, and of transactional ids.
+/// The number of groups, and of transactional IDs.
 const COUNT: usize = 10_000;
 
-/// One turn on a single node of its own.
+/// One run, on a dedicated single node.
 pub(super) fn run(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     let topic = Topic::create(cluster, "loading", 1)?;
     coordinator::find(cluster, OF_GROUP, &Str::from("any"))?;
@@ -44,7 +45,7 @@ pub(super) fn run(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     Ok(vec![Figure::lower(TOOK_MS, (crate::now_us(cluster.clock()) - begun) as f64 / 1e3)])
 }
 
-/// A list is short without an error, too, as long as a node doesn't lead all its partitions again.
+/// A list can be incomplete without an error, until the node leads all its partitions again.
 fn whole(listed: usize) -> ErrorCode {
     if listed == COUNT { ErrorCode::NONE } else { ErrorCode::COORDINATOR_LOAD_IN_PROGRESS }
 }

@@ -1,4 +1,4 @@
-//! What a run cost: records, wall time and the servers' processor time between two moments.
+//! The cost of a run: records, wall time and server CPU time over an interval.
 use crate::figures::{Figure, P50_US, P99_US, P999_US, PER_CPU_SECOND, PER_SECOND};
 use crate::server::Cluster;
 use anyhow::{Result, ensure};
@@ -8,11 +8,11 @@ use std::time::Duration;
 /// Latencies are kept with three digits, up to two minutes.
 const DIGITS: u8 = 3;
 const LATENCY_MAX_US: u64 = 120_000_000;
-/// Between two looks at whether the servers rest.
+/// The interval between checks of whether the servers are idle.
 const LOOK: Duration = Duration::from_millis(100);
-/// Servers that use more of one processor than this while nobody asks for anything are still at what they put off.
+/// Servers that use more than this fraction of a CPU without load are still doing background work.
 const RESTING: f64 = 0.25;
-/// Servers that don't rest for a minute are measured as they are.
+/// Servers that don't become idle within a minute are measured anyway.
 const LOOKS: usize = 300;
 
 /// The moment at which a measurement began.
@@ -22,7 +22,8 @@ pub(super) struct Meter {
 }
 
 impl Meter {
-    /// Begins once the servers rest: followers make and fill their files behind the answers, and what comes next must not pay for that.
+    /// Starts once the servers are idle. Followers create and fill their files after the responses, and that must not count
+    /// towards the next measurement.
     pub(super) fn start(cluster: &Cluster) -> Result<Meter> {
         for _ in 0..LOOKS {
             let before = cluster.usage()?.cpu;
@@ -35,22 +36,22 @@ impl Meter {
         Meter::now(cluster)
     }
 
-    /// Begins at once, for clients that must not keep still.
+    /// Starts immediately, for clients that must not pause.
     pub(super) fn now(cluster: &Cluster) -> Result<Meter> {
         Ok(Meter { cpu: serving_cpu(cluster)?, begun_us: crate::now_us(cluster.clock()) })
     }
 
-    /// Since the beginning.
+    /// The time since the start.
     pub(super) fn elapsed(&self, cluster: &Cluster) -> Duration {
         Duration::from_micros(crate::now_us(cluster.clock()) - self.begun_us)
     }
 
-    /// The servers' processor time since the beginning.
+    /// The servers' CPU time since the start.
     pub(super) fn cpu(&self, cluster: &Cluster) -> Result<Duration> {
         Ok(serving_cpu(cluster)?.saturating_sub(self.cpu))
     }
 
-    /// Records per second of wall time and per second of the servers' processor time.
+    /// Records per second of wall time and per second of server CPU time.
     pub(super) fn throughput(&self, cluster: &mut Cluster, records: u64) -> Result<Vec<Figure>> {
         cluster.check()?;
         ensure!(records > 0, "nothing was moved");

@@ -1,8 +1,8 @@
-//! Workloads of Kafka clients: which there are, with which goals.
+//! The Kafka workloads and their goals.
 //!
-//! `client` asks single requests, `topic` makes and deletes topics, `payload` the batches. Load goes through `traffic`: one thread with the
-//! connections of `producer`s and `consumer`s (`link`, `cursor`). `tools` runs real clients; `minimal_broker` and `segments` provide baselines.
-//! The other modules are workloads.
+//! `client` sends individual requests, `topic` creates and deletes topics, and `payload` builds the batches. Load goes through
+//! `traffic`: one thread with the connections of `producer`s and `consumer`s (`link`, `cursor`). `tools` runs real clients;
+//! `minimal_broker` and `segments` provide baselines. The other modules are workloads.
 mod client;
 mod cold;
 mod consume;
@@ -69,16 +69,18 @@ const MANY: usize = 2_000;
 const PRODUCERS: usize = 4;
 const READERS: usize = 2;
 const FAN_OUT: usize = 10;
-/// Requests over some partitions bring a full batch for each of so many; those over many partitions more and smaller ones.
+/// With a moderate partition count, a request has one full batch for each of this many partitions. With many partitions it has
+/// more and smaller ones.
 const SOME_BATCHES: usize = 10;
 const MANY_BATCHES: usize = 50;
 const MANY_BATCH_BYTES: usize = 2 << 10;
 const RATES: [u64; 2] = [20_000, 100_000];
 const CODECS: [Codec; 3] = [Codec::None, Codec::Lz4, Codec::Zstd];
-/// Turns of what takes its time on the peer's side: clusters that are started anew in the short run, many partitions.
+/// The number of runs for workloads that are slow on the peer: those with fresh clusters in a quick run, and those with many
+/// partitions.
 const SLOW_ROUNDS: usize = 1;
 
-/// All of them, or those of the short run.
+/// All workloads, or those of a quick run.
 pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     let nodes: &[usize] = if quick { &[SINGLE] } else { &[SINGLE, CLUSTER] };
     let mut workloads = Vec::new();
@@ -91,7 +93,7 @@ pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
         workloads.extend(latency(*nodes, quick));
         workloads.extend(shared(*nodes, quick));
         workloads.extend((!quick).then(|| coordinated(*nodes)).into_iter().flatten());
-        // They leave their topic to the cluster, which serves nobody behind them.
+        // These leave their topic on the cluster, so it is not used for later workloads.
         workloads.extend((!quick).then(|| many(*nodes)).into_iter().flatten());
     }
     workloads.extend((!quick).then(flushed).into_iter().flatten());
@@ -127,7 +129,7 @@ fn spread(produce: Produce, partitions: usize) -> Produce {
     }
 }
 
-/// A single node is asked for both kinds of acknowledgements, a cluster for those that wait for its copies.
+/// A single node is measured with acks=1 and acks=all, a cluster only with acks=all.
 fn acknowledged(nodes: usize) -> &'static [i16] {
     if nodes == SINGLE { &[LEADER, ALL] } else { &[ALL] }
 }
@@ -138,7 +140,7 @@ fn many(nodes: usize) -> Vec<Workload> {
     loads.map(|produce| produces(nodes, produce)).collect()
 }
 
-/// Of one node every combination over one partition, and what more partitions change; of a cluster those that wait for its copies.
+/// For one node, every combination on one partition, and the effect of more partitions. For a cluster, those with acks=all.
 fn produce(nodes: usize) -> Vec<Workload> {
     let mut loads = Vec::new();
     for acks in acknowledged(nodes) {
@@ -235,12 +237,12 @@ fn latency(nodes: usize, quick: bool) -> Vec<Workload> {
     at_once.into_iter().chain(lingering.into_iter().filter(|_| !quick)).collect()
 }
 
-/// Turns with many partitions: three nodes of the peer on one machine need minutes for one.
+/// The number of runs with many partitions. Three nodes of the peer on one host need minutes for each.
 fn many_rounds(nodes: usize, quick: bool) -> usize {
     if quick || nodes == CLUSTER { SLOW_ROUNDS } else { ROUNDS }
 }
 
-/// What else runs on warm clusters.
+/// The other workloads on warm clusters.
 fn shared(nodes: usize, quick: bool) -> Vec<Workload> {
     let partitions = Workload::new(
         format!("kafka/partitions/2000/{}", on(nodes)),
@@ -251,11 +253,11 @@ fn shared(nodes: usize, quick: bool) -> Vec<Workload> {
     let group =
         Workload::new(format!("kafka/rebalance/100-members/{}", on(nodes)), Kind::Kafka, nodes, group::run);
     let partitions = partitions.rounds(many_rounds(nodes, quick));
-    // The short run creates them once, on nodes that have done nothing else.
+    // A quick run creates them once, on fresh nodes.
     if quick { vec![partitions.state(State::Fresh)] } else { vec![group, partitions] }
 }
 
-/// Transactions, and groups that the server assigns.
+/// Transactions, and groups with server-side assignment.
 fn coordinated(nodes: usize) -> Vec<Workload> {
     let named = |kind: &str| format!("kafka/coordinators/{kind}/{}", on(nodes));
     let transactions =
@@ -265,7 +267,7 @@ fn coordinated(nodes: usize) -> Vec<Workload> {
     vec![transactions, rebalance]
 }
 
-/// Every batch is flushed, by both.
+/// Both servers fsync every batch.
 fn flushed() -> Vec<Workload> {
     let all = [
         (SINGLE, LEADER, ONE),
@@ -289,12 +291,12 @@ fn flushed() -> Vec<Workload> {
     all.into()
 }
 
-/// Clients speak TLS, to both.
+/// Clients connect to both servers over TLS.
 fn over_tls() -> Vec<Workload> {
     let produce = base(LARGE, Codec::None, LEADER);
     let (behind, at_tail) = (Consume { produce, readers: READERS }, Consume { produce, readers: 1 });
     let named = |kind: &str| name(&format!("tls-{kind}"), &produce, SINGLE);
-    // The first has both ways of the peer compiled.
+    // The first workload warms up the peer's JIT for both produce and fetch.
     let all = [
         Workload::new(named("tail"), Kind::Kafka, SINGLE, move |cluster, plan| at_tail.tail(cluster, plan)),
         Workload::new(named("produce"), Kind::Kafka, SINGLE, move |cluster, plan| produce.run(cluster, plan)),
@@ -306,7 +308,7 @@ fn over_tls() -> Vec<Workload> {
     all.map(|workload| workload.variant(variant)).into()
 }
 
-/// What wants a cluster of its own for every turn.
+/// The workloads that need a fresh cluster for every run.
 fn alone(quick: bool) -> Vec<Workload> {
     let rounds = if quick { SLOW_ROUNDS } else { ROUNDS };
     let nodes: &[usize] = if quick { &[SINGLE] } else { &[SINGLE, CLUSTER] };

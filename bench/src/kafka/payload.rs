@@ -1,22 +1,22 @@
-//! The records that are produced: semi-random events such as services log them, and the batch that is made of them once.
+//! The produced records: semi-random events like those in service logs, and the batch that is built from them once.
 use anyhow::Result;
 use base::Clock;
 use log::{Batch, BatchBuilder, Codec, Compression};
 use std::fmt::Write as _;
 
-/// What Kafka's producer fills a batch up to (`batch.size`), as bytes on the wire.
+/// The size up to which Kafka's producer fills a batch (`batch.size`), in bytes on the wire.
 pub(super) const BATCH_BYTES: usize = 16 << 10;
-/// Offered sizes of a record's value.
+/// The available sizes of a record's value.
 pub(super) const SMALL: usize = 100;
 pub(super) const LARGE: usize = 1024;
-/// The framing of a record around its value, about.
+/// The approximate overhead of a record around its value.
 const RECORD_OVERHEAD: usize = 12;
 const EVENTS: [&str; 8] =
     ["view", "click", "purchase", "refund", "login", "logout", "search", "recommendation"];
 const PLACES: [&str; 8] =
     ["berlin", "nairobi", "quito", "osaka", "tallinn", "halifax", "adelaide", "montevideo"];
 
-/// Which records, how compressed.
+/// The record size and compression.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Payload {
     pub(super) record_bytes: usize,
@@ -31,7 +31,7 @@ pub(super) struct Template {
 }
 
 impl Template {
-    /// A batch with so many records.
+    /// A batch with `records` records.
     pub(super) fn with_records(clock: &dyn Clock, payload: Payload, records: usize) -> Result<Template> {
         let compression = Compression { codec: payload.codec, level: None };
         let mut builder = BatchBuilder::new(0).compression(compression);
@@ -101,7 +101,7 @@ mod tests {
     use base::SystemClock;
 
     #[test]
-    fn records_have_their_size_and_batches_about_theirs() {
+    fn records_have_the_exact_size_and_batches_the_approximate_size() {
         let clock = SystemClock::new();
         for codec in [Codec::None, Codec::Lz4, Codec::Zstd] {
             for record_bytes in [SMALL, LARGE] {

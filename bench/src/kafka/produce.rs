@@ -1,10 +1,10 @@
-//! Producing at full speed: a few producers, each with as many requests on their way as Kafka's has.
+//! Producer throughput: a few producers, each with as many in-flight requests as Kafka's producer.
 //!
-//! What is measured begins once every partition has a batch, and how long that takes is a figure of its own. A partition's first batch costs
-//! Kafka up to a hundred times what the next ones do: its two index files of 10 MiB are mapped, and touching a mapped file for the first time
-//! reads as much around the place as the disk's read-ahead says (3 to 5 ms of processor time each where that is 8 MiB). Producers pay that once
-//! per segment, of 1 GiB; a turn of two seconds over 100 or 2,000 new partitions would measure nothing else. A topic of 2,000 partitions
-//! serves all turns, because Kafka needs more than a minute to make it, to begin it and to remove it.
+//! The measurement starts once every partition has a batch; the time until then is reported separately. A partition's first batch
+//! costs Kafka up to a hundred times as much as later ones: its two 10 MiB index files are memory-mapped, and the first access to
+//! a mapped file triggers the disk's read-ahead (3 to 5 ms of CPU time each with a read-ahead of 8 MiB). Producers pay that once
+//! per 1 GiB segment, but it would dominate a two-second run over 100 or 2,000 new partitions. A topic of 2,000 partitions is
+//! reused for all runs, because Kafka needs more than a minute to create it, write its first batches and delete it.
 use super::MANY;
 use super::consume::NoObserver;
 use super::meter::{self, Meter};
@@ -20,18 +20,19 @@ use base::SystemClock;
 use hdrhistogram::Histogram;
 use std::time::Duration;
 
-/// What all nodes together may write in one turn: the page cache takes it, so that no turn pays for the disk of the one before.
+/// The maximum bytes written in one run, summed over all nodes. It fits into the page cache, so that no run pays for the previous
+/// one's disk writes.
 pub(super) const WRITTEN_MAX: u64 = 2 << 30;
 /// The time until every partition has its first batch.
 const BEGIN_MS: &str = "ms to the first batches";
-/// Without any answer for so long, the run has failed.
+/// The run fails if there is no response for this long.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A load of producers.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Produce {
     pub(super) payload: Payload,
-    /// Bytes of a batch on the wire, about.
+    /// The approximate size of a batch on the wire.
     pub(super) batch_bytes: usize,
     pub(super) partitions: usize,
     /// Batches in one request at most, each for another partition.
@@ -43,7 +44,7 @@ pub(super) struct Produce {
 }
 
 impl Produce {
-    /// One turn.
+    /// One benchmark run.
     pub(super) fn run(&self, cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
         let is_kept = self.partitions == MANY;
         let name = if is_kept { "produce-many".to_owned() } else { format!("produce-{}", plan.turn) };
@@ -73,7 +74,7 @@ impl Produce {
         Ok(figures)
     }
 
-    /// Each producer has a connection to every node that leads something.
+    /// Each producer has a connection to every node that leads a partition.
     pub(super) fn producers(
         &self,
         cluster: &Cluster,
@@ -105,7 +106,7 @@ pub(super) fn begin(cluster: &Cluster, traffic: &mut Traffic) -> Result<()> {
     pump(cluster, traffic, &mut NoObserver, |traffic| !traffic.producers.iter().all(Producer::has_begun))
 }
 
-/// Keeps all producers busy while `more` says so, then waits for the answers to everything that was sent.
+/// Keeps all producers busy while `more` returns true, then waits for all outstanding responses.
 pub(super) fn pump(
     cluster: &Cluster,
     traffic: &mut Traffic,
@@ -135,7 +136,7 @@ pub(super) fn pump(
     }
 }
 
-/// Notes how long acknowledgements took.
+/// Records acknowledgement latencies.
 pub(super) struct Acks<'a> {
     pub(super) clock: &'a SystemClock,
     pub(super) latencies: Histogram<u64>,

@@ -1,7 +1,7 @@
-//! A producer: one connection to one node, and requests that are encoded once and go round.
+//! A producer: one connection to one node, and requests that are encoded once and reused in rotation.
 //!
-//! Invariants: a request is on its way at most once at a time; answers come in order, without errors, for exactly the partitions asked
-//! for, and with base offsets that follow what this producer wrote before.
+//! Invariants: a request is never in flight twice at the same time. Responses arrive in order, without errors, for exactly the
+//! requested partitions, and with base offsets that follow this producer's earlier writes.
 use super::client::{Client, frame};
 use super::cursor::Cursor;
 use super::link::Link;
@@ -14,12 +14,12 @@ use kafka_wire::messages::produce::{PartitionProduceData, ProduceRequest, TopicP
 use kafka_wire::{ApiKey, Bytes, Decoder, ErrorCode, Message, RequestHeader};
 use std::collections::VecDeque;
 
-/// The first version with compact fields; the answers of older ones look different.
+/// The first version with compact fields. Older responses have a different layout.
 const PRODUCE_COMPACT: i16 = 9;
 /// The first version whose topics have ids instead of names.
 const PRODUCE_WITH_IDS: i16 = 13;
 const TIMEOUT_MS: i32 = 30_000;
-/// Requests on their way at the same time, as Kafka's producer has it.
+/// The maximum number of in-flight requests, as in Kafka's producer.
 pub(super) const IN_FLIGHT: usize = 5;
 /// The size in front of a frame.
 const PREFIX_BYTES: usize = 4;
@@ -39,9 +39,9 @@ pub(super) struct ProducerOptions {
     pub(super) batches: usize,
     /// Whether it has a producer id, so that its batches have sequence numbers.
     pub(super) idempotent: bool,
-    /// Whether nobody else writes to its partitions.
+    /// Whether it is the only writer of its partitions.
     pub(super) alone: bool,
-    /// Requests that may be on their way.
+    /// The maximum number of in-flight requests.
     pub(super) in_flight: usize,
 }
 
@@ -63,7 +63,7 @@ struct Place {
 struct Progress {
     /// Records that were acknowledged.
     written: u64,
-    /// The least base offset that the next answer may name.
+    /// The lowest base offset that the next response may have.
     offset: i64,
     sequence: i32,
 }
@@ -77,10 +77,10 @@ pub(super) struct Producer {
     requests: Vec<Request>,
     /// The request to send next.
     next: usize,
-    /// Requests that wait for their turn on the socket; of the first one, `written` bytes are gone.
+    /// The requests queued for the socket. `written` bytes of the first one are sent.
     queue: VecDeque<usize>,
     written: usize,
-    /// Requests without an answer, with the time that counts as theirs.
+    /// The in-flight requests, each with the time from which its latency counts.
     unanswered: VecDeque<(usize, u64)>,
     partitions: Vec<Progress>,
     /// Records that the server has acknowledged.
@@ -107,7 +107,7 @@ impl Producer {
             batch = identified(&mut client, &batch)?;
         }
         ensure!(!partitions.is_empty(), "a producer has partitions");
-        // So many that the first is answered before it goes out again.
+        // Enough requests that the first has its response before it is reused.
         let rounds = (options.in_flight + 1).div_ceil(partitions.len().div_ceil(options.batches));
         let groups = std::iter::repeat_n(partitions, rounds).flat_map(|all| all.chunks(options.batches));
         let requests = groups
@@ -134,18 +134,18 @@ impl Producer {
         self.unanswered.len() < self.options.in_flight
     }
 
-    /// Whether everything that was sent is answered.
+    /// Whether every request has its response.
     pub(super) fn is_done(&self) -> bool {
         self.unanswered.is_empty()
     }
 
-    /// Whether each of its partitions has a batch of it that is acknowledged.
+    /// Whether each of its partitions has acknowledged one of its batches.
     pub(super) fn has_begun(&self) -> bool {
         let mut batches = self.requests.iter().flat_map(|request| &request.batches);
         batches.all(|batch| self.partitions[batch.partition].written > 0)
     }
 
-    /// Sends the next request; `at` is the time that counts as its own. How many records that were.
+    /// Sends the next request, whose latency counts from `at`. Returns its number of records.
     pub(super) fn send(&mut self, at: u64) -> Result<usize> {
         ensure!(self.is_free(), "{} requests are on their way already", self.unanswered.len());
         let number = self.next;
@@ -163,9 +163,9 @@ impl Producer {
         Ok(records)
     }
 
-    /// Writes what waits, as far as the socket takes it.
+    /// Writes as much queued data as the socket accepts.
     pub(super) fn flush(&mut self) -> Result<()> {
-        // What TLS has taken and not sent goes first.
+        // First send the data that TLS has buffered.
         self.link.write(&[])?;
         while let Some(number) = self.queue.front() {
             let frame = &self.requests[*number].frame;
@@ -179,7 +179,7 @@ impl Producer {
         Ok(())
     }
 
-    /// Reads what has arrived; `answered` gets the time of each request that is answered.
+    /// Reads the available data. The callback gets the start time of each completed request.
     pub(super) fn receive(&mut self, mut answered: impl FnMut(u64)) -> Result<()> {
         self.link.fill()?;
         while let Some(at) = self.link.next_answer()? {
@@ -233,7 +233,7 @@ impl Request {
         Ok(Request { frame, batches })
     }
 
-    /// Gives each batch the next sequence number of its partition, and its CRC anew.
+    /// Gives each batch the next sequence number of its partition, and recomputes its CRC.
     fn sequence(&mut self, partitions: &mut [Progress], records: usize) -> Result<()> {
         let records = i32::try_from(records)?;
         for place in &self.batches {
@@ -265,7 +265,7 @@ fn places(version: i16, frame: &[u8]) -> Result<Vec<Place>> {
         .collect()
 }
 
-/// A batch of a producer that has asked for its id.
+/// Requests a producer ID and returns the batch with that ID.
 fn identified(client: &mut Client, batch: &Bytes) -> Result<Bytes> {
     let request = InitProducerIdRequest { transaction_timeout_ms: TIMEOUT_MS, ..Default::default() };
     let response = loop {
@@ -274,7 +274,7 @@ fn identified(client: &mut Client, batch: &Bytes) -> Result<Bytes> {
             break response;
         }
     };
-    ensure!(response.error_code == ErrorCode::NONE, "asking for a producer id: {:?}", response.error_code);
+    ensure!(response.error_code == ErrorCode::NONE, "requesting a producer id: {:?}", response.error_code);
     let mut batch = batch.to_vec();
     put(&mut batch, PRODUCER_ID_AT, &response.producer_id.to_be_bytes());
     put(&mut batch, PRODUCER_EPOCH_AT, &response.producer_epoch.to_be_bytes());
@@ -287,13 +287,13 @@ fn put(batch: &mut [u8], at: usize, field: &[u8]) {
     batch[at..at + field.len()].copy_from_slice(field);
 }
 
-/// Computes the CRC anew.
+/// Recomputes the CRC.
 fn seal(batch: &mut [u8]) {
     let crc = crc_fast::crc32_iscsi(&batch[CRC_FROM..]);
     put(batch, CRC_AT, &crc.to_be_bytes());
 }
 
-/// Walks over an answer to a produce request from version 9 on: partition, error and base offset of each.
+/// Iterates over a produce response of version 9 or later: the partition, error and base offset of each entry.
 fn walk(
     answer: &[u8],
     version: i16,
@@ -346,7 +346,7 @@ mod tests {
         request.sequence(&mut partitions, template.records).expect("few records");
         for (place, sequence) in request.batches.iter().zip([5, i32::MAX]) {
             let bytes = Bytes::copy_from_slice(&request.frame[place.at..][..place.size]);
-            let batch = Batch::parse_one(&bytes).expect("a batch lies there");
+            let batch = Batch::parse_one(&bytes).expect("a batch");
             assert_eq!(batch.header().base_sequence, sequence);
             assert!(batch.crc_is_valid());
         }
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn the_walk_reads_what_the_codec_writes() {
+    fn the_response_parser_agrees_with_the_codec() {
         let partitions = [(4, 70), (2, 9)].map(|(index, base_offset)| PartitionProduceResponse {
             index,
             base_offset,
@@ -370,7 +370,7 @@ mod tests {
                 seen.push((partition, error, base_offset));
                 Ok(())
             };
-            walk(answer, version, 6, &mut note).expect("a whole answer");
+            walk(answer, version, 6, &mut note).expect("a complete response");
             assert!(walk(answer, version, 7, &mut note).is_err(), "the response to another request");
             assert_eq!(seen, [(4, 0, 70), (2, 0, 9)]);
         }

@@ -1,4 +1,4 @@
-//! How long a partition takes no writes after its leader was killed.
+//! Failover time: how long a partition accepts no writes after its leader is killed.
 use super::client::Client;
 use super::topic::{Topic, first};
 use super::write::Write;
@@ -21,13 +21,13 @@ const TIMEOUT_US: u64 = 90_000_000;
 /// Which leader of a partition is killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum KilledNode {
-    /// The one that also leads the quorum, so that whoever decides on the next leader has to be found first.
+    /// One that is also the quorum leader, so that a new quorum leader must be elected first.
     QuorumLeader,
-    /// One that doesn't.
+    /// One that is a quorum follower.
     Follower,
 }
 
-/// One turn on a cluster of its own: from the kill to the next acknowledged write (acks=all).
+/// One run on a dedicated cluster: from the kill to the next acknowledged write (acks=all).
 pub(super) fn run(victim: KilledNode, cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     let topic = led_by(victim, cluster)?;
     let write = Write::to(cluster, &topic)?;
@@ -57,13 +57,13 @@ pub(super) fn run(victim: KilledNode, cluster: &mut Cluster, _plan: &Plan) -> Re
         }
     };
     let took = crate::now_us(cluster.clock()) - begun;
-    // Attempts without an answer may have been written too, acknowledged writes may not be gone.
+    // Attempts without a response may have been written too, but acknowledged writes must not be lost.
     ensure!(offset > last, "the write after offset {last} got offset {offset}");
     cluster.check()?;
     Ok(vec![Figure::lower(TOOK_MS, took as f64 / 1e3)])
 }
 
-/// A topic of one partition with the leader that is wanted: the placement of new topics goes round.
+/// A single-partition topic with the required kind of leader. New topics are placed round-robin.
 pub(super) fn led_by(victim: KilledNode, cluster: &Cluster) -> Result<Topic> {
     const TRIES: usize = 20;
     let quorum = quorum_leader(cluster)?;

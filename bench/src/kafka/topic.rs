@@ -1,4 +1,4 @@
-//! A topic of one turn, made for it and deleted behind it, or of all turns of a workload; spread over the nodes.
+//! A topic that is spread over the nodes, and is either created and deleted for one run or shared by all runs of a workload.
 use super::client::Client;
 use crate::server::Cluster;
 use anyhow::{Context, Result, ensure};
@@ -15,7 +15,7 @@ use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Between two questions whether something has happened; longer for what takes longer, so that the questions cost little.
+/// The polling interval. It grows with the time waited, so that polling costs little.
 const PAUSE_US: u64 = 5_000;
 const PAUSES: u64 = 20;
 const TIMEOUT_US: u64 = 120_000_000;
@@ -23,7 +23,7 @@ const TIMEOUT_MS: i32 = 60_000;
 /// Of ListOffsets: the end of the log.
 const LATEST: i64 = -1;
 
-/// A topic that takes writes.
+/// A topic that accepts writes.
 #[derive(Debug)]
 pub(super) struct Topic {
     pub(super) name: Str,
@@ -33,14 +33,15 @@ pub(super) struct Topic {
 }
 
 impl Topic {
-    /// Makes a topic with a replica of each partition on every node and waits until all partitions take writes.
+    /// Creates a topic with a replica of each partition on every node, and waits until all partitions accept writes.
     pub(super) fn create(cluster: &Cluster, name: &str, partitions: usize) -> Result<Topic> {
         let mut client = Client::open(first(cluster)?)?;
         request_creation(&mut client, cluster.kafka().len(), name, partitions)?;
         Topic::wait(cluster, name, partitions)
     }
 
-    /// The topic of this name, made if the cluster has none, and whether it was: what takes long to make or to fill serves all turns.
+    /// Returns the topic with this name, creating it if necessary, and whether it was created. Topics that are slow to create or
+    /// fill are shared by all runs.
     pub(super) fn get_or_create(cluster: &Cluster, name: &str, partitions: usize) -> Result<(Topic, bool)> {
         let mut client = Client::open(first(cluster)?)?;
         let is_new = describe(&mut client, name)?.topic.error_code != ErrorCode::NONE;
@@ -84,7 +85,7 @@ impl Topic {
         cluster.kafka().iter().copied().enumerate().map(of_node).sum()
     }
 
-    /// Waits until every partition has all its replicas in sync and its leader answers for it.
+    /// Waits until every partition has a full ISR and its leader serves it.
     pub(super) fn wait(cluster: &Cluster, name: &str, partitions: usize) -> Result<Topic> {
         let mut client = Client::open(first(cluster)?)?;
         let begun = crate::now_us(cluster.clock());
@@ -128,7 +129,7 @@ impl Topic {
         Some(Topic { name: metadata.name.as_ref()?.detached(), id: metadata.topic_id, leaders })
     }
 
-    /// How many records the partitions that a node leads have had; none if it doesn't answer for all of them yet.
+    /// The total end offset of the partitions that a node leads; `None` if it doesn't serve all of them yet.
     pub(super) fn records(&self, client: &mut Client, node: usize) -> Result<Option<u64>> {
         self.offsets(client, node, LATEST)
     }
@@ -160,8 +161,8 @@ impl Topic {
         self.leaders.iter().zip(0..).filter(move |(leader, _)| **leader == node).map(|(_, index)| index)
     }
 
-    /// Deletes the topic and waits until no node knows it and its files have left the disk: a disk that is told what is freed answers
-    /// others slowly meanwhile, and the server that removes them uses its processor.
+    /// Deletes the topic, and waits until no node knows it and its files are removed. A disk is slow while it discards freed
+    /// blocks, and the removal uses server CPU time.
     pub(super) fn delete(self, cluster: &Cluster) -> Result<()> {
         let mut client = Client::open(first(cluster)?)?;
         let state = DeleteTopicState { name: Some(self.name.clone()), ..DeleteTopicState::default() };
@@ -182,7 +183,7 @@ impl Topic {
     }
 }
 
-/// Whether a node has a folder of a partition of this topic, be it one that waits for its removal.
+/// Whether any node has a partition directory of this topic, including one that awaits deletion.
 fn has_files(cluster: &Cluster, name: &str) -> Result<bool> {
     let prefix = format!("{name}-");
     for data in cluster.data() {
@@ -195,7 +196,7 @@ fn has_files(cluster: &Cluster, name: &str) -> Result<bool> {
     Ok(false)
 }
 
-/// How long to wait for what has not happened in `waited` microseconds.
+/// The polling interval after `waited` microseconds of waiting.
 fn pause(waited: u64) -> Duration {
     Duration::from_micros((waited / PAUSES).max(PAUSE_US))
 }
@@ -205,7 +206,7 @@ pub(super) fn first(cluster: &Cluster) -> Result<SocketAddr> {
     cluster.kafka().first().copied().context("a cluster has nodes")
 }
 
-/// Asks for a topic; it may not take writes yet when this returns.
+/// Requests the creation of a topic. It may not accept writes yet when this returns.
 pub(super) fn request_creation(
     client: &mut Client,
     replicas: usize,
@@ -230,7 +231,7 @@ pub(super) fn request_creation(
     Ok(())
 }
 
-/// What a node knows of a topic.
+/// A node's metadata for a topic.
 pub(super) struct Description {
     pub(super) topic: MetadataResponseTopic,
     /// The port of each broker, by its id.
@@ -249,7 +250,7 @@ pub(super) fn node_at(cluster: &Cluster, port: i32) -> Option<usize> {
     cluster.kafka().iter().position(|address| i32::from(address.port()) == port)
 }
 
-/// Asks a node for what it knows of a topic.
+/// Requests a topic's metadata from a node.
 pub(super) fn describe(client: &mut Client, name: &str) -> Result<Description> {
     let topic = MetadataRequestTopic { name: Some(name.into()), ..MetadataRequestTopic::default() };
     let request = MetadataRequest {

@@ -1,4 +1,4 @@
-//! One thread that serves all connections of a run: producers, and consumers whose next fetch goes out as soon as one is answered.
+//! One thread that drives all connections of a run: producers, and consumers that send their next fetch as soon as one completes.
 use super::consumer::Consumer;
 use super::link::Link;
 use super::producer::Producer;
@@ -8,7 +8,7 @@ use rustix::io::Errno;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-/// What happens while connections are served.
+/// Callbacks for the events on the connections.
 pub(super) trait Observer {
     /// A producer's request, which was sent with time `at`, is acknowledged.
     fn acknowledged(&mut self, at: u64);
@@ -97,7 +97,7 @@ fn interest(link: &Link) -> PollFd<'_> {
     PollFd::from_borrowed_fd(link.as_fd(), flags)
 }
 
-/// Whether reading yields something, be it the error or the end of the connection.
+/// Whether a read would return data, an error or end of stream.
 fn is_readable(ready: PollFlags) -> bool {
     ready.intersects(PollFlags::IN | PollFlags::ERR | PollFlags::HUP)
 }

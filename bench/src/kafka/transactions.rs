@@ -22,11 +22,11 @@ use std::time::Duration;
 /// Between two transactions: a hundred a second.
 const CADENCE_US: u64 = 10_000;
 const RECORDS: usize = 10;
-/// Processor time is counted in ticks of 10 ms, and so little load needs a while to fill some.
+/// CPU time is counted in ticks of 10 ms, so such a light load needs a long run to be measurable.
 const TURN_MIN: Duration = Duration::from_secs(5);
 const TIMEOUT_MS: i32 = 60_000;
 
-/// One turn.
+/// One benchmark run.
 pub(super) fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
     let (topic, _) = Topic::get_or_create(cluster, "transactions", 1)?;
     let name: Str = format!("transactions-{}", plan.turn).into();
@@ -56,7 +56,7 @@ pub(super) fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// Takes a transactional id; the producer's id and epoch.
+/// Initializes a transactional ID, and returns the producer ID and epoch.
 pub(super) fn init(coordinator: &mut Client, name: &Str) -> Result<(i64, i16)> {
     let request = InitProducerIdRequest {
         transactional_id: Some(name.clone()),

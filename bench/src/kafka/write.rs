@@ -1,4 +1,4 @@
-//! One write that waits until it is acknowledged, by whoever leads the partition at that moment.
+//! One synchronous write to the current leader of a partition.
 use super::client::Client;
 use super::payload::{LARGE, Payload, Template};
 use super::topic::{Topic, describe};
@@ -12,7 +12,7 @@ use log::Codec;
 use std::time::Duration;
 
 const TIMEOUT_MS: i32 = 30_000;
-/// A node that does not answer for so long is given up. One that has ended refuses at once.
+/// The response timeout. A node that has exited refuses connections immediately.
 const TIMEOUT: Duration = Duration::from_secs(10);
 const ALL: i16 = -1;
 
@@ -22,7 +22,7 @@ pub(super) struct Write {
     pub(super) records: Bytes,
 }
 
-/// Where a partition is led.
+/// A connection to a partition's leader.
 pub(super) struct Leader {
     pub(super) node: usize,
     topic_id: Uuid,
@@ -41,7 +41,7 @@ impl Write {
         Write::new(cluster, topic.name.as_str())
     }
 
-    /// Asks a node who leads, and connects to that one.
+    /// Looks up the leader on one node, and connects to it.
     pub(super) fn find_leader(&self, cluster: &Cluster, ask: usize) -> Result<Leader> {
         let addresses = cluster.kafka();
         let mut client = Client::open_within(addresses[ask], TIMEOUT)?;
@@ -52,7 +52,7 @@ impl Write {
         Ok(Leader { node, topic_id: description.topic.topic_id, client })
     }
 
-    /// Writes with acks=all; the offset that the record got.
+    /// Writes with acks=all, and returns the record's offset.
     pub(super) fn send(&self, leader: &mut Leader) -> Result<i64> {
         let data = PartitionProduceData { index: 0, records: Some(self.records.clone()) };
         let topic = TopicProduceData {

@@ -18,7 +18,7 @@ const CONNECTIONS: usize = 32;
 const WINDOW: usize = 32;
 /// How long a server is left alone before its memory is read.
 pub(crate) const REST: Duration = Duration::from_secs(3);
-/// How long its processor time is watched while nobody asks for anything.
+/// How long idle CPU time is measured.
 const IDLE: Duration = Duration::from_secs(5);
 const IDLE_CPU: &str = "idle CPU ms per second";
 pub(crate) const RESTART_MS: &str = "restart ms";
@@ -41,20 +41,20 @@ pub(super) fn workloads(quick: bool) -> Vec<Workload> {
     workloads
 }
 
-/// A new server that nobody talks to.
+/// A new server without clients.
 fn idle(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     std::thread::sleep(REST);
     memory_and_idle_cpu(cluster)
 }
 
-/// Sessions that are open and silent; a turn is shorter than their timeout.
+/// Open, idle sessions. A run is shorter than their timeout.
 fn sessions(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     let begun = crate::now_us(cluster.clock());
     let mut sessions = Session::open_many(cluster.zookeeper(), SESSIONS)?;
     let took_us = crate::now_us(cluster.clock()) - begun;
     std::thread::sleep(REST);
     let mut figures = memory_and_idle_cpu(cluster)?;
-    // A look at some of them: they are still alive.
+    // Check that a sample of them is still alive.
     for session in sessions.iter_mut().step_by(SESSIONS / 10) {
         session.ask(&Request::Sync(PathRequest { path: "/".into() }))?;
     }
@@ -71,7 +71,7 @@ fn memory_and_idle_cpu(cluster: &Cluster) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// What all nodes have resident, now and at most.
+/// The current and peak resident memory of all nodes.
 pub(crate) fn memory(cluster: &Cluster) -> Result<Vec<Figure>> {
     const MIB: f64 = 1_048_576.0;
     let usage = cluster.usage()?;
@@ -117,7 +117,7 @@ fn znodes(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// How many znodes are below one.
+/// The number of znodes under a path.
 fn below(session: &mut Session, path: &str) -> Result<usize> {
     let answer = session.ask(&Request::GetAllChildrenNumber(PathRequest { path: path.into() }))?;
     let Response::GetAllChildrenNumber(answer) = answer else { anyhow::bail!("unexpected response type") };

@@ -1,5 +1,5 @@
-//! One non-blocking connection that carries frames: what is to be sent is collected and goes out in large writes, what arrives is read in
-//! large reads and handed over frame by frame, without copying it.
+//! A non-blocking framed connection. Output is buffered and sent in large writes. Input is read in large reads and delivered
+//! frame by frame, without copying.
 use anyhow::{Context as _, Result, ensure};
 use rustix::event::epoll;
 use std::io::{ErrorKind, Read, Write};
@@ -15,7 +15,7 @@ pub(super) struct Readiness {
     events: Vec<epoll::Event>,
 }
 
-/// How many connections one wait tells of.
+/// The maximum number of events per wait.
 const EVENTS_MAX: usize = 256;
 
 impl Readiness {
@@ -24,13 +24,13 @@ impl Readiness {
         Ok(Readiness { epoll, events: Vec::with_capacity(EVENTS_MAX) })
     }
 
-    /// Tells of a connection from now on.
+    /// Registers a connection.
     pub(super) fn add(&self, number: usize, link: &Link) -> Result<()> {
         let data = epoll::EventData::new_u64(number as u64);
         Ok(epoll::add(&self.epoll, &link.stream, data, epoll::EventFlags::IN)?)
     }
 
-    /// Whether to tell that a connection takes more bytes.
+    /// Sets whether a connection's writability is reported.
     fn writable(&self, number: usize, link: &Link, wanted: bool) -> Result<()> {
         let data = epoll::EventData::new_u64(number as u64);
         let flags =
@@ -38,7 +38,7 @@ impl Readiness {
         Ok(epoll::modify(&self.epoll, &link.stream, data, flags)?)
     }
 
-    /// Waits until connections are ready, or for `timeout_us`; their numbers.
+    /// Waits up to `timeout_us` for ready connections, and returns their numbers.
     pub(super) fn wait(&mut self, timeout_us: u64) -> Result<impl Iterator<Item = usize>> {
         let timeout = rustix::time::Timespec {
             tv_sec: (timeout_us / 1_000_000) as i64,
@@ -65,12 +65,12 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// A connection whose answers come in floods.
+    /// A connection with a large input buffer, for pipelined responses.
     pub(super) fn new(stream: TcpStream) -> Result<Link> {
         Link::with_room(stream, INPUT_BYTES)
     }
 
-    /// A connection whose answers have at most `room` bytes.
+    /// A connection whose responses have at most `room` bytes.
     pub(super) fn with_room(stream: TcpStream, room: usize) -> Result<Link> {
         stream.set_nonblocking(true)?;
         stream.set_nodelay(true)?;
@@ -78,7 +78,7 @@ impl Link {
         Ok(Link { stream, input, filled: 0, output: Vec::new(), sent: 0, blocked: false })
     }
 
-    /// Ends the connection without the farewell after which its port couldn't be used for a while.
+    /// Resets the connection, so that its port does not enter TIME_WAIT.
     pub(super) fn cut(self) -> Result<()> {
         Ok(rustix::net::sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO))?)
     }
@@ -88,7 +88,7 @@ impl Link {
         &mut self.output
     }
 
-    /// Sends what was appended, as far as the connection takes it now.
+    /// Sends as much buffered output as the socket accepts.
     pub(super) fn flush(&mut self, number: usize, readiness: &Readiness) -> Result<()> {
         while self.sent < self.output.len() {
             match self.stream.write(&self.output[self.sent..]) {
@@ -109,7 +109,7 @@ impl Link {
         Ok(())
     }
 
-    /// Reads once and hands over every frame that is whole, without its length.
+    /// Reads once and delivers every complete frame, without its length prefix.
     pub(super) fn receive(&mut self, mut each: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
         match self.stream.read(&mut self.input[self.filled..]) {
             Ok(0) => anyhow::bail!("the server closed a connection"),

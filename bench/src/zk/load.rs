@@ -1,7 +1,8 @@
-//! The load: many connections of one thread that keep requests on their way, in a closed loop (a window each) or an open one (a schedule
-//! that does not wait for answers), and check every answer: its number, its error and its length.
+//! The load generator: one thread with many connections that keep requests in flight, in a closed loop (a window per connection)
+//! or an open one (a schedule that does not wait for responses). It checks the xid, error code and length of every response.
 //!
-//! Latency counts from when a request was to be sent: in an open loop that is the schedule's time, whenever it really left.
+//! Latency counts from the intended send time. In an open loop that is the scheduled time, regardless of when the request was
+//! really sent.
 use super::link::{Link, Readiness};
 use super::script::Script;
 use super::session::Session;
@@ -12,37 +13,37 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// An open loop sends what is due in so many microseconds at once: arrivals come in groups, and each has the group's time.
+/// An open loop sends all requests that are due within this many microseconds together, and each has the group's time.
 const GROUP_US: u64 = 250;
-/// A server that answers nothing for so long won't.
+/// The run fails if there is no response for this long.
 const TIMEOUT_US: u64 = 30_000_000;
-/// The longest latency that is told apart from longer ones.
+/// The largest latency that the histogram distinguishes.
 const LATENCY_US_MAX: u64 = 60_000_000;
-/// xids go round, and stay positive.
+/// xids wrap around and stay positive.
 const XIDS: u64 = 1 << 30;
 
-/// How requests follow each other.
+/// How requests are paced.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Pace {
-    /// So many unanswered on each connection.
+    /// This many in flight on each connection.
     Window(usize),
-    /// So many per second over all connections.
+    /// This many per second over all connections.
     Rate(f64),
 }
 
-/// When no more requests are sent; those on their way are waited for.
+/// When to stop sending. In-flight requests are still awaited.
 #[derive(Clone, Debug)]
 pub(super) enum End {
     /// After a time.
     After(Duration),
-    /// After so many on each connection.
+    /// After this many requests on each connection.
     Counts(Vec<u64>),
 }
 
-/// What a load was answered.
+/// The results of a load.
 pub(super) struct Outcome {
     pub(super) operations: u64,
-    /// From the first request to the last answer.
+    /// From the first request to the last response.
     pub(super) elapsed_us: u64,
     pub(super) latency_us: Histogram<u64>,
     /// Requests by connection.
@@ -52,12 +53,12 @@ pub(super) struct Outcome {
 /// One connection of a load.
 struct Pipeline {
     link: Link,
-    /// Since the session began; they number the requests on the wire.
+    /// The requests since the session began, which determine the xids.
     xids_sent: u64,
     xids_answered: u64,
-    /// Of this load.
+    /// The requests of this load.
     sent: u64,
-    /// Of every request on its way: the time from which its latency counts, and the length of its answer.
+    /// For each in-flight request: the time from which its latency counts, and the expected response length.
     waiting: VecDeque<(u64, usize)>,
 }
 
@@ -69,7 +70,7 @@ impl Pipeline {
         self.waiting.push_back((time_us, answer));
     }
 
-    /// Takes what has arrived; how many answers it was.
+    /// Reads the available data, and returns the number of responses.
     fn receive(&mut self, now_us: u64, latency_us: &mut Histogram<u64>) -> Result<u64> {
         let before = self.xids_answered;
         let (answered, waiting) = (&mut self.xids_answered, &mut self.waiting);
@@ -88,7 +89,7 @@ fn xid(number: u64) -> i32 {
     (number % XIDS) as i32 + 1
 }
 
-/// An answer must be to that request, without an error, and of that length.
+/// Checks that a response has the expected xid and length, and no error.
 fn check(frame: &[u8], expected: i32, length: usize) -> Result<()> {
     let (xid, error) = header(frame)?;
     ensure!(xid == expected, "a response to {xid} instead of {expected}");
@@ -97,14 +98,14 @@ fn check(frame: &[u8], expected: i32, length: usize) -> Result<()> {
     Ok(())
 }
 
-/// The header of an answer is the xid, the zxid and the error; this is its first part and its last.
+/// The xid and the error code of a reply header, which has the zxid between them.
 pub(super) fn header(frame: &[u8]) -> Result<(i32, i32)> {
     let word =
         |at: usize| frame.get(at..at + 4).and_then(|word| word.try_into().ok()).map(i32::from_be_bytes);
     Ok((word(0).context("an xid")?, word(12).context("an error")?))
 }
 
-/// Connections with a session each, round and round over the nodes.
+/// Connections with one session each, spread round-robin over the nodes.
 pub(super) struct Load<'a> {
     clock: &'a SystemClock,
     readiness: Readiness,
@@ -143,7 +144,7 @@ impl<'a> Load<'a> {
         })
     }
 
-    /// Keeps every window full until the end; the time of the last answer.
+    /// Keeps every window full until the end. Returns the time of the last response.
     fn closed(&mut self, script: &Script, window: usize, end: &End, begun: u64) -> Result<u64> {
         let mut last = begun;
         let mut now = begun;
@@ -185,7 +186,7 @@ impl<'a> Load<'a> {
         pipeline.link.flush(number, &self.readiness)
     }
 
-    /// Sends what is due, whatever is answered, until the end; the time of the last answer.
+    /// Sends requests on schedule, regardless of responses, until the end. Returns the time of the last response.
     fn open_loop(&mut self, script: &Script, rate: f64, end: &End, begun: u64) -> Result<u64> {
         let End::After(length) = end else { bail!("an open loop ends after a time") };
         let groups = length.as_micros() as u64 / GROUP_US;
@@ -232,7 +233,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_has_the_number_the_length_and_no_error() {
+    fn a_response_must_have_the_expected_xid_and_length_and_no_error() {
         let answer = |xid: i32, error: i32, more: usize| {
             let mut frame = xid.to_be_bytes().to_vec();
             frame.extend(9_i64.to_be_bytes());
@@ -248,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_requests_stay_positive() {
+    fn xids_stay_positive() {
         assert!(xid(XIDS - 1) > 0 && xid(XIDS) == 1);
     }
 }

@@ -1,5 +1,5 @@
-//! The shortest program that keeps the promise of a write: it takes what has arrived, writes and flushes it, and answers. It understands no
-//! request and remembers nothing, so that the latency of an open loop at it is the machine's part of every server's.
+//! A minimal server with durable writes: it reads the available requests, writes and fsyncs them, and responds. It parses no
+//! request and keeps no state, so its open-loop latency is the host's share of every server's latency.
 use super::link::{Link, Readiness};
 use super::load::{End, Load, Outcome, Pace};
 use super::script::Script;
@@ -18,14 +18,15 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-/// Written round and round. It is full from the beginning, because to flush a file that grows takes longer.
+/// The size of the circular file. It is fully written up front, because an fsync of a growing file is slower.
 const FILE_BYTES: u64 = 64 << 20;
 const PIECE_BYTES: usize = 1 << 20;
 const XID_BYTES: usize = 4;
-/// A load that doesn't come, or falls silent, for so long is over.
+/// The server stops if the load doesn't start, or pauses, for this long.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Puts a load on such a program, with its file in `folder`. All requests of the script must have answers of one length.
+/// Runs a load against the minimal server, with its file in the given directory. All requests of the script must have responses
+/// of the same length.
 pub(super) fn run(
     clock: &SystemClock,
     folder: &Path,
@@ -80,7 +81,7 @@ fn serve(listener: &TcpListener, file: &File, connections: usize, answer: usize)
                 arrived.extend_from_slice(frame);
                 answers.extend_from_slice(&(answer as i32).to_be_bytes());
                 answers.extend_from_slice(frame.get(..XID_BYTES).context("an xid")?);
-                // No error, and nothing that anybody looks at.
+                // No error, and a body that the client ignores.
                 answers.resize(answers.len() + answer - XID_BYTES, 0);
                 Ok(())
             });
@@ -103,7 +104,7 @@ fn serve(listener: &TcpListener, file: &File, connections: usize, answer: usize)
     }
 }
 
-/// Gives a client its session.
+/// Responds to a client's connect request.
 fn greet(mut stream: TcpStream) -> Result<TcpStream> {
     ConnectRequest::decode(&mut read_frame(&mut stream)?)?;
     let session = ConnectResponse {
@@ -123,9 +124,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shortest_program_answers_every_write() {
+    fn the_minimal_server_responds_to_every_write() {
         const CONNECTIONS: usize = 3;
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let clock = SystemClock::new();
         for script in
             [Script::create("/t", CONNECTIONS, 100, 0), Script::set("/t", 1_024), Script::multi("/t", 10)]

@@ -20,7 +20,7 @@ pub(crate) use watches::WATCHERS;
 
 use super::workload::{State, Workload};
 
-/// All of them, or those of the short run.
+/// All workloads, or those of a quick run.
 pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     let mut workloads = Vec::from(java_client::workloads());
     workloads.extend(throughput::workloads(quick));
@@ -31,7 +31,7 @@ pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     }
     workloads.extend(footprint::workloads(quick));
     workloads.extend(recovery::workloads(quick));
-    // Workloads that want the same clusters follow each other.
+    // Workloads that need the same clusters run consecutively.
     workloads.sort_by_key(|workload| (workload.state != State::Warm, workload.nodes));
     workloads
 }

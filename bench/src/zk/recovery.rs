@@ -1,4 +1,4 @@
-//! A server's life: how long from its start to the first acknowledged write, and how long clients wait when the leader is killed.
+//! Startup time until the first acknowledged write, and failover time when the leader is killed.
 use super::session::{Session, command};
 use super::throughput::nodes_name;
 use crate::figures::{Figure, TOOK_MS};
@@ -10,15 +10,15 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Between two attempts of a client that waits for a server.
+/// The retry interval of a client that waits for a server.
 const PAUSE: Duration = Duration::from_millis(1);
-/// A client whose node doesn't answer for so long connects again, as clients do long before their session times out.
+/// A client reconnects if its node doesn't respond for this long, as real clients do well before their session times out.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Servers that don't serve for so long won't.
+/// The run fails if the servers don't serve for this long.
 const TIMEOUT_US: u64 = 60_000_000;
 /// How long clients write before the leader is killed.
 const LOAD: Duration = Duration::from_millis(500);
-/// Of the client that waits least.
+/// The wait of the client that recovers first.
 const FIRST_MS: &str = "ms, first client";
 
 pub(super) fn workloads(quick: bool) -> Vec<Workload> {
@@ -62,7 +62,7 @@ fn recovery(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
         std::thread::sleep(LOAD);
         let killed_us = crate::now_us(&clock);
         let killed = cluster.kill(leader);
-        // Without a kill the clients end all the same.
+        // The clients must also stop if the kill fails.
         gone_us.store(crate::now_us(&clock), Ordering::Release);
         let joined = clients.into_iter().map(|client| client.join());
         let recovered_us: Vec<u64> = joined
@@ -78,7 +78,7 @@ fn recovery(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     ])
 }
 
-/// Writes and waits for the answer, again and again; when the first write was acknowledged that was sent after `gone_us`.
+/// Writes synchronously in a loop. Returns the acknowledgement time of the first write that was sent after `gone_us`.
 fn write_until_recovered(clock: &SystemClock, address: SocketAddr, gone_us: &AtomicU64) -> Result<u64> {
     let begun = crate::now_us(clock);
     let mut session = Session::open(address)?;
@@ -91,7 +91,7 @@ fn write_until_recovered(clock: &SystemClock, address: SocketAddr, gone_us: &Ato
             Err(error) if sent_us - begun > TIMEOUT_US => return Err(error).context("no recovery"),
             Err(_) => {
                 std::thread::sleep(PAUSE);
-                // Its node may have no leader to ask yet; the next attempt tells.
+                // Its node may not have a leader yet, in which case the next attempt retries.
                 if let Ok(attached) = session.attach(address, RESPONSE_TIMEOUT) {
                     session = attached;
                 }
@@ -100,12 +100,12 @@ fn write_until_recovered(clock: &SystemClock, address: SocketAddr, gone_us: &Ato
     }
 }
 
-/// The node that says that it leads.
+/// The node that reports itself as the leader.
 pub(crate) fn leader(cluster: &Cluster) -> Result<usize> {
     for (node, address) in cluster.zookeeper().iter().enumerate() {
         if command(*address, "srvr")?.contains("Mode: leader") {
             return Ok(node);
         }
     }
-    bail!("no node says that it leads")
+    bail!("no node reports itself as the leader")
 }

@@ -1,11 +1,11 @@
-//! What the connections of a load ask for: frames that are made once, of which only the number and digits in the paths change.
+//! The requests of a load: frames that are encoded once, in which only the xid and the digits in the paths change.
 use super::session::{create, creation, delete, frame};
 use bytes::Bytes;
 use jute::{MultiOp, MultiRequest, PathWatchRequest, Request, SetDataRequest};
 
-/// Stands for a number in a path.
+/// The placeholder for a number in a path.
 const PLACE: &str = "##########";
-/// The xid stands behind the length.
+/// The xid follows the length prefix.
 const XID_AT: usize = 4;
 const REPLY_HEADER_BYTES: usize = 16;
 const STAT_BYTES: usize = 68;
@@ -13,7 +13,7 @@ const MULTI_HEADER_BYTES: usize = 9;
 const LENGTH_BYTES: usize = 4;
 /// The operations of a multi.
 pub(crate) const MULTI_OPS: usize = 10;
-/// One in so many of a mixed load is a write.
+/// One in this many requests of a mixed load is a write.
 const MIXED_WRITE_EVERY: u64 = 10;
 /// Znodes that gets and sets go to.
 pub(super) const KEYS: u64 = 1_000;
@@ -24,7 +24,7 @@ const KEY_STRIDE: u64 = 31;
 pub(super) struct Template {
     bytes: Vec<u8>,
     places: Vec<usize>,
-    /// The length of the answer to it, without the length itself.
+    /// The length of its response, without the length prefix.
     answer: usize,
 }
 
@@ -36,7 +36,7 @@ impl Template {
         Template { bytes, places, answer: REPLY_HEADER_BYTES + answer }
     }
 
-    /// Appends the frame; the places get the numbers in their order.
+    /// Appends the frame, with the placeholders filled in order.
     fn put(&self, xid: i32, mut number: impl FnMut(u64) -> u64, out: &mut Vec<u8>) -> usize {
         let start = out.len();
         out.extend_from_slice(&self.bytes);
@@ -53,9 +53,9 @@ impl Template {
     }
 }
 
-/// What every connection asks for, one request after another.
+/// The sequence of requests of each connection.
 pub(super) enum Script {
-    /// The one template of each connection, whose places are numbered one after another: creates and deletes of nodes of its own.
+    /// One template per connection, with consecutive numbers: creates and deletes of the connection's own znodes.
     Own(Vec<Template>),
     /// The same template for all, over the keys.
     Keys(Template),
@@ -69,7 +69,7 @@ pub(super) enum Script {
 }
 
 impl Script {
-    /// Every connection creates nodes in a folder of its own below `root`.
+    /// Every connection creates znodes under its own parent below `root`.
     pub(super) fn create(root: &str, connections: usize, bytes: usize, flags: i32) -> Script {
         let template = |connection| {
             let path = own_path(root, connection);
@@ -132,7 +132,7 @@ impl Script {
         Script::Keys(Template::new(&request, answer))
     }
 
-    /// Appends the request `number` of `connection`; the length of its answer.
+    /// Appends request `number` of `connection`, and returns the length of its response.
     pub(super) fn put(&self, connection: usize, number: u64, xid: i32, out: &mut Vec<u8>) -> usize {
         let key = |index| (number + index + connection as u64 * KEY_STRIDE) % KEYS;
         match self {
@@ -147,7 +147,7 @@ impl Script {
     }
 }
 
-/// The folder of a connection's own nodes.
+/// The parent of a connection's own znodes.
 pub(super) fn own_folder(root: &str, connection: usize) -> String {
     format!("{root}/c{connection:02}")
 }
@@ -189,7 +189,7 @@ mod tests {
 
     const XID: i32 = 7;
 
-    /// The request that a script makes, and the length of the answer that it expects.
+    /// The request that a script generates, and the response length that it expects.
     fn request(script: &Script, connection: usize, number: u64) -> (Request, usize) {
         let mut out = Vec::new();
         let answer = script.put(connection, number, XID, &mut out);
@@ -202,7 +202,7 @@ mod tests {
         (request, answer)
     }
 
-    /// How long the answer is that jute would send.
+    /// The length of the response as jute encodes it.
     fn length(response: &Response) -> usize {
         let mut out = BytesMut::new();
         ReplyHeader { xid: XID, zxid: 1, err: 0 }.encode(&mut out);
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn creates_are_numbered_within_a_folder_of_the_connection() {
+    fn creates_are_numbered_under_the_parent_of_the_connection() {
         let (created, answer) = request(&Script::create("/t", 3, 100, 0), 2, 12_345);
         let Request::Create(create) = created else { panic!("a create") };
         assert_eq!(create.path, "/t/c02/n0000012345");

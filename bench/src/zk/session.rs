@@ -1,4 +1,4 @@
-//! A ZooKeeper session on a blocking connection: one request, one answer. It sets up what a workload needs and checks what it left.
+//! A synchronous ZooKeeper session on a blocking connection, for setting up workloads and verifying their results.
 use anyhow::{Context as _, Result, ensure};
 use bytes::{Bytes, BytesMut};
 use jute::{
@@ -9,13 +9,13 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-/// Of every session, in milliseconds: the longest that servers grant by default.
+/// The timeout of every session, in milliseconds: the longest that servers grant by default.
 pub(crate) const TIMEOUT_MS: i32 = 40_000;
-/// A server that doesn't answer for so long won't.
+/// The response timeout.
 const TIMEOUT: Duration = Duration::from_secs(60);
-/// The same of a server that may just be starting.
+/// The response timeout for a server that may still be starting.
 const TIMEOUT_STARTING: Duration = Duration::from_millis(500);
-/// Fewer than wait for a server to accept them, by any default.
+/// Below the default accept backlog of every server.
 const OPENED_AT_A_TIME: usize = 32;
 const PERMISSIONS_ALL: i32 = 31;
 const FRAME_BYTES_MAX: usize = 1 << 20;
@@ -34,17 +34,17 @@ impl Session {
         Session::connect(address, 0, Bytes::from_static(&[0; 16]), TIMEOUT)
     }
 
-    /// Opens a new session at a server that may just be starting: it may take a connection and never answer.
+    /// Opens a new session on a server that may still be starting, and so may accept a connection and never respond.
     pub(crate) fn try_open(address: SocketAddr) -> Result<Session> {
         Session::connect(address, 0, Bytes::from_static(&[0; 16]), TIMEOUT_STARTING)
     }
 
-    /// Takes the session to another connection, which gives up after `timeout` without an answer.
+    /// Moves the session to a new connection with a response timeout of `timeout`.
     pub(crate) fn attach(&self, address: SocketAddr, timeout: Duration) -> Result<Session> {
         Session::connect(address, self.id, self.password.clone(), timeout)
     }
 
-    /// Opens many sessions, some of them at a time, at one node after another.
+    /// Opens many sessions, a few at a time, round-robin over the nodes.
     pub(crate) fn open_many(addresses: &[SocketAddr], count: usize) -> Result<Vec<Session>> {
         let mut sessions = Vec::with_capacity(count);
         while sessions.len() < count {
@@ -64,7 +64,7 @@ impl Session {
         Session::greet(dial(address, id, password, timeout)?)
     }
 
-    /// Reads the answer to the request for a session.
+    /// Reads the connect response.
     fn greet(mut stream: TcpStream) -> Result<Session> {
         let mut answer = read_frame(&mut stream).context("the response to a new session")?;
         let answer = ConnectResponse::decode(&mut answer)?;
@@ -73,12 +73,12 @@ impl Session {
         Ok(Session { stream, id: answer.session_id, password, xid: 0 })
     }
 
-    /// How long an answer is waited for from now on.
+    /// Sets the response timeout.
     pub(crate) fn set_timeout(&self, timeout: Duration) -> Result<()> {
         Ok(self.stream.set_read_timeout(Some(timeout))?)
     }
 
-    /// Sends a request and reads its answer.
+    /// Sends a request and reads its response.
     pub(crate) fn ask(&mut self, request: &Request) -> Result<Response> {
         self.send(request)?;
         self.receive(request.op_code())
@@ -90,7 +90,7 @@ impl Session {
         Ok(self.stream.write_all(&frame(self.xid, request))?)
     }
 
-    /// Reads the answer to the last request.
+    /// Reads the response to the last request.
     pub(crate) fn receive(&mut self, op: OpCode) -> Result<Response> {
         let mut answer = read_frame(&mut self.stream).with_context(|| format!("the response to {op:?}"))?;
         let header = ReplyHeader::decode(&mut answer)?;
@@ -125,7 +125,7 @@ impl Session {
     }
 }
 
-/// Connects and asks for a session.
+/// Connects and sends a connect request.
 fn dial(address: SocketAddr, id: i64, password: Bytes, timeout: Duration) -> Result<TcpStream> {
     let mut stream = TcpStream::connect_timeout(&address, timeout)?;
     stream.set_nodelay(true)?;
@@ -134,7 +134,7 @@ fn dial(address: SocketAddr, id: i64, password: Bytes, timeout: Duration) -> Res
     Ok(stream)
 }
 
-/// The frame that asks for a session.
+/// The frame of a connect request.
 pub(crate) fn connect_frame(session_id: i64, password: Bytes) -> BytesMut {
     let request = ConnectRequest {
         timeout_ms: TIMEOUT_MS,
@@ -158,7 +158,7 @@ pub(crate) fn frame(xid: i32, request: &Request) -> BytesMut {
     out
 }
 
-/// A create that everybody may do everything with.
+/// A create request with an open ACL.
 pub(crate) fn create(path: &str, data: &[u8], flags: i32) -> Request {
     Request::Create(creation(path, data, flags))
 }
@@ -189,13 +189,13 @@ pub(super) fn command(address: SocketAddr, name: &str) -> Result<String> {
     Ok(std::io::read_to_string(stream)?)
 }
 
-/// A set of whatever version.
+/// A setData request for any version.
 pub(crate) fn set(path: &str, data: &[u8]) -> Request {
     let data = Some(Bytes::copy_from_slice(data));
     Request::SetData(SetDataRequest { path: path.into(), data, version: -1 })
 }
 
-/// A delete of whatever version.
+/// A delete request for any version.
 pub(crate) fn delete(path: &str) -> Request {
     Request::Delete(PathVersionRequest { path: path.into(), version: -1 })
 }

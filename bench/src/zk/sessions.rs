@@ -12,10 +12,10 @@ use jute::Request;
 use std::net::{SocketAddr, TcpStream};
 
 const CLIENTS: usize = 32;
-/// The answers are short.
+/// The responses are short.
 const INPUT_BYTES: usize = 1 << 10;
 const TIMEOUT_US: u64 = 30_000_000;
-/// Where the answer to a new session has its id.
+/// The position of the session ID in a connect response.
 const SESSION_ID: std::ops::Range<usize> = 8..16;
 const CLOSE_XID: i32 = 1;
 
@@ -28,7 +28,7 @@ pub(super) fn workloads() -> Vec<Workload> {
         .into()
 }
 
-/// A client, and how far its session is.
+/// A client and the state of its session.
 struct Client {
     link: Link,
     begun_us: u64,
@@ -44,7 +44,7 @@ impl Client {
         Ok(Client { link, begun_us: now, opened: false })
     }
 
-    /// Takes what has arrived; whether the session is over.
+    /// Reads the available data. Returns whether the session is closed.
     fn advance(&mut self, number: usize, readiness: &Readiness) -> Result<bool> {
         let (mut over, opened) = (false, &mut self.opened);
         self.link.receive(|answer| {

@@ -1,4 +1,4 @@
-//! Requests per second, per second of processor time, and their latency: closed and open loops of every operation.
+//! Requests per second and per CPU-second, and their latency, for every operation in closed and open loops.
 use super::load::{End, Load, Outcome, Pace};
 use super::minimal_server;
 use super::script::{KEYS, Script, own_folder};
@@ -11,23 +11,23 @@ use anyhow::{Context as _, Result};
 use jute::{PathRequest, Request};
 use std::time::Duration;
 
-/// Connections, and requests on their way on each, of the load that keeps a server busy.
+/// The connections, and the in-flight requests on each, of the load that saturates a server.
 const MANY: (usize, usize) = (32, 32);
-/// A client that waits for every answer.
+/// One synchronous client.
 const ONE: (usize, usize) = (1, 1);
 /// Bytes of a znode's data.
 const SMALL: usize = 100;
 const LARGE: usize = 1_024;
-/// Requests on their way while a workload sets up and cleans up.
+/// In-flight requests during setup and cleanup.
 const SETUP_WINDOW: usize = 64;
 const EPHEMERAL: i32 = 1;
-/// What the load generator spends; it shows that the server is the bottleneck.
+/// The load generator's CPU time, which shows that the server is the bottleneck.
 const GENERATOR_US: &str = "generator CPU us per operation";
 const WRITES_PER_FSYNC: &str = "writes per fsync";
 const SINGLE_WRITE_ROW: &str = "single synchronous znode write, median";
 const MINIMAL: Baseline = Baseline { name: "a minimal server", figure: "p50 us of the minimal server" };
 
-/// The whole matrix, or a part of it that has something of every goal.
+/// The whole matrix, or a subset that covers every goal.
 pub(super) fn workloads(quick: bool) -> Vec<Workload> {
     let mut workloads = Vec::new();
     for nodes in [1, 3] {
@@ -109,7 +109,7 @@ impl Op {
         }
     }
 
-    /// Whether every request makes a node, which is removed when the turn is over.
+    /// Whether every request creates a znode, which is removed after the run.
     fn creates(self) -> bool {
         matches!(self, Op::Create | Op::Ephemeral)
     }
@@ -186,12 +186,12 @@ impl Case {
         Workload::new(name, Kind::ZooKeeper, self.nodes, run).half_of(self.closed_name())
     }
 
-    /// Whether it is all writes to a single node, whose latency has a floor that one program can show.
+    /// Whether the case has only writes to a single node, whose minimum latency the minimal server can show.
     fn writes_alone(self) -> bool {
         self.nodes == 1 && !matches!(self.op, Op::Get | Op::Mixed)
     }
 
-    /// One turn: sets up, measures, and removes everything again.
+    /// One run: sets up, measures, and cleans up.
     fn measure(self, cluster: &mut Cluster, plan: &Plan, pace: Pace) -> Result<Vec<Figure>> {
         let root = format!("/t{:05}", plan.turn);
         let mut setup = Setup::new(cluster, &root)?;
@@ -235,7 +235,7 @@ impl Case {
             && cluster.kind() == Kind::Zoolog
         {
             drop(load);
-            // As before every turn of a server: what the deletes left to the system would be written meanwhile.
+            // As before every run: the dirty pages left by the deletes would otherwise be written during the measurement.
             rustix::fs::sync();
             let folder = cluster.data().next().context("a node's folder")?;
             let floor = minimal_server::run(cluster.clock(), &folder, &script, self.connections, pace, &end)?;
@@ -267,7 +267,7 @@ fn figures(outcome: &Outcome, server: Duration, own: Duration) -> Vec<Figure> {
     ]
 }
 
-/// The nodes that a turn works on, below a root of its own.
+/// The znodes that a run works on, under its own root.
 struct Setup<'a> {
     session: Session,
     root: &'a str,
@@ -294,7 +294,7 @@ impl<'a> Setup<'a> {
         load.run(script, Pace::Window(SETUP_WINDOW), &End::Counts(vec![KEYS])).map(drop)
     }
 
-    /// Removes what the turn has left: `connections` folders, or else the keys.
+    /// Removes what the run has left: the parents of `connections` connections, or else the keys.
     fn remove(mut self, cluster: &Cluster, connections: Option<usize>) -> Result<()> {
         match connections {
             Some(connections) => (0..connections)
@@ -305,7 +305,7 @@ impl<'a> Setup<'a> {
         self.session.close()
     }
 
-    /// Every node shows what was written.
+    /// Checks that every node has the written data.
     fn everywhere(&mut self, cluster: &Cluster) -> Result<()> {
         for address in cluster.zookeeper() {
             let mut session = Session::open(*address)?;

@@ -1,4 +1,4 @@
-//! Watches: a thousand sessions watch one znode, somebody sets it, they all hear of it and watch again.
+//! Watches: a thousand sessions watch one znode, another sets it, and all are notified and set their watch again.
 use super::link::{Link, Readiness};
 use super::load::{header, histogram};
 use super::session::{Session, frame, set};
@@ -12,7 +12,7 @@ use hdrhistogram::Histogram;
 use jute::{PathWatchRequest, Request, xid};
 
 pub(crate) const WATCHERS: usize = 1_000;
-/// An answer or an event has far less.
+/// Much larger than any response or event.
 const INPUT_BYTES: usize = 4 << 10;
 const TIMEOUT_US: u64 = 30_000_000;
 const XID: i32 = 1;
@@ -26,7 +26,7 @@ pub(super) fn workloads() -> Vec<Workload> {
         .into()
 }
 
-/// The watchers' connections, and behind them the setter's.
+/// The watchers' connections, followed by the setter's.
 struct SessionPool<'a> {
     clock: &'a SystemClock,
     readiness: Readiness,
@@ -34,7 +34,7 @@ struct SessionPool<'a> {
 }
 
 impl SessionPool<'_> {
-    /// Everybody watches, and has an answer.
+    /// Sets the watch in every session, and waits for the responses.
     fn watch(&mut self, watch: &[u8]) -> Result<()> {
         for (number, link) in self.links[..WATCHERS].iter_mut().enumerate() {
             link.output().extend_from_slice(watch);
@@ -46,7 +46,7 @@ impl SessionPool<'_> {
         })
     }
 
-    /// Sets the znode; everybody hears of it and the setter has an answer.
+    /// Sets the znode, and waits for every watcher's event and the setter's response.
     fn set(&mut self, set: &[u8], latency_us: &mut Histogram<u64>) -> Result<()> {
         let begun = crate::now_us(self.clock);
         let setter = &mut self.links[WATCHERS];
@@ -62,7 +62,7 @@ impl SessionPool<'_> {
         })
     }
 
-    /// Takes so many frames, from wherever they come.
+    /// Receives `frames` frames from any of the connections.
     fn collect(&mut self, frames: usize, mut each: impl FnMut(&[u8], u64) -> Result<()>) -> Result<()> {
         let mut left = frames;
         while left > 0 {
