@@ -1,6 +1,6 @@
-//! What names stand for: a declaration, else what a job writes, else the topic of that name with a layout that is guessed.
+//! Name resolution: a declaration, else the output of a job, else the topic of that name with an inferred layout.
 //!
-//! Invariant: declarations are never taken from a ZooKeeper that nobody has named for a Kafka that somebody has.
+//! Invariant: if the user specifies a Kafka cluster but no ZooKeeper, declarations are never read from the default ZooKeeper.
 use crate::jobs::job::Job;
 use crate::registry::Registry;
 use crate::relay::Relay;
@@ -14,7 +14,7 @@ use commands::ClusterConnections;
 use rows::Sample;
 use std::sync::Arc;
 
-/// How many of the newest records a layout is guessed from, and how many bytes are read for that at most.
+/// The maximum number of recent records, and of bytes, from which a layout is inferred.
 const SAMPLE_RECORDS: i64 = 1000;
 const SAMPLE_BYTES_MAX: usize = 16 << 20;
 /// The topic of the znode tree, whose values are whatever clients store.
@@ -26,7 +26,7 @@ pub(crate) struct Catalog {
     pub(crate) registry: Registry,
 }
 
-/// A session at the ZooKeeper side.
+/// Opens a ZooKeeper session.
 pub(crate) async fn session(entrances: &ClusterConnections) -> Result<Box<ZooKeeper>> {
     let (ensemble, access) = entrances.zookeeper.as_ref().map_err(|reason| anyhow!("{reason}"))?;
     Ok(ZooKeeper::connect(ensemble, access).await?.into())

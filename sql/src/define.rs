@@ -1,7 +1,7 @@
-//! The statements that change znodes: CREATE, DROP, PAUSE and RESUME. Each gives the sentence that says what it did.
+//! The statements that change znodes: CREATE, DROP, PAUSE and RESUME. Each returns a message that describes what it did.
 //!
-//! Invariants: a job that can't run is refused before its znode is written; a new job never inherits offsets or state from one that had its
-//! name; a topic with users' records is deleted only by DELETE TOPIC.
+//! Invariants: a job that can't run is rejected before its znode is written. A new job never inherits offsets or state from an
+//! earlier job with the same name. A topic with user records is deleted only by DELETE TOPIC.
 use crate::catalog::Catalog;
 use crate::declaration;
 use crate::jobs::job::{Job, Plan, Wanted};

@@ -15,12 +15,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often progress is told.
+/// How often progress is reported.
 const TICK: Duration = Duration::from_millis(250);
-/// How long a query may go on computing with what it has read in its time.
+/// How long after its deadline a query may continue to process the data that it has read.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// Where an answer goes, and what it may take.
+/// The output of a query, and its limits.
 #[derive(Clone)]
 pub(crate) struct Answer {
     pub(crate) output: Arc<Mutex<Output>>,
@@ -28,14 +28,14 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// Prints rows as far as the limit allows; false if it doesn't.
+    /// Prints rows up to the row limit. Returns false if the limit is exceeded.
     pub(crate) fn show(&self, rows: &RecordBatch) -> Result<bool> {
         let granted = self.meter.grant_rows(rows.num_rows());
         self.output.lock().rows(&rows.slice(0, granted))?;
         Ok(granted == rows.num_rows())
     }
 
-    /// Tells progress, and ends the process when the time is over. It is a thread, because a computation never yields.
+    /// Reports progress, and exits the process after the deadline. It runs on a thread, because a computation never yields.
     fn watch(self, follows: bool) {
         loop {
             std::thread::sleep(TICK);
@@ -45,14 +45,14 @@ impl Answer {
                 std::process::exit(1);
             }
             if self.output.lock().progress(&self.meter.progress(), !follows).is_err() {
-                // Nobody reads the answer any more.
+                // The output was closed.
                 std::process::exit(0);
             }
         }
     }
 }
 
-/// Carries a statement out.
+/// Executes a statement.
 pub(crate) async fn answer(text: &str, cli: &Cli, mut catalog: Catalog) -> Result<ExitCode> {
     let parsed = statement::parse(text);
     let follows = matches!(&parsed, Ok(Statement::Select(query)) if cli.follow || query.emit != Emit::Once);

@@ -1,5 +1,5 @@
-//! A SELECT that goes on: it tells the rows of records as they come, from the moment that it begins. It keeps nothing when it ends.
-//! A table that it aggregates is read from its start.
+//! A continuous SELECT: it emits rows for the records that arrive after it starts, and persists no state. A table that it
+//! aggregates is read from its beginning.
 use crate::catalog::Catalog;
 use crate::execution::Answer;
 use crate::flow::feed::Feed;
@@ -79,7 +79,7 @@ async fn round(
     Ok(outputs.into_iter().flat_map(|it| it.rows).map(|it| it.data).collect())
 }
 
-/// Takes the outermost LIMIT off a query, and gives its count.
+/// Removes the outermost LIMIT from a query, and returns its count.
 fn take_limit(query: &mut Query) -> Result<usize> {
     let count = match query.tree.limit_clause.take() {
         None => return Ok(usize::MAX),

@@ -1,9 +1,9 @@
-//! `zoolog-sql`: SQL over the topics of a Kafka cluster, as an ordinary client of it. `zoolog sql` and a node start this program.
+//! `zoolog-sql`: SQL over the topics of a Kafka cluster, as an ordinary client. It is started by `zoolog sql` and by nodes.
 //!
-//! A process is one of four things: one [`statement`], a [`prompt`] that starts a process for each, the [`worker`](jobs::worker) of a node,
-//! or one job of that worker. docs/internals/sql.md says how the files belong together.
+//! A process has one of four roles: one [`statement`], a [`prompt`] that starts a process for each statement, the
+//! [`worker`](jobs::worker) of a node, or one job of that worker. docs/internals/sql.md explains how the files relate.
 //!
-//! Invariant: a process runs one query at most, within the bounds of [`process_limits`]; so a query that fails in any way harms no other.
+//! Invariant: a process runs at most one query, within [`process_limits`], so a failing query never affects another.
 mod catalog;
 mod declaration;
 mod define;
@@ -36,7 +36,7 @@ use clap::Parser;
 use std::io;
 use std::process::ExitCode;
 
-/// The name that this program has as a Kafka client, in quotas for instance.
+/// The Kafka client ID, which quotas can refer to.
 const CLIENT_ID: &str = "zoolog-sql";
 
 const AFTER_HELP: &str = "\
@@ -98,7 +98,7 @@ fn main() -> ExitCode {
 
 fn run(cli: Cli) -> Result<ExitCode> {
     process_limits::enter(&cli.limits)?;
-    // Queries are computed on this thread. The other one keeps connections and heartbeats going meanwhile.
+    // Queries are computed on this thread. The other one serves connections and heartbeats meanwhile.
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime =
         builder.worker_threads(1).thread_stack_size(process_limits::STACK_BYTES).enable_all().build()?;
@@ -133,7 +133,7 @@ async fn carry_out(cli: Cli) -> Result<ExitCode> {
     }
 }
 
-/// This program with the same arguments, and the password that may have been typed.
+/// A command that runs this binary with the same arguments, and the password if one was entered.
 fn again(password: Option<&str>) -> std::process::Command {
     let mut arguments = std::env::args_os();
     // Not the file of this process, which an upgrade may have replaced.
@@ -155,9 +155,9 @@ fn sentence(error: &anyhow::Error) -> String {
     parts.join(": ").split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
-/// Says why the process ends, and gives its exit code.
+/// Prints the error, and returns the exit code.
 fn tell(error: &anyhow::Error) -> ExitCode {
-    // Whoever read the output has had enough, as `head` does.
+    // The reader of the output has closed it, as `head` does.
     if error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::BrokenPipe) {
         return ExitCode::SUCCESS;
     }

@@ -1,6 +1,6 @@
-//! What a query may take, and what it has taken.
+//! The limits of a query, and its usage so far.
 //!
-//! Invariant: a query that a limit has cut short is told as incomplete, with how far each partition was read.
+//! Invariant: a query that reaches a limit is reported as incomplete, with how far each partition was read.
 use base::Mutex;
 use client::kafka::Fetched;
 use rows::{Decoded, Scope};
@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How many partitions the last sentence names.
+/// The maximum number of partitions in the final message.
 const NAMED_MAX: usize = 12;
 
 /// The flags that bound a query.
@@ -38,7 +38,7 @@ pub(crate) struct Limits {
     pub(crate) nice: u8,
 }
 
-/// The account of one query.
+/// The resource accounting of one query.
 #[derive(Debug)]
 pub(crate) struct Meter {
     begun: Instant,
@@ -57,7 +57,7 @@ struct Taken {
     first_bad: Option<String>,
     /// The topics and columns in which a value did not match its type.
     mismatches: BTreeSet<(String, String)>,
-    /// Which limit has cut the query short.
+    /// The limit that stopped the query.
     cut: Option<String>,
     /// By topic and partition.
     readings: BTreeMap<(String, i32), Reading>,
@@ -82,7 +82,7 @@ impl Meter {
         }
     }
 
-    /// When the time is over.
+    /// The deadline of the query.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.seconds_max.map(|seconds| self.begun + Duration::from_secs(seconds))
     }
@@ -99,7 +99,7 @@ impl Meter {
         self.taken.lock().cut.is_some()
     }
 
-    /// Whether what has arrived may still be looked at; it is counted if so.
+    /// Whether the fetched data is within the limits. If so, it is counted.
     pub(crate) fn admits(&self, topic: &str, fetched: &Fetched) -> bool {
         let bytes = self.taken.lock().bytes;
         if let Some(mib) = self.mib_max.filter(|mib| bytes >> 20 >= *mib) {
@@ -117,7 +117,7 @@ impl Meter {
         true
     }
 
-    /// How many of so many further rows may be shown.
+    /// How many of `count` further rows may be printed.
     pub(crate) fn grant_rows(&self, count: usize) -> usize {
         let shown = self.taken.lock().rows;
         let granted = self.rows_max.map_or(count as u64, |most| (most - shown).min(count as u64));
@@ -128,7 +128,7 @@ impl Meter {
         granted as usize
     }
 
-    /// Notes what is to be read of a topic.
+    /// Records the offset ranges to read from a topic.
     pub(crate) fn plan(&self, topic: &str, spans: &BTreeMap<i32, Range<i64>>) {
         let mut taken = self.taken.lock();
         for (partition, span) in spans {
@@ -138,7 +138,7 @@ impl Meter {
         }
     }
 
-    /// Forgets a reading that was only a trial. Its bytes and its time stay spent.
+    /// Discards the progress of a trial read. Its bytes and time still count.
     pub(crate) fn forget_trial(&self) {
         let mut taken = self.taken.lock();
         *taken = Taken { bytes: taken.bytes, cut: taken.cut.take(), ..Taken::default() };
@@ -177,7 +177,7 @@ impl Meter {
         taken.first_bad = taken.first_bad.take().or(first_bad);
     }
 
-    /// What is to be read, a line for each partition.
+    /// The planned reads, one line per partition.
     pub(crate) fn planned(&self) -> Vec<String> {
         let line = |((topic, partition), reading): (&(String, i32), &Reading)| match &reading.offsets {
             offsets if offsets.is_empty() => format!("skips {topic}-{partition}"),
@@ -196,7 +196,7 @@ impl Meter {
         json!({ "percent": percent, "records": taken.records, "bytes": taken.bytes, "text": text })
     }
 
-    /// How the query has ended, for programs and in `text` for people.
+    /// How the query ended, as JSON with a human-readable `text`.
     pub(crate) fn end(&self) -> Value {
         let (taken, seconds) = (self.taken.lock(), self.begun.elapsed().as_secs_f64());
         let read = taken.readings.iter().map(|((topic, partition), it)| {

@@ -1,4 +1,4 @@
-//! `ORDER BY _timestamp DESC LIMIT n` without reading all: the sort is tried on the ends of the partitions first.
+//! `ORDER BY _timestamp DESC LIMIT n` without a full scan: the sort is first tried on the ends of the partitions.
 //!
 //! Invariant: if a trial has n rows, none of the newest n is older than its last one. The query itself then starts at that time, which is
 //! sound however the times are ordered.
@@ -18,7 +18,8 @@ use datafusion::physical_plan::collect;
 const FIRST_TAIL: i64 = 256;
 const GROWTH: i64 = 8;
 
-/// Tells the one source of an optimized plan where the newest rows begin, if the plan asks for those and trials find out.
+/// If an optimized plan selects the newest rows, runs trials to find their earliest time, and passes it to the plan's only
+/// source.
 pub(crate) async fn narrow(
     state: &SessionState,
     plan: &LogicalPlan,
@@ -32,7 +33,7 @@ pub(crate) async fn narrow(
     };
     let mut tail = FIRST_TAIL.max(i64::try_from(wanted).unwrap_or(i64::MAX));
     let mut found = Hint::Nothing;
-    // Trials that would read more than a fourth of all save too little.
+    // Trials that would read more than a quarter of the topic save too little.
     while topic::size(&topic::tails(&source.extent, tail)) < topic::size(&source.extent) / 4 {
         *source.hint.lock() = Hint::Tail(tail);
         let rows =
@@ -50,7 +51,7 @@ pub(crate) async fn narrow(
     Ok(())
 }
 
-/// The sort of a plan that takes the newest rows, the place of their time, and how many they are.
+/// The sort node of a plan that selects the newest rows, the index of their time column, and their number.
 fn newest_first(plan: &LogicalPlan) -> Option<(&LogicalPlan, usize, usize)> {
     match plan {
         LogicalPlan::Projection(it) => newest_first(&it.input),
@@ -73,7 +74,7 @@ fn place_of(expr: &Expr, input: &LogicalPlan) -> Option<usize> {
     }
 }
 
-/// Whether a column is `_timestamp`, in rows that each come of one record alone.
+/// Whether a column is `_timestamp`, in rows that each derive from a single record.
 fn is_record_time(plan: &LogicalPlan, column: usize) -> bool {
     match plan {
         LogicalPlan::Filter(it) => is_record_time(&it.input, column),

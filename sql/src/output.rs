@@ -1,7 +1,7 @@
-//! What a statement prints: a table for people, an object for each row, or the events that `POST /sql` passes on.
+//! The output of a statement: a human-readable table, one JSON object per row, or the events that `POST /sql` forwards.
 //!
-//! Invariants: in the first two forms only rows go to the standard output; what users have stored can't steer a terminal; nothing follows
-//! the end.
+//! Invariants: in the first two forms only rows go to standard output. Stored data cannot inject terminal control sequences.
+//! Nothing is printed after the end.
 use anyhow::Result;
 use commands::printable;
 use datafusion::arrow::array::{AsArray as _, RecordBatch};
@@ -10,7 +10,7 @@ use rows::{Kind, Objects};
 use serde_json::{Value, json};
 use std::io::{self, IsTerminal as _, Write as _};
 
-/// How many rows of a table wait to be aligned with each other.
+/// How many rows of a table are buffered for column alignment.
 const ALIGNED_MAX: usize = 1000;
 /// A longer cell doesn't make its column wider.
 const WIDTH_MAX: usize = 80;
@@ -40,7 +40,7 @@ pub(crate) struct Output {
     has_ended: bool,
 }
 
-/// Says something on the standard error, which nobody has to read.
+/// Prints a message to standard error, ignoring write errors.
 pub(crate) fn note(text: &str) {
     let _unread = writeln!(io::stderr(), "zoolog: {}", printable(text.as_bytes(), &[]));
 }
@@ -57,7 +57,7 @@ impl Output {
         Output { form, ..Output::default() }
     }
 
-    /// Begins an answer. Columns of one name are told apart by their tables.
+    /// Begins a result. Columns with the same name are qualified with their tables.
     pub(crate) fn columns(&mut self, schema: &DFSchema) -> Result<()> {
         let is_alone = |name: &str| schema.fields().iter().filter(|it| it.name() == name).count() == 1;
         let names =
@@ -101,7 +101,7 @@ impl Output {
         if self.waiting.len() > ALIGNED_MAX { self.flush() } else { Ok(()) }
     }
 
-    /// A whole answer whose rows are arrays of plain values.
+    /// Prints a complete result whose rows are arrays of plain values.
     pub(crate) fn list(&mut self, columns: &[(&str, Kind)], rows: &[Value]) -> Result<()> {
         self.begin(columns.iter().map(|(name, kind)| ((*name).to_owned(), kind.clone())).collect())?;
         let mut lines = Vec::new();
@@ -126,7 +126,7 @@ impl Output {
         lines.extend_from_slice(behind.as_bytes());
     }
 
-    /// Prints the rows of a table that wait. Its columns only ever get wider.
+    /// Prints the buffered rows of a table. Columns only ever get wider.
     pub(crate) fn flush(&mut self) -> Result<()> {
         self.widths.resize(self.column_count, 0);
         for (width, place) in self.widths.iter_mut().zip(0..) {
@@ -144,7 +144,7 @@ impl Output {
         self.write(text.as_bytes())
     }
 
-    /// Says how far the work has come: to a program always, to people on a line of their terminal.
+    /// Reports progress: always in the event form, otherwise on one line of the terminal.
     pub(crate) fn progress(&mut self, progress: &Value, is_for_people: bool) -> Result<()> {
         if is_for_people && self.form != Form::Events && !self.has_ended && io::stderr().is_terminal() {
             self.shows_progress = true;
@@ -153,7 +153,7 @@ impl Output {
         self.event("progress", progress)
     }
 
-    /// Says what was done: the sentence to people, the value to programs.
+    /// Reports a completed statement with a message, in the selected form.
     pub(crate) fn done(&mut self, sentence: &str) -> Result<()> {
         let warnings = rows::warnings::all();
         if self.form != Form::Events {
@@ -166,7 +166,7 @@ impl Output {
         }
     }
 
-    /// Ends the answer, unless that is done. People are told the `text`, if there is one.
+    /// Ends the result, unless it has already ended. Outside the event form, prints the `text` if there is one.
     pub(crate) fn end(&mut self, end: &Value) -> Result<()> {
         self.flush()?;
         self.event("end", end)?;
@@ -177,7 +177,7 @@ impl Output {
         Ok(())
     }
 
-    /// Ends an answer that has failed. The rows so far are printed, unless there are none.
+    /// Ends a failed result. The rows so far are printed, if there are any.
     pub(crate) fn fail(&mut self, reason: &str) -> Result<()> {
         if self.widths.is_empty() && self.waiting.len() == 1 {
             self.waiting.clear();
@@ -207,7 +207,7 @@ impl Output {
     }
 }
 
-/// Never empty, so that `awk` counts columns as people do.
+/// Never empty, so that `awk` counts the columns correctly.
 fn cell(text: Option<&str>) -> String {
     match text {
         None => "NULL".to_owned(),

@@ -1,6 +1,6 @@
 //! DataFusion, set up for topics: from a query to its logical plan.
 //!
-//! Invariants: names are taken as they are written, as those of topics and of JSON are; a plan only reads; nothing is spilled to a disk.
+//! Invariants: identifiers are case-sensitive, like topic names and JSON keys. A plan is read-only. Nothing is spilled to disk.
 use crate::dialect;
 use crate::query::{Query, Star};
 use anyhow::{Result, bail};
@@ -91,7 +91,7 @@ fn statement(tree: Box<ast::Query>) -> Statement {
     Statement::Statement(Box::new(ast::Statement::Query(tree)))
 }
 
-/// Collects the names in FROM that are called, such as `generate_series`.
+/// Collects the names of table functions in FROM, such as `generate_series`.
 struct TableFunctions<'a>(&'a mut Vec<String>);
 
 impl ast::Visitor for TableFunctions<'_> {
@@ -114,7 +114,7 @@ pub(crate) fn without(plan: LogicalPlan, is_left_out: impl Fn(&str) -> bool) -> 
     Ok(LogicalPlanBuilder::from(plan).project(kept.into_iter().map(Expr::Column))?.build()?)
 }
 
-/// A plan as people see it: `*` leaves out the headers, and the whole value where that has fields.
+/// Adapts a plan for display: `*` omits the headers, and the whole value if that has fields.
 pub(crate) fn for_people(plan: LogicalPlan, query: &Query) -> Result<LogicalPlan> {
     let has_fields = plan
         .schema()
@@ -125,7 +125,7 @@ pub(crate) fn for_people(plan: LogicalPlan, query: &Query) -> Result<LogicalPlan
     without(plan, |name| has_star && (name == rows::HEADERS || (name == rows::VALUE && has_fields)))
 }
 
-/// An error of DataFusion's, with what can be done about it.
+/// Formats a DataFusion error, with advice.
 pub(crate) fn explained(error: &DataFusionError) -> String {
     let error = error.find_root();
     if let DataFusionError::SchemaError(error, _) = error

@@ -8,9 +8,9 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::io::{self, Write as _};
 use std::sync::OnceLock;
 
-/// The stack of a thread that plans or computes. Both recurse as deep as a statement is nested.
+/// The stack size of a thread that plans or computes. Both recurse as deeply as a statement is nested.
 pub(crate) const STACK_BYTES: usize = 64 << 20;
-/// What counts as data without being a query's: two such stacks, small ones, and the program's variables.
+/// The part of the data limit that is not the query's: two such stacks, smaller stacks, and static variables.
 const OWN_BYTES: u64 = 2 * STACK_BYTES as u64 + (32 << 20);
 
 static LAST_WORDS: OnceLock<String> = OnceLock::new();
@@ -18,11 +18,11 @@ static LAST_WORDS: OnceLock<String> = OnceLock::new();
 #[global_allocator]
 static ALLOCATOR: ReportingAllocator = ReportingAllocator;
 
-/// Gives up what the limits say, for good.
+/// Applies the limits to this process, irreversibly.
 pub(crate) fn enter(limits: &Limits) -> Result<()> {
-    // Neither can be had everywhere, and a query is right without them.
+    // These two may be unavailable, and a query is correct without them.
     let _refused = std::fs::write("/proc/self/oom_score_adj", "1000");
-    // SAFETY: the call takes numbers only. It is for the calling thread and those that it starts.
+    // SAFETY: the call takes only integers. It applies to the calling thread and those that it starts.
     unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, limits.nice.into()) };
     if limits.max_memory == 0 {
         return Ok(());
@@ -45,7 +45,7 @@ pub(crate) fn enter(limits: &Limits) -> Result<()> {
     is_set.then_some(()).ok_or_else(io::Error::last_os_error).context("cannot set the memory limit")
 }
 
-/// The system's allocator, which ends the process with a sentence where that has nothing to give.
+/// The system allocator, wrapped to exit with a message when an allocation fails.
 struct ReportingAllocator;
 
 #[inline(always)]

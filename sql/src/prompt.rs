@@ -1,4 +1,4 @@
-//! Statements from the standard input, each carried out by a process of its own.
+//! Reads statements from standard input, and executes each in its own process.
 //!
 //! Invariants: at a terminal, neither Ctrl-C nor a statement that fails ends the prompt; a script stops at its first failure.
 use crate::statement::{TEXT_BYTES_MAX, is_whole};
@@ -7,7 +7,7 @@ use std::io::{self, BufRead as _, IsTerminal as _, Read as _};
 use std::process::{ExitCode, Stdio};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Reads and carries out until the input ends.
+/// Reads and executes statements until the input ends.
 pub(crate) async fn run(password: Option<&str>) -> Result<ExitCode> {
     let is_terminal = io::stdin().is_terminal();
     let _interrupts = is_terminal.then(|| signal(SignalKind::interrupt())).transpose()?;

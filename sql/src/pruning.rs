@@ -1,7 +1,7 @@
 //! Which offsets and times a record of a partition must have to meet some conditions.
 //!
-//! Invariant: the answer may be too wide and is never too narrow. What isn't understood allows everything, and DataFusion still tests every
-//! row that is read.
+//! Invariant: the bounds may be too wide but are never too narrow. An unsupported condition allows everything, and DataFusion
+//! still filters every row that is read.
 use datafusion::arrow::datatypes::{DataType, TimeUnit};
 use datafusion::common::ScalarValue;
 use datafusion::logical_expr::{BinaryExpr, Expr, Operator};
@@ -82,7 +82,7 @@ impl Question<'_> {
     }
 }
 
-/// The column that an expression is. A time in a finer unit is still that time.
+/// The column that an expression refers to, ignoring a cast of a time to a finer unit.
 fn column_of(subject: &Expr) -> Option<&str> {
     match subject {
         Expr::Column(column) => Some(&column.name),
@@ -98,7 +98,7 @@ fn column_of(subject: &Expr) -> Option<&str> {
     }
 }
 
-/// The whole numbers, or milliseconds, next to a value on both sides; twice the value if it is one.
+/// The floor and ceiling of a value, as integers or milliseconds.
 fn neighbors(value: &ScalarValue) -> Option<(i64, i64)> {
     let (count, per_whole) = match *value {
         ScalarValue::Int64(count) | ScalarValue::TimestampMillisecond(count, _) => (count?, 1),

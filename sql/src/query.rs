@@ -1,6 +1,6 @@
-//! A SELECT, with the words that DataFusion doesn't know taken out of it: EMIT, `header` and the arguments of windows.
+//! A SELECT, with the syntax that DataFusion doesn't support extracted from it: EMIT, `header` and the arguments of windows.
 //!
-//! Invariant: what users wrote is moved as tokens and never pasted into text, so a name or a string stays one.
+//! Invariant: user input is rewritten as tokens and never concatenated as text, so an identifier or a string remains one token.
 use crate::dialect::relations::WINDOWS;
 use crate::statement::{is_word, tokens};
 use anyhow::{Context as _, Result, bail, ensure};
@@ -11,15 +11,15 @@ use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 
-/// How deep expressions may lie in each other. DataFusion walks them by recursion.
+/// The maximum nesting depth of expressions, which DataFusion traverses recursively.
 const DEPTH_MAX: usize = 256;
 /// The longest span of time: ten years.
 const SPAN_MS_MAX: i64 = 3653 * 86_400_000;
 
-/// When rows are told.
+/// When rows are emitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Emit {
-    /// Nothing is said.
+    /// There is no EMIT clause.
     Once,
     /// Whenever they change.
     Changes,
@@ -31,7 +31,7 @@ pub(crate) enum Emit {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Star {
     Absent,
-    /// All that is selected, from one topic.
+    /// It is the whole select list, and there is one topic.
     Alone,
     Among,
 }
@@ -43,7 +43,7 @@ pub(crate) struct Query {
     /// The PARTITION BY columns of each SESSION that has them.
     pub(crate) session_keys: Vec<BTreeSet<String>>,
     written: Vec<TokenWithSpan>,
-    /// What was written, whatever the spaces and comments were.
+    /// The query text, normalized for whitespace and comments.
     pub(crate) wording: String,
 }
 
@@ -106,7 +106,7 @@ impl Query {
     }
 }
 
-/// Milliseconds of such as `5 minutes`.
+/// Parses a duration such as `5 minutes` into milliseconds.
 pub(crate) fn span_ms(text: &str) -> Result<i64> {
     let units =
         [("millisecond", 1), ("second", 1000), ("minute", 60_000), ("hour", 3_600_000), ("day", 86_400_000)];

@@ -53,7 +53,7 @@ impl Registry {
         }
     }
 
-    /// The formats and types of sampled keys or values, newest schema first. The inner error says why there are none.
+    /// The formats and types of sampled keys or values, newest schema first. The inner error explains why there are none.
     pub(crate) async fn describe(
         &self,
         topic: &str,

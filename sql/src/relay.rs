@@ -1,8 +1,9 @@
-//! The socket to the node that has started this process for `POST /sql`. The node asks the cluster as whoever sent the statement, so this
-//! process holds no password and opens no port. `crates/admin/src/console/relay.rs` is the other end.
+//! The socket to the node that started this process for `POST /sql`. The node sends requests to the cluster as the user that
+//! submitted the statement, so this process holds no password and opens no port. `crates/admin/src/console/relay.rs` is the other
+//! end.
 //!
-//! A message is four bytes of length, a byte that says what it is, and the rest. The node sends the statement first, and then one answer
-//! for each question. Invariant: a question that its asker gives up is still answered, so answers never get out of step.
+//! A message is a four-byte length, a type byte, and the payload. The node sends the statement first, and then one response for
+//! each request. Invariant: a request that its caller abandons still gets its response, so responses never get out of step.
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use client::Error;
@@ -17,18 +18,18 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::sync::{mpsc, oneshot};
 
-/// Questions: the number of a broker and a request of Kafka's protocol, or JSON about a znode.
+/// Request types: a broker ID and a Kafka request, or JSON for a znode operation.
 const KAFKA: u8 = 0;
 const ZNODE: u8 = 1;
 /// The path of a GET request to the schema registry. The statement has this kind if the node has a registry.
 const REGISTRY: u8 = 2;
-/// Answers: what was asked for, or a sentence on a failure that may pass. Any other is a refusal.
+/// Response types: the result, or the message of a transient failure. Any other type is a rejection.
 const ANSWERED: u8 = 0;
 const UNREACHABLE: u8 = 1;
 
 type Message = (u8, Bytes);
 
-/// The way to the node.
+/// The connection to the node.
 #[derive(Clone, Debug)]
 pub(crate) struct Relay(mpsc::Sender<(Message, oneshot::Sender<Message>)>);
 
@@ -60,7 +61,7 @@ impl Relay {
         }
     }
 
-    /// The address that stands for the node itself. Those of brokers have their numbers as hosts.
+    /// The address that represents the node itself. Broker addresses have the broker ID as their host.
     pub(crate) fn own() -> Address {
         Address { host: "this node".to_owned(), port: 0 }
     }

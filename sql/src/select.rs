@@ -1,4 +1,4 @@
-//! A SELECT that is answered at once, from what the topics hold when it begins.
+//! A one-time SELECT over the data that the topics contain when it starts.
 use crate::catalog::Catalog;
 use crate::execution::Answer;
 use crate::inference::{self, Tables};

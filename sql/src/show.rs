@@ -1,4 +1,4 @@
-//! What there is: SHOW, DESCRIBE, and the table of groups' offsets.
+//! Metadata statements: SHOW, DESCRIBE, and the table of group offsets.
 use crate::catalog::Catalog;
 use crate::execution::Answer;
 use crate::jobs::overview;
@@ -71,7 +71,7 @@ pub(crate) async fn describe(name: &str, catalog: &mut Catalog, answer: &Answer)
     answer.output.lock().list(&[("column", Kind::Text), ("type", Kind::Text)], &rows.collect::<Vec<_>>())
 }
 
-/// The offsets of all groups that the asker may see.
+/// The offsets of all groups that the user may see.
 pub(crate) async fn groups(kafka: &Kafka) -> Result<Arc<dyn TableProvider>> {
     let (mut extents, mut rows) = (BTreeMap::<String, Spans>::new(), Vec::new());
     let topics = kafka.cluster().await?.topics;

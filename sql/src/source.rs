@@ -1,7 +1,7 @@
-//! A topic as a table of DataFusion's.
+//! A topic as a DataFusion table.
 //!
-//! Invariants: every scan of one query ends where the topic ended when the query began; a scan reads no further than its rows are asked
-//! for, nor than the meter allows.
+//! Invariants: every scan of one query stops at the topic's end as of the start of the query. A scan reads only as far as its
+//! rows are consumed and the meter allows.
 use crate::catalog::Catalog;
 use crate::meter::Meter;
 use crate::pruning::bounds;
@@ -29,11 +29,11 @@ use std::sync::Arc;
 /// How many records of a table are decoded at once.
 const TABLE_ROWS: usize = 8192;
 
-/// What is known of the wanted rows besides their conditions.
+/// What is known about the required rows in addition to their filters.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Hint {
     Nothing,
-    /// For a trial, only so many of the last offsets of each partition are read.
+    /// For a trial, only this many of the last offsets of each partition are read.
     Tail(i64),
     /// None is older than this.
     Since(i64),
@@ -55,10 +55,10 @@ impl Source {
         Source { extent, hint: Mutex::new(Hint::Nothing), table, kafka, registry, meter }
     }
 
-    /// The offsets that can hold wanted rows, and for each partition the time that none of them is older than.
+    /// The offsets that can contain matching rows, and each partition's lower bound on their timestamps.
     async fn pruned(&self, conditions: &[Expr]) -> Result<(Spans, BTreeMap<i32, i64>)> {
         let (hint, mut spans, mut since) = (*self.hint.lock(), Spans::new(), BTreeMap::new());
-        // Which record of a key is the latest shows only in all of them.
+        // Finding the latest record of a key requires reading all records.
         let conditions = if self.table.keeps == Keeps::Table { &[] } else { conditions };
         for (&partition, all) in &self.extent {
             let (offsets, times) =
@@ -67,7 +67,7 @@ impl Source {
             let end =
                 if times.is_empty() { start } else { offsets.most.saturating_add(1).clamp(start, all.end) };
             spans.insert(partition, start..end);
-            // A latest time bounds nothing: an older record can follow any other.
+            // An upper bound on time prunes nothing, because an older record can follow any other.
             since.insert(
                 partition,
                 if let Hint::Since(ms) = hint { ms.max(times.least) } else { times.least },
@@ -92,7 +92,7 @@ impl Source {
     }
 }
 
-/// Our errors pass through DataFusion as their sentences.
+/// Wraps an error as its message, to pass it through DataFusion.
 fn passing(error: anyhow::Error) -> DataFusionError {
     DataFusionError::Execution(crate::sentence(&error))
 }
@@ -180,7 +180,7 @@ impl PartitionStream for Scan {
 struct Reading {
     scan: Scan,
     reader: Reader,
-    /// What is left of a table, once it was read.
+    /// The remaining records of a table, once it has been read.
     latest: Option<VecDeque<Fetched>>,
 }
 

@@ -1,6 +1,6 @@
-//! The statements that there are, read from text. What is inside a SELECT is `query`'s.
+//! Parses statements. The body of a SELECT is handled by `query`.
 //!
-//! Invariant: DataFusion gets nothing but queries, so none of its statements that touch files can be reached.
+//! Invariant: DataFusion only receives queries, so its statements that access files are unreachable.
 use crate::jobs::job::Wanted;
 use crate::query::Query;
 use crate::table::{Keeps, Options};
@@ -13,10 +13,10 @@ use rows::{Epoch, Field, Kind};
 
 /// How long a statement may be.
 pub(crate) const TEXT_BYTES_MAX: usize = 64 << 10;
-/// How deep declared types may lie in each other.
+/// The maximum nesting depth of declared types.
 const DEPTH_MAX: usize = 16;
 
-/// What somebody wants.
+/// A parsed statement.
 pub(crate) enum Statement {
     Select(Query),
     Explain(Query),
@@ -35,7 +35,7 @@ pub(crate) enum Listing {
     Jobs,
 }
 
-/// CREATE: with a query a job, and else a declaration.
+/// CREATE: a job if it has a query, otherwise a declaration.
 pub(crate) struct Creation {
     pub(crate) name: String,
     pub(crate) keeps: Keeps,
@@ -45,14 +45,14 @@ pub(crate) struct Creation {
     pub(crate) query: Option<Query>,
 }
 
-/// The words and signs of a text, without spaces and comments.
+/// The tokens of a text, without whitespace and comments.
 pub(crate) fn tokens(text: &str) -> Result<Vec<TokenWithSpan>> {
     let mut tokens = Tokenizer::new(&GenericDialect, text).tokenize_with_location()?;
     tokens.retain(|it| !matches!(it.token, Token::Whitespace(_)));
     Ok(tokens)
 }
 
-/// Whether a text ends with a semicolon of its own; `None` if it says nothing.
+/// Whether a text ends with a semicolon token; `None` if it has no tokens.
 pub(crate) fn is_whole(text: &str) -> Option<bool> {
     tokens(text).map_or(Some(false), |tokens| Some(tokens.last()?.token == Token::SemiColon))
 }
@@ -62,7 +62,7 @@ pub(crate) fn is_word(token: &Token, word: &str) -> bool {
     matches!(token, Token::Word(it) if it.quote_style.is_none() && it.value.eq_ignore_ascii_case(word))
 }
 
-/// Reads one statement.
+/// Parses one statement.
 pub(crate) fn parse(text: &str) -> Result<Statement> {
     ensure!(text.len() <= TEXT_BYTES_MAX, "the statement exceeds {TEXT_BYTES_MAX} bytes");
     let mut tokens = tokens(text)?;
@@ -222,7 +222,7 @@ impl Words {
             .ok_or_else(|| self.expected("SECONDS, MILLISECONDS, MICROSECONDS or NANOSECONDS"))
     }
 
-    /// Takes a closing bracket. Two angle brackets are one token, of which the second half stays.
+    /// Consumes a closing bracket. Two angle brackets are one token, of which only the first half is consumed.
     fn close(&mut self, end: &Token) -> Result<()> {
         if *end == Token::Gt && self.0.peek_token().token == Token::ShiftRight {
             let mut rest = self.rest();

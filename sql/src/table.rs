@@ -1,6 +1,6 @@
-//! What a name in FROM stands for: a topic, how its records are rows, and which of them count.
+//! What a name in FROM resolves to: a topic, how its records map to rows, and which records are included.
 //!
-//! Invariant: the JSON form stands in znodes, so it only ever grows.
+//! Invariant: the JSON form is stored in znodes, so it may only be extended.
 use anyhow::{Context as _, Result, bail};
 use rows::Layout;
 use serde::{Deserialize, Serialize};
@@ -32,7 +32,7 @@ pub(crate) struct Table {
     pub(crate) layout: Layout,
 }
 
-/// What stands behind WITH. Each is taken by who knows it, and what is left is refused.
+/// The options after WITH. Each is removed by the code that handles it, and any that remain are rejected.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Options(pub(crate) BTreeMap<String, String>);
 
@@ -51,7 +51,7 @@ impl Options {
             .transpose()
     }
 
-    /// What the value means, of those that there are.
+    /// Looks up an option's value among `choices`.
     pub(crate) fn choice<T: Clone>(&mut self, key: &str, choices: &[(&str, T)]) -> Result<Option<T>> {
         let Some(text) = self.text(key) else { return Ok(None) };
         match choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(&text)) {

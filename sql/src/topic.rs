@@ -1,6 +1,6 @@
-//! Reading a topic: where its partitions begin and end, and what lies between.
+//! Reads a topic: the start and end offsets of its partitions, and the records between them.
 //!
-//! Invariant: only what is committed is read, and the end is where the first open transaction begins.
+//! Invariant: only committed records are read, up to the last stable offset.
 use anyhow::{Result, anyhow};
 use client::kafka::{Isolation, Kafka, OffsetSpec, Reader, Span};
 use rows::{Halt, Latest};
@@ -14,7 +14,7 @@ pub(crate) async fn partitions(kafka: &Kafka, topic: &str) -> Result<Vec<i32>> {
     Ok(kafka.cluster_with(&[topic]).await?.topic(topic)?.partitions.iter().map(|it| it.index).collect())
 }
 
-/// What a topic holds at the moment.
+/// The current offset ranges of a topic.
 pub(crate) async fn extent(kafka: &Kafka, topic: &str) -> Result<Spans> {
     let partitions = partitions(kafka, topic).await?;
     let starts = kafka.offsets(topic, &partitions, OffsetSpec::Start, Isolation::Committed).await?;
@@ -26,12 +26,12 @@ pub(crate) async fn extent(kafka: &Kafka, topic: &str) -> Result<Spans> {
         .collect())
 }
 
-/// The last so many offsets of each span.
+/// The last `count` offsets of each span.
 pub(crate) fn tails(spans: &Spans, count: i64) -> Spans {
     spans.iter().map(|(partition, span)| (*partition, span.start.max(span.end - count)..span.end)).collect()
 }
 
-/// How many offsets they have in all.
+/// The total number of offsets.
 pub(crate) fn size(spans: &Spans) -> i64 {
     spans.values().map(|span| span.end - span.start).sum()
 }
@@ -63,7 +63,7 @@ pub(crate) fn damaged(topic: &str, halt: Halt) -> anyhow::Error {
     }
 }
 
-/// A bad record, with its place.
+/// The message for an invalid record, with its location.
 pub(crate) fn fault(topic: &str, partition: i32, offset: i64, reason: &str) -> String {
     format!("{topic}-{partition}@{offset}: {reason}")
 }

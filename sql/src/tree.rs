@@ -1,6 +1,6 @@
-//! The znodes below `/streams`, by a session of our own or through the node that relays.
+//! Access to the znodes under `/streams`, through this process's own session or relayed by a node.
 //!
-//! Invariants: a new znode has the ACL of its parent, so who closes `/streams` closes all; reading creates nothing.
+//! Invariants: a new znode inherits its parent's ACL, so restricting `/streams` restricts all of them. Reading creates nothing.
 use crate::relay::Relay;
 use anyhow::{Result, bail, ensure};
 use client::Error;
@@ -14,12 +14,12 @@ pub(crate) const TABLES: &str = "/streams/tables";
 pub(crate) const JOBS: &str = "/streams/jobs";
 /// Ephemeral: the workers, by name.
 pub(crate) const WORKERS: &str = "/streams/workers";
-/// Ephemeral: what each worker says of each job, as `JOB@WORKER`.
+/// Ephemeral: each worker's status for each job, as `JOB@WORKER`.
 pub(crate) const STATUS: &str = "/streams/status";
-/// Room is left for what the names of a job's topics add.
+/// Leaves room for the affixes in the names of a job's topics.
 const NAME_BYTES_MAX: usize = 230;
 
-/// A name that is that of a znode, a topic and a group alike.
+/// Validates a name that must be legal for a znode, a topic and a group.
 pub(crate) fn name(text: &str) -> Result<String> {
     let fits = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
     ensure!(
@@ -38,7 +38,7 @@ pub(crate) struct Znode {
 pub(crate) enum Tree {
     Session(Box<ZooKeeper>),
     Relayed(Relay),
-    /// There is none, for this reason. It reads as empty.
+    /// There is no ZooKeeper, for this reason. The tree reads as empty.
     Absent(String),
 }
 
@@ -85,7 +85,7 @@ impl Tree {
         })
     }
 
-    /// Creates a folder below the root, unless it is there.
+    /// Creates a parent znode under the root, unless it exists.
     pub(crate) async fn ensure(&mut self, folder: &str) -> Result<()> {
         for path in [ROOT, folder] {
             if self.get(path).await?.is_none() {
@@ -95,7 +95,7 @@ impl Tree {
         Ok(())
     }
 
-    /// False if it is there already. Through a node it is persistent in any case.
+    /// Returns false if the znode already exists. When relayed by a node, it is always persistent.
     pub(crate) async fn create(&mut self, path: &str, text: &str, kind: Kind) -> Result<bool> {
         match self {
             Tree::Session(session) => {
@@ -128,7 +128,7 @@ impl Tree {
         }
     }
 
-    /// False if it wasn't there.
+    /// Returns false if the znode didn't exist.
     pub(crate) async fn delete(&mut self, path: &str) -> Result<bool> {
         match self {
             Tree::Session(session) => Ok(session
@@ -144,7 +144,7 @@ impl Tree {
         }
     }
 
-    /// Ends the session, which lives only while it is used.
+    /// Closes the session, which stays alive only while it is used.
     pub(crate) async fn close(&mut self) {
         if let Tree::Session(session) =
             std::mem::replace(self, Tree::Absent("the session is closed".to_owned()))

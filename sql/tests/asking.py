@@ -1,4 +1,4 @@
-"""The two programs installed side by side, and a user who asks a cluster with them."""
+"""Installs the two binaries together, and provides a user that queries a cluster with them."""
 
 import json
 import os
@@ -22,7 +22,7 @@ from harness.waiting import wait_until
 SEED = int(os.environ.get("ZOOLOG_SEED", "2181"))
 PATIENCE = 120.0
 TARGET = ROOT / "sql" / "target"
-# Tests share their machine with builds, behind which a nice process would starve.
+# Tests share their host with builds, which would starve a low-priority process.
 EAGER = {"ZOOLOG_SQL_NICE": "0"}
 # Few partitions of the coordinators' topics are quicker to create.
 SMALL = {"offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3"}
@@ -33,7 +33,7 @@ Row = dict[str, Any]
 
 @contextmanager
 def installed(with_sql: bool = True) -> Iterator[Path]:
-    """A `zoolog` in a folder of its own, with or without `zoolog-sql` beside it."""
+    """A `zoolog` in its own directory, with or without `zoolog-sql` next to it."""
     programs = {"zoolog": server_binary()}
     if with_sql:
         programs["zoolog-sql"] = Path(os.environ.get("ZOOLOG_SQL_BIN", TARGET / "release" / "zoolog-sql"))
@@ -70,7 +70,7 @@ def child(pid: int | None, argument: str) -> int | None:
 
 @dataclass(frozen=True)
 class Record:
-    """What is written. A value that is no bytes is written as JSON."""
+    """A record to produce. A value that is not bytes is encoded as JSON."""
 
     value: Any
     key: bytes | str | None = None
@@ -90,14 +90,14 @@ class Answer:
 
     @staticmethod
     def of(lines: Iterable[bytes], code: int = 0) -> "Answer":
-        """From lines of JSON."""
+        """Parses lines of JSON."""
         events = [json.loads(line) for line in lines]
         last = events[-1] if events else {}
         return Answer([event["row"] for event in events if "row" in event], last.get("end", {}), last.get("error"), code)
 
 
 class User:
-    """Somebody with the command line and Kafka's clients. `login` are the settings of these."""
+    """A user with the command line and Kafka clients. `login` holds the clients' authentication settings."""
 
     def __init__(
         self, program: Path, kafka: str, zk: str | None, login: Mapping[str, str] | None = None, **variables: str
@@ -108,17 +108,17 @@ class User:
         self.admin = AdminClient(self.settings)
 
     def run(self, *words: object, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
-        """A command to its end."""
+        """Runs a command to completion."""
         line = [str(self.program), *map(str, words)]
         return subprocess.run(line, input=stdin, env=self.environment, capture_output=True, timeout=PATIENCE, check=False)
 
     def start(self, *words: object) -> subprocess.Popen[bytes]:
-        """A command that goes on."""
+        """Starts a long-running command."""
         line = [str(self.program), *map(str, words)]
         return subprocess.Popen(line, env=self.environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
 
     def ask(self, statement: str, *flags: object) -> Answer:
-        """A statement, however it ends."""
+        """Runs a statement, which may fail."""
         done = self.run("sql", "-o", "events", *flags, statement)
         answer = Answer.of(done.stdout.splitlines(), done.returncode)
         return answer if answer.end or not done.returncode else Answer(answer.rows, {}, done.stderr.decode(), done.returncode)
@@ -164,7 +164,7 @@ class User:
         assert producer.flush(PATIENCE) == 0 and not failures, failures[:3]
 
     def read(self, topic: str) -> list[Any]:
-        """What is committed in a topic, as a consumer that isn't ours sees it."""
+        """The committed records of a topic, read by an independent consumer."""
         settings = {**self.settings, "group.id": fresh(), "enable.partition.eof": True, "enable.auto.commit": False}
         consumer: Any = Consumer(settings | {"fetch.wait.max.ms": 10})
         left = set(consumer.list_topics(topic, PATIENCE).topics[topic].partitions)
@@ -197,11 +197,11 @@ class User:
         return self.compacted(f"_sql-{job}-state")
 
     def job(self, name: str) -> Row:
-        """The row of SHOW JOBS; an empty one while the cluster doesn't answer."""
+        """The row of SHOW JOBS; empty while the cluster is unavailable."""
         return next((row for row in self.ask("SHOW JOBS").rows if row["job"] == name), {})
 
     def until(self, name: str, **wanted: object) -> Row:
-        """Waits until a job has these values; text need only be a part."""
+        """Waits until a job has these values. Strings match as substrings."""
         seen: list[Row] = [{}]
 
         def fits() -> bool:

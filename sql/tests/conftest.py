@@ -11,7 +11,7 @@ from harness.node import Node
 
 @pytest.fixture(scope="session")
 def program():
-    """`zoolog` with `zoolog-sql` beside it."""
+    """`zoolog` with `zoolog-sql` next to it."""
     os.environ.update(EAGER)
     with installed() as path:
         yield path
@@ -19,20 +19,20 @@ def program():
 
 @pytest.fixture(scope="session")
 def node(program):
-    """A node that has a worker and answers HTTP."""
+    """A node that has a worker and serves HTTP."""
     with Node(SMALL | HTTP, binary=program) as running:
         yield running
 
 
 @pytest.fixture(scope="session")
 def sql(program, node):
-    """Somebody who asks it."""
+    """A user of that node."""
     return User(program, node.kafka, node.zk)
 
 
 @pytest.fixture(scope="session")
 def shop(sql):
-    """A topic of orders in small compressed batches, and the judge who has them as `orders`."""
+    """A topic of orders in small compressed batches, and a DuckDB reference that has them as `orders`."""
     records = orders(6000)
     return sql.topic(records, 3, batch_num_messages=40, compression_type="lz4"), Judge().load("orders", records)
 

@@ -1,4 +1,4 @@
-"""Random orders, and DuckDB as the judge of what queries over them give."""
+"""Random orders, and DuckDB as the reference for query results."""
 
 import json
 import random
@@ -93,7 +93,7 @@ def plain(value: Any) -> Any:
 
 
 def assert_same(ours: Iterable[Row], theirs: Iterable[Row], what: str = "") -> None:
-    """Both have the same rows equally often, and some."""
+    """Asserts that both have the same non-empty multiset of rows."""
     one, other = Counter(map(plain, ours)), Counter(map(plain, theirs))
     assert one == other, f"{what}: too many {list((one - other).items())[:3]}, missing {list((other - one).items())[:3]}"
     assert one, f"{what} has no rows, so it shows nothing"

@@ -33,7 +33,7 @@ is twice what Flink publishes for q0. Latencies are measured one request at a ti
 a running one.
 """
 
-# What was measured, how much, and the aim.
+# What was measured, the result, and the goal.
 Figure = tuple[str, str, str]
 
 # Nexmark's queries without state, in this dialect. Its q14 calls a function of its own that counts a letter.
@@ -82,13 +82,13 @@ def bids() -> Iterator[Record]:
 
 
 def children_seconds() -> float:
-    """The processor time of the processes that have ended."""
+    """The CPU time of the processes that have exited."""
     usage = resource.getrusage(resource.RUSAGE_CHILDREN)
     return usage.ru_utime + usage.ru_stime
 
 
 def scans(sql: User, topic: str) -> Iterator[Figure]:
-    """Records for each second of processor time, of the whole process."""
+    """Records per CPU-second of the whole process."""
     for name, query in SCANS.items():
         rates = []
         for _ in range(RUNS):
@@ -147,7 +147,7 @@ def stateful(sql: User, node: Node, topic: str) -> Iterator[Figure]:
 
 
 def nexmark(sql: User, node: Node, topic: str) -> Iterator[Figure]:
-    """Bids for each second of processor time of the job's process, from its start until all is committed."""
+    """Bids per CPU-second of the job's process, from its start until everything is committed."""
     for name, query in NEXMARK.items():
         before = node.cpu_seconds()
         sql(f"CREATE STREAM {name} AS {query.format(topic)}")
@@ -162,7 +162,7 @@ def nexmark(sql: User, node: Node, topic: str) -> Iterator[Figure]:
 
 
 def latencies(sql: User, node: Node, topic: str) -> Iterator[Figure]:
-    """One request at a time, in short turns with a scan that is stopped and one that runs."""
+    """One request at a time, alternating between short periods with a stopped scan and a running one."""
     zookeeper, producer, target = KazooClient(node.zk), sql.producer(linger_ms=0), sql.topic()
     zookeeper.start()
     zookeeper.create("/probe", ephemeral=True)
@@ -196,7 +196,7 @@ def latencies(sql: User, node: Node, topic: str) -> Iterator[Figure]:
 
 
 def figures() -> Iterator[Figure]:
-    """All of them."""
+    """Runs all measurements."""
     os.environ.update(EAGER)
     with installed() as program, Node(SMALL, binary=program) as node:
         sql = User(program, node.kafka, node.zk)

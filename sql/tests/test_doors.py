@@ -1,4 +1,4 @@
-"""`POST /sql`, the console's editor, who may do what, and a node without the program."""
+"""`POST /sql`, the console's editor, authorization, and a node without `zoolog-sql`."""
 
 import base64
 import contextlib
@@ -55,7 +55,7 @@ def queries(node):
     return [pid for pid, arguments in children(node.process.pid).items() if "--relayed" in arguments]
 
 
-def test_http_gives_what_the_command_line_gives(sql, node, shop):
+def test_http_returns_the_same_as_the_command_line(sql, node, shop):
     for query in [f"SELECT * FROM {shop[0]}", f"DESCRIBE {shop[0]}", "SELECT _key FROM __znodes WHERE _key = '/brokers'"]:
         answer = post(node, query)
         assert (answer.code, answer.error) == (200, None)
@@ -65,7 +65,7 @@ def test_http_gives_what_the_command_line_gives(sql, node, shop):
     assert "10000 rows" in post(node, "SELECT * FROM generate_series(1, 20000)").end["incomplete"]
 
 
-def test_one_node_answers_for_the_whole_cluster(program):
+def test_one_node_serves_queries_for_the_whole_cluster(program):
     with Cluster(settings=SMALL | HTTP, binary=program) as cluster:
         sql, name, node = User(program, cluster.kafka, cluster.zk), fresh(), cluster.nodes[2]
         topic = sql.topic(orders(300), 3)
@@ -86,20 +86,20 @@ def test_few_queries_run_at_once_and_each_ends_with_its_connection(node, shop):
     assert post(node, "SELECT 1 AS n").rows == [{"n": 1}]
 
 
-def test_a_query_that_dies_is_an_error_of_its_answer(node, shop):
+def test_a_query_that_crashes_returns_an_error(node, shop):
     with posted(node, f"SELECT id FROM {shop[0]} EMIT CHANGES") as response:
         (pid,) = wait_until(lambda: queries(node))
         os.kill(pid, signal.SIGKILL)
         assert "SIGKILL" in Answer.of(response).error
 
 
-def test_other_sites_and_ports_out_of_reach_are_refused(node):
+def test_other_origins_and_unreachable_ports_are_rejected(node):
     assert post(node, "SELECT 1", {"Origin": "http://elsewhere.example"}).code == 403
     assert post(node, "SELECT 1", {"Content-Type": "text/plain"}).code == 415
     assert post(node, "SELECT 1", ELSEWHERE).code == 403
 
 
-def test_who_is_at_another_machine_reads_and_changes_nothing(program):
+def test_a_client_on_another_host_is_read_only(program):
     everywhere = {
         "listeners": "PLAINTEXT://0.0.0.0:0",
         "advertised.listeners": "PLAINTEXT://127.0.0.1:0",
@@ -134,7 +134,7 @@ def guarded(program):
         yield node, root, hers, secret
 
 
-def test_a_query_runs_as_who_asks(program, guarded):
+def test_a_query_runs_as_its_user(program, guarded):
     node, _, hers, secret = guarded
     ann = User(program, node.kafka, node.zk, ZOOLOG_USER="ann", ZOOLOG_PASSWORD="a")
     assert ann(f"SELECT n FROM {hers}", "--mechanism", "PLAIN,digest") == [{"n": 1}]
@@ -162,7 +162,7 @@ def test_the_flags_for_tls_are_those_of_the_other_commands(program, tmp_path):
         assert not children(node.process.pid)
 
 
-def test_the_prompt_outlives_a_mistake_and_ctrl_c(program, node, shop, monkeypatch):
+def test_the_prompt_survives_an_error_and_ctrl_c(program, node, shop, monkeypatch):
     monkeypatch.setenv("ZOOLOG_BIN", str(program))
     with Person(Zoolog(**EAGER, ZOOLOG_KAFKA=node.kafka, ZOOLOG_ZK=node.zk), "sql") as person:
         for keys, shown in [
@@ -180,7 +180,7 @@ def test_the_prompt_outlives_a_mistake_and_ctrl_c(program, node, shop, monkeypat
         assert person.code() == 0
 
 
-def test_a_worker_with_a_login_runs_no_job_that_everybody_could_write(guarded):
+def test_an_authenticated_worker_runs_no_world_writable_job(guarded):
     node, root, _, secret = guarded
     assert child(node.process.pid, "--attached") is None and "not starting an SQL worker" in node.said()
     flags = ("--mechanism", "PLAIN,digest")
@@ -201,7 +201,7 @@ def test_a_worker_with_a_login_runs_no_job_that_everybody_could_write(guarded):
     assert [message.value() for message in root.read("copied")] == [b'{"n":2}']
 
 
-def test_without_the_program_a_node_is_as_before_and_says_what_to_install():
+def test_without_the_binary_a_node_works_and_reports_what_to_install():
     with installed(with_sql=False) as program, Node(HTTP, binary=program) as node:
         user, refused = User(program, node.kafka, node.zk), post(node, "SELECT 1")
         assert refused.code == 501 and "zoolog-sql" in refused.error
@@ -209,7 +209,7 @@ def test_without_the_program_a_node_is_as_before_and_says_what_to_install():
         assert user.run("get", "/streams").returncode == 3 and not children(node.process.pid) and "SQL" not in node.said()
 
 
-def test_a_running_node_notices_the_program(program):
+def test_a_running_node_detects_the_binary(program):
     with installed(with_sql=False) as alone, Node(SMALL | HTTP, binary=alone) as node:
         assert post(node, "SELECT 1").code == 501
         os.link(program.with_name("zoolog-sql"), alone.with_name("zoolog-sql"))
@@ -254,8 +254,8 @@ def test_the_console_has_an_editor(sql, node):
     assert not troubles
 
 
-def test_every_command_of_the_manual_does_what_it_says(program):
-    # The page names the default ports, so it gets a network in which nobody else has them.
+def test_every_command_in_the_manual_works_as_documented(program):
+    # The page uses the default ports, so it runs in a private network where they are free.
     done = subprocess.run(
         ["unshare", "--map-root-user", "--net", sys.executable, "-m", "manual", "docs/using/sql.md", "docs/using/sql-jobs.md"],
         cwd=ROOT / "compat",

@@ -1,4 +1,4 @@
-"""What jobs leave to other engines, those do unmodified, between a job and a query."""
+"""Unmodified external engines do what jobs don't support, between a job and a query."""
 
 import random
 import subprocess

@@ -1,4 +1,4 @@
-"""Exactly once: whatever is killed or stopped, and whenever, jobs write what the same SELECT gives afterwards."""
+"""Exactly once: regardless of what is killed or stopped, and when, jobs write what the same SELECT returns afterwards."""
 
 import contextlib
 import json
@@ -36,7 +36,7 @@ BURST = 100
 
 
 class Load:
-    """Jobs over orders that keep coming."""
+    """Jobs over a continuous stream of orders."""
 
     def __init__(self, sql, copies):
         self.sql, self.records, self.failure = sql, orders(BURST, 6), []
@@ -104,7 +104,7 @@ def test_jobs_and_their_worker_are_killed_at_random_moments(program):
         for turn in range(24):
             name = list(QUERIES)[turn % len(QUERIES)]
             load.advances(name)
-            # No wait for anything: it chooses the moment within the rounds.
+            # This sleep waits for nothing: it picks a random moment within the rounds.
             time.sleep(dice.random() / 4)
             worker = wait_until(lambda: worker_of(node))
             victim = worker if turn % 9 == 7 else child(worker, f"--job={name}")
@@ -145,7 +145,7 @@ def group(sql, name):
     return sql.admin.describe_consumer_groups([f"_sql-{name}"])[f"_sql-{name}"].result(PATIENCE)
 
 
-def test_workers_read_beside_the_leaders_and_hand_over_at_a_stop(program):
+def test_workers_read_on_the_leader_nodes_and_hand_over_at_shutdown(program):
     with Cluster(settings=SMALL, binary=program) as cluster:
         sql, name = User(program, cluster.kafka, cluster.zk), fresh()
         topic = sql.topic(orders(60, 6), 6, 3)

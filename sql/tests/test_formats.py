@@ -1,4 +1,4 @@
-"""Records become rows: JSON, text, CSV and Avro, guessed or declared."""
+"""Decoding records into rows: JSON, text, CSV and Avro, inferred or declared."""
 
 import io
 import json
@@ -138,7 +138,7 @@ def test_text_and_bytes_are_values_without_fields(sql):
     assert sql(f"SELECT _key, _value FROM {binary}") == [{"_key": "fe", "_value": "ff00"}]
 
 
-def test_what_does_not_fit_is_null_and_is_told(sql):
+def test_a_mismatching_value_is_null_and_is_reported(sql):
     topic = sql.topic([Record({"n": "many", "m": 0}), Record(b"{oops"), *[Record({"n": 1, "m": 1})] * 1000])
     sql(f"CREATE STREAM {topic} (n BIGINT, m BIGINT)")
     answer = sql.ask(f"SELECT n, m FROM {topic} WHERE _offset < 3")
@@ -146,7 +146,7 @@ def test_what_does_not_fit_is_null_and_is_told(sql):
     assert answer.end["bad"] == 2 and f"{topic}-0@0: its field n is not of type BIGINT" in answer.end["text"]
 
 
-def test_a_declaration_counts_before_a_guess(sql):
+def test_a_declaration_takes_precedence_over_inference(sql):
     topic = sql.topic([Record({"n": 1, "in": {"deep": [{"x": "2"}]}})])
     sql(f'CREATE STREAM {topic} (n TEXT, later DOUBLE, "in" STRUCT<deep ARRAY<STRUCT<x BIGINT>>>)')
     assert_same(sql(f'SELECT n, later, "in" FROM {topic}'), [{"n": "1", "in": {"deep": [{"x": 2}]}}])

@@ -1,4 +1,4 @@
-"""Jobs write what the same SELECT gives, and say what they wait for."""
+"""Jobs write what the same SELECT returns, and report what they wait for."""
 
 import json
 
@@ -40,12 +40,12 @@ def numbers(*all_of):
         ("TABLE", "SELECT count(*) AS n, max(price) AS most FROM {}"),
     ],
 )
-def test_a_job_writes_what_the_select_gives_and_duckdb(jobs, kind, query):
+def test_a_job_agrees_with_the_select_and_duckdb(jobs, kind, query):
     before, after, name = orders(3000), orders(3000, first=3000), fresh()
     topic = jobs.topic(before, 3)
     jobs(f"CREATE {kind} {name} AS {query.format(topic)}")
     jobs.caught_up(name)
-    # What follows meets state that was restored.
+    # The following records are processed with restored state.
     jobs(f"PAUSE {name}")
     jobs.until(name, state="paused")
     jobs.write(topic, after)
@@ -86,7 +86,7 @@ def test_a_key_goes_where_javas_producer_puts_it(jobs, shop):
 
 
 @pytest.mark.parametrize("join", ["JOIN", "LEFT JOIN"])
-def test_a_record_meets_the_table_as_it_was_written_before_it(jobs, join):
+def test_a_record_joins_the_table_as_of_its_write(jobs, join):
     people = jobs.topic([Record({"level": 1}, "ann"), Record({"level": 2}, "bob"), Record({"level": 3}, "ann")], 2)
     records, name = orders(500), fresh()
     topic = jobs.topic(records, 3)
@@ -124,7 +124,7 @@ def test_a_window_is_written_once_when_it_closes_and_late_records_are_counted(jo
     assert_same(jobs.values(name), everything)
 
 
-def test_a_bad_record_stops_a_job_right_before_it_until_somebody_decides(jobs):
+def test_a_bad_record_stops_a_job_right_before_it_until_a_user_intervenes(jobs):
     topic, name = jobs.topic(numbers(1, 2)), fresh()
     jobs(f"CREATE STREAM {topic} (n BIGINT)")
     jobs(f"CREATE STREAM {name} AS SELECT 12 / n AS m FROM {topic}")
@@ -148,7 +148,7 @@ def test_bad_records_are_skipped_or_null_and_counted(jobs, choice, written):
     assert jobs.caught_up(name)["bad"] == 1 and [it["n"] for it in jobs.values(name)] == written
 
 
-def test_a_znode_is_a_job_whoever_writes_it(jobs):
+def test_a_znode_written_by_any_client_is_a_job(jobs):
     topic, name = jobs.topic(numbers(1, 2)), fresh()
     path = f"/streams/jobs/{name}"
     wait_until(lambda: jobs.run("create", path, "SELECT nonsense").returncode == 0, PATIENCE, "the worker's znodes")
@@ -172,7 +172,7 @@ def test_kafkas_own_tool_shows_the_lag_and_the_worker(jobs, node):
     assert line[:6] == [f"_sql-{name}", topic, "0", "1", "4", "3"] and line[-1] == "zoolog-sql"
 
 
-def test_new_partitions_are_taken_up(jobs):
+def test_new_partitions_are_consumed(jobs):
     topic, name = jobs.topic(numbers(1)), fresh()
     jobs(f"CREATE TABLE {name} AS SELECT sum(n) AS s FROM {topic}")
     jobs.caught_up(name)
@@ -182,7 +182,7 @@ def test_new_partitions_are_taken_up(jobs):
     assert jobs.latest(name) == [{"s": 3}]
 
 
-def test_a_job_that_is_created_anew_inherits_nothing_and_one_that_is_replaced_keeps_its_groups(jobs):
+def test_a_recreated_job_inherits_nothing_and_a_replaced_one_keeps_its_groups(jobs):
     topic, name = jobs.topic(numbers(1, 2)), fresh()
     jobs(f"CREATE TABLE {name} AS SELECT sum(n) AS s FROM {topic}")
     jobs.caught_up(name)
@@ -201,7 +201,7 @@ def test_a_job_that_is_created_anew_inherits_nothing_and_one_that_is_replaced_ke
 
 
 @pytest.mark.parametrize("lost", ["offsets", "records"])
-def test_a_job_passes_over_no_loss(jobs, lost):
+def test_a_job_does_not_ignore_data_loss(jobs, lost):
     topic, name = jobs.topic(numbers(1)), fresh()
     jobs(f"CREATE STREAM {name} AS SELECT n FROM {topic}")
     jobs.caught_up(name)

@@ -1,4 +1,4 @@
-"""A query is bounded, says so when it hits a bound, and leaves the node alone."""
+"""A query has limits, reports when it reaches one, and does not affect the node."""
 
 from pathlib import Path
 
@@ -15,7 +15,7 @@ def test_rows_are_bounded(sql, shop):
     assert len(sql.ask("SELECT * FROM generate_series(1, 20000)").rows) == 10_000
 
 
-def test_what_is_read_is_bounded_and_the_answer_is_that_of_what_was_read(sql):
+def test_reads_are_bounded_and_the_result_covers_what_was_read(sql):
     topic = sql.topic([Record({"n": n, "fill": "x" * 10_000}) for n in range(600)], batch_num_messages=10)
     cut = sql.ask(f"SELECT count(*) AS n FROM {topic}", "--max-read", 2)
     (read,) = cut.end["read"]
@@ -43,7 +43,7 @@ def test_what_would_overflow_a_stack_is_refused(sql):
     assert sql("SELECT 1" + "+1" * 250 + " AS n") == [{"n": 251}]
 
 
-def test_a_query_yields_the_processor_and_is_the_first_to_be_killed(sql, shop):
+def test_a_query_has_low_cpu_priority_and_is_the_first_to_be_killed(sql, shop):
     with sql.start("sql", "-o", "events", "--nice", 19, "-f", f"SELECT id FROM {shop[0]}") as process:
         try:
             assert b"columns" in next(line for line in process.stdout if b"progress" not in line)

@@ -1,4 +1,4 @@
-"""Packages that are made with `--sql` hold the program where `zoolog` finds it."""
+"""Packages built with `--sql` install the binary where `zoolog` finds it."""
 
 from asking import User
 from packages.tools import needs, run
@@ -6,7 +6,7 @@ from packages.tools import needs, run
 from harness.paths import server_binary
 
 
-def test_the_deb_answers_a_query(program, node, tmp_path):
+def test_the_deb_runs_a_query(program, node, tmp_path):
     needs("dpkg-deb", "objcopy")
     words = ["package", "deb", "--binary", server_binary(), f"--sql={program.with_name('zoolog-sql')}", "--into", tmp_path]
     deb = run("cargo", "xtask", *words).splitlines()[-1]

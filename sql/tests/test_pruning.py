@@ -1,4 +1,4 @@
-"""What is left unread changes no answer."""
+"""Pruning never changes a result."""
 
 import random
 from collections import Counter
@@ -70,7 +70,7 @@ def test_the_newest_rows_are_the_newest_however_times_are_ordered(sql, disordere
     assert plain(sql(query.format(topic))) == plain(judge(query.format("orders")))
 
 
-def test_little_is_read_where_little_is_asked_for(sql, shop):
+def test_a_selective_query_reads_little(sql, shop):
     topic, judge = shop
     assert sql.ask(f"SELECT * FROM {topic} ORDER BY _timestamp DESC LIMIT 5").end["records"] < 200
     assert sql.ask(f"SELECT * FROM {topic} WHERE _partition = 1 AND _offset = 70").end["records"] == 1

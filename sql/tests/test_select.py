@@ -49,7 +49,7 @@ def test_tumble_gives_each_record_its_window(sql, shop, time):
     )
 
 
-def test_the_end_says_how_far_was_read(sql, shop):
+def test_the_end_event_reports_how_far_was_read(sql, shop):
     topic, judge = shop
     end = sql.ask(f"SELECT count(*) FROM {topic}").end
     counts = {row["_partition"]: row["n"] for row in judge("SELECT _partition, count(*) AS n FROM orders GROUP BY 1")}
@@ -104,7 +104,7 @@ def test_znodes_and_the_offsets_of_groups_are_tables(sql, shop):
     assert found == [{"topic": shop[0], "partition": 1, "committed": 7, "lag": end["n"] - 7}]
 
 
-def test_a_table_is_aligned_and_cannot_steer_a_terminal(sql):
+def test_a_table_is_aligned_and_cannot_inject_terminal_sequences(sql):
     topic = sql.topic([Record({"a": "\x1b[2J", "b": None}, "k", time=1500), Record({"a": "", "b": 1}, time=2000)])
     assert sql.run("sql", f"SELECT * FROM {topic}").stdout.decode().splitlines() == [
         "_partition  _offset  _timestamp                _key  a        b",
@@ -120,7 +120,7 @@ def test_a_script_runs_statement_by_statement_up_to_its_first_failure(sql):
 
 
 @pytest.mark.parametrize("ends", ["by its limit", "at Ctrl-C"])
-def test_a_query_that_follows_tells_new_records(sql, ends):
+def test_a_continuous_query_emits_new_records(sql, ends):
     topic = sql.topic([Record({"n": 1})])
     limit = "LIMIT 2" if ends == "by its limit" else ""
     with sql.start("sql", "-o", "events", f"SELECT n FROM {topic} WHERE n % 2 = 1 EMIT CHANGES {limit}") as process:
@@ -154,5 +154,5 @@ def test_a_query_that_follows_tells_new_records(sql, ends):
         ("DROP STREAM never_was", "there is no stream or table never_was"),
     ],
 )
-def test_what_cannot_be_done_is_said(sql, shop, statement, reason):
+def test_unsupported_statements_are_reported(sql, shop, statement, reason):
     assert reason in sql.refused(statement.format(shop[0]))

@@ -1,6 +1,6 @@
 //! Collects the values of one field.
 //!
-//! Invariant: every push adds exactly one value, NULL where the text doesn't fit, so that the columns of a row stay together.
+//! Invariant: every push adds exactly one value, NULL if the text doesn't match the type, so that all columns stay aligned.
 use crate::layout::{self, Epoch, Field, Kind};
 use crate::warnings::{check_epoch, warn};
 use crate::{Number, json, variant};
@@ -332,7 +332,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_does_not_fit_is_one_null_and_is_told() {
+    fn a_mismatching_value_becomes_one_null_and_is_reported() {
         let inner = Kind::Struct(vec![Field::new("n", Kind::Bigint)]);
         for (kind, value, fits, is_null) in [
             (Kind::Bigint, "2.0", true, false),

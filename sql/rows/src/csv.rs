@@ -1,7 +1,7 @@
 //! One line of CSV, quoted as in RFC 4180.
 use std::borrow::Cow;
 
-/// The fields of a line; an empty one without quotes is NULL. `None` if a quote is not closed, or something follows it.
+/// The fields of a line. An empty unquoted field is NULL. `None` if a quote is not closed, or text follows a closing quote.
 pub(crate) fn split(line: &str, delimiter: u8) -> Option<Vec<Option<Cow<'_, str>>>> {
     let delimiter = char::from(delimiter);
     let mut rest = line.trim_end_matches(['\r', '\n']);
@@ -33,7 +33,7 @@ pub(crate) fn write(fields: Vec<Option<String>>, out: &mut Vec<u8>) {
     );
 }
 
-/// What stands before the closing quote, and what follows that.
+/// The text before the closing quote, and the text after it.
 fn quoted(text: &str) -> Option<(Cow<'_, str>, &str)> {
     let mut end = text.find('"')?;
     while text[end + 1..].starts_with('"') {
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quotes_hold_delimiters_and_quotes() {
+    fn quoted_fields_can_contain_delimiters_and_quotes() {
         let fields = split("a;;\"\";\"b;\"\"c\"\"\";\r\n", b';').expect("a line");
         let fields: Vec<_> = fields.iter().map(Option::as_deref).collect();
         assert_eq!(fields, [Some("a"), None, Some(""), Some("b;\"c\""), None]);

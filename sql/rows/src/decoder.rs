@@ -1,7 +1,7 @@
-//! Makes rows of record batches.
+//! Decodes record batches into rows.
 //!
-//! Invariants: each record within the offsets is one row; only the columns that were asked for are looked at, so a record is bad only for
-//! those; the value of a column doesn't depend on which others were asked for.
+//! Invariants: each record within the offset range is one row. Only the requested columns are decoded, so only they can make a
+//! record invalid. The value of a column doesn't depend on which other columns were requested.
 use crate::column::Column;
 use crate::layout::{self, Field, Format, KeyFormat, Layout};
 use crate::{Origin, Origins, Schemas, csv, framed, json};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 pub enum Halt {
     /// The schema with this id is needed first.
     Schema(Part, SchemaId),
-    /// A batch can't be read.
+    /// A batch is corrupt.
     Damaged(String),
 }
 
@@ -33,7 +33,7 @@ impl From<ArrowError> for Halt {
     }
 }
 
-/// A record that doesn't fit.
+/// A record that doesn't match the layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fault {
     /// Its row.
@@ -64,16 +64,16 @@ pub struct Decoded {
     pub rows: RecordBatch,
     /// The offset of each, and its other attributes if the decoder keeps them.
     pub origins: Origins,
-    /// Those in which something is NULL because it didn't fit, in order.
+    /// The rows in which a value is NULL because it didn't match its type, in order.
     pub faults: Vec<Fault>,
 }
 
-/// Makes some of the columns of a layout.
+/// Decodes a subset of the columns of a layout.
 #[derive(Debug)]
 pub struct Decoder {
     layout: Layout,
     schema: SchemaRef,
-    /// The wanted fields: their names, and their places in the layout.
+    /// The requested fields: their names, and their indexes in the layout.
     names: Vec<String>,
     places: Vec<usize>,
     declared: Option<Schema>,
@@ -82,7 +82,7 @@ pub struct Decoder {
     keeps_origins: bool,
 }
 
-/// The columns while they grow.
+/// The column builders.
 struct Rows {
     origins: Origins,
     times: Vec<i64>,
@@ -98,7 +98,7 @@ impl Decoder {
     /// A decoder of these columns of [`Layout::schema`], each once.
     ///
     /// # Errors
-    /// There is no such column, or the layout has an Avro schema that is none.
+    /// A column does not exist, or the layout's Avro schema is invalid.
     pub fn new(layout: &Layout, columns: &[usize]) -> Result<Decoder, ArrowError> {
         let schema = Arc::new(layout.schema().project(columns)?);
         let is_wanted = |(_, field): &(usize, &Field)| schema.column_with_name(&field.name).is_some();
@@ -125,7 +125,7 @@ impl Decoder {
         self.names.iter().filter_map(|name| self.schema.index_of(name).ok()).collect()
     }
 
-    /// The columns that it makes.
+    /// The output columns.
     pub fn schema(&self) -> &SchemaRef {
         &self.schema
     }
@@ -142,7 +142,7 @@ impl Decoder {
         schemas: &Schemas,
     ) -> Result<Decoded, Halt> {
         let has = |name| self.schema.column_with_name(name).is_some();
-        // Nobody has asked for the rounding of an inferred type.
+        // The user did not choose an inferred type, so values must not be rounded to fit it.
         let column = |column: Column| if self.layout.inferred { column.without_rounding() } else { column };
         let mut rows = Rows {
             origins: Origins::default(),
@@ -320,7 +320,7 @@ impl Decoder {
     }
 }
 
-/// Visits the records of the batches that lie within `offsets`.
+/// Visits the records of the batches that are within `offsets`.
 pub(crate) fn each_record(
     batches: &[Batch],
     offsets: &Range<i64>,
@@ -376,7 +376,7 @@ impl Blobs {
         if is_binary { Blobs::Bytes(BinaryBuilder::new()) } else { Blobs::Text(StringBuilder::new()) }
     }
 
-    /// False if it is to be text and is none.
+    /// Returns false if the column is text and the value is not valid UTF-8.
     fn push(&mut self, blob: Option<&[u8]>) -> bool {
         match self {
             Blobs::Bytes(all) => all.append_option(blob),

@@ -147,7 +147,7 @@ pub fn has_encoded_times(described: &Type) -> bool {
     Resolution::new(described, &Kind::Json, true).is_some()
 }
 
-/// Adds what another version of a schema says about these fields: their former names, and the digits of their decimals.
+/// Merges information from another version of a schema into these fields: their former names, and the digits of their decimals.
 pub fn unite(fields: &mut [Field], others: &[Field]) {
     for field in fields {
         let same = others.iter().find(|it| it.name == field.name);

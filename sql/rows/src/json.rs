@@ -1,11 +1,12 @@
-//! Takes JSON apart without building it: the values of wanted fields stay slices of the text.
+//! Parses JSON without building a tree: the values of the requested fields are slices of the text.
 //!
-//! Invariant: whether a text is an object doesn't depend on which of its fields are wanted.
+//! Invariant: whether a text is a valid object doesn't depend on which fields are requested.
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 
-/// Puts the value of each of `names` into its slot; of a name that repeats, the last. False, with empty slots, if the text is no object.
+/// Puts the value of each of `names` into its slot; the last one if a name repeats. Returns false, with empty slots, if the text
+/// is not an object.
 pub(crate) fn fields<'a>(text: &'a str, names: &[String], slots: &mut [Option<&'a str>]) -> bool {
     slots.fill(None);
     let visit = |name: &[u8], value: &[u8], rest: &[u8]| {
@@ -71,7 +72,7 @@ pub(crate) fn items(text: &str) -> Option<Vec<&RawValue>> {
     serde_json::from_str(text).ok()
 }
 
-/// What a string says, and any other value as it is written. The text is JSON.
+/// The content of a JSON string, or the text of any other JSON value.
 pub(crate) fn unquoted(text: &str) -> Option<Cow<'_, str>> {
     match text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
         None => Some(Cow::Borrowed(text)),
@@ -80,9 +81,8 @@ pub(crate) fn unquoted(text: &str) -> Option<Cow<'_, str>> {
     }
 }
 
-/// Walks over one object; `None` if the text is none. Plain strings and whole numbers are passed here, which is most of the time of a
-/// scan. Every other value is left to serde_json.
-/// `visit` gets each name, the text from its value on, and the text after its value.
+/// Iterates over one object; `None` if the text is not an object. Plain strings and integers, which dominate a scan, are skipped
+/// here, and every other value by serde_json. `visit` gets each name, the text from its value on, and the text after its value.
 #[inline(always)]
 fn object(text: &str, mut visit: impl FnMut(&[u8], &[u8], &[u8])) -> Option<()> {
     let mut rest = behind(b'{', text.as_bytes())?;
@@ -117,7 +117,7 @@ fn object(text: &str, mut visit: impl FnMut(&[u8], &[u8], &[u8])) -> Option<()> 
     }
 }
 
-/// What lies between the beginnings of two ends of a text.
+/// The text between the starts of two of its suffixes.
 #[inline(always)]
 fn between<'a>(text: &'a str, longer: &[u8], shorter: &[u8]) -> Option<&'a str> {
     text.get(text.len() - longer.len()..text.len() - shorter.len())
@@ -133,7 +133,7 @@ fn spaceless(mut bytes: &[u8]) -> &[u8] {
     bytes
 }
 
-/// What follows a sign, if that comes next.
+/// The text after `sign`, if that is the next character.
 #[inline(always)]
 fn behind(sign: u8, bytes: &[u8]) -> Option<&[u8]> {
     bytes.strip_prefix(&[sign]).or_else(|| spaceless(bytes).strip_prefix(&[sign]))
@@ -147,7 +147,7 @@ fn plain_string(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((string, rest.strip_prefix(b"\"")?))
 }
 
-/// What follows a whole number above zero.
+/// The text after a positive integer.
 #[inline(always)]
 fn whole_number(bytes: &[u8]) -> Option<&[u8]> {
     let [b'1'..=b'9', ..] = bytes else { return None };
@@ -155,7 +155,7 @@ fn whole_number(bytes: &[u8]) -> Option<&[u8]> {
     (!matches!(rest, [b'.' | b'e' | b'E', ..])).then_some(rest)
 }
 
-/// What follows a value.
+/// The text after a value.
 #[inline(never)]
 fn any_value(bytes: &[u8]) -> Option<&[u8]> {
     let mut values = serde_json::Deserializer::from_slice(bytes).into_iter::<IgnoredAny>();
@@ -171,13 +171,13 @@ fn place_of(name: &[u8], names: &[String]) -> Option<usize> {
         .position(|it| it.len() == name.len() && it.first() == name.first() && it == name)
 }
 
-/// How many bytes come before the first that a string of JSON has to escape: a quote, a backslash or a control character.
+/// The number of bytes before the first that a JSON string must escape: a quote, a backslash or a control character.
 #[inline(always)]
 pub(crate) fn plain_length(bytes: &[u8]) -> usize {
     count_until(bytes, |byte| (byte < b' ') | (byte == b'"') | (byte == b'\\'))
 }
 
-/// How many bytes come before the first that stops. The compiler looks at sixteen with one instruction.
+/// The number of bytes before the first for which `stops` is true. The compiler vectorizes this to 16 bytes per instruction.
 #[inline(always)]
 fn count_until(bytes: &[u8], stops: impl Fn(u8) -> bool) -> usize {
     let mut rest = bytes;
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn wanted_fields_are_found_in_any_order_and_spelling() {
+    fn requested_fields_are_found_in_any_order_and_spelling() {
         assert_eq!(
             of(r#" {"x": {"a": 0}, "b": [1, 2], "\u0061": "y"} "#),
             Some([Some("\"y\""), Some("[1, 2]")])
@@ -213,14 +213,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_taken_of_what_is_no_object() {
+    fn a_non_object_yields_no_fields() {
         for text in ["", "1", "[]", r#"{"a": 1"#, r#"{"a": 1} {"a": 2}"#, r#"{"a": 1, "x": tru}"#] {
             assert_eq!(of(text), None, "{text}");
         }
     }
 
     #[test]
-    fn every_small_change_of_a_record_is_judged_as_serde_json_judges_it() {
+    fn every_small_mutation_of_a_record_is_validated_as_by_serde_json() {
         let record = r#"{"a":1200, "long name of a field" : "größer als acht Bytes","c":[1,{"d":null}],"e":-0.5e3,"b":"x\ty","f":true}"#;
         let signs =
             ["", " ", "\"", "\\", ",", ":", "{", "}", "]", "0", "7", "-", ".", "e", "\n", "\u{1}", "ä", "a"];

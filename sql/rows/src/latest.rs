@@ -1,6 +1,6 @@
 //! The latest record of each key of a topic: what a table holds.
 //!
-//! Invariant: within a partition the last record of a key counts, as for compaction. Between partitions, [`Versions`] decides. A
+//! Invariant: within a partition the last record of a key wins, as in compaction. Between partitions, [`Versions`] decides. A
 //! tombstone removes the key, and a record without a key is not part of the table.
 use crate::decoder::{Halt, each_record};
 use log::builder::BuildError;
@@ -66,10 +66,10 @@ impl Latest {
         Latest { records: HashMap::new(), keeps_tombstones: partition_count > 1 }
     }
 
-    /// Takes the next records of a partition.
+    /// Adds the next records of a partition.
     ///
     /// # Errors
-    /// A batch is damaged.
+    /// A batch is corrupt.
     pub fn add(&mut self, partition: i32, batches: &[Batch], offsets: &Range<i64>) -> Result<(), Halt> {
         each_record(batches, offsets, |record| {
             match (record.key, record.value) {
@@ -106,7 +106,7 @@ impl Latest {
     /// Visits each key with its value.
     ///
     /// # Errors
-    /// The first that `visit` has.
+    /// The first error of `visit`.
     pub fn each(&self, mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), String>) -> Result<(), Halt> {
         self.current().try_for_each(|(key, _, batch)| {
             each_record(std::slice::from_ref(batch), &(0..i64::MAX), |record| {

@@ -1,21 +1,21 @@
-//! How the records of a topic are rows: their format, their fields, and the columns that every record has.
+//! How the records of a topic map to rows: their format, their fields, and the columns that every record has.
 //!
-//! Invariant: the JSON form of these types stands in znodes, so it only ever grows.
+//! Invariant: the JSON form of these types is stored in znodes, so it may only be extended.
 use arrow::datatypes::{self, DataType, Fields, Schema, TimeUnit};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The column of a record's partition.
 pub const PARTITION: &str = "_partition";
-/// That of its offset.
+/// The column of a record's offset.
 pub const OFFSET: &str = "_offset";
-/// That of its time.
+/// The column of a record's timestamp.
 pub const TIMESTAMP: &str = "_timestamp";
-/// That of its key.
+/// The column of a record's key.
 pub const KEY: &str = "_key";
-/// That of its whole value.
+/// The column of a record's whole value.
 pub const VALUE: &str = "_value";
-/// That of its headers.
+/// The column of a record's headers.
 pub const HEADERS: &str = "_headers";
 /// The columns that every record has. No field has one of these names.
 pub const OF_RECORD: [&str; 6] = [PARTITION, OFFSET, TIMESTAMP, KEY, VALUE, HEADERS];
@@ -33,7 +33,7 @@ pub const UTC: &str = "+00:00";
 pub enum Epoch {
     /// Seconds since 1970.
     Seconds,
-    /// Milliseconds since 1970.
+    /// Milliseconds since the Unix epoch.
     Milliseconds,
     /// Microseconds since 1970.
     Microseconds,
@@ -47,11 +47,11 @@ pub enum Epoch {
 pub enum Kind {
     /// True or false.
     Boolean,
-    /// A whole number of 64 bits.
+    /// A 64-bit integer.
     Bigint,
-    /// A floating-point number of 64 bits.
+    /// A 64-bit floating-point number.
     Double,
-    /// UTF-8. Any JSON fits, as it is written.
+    /// UTF-8. Any JSON value is accepted, as its source text.
     Text,
     /// A time with millisecond precision: record timestamps, window bounds, and the columns of older declarations.
     Timestamp,
@@ -120,13 +120,13 @@ impl KeyFormat {
     }
 }
 
-/// How values are written.
+/// The encoding of values.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Format {
     /// A JSON object.
     Json,
-    /// One line of fields, with this byte between them.
+    /// One line of fields, with this delimiter.
     Csv(u8),
     /// Like `Framed`, in older declarations: times are milliseconds, dates are day counts, and floats are widened.
     Avro(Option<String>),
@@ -139,16 +139,16 @@ pub enum Format {
     },
     /// UTF-8 without fields.
     Text,
-    /// Anything, without fields.
+    /// Arbitrary bytes, without fields.
     Bytes,
 }
 
-/// How the records of a topic are rows.
+/// How the records of a topic map to rows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Layout {
-    /// How values are written.
+    /// The encoding of values.
     pub format: Format,
-    /// What they hold.
+    /// The fields of a value.
     pub fields: Vec<Field>,
     /// Whether keys are bytes, not text.
     #[serde(default)]
@@ -194,7 +194,7 @@ impl Layout {
         matches!(self.format, Format::Avro(_) | Format::Framed { .. } | Format::Bytes)
     }
 
-    /// All columns: where the record is and its key, the fields, the whole value and the headers.
+    /// All columns: the record's position and key, the fields, the whole value and the headers.
     pub fn schema(&self) -> Schema {
         let blob = |is_binary| if is_binary { DataType::Binary } else { DataType::Utf8 };
         let column = datatypes::Field::new;
@@ -210,7 +210,7 @@ impl Layout {
         Schema::new(columns)
     }
 
-    /// The type of the headers: a list, because names repeat.
+    /// The type of the headers: a list, because names can repeat.
     pub fn headers_type() -> DataType {
         DataType::new_list(DataType::Struct(header_fields()), true)
     }
@@ -241,7 +241,7 @@ impl Field {
         datatypes::Field::new(&self.name, self.kind.data_type(), true)
     }
 
-    /// The field that reads back what was written of a column as JSON.
+    /// The field that reads back a column that was written as JSON.
     pub fn of(column: &datatypes::Field) -> Field {
         Field::new(column.name(), Kind::of(column.data_type()))
     }
@@ -317,7 +317,7 @@ impl Kind {
     }
 }
 
-/// As it is declared.
+/// Formats the type as in a declaration.
 impl fmt::Display for Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

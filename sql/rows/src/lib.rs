@@ -1,10 +1,11 @@
-//! Records to rows and back: every loop that runs once for each record of a query. It knows nothing of SQL or of the network, so it is
-//! small enough to be optimized in every build.
+//! Converts records to rows and back, and contains every per-record loop of a query. It is independent of SQL and the network, so
+//! it is small enough to be optimized in every build.
 //!
 //! [`Decoder`] makes columns from record batches, using a declared or inferred [`Layout`]. [`variant`] implements the type JSON, and
 //! [`state`] the stateful operators. [`Objects`] writes rows as JSON, and [`Sink`] as records into an [`Outbox`].
 //!
-//! Invariant: what a record holds never ends a decoding. A value that doesn't fit its column is NULL, and a [`Fault`] says so.
+//! Invariant: the content of a record never aborts decoding. A value that doesn't match its column is NULL, and is reported as a
+//! [`Fault`].
 
 mod column;
 mod csv;
@@ -44,7 +45,7 @@ use arrow::datatypes::Schema;
 use arrow::error::ArrowError;
 use std::sync::Arc;
 
-/// So many rows of these columns, which have no names: compiled expressions find them by their places.
+/// A batch of `count` rows with unnamed columns, which compiled expressions access by index.
 ///
 /// # Errors
 /// A column has another length.

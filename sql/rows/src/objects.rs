@@ -1,6 +1,6 @@
 //! Rows as JSON objects.
 //!
-//! Invariant: every column stands in its object, NULL too. Times are RFC 3339 in UTC, and bytes are hexadecimal digits.
+//! Invariant: an object contains every column, even if it is NULL. Times are RFC 3339 in UTC, and bytes are hexadecimal.
 use crate::json::{self, plain_length};
 use crate::layout::{ORIGINAL, REST};
 use crate::variant;
@@ -21,12 +21,12 @@ static OPTIONS: LazyLock<[EncoderOptions; 2]> = LazyLock::new(|| {
         .map(|is_legacy| EncoderOptions::default().with_encoder_factory(Arc::new(Encoders { is_legacy })))
 });
 static ARROW_OPTIONS: LazyLock<EncoderOptions> = LazyLock::new(EncoderOptions::default);
-/// What the encoders of Arrow ask for, and look at only to choose a custom one.
+/// A placeholder for the field that Arrow's encoders require, and only use to select a custom encoder.
 static ANY_FIELD: LazyLock<FieldRef> = LazyLock::new(|| Arc::new(Field::new("", DataType::Null, true)));
 
 /// Writes the rows of some columns.
 pub struct Objects<'a> {
-    /// Each column with what stands before its value.
+    /// Each column with the text that precedes its value.
     columns: Vec<(String, NullableEncoder<'a>)>,
     names: Vec<String>,
     /// Objects whose members are appended to each row.
@@ -178,7 +178,7 @@ impl Encoder for Texts<'_> {
     }
 }
 
-/// Rows that follow each other are mostly of one day, whose date is kept.
+/// Formats times. It caches the date, because consecutive rows mostly have the same one.
 struct Times {
     times: Int64Array,
     unit: TimeUnit,
@@ -202,8 +202,8 @@ impl Encoder for Times {
         if self.day.replace(day) != Some(day) {
             self.date = timestamp_s_to_datetime(seconds).map(|it| format!("\"{}T", it.date()));
         }
-        // A time that no calendar has stays the number that it is.
-        let Some(date) = &self.date else { return write!(out, "{time}").expect("memory takes it") };
+        // A time outside the calendar's range is written as a number.
+        let Some(date) = &self.date else { return write!(out, "{time}").expect("writing to memory cannot fail") };
         let digit = |number: i64| b'0' + (number % 10) as u8;
         let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
         out.extend_from_slice(date.as_bytes());

@@ -5,7 +5,7 @@ use crate::decoder::{Halt, each_record};
 use log::{Batch, BatchBuilder, RecordHeader};
 use std::collections::{BTreeMap, VecDeque};
 
-/// How large a batch of several records grows: well below what a topic takes by default.
+/// The maximum size of a batch with several records: well below a topic's default limit.
 const BATCH_BYTES_MAX: usize = 512 << 10;
 /// An upper bound for the header of a batch plus the framing of one record.
 const FRAMING_BYTES: usize = 96;
@@ -27,7 +27,7 @@ impl Outbox {
         Outbox { count: count.max(1), partition_of, batches: BTreeMap::new(), bytes: 0, limit }
     }
 
-    /// About how many bytes wait.
+    /// The approximate number of buffered bytes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
@@ -71,7 +71,7 @@ impl Outbox {
     /// Adds copies of the records at some offsets of a partition, each with its text in the header `error`.
     ///
     /// # Errors
-    /// A batch is damaged.
+    /// A batch is corrupt.
     pub fn put_rejected(
         &mut self,
         origin: i32,
@@ -87,7 +87,7 @@ impl Outbox {
         })
     }
 
-    /// Takes all that waits.
+    /// Takes all buffered batches.
     pub fn take(&mut self) -> BTreeMap<i32, VecDeque<BatchBuilder>> {
         self.bytes = 0;
         std::mem::take(&mut self.batches)

@@ -1,5 +1,6 @@
-//! Makes records of the rows of a job: `_key`, `_value`, `_timestamp` and `_headers` are those of the record, and the other columns are
-//! its value. Without such a column, a record inherits the key, timestamp and headers of its origin.
+//! Converts the rows of a job to records. The columns `_key`, `_value`, `_timestamp` and `_headers` set those parts of the
+//! record, and the other columns form its value. Without such a column, a record inherits the key, timestamp and headers of its
+//! origin.
 use crate::layout::{self, Field, Layout};
 use crate::{Objects, Outbox, Rows, csv};
 use arrow::array::{Array, ArrayRef, AsArray, BinaryArray, ListArray};
@@ -24,7 +25,7 @@ pub struct SinkOptions {
     pub is_legacy: bool,
 }
 
-/// Which column is which part of a record.
+/// Maps columns to the parts of a record.
 #[derive(Clone, Debug)]
 pub struct Sink {
     key: Option<usize>,
@@ -40,7 +41,7 @@ impl Sink {
     /// A sink of these columns.
     ///
     /// # Errors
-    /// They make no record.
+    /// The columns cannot form a record.
     pub fn new(schema: &Schema, options: SinkOptions) -> Result<Sink, String> {
         let place = |name: &str| schema.index_of(name).ok();
         let columns = || schema.fields().iter().enumerate();
@@ -90,7 +91,7 @@ impl Sink {
         Ok(Sink { key, value, time: place(layout::TIMESTAMP), headers, fields, layout, options })
     }
 
-    /// How its records are read again.
+    /// The layout for reading its records back.
     pub fn layout(&self) -> &Layout {
         &self.layout
     }
@@ -159,7 +160,7 @@ impl Sink {
                 None => origin.timestamp,
             };
             let mut headers = headers.map_or_else(|| origin.record_headers(), |all| headers_at(all, row));
-            // A schema ID in a header does not describe a key or value that was written anew.
+            // A schema ID in a header does not apply to a key or value that was re-encoded.
             let is_stale = |name: &[u8]| {
                 (values.is_none() && name == Part::Value.header().as_bytes())
                     || (keys.is_some() && name == Part::Key.header().as_bytes())

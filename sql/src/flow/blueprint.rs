@@ -33,7 +33,7 @@ pub(crate) struct Blueprint {
 
 impl Blueprint {
     /// `shape` selects the output columns. `tables` takes precedence over the catalog, and afterwards holds exactly the query's tables.
-    /// `copies_records` says that the output is the unchanged value of a record.
+    /// `copies_records` means that the output is the unchanged value of a record.
     pub(crate) async fn new(
         query: &Query,
         shape: impl Fn(LogicalPlan) -> Result<LogicalPlan>,

@@ -1,6 +1,6 @@
-//! The records of some partitions as they come, in rounds.
+//! Consumes a set of partitions continuously, in rounds.
 //!
-//! Invariant: it fetches only as fast as rounds are taken, so a slow query gets lag and not a queue.
+//! Invariant: it fetches only as fast as rounds are consumed, so a slow query accumulates lag instead of a queue.
 use crate::CLIENT_ID;
 use anyhow::{Context as _, Result};
 use client::kafka::{Fetched, Isolation, Kafka, OffsetSpec, Reader, Span};
@@ -12,11 +12,11 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// How soon a round follows another, unless it is full.
+/// The minimum interval between rounds, unless a round is full.
 const ROUND: Duration = Duration::from_millis(100);
 /// How many bytes make a round full.
 const ROUND_BYTES: usize = 16 << 20;
-/// After how long a round ends without any record, and how old what is known of the topic may get.
+/// The time after which a round ends without records, and the maximum age of the topic's metadata.
 const IDLE: Duration = Duration::from_secs(1);
 /// A broker that takes longer to respond counts as unreachable.
 const SLOW: Duration = Duration::from_secs(3);

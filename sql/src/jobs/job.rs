@@ -1,6 +1,7 @@
-//! A job: its znode, and the plan that comes of it.
+//! A job: its znode, and the plan derived from it.
 //!
-//! Invariant: what names stand for is frozen in the znode before the job runs, so that every worker and every restart reads records alike.
+//! Invariant: resolved names are frozen in the znode before the job runs, so that every worker and every restart decodes records
+//! identically.
 use super::options::JobOptions;
 use crate::catalog::Catalog;
 use crate::flow::{Blueprint, Flow, Properties, Tombstones};
@@ -15,7 +16,7 @@ use rows::{KEY, Layout, OF_RECORD, OFFSET, PARTITION, Sink, SinkOptions, TIMESTA
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Whether a job is to run.
+/// Whether a job should run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Wanted {
@@ -31,10 +32,10 @@ pub(crate) struct Job {
     pub(crate) sql: String,
     #[serde(default)]
     pub(crate) state: Wanted,
-    /// What the names in it stand for.
+    /// The resolved names of the statement.
     #[serde(default)]
     pub(crate) tables: BTreeMap<String, Table>,
-    /// How what it writes is read.
+    /// How its output is decoded.
     #[serde(default)]
     output: Option<Output>,
 }
@@ -102,7 +103,7 @@ impl Job {
         Job { sql: sql.trim().to_owned(), ..Job::default() }
     }
 
-    /// Reads a znode: JSON, or the statement alone.
+    /// Parses a znode: JSON, or only the statement.
     pub(crate) fn read(text: &str) -> Result<Job> {
         match text.trim_start().starts_with('{') {
             true => serde_json::from_str(text)
@@ -124,14 +125,14 @@ pub(crate) struct Plan {
     pub(crate) is_stateful: bool,
     /// Whether each output record corresponds to one input record and has its key.
     pub(super) preserves_keys: bool,
-    /// What its offsets and its state are of. A job with another one can't go on from them.
+    /// Identifies the query that its offsets and state belong to. A job with another identity can't resume from them.
     pub(crate) identity: String,
     blueprint: Blueprint,
     registry: Registry,
 }
 
 impl Plan {
-    /// Plans a job, and fills in what its znode leaves open.
+    /// Plans a job, and fills in what its znode leaves unspecified.
     pub(crate) async fn new(name: &str, job: &mut Job, catalog: &mut Catalog) -> Result<Plan> {
         let Statement::Create(Creation { name: named, keeps, options, query: Some(query), .. }) =
             statement::parse(&job.sql)?

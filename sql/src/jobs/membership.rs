@@ -1,7 +1,8 @@
-//! A worker as a member of a job's consumer group, by the classic protocol: so everybody's tools show its partitions and its lag.
+//! A worker's membership in a job's consumer group. It uses the classic protocol, so that standard tools show its partitions and
+//! lag.
 //!
-//! It is a static member (KIP-345), so that a worker that starts again takes its place at once. Invariants: each partition is in one share
-//! of a generation; a member takes no share that was made for another plan or another number of partitions.
+//! It is a static member (KIP-345), so that a restarted worker resumes immediately. Invariants: each partition is assigned to one
+//! member per generation. A member rejects an assignment that was made for another plan or partition count.
 use super::job::Plan;
 use super::resources;
 use crate::CLIENT_ID;
@@ -19,15 +20,15 @@ use kafka_wire::messages::{HeartbeatRequest, JoinGroupRequest, LeaveGroupRequest
 use kafka_wire::{ErrorCode, Str, decode_prefixed, encode_prefixed};
 use std::time::Duration;
 
-/// How long a worker may be silent before its partitions go to others.
+/// The session timeout, after which a worker's partitions are reassigned.
 const SESSION_MS: i32 = 10_000;
-/// How long the others wait for a member to join again.
+/// The rebalance timeout.
 const REBALANCE_MS: i32 = 15_000;
 const HEARTBEAT: Duration = Duration::from_millis(500);
-/// The name of the way in which partitions are shared.
+/// The name of the assignor.
 const ASSIGNOR: &str = "beside-leaders";
 
-/// Who a member is in one generation.
+/// A member's identity in one generation.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     pub(super) group: String,
@@ -36,11 +37,11 @@ pub(super) struct Identity {
     pub(super) generation: i32,
 }
 
-/// What a member is to read.
+/// A member's assignment.
 pub(super) struct Share {
     pub(super) identity: Identity,
     pub(super) partitions: Vec<i32>,
-    /// How many the topic has.
+    /// The topic's partition count.
     pub(super) count: usize,
 }
 
@@ -133,7 +134,7 @@ impl Membership {
         Ok(check(synced.error_code, None, subject).map(|()| synced.assignment)?)
     }
 
-    /// Keeps the place in the generation, and ends when that is over.
+    /// Sends heartbeats until the generation ends.
     pub(super) fn heartbeats(&self) -> impl Future<Output = ()> + Send + use<> {
         let (kafka, Identity { group, worker, member, generation }) =
             (self.kafka.clone(), self.identity.clone());
@@ -153,7 +154,7 @@ impl Membership {
         }
     }
 
-    /// Gives up its place. If that fails, the session ends by itself.
+    /// Leaves the group. If that fails, the session expires.
     pub(super) async fn leave(&mut self) {
         let Identity { group, worker, member, .. } = &mut self.identity;
         let members = vec![MemberIdentity {
@@ -173,7 +174,7 @@ impl Membership {
     }
 }
 
-/// What shares are made for.
+/// The plan and partition count that an assignment is valid for.
 fn purpose(plan: &Plan, count: usize) -> Bytes {
     format!("{} {count} {}", plan.inputs[0], plan.is_stateful).into()
 }
@@ -207,8 +208,9 @@ async fn assignments(
     .collect()
 }
 
-/// The partitions of each member, given the nodes that they are at. A partition goes to the member at its leader as far as shares stay
-/// even. With `is_whole` all go to one: to the member at the first partition's leader, which spreads jobs as leaders are spread.
+/// Assigns partitions to members, given the node of each member. A partition goes to the member on its leader's node, as long as
+/// the assignment stays balanced. With `is_whole`, all go to the member on the first partition's leader, which spreads jobs like
+/// leaders.
 fn share_out(partitions: &[Partition], nodes: &[Option<i32>], is_whole: bool) -> Option<Vec<Vec<i32>>> {
     let mut shares = vec![Vec::new(); nodes.len()];
     let beside = |partition: &Partition| nodes.iter().position(|node| *node == Some(partition.leader));

@@ -1,11 +1,11 @@
 //! Continuous queries that the cluster runs: each is a znode, and writes a topic exactly once.
 //!
-//! [`job`] is the znode, [`resources`] its topics and its group. A [`worker`] starts a [`runner`] process for each job. That gets its share
-//! of the partitions by [`membership`] in the group, and does the [`work`], whose rounds are [`transaction`]s. [`status`] is what it says
-//! meanwhile, and [`overview`] what SHOW JOBS makes of that.
+//! [`job`] is the znode, and [`resources`] its topics and its group. A [`worker`] starts a [`runner`] process for each job. The
+//! runner gets its partitions through [`membership`] in the group, and does the [`work`], in rounds that are [`transaction`]s. It
+//! reports its [`status`], which [`overview`] summarizes for SHOW JOBS.
 //!
-//! Invariant: output, state and input offsets are committed together or not at all. After any doubt a runner forgets what it has in
-//! memory, and goes on from what is committed.
+//! Invariant: output, state and input offsets are committed atomically. After any uncertain outcome, a runner discards its
+//! in-memory state and resumes from the last commit.
 pub(crate) mod job;
 mod membership;
 mod options;
@@ -19,11 +19,11 @@ pub(crate) mod worker;
 
 use std::time::Duration;
 
-/// The first and the longest pause before what has failed is tried again.
+/// The initial and maximum backoff before a retry.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Pauses that double from failure to failure, and begin anew after a while without one.
+/// Exponential backoff, which resets after a period without failures.
 #[derive(Default)]
 struct Pauses(Option<(Duration, tokio::time::Instant)>);
 
@@ -36,7 +36,7 @@ impl Pauses {
     }
 }
 
-/// Waits until the standard input ends, which it does when the process that has started this one is gone.
+/// Waits until standard input is closed, which happens when the parent process exits.
 async fn end_of_input() {
     let (ended, end) = tokio::sync::oneshot::channel::<()>();
     std::thread::spawn(move || {

@@ -1,4 +1,4 @@
-//! SHOW JOBS: of each job what its znode wants, what its workers say, and how far its group has come.
+//! SHOW JOBS: each job's desired state, the status that its workers report, and its group's progress.
 use super::job::{Job, Wanted};
 use super::resources;
 use super::status::{Counts, State, Status};
@@ -22,7 +22,7 @@ pub(crate) const COLUMNS: [(&str, Kind); 8] = [
     ("waits_for", Text),
     ("warnings", Text),
 ];
-/// What a job waits for where there is no worker.
+/// What a job is waiting for if there is no worker.
 pub(crate) const NO_WORKER: &str =
     "a worker: install zoolog-sql on an unsecured node, or run zoolog sql --worker NAME";
 

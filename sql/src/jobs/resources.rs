@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long the workers may take to leave a group. One that is dead leaves when its session ends.
+/// How long the workers may take to leave a group. A dead worker leaves when its session expires.
 const LEAVING: Duration = Duration::from_secs(25);
 /// The state is restored from its start, so its segments are small enough to be compacted soon.
 const STATE_SEGMENT_BYTES: u32 = 32 << 20;
@@ -38,7 +38,7 @@ pub(super) fn state_topic(job: &str) -> String {
     format!("_sql-{job}-state")
 }
 
-/// Where the bad records go, if they go anywhere.
+/// The topic for invalid records, if there is one.
 pub(super) fn errors_topic(plan: &Plan) -> Option<String> {
     (plan.options.flow.on_error == OnError::Topic).then(|| format!("{}-errors", plan.name))
 }
@@ -121,7 +121,7 @@ async fn settings(kafka: &Kafka, plan: &Plan, name: &str) -> Vec<(String, String
     settings.into_iter().map(|(key, value)| (key.to_owned(), value)).collect()
 }
 
-/// Creates the topics that are missing, with as many partitions and copies as the input has.
+/// Creates the missing topics, with the partition count and replication factor of the input.
 pub(crate) async fn ensure(kafka: &Kafka, plan: &Plan) -> Result<()> {
     let cluster = kafka.cluster_with(&[&plan.inputs[0]]).await?;
     let input = &cluster.topic(&plan.inputs[0])?.partitions;
@@ -133,7 +133,7 @@ pub(crate) async fn ensure(kafka: &Kafka, plan: &Plan) -> Result<()> {
     for (name, partitions) in
         [(plan.output.topic.clone(), partitions)].into_iter().chain(internal.map(|name| (name, Some(1))))
     {
-        // Who may write to a topic need not be allowed to create it.
+        // A user may be allowed to write to a topic but not to create it.
         let made = match kafka.cluster_with(&[&name]).await {
             Err(error) if error.is_missing() => {
                 let settings = settings(kafka, plan, &name).await;

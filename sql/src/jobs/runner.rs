@@ -1,6 +1,6 @@
 //! The process of one job on one worker. It prints a line whenever its status changes, and stops when its standard input ends.
 //!
-//! Invariant: a worker with rights of its own runs no job that everybody could have written.
+//! Invariant: a worker with its own credentials never runs a job whose znode is world-writable.
 use super::job::{Job, Plan};
 use super::membership::{Membership, Share};
 use super::status::{Board, State};
@@ -20,14 +20,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// How often the status is looked at.
+/// How often the status is checked for changes.
 const REPORT: Duration = Duration::from_millis(200);
-/// How long a stop may take.
+/// The shutdown timeout.
 pub(super) const PARTING: Duration = Duration::from_secs(3);
-/// The permission to read, the one that changes nothing.
+/// The read permission, the only one that allows no changes.
 const READ: i32 = 1;
 
-/// Runs a job. An error says why it can't be planned.
+/// Runs a job. Returns an error if it can't be planned.
 pub(crate) async fn run(
     worker: &str,
     name: &str,
@@ -47,7 +47,7 @@ pub(crate) async fn run(
         () = stop => {}
     }
     let parting = async {
-        // A new producer aborts what is open, so that the next worker needn't wait for it.
+        // A new producer aborts the open transaction, so that the next worker needn't wait for it.
         let _aborted_anyway = Producer::new(&kafka, &resources::group(name), worker).await;
         membership.leave().await;
     };
@@ -67,7 +67,7 @@ async fn report(board: Board) {
     }
 }
 
-/// Plans the job of a znode. What that left open is written into it first, so that of several workers' guesses one counts.
+/// Plans the job of a znode. Inferred settings are first written back to it, so that all workers use the same ones.
 async fn load(name: &str, entrances: &ClusterConnections, registry: Registry) -> Result<Plan> {
     let (mut session, path) = (catalog::session(entrances).await?, child_of(tree::JOBS, &tree::name(name)?));
     let guarded = if entrances.kafka.is_secured() { check_closed(&mut session, &path).await } else { Ok(()) };
@@ -107,7 +107,7 @@ async fn check_closed(session: &mut ZooKeeper, job: &str) -> Result<()> {
     Ok(())
 }
 
-/// Generation after generation.
+/// Participates in the group, one generation after another.
 async fn take_part(kafka: &Kafka, plan: &Plan, membership: &mut Membership, board: &Board) {
     let mut pauses = Pauses::default();
     loop {
@@ -119,7 +119,7 @@ async fn take_part(kafka: &Kafka, plan: &Plan, membership: &mut Membership, boar
                 continue;
             }
         };
-        // A task of its own, which goes on while a round is computed.
+        // A separate task, so that heartbeats continue while a round is computed.
         let mut heartbeats = JoinSet::new();
         heartbeats.spawn(membership.heartbeats());
         tokio::select! {
@@ -129,7 +129,7 @@ async fn take_part(kafka: &Kafka, plan: &Plan, membership: &mut Membership, boar
     }
 }
 
-/// Works on a share, and after each failure again from what is committed. It ends when the partitions are to be shared anew.
+/// Processes an assignment, resuming from the last commit after each failure. Returns when a rebalance is needed.
 async fn keep_working(kafka: &Kafka, plan: &Plan, share: &Share, board: &Board) {
     let mut pauses = Pauses::default();
     loop {

@@ -1,25 +1,25 @@
-//! What a job does on one worker, and what it waits for. Its runner prints it, and the worker keeps it in a znode.
+//! A job's status on one worker, including what it waits for. Its runner prints it, and the worker stores it in a znode.
 //!
-//! Invariant: there is always a reason. A failure stays until the job has got further.
+//! Invariant: a status always has a reason. A failure is reported until the job makes progress.
 use base::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A step that takes less is not worth telling.
+/// Shorter steps are not reported.
 const NOTICEABLE: Duration = Duration::from_secs(2);
 
-/// Of several workers, the last of these counts.
+/// With several workers, the state that is declared last here takes precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum State {
     /// It has no partitions.
     Standby,
     Running,
-    /// For the cluster.
+    /// It waits for the cluster.
     Waiting,
-    /// For somebody to do something, or for another try.
+    /// It waits for user action or a retry.
     Failed,
 }
 
@@ -38,7 +38,7 @@ impl Status {
     }
 }
 
-/// What a job has said last, and the step that it is in.
+/// A job's last reported status, and its current step.
 #[derive(Clone)]
 pub(super) struct Board(Arc<Mutex<(Status, Option<Step>)>>);
 
@@ -54,7 +54,7 @@ impl Board {
         *self.0.lock() = (Status::new(state, waits_for), None);
     }
 
-    /// Does a step, which is what the job waits for if it takes long.
+    /// Runs a step. If it takes long, it is reported as what the job waits for.
     pub(super) async fn during<T>(&self, what: impl Into<String>, step: impl Future<Output = T>) -> T {
         self.0.lock().1 = Some((what.into(), Instant::now()));
         let done = step.await;
@@ -70,7 +70,7 @@ impl Board {
     }
 }
 
-/// What stands beside a committed offset: how many records of the partition were bad or late, exactly once like the rest.
+/// The metadata of a committed offset: the partition's counts of invalid and late records, which are thus also exactly-once.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Counts {
     pub(super) bad: u64,
@@ -78,7 +78,7 @@ pub(super) struct Counts {
 }
 
 impl Counts {
-    /// Offsets that somebody else has set have none.
+    /// Offsets committed by other clients have no counts.
     pub(super) fn read(metadata: &str) -> Counts {
         serde_json::from_str(metadata).unwrap_or_default()
     }

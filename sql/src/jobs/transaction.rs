@@ -1,8 +1,8 @@
 //! Writes records and a group's offsets in one transaction (KIP-98, with the fencing of KIP-447).
 //!
-//! Invariants: the offsets name the member and its generation, so that nothing of a member that was replaced is committed; a request whose
-//! late twin could do harm in the next transaction is never sent twice. After any error the producer is of no use, and a new one ends what
-//! it left open.
+//! Invariants: offset commits include the member and its generation, so that a replaced member commits nothing. A request is
+//! never retried if a delayed duplicate could affect the next transaction. After any error the producer is unusable, and a new
+//! one ends its open transaction.
 use super::membership::Identity;
 use crate::CLIENT_ID;
 use anyhow::Result;
@@ -23,32 +23,32 @@ use log::header::increment_sequence;
 use net::Address;
 use std::collections::{BTreeMap, VecDeque};
 
-/// After how long the cluster aborts the transaction of a worker that is gone.
+/// The transaction timeout.
 const TIMEOUT_MS: i32 = 15_000;
 
 /// A topic and one of its partitions.
 type Place = (String, i32);
-/// Batches that wait, by where they go.
+/// Pending batches, by destination.
 pub(super) type Load = BTreeMap<Place, VecDeque<BatchBuilder>>;
 
 /// Offsets by topic and partition.
 pub(super) type Offsets = BTreeMap<String, BTreeMap<i32, Committed>>;
 
-/// Who is asked.
+/// The coordinator that a request is for.
 #[derive(Clone, Copy)]
 enum Coordinator<'a> {
     OfTransactions(&'a str),
     OfGroup(&'a str),
 }
 
-/// Whether a request may be sent again when it is unknown what came of it.
+/// Whether a request may be retried when its outcome is unknown.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sent {
     Once,
     UntilAnswered,
 }
 
-/// Asks a coordinator until it has done it, or refuses for good. `codes` gives those of an answer.
+/// Sends a request to a coordinator until it succeeds or fails permanently. `codes` extracts the error codes of a response.
 async fn ask<C: Call>(
     kafka: &Kafka,
     whom: Coordinator<'_>,
@@ -67,7 +67,7 @@ async fn ask<C: Call>(
             Err(lost @ Error::Lost { .. }) if sent == Sent::Once => return Ok(Err(lost)),
             answer => answer?,
         };
-        // What was not attempted says nothing about the reason.
+        // OPERATION_NOT_ATTEMPTED does not reveal the cause, so check the other codes first.
         let mut codes = codes(&answer);
         codes.sort_by_key(|code| *code == ErrorCode::OPERATION_NOT_ATTEMPTED);
         codes.into_iter().try_for_each(|code| check(code, None, &subject)).map(|()| Ok(answer))
@@ -75,7 +75,7 @@ async fn ask<C: Call>(
     asking.await?
 }
 
-/// The committed offsets of some partitions, once no transaction that is open can change them.
+/// The committed offsets of some partitions, once no open transaction can change them.
 pub(super) async fn stable_offsets(
     kafka: &Kafka,
     group: &str,
@@ -140,7 +140,7 @@ impl Producer {
         })
     }
 
-    /// Writes all of it or, with an error, perhaps nothing.
+    /// Writes everything atomically. After an error, either all or nothing was written.
     pub(super) async fn commit(
         &mut self,
         mut load: Load,
@@ -199,7 +199,7 @@ impl Producer {
         Ok(asking.await.map(drop)?)
     }
 
-    /// The first batch of each partition, numbered. A request takes no more than one for each.
+    /// The first batch of each partition, with sequence numbers. A request can have only one batch per partition.
     fn next_batches(&mut self, load: &mut Load) -> Result<BTreeMap<Place, Bytes>> {
         let mut wave = BTreeMap::new();
         for (place, batch) in
@@ -216,7 +216,7 @@ impl Producer {
         Ok(wave)
     }
 
-    /// Sends batches to their leaders until all are acknowledged. One that is sent twice is written once.
+    /// Sends batches to their leaders until all are acknowledged. Retries are idempotent.
     async fn produce(&self, wave: BTreeMap<Place, Bytes>) -> Result<(), Error> {
         let unsent = base::Mutex::new(wave);
         let sending = self.kafka.persist(|| async {

@@ -1,7 +1,7 @@
-//! A member's work on its share: restore, then round after round, each one transaction.
+//! A member's processing of its assignment: it restores the state, then runs rounds of one transaction each.
 //!
-//! Invariants: the state is read only after the offsets are stable, and up to the end of all that was written, so both are of the same
-//! commit; a job that has lost its offsets doesn't begin again by itself.
+//! Invariants: the state is read only after the offsets are stable, and up to the log end, so both belong to the same commit. A
+//! job that has lost its offsets doesn't start over automatically.
 use super::job::Plan;
 use super::membership::Share;
 use super::resources;
@@ -20,10 +20,10 @@ use std::convert::Infallible;
 
 /// How much output makes a transaction full.
 const OUTPUT_BYTES_MAX: usize = 16 << 20;
-/// The key of the record in the state that says whose it is.
+/// The key of the state record that identifies the owning job.
 const IDENTITY_KEY: &[u8] = b"job";
 
-/// A topic with what waits for it.
+/// A topic with its pending records.
 struct Destination(String, Outbox);
 
 impl Destination {
@@ -223,7 +223,7 @@ impl<'a> Work<'a> {
         failure.map_or_else(|| self.put(output, (0, self.share.partitions[0]), &[]), Err)
     }
 
-    /// Commits what has come of the records so far, unless that is nothing.
+    /// Commits the results so far, if there are any.
     async fn commit(&mut self) -> Result<()> {
         self.put_changes()?;
         let mut load = Load::new();
@@ -252,11 +252,11 @@ impl<'a> Work<'a> {
     }
 }
 
-/// Gives a flow its state. False if the job has never committed any.
+/// Restores a flow's state. Returns false if the job has never committed any.
 async fn restore(kafka: &Kafka, plan: &Plan, flow: &mut Flow) -> Result<bool> {
     let name = resources::state_topic(&plan.name);
     let mut spans = topic::extent(kafka, &name).await?;
-    // The last commit may not be marked here yet. Reading past where that begins waits for it.
+    // The marker of the last commit may not have arrived yet. Reading past that transaction's start waits for it.
     for (partition, end) in kafka.offsets(&name, &[0], OffsetSpec::End, Isolation::Uncommitted).await? {
         spans.entry(partition).and_modify(|span| span.end = end);
     }
@@ -278,7 +278,7 @@ async fn restore(kafka: &Kafka, plan: &Plan, flow: &mut Flow) -> Result<bool> {
     Ok(identity.is_some())
 }
 
-/// An error of reading with what can be done about it.
+/// Adds advice to a read error.
 fn advised(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref() {
         Some(client::Error::Kafka { code: ErrorCode::OFFSET_OUT_OF_RANGE, subject, .. }) => {

@@ -1,7 +1,7 @@
-//! A worker: it keeps a process running for each job that is wanted, and keeps what each says in a znode.
+//! A worker: it keeps one process running for each enabled job, and stores each job's status in a znode.
 //!
-//! Invariants: a job whose process dies, of whatever, harms no other and is started again after a growing pause; jobs go on while the
-//! ZooKeeper side is away; a status is written once a second at most, and only when it has changed.
+//! Invariants: if a job's process dies for any reason, other jobs are unaffected, and it is restarted with exponential backoff.
+//! Jobs continue while ZooKeeper is unavailable. A status is written at most once a second, and only if it has changed.
 use super::job::{Job, Wanted};
 use super::runner::PARTING;
 use super::status::{State, Status};
@@ -23,17 +23,17 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
-/// How many jobs a worker runs.
+/// The maximum number of jobs on a worker.
 const JOBS_MAX: usize = 256;
-/// How often the processes are looked after, and how often a status is written.
+/// How often the processes are checked, and how often a status is written.
 const TICK: Duration = Duration::from_millis(200);
 const PUBLISHING: Duration = Duration::from_secs(1);
-/// How much of a line of a process is kept.
+/// The maximum length of a line from a process.
 const LINE_BYTES_MAX: u64 = 16 << 10;
 
-/// A job, as far as this worker is concerned.
+/// This worker's state for one job.
 struct Charge {
-    /// The data of its znode, if it is wanted.
+    /// The data of its znode, if the job should run.
     wanted: Option<String>,
     process: Option<Process>,
     status: Arc<Mutex<Status>>,
@@ -45,7 +45,7 @@ struct Process {
     child: Child,
     /// The data of the znode that it was started for.
     text: String,
-    /// When it was told to stop.
+    /// When its shutdown was requested.
     stopping: Option<Instant>,
 }
 
@@ -79,7 +79,7 @@ pub(crate) async fn run(name: &str, entrances: ClusterConnections, is_attached: 
 }
 
 impl Worker<'_> {
-    /// Session after session.
+    /// Runs one ZooKeeper session after another.
     async fn serve(&mut self) {
         let (mut pauses, mut told) = (Pauses::default(), String::new());
         loop {
@@ -117,7 +117,7 @@ impl Worker<'_> {
         }
     }
 
-    /// Takes the place of the session that had this worker's name before.
+    /// Registers the worker, replacing an earlier session with the same name.
     async fn register(&mut self) -> Result<()> {
         for folder in [tree::JOBS, tree::WORKERS, tree::STATUS] {
             self.tree.ensure(folder).await?;
@@ -136,7 +136,7 @@ impl Worker<'_> {
     async fn read_jobs(&mut self) -> Result<()> {
         let mut wanted = BTreeMap::new();
         for name in self.tree.children(tree::JOBS).await? {
-            // The process of a znode that can't be read, or is no job, says so as its status.
+            // If a znode is unreadable or not a job, its process reports that as its status.
             let text = match self.tree.get(&child_of(tree::JOBS, &name)).await {
                 Err(error) if matches!(error.downcast_ref(), Some(client::Error::ZooKeeper { .. })) => {
                     Some(String::new())
@@ -165,7 +165,7 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Stops, buries and starts processes as the znodes want it.
+    /// Stops, reaps and starts processes to match the znodes.
     fn look_after(&mut self) {
         let mut running = self.charges.values().filter(|charge| charge.process.is_some()).count();
         for (name, charge) in &mut self.charges {
@@ -208,14 +208,14 @@ impl Worker<'_> {
 }
 
 impl Charge {
-    /// A znode that has changed gets a try at once.
+    /// Sets the desired job definition. A changed one is tried without backoff.
     fn want(&mut self, wanted: Option<String>) {
         if self.wanted != wanted {
             (self.wanted, self.pauses, self.due) = (wanted, Pauses::default(), Instant::now());
         }
     }
 
-    /// Ends a process that is not wanted as it is, and notes one that has ended.
+    /// Stops a process that doesn't match the desired definition, and handles one that has exited.
     fn attend(&mut self) {
         let Some(process) = &mut self.process else { return };
         if self.wanted.as_ref() != Some(&process.text) || process.stopping.is_some() {
@@ -226,7 +226,7 @@ impl Charge {
         }
         let Ok(Some(end)) = process.child.try_wait() else { return };
         if self.process.take().is_some_and(|process| process.stopping.is_none()) {
-            // With the code 1 it has said why.
+            // With exit code 1 it has already reported the reason.
             self.fail((end.code() != Some(1)).then(|| format!("a retry: its process exited with {end}")));
         }
     }
@@ -239,7 +239,7 @@ impl Charge {
     }
 }
 
-/// Starts the process of a job, in a group of its own so that a terminal's Ctrl-C leaves its orderly stop to this one.
+/// Starts a job's process in its own process group, so that Ctrl-C reaches only the worker, which then stops it cleanly.
 fn start(job: &str, entrances: &ClusterConnections, status: Arc<Mutex<Status>>) -> Result<Child> {
     let (said, saying) = std::io::pipe()?;
     std::thread::Builder::new().stack_size(64 << 10).spawn(move || listen(said, &status))?;
@@ -253,7 +253,7 @@ fn start(job: &str, entrances: &ClusterConnections, status: Arc<Mutex<Status>>) 
     command.spawn().context("its process cannot be started")
 }
 
-/// Takes each line of a process for its status. One that is no JSON is the reason of its end.
+/// Parses each line from a process as its status. A line that is not JSON is the reason for its exit.
 fn listen(said: PipeReader, status: &Mutex<Status>) {
     let (mut said, mut line) = (BufReader::new(said), Vec::new());
     while said.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line).is_ok_and(|count| count > 0) {
@@ -261,7 +261,7 @@ fn listen(said: PipeReader, status: &Mutex<Status>) {
         let told = serde_json::from_str(&text)
             .unwrap_or_else(|_| Status::new(State::Failed, text.trim().trim_start_matches("zoolog: ")));
         let mut status = status.lock();
-        // A new try has not overcome a failure by merely starting.
+        // Merely starting a retry does not clear a failure.
         if status.state != State::Failed || told != Status::new(State::Waiting, "startup") {
             *status = told;
         }

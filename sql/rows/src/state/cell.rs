@@ -1,6 +1,6 @@
-//! One value that a job keeps: of a key, or of an aggregate.
+//! One value in a job's state: part of a key, or an aggregate.
 //!
-//! Invariant: the JSON form stands in the topics of jobs' state, and gives back exactly the value.
+//! Invariant: the JSON form is stored in the jobs' state topics, and round-trips exactly.
 use arrow::array::{
     Array, ArrayRef, AsArray, BinaryArray, BooleanArray, Decimal128Array, Decimal256Array, Float64Array,
     Int64Array, ListArray, MapArray, RecordBatch, StringArray, StructArray,
@@ -26,9 +26,9 @@ pub(super) enum Cell {
     Whole(i64),
     /// An unscaled decimal above the range of `Whole`.
     Above { above: Box<Limbs> },
-    /// A floating-point number, because JSON has none for what is not finite.
+    /// A floating-point number, stored as bits because JSON cannot represent non-finite values.
     Double {
-        /// Its bits, turned so that they are ordered as the numbers are.
+        /// Its bits, transformed so that they sort in numeric order.
         bits: i64,
     },
     /// Text.
@@ -51,7 +51,7 @@ pub fn is_storable(data_type: &DataType) -> bool {
     }
 }
 
-/// The type of the cells that stand for values of a type.
+/// The cell type that represents values of `data_type`.
 fn plain(data_type: &DataType) -> Option<DataType> {
     use DataType::*;
     match data_type {
@@ -74,14 +74,14 @@ fn cast(array: &dyn Array, to: &DataType) -> Result<ArrayRef, ArrowError> {
     cast_with_options(array, to, &CastOptions { safe: false, ..CastOptions::default() })
 }
 
-/// Turns the bits of negative numbers round, and back again.
+/// Inverts the bits of negative numbers. The function is its own inverse.
 fn turned(bits: i64) -> i64 {
     if bits < 0 { bits ^ i64::MAX } else { bits }
 }
 
 impl Cell {
     pub(super) fn double(number: f64) -> Cell {
-        // Adding zero makes one value of the two zeros.
+        // Adding zero normalizes negative zero.
         Cell::Double { bits: turned((number + 0.0).to_bits() as i64) }
     }
 
@@ -248,7 +248,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cells_survive_their_json_and_doubles_keep_their_order() {
+    fn cells_round_trip_through_json_and_doubles_keep_their_order() {
         let doubles = [f64::NEG_INFINITY, -2.5, -1e-300, 0.0, 0.1, f64::INFINITY, f64::NAN].map(Cell::double);
         assert!(doubles.is_sorted());
         assert_eq!(doubles[1].as_double(), Some(-2.5));

@@ -136,8 +136,8 @@ impl Reorder {
         })
     }
 
-    /// Adds rows: the keys, the sort columns, then the row. Returns those that need not wait. With `passes_tombstones`, a tombstone
-    /// is not sorted, and stays behind the rows with its record key.
+    /// Adds rows: the keys, the sort columns, then the row. Returns those that need not wait. With `passes_tombstones`, a
+    /// tombstone is not sorted, and stays after the rows with its record key.
     ///
     /// # Errors
     /// A column's type cannot be stored.
