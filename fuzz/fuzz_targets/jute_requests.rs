@@ -1,5 +1,5 @@
-//! What a ZooKeeper client can send: a connect, then frames of header and request. The first byte chooses; what
-//! decodes must encode again, to bytes that decode to the same.
+//! Fuzzes ZooKeeper client input: a connect request, or a frame with a header and a request. The first byte selects which. Input
+//! that decodes must round-trip.
 #![no_main]
 
 use bytes::{Bytes, BytesMut};

@@ -1,4 +1,4 @@
-//! A whole request frame, as the door reads it from a socket: header, then the request that the header names.
+//! Fuzzes a whole request frame as the front end reads it from a socket: the header, then the request that it specifies.
 #![no_main]
 
 use kafka_wire::{Bytes, Encoder, Records, Request, read_request};

@@ -1,5 +1,5 @@
-//! What the broker reads back from its own topics and what clients put into group metadata: the version-prefixed
-//! messages. The first byte chooses the message.
+//! Fuzzes version-prefixed messages: the records of internal topics, and the group metadata that clients send. The first byte
+//! selects the message.
 #![no_main]
 
 use std::fmt::Debug;
