@@ -1,4 +1,4 @@
-//! The broker: what the door asks, put to partitions and coordinators; and the tasks that keep them going.
+//! The broker: routes the front end's requests to partitions and coordinators, and runs their background tasks.
 use crate::ErrorCode;
 use crate::fetch::{FetchLimits, FetchSessions, ReplicaSessions, fetch};
 use crate::lease::follow_lease;
@@ -29,27 +29,27 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// What a broker is started with.
+/// The options for starting a broker.
 pub struct BrokerOptions {
     /// Clock, disk, randomness.
     pub world: World,
     /// `node.id`.
     pub node_id: i32,
-    /// The opened folders of `log.dirs`, at least one.
+    /// The opened directories of `log.dirs`, at least one.
     pub log_dirs: Vec<Arc<LogDir>>,
     /// The absolute paths of the other directories of `log.dirs`, which have failed.
     pub failed_log_dirs: Vec<std::path::PathBuf>,
-    /// Memory for the newest batches of all logs.
+    /// The memory budget for the newest batches of all logs.
     pub tail: Arc<TailBudget>,
-    /// The cluster as the controller sees it; nothing happens before it has a cluster id.
+    /// The cluster views published by the controller. The broker waits until a view has a cluster ID.
     pub views: watch::Receiver<Arc<ClusterView>>,
     /// The znode log, if this node serves it as a topic.
     pub znodes: Option<Arc<dyn ZnodeFeed>>,
-    /// How other brokers are reached; none for a node that follows nobody.
+    /// The client for other brokers; `None` for a node that never follows a leader.
     pub peers: Option<Peers>,
-    /// Where this node's own files say that others are.
+    /// The addresses of other nodes in the local configuration.
     pub places: BTreeMap<i32, Address>,
-    /// Who keeps the in-sync replicas; none for a node whose partitions have no other replicas.
+    /// The store for ISR changes; `None` for a node whose partitions have no other replicas.
     pub in_sync_replicas: Option<Arc<dyn InSyncReplicas>>,
     /// Tiered storage; none in tests without a controller.
     pub tiering: Option<Arc<Tiering>>,
@@ -58,10 +58,10 @@ pub struct BrokerOptions {
 /// Why a broker cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A folder of `log.dirs` cannot be read.
+    /// A directory of `log.dirs` cannot be read.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// Nobody publishes the cluster's metadata any more.
+    /// The publisher of the cluster metadata has stopped.
     #[error("metadata updates stopped before the broker received any")]
     NoView,
 }
@@ -76,15 +76,15 @@ pub struct Broker {
     pub(crate) fetchers: Option<Fetchers>,
     pub(crate) backup: OnceLock<Arc<tiering::backup::Backup>>,
     tasks: Mutex<Vec<JoinHandle<()>>>,
-    /// Held while partitions change and those who build on them hear of it.
+    /// Held while partitions change and the listener is notified.
     pub(crate) following: tokio::sync::Mutex<()>,
 }
 
 impl Broker {
-    /// Opens the partitions that this node has and starts the work in the background. Returns once all of them serve.
+    /// Opens this node's partitions and starts the background tasks. Returns once all partitions serve.
     ///
     /// # Errors
-    /// Folders that cannot be read. A single partition that cannot be opened is offline instead.
+    /// A log directory cannot be read. A single partition that cannot be opened goes offline instead.
     pub async fn start(options: BrokerOptions) -> Result<Arc<Broker>, StartError> {
         let BrokerOptions {
             world,
@@ -104,9 +104,9 @@ impl Broker {
         let znodes = znodes.map(|feed| {
             let topic = TopicConfig::defaults(&view.broker_config);
             let mut config = log_config(&topic, &view.broker_config);
-            // The feed is a compacted topic: a record needs a key, its path.
+            // The feed is a compacted topic, so a record needs a key, which is its path.
             config.cleanup = log::CleanupPolicy { delete: false, compact: true };
-            // The znode log holds what a batch expands to, so that the limit is for that.
+            // The znode log stores batches uncompressed, so the size limit applies to the uncompressed size.
             config.compression = Some(log::Compression::NONE);
             Znodes::new(feed, node_id, config)
         });
@@ -152,12 +152,12 @@ impl Broker {
         Ok(broker)
     }
 
-    /// From now on the broker answers clients only while it has a lease, or for partitions whose followers confirm it as leader.
+    /// From now on, the broker serves clients only while it has a lease, or for partitions whose followers confirm it as leader.
     pub fn require_lease(&self, leases: watch::Receiver<Lease>) {
         self.tasks.lock().push(tokio::spawn(follow_lease(self.partitions.clone(), leases)));
     }
 
-    /// Whether the broker may answer clients from its view of the cluster.
+    /// Whether the broker may serve clients from its view of the cluster.
     pub fn has_lease(&self) -> bool {
         self.partitions.lease().holds()
     }
@@ -176,7 +176,7 @@ impl Broker {
         }
     }
 
-    /// Moves replicas between the folders of `log.dirs`, one after another.
+    /// Moves replicas between the directories of `log.dirs`, one at a time.
     async fn move_replicas(self: Arc<Broker>) {
         loop {
             let name = self.partitions.next_to_move().await;
@@ -236,7 +236,7 @@ impl Broker {
         }
     }
 
-    /// Tells those who build on partitions what has changed.
+    /// Notifies the fetchers and the listener of partition changes.
     pub(crate) fn tell(&self, changes: Vec<Change>) {
         for change in changes {
             match (change, self.listener.get()) {
@@ -252,22 +252,22 @@ impl Broker {
         }
     }
 
-    /// Copies nothing from other brokers any more, so that none of them takes this one into its in-sync replicas again: the step
-    /// of a controlled shutdown behind the one that moves leaderships away.
+    /// Stops fetching from other brokers, so that no leader adds this broker back to an ISR. In a controlled shutdown, this
+    /// follows the step that moves leaderships away.
     pub fn stop_replicating(&self) {
         if let Some(fetchers) = &self.fetchers {
             fetchers.stop();
         }
     }
 
-    /// Stops all work, closes all logs and writes the checkpoints. The folders returned were closed without a failure: mark
-    /// them clean once nobody else writes into them.
+    /// Stops all tasks, closes all logs and writes the checkpoints. Returns the directories that were closed without a failure,
+    /// which the caller marks clean once nothing else writes to them.
     pub async fn shutdown(&self) -> Vec<Arc<LogDir>> {
         self.stop_replicating();
         let tasks = std::mem::take(&mut *self.tasks.lock());
         for task in tasks {
             task.abort();
-            // An aborted task is what was asked for.
+            // The cancellation error is expected.
             let _aborted = task.await;
         }
         if let Some(listener) = self.listener.get() {
@@ -283,7 +283,7 @@ impl Broker {
         }
     }
 
-    /// The view that the partitions follow, and every later one once they follow it.
+    /// Subscribes to the views, each published after it has been applied to the partitions.
     pub fn applied(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.partitions.applied()
     }
@@ -298,7 +298,8 @@ impl Broker {
         &self.partitions
     }
 
-    /// Sets the broker's only listener, and tells it which partitions of the coordinators' topics the broker already leads.
+    /// Sets the broker's only listener, and notifies it of the partitions of the coordinators' topics that the broker already
+    /// leads.
     pub async fn attach(&self, listener: Arc<dyn PartitionListener>) {
         let _following = self.following.lock().await;
         let listener = self.listener.get_or_init(|| listener);
@@ -317,7 +318,7 @@ impl Broker {
         self.tasks.lock().push(tokio::spawn(task));
     }
 
-    /// The numbers of every partition that this node has open, in the order of their names.
+    /// The metrics of every open partition on this node, sorted by name.
     pub fn numbers(&self) -> Vec<PartitionMetrics> {
         self.partitions.numbers()
     }
@@ -332,23 +333,23 @@ impl Broker {
         self.partitions.tiering.as_deref()
     }
 
-    /// Partitions that are online and offline on this node.
+    /// The numbers of online and offline partitions on this node.
     pub fn partition_counts(&self) -> (usize, usize) {
         self.partitions.counts()
     }
 
-    /// A partition that this node has.
+    /// A partition hosted on this node.
     #[cfg(any(test, feature = "fixtures"))]
     pub fn partition_for_test(&self, topic: &str, partition: i32) -> Arc<Partition> {
         self.partitions.get(topic, partition).expect("the test has made it")
     }
 
-    /// Fetch sessions: how many there are, the partitions in them, and how many were evicted since the start.
+    /// The number of fetch sessions, the number of partitions in them, and the number of evictions since startup.
     pub fn fetch_session_counts(&self) -> (usize, usize, u64) {
         self.sessions.counts()
     }
 
-    /// Appends batches. With acks=all it waits for the in-sync replicas, no longer than the request's timeout.
+    /// Appends batches. With acks=all it waits for the ISR, up to the request's timeout.
     pub async fn produce(&self, request: ProduceRequest) -> Vec<ProducedPartition> {
         self.append(request, &[]).replies().await
     }
@@ -362,36 +363,37 @@ impl Broker {
         PendingProduce::alone(&self.partitions, &*self.world.clock, request, admitted)
     }
 
-    /// Appends the batches of requests that have arrived together, those of a partition with one write. Each gets the replies that it would get by
-    /// itself. Nobody asks a coordinator here: a transactional batch is refused unless it is within an open transaction.
+    /// Appends the batches of requests that arrived together, with one write per partition. Each request gets the same replies as
+    /// it would on its own. No coordinator is consulted, so a transactional batch is rejected unless its transaction is already
+    /// open.
     pub fn produce_together(&self, requests: Vec<ProduceRequest>) -> Vec<PendingProduce<'_>> {
         PendingProduce::together(&self.partitions, &*self.world.clock, requests)
     }
 
-    /// Where to call another broker, the likeliest place first; nowhere if it is not registered.
+    /// The addresses of another broker, most likely first. Empty if it is not registered.
     pub fn places_of(&self, broker: i32) -> Vec<Address> {
         self.partitions.peer_brokers().places_of(broker)
     }
 
-    /// Whether another broker's process has just ended, though the picture may still show it.
+    /// Whether another broker's process has just exited, although the cluster view may still list it.
     pub fn has_just_gone(&self, broker: i32) -> bool {
         self.partitions.peer_brokers().has_just_gone(broker)
     }
 
-    /// The brokers that were registered until a moment ago. A client that is not told of them any more may forget, with the broker, where the
-    /// partitions went that it led.
+    /// The brokers that were registered until a moment ago. If metadata omits such a broker, a client may forget the new leaders
+    /// of its partitions along with the broker.
     pub fn just_departed(&self) -> Vec<Arc<BrokerView>> {
         self.partitions.peer_brokers().just_departed()
     }
 
-    /// Whether any broker has just gone.
+    /// Whether any broker's process has just exited.
     pub fn misses_another(&self) -> bool {
         self.partitions.peer_brokers().misses_another()
     }
 
-    /// Reads from many partitions, within a fetch session if the client wants one, waiting for enough bytes. `may_read` says of what: a topic
-    /// that is closed to the client looks the same whether it exists or not. If `may_have` refuses what was read for a consumer, he is answered
-    /// without anything, and may ask for the same again.
+    /// Reads from many partitions, in a fetch session if the client requests one, and waits for enough bytes. `may_read`
+    /// authorizes topics: an unauthorized topic looks the same whether it exists or not. If `may_have` rejects what was read for
+    /// a consumer, the response is empty and the consumer may repeat the fetch.
     pub async fn fetch_as(
         &self,
         mut request: FetchRequest,
@@ -430,7 +432,7 @@ impl Broker {
     fn fetch_limits(&self, request: &FetchRequest) -> FetchLimits {
         let bytes = |count: i32| count.max(0).unsigned_abs() as usize;
         let most = match request.replica {
-            // A replica asks for what its own settings allow.
+            // A replica's own settings limit its fetch size.
             Some(_) => i32::MAX,
             None => self.partitions.view().broker_config.network.fetch_max_bytes,
         };
@@ -454,7 +456,7 @@ impl Broker {
         }
     }
 
-    /// Looks up offsets by time. A partition that is asked for twice is INVALID_REQUEST both times.
+    /// Looks up offsets by timestamp. A partition that is listed twice gets INVALID_REQUEST both times.
     pub async fn search_offsets(
         self: &Arc<Self>,
         isolation: Isolation,
@@ -514,11 +516,11 @@ impl Broker {
             .collect()
     }
 
-    /// The producers that this node's replica of a partition knows, by id (DescribeProducers). A follower answers, too.
+    /// The producer state of this node's replica, by producer ID (DescribeProducers). Followers serve this too.
     ///
     /// # Errors
-    /// `UNKNOWN_TOPIC_OR_PARTITION` for what does not exist, `NOT_LEADER_OR_FOLLOWER` for what this node does
-    /// not have, `KAFKA_STORAGE_ERROR` for what it cannot open.
+    /// `UNKNOWN_TOPIC_OR_PARTITION` if the partition does not exist, `NOT_LEADER_OR_FOLLOWER` if this node has no replica, and
+    /// `KAFKA_STORAGE_ERROR` if the replica cannot be opened.
     pub fn producers_of(
         &self,
         topic: &str,
@@ -526,12 +528,12 @@ impl Broker {
     ) -> Result<Vec<(i64, log::ProducerEntry)>, ErrorCode> {
         match self.named_source(&topic.into(), partition)? {
             Source::Partition(partition) => partition.producers(),
-            // The znode log keeps no state of producers.
+            // The znode log keeps no producer state.
             Source::Znodes(_) => Ok(Vec::new()),
         }
     }
 
-    /// The ends of leader epochs (OffsetForLeaderEpoch).
+    /// The end offsets of leader epochs (OffsetForLeaderEpoch).
     pub fn epoch_ends(&self, wanted: &[EpochEndRequest]) -> Vec<EpochEnd> {
         wanted
             .iter()
@@ -544,8 +546,7 @@ impl Broker {
             .collect()
     }
 
-    /// Removes records from the beginning of partitions, and waits until all live replicas have done so, no longer than
-    /// `timeout_ms`.
+    /// Deletes records from the start of partitions, and waits up to `timeout_ms` until all live replicas have done so.
     pub async fn delete_records(
         self: &Arc<Self>,
         wanted: Vec<DeleteRecords>,
@@ -589,7 +590,7 @@ impl Broker {
                 let offset = partition.delete_records(wanted.offset)?;
                 Ok(Deletion { partition, leader_epoch, offset })
             }
-            // The znode log shortens itself by its snapshots.
+            // The znode log is trimmed by its own snapshots.
             Source::Znodes(_) => Err(ErrorCode::POLICY_VIOLATION),
         }
     }
@@ -598,12 +599,12 @@ impl Broker {
         self.partitions.source_for_client(&TopicKey::Name(topic.clone()), partition)
     }
 
-    /// Who leads a partition that this node has, and the leader's epoch, as reads and writes of it are checked against.
+    /// The leader and leader epoch of a local partition, against which reads and writes are checked.
     pub fn current_leader(&self, topic: &TopicKey, partition: i32) -> Option<(i32, i32)> {
         self.partitions.source(topic, partition).ok()?.current_leader()
     }
 
-    /// The high watermark and log start of a partition that this node has, for metrics and tools.
+    /// The high watermark and log start offset of a local partition, for metrics and tools.
     pub fn offsets(&self, topic: &TopicKey, partition: i32) -> Result<(i64, i64), ErrorCode> {
         Ok(match self.partitions.source(topic, partition)? {
             Source::Partition(partition) => (partition.high_watermark(), partition.log_start_offset()),
@@ -611,23 +612,22 @@ impl Broker {
         })
     }
 
-    /// Has a replica of this node moved into another folder of `log.dirs` (AlterReplicaLogDirs).
+    /// Starts moving a local replica to another directory of `log.dirs` (AlterReplicaLogDirs).
     ///
     /// # Errors
-    /// `LOG_DIR_NOT_FOUND` for a directory that isn't one of `log.dirs`, `KAFKA_STORAGE_ERROR` for one that
-    /// has failed, `REPLICA_NOT_AVAILABLE` for a replica that this node hasn't got,
-    /// `UNKNOWN_TOPIC_OR_PARTITION` for none at all.
+    /// `LOG_DIR_NOT_FOUND` if the directory is not in `log.dirs`, `KAFKA_STORAGE_ERROR` if it has failed, `REPLICA_NOT_AVAILABLE`
+    /// if this node has no replica, and `UNKNOWN_TOPIC_OR_PARTITION` if the partition does not exist.
     pub fn move_replica(&self, topic: &str, partition: i32, path: &str) -> Result<(), ErrorCode> {
         self.partitions.move_to(&TopicPartition::new(topic, partition), path)
     }
 
-    /// The folders of `log.dirs` with the sizes of the replicas that `wanted` accepts (DescribeLogDirs).
+    /// The directories of `log.dirs`, with the sizes of the replicas that `wanted` selects (DescribeLogDirs).
     pub fn describe_log_dirs(&self, wanted: &dyn Fn(&str, i32) -> bool) -> Vec<LogDirDescription> {
         self.partitions.describe_folders(wanted)
     }
 }
 
-/// Records that were deleted here and perhaps not yet at the followers.
+/// A deletion that is done on the leader but possibly not yet on the followers.
 struct Deletion {
     partition: Arc<Partition>,
     leader_epoch: i32,
@@ -635,7 +635,7 @@ struct Deletion {
 }
 
 impl Deletion {
-    /// Waits until all live replicas have deleted the records; the smallest start of their logs.
+    /// Waits until all live replicas have deleted the records, and returns their smallest log start offset.
     async fn completed(&self, partitions: &Partitions) -> Result<i64, ErrorCode> {
         tiering::delete_records(partitions, &self.partition, self.leader_epoch, self.offset).await?;
         let waiter = Waiter::new();

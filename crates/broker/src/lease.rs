@@ -1,10 +1,10 @@
-//! Whether this broker may answer clients from its view of the cluster.
+//! Whether this broker may serve clients from its view of the cluster.
 //!
-//! A broker that is cut off from the quorum does not see that others have taken over its partitions. Once its lease has run out it answers
-//! NOT_LEADER_OR_FOLLOWER and NOT_COORDINATOR, except for partitions whose followers confirm that it leads (`partition/confirmation.rs`).
-//! Replication and the coordinators' own work go on, because leader epochs fence them.
+//! A broker that is partitioned from the quorum does not see that others have taken over its partitions. Once its lease has
+//! expired, it returns NOT_LEADER_OR_FOLLOWER and NOT_COORDINATOR, except for partitions whose followers confirm that it leads
+//! (`partition/confirmation.rs`). Replication and the coordinators' own work continue, because leader epochs fence them.
 //!
-//! Invariant: the lease is compared with the clock at each request, so it also runs out while the process is frozen.
+//! Invariant: the lease is compared with the clock on each request, so it also expires while the process is frozen.
 use crate::partitions::Partitions;
 use base::Clock;
 use controller::{ClusterView, Lease};

@@ -16,23 +16,24 @@ use log::Batch;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The least time that a write to the tree is given: with acks=1 clients may send a timeout of 0, which means nothing then.
+/// The minimum timeout for a write to the tree. With acks=1, clients may send a timeout of 0, which Kafka ignores.
 const ZNODE_TIMEOUT_MIN: Duration = Duration::from_secs(1);
-/// Checked batches are appended once they have so many bytes. Where a topic has a codec of its own, they can be far larger than their requests.
+/// Validated batches are appended once they reach this size. If a topic has its own codec, they can be far larger than their
+/// requests.
 const CHECKED_BYTES_MAX: usize = 2 << 20;
 
-/// A request whose batches are in their partitions' logs, or refused.
+/// A request whose batches have been appended or rejected.
 pub struct PendingProduce<'a> {
     clock: &'a dyn Clock,
     request: ProduceRequest,
     /// One for each of its partitions.
     replies: Vec<ProducedPartition>,
-    /// The places of the batches for `__znodes`, which are still to be written.
+    /// The indexes of the batches for `__znodes`, which have not been written yet.
     for_tree: Vec<(usize, Arc<Znodes>)>,
     uncommitted: Vec<Uncommitted>,
 }
 
-/// Where a batch that is checked has come from, and where it goes.
+/// The origin and the destination of a validated batch.
 #[derive(Clone)]
 struct Route {
     production: usize,
@@ -49,7 +50,8 @@ impl Route {
 }
 
 impl<'a> PendingProduce<'a> {
-    /// Appends the batches of one request. `admitted` is what the coordinator of its transaction says to each, if it has one.
+    /// Appends the batches of one request. `admitted` has the transaction coordinator's decision for each, if the request is
+    /// transactional.
     pub(crate) fn alone(
         partitions: &'a Partitions,
         clock: &'a dyn Clock,
@@ -145,7 +147,7 @@ impl<'a> PendingProduce<'a> {
         checked
     }
 
-    /// Takes what became of the batch at a place.
+    /// Records the result for the batch at an index.
     fn note(
         &mut self,
         place: usize,
@@ -186,7 +188,7 @@ impl<'a> PendingProduce<'a> {
         };
     }
 
-    /// Writes what is for the tree, and waits for the in-sync replicas if the request asks for that, no longer than its timeout.
+    /// Writes the batches for the tree, and waits for the ISR if the request requires it, up to its timeout.
     pub async fn replies(mut self) -> Vec<ProducedPartition> {
         let timeout = Duration::from_millis(u64::from(self.request.timeout_ms.max(0).unsigned_abs()));
         for (place, znodes) in self.for_tree {
@@ -203,7 +205,7 @@ impl<'a> PendingProduce<'a> {
     }
 }
 
-/// Appends batches partition by partition, and tells their requests.
+/// Appends batches partition by partition, and records the results in their requests.
 fn append_checked(all: &mut [PendingProduce<'_>], mut checked: Vec<(Route, Batch)>) {
     checked.sort_by_key(|(route, _)| route.key());
     let (routes, mut batches): (Vec<Route>, Vec<Batch>) = checked.into_iter().unzip();
@@ -254,7 +256,7 @@ fn append_group(
 /// The reply for a batch that was not admitted.
 fn refused_admission(error: ErrorCode) -> ProducedPartition {
     let (error, message) = match error {
-        // Producers try again after this one without looking for anything.
+        // Producers retry this error without looking up the coordinator.
         ErrorCode::COORDINATOR_NOT_AVAILABLE => {
             (ErrorCode::NOT_ENOUGH_REPLICAS, Some("the transaction coordinator is not available"))
         }
@@ -280,7 +282,7 @@ fn source_of(partitions: &Partitions, wanted: &ProducePartition) -> Result<Sourc
 
 /// Appended records that wait for their commit.
 struct Uncommitted {
-    /// Whose reply waits.
+    /// The index of the reply that waits.
     reply: usize,
     partition: Arc<Partition>,
     last_offset: i64,

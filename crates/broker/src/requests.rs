@@ -1,6 +1,6 @@
-//! What the door asks of partitions and what it gets: requests and replies in the broker's own words, free of versions.
+//! The requests and replies between the Kafka front end and the broker, independent of API versions.
 //!
-//! Replies about partitions come in the order of the request.
+//! Partition replies are in the order of the request.
 use crate::ErrorCode;
 use bytes::Bytes;
 use ensemble::Identities;
@@ -8,12 +8,12 @@ use kafka_wire::Records;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// How a request names a topic: by name, or (newer versions) by id.
+/// How a request identifies a topic: by name or, in newer versions, by ID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TopicKey {
     /// By name; an unknown one is UNKNOWN_TOPIC_OR_PARTITION.
     Name(Arc<str>),
-    /// By id; an unknown one is UNKNOWN_TOPIC_ID.
+    /// By ID; an unknown one is UNKNOWN_TOPIC_ID.
     Id(Uuid),
 }
 
@@ -27,7 +27,7 @@ impl TopicKey {
     }
 }
 
-/// When a produce request is answered.
+/// When a produce request is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Acks {
     /// 0: not at all; the caller drops the reply (and closes the connection on an error).
@@ -50,13 +50,13 @@ pub enum Isolation {
 /// Produce.
 #[derive(Clone, Debug)]
 pub struct ProduceRequest {
-    /// When to answer.
+    /// When to respond.
     pub acks: Acks,
-    /// How long an answer with [`Acks::All`] may take, in milliseconds.
+    /// The timeout for [`Acks::All`], in milliseconds.
     pub timeout_ms: i32,
-    /// Whether the request's version knows zstd (7 on); older ones are refused with UNSUPPORTED_COMPRESSION_TYPE.
+    /// Whether the request version supports zstd (7 and later). Otherwise zstd is rejected with UNSUPPORTED_COMPRESSION_TYPE.
     pub allows_zstd: bool,
-    /// What the client has proven, by which the tree judges records of `__znodes`.
+    /// The client's authenticated identities, for the ACL checks on records for `__znodes`.
     pub identities: Identities,
     /// The batches.
     pub partitions: Vec<ProducePartition>,
@@ -69,14 +69,14 @@ pub struct ProducePartition {
     pub topic: TopicKey,
     /// The partition.
     pub partition: i32,
-    /// Exactly one record batch, as it came.
+    /// Exactly one record batch, as received.
     pub records: Bytes,
 }
 
 /// One partition of the reply to produce.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducedPartition {
-    /// Success, or why not.
+    /// The error code.
     pub error: ErrorCode,
     /// The offset of the first record; -1 in an error.
     pub base_offset: i64,
@@ -84,16 +84,16 @@ pub struct ProducedPartition {
     pub log_append_time_ms: i64,
     /// The log's start offset; -1 in an error.
     pub log_start_offset: i64,
-    /// The records that were refused: index in the batch, and why.
+    /// The rejected records: their index in the batch, and the reason.
     pub record_errors: Vec<(i32, String)>,
-    /// Why the batch was refused, for people.
+    /// A human-readable reason for the rejection.
     pub message: Option<String>,
-    /// With NOT_LEADER_OR_FOLLOWER: who leads now (node, leader epoch), if known.
+    /// With NOT_LEADER_OR_FOLLOWER, the current leader (node ID, leader epoch), if known.
     pub current_leader: Option<(i32, i32)>,
 }
 
 impl ProducedPartition {
-    /// A refusal.
+    /// An error reply.
     pub fn refused(error: ErrorCode, message: Option<String>) -> ProducedPartition {
         ProducedPartition {
             error,
@@ -110,44 +110,44 @@ impl ProducedPartition {
 /// Fetch, with the session fields of KIP-227.
 #[derive(Clone, Debug)]
 pub struct FetchRequest {
-    /// The longest wait for `min_bytes`, in milliseconds.
+    /// The maximum wait for `min_bytes`, in milliseconds.
     pub max_wait_ms: i32,
-    /// The least that is worth an answer before that.
+    /// The minimum number of bytes for a response before that.
     pub min_bytes: i32,
-    /// The most bytes of records in the answer; the first non-empty partition may exceed it.
+    /// The maximum size of the records in the response. The first non-empty partition may exceed it.
     pub max_bytes: i32,
     /// Which records the consumer sees.
     pub isolation: Isolation,
-    /// Whether the request's version knows zstd (10 on).
+    /// Whether the request version supports zstd (10 and later).
     pub allows_zstd: bool,
-    /// Whether the request's version may be answered by a follower (11 on, KIP-392).
+    /// Whether the request version allows fetching from a follower (11 and later, KIP-392).
     pub allows_follower: bool,
-    /// Whether records may be answered as ranges of files, which whoever writes the answer sends from there.
+    /// Whether records may be returned as file ranges, which the front end sends directly from the file.
     pub takes_files: bool,
-    /// What the client has proven, by which the tree judges what it sees of `__znodes`.
+    /// The client's authenticated identities, which determine what it sees of `__znodes`.
     pub identities: Identities,
-    /// Where the consumer is; empty if it does not say.
+    /// The consumer's rack; empty if it sent none.
     pub rack_id: Arc<str>,
-    /// The broker that replicates with this fetch; none for a consumer. Who may pose as one is the door's to check.
+    /// The follower that sent this fetch; `None` for a consumer. The front end must authorize it.
     pub replica: Option<Replica>,
     /// The fetch session; 0 for none.
     pub session_id: i32,
-    /// The epoch within the session: -1 for none or its end, 0 for a new one.
+    /// The session epoch: -1 for no session or to close it, and 0 to open one.
     pub session_epoch: i32,
-    /// Whether topics are named by id (13 on).
+    /// Whether topics are identified by ID (13 and later).
     pub by_id: bool,
     /// What to fetch, in the client's order; within a session, only what changed.
     pub partitions: Vec<FetchPartition>,
-    /// What the session is to fetch no more.
+    /// The partitions to remove from the session.
     pub forgotten: Vec<(TopicKey, i32)>,
 }
 
-/// A broker that fetches to replicate.
+/// A broker that fetches as a follower.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Replica {
-    /// Its id.
+    /// Its broker ID.
     pub id: i32,
-    /// The epoch of its registration; -1 if the request names none.
+    /// Its broker epoch; -1 if the request has none.
     pub epoch: i64,
 }
 
@@ -158,21 +158,21 @@ pub struct FetchPartition {
     pub topic: TopicKey,
     /// The partition.
     pub partition: i32,
-    /// The leader epoch that the client believes in; -1 for none.
+    /// The client's current leader epoch; -1 for none.
     pub current_leader_epoch: i32,
-    /// Where to begin.
+    /// The offset to fetch from.
     pub fetch_offset: i64,
     /// The epoch of the last record that the client has; -1 for none.
     pub last_fetched_epoch: i32,
-    /// The client's own log start; -1 for consumers.
+    /// The follower's log start offset; -1 for consumers.
     pub log_start_offset: i64,
-    /// The most bytes of this partition.
+    /// The maximum number of bytes for this partition.
     pub max_bytes: i32,
     /// Samples of a follower's log, until this leader has compared them with its own.
     pub samples: Option<Arc<[log::Sample]>>,
 }
 
-/// What a leader tells a follower about the origin of its records.
+/// What a leader reports to a follower about the origin of its records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct History {
     /// An offset at which the follower has other records in the same leader epoch.
@@ -184,22 +184,22 @@ pub struct History {
 /// The reply to fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchReply {
-    /// An error of the session, or success.
+    /// The session-level error code.
     pub error: ErrorCode,
-    /// The session that the client may go on with; 0 for none.
+    /// The session ID for the client's next request; 0 for none.
     pub session_id: i32,
-    /// The partitions; within a session only those with something new.
+    /// The partitions. Within a session, only those that changed.
     pub partitions: Vec<FetchedPartition>,
 }
 
 /// One partition of the reply to fetch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FetchedPartition {
-    /// The topic as the client names it.
+    /// The topic, identified as in the request.
     pub topic: TopicKey,
     /// The partition.
     pub partition: i32,
-    /// Success, or why not.
+    /// The error code.
     pub error: ErrorCode,
     /// The high watermark; -1 in an error.
     pub high_watermark: i64,
@@ -207,24 +207,24 @@ pub struct FetchedPartition {
     pub last_stable_offset: i64,
     /// The log's start offset; -1 in an error.
     pub log_start_offset: i64,
-    /// Where the client's log parts from the leader's: epoch and end offset. To a replica that is out of range it says the newest
-    /// epoch and the end of the leader's log, beside its start and high watermark.
+    /// Where the client's log diverges from the leader's: epoch and end offset. For a replica that is out of range, it has the
+    /// leader's latest epoch and log end offset, in addition to the start offset and high watermark.
     pub diverging: Option<(i32, i64)>,
     /// The aborted producer transactions among the records (producer id, first offset): a list for read_committed, none
     /// for read_uncommitted.
     pub aborted: Option<Vec<(i64, i64)>>,
-    /// With NOT_LEADER_OR_FOLLOWER or FENCED_LEADER_EPOCH: who leads now (node, leader epoch), if known.
+    /// With NOT_LEADER_OR_FOLLOWER or FENCED_LEADER_EPOCH, the current leader (node ID, leader epoch), if known.
     pub current_leader: Option<(i32, i32)>,
     /// The replica that the consumer should fetch from instead (KIP-392); -1 for none.
     pub preferred_read_replica: i32,
-    /// For a follower, if there is anything to tell.
+    /// For a follower, the origin of the records, if there is anything to report.
     pub history: Option<Box<History>>,
     /// The batches.
     pub records: Records,
 }
 
 impl FetchedPartition {
-    /// A refusal.
+    /// An error reply.
     pub fn refused(topic: TopicKey, partition: i32, error: ErrorCode) -> FetchedPartition {
         FetchedPartition {
             topic,
@@ -250,7 +250,7 @@ pub struct ListOffset {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// The leader epoch that the client believes in; -1 for none.
+    /// The client's current leader epoch; -1 for none.
     pub current_leader_epoch: i32,
     /// A time in milliseconds, or -1 latest, -2 earliest, -3 largest timestamp, -4 earliest local, -5 latest tiered.
     pub timestamp: i64,
@@ -259,9 +259,9 @@ pub struct ListOffset {
 /// One partition of the reply to ListOffsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// Success, or why not.
+    /// The error code.
     pub error: ErrorCode,
-    /// The time of the record found; -1 for none.
+    /// The timestamp of the record found; -1 for none.
     pub timestamp: i64,
     /// The offset; -1 if no record is that new.
     pub offset: i64,
@@ -276,18 +276,18 @@ pub struct EpochEndRequest {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// The leader epoch that the client believes in; -1 for none.
+    /// The client's current leader epoch; -1 for none.
     pub current_leader_epoch: i32,
-    /// The epoch whose end is asked for.
+    /// The epoch whose end offset is requested.
     pub leader_epoch: i32,
 }
 
 /// One partition of the reply to OffsetForLeaderEpoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// Success, or why not.
+    /// The error code.
     pub error: ErrorCode,
-    /// The largest epoch not above the one asked for; -1 if there is none.
+    /// The largest epoch not above the requested one; -1 if there is none.
     pub leader_epoch: i32,
     /// The end of that epoch; -1 if there is none.
     pub end_offset: i64,
@@ -307,24 +307,24 @@ pub struct DeleteRecords {
 /// One partition of the reply to DeleteRecords.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DeletedRecords {
-    /// Success, or why not.
+    /// The error code.
     pub error: ErrorCode,
     /// The log's start after the deletion; -1 in an error.
     pub low_watermark: i64,
 }
 
-/// One folder of `log.dirs` as DescribeLogDirs shows it.
+/// One directory of `log.dirs`, as DescribeLogDirs reports it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDirDescription {
-    /// KAFKA_STORAGE_ERROR if the folder failed.
+    /// KAFKA_STORAGE_ERROR if the directory has failed.
     pub error: ErrorCode,
-    /// The folder's absolute path.
+    /// The directory's absolute path.
     pub path: String,
-    /// The size of its file system in bytes; -1 if nobody knows.
+    /// The size of its file system in bytes; -1 if unknown.
     pub total_bytes: i64,
-    /// What can still be written there, in bytes; -1 if nobody knows.
+    /// The usable space in bytes; -1 if unknown.
     pub usable_bytes: i64,
-    /// The replicas in it: topic, partition, size in bytes, how far behind the high watermark its end is.
+    /// The replicas in it, with their sizes and their lag behind the high watermark.
     pub replicas: Vec<ReplicaSize>,
 }
 
@@ -335,10 +335,10 @@ pub struct ReplicaSize {
     pub topic: Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// Bytes of its segments.
+    /// The total size of its segments in bytes.
     pub size: i64,
-    /// Whether it is the copy of a replica that is on its way into this folder.
+    /// Whether it is a future replica that is moving into this directory.
     pub is_future: bool,
-    /// How many records it lacks.
+    /// Its lag in records.
     pub lag: i64,
 }

@@ -22,7 +22,7 @@ pub enum Source {
 }
 
 impl Source {
-    /// Who waits for what `reader` reads.
+    /// The waiters for the records that `reader` reads.
     pub(crate) fn waiters(&self, reader: &Reader) -> &Waiters {
         match self {
             Source::Partition(partition) => partition.waiters_of(reader),
@@ -88,13 +88,13 @@ impl Source {
         Some((next_offset, size))
     }
 
-    /// Whether nothing is appended any more to the segment that holds an offset.
+    /// Whether the segment that contains an offset is closed.
     pub(crate) fn has_closed(&self, offset: i64) -> bool {
         match self {
             Source::Partition(partition) => {
                 partition.log().segment_offsets().last().is_some_and(|last| offset < *last)
             }
-            // Whoever reads the tree is not to wait in the middle of it.
+            // A consumer of the tree should not wait partway through it.
             Source::Znodes(_) => true,
         }
     }

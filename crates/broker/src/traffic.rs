@@ -1,10 +1,10 @@
-//! What went through a partition since this node opened it.
+//! A partition's traffic counters, since this node opened it.
 //!
-//! Invariant: noting it takes a few relaxed additions, and no lock.
+//! Invariant: an update is a few relaxed atomic additions, without a lock.
 use crate::partition::Appended;
 use base::Counter;
 
-/// The running numbers of one partition.
+/// The live counters of one partition.
 #[derive(Debug, Default)]
 pub struct Traffic {
     batches_in: Counter,
@@ -19,19 +19,19 @@ pub struct Traffic {
 }
 
 impl Traffic {
-    /// A producer's batch was appended.
+    /// Counts an appended batch.
     pub(crate) fn took(&self, appended: &Appended, bytes: usize) {
         self.batches_in.add(1);
         self.messages_in.add((appended.last_offset - appended.base_offset + 1).unsigned_abs());
         self.bytes_in.add(bytes as u64);
     }
 
-    /// A producer's batch was refused.
+    /// Counts a rejected batch.
     pub(crate) fn refused_batch(&self) {
         self.refused_in.add(1);
     }
 
-    /// A consumer got an answer with so many bytes.
+    /// Counts a consumer fetch that returned this many bytes.
     pub fn gave(&self, bytes: usize) {
         self.fetches.add(1);
         if bytes > 0 {
@@ -39,12 +39,12 @@ impl Traffic {
         }
     }
 
-    /// A consumer was refused.
+    /// Counts a failed consumer fetch.
     pub(crate) fn refused_fetch(&self) {
         self.refused_out.add(1);
     }
 
-    /// The number of in-sync replicas has changed.
+    /// Counts a change of the ISR size.
     pub(crate) fn isr_changed(&self, before: usize, after: usize) {
         match before.cmp(&after) {
             std::cmp::Ordering::Less => self.isr_expands.add(1),
@@ -53,7 +53,7 @@ impl Traffic {
         }
     }
 
-    /// The numbers of the moment.
+    /// The current values.
     pub(crate) fn numbers(&self) -> TrafficMetrics {
         let (batches, refused_in) = (self.batches_in.count(), self.refused_in.count());
         let (fetches, refused_out) = (self.fetches.count(), self.refused_out.count());
@@ -71,26 +71,26 @@ impl Traffic {
     }
 }
 
-/// What went through a partition, or several.
+/// The traffic of one or more partitions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TrafficMetrics {
     /// Batches that producers sent.
     pub produces: u64,
-    /// Those that were refused.
+    /// Batches that were rejected.
     pub failed_produces: u64,
     /// Records that producers wrote.
     pub messages_in: u64,
-    /// Their bytes, as they came.
+    /// Their size in bytes, as received.
     pub bytes_in: u64,
-    /// How often consumers asked.
+    /// Consumer fetches.
     pub fetches: u64,
-    /// How often they were refused.
+    /// Consumer fetches that failed.
     pub failed_fetches: u64,
-    /// Bytes that they got.
+    /// Bytes returned to consumers.
     pub bytes_out: u64,
-    /// How often a replica left the in-sync replicas.
+    /// How often the ISR shrank.
     pub isr_shrinks: u64,
-    /// How often one joined them.
+    /// How often the ISR expanded.
     pub isr_expands: u64,
 }
 
@@ -115,15 +115,15 @@ pub struct PartitionMetrics {
     pub topic: std::sync::Arc<str>,
     /// The partition.
     pub partition: i32,
-    /// Bytes on the disk.
+    /// The size on disk in bytes.
     pub size: u64,
     /// The first offset.
     pub log_start_offset: i64,
-    /// The offset behind the last record.
+    /// The offset after the last record.
     pub log_end_offset: i64,
     /// The offset up to which records are committed.
     pub high_watermark: i64,
-    /// What went through it.
+    /// Its traffic.
     pub traffic: TrafficMetrics,
     /// Corruption and truncations of its log.
     pub integrity: log::IntegrityMetrics,

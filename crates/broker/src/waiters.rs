@@ -1,16 +1,18 @@
-//! Who waits for news of a source of records: long polls, and produce requests that wait for their replicas.
+//! The purgatory for delayed operations: long polls, and produce requests that wait for their replicas.
 //!
-//! One [`Waiter`] registers at any number of sources. News of a source takes its waiters out of its list and tells each which of
-//! its sources it was and how many bytes are new, so that a waiter looks again only where something happened, and registers
-//! there again before it does. Nothing polls. Invariant: news after a [`Mark`] was taken is never lost, because registering
-//! with an old mark wakes at once.
+//! One [`Waiter`] registers with any number of sources. A change to a source deregisters its waiters and passes each the source's
+//! index and the number of new bytes. So a waiter rechecks only the sources that changed, and registers with them again before it
+//! does. Nothing polls.
+//!
+//! Invariant: a change after a [`Mark`] was taken is never missed, because registering with an old mark wakes the waiter
+//! immediately.
 use base::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::Notify;
 
-/// How far a source's news had come when somebody looked.
+/// A source's change counters at one point in time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Mark {
     version: u64,
@@ -21,17 +23,17 @@ pub struct Mark {
 #[derive(Debug, Default)]
 pub struct Waiters {
     inner: Mutex<Inner>,
-    /// The first of those who wait has come.
+    /// Notified when the first waiter registers.
     arrival: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// Counts the news.
+    /// Counts the changes.
     version: u64,
     /// Counts the bytes that have become visible.
     bytes: u64,
-    /// By the waiter's number, so that those who came first are woken first.
+    /// Keyed by waiter ID, so that older waiters are woken first.
     waiting: BTreeMap<u64, Waiting>,
 }
 
@@ -40,7 +42,7 @@ struct Waiting {
     waiter: Arc<Waiter>,
     index: usize,
     bytes: u64,
-    /// Whether it was left a hint already.
+    /// Whether it has already received a hint.
     hinted: bool,
 }
 
@@ -51,13 +53,13 @@ pub struct Woken {
     pub index: usize,
     /// How many bytes became visible since the mark.
     pub(crate) bytes: u64,
-    /// Whether it must be looked at whatever the bytes: an error, a deletion, a moved start.
+    /// Whether it must be rechecked regardless of the bytes: after an error, a deletion, or a new start offset.
     pub(crate) urgent: bool,
-    /// How far the news had come by then; to register with for what follows.
+    /// The source's mark at that time, for the next registration.
     pub(crate) mark: Mark,
 }
 
-/// Something that waits.
+/// A delayed operation.
 #[derive(Debug)]
 pub struct Waiter {
     id: u64,
@@ -66,14 +68,14 @@ pub struct Waiter {
 }
 
 impl Waiter {
-    /// A waiter that is registered nowhere.
+    /// A waiter without registrations.
     pub fn new() -> Arc<Waiter> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
         Arc::new(Waiter { id, notify: Notify::new(), woken: Mutex::new(Vec::new()) })
     }
 
-    /// Waits until a source has news; each source is reported once per registration.
+    /// Waits until a source changes. Each source is reported once per registration.
     pub async fn woken(&self) -> Vec<Woken> {
         loop {
             let woken = std::mem::take(&mut *self.woken.lock());
@@ -84,7 +86,7 @@ impl Waiter {
         }
     }
 
-    /// The sources that had news or left a hint since this was asked last, without waiting.
+    /// The sources that changed or left a hint since the last call, without waiting.
     pub(crate) fn woken_by_now(&self) -> Vec<Woken> {
         std::mem::take(&mut *self.woken.lock())
     }
@@ -101,20 +103,20 @@ impl Waiter {
 }
 
 impl Waiters {
-    /// How far the news has come; to be taken before looking.
+    /// The current mark. Take it before reading the source.
     pub fn mark(&self) -> Mark {
         let inner = self.inner.lock();
         Mark { version: inner.version, bytes: inner.bytes }
     }
 
-    /// Registers a waiter's source for the next news after `since`; what came already wakes it at once.
+    /// Registers a waiter for the next change after `since`. If one has already happened, the waiter is woken immediately.
     pub fn register(&self, waiter: &Arc<Waiter>, index: usize, since: Mark) {
         let mut inner = self.inner.lock();
         if inner.version != since.version {
             let bytes = inner.bytes - since.bytes;
             let mark = Mark { version: inner.version, bytes: inner.bytes };
             drop(inner);
-            // Whether that news was urgent is not known any more, so it counts as such if it brought no bytes.
+            // It is unknown whether that change was urgent, so treat it as urgent if it added no bytes.
             waiter.wake(Woken { index, bytes, urgent: bytes == 0, mark });
             return;
         }
@@ -128,35 +130,35 @@ impl Waiters {
         }
     }
 
-    /// Returns once somebody waits.
+    /// Returns once there is a waiter.
     pub(crate) async fn awaited(&self) {
         while self.inner.lock().waiting.is_empty() {
             self.arrival.notified().await;
         }
     }
 
-    /// Forgets a waiter.
+    /// Removes a waiter.
     pub fn deregister(&self, waiter: &Waiter) {
         self.inner.lock().waiting.remove(&waiter.id);
     }
 
-    /// How many wait.
+    /// The number of waiters.
     #[cfg(test)]
     pub(crate) fn count(&self) -> usize {
         self.inner.lock().waiting.len()
     }
 
-    /// Tells everybody that `bytes` more can be read.
+    /// Notifies all waiters that `bytes` more can be read.
     pub(crate) fn grown(&self, bytes: u64) {
         self.news(bytes, false);
     }
 
-    /// Tells everybody to look again at once.
+    /// Makes all waiters recheck immediately.
     pub fn changed(&self) {
         self.news(0, true);
     }
 
-    /// Leaves a hint to whoever waits: nobody is woken, but who wakes or comes again looks here, too.
+    /// Leaves a hint without waking the waiters. They recheck this source when they next wake or register.
     pub(crate) fn hinted(&self) {
         let mut inner = self.inner.lock();
         inner.version += 1;
@@ -190,7 +192,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_sources_with_news_are_reported() {
+    async fn only_changed_sources_are_reported() {
         let sources: Vec<Waiters> = (0..2_000).map(|_| Waiters::default()).collect();
         let waiter = Waiter::new();
         for (index, source) in sources.iter().enumerate() {
@@ -205,7 +207,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn news_between_the_look_and_the_registration_is_not_lost() {
+    async fn a_change_between_the_read_and_the_registration_is_not_lost() {
         let source = Waiters::default();
         let mark = source.mark();
         source.grown(5);
@@ -217,7 +219,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_hint_wakes_nobody_and_is_found_later() {
+    async fn a_hint_wakes_no_waiter_and_is_found_later() {
         let source = Waiters::default();
         let waiter = Waiter::new();
         source.register(&waiter, 4, source.mark());
@@ -227,7 +229,7 @@ mod tests {
             source.hinted();
         };
         let (waited, ()) = tokio::join!(waiting, hint);
-        assert!(waited.is_err(), "nobody is woken");
+        assert!(waited.is_err(), "no waiter is woken");
         assert_eq!(waiter.woken_by_now().len(), 1, "hints don't pile up");
         source.grown(3);
         let woken = waiter.woken().await;
@@ -235,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_source_learns_when_somebody_begins_to_wait() {
+    async fn a_source_is_notified_of_its_first_waiter() {
         let source = Waiters::default();
         let waiter = Waiter::new();
         let waits = async || {
@@ -246,13 +248,13 @@ mod tests {
             tokio::task::yield_now().await;
             source.register(&waiter, 0, source.mark());
         });
-        assert!(waits().await, "as long as somebody waits");
+        assert!(waits().await, "as long as there is a waiter");
         source.grown(1);
-        assert!(!waits().await, "who was told waits no more");
+        assert!(!waits().await, "a notified waiter is deregistered");
     }
 
     #[tokio::test]
-    async fn a_registration_is_for_one_news_and_can_be_taken_back() {
+    async fn a_registration_covers_one_change_and_can_be_cancelled() {
         let source = Waiters::default();
         let waiter = Waiter::new();
         source.register(&waiter, 0, source.mark());

@@ -1,7 +1,7 @@
-//! The topic `__znodes` among the broker's topics: the znode log, served by whoever owns it.
+//! Serves the znode log as the topic `__znodes`.
 //!
-//! Its bytes are not the broker's, so every access goes through [`ZnodeFeed`]. A consumer sees an ordinary compacted topic of one
-//! partition; a producer's batch becomes one transaction of the tree, whose zxid is the base offset in the reply.
+//! The broker does not own the log, so all access goes through [`ZnodeFeed`]. A consumer sees an ordinary compacted topic with
+//! one partition. A producer's batch becomes one transaction of the tree, whose zxid is the base offset in the reply.
 use crate::ErrorCode;
 use crate::cold_reads::PARTITION_PREFETCHES_MAX;
 use crate::partition::{PartitionRead, ReadOptions, refused_batch};
@@ -22,19 +22,19 @@ use tokio::sync::watch;
 /// The topic's name.
 pub const ZNODES_TOPIC: &str = ensemble::ZNODES_TOPIC;
 
-/// How many idempotent producers are remembered; beyond that all are forgotten.
+/// The maximum number of tracked idempotent producers. Beyond it, all are forgotten.
 const PRODUCERS_MAX: usize = 10_000;
 
 /// Why records cannot be read or written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ZnodeFeedError {
-    /// The offset lies outside of the log.
+    /// The offset is out of range.
     OutOfRange,
     /// The disk failed.
     Storage(String),
-    /// The node takes no writes at the moment.
+    /// The node does not currently accept writes.
     NotServing,
-    /// The tree refused a record, and so the whole batch.
+    /// The tree rejected a record, and so the whole batch.
     Refused {
         /// The record's index in the batch.
         index: usize,
@@ -46,17 +46,17 @@ pub enum ZnodeFeedError {
 /// Records `path -> value`; a null value deletes the znode.
 pub type ZnodeRecords = Vec<(Arc<str>, Option<Bytes>)>;
 
-/// The answer to a produce.
+/// The result of a produce.
 pub type ZnodeProduced<'a> = Pin<Box<dyn Future<Output = Result<i64, ZnodeFeedError>> + Send + 'a>>;
 
-/// What the owner of the znode log offers.
+/// The interface to the owner of the znode log.
 pub trait ZnodeFeed: Send + Sync + 'static {
     /// Checks that a client may read or write the topic at all.
     ///
     /// # Errors
     /// The requirement of the ZooKeeper configuration that the client does not meet.
     fn check_access(&self, identities: &Identities) -> Result<(), ensemble::AccessDenied>;
-    /// Whole batches from the one that holds `offset` on, below the high watermark, as whoever has proven `identities` may see them.
+    /// Complete batches below the high watermark, starting with the one that contains `offset`, filtered for `identities`.
     ///
     /// # Errors
     /// `OutOfRange` and `Storage`.
@@ -80,11 +80,11 @@ pub trait ZnodeFeed: Send + Sync + 'static {
     /// # Errors
     /// `Storage`.
     fn offset_for_timestamp(&self, timestamp: i64) -> Result<Option<(i64, i64)>, ZnodeFeedError>;
-    /// Bytes on the disk.
+    /// The size on disk in bytes.
     fn size(&self) -> u64;
-    /// Changes whenever the high watermark moves.
+    /// Subscribes to the high watermark.
     fn subscribe(&self) -> watch::Receiver<i64>;
-    /// Writes the records as one transaction with the rights of whoever has proven `identities`; its zxid.
+    /// Writes the records as one transaction with the permissions of `identities`, and returns its zxid.
     ///
     /// # Errors
     /// `Refused` and `NotServing`.
@@ -103,13 +103,13 @@ pub struct Znodes {
     producers: Mutex<HashMap<(i64, i16), Producer>>,
 }
 
-/// What is remembered of an idempotent producer, so that a batch that it sends again isn't written again, and none overtakes one before it. The
-/// znode log has no room for that: it is known to this node alone, and until it stops.
+/// The state of an idempotent producer, for deduplicating and ordering its batches. The znode log cannot store it, so it is local
+/// to this node and lost on restart.
 #[derive(Default)]
 struct Producer {
     /// First sequence and base offset of the newest batches.
     written: VecDeque<(i32, i64)>,
-    /// The first sequence of the batch that was not written, or of which nobody knows: it must come again before any other.
+    /// The first sequence of a batch that failed or has an unknown outcome. It must be retried before any other.
     due: Option<i32>,
 }
 
@@ -141,8 +141,9 @@ impl Znodes {
         self.feed.log_start()
     }
 
-    /// Wakes the waiters whenever the high watermark moves, until the feed ends. While nobody waits this sleeps, so that a transaction
-    /// costs no switch of threads for it; the first who waits is then told of what has moved since the last time, and looks once more.
+    /// Wakes the waiters whenever the high watermark moves, until the feed ends. Without waiters this task sleeps, so that a
+    /// transaction costs no context switch. The first new waiter is then notified of any move since the last wakeup, and
+    /// rechecks.
     pub(crate) async fn run(self: Arc<Znodes>) {
         let mut moves = self.feed.subscribe();
         loop {
@@ -154,7 +155,7 @@ impl Znodes {
         }
     }
 
-    /// This node serves reads of its own tree's log; the epoch is the quorum's.
+    /// Each node serves reads from its own copy of the log, so it reports itself as the leader, with the quorum's epoch.
     pub(crate) fn current_leader(&self) -> (i32, i32) {
         (self.node_id, self.feed.leader_epoch())
     }
@@ -239,7 +240,7 @@ impl Znodes {
             -1 => found(-1, self.feed.high_watermark(), leader_epoch),
             -2 | -4 => found(-1, self.feed.log_start(), -1),
             -5 | -6 => found(-1, -1, -1),
-            // Transactions are stamped by one clock that never goes back, so the newest one has the largest time.
+            // Transaction timestamps never decrease, so the newest transaction has the largest.
             -3 => {
                 let last = self.feed.high_watermark() - 1;
                 match self.feed.offset_for_timestamp(i64::MIN).map_err(error_code)? {
@@ -254,7 +255,7 @@ impl Znodes {
         }
     }
 
-    /// The end of a leader epoch (OffsetForLeaderEpoch).
+    /// The end offset of a leader epoch (OffsetForLeaderEpoch).
     pub(crate) fn epoch_end(&self, epoch: i32, current_leader_epoch: i32) -> Result<EpochEnd, ErrorCode> {
         self.check_epoch(current_leader_epoch)?;
         let (leader_epoch, end_offset) = self.feed.end_offset_for_epoch(epoch);
@@ -301,14 +302,14 @@ impl Znodes {
                 reply
             }
             Err(error) => ProducedPartition {
-                // The epoch of the partition's state znode is another count than the quorum's, which clients know.
+                // Clients know the quorum's epoch, which is unrelated to the epoch in the partition's state znode.
                 current_leader: Some(self.current_leader()),
                 ..ProducedPartition::refused(error_code(error), None)
             },
         }
     }
 
-    /// The answer to a batch of an idempotent producer that was written already, or comes before its turn.
+    /// The reply to an idempotent batch that is a duplicate or out of order.
     fn recognize(&self, header: &BatchHeader) -> Option<ProducedPartition> {
         let mut producers = self.producers.lock();
         if producers.len() >= PRODUCERS_MAX {
@@ -344,7 +345,7 @@ impl Znodes {
         }
     }
 
-    /// The records of a batch as writes to the tree.
+    /// Converts the records of a batch to writes to the tree.
     fn decode(&self, bytes: &Bytes, now_ms: i64) -> Result<ZnodeRecords, ProducedPartition> {
         let batch = log::validate(bytes, &Rules::new(&self.config, now_ms)).map_err(refused_batch)?;
         if batch.header().is_transactional() {

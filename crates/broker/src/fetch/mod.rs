@@ -1,11 +1,14 @@
-//! Fetching from many partitions, and waiting until there is enough (KIP-74 limits, long poll).
+//! Fetches from many partitions, and waits until there is enough data (KIP-74 limits, long polling).
 //!
-//! A fetch that must wait registers one waiter at all its sources; only those with news are read again. It ends when the bytes
-//! suffice, the time is up, or something happened that the client should know at once: an error, a diverging epoch, a nearer replica,
-//! or a position in a closed segment, because who is that far behind is not to wait. What a partition's own limit holds back counts as far as that
-//! limit goes, but ends nothing: other partitions may still bring what is missing (Kafka's `DelayedFetch`). `session` is about consumers that fetch incrementally, `replica` about brokers that do.
+//! A delayed fetch registers one waiter with all its sources, and rereads only those that changed. It completes when it has
+//! enough bytes or times out. It also completes on anything that the client should learn immediately: an error, a diverging
+//! epoch, a preferred read replica, or a position in a closed segment, because a client that is so far behind should not wait.
+//! Data held back by a partition's own limit counts up to that limit but does not complete the fetch, because other partitions
+//! may still supply the rest (Kafka's `DelayedFetch`). `session` has the fetch sessions of consumers, and `replica` those of
+//! brokers.
 //!
-//! A fetch also waits for the partitions that are being read from disk (see `cold_reads`), but a slow file cannot withhold the others.
+//! A fetch also waits for the partitions that are being read from disk (see `cold_reads`), but a slow file cannot withhold the
+//! others.
 mod replica;
 mod session;
 
@@ -28,7 +31,7 @@ const COLD_WAIT: Duration = Duration::from_millis(100);
 /// How often a fetch without any record repeats that wait. Clients expect existing records even with `max_wait_ms=0`.
 const COLD_WAITS_MAX: usize = 100;
 
-/// What bounds a fetch.
+/// The limits of a fetch.
 #[derive(Clone, Debug)]
 pub(crate) struct FetchLimits {
     pub(crate) max_wait: Duration,
@@ -37,34 +40,34 @@ pub(crate) struct FetchLimits {
     pub(crate) reader: Reader,
     pub(crate) cold_reads: Arc<ColdReads>,
     pub(crate) allows_zstd: bool,
-    /// Whether records may be answered as ranges of files.
+    /// Whether records may be returned as file ranges.
     pub(crate) takes_files: bool,
-    /// What whoever fetches has proven.
+    /// The fetcher's authenticated identities.
     pub(crate) identities: Identities,
 }
 
-/// One partition of a fetch that is under way.
+/// One partition of a fetch in progress.
 struct Slot {
     request: FetchPartition,
     /// Whether it was read before.
     read_before: bool,
     source: Result<Source, ErrorCode>,
-    /// How far the source's news had come before the last read.
+    /// The source's change counter before the last read.
     mark: Mark,
-    /// Bytes that came since.
+    /// The bytes that became available since then.
     grown: u64,
     /// Whether it has to be read again.
     stale: bool,
     result: FetchedPartition,
     size: usize,
-    /// Whether the client should have this at once.
+    /// Whether this result completes the fetch immediately.
     complete: bool,
-    /// Whether there is more than what was read.
+    /// Whether more data is available than was read.
     cut: bool,
     prefetch: Prefetch,
 }
 
-/// Reads all partitions, waiting for enough bytes if need be. Results come in the order of `wanted`.
+/// Reads all partitions, waiting for enough bytes if necessary. The results are in the order of `wanted`.
 pub(crate) async fn fetch(
     resolve: impl Fn(&FetchPartition) -> Result<Source, ErrorCode>,
     wanted: &[FetchPartition],
@@ -75,7 +78,7 @@ pub(crate) async fn fetch(
     let mut round = Round { slots, limits, waiter: None };
     round.read_stale();
     if !round.is_due() && !max_wait.is_zero() {
-        // Time being up is an ordinary end: what there is then is the answer.
+        // A timeout is normal: the response contains whatever is available then.
         let _in_time = tokio::time::timeout(max_wait, round.wait()).await;
         round.read_stale();
     }
@@ -89,7 +92,7 @@ pub(crate) async fn fetch(
     round.finish()
 }
 
-/// A fetch under way. Dropping it takes its registrations back, so a client that is gone leaves nothing behind.
+/// A fetch in progress. Dropping it deregisters its waiter, so a disconnected client leaves nothing behind.
 struct Round {
     slots: Vec<Slot>,
     limits: FetchLimits,
@@ -97,7 +100,7 @@ struct Round {
 }
 
 impl Round {
-    /// Waits until the fetch is due.
+    /// Waits until the fetch can complete.
     async fn wait(&mut self) {
         let waiter = self.waiter.get_or_insert_with(Waiter::new).clone();
         for (index, slot) in self.slots.iter().enumerate() {
@@ -157,7 +160,7 @@ impl Round {
         }
     }
 
-    /// How many bytes a read would bring, judged by what the sources reported.
+    /// Estimates how many bytes a read would return, from what the sources reported.
     fn estimate(&self) -> u64 {
         self.slots
             .iter()
@@ -168,7 +171,7 @@ impl Round {
             .sum()
     }
 
-    /// Reads what is stale within the limits of the whole fetch.
+    /// Rereads the stale partitions within the limits of the whole fetch.
     fn read_stale(&mut self) {
         let mut total: usize = self.slots.iter().filter(|slot| !slot.stale).map(|slot| slot.size).sum();
         for (index, slot) in self.slots.iter_mut().enumerate().filter(|(_, slot)| slot.stale) {
@@ -199,7 +202,7 @@ impl Round {
             || self.holds_enough_back(total)
     }
 
-    /// Whether there is enough with what the limits of single partitions hold back, or somebody is behind in a closed segment.
+    /// Whether the data held back by per-partition limits satisfies the fetch, or a partition is being read in a closed segment.
     fn holds_enough_back(&self, total: usize) -> bool {
         let mut cut = self.slots.iter().filter(|slot| slot.cut).peekable();
         if cut.peek().is_none() {
@@ -214,7 +217,7 @@ impl Round {
         if matches!(self.limits.reader, Reader::Consumer { .. }) {
             self.slots.iter().for_each(Slot::count);
         }
-        // Field by field: taking the slots apart would move each of them three times.
+        // Take field by field, because destructuring the slots would move each of them three times.
         let take = |Slot { result, .. }: &mut Slot| FetchedPartition {
             topic: result.topic.clone(),
             aborted: result.aborted.take(),
@@ -257,7 +260,7 @@ impl Slot {
         }
     }
 
-    /// Counts what a consumer gets.
+    /// Updates the traffic metrics for a consumer's fetch.
     fn count(&self) {
         match &self.source {
             Ok(Source::Partition(partition)) if self.result.error == ErrorCode::NONE => {
@@ -287,7 +290,7 @@ impl Slot {
         let fresh = !std::mem::replace(&mut self.read_before, true);
         let outcome = read_one(&self.request, &self.source, (left, first), limits, fresh, &mut self.prefetch);
         self.size = outcome.result.records.len();
-        // What did not fit behind the records of others comes with the next fetch; waiting adds nothing to it.
+        // Records that did not fit after those of other partitions come with the next fetch, so waiting would not help.
         let is_left_out = !first && self.size == 0 && !outcome.at_end && !outcome.is_cold;
         self.complete = outcome.complete || is_left_out;
         self.cut = outcome.cut;
@@ -296,12 +299,12 @@ impl Slot {
     }
 }
 
-/// What one read of one partition gave.
+/// The result of one read of one partition.
 struct Outcome {
     result: FetchedPartition,
-    /// Whether whoever asks should have it at once.
+    /// Whether the result completes the fetch immediately.
     complete: bool,
-    /// Whether a limit, or the end of a segment, keeps back what follows the records.
+    /// Whether a limit or the end of a segment cut the read short.
     cut: bool,
     /// Whether there was nothing left to read.
     at_end: bool,
@@ -309,7 +312,7 @@ struct Outcome {
     is_cold: bool,
 }
 
-/// Reads one partition, at most `left` bytes unless a single batch is larger and `at_least_one`.
+/// Reads at most `left` bytes from one partition, unless `at_least_one` is set and the first batch is larger.
 #[inline]
 fn read_one(
     request: &FetchPartition,
@@ -390,7 +393,7 @@ fn failed(request: &FetchPartition, error: ErrorCode) -> FetchedPartition {
     FetchedPartition::refused(request.topic.clone(), request.partition, error)
 }
 
-/// The offset behind the last batch; none if it is cut off or there is none.
+/// The offset after the last batch; `None` if there is no batch or the last is incomplete.
 pub(crate) fn next_offset(records: &Records) -> Option<i64> {
     let mut cursor = Cursor { chunks: records.chunks().map(|chunk| &chunk[..]).collect(), chunk: 0, at: 0 };
     let mut next = None;

@@ -1,11 +1,13 @@
-//! Fetches of other brokers: sessions that stay registered at their partitions, so that a fetch costs what has changed and not what
-//! is followed.
+//! Follower fetches. Their sessions stay registered with their partitions, so that the cost of a fetch depends on what changed
+//! rather than on the number of partitions.
 //!
-//! A session's partitions are clean or stale. A clean one was read to its end, its follower was told all there is, and it tells the
-//! session's waiter of news; a stale one is read with the next fetch. What the follower says anew, what had news, and what was not read
-//! to its end is stale. Invariants: a session's epoch names the one request that may come next; a request that comes while the one
-//! before it waits makes that one be answered at once; answers are made in the order of the requests; a session belongs to one
-//! incarnation of one broker.
+//! Each partition in a session is clean or stale. A clean partition was read to its end, the follower has its latest offsets, and
+//! it notifies the session's waiter of changes. A stale partition is read by the next fetch. A partition is stale if the follower
+//! lists it again, if it changed, or if it was not read to its end.
+//!
+//! Invariants: a session's epoch identifies the only request that may come next. A request that arrives while its predecessor is
+//! waiting completes the predecessor immediately. Responses are built in request order. A session belongs to one incarnation of
+//! one broker.
 use super::{FetchLimits, Outcome, read_one};
 use crate::ErrorCode;
 use crate::cold_reads::Prefetch;
@@ -21,15 +23,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The most sessions of other brokers; each of their fetchers has one.
+/// The maximum number of follower sessions. Each fetcher of another broker has one.
 const SESSIONS_MAX: usize = 1_000;
-/// A session that was not used for this long makes room for another one, in milliseconds.
+/// A session that was idle for this many milliseconds may be evicted for a new one.
 const IDLE_MS: u64 = 120_000;
-/// The most partitions of one session; a broker that follows more is answered without a session.
+/// The maximum number of partitions in a session. A broker that follows more fetches without a session.
 const SESSION_PARTITIONS_MAX: usize = 200_000;
-/// How long a request that has overtaken the one before it waits for that: a fetcher's two requests under way have a connection each.
+/// How long a request that overtook its predecessor waits for it. A fetcher's two in-flight requests use separate connections.
 const OVERTAKEN_WAIT: Duration = Duration::from_millis(100);
-/// What a follower knows of a partition that is new to the session, or whose last read was refused.
+/// The reported offsets of a partition that is new to the session, or whose last read failed.
 const UNREPORTED: (i64, i64) = (-1, -1);
 
 /// The sessions of all brokers that fetch from this one.
@@ -42,27 +44,27 @@ struct Entry {
     replica: Replica,
     used_ms: AtomicU64,
     turn: Mutex<FetchRound>,
-    /// Tells a request that came too early that the turn has moved.
+    /// Notifies a request that arrived early that the expected epoch has advanced.
     turned: Notify,
     session: tokio::sync::Mutex<Session>,
 }
 
-/// Whose turn it is.
+/// The session's current request.
 struct FetchRound {
     next_epoch: i32,
-    /// Tells the request under way that the next one has come.
+    /// Notifies the current request that the next one has arrived.
     superseded: Arc<Notify>,
 }
 
-/// What a session remembers of a partition.
+/// A session's state for one partition.
 struct Slot {
     request: FetchPartition,
     source: Result<Source, ErrorCode>,
-    /// Its place in the line of those that are read; who brought records goes to the end.
+    /// Its position in the read order. A partition that returned records moves to the end.
     place: u64,
-    /// Whether the follower has said anew where it stands and no read has succeeded since.
+    /// Whether the follower has sent a new fetch position and no read has succeeded since.
     fresh: bool,
-    /// The high watermark and the log start that the follower was told.
+    /// The high watermark and log start offset last sent to the follower.
     told: (i64, i64),
     prefetch: Prefetch,
     subscription: Option<Arc<Subscription>>,
@@ -90,7 +92,7 @@ struct Session {
     places: HashMap<(TopicKey, i32), usize>,
     next_place: u64,
     stale: BTreeSet<(u64, usize)>,
-    /// What is to be read again with the next request.
+    /// The partitions to read again for the next request.
     again: Vec<usize>,
     waiter: Arc<Waiter>,
     limits: FetchLimits,
@@ -101,7 +103,7 @@ struct Session {
     contact_ms: Arc<AtomicU64>,
 }
 
-/// An answer in the making.
+/// A response that is being built.
 #[derive(Default)]
 struct Answer {
     partitions: BTreeMap<usize, FetchedPartition>,
@@ -110,7 +112,7 @@ struct Answer {
 }
 
 impl ReplicaSessions {
-    /// Answers a request that opens a session or goes on with one. `fresh_id` draws a session id.
+    /// Handles a request that opens or continues a session. `fresh_id` generates a session ID.
     pub(crate) async fn fetch(
         &self,
         mut request: FetchRequest,
@@ -153,7 +155,7 @@ impl ReplicaSessions {
         FetchReply { error: ErrorCode::NONE, session_id, partitions }
     }
 
-    /// Waits while the request before this one is still on its way. If that never comes, the epoch is refused.
+    /// Waits for the preceding request if it has not arrived yet. If it never does, this request's epoch is rejected.
     async fn let_predecessor_pass(&self, id: i32, epoch: i32) {
         let found = self.inner.lock().get(&id).cloned();
         let Some(entry) = found else { return };
@@ -166,7 +168,7 @@ impl ReplicaSessions {
         let _in_time = tokio::time::timeout(OVERTAKEN_WAIT, passed).await;
     }
 
-    /// A new session; the broker's old one, and those of its earlier incarnations, end.
+    /// Opens a session, and closes the broker's previous one and those of its earlier incarnations.
     fn open(
         &self,
         old_id: i32,
@@ -245,7 +247,7 @@ impl Session {
         }
     }
 
-    /// The follower says where it stands.
+    /// Records the follower's fetch position for a partition.
     fn put(
         &mut self,
         request: FetchPartition,
@@ -281,8 +283,8 @@ impl Session {
         self.stale.insert((place, index));
     }
 
-    /// Looks anew for the partitions whose last read was refused, because the follower needn't name them again. It may have heard of one
-    /// before this broker did, or another replica may have taken the place of the one that was found.
+    /// Resolves the partitions whose last read failed again, because the follower need not list them again. It may have learned
+    /// of a partition before this broker did, or the replica that was found may have been replaced.
     fn look_again(&mut self, resolve: &impl Fn(&FetchPartition) -> Result<Source, ErrorCode>) {
         for index in &self.again {
             if let Some(Some(slot)) = self.slots.get_mut(*index)
@@ -310,7 +312,7 @@ impl Session {
         }
     }
 
-    /// Reads what is stale, and waits for news until that suffices, the time is up, or the next request has come.
+    /// Reads the stale partitions, and waits until there is enough data, the wait times out, or the next request arrives.
     async fn answer(&mut self, superseded: &Notify) -> Vec<FetchedPartition> {
         let waiter = self.waiter.clone();
         let mut answer = Answer::default();
@@ -332,7 +334,7 @@ impl Session {
                 () = superseded.notified() => break,
             }
         }
-        // Hints have woken nobody, but belong to what the follower should hear.
+        // Hints wake no waiter, but the response should include them.
         self.note_news(waiter.woken_by_now());
         self.read_stale(&mut answer);
         answer.partitions.into_values().collect()
@@ -369,9 +371,10 @@ impl Session {
                 }
                 _ => slot.prefetch.clear(),
             }
-            // A follower whose pause is over before its next request says nothing again, so a refused read must not use up what it said.
+            // A follower whose backoff ends before its next request does not resend its position, so a failed read must not
+            // consume it.
             slot.fresh &= result.error != ErrorCode::NONE;
-            // A replica is to go on copying at once.
+            // A follower with more to fetch should continue immediately.
             let complete = complete || cut;
             let now = (result.high_watermark, result.log_start_offset);
             let news = complete || !result.records.is_empty() || slot.told != now;
@@ -383,7 +386,7 @@ impl Session {
             if !news {
                 continue;
             }
-            // After an error the follower is told everything again.
+            // After an error, all offsets are sent to the follower again.
             let told = if result.error == ErrorCode::NONE { now } else { UNREPORTED };
             answer.is_due |= complete || slot.told != now;
             answer.size += result.records.len();

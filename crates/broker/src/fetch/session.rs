@@ -1,8 +1,8 @@
-//! Fetch sessions of consumers (KIP-227): the broker remembers what a client fetches, the client sends only changes, and the broker
-//! answers only about partitions that have something new.
+//! Fetch sessions of consumers (KIP-227). The broker caches what a client fetches, the client sends only changes, and the
+//! response contains only the partitions that changed.
 //!
-//! Invariants: at most `slots` sessions exist; a session's epoch names the one request that may come next; partitions
-//! that brought records go to the end of the line, so that none starves. Behaviour follows Kafka's FetchSession.
+//! Invariants: at most `slots` sessions exist. A session's epoch identifies the only request that may come next. Partitions that
+//! returned records move to the end of the order, so that none starves. Behaviour follows Kafka's `FetchSession`.
 use crate::ErrorCode;
 use crate::requests::{FetchPartition, FetchReply, FetchRequest, FetchedPartition, TopicKey};
 use base::Mutex;
@@ -12,19 +12,19 @@ use std::sync::Arc;
 /// A session may be evicted for another one after this long, in milliseconds (Kafka's MinIncrementalFetchSessionEvictionMs).
 const EVICTABLE_AFTER_MS: u64 = 120_000;
 
-/// The most partitions that one session remembers; with more it is dropped and the client starts over.
+/// The maximum number of partitions in a session. A larger session is dropped, and the client starts over.
 const SESSION_PARTITIONS_MAX: usize = 100_000;
 
-/// The epoch of a request that wants no session, or ends its session.
+/// The epoch of a request that uses no session, or closes its session.
 const FINAL_EPOCH: i32 = -1;
 /// The epoch of a request that opens a session.
 const INITIAL_EPOCH: i32 = 0;
 
-/// What a session remembers of a partition.
+/// A session's state for one partition.
 #[derive(Debug)]
 struct Cached {
     request: FetchPartition,
-    /// What the client was told last; -1 if it must be told again.
+    /// The value last sent to the client; -1 if it must be sent again.
     high_watermark: i64,
     log_start_offset: i64,
 }
@@ -35,7 +35,7 @@ struct Session {
     by_id: bool,
     /// The epoch that the next request must have.
     next_epoch: i32,
-    /// The partitions in line.
+    /// The partitions in read order.
     line: BTreeMap<u64, Cached>,
     places: HashMap<(TopicKey, i32), u64>,
     next_place: u64,
@@ -63,7 +63,7 @@ impl Session {
         }
     }
 
-    /// Notes what the client is told; false if that is nothing new.
+    /// Records what is sent to the client. Returns false if nothing changed.
     fn note(&mut self, fetched: &FetchedPartition) -> bool {
         let key = (fetched.topic.clone(), fetched.partition);
         let Some(place) = self.places.get(&key).copied() else { return true };
@@ -75,7 +75,7 @@ impl Session {
             || fetched.preferred_read_replica >= 0
             || cached.high_watermark != fetched.high_watermark
             || cached.log_start_offset != fetched.log_start_offset;
-        // After an error the client is told the high watermark again, whatever it was.
+        // After an error, the high watermark is always sent again.
         cached.high_watermark = if failed { -1 } else { fetched.high_watermark };
         cached.log_start_offset = fetched.log_start_offset;
         if !fetched.records.is_empty()
@@ -113,11 +113,11 @@ struct Slots {
 /// How one request relates to a session.
 #[derive(Debug)]
 pub(crate) enum FetchContext {
-    /// Without a session: everything is answered.
+    /// No session: the response contains all partitions.
     Sessionless,
-    /// Everything is answered, and a session is opened if there is room.
+    /// The response contains all partitions, and a session is opened if a slot is free.
     Full { by_id: bool },
-    /// Only what is new is answered.
+    /// The response contains only the partitions that changed.
     Incremental(Incremental),
 }
 
@@ -129,7 +129,8 @@ pub(crate) struct Incremental {
 }
 
 impl FetchContext {
-    /// The reply to a client that gets nothing now. Its session goes on as if nothing had been read; one that it wanted is not opened.
+    /// The empty reply to a client whose records are withheld. An existing session continues as if nothing had been read, and no
+    /// new one is opened.
     pub(crate) fn withheld(&self) -> FetchReply {
         let session_id = match self {
             FetchContext::Sessionless | FetchContext::Full { .. } => 0,
@@ -140,16 +141,16 @@ impl FetchContext {
 }
 
 impl FetchSessions {
-    /// Room for `slots` sessions (`max.incremental.fetch.session.cache.slots`).
+    /// A cache for `slots` sessions (`max.incremental.fetch.session.cache.slots`).
     pub(crate) fn new(slots: usize) -> FetchSessions {
         FetchSessions { slots, inner: Mutex::new(Slots::default()) }
     }
 
-    /// Relates a request to its session and says what it wants fetched.
+    /// Applies a request to its session and returns the partitions to fetch.
     ///
     /// # Errors
-    /// `FETCH_SESSION_ID_NOT_FOUND` for an unknown session, `INVALID_FETCH_SESSION_EPOCH` for a wrong epoch,
-    /// `FETCH_SESSION_TOPIC_ID_ERROR` if the client changed between names and ids.
+    /// `FETCH_SESSION_ID_NOT_FOUND` for an unknown session, `INVALID_FETCH_SESSION_EPOCH` for a wrong epoch, and
+    /// `FETCH_SESSION_TOPIC_ID_ERROR` if the client switched between topic names and IDs.
     pub(crate) fn open(
         &self,
         request: &mut FetchRequest,
@@ -209,7 +210,7 @@ impl FetchSessions {
         Ok((FetchContext::Incremental(Incremental { id: request.session_id, session: shared }), wanted))
     }
 
-    /// Makes the reply: remembers what the client is told and leaves out what it knows. `fresh_id` draws a session id.
+    /// Builds the reply: records what is sent, and omits what the client already knows. `fresh_id` generates a session ID.
     pub(crate) fn close(
         &self,
         context: FetchContext,
@@ -264,7 +265,7 @@ impl FetchSessions {
         id
     }
 
-    /// How many sessions there are, how many partitions they hold, and how many were evicted so far.
+    /// The number of sessions, the number of partitions in them, and the number of evictions so far.
     pub(crate) fn counts(&self) -> (usize, usize, u64) {
         let inner = self.inner.lock();
         (inner.by_id.len(), inner.by_id.values().map(|slot| slot.size).sum(), inner.evictions)
@@ -272,7 +273,7 @@ impl FetchSessions {
 }
 
 impl Slots {
-    /// Makes room for a session of `size` partitions: an idle one goes first, then an old one that is smaller.
+    /// Frees a slot for a session of `size` partitions. Evicts an idle session first, then an old one that is smaller.
     fn evict_for(&mut self, size: usize, now_ms: u64) -> bool {
         let idle = self.by_id.iter().min_by_key(|(_, slot)| slot.used_ms);
         let idle = idle.filter(|(_, slot)| now_ms.saturating_sub(slot.used_ms) > EVICTABLE_AFTER_MS);
@@ -397,10 +398,10 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_is_always_told_of_a_replica_that_is_nearer() {
+    fn a_preferred_read_replica_is_always_sent_to_the_consumer() {
         let sessions = FetchSessions::new(1000);
         let (id, _) = run(&sessions, request(0, 0, &[0]), 0, |p| fetched(p, 5, "")).expect("new");
-        // Left out of the answer it would be asked for again at once, and again.
+        // If it were omitted from the response, the consumer would refetch in a tight loop.
         let nearer = |p| FetchedPartition { preferred_read_replica: 2, ..fetched(p, 5, "") };
         assert_eq!(run(&sessions, request(id, 1, &[]), 0, nearer), Ok((id, vec![0])));
     }
@@ -423,7 +424,7 @@ mod tests {
         let (first, _) = run(&sessions, request(0, 0, &[0]), 0, answer).expect("new");
         assert_ne!(first, 0);
         let full =
-            run(&sessions, request(0, 0, &[0, 1]), 120_000, answer).expect("answered without a session");
+            run(&sessions, request(0, 0, &[0, 1]), 120_000, answer).expect("served without a session");
         assert_eq!(full, (0, vec![0, 1]));
         let (second, _) =
             run(&sessions, request(0, 0, &[0]), 120_001, answer).expect("the first one was idle");
@@ -439,7 +440,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_that_brought_records_go_to_the_end_of_the_line() {
+    fn partitions_that_returned_records_move_to_the_end_of_the_order() {
         let sessions = FetchSessions::new(1000);
         let (id, _) = run(&sessions, request(0, 0, &[0, 1, 2]), 0, |p| fetched(p, 5, "x")).expect("new");
         let answer = |p| fetched(p, 6, if p == 0 { "x" } else { "" });
@@ -448,7 +449,7 @@ mod tests {
     }
 
     #[test]
-    fn after_an_error_the_partition_is_answered_again() {
+    fn after_an_error_the_partition_is_included_again() {
         let sessions = FetchSessions::new(1000);
         let failed = |p| FetchedPartition { error: ErrorCode::KAFKA_STORAGE_ERROR, ..fetched(p, -1, "") };
         let (id, _) = run(&sessions, request(0, 0, &[0]), 0, failed).expect("new");

@@ -53,7 +53,7 @@ impl Partition {
         subscription
     }
 
-    /// Whether this replica may answer clients: the broker has a lease, or the followers confirm that it leads.
+    /// Whether this replica may serve clients: the broker has a lease, or the followers confirm that it leads.
     #[inline]
     pub fn may_serve(&self) -> bool {
         self.peer_brokers.lease.holds() || self.is_confirmed()

@@ -1,7 +1,7 @@
-//! A partition under another node's lead: copying what the leader has, and taking back what it has not.
+//! The follower side of a partition: appends the leader's batches, and truncates what the leader does not have.
 //!
-//! Everything here names the leader epoch that it comes from and is ignored in any other; the role's lock is held until it is done,
-//! so that a replica that begins to lead never changes under its own feet. Follows Kafka's `ReplicaFetcherThread`.
+//! Every operation carries the leader epoch that it originated in, and is ignored in any other. It holds the role lock
+//! throughout, so that the log does not change after the replica becomes the leader. Follows Kafka's `ReplicaFetcherThread`.
 use super::{Partition, blocking};
 use crate::replication::ThrottleKind;
 use base::reserve::Priority;
@@ -9,31 +9,31 @@ use controller::view::is_coordinator_topic;
 use log::{Batch, LogError, WriterSpan};
 use std::sync::atomic::Ordering;
 
-/// Whom a follower copies from.
+/// The leader that a follower fetches from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Upstream {
     pub(crate) leader: i32,
     pub(crate) leader_epoch: i32,
 }
 
-/// What came from the leader for one partition.
+/// The data fetched from the leader for one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct FetchedData {
-    /// The epoch in which it was asked for.
+    /// The leader epoch of the fetch request.
     pub(crate) leader_epoch: i32,
-    /// The offset that was asked for.
+    /// The fetch offset.
     pub(crate) offset: i64,
-    /// Whole batches.
+    /// Complete batches.
     pub(crate) batches: Vec<Batch>,
     /// Those of their writers that are new to this replica.
     pub(crate) writers: Vec<WriterSpan>,
     /// The leader's high watermark.
     pub(crate) high_watermark: i64,
-    /// The leader's log start.
+    /// The leader's log start offset.
     pub(crate) log_start: i64,
 }
 
-/// Where a follower stands: what it tells its leader.
+/// A follower's log position, which it reports to its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Position {
     pub(crate) log_start: i64,
@@ -43,7 +43,7 @@ pub(crate) struct Position {
 }
 
 impl Partition {
-    /// Whom this replica copies from, if it follows.
+    /// The leader that this replica fetches from, if it is a follower.
     pub(crate) fn upstream(&self) -> Option<Upstream> {
         let role = &self.leadership.read().role;
         let follows = role.leader >= 0
@@ -74,8 +74,8 @@ impl Partition {
         }
     }
 
-    /// Removes what lies behind the high watermark if no record says which epoch it is of, because then no leader could tell whether
-    /// it has the same. The role's lock is held.
+    /// Truncates to the high watermark if the log has no leader epoch, because no leader could then detect divergence. The role
+    /// lock must be held.
     pub(super) fn forget_unattributed(&self) -> Result<(), LogError> {
         let (committed, end) = (self.log.high_watermark(), self.log.log_end_offset());
         if self.log.latest_epoch().is_none() && end > committed {
@@ -85,7 +85,7 @@ impl Partition {
         Ok(())
     }
 
-    /// Does something to the log as long as this replica follows in `leader_epoch`; none if it does not.
+    /// Runs an operation on the log if this replica is a follower in `leader_epoch`. Returns `None` otherwise.
     pub(super) fn as_follower<T>(
         &self,
         leader_epoch: i32,
@@ -103,11 +103,11 @@ impl Partition {
         outcome
     }
 
-    /// Appends what came from the leader, byte by byte as it has it, and follows its high watermark and log start. False if the
-    /// replica stands elsewhere by now, or follows in another epoch.
+    /// Appends the leader's batches unchanged, and adopts its high watermark and log start offset. Returns false if the replica's
+    /// position or leader epoch has changed since the fetch.
     ///
     /// # Errors
-    /// Batches that don't continue the log or are damaged, and a disk that fails.
+    /// The batches are corrupt or do not continue the log, or the disk fails.
     pub(crate) fn copy(&self, copied: FetchedData) -> Result<bool, LogError> {
         let before = (self.log.high_watermark(), self.log.log_start_offset());
         let done = self.as_follower(copied.leader_epoch, || {
@@ -124,7 +124,7 @@ impl Partition {
                     Err(error) if !error.is_out_of_space() => return Err(error),
                     appended => appended,
                 };
-            // Never backwards: what was committed stays committed, even if a new leader has yet to find out.
+            // The high watermark never moves back: committed records stay committed, even if a new leader does not know that yet.
             self.log.advance_high_watermark(copied.high_watermark);
             let start = copied.log_start.min(self.log.high_watermark());
             if start > self.log.log_start_offset() {
@@ -173,18 +173,18 @@ impl Partition {
         Ok(())
     }
 
-    /// Whether the log is empty and the first batch holds the offset that it starts at.
+    /// Whether the log is empty and the first batch contains its start offset.
     fn starts_within(&self, batches: &[Batch], end: i64) -> bool {
         let holds = |batch: &Batch| batch.header().base_offset < end && batch.header().last_offset() >= end;
         self.log.log_start_offset() == end && batches.first().is_some_and(holds)
     }
 
-    /// The leader's log parts from this one, which was at `offset` when the leader said so: `epoch` is the newest epoch of the
-    /// leader's that is not above this log's last one, and ends at `end`. Removes what the leader can't have; what is left may part
-    /// again further back. The new log end.
+    /// Handles a diverging epoch from the leader. `offset` is the fetch offset. `epoch` is the leader's latest epoch that is not
+    /// above this log's last one, and it ends at `end`. Truncates what the leader cannot have, and returns the new log end
+    /// offset. The remainder may diverge again further back.
     ///
     /// # Errors
-    /// A disk that fails.
+    /// The disk fails.
     pub(crate) fn diverge(
         &self,
         leader_epoch: i32,
@@ -199,21 +199,21 @@ impl Partition {
             }
             let (own_epoch, own_epoch_end) = self.log.end_offset_for_epoch(epoch);
             let to = match own_epoch {
-                // No epoch that old is known here, so the leader's word is all there is.
+                // This log has no epoch that old, so only the leader's end offset can be used.
                 epoch if epoch < 0 => end.min(own_end),
                 own if own == epoch => own_epoch_end.min(end).min(own_end),
-                // This log lacks the leader's epoch: it goes back to what it has below, and asks again.
+                // This log lacks the leader's epoch, so it truncates to the end of its previous epoch and fetches again.
                 _ => own_epoch_end.min(own_end),
             };
             self.truncate(leader_epoch, to)
         })
     }
 
-    /// The leader does not have the offset that this replica stands at: what to do depends on where its log begins and ends. The new
-    /// log end.
+    /// Handles a fetch offset that is out of the leader's range, depending on where the leader's log starts and ends. Returns the
+    /// new log end offset.
     ///
     /// # Errors
-    /// A disk that fails.
+    /// The disk fails.
     pub(crate) fn restart_within(
         &self,
         leader_epoch: i32,
@@ -235,7 +235,8 @@ impl Partition {
         })
     }
 
-    /// Takes the log's end back, and counts that afterwards: who has read before sees it at the latest once it holds the role.
+    /// Runs a truncation and then increments the truncation counter. An earlier reader sees the new count at the latest when it
+    /// takes the role lock.
     pub(super) fn cut<T>(&self, cut: impl FnOnce() -> T) -> T {
         let flushed = self.log.flushed_offset();
         let done = cut();

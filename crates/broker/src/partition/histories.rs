@@ -1,8 +1,8 @@
 //! Replicas that hold different records at the same leader epoch and offset, as after a restore of some nodes.
 //!
 //! A follower's first fetch from a leader carries samples of its log (see `log::Sample`). Invariants: a fetch whose samples
-//! contradict the leader's log is not counted. The follower leaves the ISR before it is told to truncate, so that it cannot be
-//! elected with a truncated log. The leader's records win, and the follower's are set aside.
+//! contradict the leader's log is not counted. The follower leaves the ISR before it is instructed to truncate, so that it cannot
+//! be elected with a truncated log. The leader's records win, and the follower's are set aside.
 use super::{Partition, PartitionRead, blocking};
 use crate::ErrorCode;
 use crate::requests::{FetchPartition, History};
@@ -34,7 +34,7 @@ impl Partition {
         }
     }
 
-    /// Compares a follower's samples with the leader's log. Returns whether they differ; `read` then says where.
+    /// Compares a follower's samples with the leader's log. Returns whether they differ, and stores the conflict in `read`.
     #[cold]
     pub(super) fn find_conflict(
         &self,
@@ -72,8 +72,8 @@ impl Partition {
         Ok(())
     }
 
-    /// The leader has other records at `conflict_offset`, from a writer that began at `leader_start`. This replica ended at
-    /// `offset` when it asked. What remains after the truncation is compared again.
+    /// Handles a conflict: the leader has other records at `conflict_offset`, from a writer that began at `leader_start`.
+    /// `offset` is this replica's fetch offset. What remains after the truncation is compared again.
     pub(crate) fn resolve_conflict(
         &self,
         leader_epoch: i32,

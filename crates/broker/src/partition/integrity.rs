@@ -70,7 +70,8 @@ impl Partition {
         self.integrity.flushed_zxid.store(zxid, Ordering::Release);
     }
 
-    /// The offsets and the last leader epochs of the log. An epoch without records says nothing about the log and is left out.
+    /// The offsets and the last leader epochs of the log. An epoch without records carries no information about the log and is
+    /// omitted.
     pub(crate) fn extent(&self) -> LogExtent {
         let (start_offset, end_offset) = (self.log_start_offset(), self.log.log_end_offset());
         let mut epochs = Vec::new();

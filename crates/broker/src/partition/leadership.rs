@@ -1,19 +1,19 @@
-//! What a leader knows of its partition's replicas, and what follows from it: the high watermark and the in-sync replicas.
+//! A leader's state for its partition's replicas, from which it derives the high watermark and the ISR.
 //!
-//! Pure: time, log end and who is alive come in as arguments. The rules are those of Kafka's `Partition` and `Replica` (KIP-497,
-//! KIP-841, KIP-966). Invariants:
-//! - the high watermark counts every replica that is in sync or may be, as far as this leader knows: the committed ISR, a proposed
-//!   one while its outcome is open, and whoever is caught up and about to be proposed;
-//! - a replica is proposed only when its log end has reached the high watermark and the start of this leader's epoch;
-//! - no proposal keeps a member that came back as another incarnation and has not caught up since, because writing the state again would
-//!   hide that it went away;
-//! - at most one proposal is open, and nothing is proposed on a state that is known to be outdated.
+//! This module is pure: the time, the log end offset and broker liveness are arguments. The rules are those of Kafka's
+//! `Partition` and `Replica` (KIP-497, KIP-841, KIP-966). Invariants:
+//! - The high watermark waits for every replica that is or may be in the ISR: the committed ISR, a proposed ISR whose outcome is
+//!   pending, and any replica that is caught up and about to be proposed.
+//! - A replica is proposed only when its log end offset has reached the high watermark and the start of this leader's epoch.
+//! - No proposal keeps a member that returned as a new incarnation and has not caught up since, because rewriting the state would
+//!   hide that it was gone.
+//! - At most one proposal is pending, and none is based on a state that is known to be outdated.
 use std::collections::BTreeMap;
 
-/// The share of `replica.lag.time.max.ms` by which an idle follower's state may be out of date.
+/// The fraction of `replica.lag.time.max.ms` by which an idle follower's state may be out of date.
 const IDLE_SHARE: u64 = 8;
 
-/// Who leads a partition and who follows, as the controller decided.
+/// A partition's leader and replicas, as decided by the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Role {
     /// The leader; -1 for none.
@@ -22,13 +22,13 @@ pub(crate) struct Role {
     pub(crate) leader_epoch: i32,
     /// All replicas, the preferred leader first.
     pub(crate) replicas: Vec<i32>,
-    /// The in-sync ones.
+    /// The ISR.
     pub(crate) isr: Vec<i32>,
     /// The partition epoch of this state.
     pub(crate) partition_epoch: i32,
     /// The transaction that wrote this state.
     pub(crate) state_zxid: i64,
-    /// Whether the leader was elected uncleanly and has not said yet that it has recovered (KIP-704).
+    /// Whether the leader was elected uncleanly and has not yet reported that it has recovered (KIP-704).
     pub(crate) recovering: bool,
     /// Whether the state has eligible leader replicas, which count as having every committed record (KIP-966).
     pub(crate) has_elr: bool,
@@ -37,7 +37,7 @@ pub(crate) struct Role {
 }
 
 impl Role {
-    /// The role of a partition that nothing is known of.
+    /// The role of a partition whose state is unknown.
     pub(crate) const UNKNOWN: Role = Role {
         leader: -1,
         leader_epoch: -1,
@@ -51,14 +51,14 @@ impl Role {
     };
 }
 
-/// What a topic's settings say of a replica beside its log.
+/// The topic settings that apply to a replica, other than those of its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ReplicaSettings {
     /// `min.insync.replicas`.
     pub(crate) min_insync: usize,
-    /// Whether what it sends as leader is throttled (`leader.replication.throttled.replicas`).
+    /// Whether it is throttled as a leader (`leader.replication.throttled.replicas`).
     pub(crate) sends_throttled: bool,
-    /// Whether what it copies as follower is throttled (`follower.replication.throttled.replicas`).
+    /// Whether it is throttled as a follower (`follower.replication.throttled.replicas`).
     pub(crate) copies_throttled: bool,
     /// The replica that the balancer is adding.
     pub(crate) move_target: Option<i32>,
@@ -78,21 +78,21 @@ impl Default for ReplicaSettings {
     }
 }
 
-/// What a leader knows of one follower, all of it from the follower's fetches.
+/// A leader's state for one follower, derived entirely from the follower's fetches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FollowerState {
-    /// Where its log starts; -1 if unknown.
+    /// Its log start offset; -1 if unknown.
     pub(crate) log_start: i64,
-    /// Where its log ends, which is where it fetches; -1 if unknown.
+    /// Its log end offset, which is its fetch offset; -1 if unknown.
     pub(crate) log_end: i64,
     /// The highest offset that it has fetched at.
     highest_log_end: i64,
-    /// Where this leader's log ended at the last fetch.
+    /// The leader's log end offset at the last fetch.
     pub(crate) leader_end_at_fetch: i64,
     fetched_ms: Option<u64>,
-    /// The last moment at which it had everything that this leader had.
+    /// The last time at which it was fully caught up.
     pub(crate) caught_up_ms: Option<u64>,
-    /// The broker epoch that it fetched with; none before its first fetch, -1 if it named none.
+    /// The broker epoch of its last fetch: `None` before the first fetch, and -1 if the request had none.
     pub(crate) broker_epoch: Option<i64>,
 }
 
@@ -107,58 +107,58 @@ impl FollowerState {
         broker_epoch: None,
     };
 
-    /// Whether it has everything, or had not long ago.
+    /// Whether it is caught up, or was within `lag_max_ms`.
     pub(super) fn is_caught_up(&self, log_end: i64, now_ms: u64, lag_max_ms: u64) -> bool {
         let recently = |at: u64| now_ms.saturating_sub(at) <= lag_max_ms;
         self.log_end == log_end || self.caught_up_ms.is_some_and(recently)
     }
 }
 
-/// A fetch of a follower, as far as the leader's bookkeeping is concerned.
+/// The parts of a follower's fetch that the leader tracks.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct FollowerFetch {
     pub(crate) offset: i64,
     pub(crate) log_start: i64,
     pub(crate) broker_epoch: i64,
-    /// The leader's log end before the read.
+    /// The leader's log end offset before the read.
     pub(crate) leader_end: i64,
 }
 
-/// A change of the in-sync replicas whose outcome is open.
+/// An ISR change whose outcome is pending.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Pending {
     isr: Vec<i32>,
-    /// The broker epochs that its members had fetched with when it was judged, as far as they had named one (KIP-903).
+    /// The broker epochs that its members had fetched with when it was proposed, where known (KIP-903).
     broker_epochs: BTreeMap<i32, i64>,
     /// Whether the ISR that is written is below `min.insync.replicas`, so that the state may have an ELR.
     is_below_min_isr: bool,
-    /// Whether an attempt may have taken effect unseen.
+    /// Whether an attempt may have taken effect without the leader learning of it.
     uncertain: bool,
-    /// What to write instead, so that the attempt can't take effect any more: it was refused since, and would be forever.
+    /// The ISR to write instead, to fence the uncertain attempt. The proposal has since been rejected and would always be.
     settling: Option<Vec<i32>>,
 }
 
-/// What taking over a role changed.
+/// What changed when a new role was applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RoleChange {
-    /// This node leads and did not before.
+    /// This node became the leader.
     pub(crate) begun_to_lead: bool,
-    /// This node led and does no more.
+    /// This node stopped being the leader.
     pub(crate) resigned: bool,
-    /// The leader epoch is a new one.
+    /// The leader epoch changed.
     pub(crate) new_epoch: bool,
-    /// Anything at all is different.
+    /// Anything changed.
     pub(crate) changed: bool,
 }
 
-/// The role of a replica on this node, with what a leader keeps beside it.
+/// The role of a local replica, and the additional state of a leader.
 #[derive(Debug)]
 pub(crate) struct Leadership {
     node_id: i32,
     pub(crate) role: Role,
     /// The epoch since which this node has led without interruption.
     pub(crate) since_epoch: i32,
-    /// Where this leader's epoch began.
+    /// The start offset of this leader's epoch.
     pub(crate) epoch_start: i64,
     /// Whether this leader lacks records or producers that are in the bucket, and must not serve yet.
     pub(crate) awaits_restart: bool,
@@ -185,8 +185,7 @@ impl Leadership {
         self.role.leader == self.node_id
     }
 
-    /// Takes over what the controller decided. A state that is older than the one known is ignored, but the assignment, which has
-    /// no epoch, always counts.
+    /// Applies the controller's decision. An outdated state is ignored, but the assignment has no epoch and is always applied.
     pub(crate) fn take_over(&mut self, mut role: Role, log_end: i64, now_ms: u64) -> RoleChange {
         let old = &self.role;
         let stale = role.leader_epoch < old.leader_epoch
@@ -214,7 +213,7 @@ impl Leadership {
         if !leads {
             self.followers.clear();
         } else {
-            // Whoever is in sync on record can be elected, assigned or not, and must be waited for.
+            // A replica in the stored ISR can be elected even if it is not assigned, so the leader must wait for it.
             self.followers.retain(|id, _| role.replicas.contains(id) || role.isr.contains(id));
             for id in role.replicas.iter().chain(&role.isr).filter(|id| **id != self.node_id) {
                 self.followers.entry(*id).or_insert(FollowerState::UNKNOWN);
@@ -222,7 +221,7 @@ impl Leadership {
         }
         if leads && turn.new_epoch {
             self.epoch_start = log_end;
-            // In an epoch that this node has not seen another one may have led, and followers may have taken back what they had.
+            // Another node may have led in an epoch that this node missed, and followers may have truncated their logs.
             let has_missed_one = role.leader_epoch > self.role.leader_epoch.saturating_add(1);
             self.restart_followers(&role.isr, log_end, now_ms, turn.begun_to_lead || has_missed_one);
         }
@@ -230,8 +229,8 @@ impl Leadership {
         turn
     }
 
-    /// In a new epoch a follower counts as caught up now if it is in sync, and as never caught up otherwise, so that it does not
-    /// hold the high watermark back before it has fetched.
+    /// In a new epoch, a follower in the ISR counts as caught up now. Any other counts as never caught up, so that it does not
+    /// hold back the high watermark before it has fetched.
     fn restart_followers(&mut self, isr: &[i32], log_end: i64, now_ms: u64, forget: bool) {
         for (id, follower) in &mut self.followers {
             let caught_up_ms = isr.contains(id).then_some(now_ms);
@@ -247,23 +246,23 @@ impl Leadership {
         }
     }
 
-    /// `min.insync.replicas`, but no more than there are replicas.
+    /// `min.insync.replicas`, capped at the number of replicas.
     fn effective_min_insync(&self) -> usize {
         self.terms.min_insync.min(self.role.replicas.len())
     }
 
-    /// Whether fewer replicas are in sync than acks=all asks for.
+    /// Whether the ISR is smaller than acks=all requires.
     pub(crate) fn is_under_min_insync(&self) -> bool {
         self.role.isr.len() < self.effective_min_insync()
     }
 
-    /// The same for records that are appended already: a proposed replica counts.
+    /// The same check for records that are already appended, for which a proposed replica counts.
     pub(crate) fn is_under_min_insync_after_append(&self) -> bool {
         let proposed = self.pending.as_ref().map_or(0, |pending| pending.isr.len());
         self.role.isr.len().max(proposed) < self.effective_min_insync()
     }
 
-    /// Whether a replica is in sync or may be.
+    /// Whether a replica is or may be in the ISR.
     pub(super) fn may_be_in_sync(&self, id: i32) -> bool {
         self.role.isr.contains(&id) || self.pending.as_ref().is_some_and(|pending| pending.isr.contains(&id))
     }
@@ -276,8 +275,8 @@ impl Leadership {
         self.followers.get(&id).is_some_and(has_withdrawn) && self.may_be_in_sync(id)
     }
 
-    /// How far everything is committed, as this leader knows; none while too few replicas are in sync or the ELR has members (KIP-966).
-    /// `may_join` says whether a replica that is not in sync may become so: alive, and fetching under its own broker epoch.
+    /// The offset up to which records are committed. Returns `None` while the ISR is too small or the ELR has members (KIP-966).
+    /// `may_join` reports whether a replica outside the ISR is eligible: alive, and fetching with its registered broker epoch.
     pub(crate) fn committed(
         &self,
         log_end: i64,
@@ -290,7 +289,7 @@ impl Leadership {
         }
         let mut committed = log_end;
         for (id, follower) in &self.followers {
-            // A replica that has caught up is waited for, or it could never reach a high watermark that moves on.
+            // Wait for a replica that has caught up, or it could never reach an advancing high watermark.
             let counts = follower.log_end < committed
                 && (self.may_be_in_sync(*id)
                     || (follower.is_caught_up(log_end, now_ms, lag_max_ms)
@@ -303,7 +302,7 @@ impl Leadership {
         Some(committed)
     }
 
-    /// Takes note of a follower's fetch. False if it is no replica.
+    /// Records a follower's fetch. Returns false if the follower is not a replica.
     pub(crate) fn note_fetch(&mut self, id: i32, fetch: FollowerFetch, now_ms: u64) -> bool {
         let Some(follower) = self.followers.get_mut(&id) else { return false };
         if fetch.offset >= fetch.leader_end {
@@ -326,8 +325,7 @@ impl Leadership {
         self.may_be_in_sync(id)
     }
 
-    /// Whether a follower that has everything was last seen so long ago that [`Leadership::note_idle`] should look again before
-    /// more is appended.
+    /// Whether a caught-up follower was last seen so long ago that [`Leadership::note_idle`] should run before the next append.
     pub(crate) fn has_idle(&self, log_end: i64, now_ms: u64, lag_max_ms: u64) -> bool {
         let recently = |at: u64| now_ms.saturating_sub(at) <= lag_max_ms / IDLE_SHARE;
         let is_idle = |follower: &FollowerState| {
@@ -336,7 +334,8 @@ impl Leadership {
         self.is_leader() && self.followers.values().any(is_idle)
     }
 
-    /// Followers that have everything were caught up when their broker last fetched, even if it had nothing to say of this partition.
+    /// Treats followers at the log end as caught up as of their broker's last fetch, even if that fetch did not list this
+    /// partition.
     pub(crate) fn note_idle(&mut self, log_end: i64, fetched_ms: impl Fn(i32) -> Option<u64>) {
         for (id, follower) in &mut self.followers {
             if follower.log_end == log_end {
@@ -348,7 +347,7 @@ impl Leadership {
         }
     }
 
-    /// Proposes a replica that has caught up; true if that is to be carried out.
+    /// Proposes to add a caught-up replica to the ISR. Returns true if there is a proposal to send.
     pub(crate) fn propose_expansion(
         &mut self,
         id: i32,
@@ -356,7 +355,7 @@ impl Leadership {
         may_join: impl Fn(i32, &FollowerState) -> bool,
         registered: impl Fn(i32) -> Option<i64>,
     ) -> bool {
-        // Who is not assigned any more may still fetch; a proposal would leave it out again and again.
+        // A replica that is no longer assigned may still fetch. It would be proposed and left out repeatedly.
         let may_join_anew = self.role.replicas.contains(&id) && !self.role.isr.contains(&id);
         if !self.is_leader() || self.pending.is_some() || !may_join_anew || self.role.excluded.contains(&id) {
             return false;
@@ -365,12 +364,12 @@ impl Leadership {
         if !self.has_what_counts(follower, high_watermark) || !may_join(id, follower) {
             return false;
         }
-        // In the order of the assignment, so that whoever reads the state sees the preferred leader first.
+        // Use the assignment order, so that the stored state lists the preferred leader first.
         let stays = |member: &i32| {
             self.role.isr.contains(member) && !self.is_another(*member, high_watermark, registered(*member))
         };
         let joins = |candidate: &&i32| **candidate == id || stays(candidate);
-        // The leader itself may have been taken out of the assignment.
+        // The leader itself may have been removed from the assignment.
         let own = (!self.role.replicas.contains(&self.node_id)).then_some(self.node_id);
         let isr = self.role.replicas.iter().filter(joins).copied().chain(own).collect();
         self.open(isr);
@@ -381,8 +380,8 @@ impl Leadership {
         follower.log_end >= high_watermark && follower.log_end >= self.epoch_start
     }
 
-    /// Whether a member of the ISR has registered again since the state was written, and has not shown under its new broker epoch
-    /// that it still has what counts.
+    /// Whether an ISR member has re-registered since the state was written, and has not shown under its new broker epoch that it
+    /// still has all committed records.
     fn is_another(&self, id: i32, high_watermark: i64, registered: Option<i64>) -> bool {
         let Some(epoch) = registered.filter(|epoch| *epoch > self.role.state_zxid) else { return false };
         let proven = |follower: &FollowerState| {
@@ -391,8 +390,8 @@ impl Leadership {
         id != self.node_id && !self.followers.get(&id).is_some_and(proven)
     }
 
-    /// Proposes to leave out replicas that have not caught up for too long, came back without what they had, or are no longer assigned
-    /// while others are; true if that is to be carried out.
+    /// Proposes to remove replicas that have lagged for too long, returned with missing records, or are no longer assigned while
+    /// others are. Returns true if there is a proposal to send.
     pub(crate) fn propose_shrinking(
         &mut self,
         (log_end, high_watermark): (i64, i64),
@@ -420,7 +419,7 @@ impl Leadership {
         true
     }
 
-    /// Proposes to take back the mark of an unclean election, with the ISR as it is; true if that is to be carried out.
+    /// Proposes to clear the unclean election flag, with the ISR unchanged. Returns true if there is a proposal to send.
     pub(crate) fn propose_recovery(&mut self) -> bool {
         if !self.is_leader() || !self.role.recovering || self.pending.is_some() {
             return false;
@@ -443,25 +442,25 @@ impl Leadership {
         self.pending.as_ref().is_some_and(|pending| pending.is_below_min_isr)
     }
 
-    /// The other in-sync replicas, to which a replica whose disk has failed leaves the partition, whether it leads or not.
+    /// The other ISR members, to which a replica with a failed disk leaves the partition, whether or not it is the leader.
     pub(crate) fn successors(&self) -> Option<Vec<i32>> {
         let others: Vec<i32> = self.role.isr.iter().copied().filter(|id| *id != self.node_id).collect();
         let counts = self.is_leader() || self.role.isr.contains(&self.node_id);
         (counts && !others.is_empty()).then_some(others)
     }
 
-    /// The in-sync replicas that are to be written, if a proposal is open.
+    /// The ISR to write, if a proposal is pending.
     pub(crate) fn proposed(&self) -> Option<&[i32]> {
         let pending = self.pending.as_ref()?;
         Some(pending.settling.as_ref().unwrap_or(&pending.isr))
     }
 
-    /// Whether the state must be written even if it says already what is proposed.
+    /// Whether the state must be written even if it already matches the proposal.
     pub(crate) fn settles(&self) -> bool {
         self.pending.as_ref().is_some_and(|pending| pending.settling.is_some())
     }
 
-    /// The broker epochs that the proposal was judged by. Who fetches under another one since then was not judged.
+    /// The broker epochs on which the proposal was based. It does not cover a replica that has fetched with another epoch since.
     pub(crate) fn judged_epochs(&self) -> BTreeMap<i32, i64> {
         self.pending.as_ref().map(|pending| pending.broker_epochs.clone()).unwrap_or_default()
     }
@@ -478,7 +477,7 @@ impl Leadership {
         isr.iter().filter_map(|id| Some((*id, named(id)?))).collect()
     }
 
-    /// The proposal took effect: it is the state now, under a new partition epoch. False if it was overtaken by a newer state.
+    /// Adopts an accepted proposal as the state, with a new partition epoch. Returns false if a newer state has superseded it.
     pub(crate) fn accept(&mut self, leader_epoch: i32, isr: &[i32], partition_epoch: i32) -> bool {
         let fits = self.role.leader_epoch == leader_epoch
             && self.role.partition_epoch <= partition_epoch
@@ -493,9 +492,10 @@ impl Leadership {
         fits
     }
 
-    /// The proposal was refused. It is dropped if it can't have taken effect. If an earlier attempt at it may have, or still may, it goes on
-    /// counting until a newer state arrives; to bring one about, what is known to be in sync is to be written anew, because whatever the
-    /// refusal is for, a member that is gone or is another incarnation, may never pass. True the first time that is so.
+    /// Handles a rejected proposal. It is dropped if it cannot have taken effect. If an earlier attempt may have, or still may,
+    /// it keeps counting until a newer state arrives. To force one, the replicas known to be in sync are written again, because
+    /// the cause of the rejection (a member that is gone or is a new incarnation) may be permanent. Returns true the first time
+    /// that happens.
     pub(crate) fn refuse(
         &mut self,
         leader_epoch: i32,
@@ -518,7 +518,7 @@ impl Leadership {
         pending.settling.replace(known).is_none()
     }
 
-    /// Nobody knows whether the proposal took effect; it is to be tried again. False if it was overtaken by a newer state.
+    /// Records that the proposal's outcome is unknown and it must be retried. Returns false if a newer state has superseded it.
     pub(crate) fn doubt(&mut self, leader_epoch: i32, isr: &[i32]) -> bool {
         let fits = self.role.leader_epoch == leader_epoch && self.proposed() == Some(isr);
         if fits && let Some(pending) = &mut self.pending {
@@ -548,7 +548,7 @@ mod tests {
         }
     }
 
-    /// Everybody registered before the state was written.
+    /// All brokers registered before the state was written.
     fn before(_: i32) -> Option<i64> {
         Some(9)
     }
@@ -589,11 +589,11 @@ mod tests {
         fetch(&mut leadership, 2, 10, 10, 5);
         let turn = leadership.take_over(role(7, 9, &[1, 2]), 10, 6);
         assert!(turn.new_epoch && !turn.begun_to_lead);
-        assert_eq!(leadership.committed(10, 7, LAG, alive), Some(-1), "2 has to say anew what it has");
+        assert_eq!(leadership.committed(10, 7, LAG, alive), Some(-1), "2 must report its position again");
     }
 
     #[test]
-    fn who_is_not_assigned_any_more_is_not_proposed_again() {
+    fn an_unassigned_replica_is_not_proposed_again() {
         let mut leadership = leading(&[1, 2, 3], 10);
         fetch(&mut leadership, 2, 10, 10, 5);
         fetch(&mut leadership, 3, 10, 10, 5);
@@ -615,7 +615,7 @@ mod tests {
     }
 
     #[test]
-    fn kip_903_a_proposal_names_the_incarnations_that_were_judged() {
+    fn kip_903_a_proposal_carries_the_broker_epochs_that_it_was_based_on() {
         let mut leadership = leading(&[1, 2], 10);
         fetch(&mut leadership, 2, 10, 10, 5);
         fetch(&mut leadership, 3, 10, 10, 5);
@@ -684,19 +684,19 @@ mod tests {
     }
 
     #[test]
-    fn a_proposal_that_is_refused_for_good_is_settled_though_nobody_knows_of_an_earlier_attempt() {
+    fn a_permanently_rejected_proposal_is_settled_when_an_earlier_attempt_is_uncertain() {
         let mut leadership = leading(&[1, 2], 10);
         fetch(&mut leadership, 2, 10, 10, 5);
         fetch(&mut leadership, 3, 10, 10, 5);
         assert!(leadership.propose_expansion(3, 10, alive, before));
         assert!(leadership.doubt(5, &[1, 2, 3]));
-        // 2 registers anew and has not fetched since; the attempt names an incarnation that is no more.
+        // 2 re-registers and has not fetched since, so the attempt refers to a dead incarnation.
         let anew = |id| if id == 2 { Some(60) } else { before(id) };
         assert!(leadership.refuse(5, &[1, 2, 3], 10, anew));
         assert!(leadership.settles());
-        assert_eq!(leadership.proposed(), Some(&[1][..]), "nobody vouches for 2");
+        assert_eq!(leadership.proposed(), Some(&[1][..]), "2 is not known to be in sync");
         assert_eq!(leadership.committed(12, 6, LAG, alive), Some(10), "all of them may be in sync");
-        // The settling write is refused, too, because 2 has fetched meanwhile; it is judged again.
+        // The settling write is rejected too, because 2 has fetched meanwhile. It is computed again.
         leadership.note_fetch(
             2,
             FollowerFetch { offset: 10, log_start: 0, broker_epoch: 60, leader_end: 10 },
@@ -711,7 +711,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_came_back_counts_only_once_it_has_shown_what_it_has() {
+    fn a_restarted_member_counts_only_after_it_has_reported_its_position() {
         let back = |id| if id == 2 { Some(60) } else { Some(9) };
         let any = |_: i32, _: &FollowerState| true;
         let mut leadership = leading(&[1, 2], 10);
@@ -762,7 +762,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_epoch_of_the_same_leader_keeps_positions_and_starts_the_clock_anew() {
+    fn a_new_epoch_of_the_same_leader_keeps_positions_and_resets_the_lag_timer() {
         let mut leadership = leading(&[1, 2], 10);
         fetch(&mut leadership, 2, 10, 10, 5);
         fetch(&mut leadership, 3, 10, 10, 5);

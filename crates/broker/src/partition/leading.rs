@@ -1,4 +1,4 @@
-//! A partition under this node's lead: followers' positions, the high watermark, proposals of in-sync replicas, deletion of records.
+//! The leader side of a partition: follower positions, the high watermark, ISR proposals and record deletion.
 use super::{Leadership, Partition, error_code};
 use crate::ErrorCode;
 use crate::partition::FollowerFetch;
@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 impl Partition {
-    /// Raises the high watermark as far as the in-sync replicas allow, and wakes whom that concerns.
+    /// Advances the high watermark as far as the ISR allows, and wakes the affected waiters.
     pub(super) fn advance(&self) {
         let peer_brokers = &self.peer_brokers;
-        // Held until the high watermark is set, so that no change of role and no truncation comes between.
+        // Held until the high watermark is set, so that no role change or truncation can intervene.
         let leadership = self.leadership.read();
         let end = self.log.log_end_offset();
         let may_join = |id, follower: &_| peer_brokers.may_join(id, follower);
@@ -28,16 +28,17 @@ impl Partition {
         let now = self.log.advance_high_watermark(committed);
         drop(leadership);
         if stable < before && self.log.last_stable_offset() > stable {
-            // A marker of a few bytes shows readers of committed data all that waited behind its transaction.
+            // A small marker can make much more data visible to read_committed consumers: everything that its transaction held
+            // back.
             self.waiters.changed();
         }
         if now < end {
             if now > before {
-                // How many of the bytes have become visible nobody counts, so whoever waits looks for itself.
+                // The newly committed size is unknown, so wake all delayed fetches.
                 self.waiters.changed();
             }
         } else {
-            // Bytes that another append's advance has made visible may be counted only now.
+            // This may include bytes that another append's advance has already made visible.
             match self.unseen_bytes.swap(0, Ordering::AcqRel) {
                 0 if now > before => self.waiters.changed(),
                 0 => {}
@@ -46,14 +47,14 @@ impl Partition {
         }
         if now > before {
             match peer_brokers.selects_by_rack() {
-                // Consumers read from followers, which should hear at once of what has become visible (KIP-392).
+                // Consumers read from followers, so followers should learn of the new high watermark immediately (KIP-392).
                 true => self.followers.changed(),
                 false => self.followers.hinted(),
             }
         }
     }
 
-    /// Before an append: followers that have everything up to now are noted as caught up until their brokers' last fetches.
+    /// Before an append, marks the followers at the log end as caught up as of their brokers' last fetches.
     pub(super) fn note_idle_followers(&self) {
         let peer_brokers = &self.peer_brokers;
         let end = self.log.log_end_offset();
@@ -63,7 +64,7 @@ impl Partition {
         }
     }
 
-    /// Looks again whether a follower may become in sync: one that has nothing to fetch does not come by itself.
+    /// Rechecks whether a follower may join the ISR. A follower with nothing to fetch does not trigger this itself.
     pub(crate) fn reconsider(&self) {
         if self.log.offline_reason().is_some() {
             return self.propose();
@@ -89,10 +90,10 @@ impl Partition {
         }
     }
 
-    /// Takes note of how far a follower has come: it may join the in-sync replicas, or complete what waits for it.
+    /// Records a follower's position, which may add it to the ISR or complete delayed operations.
     ///
     /// # Errors
-    /// OFFSET_NOT_AVAILABLE for a follower that asks for committed records again while it can still be elected: see `repair`.
+    /// OFFSET_NOT_AVAILABLE for a follower that refetches committed records while it can still be elected: see `repair`.
     pub(super) fn note_fetch(&self, id: i32, fetch: FollowerFetch) -> Result<(), ErrorCode> {
         let mut leadership = self.leadership.write();
         let before = leadership.followers.get(&id).copied();
@@ -109,7 +110,7 @@ impl Partition {
             self.propose();
         }
         if lost {
-            // A member that came back with less than it had must not be elected for the sake of what it had.
+            // A member that returned with missing records must not remain electable.
             self.check_lag();
         }
         if before.is_none_or(|before| before.log_end != fetch.offset) {
@@ -119,16 +120,16 @@ impl Partition {
             self.peer_brokers.suspect_offsets.put(self, (self.topic.clone(), self.index, fetch.offset));
         }
         if before.is_none_or(|before| before.log_start < fetch.log_start) {
-            // Somebody may wait until all replicas have deleted records.
+            // A DeleteRecords request may be waiting for all replicas.
             self.waiters.changed();
         }
         if must_wait { Err(ErrorCode::OFFSET_NOT_AVAILABLE) } else { Ok(()) }
     }
 
-    /// Proposes to leave out replicas that lag, and asks again about a proposal that is still open.
+    /// Proposes to remove lagging replicas, and resends a proposal that is still pending.
     pub(crate) fn check_lag(&self) {
         if self.log.offline_reason().is_some() {
-            // The others only seem to lag: nobody can fetch from here.
+            // The followers only appear to lag, because they cannot fetch from this log.
             return self.propose();
         }
         let mut leadership = self.leadership.write();
@@ -168,13 +169,12 @@ impl Partition {
         self.peer_brokers.propose((self.topic.clone(), self.index));
     }
 
-    /// The change of in-sync replicas that is to be carried out, if there is one. A leader whose disk has failed leaves itself out, so that
-    /// another one is elected.
+    /// The ISR change to send, if any. A leader with a failed disk removes itself, so that another one is elected.
     pub(crate) fn proposal(&self) -> Option<IsrChange> {
         let leadership = self.leadership.read();
         let has_failed = self.log.offline_reason().is_some() || self.leaves_isr_for_repair(&leadership);
         let (isr, broker_epochs) = match has_failed {
-            // Nobody was judged, so that only those count who were in sync all along.
+            // No broker epochs were checked, so only replicas that stayed in the ISR throughout count.
             true => (leadership.successors()?, BTreeMap::new()),
             false => (leadership.proposed()?.to_vec(), leadership.judged_epochs()),
         };
@@ -191,7 +191,7 @@ impl Partition {
         })
     }
 
-    /// Takes the outcome of a proposal.
+    /// Handles the outcome of a proposal.
     pub(crate) fn note_outcome(&self, change: &IsrChange, outcome: Result<i32, IsrError>) {
         let mut leadership = self.leadership.write();
         match outcome {
@@ -216,7 +216,7 @@ impl Partition {
                 if settles {
                     self.propose();
                 }
-                // Without the proposed replica, which counted, more may be committed.
+                // The high watermark may advance now that it does not wait for the proposed replica.
                 self.advance();
             }
             Err(IsrError::Unavailable) => {
@@ -229,7 +229,7 @@ impl Partition {
         }
     }
 
-    /// The in-sync replica of the consumer's rack that it should read from, unless that is this one (KIP-392).
+    /// The in-sync replica in the consumer's rack that it should read from, unless that is this one (KIP-392).
     pub(super) fn nearer_replica(&self, leadership: &Leadership, rack: &str, offset: i64) -> Option<i32> {
         let peer_brokers = &self.peer_brokers;
         // Without a quorum only leaders serve consumers.
@@ -252,12 +252,11 @@ impl Partition {
         best.map(|(id, _)| *id)
     }
 
-    /// Removes the records below an offset, -1 for all that is committed; that offset. A tiered partition only validates it,
-    /// because its log start offset changes through the tree.
+    /// Deletes the records below an offset, or all committed records for -1, and returns that offset. A tiered partition only
+    /// validates it, because its log start offset changes through the tree.
     ///
     /// # Errors
-    /// `POLICY_VIOLATION` for a topic that is only compacted, `OFFSET_OUT_OF_RANGE` for an offset that is not
-    /// committed.
+    /// `POLICY_VIOLATION` for a topic that is only compacted, and `OFFSET_OUT_OF_RANGE` for an uncommitted offset.
     pub fn delete_records(&self, offset: i64) -> Result<i64, ErrorCode> {
         self.check_leader(-1)?;
         let cleanup = self.log.config().cleanup;
@@ -279,10 +278,10 @@ impl Partition {
         Ok(offset)
     }
 
-    /// Where the logs of all live replicas have their start, the smallest of them (Kafka's low watermark).
+    /// The smallest log start offset of all live replicas (Kafka's low watermark).
     ///
     /// # Errors
-    /// `NOT_LEADER_OR_FOLLOWER` if this node does not lead.
+    /// `NOT_LEADER_OR_FOLLOWER` if this node is not the leader.
     pub(crate) fn low_watermark(&self) -> Result<i64, ErrorCode> {
         let leadership = self.leadership.read();
         self.check_role(&leadership, -1, true)?;

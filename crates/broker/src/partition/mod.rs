@@ -1,12 +1,14 @@
-//! One replica of a partition on this node: who leads it, what is committed, and every access to its log.
+//! A partition replica on this node: its role, its high watermark, and all access to its log.
 //!
-//! `leadership` decides, `leading` and `following` act on it, `reading` serves, `transactions` lets producers' transactions in and ends them.
-//! Invariants: only the leader appends for clients and
-//! only a follower copies, each while the role's lock keeps the role as it is; the high watermark follows the in-sync replicas and
-//! goes back only with a truncation; it stays put while the ISR is smaller than `min.insync.replicas` or the ELR has members (KIP-966). Whatever moves the
-//! high watermark or the log start, or changes the role, tells the waiters after the fact.
+//! `leadership` has the decision logic, and `leading` and `following` act on it. `reading` serves reads. `transactions` admits
+//! and ends producer transactions.
 //!
-//! Errors of the disk take this partition offline (KAFKA_STORAGE_ERROR) and no other.
+//! Invariants: only the leader appends for clients and only a follower appends fetched batches, each under the role lock. The
+//! high watermark follows the ISR and moves back only on truncation. It does not advance while the ISR is smaller than
+//! `min.insync.replicas` or the ELR has members (KIP-966). Waiters are notified after every change of the high watermark, the log
+//! start offset or the role.
+//!
+//! A disk error takes only this partition offline (KAFKA_STORAGE_ERROR).
 mod blocked;
 mod confirmation;
 mod following;
@@ -57,24 +59,24 @@ pub struct Partition {
     log: Arc<Log>,
     peer_brokers: Arc<PeerBrokers>,
     leadership: RwLock<Leadership>,
-    /// Who waits for committed records.
+    /// The delayed operations that wait for committed records.
     waiters: Waiters,
-    /// Replicas that wait for records, committed or not.
+    /// The follower fetches that wait for records, committed or not.
     followers: Waiters,
     /// Limits concurrent prefetches.
     pub(crate) prefetches: Semaphore,
     /// Bytes that were appended and are not below the high watermark yet.
     unseen_bytes: AtomicU64,
-    /// How often the log's end was taken back.
+    /// The number of truncations.
     cuts: AtomicU64,
     integrity: Integrity,
     subscriptions: confirmation::Subscriptions,
     /// Until when it counts as full because a write found no space.
     out_of_space_until_ms: AtomicU64,
     tier: OnceLock<Arc<Tier>>,
-    /// What went through it.
+    /// Its traffic counters.
     traffic: Traffic,
-    /// Set when the partition is deleted or moved away; whoever still holds it gets NOT_LEADER_OR_FOLLOWER.
+    /// Set when the partition is deleted or moved away. Remaining holders get NOT_LEADER_OR_FOLLOWER.
     gone: AtomicBool,
 }
 
@@ -84,7 +86,7 @@ impl std::fmt::Display for Partition {
     }
 }
 
-/// What an append did.
+/// The result of an append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Appended {
     pub(crate) base_offset: i64,
@@ -146,17 +148,17 @@ impl Partition {
         &self.log
     }
 
-    /// What went through it.
+    /// The partition's traffic counters.
     pub fn traffic(&self) -> &Traffic {
         &self.traffic
     }
 
-    /// How often the log's end was taken back: what was read before may not be in it any more.
+    /// The number of truncations. If it has changed, records that were read earlier may be gone.
     pub(crate) fn cuts(&self) -> u64 {
         self.cuts.load(Ordering::Acquire)
     }
 
-    /// Who waits for committed records, or for records at all if it is a replica.
+    /// The waiters for committed records, or for any records if the reader is a replica.
     pub(crate) fn waiters_of(&self, reader: &Reader) -> &Waiters {
         match reader {
             Reader::Consumer { .. } => &self.waiters,
@@ -164,12 +166,12 @@ impl Partition {
         }
     }
 
-    /// Who waits for committed records.
+    /// The waiters for committed records.
     pub fn waiters(&self) -> &Waiters {
         &self.waiters
     }
 
-    /// The newest picture of the cluster.
+    /// The latest cluster view.
     pub fn view(&self) -> Arc<ClusterView> {
         self.peer_brokers.view()
     }
@@ -194,7 +196,7 @@ impl Partition {
         (leadership.role.leader >= 0).then_some((leadership.role.leader, leadership.role.leader_epoch))
     }
 
-    /// Takes over what the controller decided. A new leader notes where its epoch begins.
+    /// Applies the controller's decision. A new leader records the start offset of its epoch.
     pub(crate) fn follow(&self, role: Role, config: Arc<LogConfig>, terms: ReplicaSettings) -> RoleChange {
         self.log.set_config(config);
         let mut leadership = self.leadership.write();
@@ -226,14 +228,14 @@ impl Partition {
         turn
     }
 
-    /// Ends the replica: everybody who waits looks again and is refused.
+    /// Closes the replica. All waiters wake up and get an error.
     pub(crate) fn end(&self) {
         self.gone.store(true, Ordering::Release);
         self.waiters.changed();
         self.followers.changed();
     }
 
-    /// Does something while nobody appends, copies or truncates, and ends the replica if that says so.
+    /// Runs `work` while appends and truncations are locked out, and closes the replica if it returns true.
     pub(crate) fn end_after<E>(&self, work: impl FnOnce() -> Result<bool, E>) -> Result<bool, E> {
         let leadership = self.leadership.write();
         let ends = work()?;
@@ -245,13 +247,13 @@ impl Partition {
         Ok(ends)
     }
 
-    /// The log's start moved, or something else happened that everybody must look at.
+    /// Wakes all waiters, for example because the log start offset moved.
     pub(crate) fn tell_everybody(&self) {
         self.waiters.changed();
         self.followers.changed();
     }
 
-    /// Checks that the replica serves, under the leader epoch that the client believes in; and that it leads, if it must.
+    /// Checks that the replica is online, that the client's leader epoch matches, and, if required, that it is the leader.
     fn check_role(
         &self,
         leadership: &Leadership,
@@ -277,14 +279,14 @@ impl Partition {
         Ok(())
     }
 
-    /// Checks that this node leads and that the client believes so, too; gives the leader epoch.
+    /// Checks that this node is the leader and that the client's leader epoch matches. Returns the leader epoch.
     pub fn check_leader(&self, current_leader_epoch: i32) -> Result<i32, ErrorCode> {
         let leadership = self.leadership.read();
         self.check_role(&leadership, current_leader_epoch, true)?;
         Ok(leadership.role.leader_epoch)
     }
 
-    /// Checks, before an append, that this node leads and, with acks=all, that enough replicas are in sync.
+    /// Checks, before an append, that this node is the leader and, with acks=all, that the ISR is large enough.
     fn check_append(&self, leadership: &Leadership, acks: Acks) -> Result<i32, ErrorCode> {
         self.check_role(leadership, -1, true)?;
         if acks == Acks::All && leadership.is_under_min_insync() {
@@ -293,7 +295,7 @@ impl Partition {
         Ok(leadership.role.leader_epoch)
     }
 
-    /// A refusal that names the leader to go to.
+    /// An error reply that includes the current leader.
     fn refuse(&self, error: ErrorCode) -> ProducedPartition {
         let mut reply = ProducedPartition::refused(error, None);
         if error == ErrorCode::NOT_LEADER_OR_FOLLOWER {
@@ -302,10 +304,10 @@ impl Partition {
         reply
     }
 
-    /// Checks a producer's batch for [`Partition::append_produced`].
+    /// Validates a producer's batch for [`Partition::append_produced`].
     ///
     /// # Errors
-    /// The whole reply for this partition.
+    /// The complete reply for this partition.
     pub(crate) fn check_produced(
         &self,
         records: &Bytes,
@@ -319,8 +321,8 @@ impl Partition {
         log::validate(records, &Rules::new(&self.log.config(), now_ms)).map_err(refused_batch)
     }
 
-    /// Appends a producer's batches with as few writes as may be, and tells what became of each, in their order. The first of a transaction
-    /// needs the guard of [`Partition::verification`].
+    /// Appends a producer's batches with as few writes as possible, and reports the result of each in order. The first batch of a
+    /// transaction needs the guard from [`Partition::verification`].
     pub(crate) fn append_produced(
         &self,
         mut batches: &mut [Batch],
@@ -350,7 +352,7 @@ impl Partition {
         }
     }
 
-    /// Appends a batch of this node's own, such as a group's records; the offset of its last record.
+    /// Appends a batch that this node generated, such as a group's records. Returns the offset of its last record.
     ///
     /// # Errors
     /// As for a producer with acks=all.
@@ -398,7 +400,8 @@ impl Partition {
         appended.map(|(appended, _)| appended.last_offset).map_err(|(code, _)| code)
     }
 
-    /// Appends as the leader, whose role holds until `write` has written in the leader epoch that it is given; and how many batches that were.
+    /// Appends as the leader. The role lock is held while `write` runs with the current leader epoch. Also returns the number of
+    /// batches written.
     fn append(
         &self,
         acks: Acks,
@@ -410,7 +413,7 @@ impl Partition {
         let append = || write(epoch);
         let appended = match self.log.config().flush_messages {
             i64::MAX => append(),
-            // The append may wait for the medium, which must not hold up the other connections of this thread.
+            // The append may wait for fsync, which must not block the other connections on this thread.
             _ => blocking(append),
         };
         drop(leadership);
@@ -437,7 +440,7 @@ impl Partition {
         Ok((appended, info.batches))
     }
 
-    /// Makes closed segments durable in the background: the append does not wait for it.
+    /// Flushes rolled segments in the background, so that the append does not wait.
     fn flush_rolled(&self) {
         let log = self.log.clone();
         let flush = move || {
@@ -453,7 +456,7 @@ impl Partition {
         }
     }
 
-    /// Tells waiters of a failure that has taken the log offline, and leaves the lead to others.
+    /// Notifies waiters of a failure that took the log offline, and gives up leadership.
     pub fn note_failure(&self, error: &LogError) {
         if error.is_out_of_space() && self.log.offline_reason().is_none() {
             return;
@@ -467,14 +470,14 @@ impl Partition {
         }
     }
 
-    /// Whether records up to `last_offset`, appended in `leader_epoch`, are committed: none while they are not.
+    /// Whether the records up to `last_offset`, appended in `leader_epoch`, are committed. Returns `None` while that is pending.
     pub fn commit_outcome(&self, last_offset: i64, leader_epoch: i32) -> Option<Result<(), ErrorCode>> {
         let leadership = self.leadership.read();
         if let Err(error) = self.check_role(&leadership, -1, true) {
             return Some(Err(error));
         }
         if leadership.since_epoch > leader_epoch {
-            // Another node has led meanwhile, so that other records may be at these offsets now.
+            // Another node has led in the meantime, so these offsets may contain other records.
             return Some(Err(ErrorCode::NOT_LEADER_OR_FOLLOWER));
         }
         if self.log.high_watermark() <= last_offset {
@@ -486,11 +489,11 @@ impl Partition {
         })
     }
 
-    /// Waits until records up to `last_offset`, appended in `leader_epoch`, are committed.
+    /// Waits until the records up to `last_offset`, appended in `leader_epoch`, are committed.
     ///
     /// # Errors
-    /// `REQUEST_TIMED_OUT` if it takes too long, `NOT_LEADER_OR_FOLLOWER` if this node stops leading,
-    /// `NOT_ENOUGH_REPLICAS_AFTER_APPEND` if the ISR has shrunk too much meanwhile.
+    /// `REQUEST_TIMED_OUT` on a timeout, `NOT_LEADER_OR_FOLLOWER` if this node loses leadership, and
+    /// `NOT_ENOUGH_REPLICAS_AFTER_APPEND` if the ISR has become too small.
     pub async fn wait_for_commit(
         &self,
         last_offset: i64,
@@ -514,7 +517,7 @@ impl Partition {
     }
 }
 
-/// Runs what may wait for the disk, handing the thread's other tasks to another thread meanwhile.
+/// Runs work that may block on the disk, and moves the thread's other tasks to another thread meanwhile.
 pub(crate) fn blocking<T>(work: impl FnOnce() -> T) -> T {
     match Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
         Ok(RuntimeFlavor::MultiThread) => tokio::task::block_in_place(work),
@@ -522,7 +525,7 @@ pub(crate) fn blocking<T>(work: impl FnOnce() -> T) -> T {
     }
 }
 
-/// Refuses zstd from clients whose version does not know it (KIP-110). Anything else is for the validation to judge.
+/// Rejects zstd from clients whose request version does not support it (KIP-110). Other errors are left to batch validation.
 fn check_codec(records: &Bytes, allows_zstd: bool) -> Result<(), ProducedPartition> {
     match Batch::parse_one(records) {
         Ok(batch) if !allows_zstd && batch.header().codec() == Some(Codec::Zstd) => {
@@ -533,7 +536,7 @@ fn check_codec(records: &Bytes, allows_zstd: bool) -> Result<(), ProducedPartiti
     }
 }
 
-/// The reply for a batch that breaks a rule.
+/// The reply for an invalid batch.
 pub(crate) fn refused_batch(error: BatchError) -> ProducedPartition {
     let message = Some(error.to_string());
     let (code, records) = match error {
@@ -549,7 +552,7 @@ pub(crate) fn refused_batch(error: BatchError) -> ProducedPartition {
     reply
 }
 
-/// A log's error as clients know it.
+/// Maps a log error to a Kafka error code.
 pub fn error_code(error: &LogError) -> ErrorCode {
     match error {
         LogError::Io { .. } | LogError::Offline { .. } => ErrorCode::KAFKA_STORAGE_ERROR,

@@ -1,6 +1,6 @@
-//! Reading a partition: for consumers and replicas, by time, and by epoch.
+//! Reads from a partition: fetches by consumers and replicas, and lookups by timestamp and by epoch.
 //!
-//! Consumers read what is committed, replicas up to the log's end. Nothing here changes the log.
+//! Consumers read committed records, and replicas read up to the log end offset. Nothing here changes the log.
 use super::{FollowerFetch, Partition};
 use crate::ErrorCode;
 use crate::replication::ThrottleKind;
@@ -29,7 +29,7 @@ impl crate::requests::ListOffset {
     }
 }
 
-/// Who reads.
+/// The kind of reader.
 #[derive(Clone, Debug)]
 pub enum Reader {
     /// A consumer.
@@ -38,7 +38,7 @@ pub enum Reader {
         isolation: Isolation,
         /// Whether it may read from a follower (KIP-392).
         allows_follower: bool,
-        /// Where it is; empty if it does not say.
+        /// Its rack; empty if it sent none.
         rack: Arc<str>,
     },
     /// Another broker's replica of the partition.
@@ -52,14 +52,14 @@ impl Reader {
     }
 }
 
-/// How much a read may give, and in which form.
+/// The size limit and format of a read.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadOptions {
-    /// The most bytes; 0 reads offsets only.
+    /// The maximum number of bytes; 0 reads only the offsets.
     pub max_bytes: usize,
     /// Whether the first batch may be larger than that.
     pub at_least_one: bool,
-    /// Whether records may be a range of a file.
+    /// Whether records may be returned as a file range.
     pub takes_files: bool,
     /// Whether the read waits for the disk instead of returning [`PartitionRead::is_cold`].
     pub may_block: bool,
@@ -73,7 +73,7 @@ impl ReadOptions {
     }
 }
 
-/// A file of the log on its way to a socket.
+/// A log file that is being sent to a socket.
 struct Lent(ZeroCopyFile);
 
 impl AsFd for Lent {
@@ -88,23 +88,23 @@ impl BatchFile for Lent {
     }
 }
 
-/// What a read gave.
+/// The result of a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionRead {
     pub(crate) high_watermark: i64,
     pub(crate) last_stable_offset: i64,
     pub(crate) log_start_offset: i64,
-    /// Where the reader's part of the log ends; records behind it are not for it.
+    /// The offset up to which this reader may read.
     pub until: i64,
     pub(crate) diverging: Option<(i32, i64)>,
     pub(crate) history: Option<Box<History>>,
-    /// A replica that is nearer to the consumer; then there are no records.
+    /// The preferred read replica for the consumer. If it is set, there are no records.
     pub(crate) preferred: Option<i32>,
     /// The batches.
     pub records: Records,
-    /// The offset behind the records; none if there are none or the last batch is cut off.
+    /// The offset after the records; `None` if there are none or the last batch is incomplete.
     pub next_offset: Option<i64>,
-    /// For a reader of committed data, the aborted transactions among the records: producer id and first offset.
+    /// For read_committed, the aborted transactions among the records: producer ID and first offset.
     pub aborted: Vec<(i64, i64)>,
     /// The records are not in the page cache and were left out. The reader should start a [`Prefetch`](crate::Prefetch).
     pub is_cold: bool,
@@ -143,13 +143,13 @@ impl PartitionRead {
 }
 
 impl Partition {
-    /// Reads for a consumer or a replica. `fresh` is a request's first read, which tells the
-    /// leader how far the replica has come; what is read again while the request waits does not.
+    /// Reads for a consumer or a replica. `fresh` marks a request's first read, which updates the replica's position on the
+    /// leader. Rereads while the request waits do not.
     ///
     /// # Errors
-    /// `OFFSET_OUT_OF_RANGE` for an offset outside the log, `OFFSET_NOT_AVAILABLE` for one that this follower
-    /// may lack, `FENCED_LEADER_EPOCH` and `UNKNOWN_LEADER_EPOCH` for a wrong leader epoch,
-    /// `NOT_LEADER_OR_FOLLOWER` and `KAFKA_STORAGE_ERROR`.
+    /// `OFFSET_OUT_OF_RANGE` for an offset outside the log, `OFFSET_NOT_AVAILABLE` for one that this follower may lack,
+    /// `FENCED_LEADER_EPOCH` and `UNKNOWN_LEADER_EPOCH` for a wrong leader epoch, `NOT_LEADER_OR_FOLLOWER` and
+    /// `KAFKA_STORAGE_ERROR`.
     #[inline]
     pub fn read(
         &self,
@@ -194,7 +194,7 @@ impl Partition {
         self.note_fetch(replica.id, fetch)
     }
 
-    /// The read itself, and where the log ended before it. The role cannot change meanwhile.
+    /// Performs the read under the role lock, and also returns the log end offset from before it.
     fn read_as(
         &self,
         request: &FetchPartition,
@@ -211,7 +211,7 @@ impl Partition {
                 self.check_role(&leadership, request.current_leader_epoch, true)?;
                 self.peer_brokers.check_epoch(*replica)?;
                 if !leadership.followers.contains_key(&replica.id) {
-                    // With an epoch it is the assignment that one of the two has not heard of yet.
+                    // If the request has a leader epoch, one of the two brokers has not seen the new assignment yet.
                     let known = request.current_leader_epoch >= 0;
                     return Err(if known {
                         ErrorCode::UNKNOWN_LEADER_EPOCH
@@ -221,7 +221,7 @@ impl Partition {
                 }
             }
         };
-        // Taken before the read, so that appends that come meanwhile don't keep a follower from having caught up.
+        // Taken before the read, so that concurrent appends do not prevent a follower from counting as caught up.
         let log_end = self.log.log_end_offset();
         let high_watermark = self.log.high_watermark();
         let last_stable_offset = self.log.last_stable_offset().min(high_watermark);
@@ -262,7 +262,7 @@ impl Partition {
             }
         }
         if !leads && request.fetch_offset > log_end {
-            // The leader may have it; whether it is out of range is not for a follower to say.
+            // The leader may have this offset, so a follower cannot declare it out of range.
             return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
         }
         let throttle = match reader {
@@ -288,7 +288,7 @@ impl Partition {
             }
             Reader::Consumer { .. } => None,
         };
-        // What is held back is there all the same, so an offset outside of the log is still found out.
+        // A throttled fetch returns no data, but its offset is still range-checked.
         let held_back = throttle.is_some_and(|kind| self.peer_brokers.may_not_send(kind));
         let ReadOptions { max_bytes, at_least_one, takes_files, may_block } = portion;
         let (max_bytes, at_least_one) = if held_back { (0, false) } else { (max_bytes, at_least_one) };
@@ -339,12 +339,12 @@ impl Partition {
         Ok(size)
     }
 
-    /// Names the aborted transactions among the records that were read from `offset` on.
+    /// Adds the aborted transactions among the records that were read from `offset`.
     fn add_aborted(&self, read: &mut PartitionRead, offset: i64) -> Result<(), LogError> {
         let end = read.next_offset.unwrap_or(read.until);
         let aborted = self.log.aborted_between(offset, end)?;
         if self.log.last_stable_offset() < end {
-            // This follower has taken back a marker meanwhile, and the list may lack its transaction.
+            // This follower has truncated a marker meanwhile, so the list may lack its transaction.
             (read.records, read.next_offset) = (Records::EMPTY, None);
         } else {
             read.aborted = aborted.iter().map(|one| (one.producer_id, one.first_offset)).collect();
@@ -352,17 +352,18 @@ impl Partition {
         Ok(())
     }
 
-    /// What a replica whose position is out of range needs to start over: (log start, high watermark, newest epoch, log end).
+    /// What an out-of-range replica needs to restart: (log start offset, high watermark, latest epoch, log end offset).
     pub(crate) fn range(&self) -> (i64, i64, i32, i64) {
         let end = self.log.log_end_offset();
         let epoch = self.log.latest_epoch().unwrap_or(-1);
         (self.log_start_offset(), self.log.high_watermark(), epoch, end)
     }
 
-    /// Looks up an offset (ListOffsets). A search by time covers the local log; [`Partition::search_remote`] completes it.
+    /// Looks up an offset (ListOffsets). A search by timestamp covers the local log, and [`Partition::search_remote`] completes
+    /// it.
     ///
     /// # Errors
-    /// `OFFSET_NOT_AVAILABLE` while the high watermark lies before this leader's epoch, and those of
+    /// `OFFSET_NOT_AVAILABLE` while the high watermark is below the start of this leader's epoch, and those of
     /// [`Partition::read`].
     pub fn list_offset(
         &self,
@@ -457,7 +458,7 @@ impl Partition {
         }
     }
 
-    /// The producers that this replica knows, by id.
+    /// The producer state of this replica, by producer ID.
     ///
     /// # Errors
     /// `NOT_LEADER_OR_FOLLOWER` and `KAFKA_STORAGE_ERROR`.
@@ -466,10 +467,10 @@ impl Partition {
         Ok(self.log.producers())
     }
 
-    /// The end of a leader epoch (OffsetForLeaderEpoch).
+    /// The end offset of a leader epoch (OffsetForLeaderEpoch).
     ///
     /// # Errors
-    /// Those of [`Partition::read`] about leaders.
+    /// The leadership errors of [`Partition::read`].
     pub fn epoch_end(&self, epoch: i32, current_leader_epoch: i32) -> Result<EpochEnd, ErrorCode> {
         self.check_leader(current_leader_epoch)?;
         let (leader_epoch, end_offset) = self.end_offset_for_epoch(epoch);

@@ -1,7 +1,8 @@
-//! A replica whose log is corrupt: it leaves the ISR, and with it the leadership, and fetches the corrupt part again.
+//! Repairs a replica whose log is corrupt: it leaves the ISR, and with it the leadership, and fetches the corrupt part again.
 //!
-//! Invariants: the last member of the ISR stays and serves what it can read. A replica is truncated only after a leader has answered its fetch
-//! at the refetch offset. A leader rejects that fetch while the replica is in the ISR or proposed for it, so a truncated replica cannot be elected.
+//! Invariants: the last member of the ISR stays and serves what it can read. A replica is truncated only after a leader has
+//! accepted its fetch at the refetch offset. A leader rejects that fetch while the replica is in the ISR or proposed for it, so a
+//! truncated replica cannot be elected.
 use super::{Leadership, Partition, error_code};
 use crate::ErrorCode;
 use log::LogError;
@@ -29,10 +30,10 @@ impl Partition {
         }
     }
 
-    /// Handles the leader's response to a corrupt replica's fetch at `offset`. False if the replica must wait and ask again.
+    /// Handles the leader's response to a corrupt replica's fetch at `offset`. Returns false if the replica must wait and retry.
     ///
     /// # Errors
-    /// A disk that fails.
+    /// The disk fails.
     pub(crate) fn repair(&self, leader_epoch: i32, offset: i64, leader_start: i64) -> Result<bool, LogError> {
         if self.leadership.read().role.isr.contains(&self.peer_brokers.node_id()) {
             self.propose();

@@ -37,7 +37,7 @@ impl Partition {
         self.tier.get()
     }
 
-    /// Whether the tree decides which records are deleted. It goes on doing so for as long as any are in the bucket.
+    /// Whether the tree decides which records are deleted. It does so for as long as any records are in the bucket.
     pub(crate) fn is_tiered(&self) -> bool {
         self.tier().is_some_and(|tier| {
             self.log.config().local_retention.is_some() || tier.log.load().state.offsets.is_some()
@@ -234,7 +234,7 @@ impl Partition {
         }
         let Some(tier) = self.tier().filter(|_| position < leader_start) else { return };
         let (remote, start) = (tier.log.load(), self.log.log_start_offset());
-        // The restart would discard records that this replica may yet be asked to upload.
+        // The restart would discard records that this replica may still have to upload.
         let is_needed = |gap: Range<i64>| {
             start < gap.end
                 && gap.end <= self.log.last_stable_offset().min(self.log.high_watermark())

@@ -1,15 +1,15 @@
-//! Producers' transactions in a partition that this node leads: the guard for their first batch, and the markers that end them.
+//! Producer transactions on a partition leader: the verification guard for their first batch, and the markers that end them.
 //!
-//! The log judges; see `log::guard` for why a first batch needs a guard.
+//! The log does the validation. See `log::guard` for why a first batch needs a guard.
 use super::{Appended, Guard, Marker, Partition, error_code};
 use crate::ErrorCode;
 use crate::requests::Acks;
 use log::{BatchBuilder, Candidate, ProducerEntry};
 
 impl Partition {
-    /// What a transactional batch needs: nothing if its producer's transaction is open here at that epoch, which it is for a batch that
-    /// is sent again. Else a guard, which the append must bring after the coordinator was asked. For a batch of this node's own,
-    /// `first_sequence` doesn't matter.
+    /// The verification that a transactional batch needs. It needs none if its producer's transaction is open here in that epoch,
+    /// as it is for a retried batch. Otherwise this returns a guard, which the append must present after the coordinator has
+    /// verified the transaction. `first_sequence` is irrelevant for a batch that this node generated.
     ///
     /// # Errors
     /// `INVALID_PRODUCER_EPOCH` for an old epoch, `NOT_LEADER_OR_FOLLOWER` and `KAFKA_STORAGE_ERROR`.
@@ -25,11 +25,11 @@ impl Partition {
         self.log.guard(candidate).map_err(|error| error_code(&error))
     }
 
-    /// Appends a batch of this node's own to a producer's transaction; the offset of its last record.
+    /// Appends a batch that this node generated to a producer's transaction. Returns the offset of its last record.
     ///
     /// # Errors
-    /// `INVALID_PRODUCER_EPOCH` for an old epoch, `INVALID_TXN_STATE` for a first batch without its guard,
-    /// and those of [`Partition::append_own`].
+    /// `INVALID_PRODUCER_EPOCH` for an old epoch, `INVALID_TXN_STATE` for a first batch without its guard, and those of
+    /// [`Partition::append_own`].
     pub fn append_own_transactional(
         &self,
         batch: BatchBuilder,
@@ -37,21 +37,22 @@ impl Partition {
         producer_epoch: i16,
         guard: Option<Guard>,
     ) -> Result<i64, ErrorCode> {
-        // Nobody checks the sequence. Kafka writes 0, and its cleaner refuses a negative one.
+        // The sequence is not checked. Kafka writes 0, and its cleaner rejects a negative one.
         self.append_built(batch.producer(producer_id, producer_epoch, 0).transactional(), guard)
     }
 
-    /// Ends a producer's transaction here. It counts once it is committed: see [`Partition::wait_for_commit`].
+    /// Appends the marker that ends a producer's transaction. It takes effect once it is committed: see
+    /// [`Partition::wait_for_commit`].
     ///
     /// # Errors
-    /// `INVALID_PRODUCER_EPOCH` for an old epoch of the producer, `TRANSACTION_COORDINATOR_FENCED` for one of
-    /// the coordinator, and as for a producer with acks=all.
+    /// `INVALID_PRODUCER_EPOCH` for an old producer epoch, `TRANSACTION_COORDINATOR_FENCED` for an old coordinator epoch, and
+    /// those of a producer with acks=all.
     pub fn append_marker(&self, marker: Marker) -> Result<Appended, ErrorCode> {
         let appended = self.append(Acks::All, |epoch| self.log.append_marker(marker, epoch));
         appended.map(|(appended, _)| appended).map_err(|(code, _)| code)
     }
 
-    /// The same, but only if the producer's state here is still `expected`; none if it has changed.
+    /// Appends a marker only if the producer's state is still `expected`. Returns `None` if it has changed.
     ///
     /// # Errors
     /// Those of [`Partition::append_marker`].
@@ -68,7 +69,7 @@ impl Partition {
         }
         let written = self.log.append_marker(marker, epoch);
         drop(leadership);
-        // What remains of an append: followers are told, and a failure is noted.
+        // Run the rest of an append, which notifies followers and records a failure.
         let appended = self.append(Acks::Leader, |_| written);
         appended.map(|(appended, _)| Some(appended)).map_err(|(code, _)| code)
     }

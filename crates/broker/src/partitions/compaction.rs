@@ -11,16 +11,16 @@ use log::{Checkpoint, Cleanable, Log, LogError, TopicPartition};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-/// The least memory that a cleaning gets for the keys that it has seen.
+/// The minimum size of a cleaning's deduplication buffer.
 const DEDUPE_BYTES_MIN: i64 = 1 << 20;
 
-/// What the cleaner knows between two rounds.
+/// The cleaner's state between rounds.
 #[derive(Default)]
 pub(super) struct CleanerState {
     /// Logs whose cleaning failed.
     uncleanable: Mutex<HashSet<(TopicPartition, uuid::Uuid)>>,
-    /// Logs whose last cleaning moved nothing (a deletion came between, or there was no key in the dirty part), with where it
-    /// might have gone; they are looked at again once there is more.
+    /// Logs whose last cleaning made no progress (a deletion intervened, or the dirty section had no key), with the offset that
+    /// it could have reached. They are retried once there is more to clean.
     unmoved: Mutex<HashMap<(TopicPartition, uuid::Uuid), i64>>,
     /// Logs that are being cleaned.
     busy: Mutex<HashSet<TopicPartition>>,
@@ -50,7 +50,7 @@ impl Partitions {
         }
     }
 
-    /// Cleans one log after another until none is due. Each round looks at all logs once, and cleans the dirtiest first.
+    /// Cleans logs until none is due. Each round scans all logs once, and cleans the dirtiest first.
     pub(crate) fn clean_all_due(&self, dedupe_bytes: u64) {
         loop {
             let with_share = |replica: Arc<Replica>| Some((self.due(&replica)?.ratio(), replica));
@@ -60,7 +60,7 @@ impl Partitions {
             }
             due.sort_by(|(one, _), (other, _)| other.total_cmp(one));
             for (_, replica) in due {
-                // Another cleaner may have been quicker.
+                // Another cleaner thread may have cleaned it meanwhile.
                 let Some(dirty) = self.due(&replica) else { continue };
                 let name = replica.partition.log().partition();
                 if self.cleaner.busy.lock().insert(name.clone()) {
@@ -71,7 +71,7 @@ impl Partitions {
         }
     }
 
-    /// What is dirty in a log, if it is due.
+    /// A log's dirty section, if the log is due for cleaning.
     fn due(&self, replica: &Replica) -> Option<Cleanable> {
         let log = replica.partition.log();
         let config = log.config();
@@ -87,7 +87,7 @@ impl Partitions {
         if cleaned_to.is_some_and(|cleaned_to| dirty.first_dirty < cleaned_to)
             && let Err(error) = replica.folder.note_cleaned(log, dirty.first_dirty)
         {
-            // The log was cut below that, which the next start has to know, too.
+            // The log was truncated below the checkpoint, which must be persisted for the next start.
             tracing::warn!(%error, "cannot write the cleaner checkpoint");
         }
         let is_unmoved = self.cleaner.unmoved.lock().get(&key) == Some(&dirty.first_uncleanable);
@@ -116,7 +116,7 @@ impl Partitions {
                 }
             }
             Err(error) if error.is_about_room() && partition.log().offline_reason().is_none() => {
-                // Room may come back. The log is looked at again once there is more to compact.
+                // Disk space may become available. The log is retried once there is more to compact.
                 tracing::warn!(%partition, %error, "not enough disk space to compact a log; free some space or enlarge the volume");
                 let key = (partition.log().partition().clone(), partition.topic_id());
                 self.cleaner.unmoved.lock().insert(key, dirty.first_uncleanable);
@@ -146,7 +146,8 @@ impl LogDirectory {
 
     fn note_cleaned(&self, log: &Log, first_dirty: i64) -> Result<(), LogError> {
         let mut cleaned = self.cleaned.lock();
-        // A log that was deleted meanwhile is forgotten already, and a later one of its name must not inherit this.
+        // A log that was deleted meanwhile has already been removed, and a later one with the same name must not inherit this
+        // offset.
         if !log.is_closed() {
             cleaned.insert(log.partition().clone(), first_dirty);
         }
@@ -154,13 +155,13 @@ impl LogDirectory {
         self.checkpoint_cleaned()
     }
 
-    /// Writes down where the last cleaning of each log ended.
+    /// Writes the cleaner checkpoint.
     pub(super) fn checkpoint_cleaned(&self) -> Result<(), LogError> {
         self.checkpoint(Checkpoint::Cleaner, || self.cleaned.lock().clone())
     }
 
-    /// Forgets a log that is deleted or set aside, so that a later one of its name is cleaned from its start: a tombstone before that would go
-    /// and leave the value that it deletes.
+    /// Removes the checkpoint of a log that is deleted or set aside, so that a later log with the same name is cleaned from its
+    /// start. Otherwise a tombstone below the old offset would be removed while the value that it deletes remains.
     pub(super) fn forget_cleaned(&self, partition: &TopicPartition) {
         self.cleaned.lock().remove(partition);
     }

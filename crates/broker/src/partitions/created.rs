@@ -14,21 +14,21 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 const FILE: &str = ".zoolog_partitions";
-/// The longest content that makes sense: a number and its end of line.
+/// The maximum size of a valid file: a number and a newline.
 const BYTES_MAX: u64 = 32;
 
-/// What is known of the folders that were made.
+/// Tracks which partition directories have been created.
 pub(super) struct CreatedDirectories {
     world: World,
     files: Vec<PathBuf>,
-    /// Partitions that were created up to this transaction had their folders.
+    /// The directories of partitions created up to this transaction have existed.
     up_to: Mutex<i64>,
-    /// Partitions that had a folder in a version that did not write the file.
+    /// Partitions that had a directory under a version that did not write the file.
     listed: BTreeSet<TopicPartition>,
 }
 
 impl CreatedDirectories {
-    /// Reads what an earlier process has noted. `listed` are the partitions of the checkpoints.
+    /// Reads what an earlier process recorded. `listed` are the partitions in the checkpoints.
     pub(super) fn read(
         world: World,
         dirs: &[Arc<LogDir>],
@@ -36,7 +36,8 @@ impl CreatedDirectories {
     ) -> CreatedDirectories {
         let files: Vec<PathBuf> = dirs.iter().map(|dir| dir.path().join(FILE)).collect();
         let known = files.iter().filter_map(|file| number(&world, file)).max();
-        // Every folder that was ever used has this checkpoint. One without it is new, and what was in its place may have held anything.
+        // Every log directory that was ever used has this checkpoint. One without it is new, and the directory that it replaced
+        // may have contained anything.
         let is_new =
             |dir: &Arc<LogDir>| !world.disk.exists(&dir.path().join(Checkpoint::RecoveryPoint.file_name()));
         let unknown = if dirs.iter().any(is_new) { i64::MAX } else { -1 };
@@ -44,12 +45,12 @@ impl CreatedDirectories {
         CreatedDirectories { files, up_to: Mutex::new(known.unwrap_or(unknown)), listed, world }
     }
 
-    /// Whether a partition that was created by this transaction, before this process began, had a folder.
+    /// Whether a partition that this transaction created, before this process started, had a directory.
     pub(super) fn had(&self, partition: &TopicPartition, created_zxid: i64) -> bool {
         created_zxid >= 0 && (created_zxid <= *self.up_to.lock() || self.listed.contains(partition))
     }
 
-    /// All partitions up to this transaction have had their folders by now.
+    /// Records that the directories of all partitions up to this transaction have been created.
     pub(super) fn note(&self, up_to: i64) {
         let mut known = self.up_to.lock();
         if *known != i64::MAX && *known >= up_to {

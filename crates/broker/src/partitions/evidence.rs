@@ -53,7 +53,7 @@ impl<T> Queue<T> {
 pub(super) type DueFlush = (Weak<Partition>, i64);
 
 impl Partitions {
-    /// Does what the state of a partition asks of this replica, which has just applied it.
+    /// Does what a newly applied partition state requires of this replica.
     pub(super) fn note_state(&self, partition: &Arc<Partition>, state: &PartitionView, view: &ClusterView) {
         let node_id = self.peer_brokers.node_id();
         let Some(epoch) = view.brokers.get(&node_id).map(|own| own.epoch) else { return };

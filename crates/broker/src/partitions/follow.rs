@@ -1,4 +1,4 @@
-//! Following the view: which partitions this node has, whom they follow, and how they are configured.
+//! Applies the cluster view: which partitions this node hosts, their leaders, and their configuration.
 use super::log_dirs::{LogDirectory, LogSpec};
 use super::{Absence, Hosted, Partitions, Replica, Topic, log_config};
 use crate::partition::{Partition, ReplicaSettings, Role};
@@ -14,16 +14,16 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// What a view changed for those who build on partitions.
+/// A change caused by a view, for the components that build on partitions.
 #[derive(Clone)]
 pub(crate) enum Change {
     /// This node leads the partition, in a new epoch.
     Leads(Arc<Partition>),
-    /// This node does not lead the partition any more.
+    /// This node stopped leading the partition.
     Resigned { topic: Arc<str>, index: i32 },
-    /// Whom the partition is copied from, if from anybody, may be different now.
+    /// The leader that the partition fetches from, if any, may have changed.
     Moved(Arc<Partition>),
-    /// The topic is gone.
+    /// The topic was deleted.
     TopicGone(Arc<str>),
 }
 
@@ -33,12 +33,12 @@ struct Opening {
     index: i32,
     wanted: LogSpec,
     folder: Arc<LogDirectory>,
-    /// Whether it had a folder that isn't there any more.
+    /// Whether it had a directory that is now missing.
     is_lost: bool,
 }
 
 impl Partitions {
-    /// Makes the partitions follow a view, and says what that changed. Blocks on the disk. `first` is the view at start.
+    /// Applies a view to the partitions and returns the changes. Blocks on disk I/O. `first` marks the view at startup.
     pub(crate) fn follow(&self, view: &Arc<ClusterView>, first: bool) -> Vec<Change> {
         let closed = self.changing.lock();
         if *closed {
@@ -49,7 +49,7 @@ impl Partitions {
         let mut changes = Vec::new();
         let all = || view.topics.values().map(|topic| &**topic).collect::<Vec<_>>();
         let changed = view.topics.unshared(&before.topics);
-        // What became of a partition without a log may depend on more than its own topic.
+        // The state of a partition without a log may depend on more than its own topic.
         let due = if first || self.has_absent.load(Ordering::Relaxed) { all() } else { changed.clone() };
         let has_dropped = self.drop_topics(view, &before, &mut changes);
         let unopened = self.folders.unopened();
@@ -62,8 +62,8 @@ impl Partitions {
         }
         let has_replaced = self.folders.unopened() < unopened;
         if first || has_dropped || has_replaced {
-            // What the checkpoints say of a log that is gone must not pass, after a crash, for a new one's of the same name: records below the
-            // old one's start would be removed. Nothing is appended to new logs before this.
+            // After a crash, the checkpoints of a deleted log must not apply to a new log with the same name, which would lose
+            // its records below the old start offset. Nothing is appended to new logs before this.
             self.checkpoint_all();
         }
         self.update_changed_tiers(view, &before);
@@ -75,18 +75,18 @@ impl Partitions {
         }
         self.leave_unopened();
         if before.brokers != view.brokers {
-            // Who registered anew may become in sync.
+            // A re-registered broker may be able to join the ISR.
             self.each_partition(Partition::reconsider);
         }
         changes
     }
 
-    /// Publishes the view as applied, once everybody who builds on partitions has heard of its changes.
+    /// Publishes the view as applied, after all dependent components have been notified of its changes.
     pub(crate) fn publish(&self, view: Arc<ClusterView>) {
         self.applied.send_replace(view);
     }
 
-    /// Ends partitions that the view does not give to this node any more, and says whether there were any.
+    /// Removes the partitions that the view no longer assigns to this node, and returns whether there were any.
     fn drop_topics(&self, view: &ClusterView, before: &ClusterView, changes: &mut Vec<Change>) -> bool {
         let earlier = before.topics.unshared(&view.topics);
         let names: BTreeSet<&Arc<str>> =
@@ -94,12 +94,12 @@ impl Partitions {
         let mut dropped = Vec::new();
         let mut topics = self.topics.write();
         for name in names.into_iter().filter(|name| !view.unreadable.contains(*name)) {
-            // A topic that this node held nothing of may still have offsets committed here.
+            // A topic without a local replica may still have offsets committed here.
             let known = topics.get(name).map(|held| held.id).or_else(|| Some(before.topic(name)?.id));
             let Some(id) = known else { continue };
             let wanted = view.topic(name).filter(|wanted| wanted.id == id);
             let leaves = |index: &i32, _: &mut Hosted| {
-                // No topic ever loses a partition. An assignment that leaves one out was written by hand and will be mended.
+                // A topic never loses a partition. An assignment that omits one was written by hand and will be repaired.
                 wanted.is_none_or(|wanted| {
                     wanted.partition(*index).is_some_and(|partition| !self.is_ours(partition))
                 })
@@ -107,7 +107,7 @@ impl Partitions {
             if let Some(held) = topics.get_mut(name) {
                 for (index, hosted) in held.partitions.extract_if(leaves) {
                     if matches!(hosted, Hosted::Offline(_)) {
-                        // Nobody misses it any more.
+                        // The partition no longer counts as missing.
                         self.folders.forget_broken(&TopicPartition::new(&**name, index));
                         self.clear_missing(name, index);
                         self.peer_brokers.propose((name.clone(), index));
@@ -132,7 +132,7 @@ impl Partitions {
             }
         }
         if !dropped.is_empty() {
-            // One flush for all: one for each would keep this node from following anything else for as long as thousands take.
+            // Flush once for all deletions. With thousands of partitions, one flush each would delay all other view changes.
             for folder in self.folders.all() {
                 if let Err(error) = self.folders.settle(folder) {
                     tracing::error!(%error, "directory fsync failed; deleted partitions may reappear after a crash");
@@ -142,20 +142,20 @@ impl Partitions {
         !dropped.is_empty()
     }
 
-    /// Whether this node has a replica. Who leads or is in sync on record keeps it, whatever the assignment says, until the record changes:
-    /// it can be elected until then, and nobody else may have what it holds.
+    /// Whether this node has a replica. The stored leader and ISR members keep theirs, regardless of the assignment, until the
+    /// stored state changes: they can be elected until then, and may have the only copy of some records.
     fn is_ours(&self, partition: &PartitionView) -> bool {
         partition.replicas.contains(&self.peer_brokers.node_id()) || self.is_on_record(partition)
     }
 
-    /// Whether this node leads or is in sync on record.
+    /// Whether this node is the leader or in the ISR, according to the stored state.
     fn is_on_record(&self, partition: &PartitionView) -> bool {
         let id = self.peer_brokers.node_id();
         partition.leader == id || partition.isr.contains(&id)
     }
 
-    /// Whether a partition must have a folder here. What was created since this node registered has none yet; what is assigned and not in sync
-    /// may never have had one, and is copied from the others.
+    /// Whether a partition must already have a directory here. One that was created since this node registered has none yet. An
+    /// assigned replica outside the ISR may never have had one, and is fetched from the leader.
     fn must_be_there(&self, view: &ClusterView, partition: &PartitionView, name: &TopicPartition) -> bool {
         let registered = view.brokers.get(&self.peer_brokers.node_id()).map(|own| own.epoch);
         self.is_on_record(partition)
@@ -163,7 +163,7 @@ impl Partitions {
             && self.folders.made.had(name, partition.created_zxid)
     }
 
-    /// Up to which transaction every partition of this node has got its folder, now that those of `due` were opened.
+    /// The transaction up to which every local partition has a directory, after those in `due` were opened.
     fn made_up_to(&self, view: &ClusterView, due: &[&TopicView]) -> i64 {
         let partitions = due.iter().flat_map(|topic| &topic.partitions);
         let newest = partitions.map(|partition| partition.created_zxid).max().unwrap_or(-1);
@@ -179,7 +179,7 @@ impl Partitions {
         unmade.min().map_or(newest, |before| before.min(newest))
     }
 
-    /// Deletes a replica: its folder is renamed now and removed after `file.delete.delay.ms`.
+    /// Deletes a replica. Its directory is renamed immediately and removed after `file.delete.delay.ms`.
     pub(super) fn delete(&self, replica: &Replica) {
         let partition = &replica.partition;
         partition.end();
@@ -251,7 +251,7 @@ impl Partitions {
         true
     }
 
-    /// `num.recovery.threads.per.data.dir` for each folder. A simulator opens one after another.
+    /// `num.recovery.threads.per.data.dir` for each log directory. The simulator opens logs sequentially.
     pub(super) fn workers(&self, view: &ClusterView) -> usize {
         match self.world.workers {
             base::Workers::Tasks => 1,
@@ -263,18 +263,18 @@ impl Partitions {
         }
     }
 
-    /// What is to be opened, new partitions spread over the folders so that each gets the same number.
+    /// The logs to open. New partitions are spread evenly across the log directories.
     fn openings(&self, view: &ClusterView, due: &[&TopicView]) -> Vec<Opening> {
         let topics = self.topics.read();
         let mut counted = None;
         let mut openings = Vec::new();
-        // An old tool makes topics without an id; the controller gives them one at once, and folders are for ids.
+        // Old tools create topics without an ID. The controller assigns one immediately, and a directory needs it.
         let is_ready = |topic: &&&TopicView| &*topic.name != ZNODES_TOPIC && !topic.id.is_nil();
         for topic in due.iter().filter(is_ready) {
             let held = topics.get(&topic.name);
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let is_held = match held.and_then(|held| held.partitions.get(&index)) {
-                    // Others have the records, and this node is to copy them: it may begin anew.
+                    // Other replicas have the records and this node will fetch them, so it may start empty.
                     Some(Hosted::Offline(Absence::Lost)) => self.is_on_record(partition),
                     held => held.is_some(),
                 };
@@ -303,7 +303,7 @@ impl Partitions {
         openings
     }
 
-    /// How many partitions each folder has. Where there is no choice, nothing is counted.
+    /// The number of partitions in each log directory. Nothing is counted if there is only one choice.
     fn load_of_folders(&self, topics: &HashMap<Arc<str>, Topic>) -> Vec<usize> {
         let count = |folder: &Arc<LogDirectory>| {
             let hosted = topics.values().flat_map(|topic| topic.partitions.values());
@@ -341,7 +341,7 @@ impl Partitions {
         self.host(&topic, index, wanted.topic_id, hosted);
     }
 
-    /// Notes what this node has of a partition. Others are told if it serves again.
+    /// Records the local state of a partition, and reports it if it is back online.
     pub(super) fn host(&self, topic: &Arc<str>, index: i32, topic_id: Uuid, hosted: Hosted) {
         if let Hosted::Online(replica) = &hosted {
             let is_enabled = replica.partition.log().config().local_retention.is_some();
@@ -358,7 +358,8 @@ impl Partitions {
         }
     }
 
-    /// Takes partitions offline whose folders have gone. Who is in sync besides takes over, and this node copies them anew.
+    /// Takes partitions offline whose directories are missing. Another ISR member takes over, and this node replicates them
+    /// again.
     fn note_lost(&self, view: &ClusterView, lost: Vec<Opening>) {
         let mut elsewhere = 0;
         for Opening { topic, index, wanted, folder, is_lost: _ } in lost {
@@ -386,7 +387,7 @@ impl Partitions {
         }
     }
 
-    /// Gives a topic's partitions their roles and settings.
+    /// Applies roles and settings to a topic's partitions.
     pub(super) fn lead_or_follow(&self, topic: &TopicView, view: &ClusterView, changes: &mut Vec<Change>) {
         let config = Arc::new(log_config(&topic.config, &view.broker_config));
         let node_id = self.peer_brokers.node_id();
@@ -394,8 +395,8 @@ impl Partitions {
             let Some(partition) = self.get(&topic.name, index).filter(|it| it.until_unblocked()) else {
                 continue;
             };
-            // A leadership that was given to an earlier incarnation of this broker has ended: what that one had may be gone, and
-            // followers must not go by what is left. The controller elects anew.
+            // A leadership that was given to an earlier incarnation of this broker is void: its records may be lost, and
+            // followers must not truncate to what remains. The controller holds a new election.
             let is_inherited = state.leader == node_id
                 && view.brokers.get(&node_id).is_some_and(|own| own.epoch > state.state_zxid);
             // Records of a lower epoch must not follow those of a higher one, so the epoch is raised first.
@@ -435,7 +436,7 @@ impl Partitions {
         }
     }
 
-    /// Removes the folders of partitions that were deleted before the last stop.
+    /// Removes the directories of partitions that were deleted before the last shutdown.
     pub(crate) fn remove_doomed(&self) {
         for (folder, path) in self.folders.doomed() {
             remove_later(self.world.workers, folder, path, Duration::ZERO);
@@ -443,7 +444,7 @@ impl Partitions {
     }
 }
 
-/// Removes a folder after a delay, without blocking the runtime.
+/// Removes a directory after a delay, without blocking the runtime.
 pub(super) fn remove_later(workers: Workers, folder: Arc<LogDirectory>, path: PathBuf, delay: Duration) {
     let dir = folder.dir.clone();
     let remove = move || {
@@ -451,7 +452,7 @@ pub(super) fn remove_later(workers: Workers, folder: Arc<LogDirectory>, path: Pa
             tracing::warn!(%error, "cannot remove a deleted partition's directory; retrying at the next start");
         }
     };
-    // Without a runtime nothing can wait; the next start removes the folder.
+    // Without a runtime there is no timer, so the next start removes the directory.
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
         drop(runtime.spawn(async move {
             match folder.dir.reserve() {
@@ -465,7 +466,7 @@ pub(super) fn remove_later(workers: Workers, folder: Arc<LogDirectory>, path: Pa
     }
 }
 
-/// Does `work` with all items on a number of threads; with one, on the caller's.
+/// Runs `work` on all items with this many threads. With one, it uses the calling thread.
 pub(super) fn share_out<T: Send>(workers: usize, items: Vec<T>, work: impl Fn(T) + Sync) {
     let workers = workers.min(items.len());
     if workers <= 1 {

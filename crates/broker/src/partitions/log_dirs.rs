@@ -16,15 +16,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use uuid::Uuid;
 
-/// Suffix of folders that belong to no partition of this node, as in Kafka.
+/// The suffix of directories that belong to no partition of this node, as in Kafka.
 const STRAY_SUFFIX: &str = "-stray";
-/// The longest name of a folder.
+/// The maximum length of a directory name.
 const DIR_NAME_MAX: usize = 255;
 
 /// The length of the random part in a stray directory's name.
 const STRAY_ID_LENGTH: usize = 32;
 
-/// The entry of the recovery point checkpoint that says that the extent files of all logs are up to date. Versions that do not
+/// The entry in the recovery point checkpoint that marks the extent files of all logs as up to date. Versions that do not
 /// maintain these files drop it at their first start. A topic name cannot contain `#`.
 fn extents_key() -> TopicPartition {
     TopicPartition::new("#extents", 0)
@@ -37,7 +37,7 @@ pub(super) fn stray_affixes(TopicPartition { topic, partition }: &TopicPartition
     (format!("{}{index}", topic.get(..topic_max).unwrap_or(topic)), STRAY_SUFFIX)
 }
 
-/// What the checkpoints of a folder said at start.
+/// The checkpoints of a log directory at startup.
 #[derive(Debug, Default)]
 struct Checkpoints {
     recovery: BTreeMap<TopicPartition, i64>,
@@ -46,43 +46,44 @@ struct Checkpoints {
     flushed_states: BTreeMap<TopicPartition, i64>,
 }
 
-/// One folder of `log.dirs`.
+/// One directory of `log.dirs`.
 pub(crate) struct LogDirectory {
     pub(crate) dir: Arc<LogDir>,
     checkpoints: Checkpoints,
-    /// Partitions' folders found at start and not opened yet.
+    /// The partition directories found at startup and not yet opened.
     found: Mutex<HashMap<TopicPartition, FoundLog>>,
-    /// Logs that were found and could not be opened: they are still to be checked, and what the checkpoints said of them at start holds.
+    /// Logs that were found but could not be opened. They still need recovery, and their checkpoint entries from startup are
+    /// preserved.
     pub(super) unopened: Mutex<BTreeSet<TopicPartition>>,
-    /// Those of them that can't be read; the others wait for a znode that can.
+    /// The unopened logs that are unreadable. The others are waiting for their topic's znode to become readable.
     broken: Mutex<BTreeSet<TopicPartition>>,
     /// Where the last cleaning of each compacted log ended.
     pub(super) cleaned: Mutex<BTreeMap<TopicPartition, i64>>,
-    /// What was written into each checkpoint last, so that nothing is written that did not change.
+    /// The last contents of each checkpoint, to skip unchanged writes.
     written: Mutex<HashMap<&'static str, BTreeMap<TopicPartition, i64>>>,
-    /// Whether it failed to take a file when it was asked last: a checkpoint, or a new partition's folder.
+    /// Whether its last write failed: a checkpoint, or a new partition directory.
     pub(super) refuses: AtomicBool,
     /// Whether an I/O error has taken one of its logs offline.
     pub(super) has_offline_log: AtomicBool,
-    /// Held while a deleted partition's folder is removed: thousands at once would take every thread that may block, and free so much between
-    /// two flushes that everybody's would wait for it.
+    /// Held while a deleted partition's directory is removed. Thousands of concurrent removals would occupy all blocking threads,
+    /// and free so many blocks that every fsync would stall.
     pub(super) removing: tokio::sync::Mutex<()>,
 }
 
-/// A log with the folder that it is in.
+/// A log and its log directory.
 pub(crate) struct Opened {
     pub(crate) folder: Arc<LogDirectory>,
     pub(crate) log: Log,
 }
 
-/// What a partition's log is opened for.
+/// The parameters for opening a partition's log.
 pub(crate) struct LogSpec {
     pub(crate) partition: TopicPartition,
     pub(crate) topic_id: Uuid,
     pub(crate) config: LogConfig,
 }
 
-/// All folders.
+/// All directories of `log.dirs`.
 pub(crate) struct LogDirectories {
     world: World,
     all: Vec<Arc<LogDirectory>>,
@@ -91,10 +92,10 @@ pub(crate) struct LogDirectories {
 }
 
 impl LogDirectories {
-    /// Reads the checkpoints and the names of the partitions' folders.
+    /// Reads the checkpoints and lists the partition directories.
     ///
     /// # Errors
-    /// A folder that cannot be read.
+    /// A log directory cannot be read.
     pub(crate) fn open(
         world: World,
         dirs: Vec<Arc<LogDir>>,
@@ -142,11 +143,11 @@ impl LogDirectories {
         &self.all
     }
 
-    /// Opens the partition's log where it was found, or makes one in `fresh`. Durable once [`LogDirectories::settle`] was called; a new directory isn't
-    /// marked yet with the topic that it is for ([`Log::mark_folder`]).
+    /// Opens the partition's log where it was found, or creates one in `fresh`. It is durable after [`LogDirectories::settle`]. A
+    /// new directory is not yet marked with its topic ID ([`Log::mark_folder`]).
     ///
     /// # Errors
-    /// A disk that fails, or files that cannot be read.
+    /// The disk fails, or files cannot be read.
     pub(crate) fn open_log(&self, wanted: &LogSpec, fresh: &Arc<LogDirectory>) -> Result<Opened, LogError> {
         for folder in &self.all {
             let Some(found) = folder.found.lock().remove(&wanted.partition) else { continue };
@@ -175,8 +176,8 @@ impl LogDirectories {
         Ok(Opened { folder: fresh.clone(), log })
     }
 
-    /// Sets aside what was left of a partition that is to get a new log: a log that could not be opened, or not be deleted. Its records may be
-    /// an earlier topic's, and wherever it is, the next start would take it for the new one.
+    /// Sets aside the remains of a partition that gets a new log: a log that could not be opened or deleted. Its records may
+    /// belong to an earlier topic, and in any log directory the next start would mistake it for the new one.
     fn make_way(&self, partition: &TopicPartition) -> Result<(), LogError> {
         for folder in &self.all {
             let dir = folder.dir.partition_dir(partition);
@@ -187,7 +188,7 @@ impl LogDirectories {
                     let source = std::io::ErrorKind::AlreadyExists.into();
                     return Err(LogError::Io { action: "renaming", path: left.dir, source });
                 }
-                // What was cleaned of it must not pass, after a crash, for a part of the new one.
+                // After a crash, its cleaner checkpoint must not apply to the new log.
                 folder.checkpoint_cleaned()?;
             }
             folder.unopened.lock().remove(partition);
@@ -196,7 +197,7 @@ impl LogDirectories {
         Ok(())
     }
 
-    /// A partition has gone whose log could not be read.
+    /// Forgets an unreadable log whose partition was removed.
     pub(super) fn forget_broken(&self, partition: &TopicPartition) {
         for folder in &self.all {
             folder.broken.lock().remove(partition);
@@ -208,10 +209,10 @@ impl LogDirectories {
         self.all.iter().map(|folder| folder.unopened.lock().len()).sum()
     }
 
-    /// Opens an empty copy of a log in another folder.
+    /// Opens an empty future log in another log directory.
     ///
     /// # Errors
-    /// A disk that fails.
+    /// The disk fails.
     pub(super) fn open_copy(
         &self,
         folder: &LogDirectory,
@@ -232,10 +233,10 @@ impl LogDirectories {
         Ok(log)
     }
 
-    /// Opens a copy that was closed and has its place now.
+    /// Reopens a future log that was closed and renamed to its final name.
     ///
     /// # Errors
-    /// A disk that fails.
+    /// The disk fails.
     pub(super) fn open_moved(&self, folder: &LogDirectory, dir: PathBuf, of: &Log) -> Result<Log, LogError> {
         folder.forget_cleaned(of.partition());
         let known = (of.log_end_offset(), of.log_start_offset(), of.high_watermark());
@@ -268,7 +269,7 @@ impl LogDirectories {
         let log = Log::open_replica(self.options(folder, dir, wanted, false), folder.had_extents())?;
         if unnamed {
             log.belongs_to(wanted.topic_id);
-            // Nobody must take its records for a later topic's. One that never held any is marked later, as a new one.
+            // Its records must not be mistaken for a later topic's. A log that never had any is marked later, like a new one.
             if log.log_end_offset() > 0 {
                 log.mark_folder()?;
             }
@@ -305,10 +306,10 @@ impl LogDirectories {
         self.all.iter().find_map(|folder| Some(folder.found.lock().get(partition)?.dir.clone()))
     }
 
-    /// Makes the names of folders durable, those that are new and those that were changed.
+    /// Makes created and renamed partition directories durable.
     ///
     /// # Errors
-    /// A disk that fails.
+    /// The disk fails.
     pub(crate) fn settle(&self, folder: &LogDirectory) -> Result<(), LogError> {
         let path = folder.dir.path();
         self.world.disk.sync_dir(path).map_err(|source| LogError::Io {
@@ -318,9 +319,9 @@ impl LogDirectories {
         })
     }
 
-    /// Sets every folder aside that was found and belongs to no partition of this node. One whose topic's znode can't be read, or leaves the
-    /// partition out, waits for the znode to be mended: no topic ever loses a partition.
-    /// So does one that `is_missed`: it has the wrong topic ID, but this node should have a log of that name.
+    /// Sets aside every directory that was found and belongs to no partition of this node. If its topic's znode is unreadable or
+    /// omits the partition, the directory stays until the znode is repaired, because a topic never loses a partition. So does one
+    /// for which `is_missed` holds: it has the wrong topic ID, but this node should have a log with that name.
     pub(crate) fn set_strays_aside(&self, view: &ClusterView, is_missed: impl Fn(&TopicPartition) -> bool) {
         let is_unclear = |found: &FoundLog| {
             let TopicPartition { topic, partition } = &found.partition;
@@ -346,7 +347,7 @@ impl LogDirectories {
         }
     }
 
-    /// Renames a folder so that it is not loaded; an operator decides what becomes of it.
+    /// Renames a directory so that it is not loaded. An operator decides what to do with it.
     fn set_aside(&self, folder: &LogDirectory, found: &FoundLog, reason: &str) {
         folder.forget_cleaned(&found.partition);
         let unique = uuid::Builder::from_random_bytes(self.world.random.bytes16()).into_uuid();
@@ -368,7 +369,7 @@ impl LogDirectories {
         }
     }
 
-    /// Folders that were given away for deletion before the last stop, and copies that were not completed.
+    /// The directories that were marked for deletion before the last shutdown, and incomplete future logs.
     pub(crate) fn doomed(&self) -> Vec<(Arc<LogDirectory>, PathBuf)> {
         let mut doomed = Vec::new();
         for folder in &self.all {
@@ -397,13 +398,14 @@ fn read_checkpoint(dir: &LogDir, kind: Checkpoint) -> Result<BTreeMap<TopicParti
 }
 
 impl LogDirectory {
-    /// Its path from the root.
+    /// Its absolute path.
     pub(super) fn path(&self) -> PathBuf {
         let path = self.dir.path();
         std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
     }
 
-    /// Tells a replica that was found here whether its log reaches as far as the checkpoints say, and under which state it was flushed.
+    /// Informs a replica that was found here whether its log reaches the checkpointed offsets, and under which state it was
+    /// flushed.
     pub(super) fn check_against_checkpoints(&self, partition: &Partition) {
         let (log, checkpoints) = (partition.log(), &self.checkpoints);
         let noted =
@@ -427,15 +429,15 @@ impl LogDirectory {
         self.checkpoints.recovery.is_empty() || self.checkpoints.recovery.contains_key(&extents_key())
     }
 
-    /// Whether its disk seems to have failed: it takes no files, or has logs that can't be read.
+    /// Whether its disk appears to have failed: writes fail, or it has unreadable logs.
     pub(super) fn has_failed(&self) -> bool {
         self.refuses.load(Ordering::Relaxed) || !self.broken.lock().is_empty()
     }
 
-    /// Writes a checkpoint unless it says already what it should. Who comes later writes what is newer.
+    /// Writes a checkpoint unless it is unchanged. A later caller always writes newer offsets.
     ///
     /// # Errors
-    /// A disk that fails.
+    /// The disk fails.
     pub(crate) fn checkpoint(
         &self,
         kind: Checkpoint,

@@ -11,18 +11,18 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// How long batches stay in the tail caches of logs that nobody appends to, in milliseconds.
+/// How long batches stay in the tail caches of idle logs, in milliseconds.
 const CACHE_AGE_MS: u64 = 60_000;
-/// How often caches and removed files are looked at.
+/// How often caches and deleted files are cleaned up.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(10);
-/// How many logs are closed at a time: closing is mostly waiting for the disk, which serves many flushes as one.
+/// How many logs are closed concurrently. Closing mostly waits for the disk, which coalesces many flushes.
 const CLOSING_THREADS: usize = 32;
-/// The least and the most time between two looks at `flush.ms`.
+/// The minimum and maximum interval between `flush.ms` checks.
 const FLUSH_CHECK_MS_MIN: i64 = 10;
 const FLUSH_CHECK_MS_MAX: i64 = 1_000;
 
-/// What each kind of checkpoint was last written from: the replicas, and the offset of each. To compare these copies no names,
-/// as making the checkpoint does; an idle node would do that every few seconds.
+/// The input of the last write of each kind of checkpoint: the replicas and their offsets. Unlike building the checkpoint,
+/// comparing these copies no names, which an idle node would otherwise do every few seconds.
 pub(super) type Checkpointed = Mutex<BTreeMap<&'static str, (Weak<[Arc<Replica>]>, Vec<Option<i64>>)>>;
 
 impl Partitions {
@@ -57,7 +57,7 @@ impl Partitions {
         );
     }
 
-    /// Calls `work` on a blocking thread, again and again.
+    /// Calls `work` periodically on a blocking thread.
     async fn repeat(
         self: Arc<Partitions>,
         first: fn(&BrokerConfig) -> Duration,
@@ -74,7 +74,7 @@ impl Partitions {
         }
     }
 
-    /// Waits for as long as the settings say, also if they change meanwhile.
+    /// Sleeps for a configured interval, and follows changes to the setting while it sleeps.
     pub(super) async fn rest(&self, interval: fn(&BrokerConfig) -> Duration) {
         let begun = tokio::time::Instant::now();
         let mut views = self.applied();
@@ -88,7 +88,7 @@ impl Partitions {
         }
     }
 
-    /// `flush.ms`: looks as often as the shortest one asks for.
+    /// Enforces `flush.ms`, checking as often as the smallest value requires.
     async fn flush_when_due(self: Arc<Partitions>) {
         loop {
             let shortest = self.view().topics.values().map(|topic| topic.config.flush_ms).min();
@@ -121,7 +121,7 @@ impl Partitions {
         }
     }
 
-    /// Does something with every log that is online; a failure concerns that log only.
+    /// Runs `work` on every online log. A failure affects only that log.
     fn each(&self, work: impl Fn(&Replica) -> Result<(), LogError>) {
         for replica in self.replicas().iter() {
             if replica.partition.log().offline_reason().is_some() || !replica.partition.until_unblocked() {
@@ -137,14 +137,14 @@ impl Partitions {
         }
     }
 
-    /// Removes what is too old or too much.
+    /// Enforces time and size retention.
     pub(crate) fn enforce_retention(&self) {
         self.expire_set_aside_files();
         self.each(|replica| {
             let removed = replica.partition.enforce_retention()?;
             if removed > 0 {
                 tracing::debug!(partition = %replica.partition, segments = removed, "old segments removed");
-                // Consumers that wait below the new start must hear of it, and replicas follow it.
+                // Wake the consumers that wait below the new start offset, and the followers, which adopt it.
                 replica.partition.tell_everybody();
             }
             Ok(())
@@ -158,8 +158,8 @@ impl Partitions {
         });
     }
 
-    /// Not more often than `producer.id.expiration.check.interval.ms` says: a client that writes records of yesterday, as a mirror does,
-    /// repeats a batch after its request's timeout, and only a producer that is known then is not taken for a new one.
+    /// Runs at most once per `producer.id.expiration.check.interval.ms`. A client that writes records with old timestamps, such
+    /// as a mirror, retries a batch after its request timeout, and the duplicate is detected only if the producer is still known.
     fn forget_idle_producers(&self) {
         self.each(|replica| {
             replica.partition.log().expire_producers();
@@ -171,7 +171,7 @@ impl Partitions {
         self.checkpoint(Checkpoint::RecoveryPoint, |replica| Some(replica.partition.log().flushed_offset()));
     }
 
-    /// Only starts that differ from the first segment's need to be remembered.
+    /// Only start offsets that differ from the first segment's base offset need a checkpoint.
     pub(crate) fn checkpoint_log_starts(&self) {
         self.checkpoint(Checkpoint::LogStart, |replica| {
             let log = replica.partition.log();
@@ -184,7 +184,7 @@ impl Partitions {
         self.checkpoint(Checkpoint::HighWatermark, |replica| Some(replica.partition.high_watermark()));
     }
 
-    /// Writes all checkpoints of the partitions that there are now.
+    /// Writes all checkpoints for the current partitions.
     pub(super) fn checkpoint_all(&self) {
         self.checkpointed.lock().clear();
         // First, because a lowered recovery point would hide that a log has lost what it had flushed.
@@ -200,7 +200,7 @@ impl Partitions {
     }
 
     pub(super) fn checkpoint(&self, kind: Checkpoint, offset: impl Fn(&Replica) -> Option<i64>) {
-        // Held throughout, so that who comes later writes what is newer.
+        // Held throughout, so that a later caller writes newer offsets.
         let mut checkpointed = self.checkpointed.lock();
         let replicas = self.replicas_with_hanging();
         let now =
@@ -212,7 +212,7 @@ impl Partitions {
         }
     }
 
-    /// Whether all folders took it.
+    /// Returns whether the write succeeded in all log directories.
     fn write_checkpoint(&self, kind: Checkpoint, replicas: &[Arc<Replica>], offsets: &[Option<i64>]) -> bool {
         let mut is_written = true;
         for folder in self.folders.all() {
@@ -229,7 +229,7 @@ impl Partitions {
         is_written
     }
 
-    /// Closes all logs, writes the checkpoints, and says in which folders everything went well: those may be marked clean.
+    /// Closes all logs and writes the checkpoints. Returns the log directories without failures, which may be marked clean.
     pub(crate) fn close(&self) -> Vec<Arc<LogDir>> {
         let mut closed = self.changing.lock();
         *closed = true;
@@ -271,7 +271,7 @@ fn high_watermark_interval(config: &BrokerConfig) -> Duration {
     millis(config.replication.high_watermark_checkpoint_interval_ms)
 }
 
-/// Milliseconds of a setting; at least one, so that a loop never spins.
+/// Converts a setting in milliseconds, with a minimum of one so that a loop never spins.
 pub(crate) fn millis(ms: i64) -> Duration {
     Duration::from_millis(ms.max(1).unsigned_abs())
 }

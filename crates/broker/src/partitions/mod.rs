@@ -1,8 +1,10 @@
-//! All partitions of this node: following the cluster's view, and the work on their logs in the background.
+//! The replica manager: applies the cluster view to this node's partitions, and maintains their logs in the background.
 //!
-//! `follow` opens, closes and reconfigures partitions when a view arrives; `maintenance` runs retention, compaction, flushes and
-//! checkpoints; `evidence` reports logs for elections; `created` distinguishes a lost directory from one that never existed. Invariants: one task at a time changes the set of partitions; a view is published as applied only after
-//! the partitions follow it; a partition that cannot be opened is offline (KAFKA_STORAGE_ERROR) and no other suffers.
+//! `follow` opens, closes and reconfigures partitions when a view arrives. `maintenance` runs retention, compaction, flushes and
+//! checkpoints. `evidence` reports logs for elections. `created` distinguishes a lost directory from one that never existed.
+//!
+//! Invariants: one task at a time changes the set of partitions. A view is published as applied only after it has been applied to
+//! the partitions. A partition that cannot be opened is offline (KAFKA_STORAGE_ERROR) and affects no other.
 mod compaction;
 mod created;
 mod disk_health;
@@ -51,28 +53,28 @@ pub(crate) use maintenance::millis;
 pub(crate) use moving::Step;
 pub(crate) use settings::log_config;
 
-/// A partition that this node should have.
+/// A partition that is assigned to this node.
 #[derive(Clone)]
 enum Hosted {
     Online(Arc<Replica>),
-    /// It has no log that could be used.
+    /// It has no usable log.
     Offline(Absence),
 }
 
 /// Why a partition has no log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Absence {
-    /// There is one, but it can't be opened.
+    /// The log exists but cannot be opened.
     Unreadable,
-    /// No folder could be made for it.
+    /// Its directory could not be created.
     Unmade,
-    /// It had one, and its folder has gone.
+    /// It had a log, but the directory is missing.
     Lost,
     /// A disk call on one of its files has not returned.
     Hanging,
 }
 
-/// A partition with the folder that it is in.
+/// A partition and its log directory.
 struct Replica {
     partition: Arc<Partition>,
     folder: Arc<LogDirectory>,
@@ -99,10 +101,10 @@ pub struct Partitions {
     folders: LogDirectories,
     znodes: Option<Arc<Znodes>>,
     topics: RwLock<HashMap<Arc<str>, Topic>>,
-    /// Those of them that are open, until that changes; emptied and filled under their lock.
+    /// A cached list of the open replicas. It is cleared and filled under the lock of `topics`.
     listed: Mutex<Option<Replicas>>,
     checkpointed: maintenance::Checkpointed,
-    /// False if none of them is [`Hosted::Offline`]. It changes under their lock.
+    /// False if no partition is [`Hosted::Offline`]. It changes under the lock of `topics`.
     has_absent: AtomicBool,
     cleaner: compaction::CleanerState,
     moves: moving::Moves,
@@ -113,17 +115,17 @@ pub struct Partitions {
     /// The directories of `log.dirs` that could not be used at startup.
     failed_dirs: Vec<PathBuf>,
     hanging: hanging::HangingReplicas,
-    /// Held by whoever changes the set of partitions; true once it is closed for good.
+    /// Held while the set of partitions changes. True after shutdown.
     changing: Mutex<bool>,
-    /// The view that the partitions follow.
+    /// The last applied view.
     applied: watch::Sender<Arc<ClusterView>>,
 }
 
 impl Partitions {
-    /// No partitions yet: the first view brings them.
+    /// Creates an empty set. The first view adds the partitions.
     ///
     /// # Errors
-    /// A folder of `log.dirs` that cannot be read.
+    /// A directory of `log.dirs` cannot be read.
     pub(crate) fn new(
         world: World,
         peer_brokers: Arc<PeerBrokers>,
@@ -159,17 +161,17 @@ impl Partitions {
         })
     }
 
-    /// The view that the partitions follow at the moment.
+    /// The last applied view.
     pub fn view(&self) -> Arc<ClusterView> {
         self.applied.borrow().clone()
     }
 
-    /// Hears of each view after the partitions follow it.
+    /// Subscribes to the applied views.
     pub fn applied(&self) -> watch::Receiver<Arc<ClusterView>> {
         self.applied.subscribe()
     }
 
-    /// Whether clients may be answered from the view.
+    /// The lease, which determines whether clients may be served from the view.
     pub fn lease(&self) -> &BrokerLease {
         &self.peer_brokers.lease
     }
@@ -207,8 +209,8 @@ impl Partitions {
         self.lease().holds() || self.peer_brokers.has_contact()
     }
 
-    /// Whether clients may be told of the leader that the view shows for a partition. Without a lease, the broker names itself only if its
-    /// followers confirm it, and another broker only while it is not cut off from all of them.
+    /// Whether the view's leader for a partition may be advertised to clients. Without a lease, the broker advertises itself only
+    /// if its followers confirm it, and another broker only while it is not cut off from all of them.
     pub fn may_name_leader(&self, topic: &str, index: i32, leader: i32) -> bool {
         if self.lease().holds() {
             return true;
@@ -219,11 +221,11 @@ impl Partitions {
         }
     }
 
-    /// Where records of a partition come from and go to.
+    /// The source that serves a partition's reads and writes.
     ///
     /// # Errors
-    /// `UNKNOWN_TOPIC_OR_PARTITION` or `UNKNOWN_TOPIC_ID` for what does not exist, `NOT_LEADER_OR_FOLLOWER`
-    /// for what this node does not have, `KAFKA_STORAGE_ERROR` for what it cannot open.
+    /// `UNKNOWN_TOPIC_OR_PARTITION` or `UNKNOWN_TOPIC_ID` if the partition does not exist, `NOT_LEADER_OR_FOLLOWER` if this node
+    /// has no replica, and `KAFKA_STORAGE_ERROR` if the replica cannot be opened.
     #[inline]
     pub fn source(&self, topic: &TopicKey, index: i32) -> Result<Source, ErrorCode> {
         let view;
@@ -263,7 +265,7 @@ impl Partitions {
         }
     }
 
-    /// What this node has of a partition.
+    /// The local state of a partition.
     fn hosted(&self, topic: &str, index: i32) -> Option<Hosted> {
         self.topics.read().get(topic)?.partitions.get(&index).cloned()
     }
@@ -276,7 +278,7 @@ impl Partitions {
         }
     }
 
-    /// Asks that others lead what this node can't serve, and that nobody counts it as in sync.
+    /// Requests removal from the leadership and the ISR of the partitions that this node could not open.
     pub(crate) fn leave_unopened(&self) {
         if !self.has_absent.load(Ordering::Relaxed) {
             return;
@@ -293,8 +295,8 @@ impl Partitions {
         self.has_absent.store(has_absent, Ordering::Relaxed);
     }
 
-    /// The change by which this node leaves the in-sync replicas of a partition that it could not open, and the lead with them, if others are
-    /// in sync.
+    /// The change that removes this node from the ISR, and so from the leadership, of a partition that it could not open,
+    /// provided that the ISR has other members.
     pub(crate) fn resignation(&self, topic: &str, index: i32) -> Option<IsrChange> {
         let is_unopened =
             matches!(self.topics.read().get(topic)?.partitions.get(&index), Some(Hosted::Offline(_)));
@@ -315,7 +317,7 @@ impl Partitions {
         })
     }
 
-    /// The replicas of this node that it can't serve.
+    /// This node's offline replicas.
     pub(crate) fn offline(&self) -> OfflineReplicas {
         let mut offline = OfflineReplicas::new();
         for (name, topic) in &*self.topics.read() {
@@ -336,7 +338,7 @@ impl Partitions {
         self.get(topic, index).is_some_and(|partition| partition.log().offline_reason().is_none())
     }
 
-    /// What the partitions know of the other brokers.
+    /// The partitions' state about the other brokers.
     pub fn peer_brokers(&self) -> &Arc<PeerBrokers> {
         &self.peer_brokers
     }
@@ -348,7 +350,7 @@ impl Partitions {
         }
     }
 
-    /// Everything that is open, in an order that no hash decides.
+    /// All open replicas, in a deterministic order.
     fn replicas(&self) -> Replicas {
         let topics = self.topics.read();
         if let Some(listed) = &*self.listed.lock() {
@@ -368,7 +370,7 @@ impl Partitions {
         self.listed.lock().get_or_insert(replicas.into()).clone()
     }
 
-    /// The numbers of everything that is open, in the order of the names.
+    /// The metrics of all open partitions, sorted by name.
     pub(crate) fn numbers(&self) -> Vec<PartitionMetrics> {
         let numbers = |replica: &Arc<Replica>| {
             let partition = &replica.partition;
@@ -403,7 +405,7 @@ impl Partitions {
         counts
     }
 
-    /// The folders with the replicas that `wanted` names (all if none).
+    /// The log directories, with the replicas that `wanted` selects.
     pub(crate) fn describe_folders(&self, wanted: &dyn Fn(&str, i32) -> bool) -> Vec<LogDirDescription> {
         let replicas = self.replicas();
         self.folders
@@ -463,7 +465,7 @@ impl Partitions {
 }
 
 impl Partitions {
-    /// The size of a replica's copy that grows in another folder.
+    /// The size of a future replica in another log directory.
     fn future_size(
         &self,
         name: &TopicPartition,

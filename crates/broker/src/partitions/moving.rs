@@ -1,8 +1,10 @@
-//! Moving replicas between the folders of `log.dirs` while they serve (AlterReplicaLogDirs, KIP-113).
+//! Moves online replicas between the directories of `log.dirs` (AlterReplicaLogDirs, KIP-113).
 //!
-//! A copy grows in the other folder under Kafka's name for it, `<topic>-<partition>.<32 hex digits>-future`. Once it has everything, the replica's role
-//! is held for a moment, the copy takes the name, and the old folder goes. Invariants: one replica moves at a time; until the copy has the name, the
-//! old folder alone counts, also after a crash; a log that was cut or lost its beginning meanwhile is copied anew.
+//! The log is copied to the target under Kafka's name for a future replica, `<topic>-<partition>.<32 hex digits>-future`. Once
+//! the copy has caught up, the role lock is held briefly, the copy is renamed, and the old directory is deleted.
+//!
+//! Invariants: one replica moves at a time. Until the rename, only the old directory is authoritative, even after a crash. If the
+//! log is truncated or loses its start meanwhile, the copy starts over.
 use super::follow::{Change, remove_later};
 use super::log_dirs::LogDirectory;
 use super::{Absence, Hosted, Partitions, Replica};
@@ -17,58 +19,58 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Suffix of a folder in which a copy grows.
+/// The suffix of a future replica's directory.
 pub(super) const COPY_SUFFIX: &str = "-future";
 /// How much is copied at a time.
 const PIECE_BYTES: usize = 1 << 20;
-/// How many pieces are copied before others have their turn.
+/// The number of chunks copied before yielding to other work.
 const PIECES: usize = 16;
-/// How long a copy rests whose limit is used up.
+/// The pause when the throttle is exhausted.
 const THROTTLE_PAUSE: Duration = Duration::from_millis(100);
 
-/// The replicas that are to move.
+/// The pending moves.
 #[derive(Default)]
 pub(super) struct Moves {
     wanted: Mutex<BTreeMap<TopicPartition, Move>>,
-    /// Where replicas are to be made that this node hasn't got yet.
+    /// The preferred log directories of replicas that this node does not have yet.
     preferred: Mutex<BTreeMap<TopicPartition, Arc<LogDirectory>>>,
     asked: Notify,
     throttle: Throttle,
 }
 
-/// One replica on its way.
+/// One pending move.
 #[derive(Clone)]
 struct Move {
     to: Arc<LogDirectory>,
     copy: Option<Copy>,
 }
 
-/// What has been copied.
+/// The future log of a move.
 #[derive(Clone)]
 struct Copy {
     log: Arc<Log>,
-    /// The replica that it is of, and how often that had been cut when the copy began.
+    /// The source replica, and its truncation count when the copy started.
     of: Arc<Partition>,
     cuts: u64,
 }
 
-/// How a piece of work on a move ended.
+/// The result of one step of a move.
 pub(crate) enum Step {
     /// There is more to copy, after a pause.
     Rest(Duration),
-    /// The copy has everything and can take the replica's place.
+    /// The copy has caught up and can replace the replica.
     Copied,
-    /// The replica is where it should be, or stays where it is; with what that changed.
+    /// The move is finished or abandoned. Contains the resulting changes.
     Done(Vec<Change>),
 }
 
 impl Moves {
-    /// The folder that an operator wants a new replica in.
+    /// The log directory that an operator requested for a new replica.
     pub(super) fn take_preferred(&self, partition: &TopicPartition) -> Option<Arc<LogDirectory>> {
         self.preferred.lock().remove(partition)
     }
 
-    /// The replicas on their way into a folder, with the ends of their copies.
+    /// The replicas that are moving into a log directory, with their future logs.
     pub(super) fn coming_to(&self, folder: &Arc<LogDirectory>) -> Vec<(TopicPartition, Option<Arc<Log>>)> {
         let wanted = self.wanted.lock();
         let there = wanted.iter().filter(|(_, one)| Arc::ptr_eq(&one.to, folder));
@@ -77,13 +79,12 @@ impl Moves {
 }
 
 impl Partitions {
-    /// Has a replica moved into the folder of `log.dirs` with this path. Answers before it is there.
+    /// Starts moving a replica to the directory of `log.dirs` with this path, and returns without waiting.
     ///
     /// # Errors
-    /// `LOG_DIR_NOT_FOUND` for a directory that isn't one of `log.dirs`, `KAFKA_STORAGE_ERROR` for a
-    /// directory or a replica that has failed, `REPLICA_NOT_AVAILABLE` for a replica that this node hasn't
-    /// got: should it get it, it will be made there. `UNKNOWN_TOPIC_OR_PARTITION` for a partition that
-    /// doesn't exist.
+    /// `LOG_DIR_NOT_FOUND` if the directory is not in `log.dirs`, and `KAFKA_STORAGE_ERROR` if it or the replica has failed.
+    /// `REPLICA_NOT_AVAILABLE` if this node has no replica; if it gets one later, it is created there.
+    /// `UNKNOWN_TOPIC_OR_PARTITION` if the partition does not exist.
     pub(crate) fn move_to(&self, name: &TopicPartition, path: &str) -> Result<(), ErrorCode> {
         if self.failed_dirs.iter().any(|failed| failed == Path::new(path)) {
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
@@ -119,7 +120,7 @@ impl Partitions {
         }
     }
 
-    /// Waits until a replica is to move.
+    /// Waits for a pending move.
     pub(crate) async fn next_to_move(&self) -> TopicPartition {
         loop {
             if let Some((name, _)) = self.moves.wanted.lock().first_key_value() {
@@ -139,7 +140,7 @@ impl Partitions {
         self.copy_more(name, &one, &replica).unwrap_or_else(|error| self.fail_move(name, &error))
     }
 
-    /// Puts the copy of a replica in its place. Blocks on the disk.
+    /// Replaces a replica with its copy. Blocks on disk I/O.
     pub(crate) fn complete_move(&self, name: &TopicPartition) -> Step {
         let found = self.moves.wanted.lock().get(name).cloned();
         let Some(Move { to, copy: Some(copy) }) = found else { return Step::Rest(THROTTLE_PAUSE) };
@@ -148,7 +149,7 @@ impl Partitions {
                 self.moves.wanted.lock().remove(name);
                 Step::Done(changes)
             }
-            // Something came between; what was copied is judged again.
+            // The log changed meanwhile, so the copy is checked again.
             Ok(None) => Step::Rest(THROTTLE_PAUSE),
             Err(error) => self.fail_move(name, &error),
         }
@@ -165,20 +166,20 @@ impl Partitions {
         Step::Done(changes)
     }
 
-    /// Removes what was copied of a replica that doesn't move any more.
+    /// Deletes the copy of a cancelled move.
     fn drop_copy(&self, one: Move) {
         let Some(copy) = one.copy else { return };
         copy.log.discard();
         remove_later(self.world.workers, one.to.clone(), copy.log.dir().to_owned(), Duration::ZERO);
     }
 
-    /// Copies some pieces.
+    /// Copies a number of chunks.
     fn copy_more(&self, name: &TopicPartition, one: &Move, replica: &Replica) -> Result<Step, LogError> {
         let copy = match &one.copy {
             Some(copy) if copy.is_of(&replica.partition) => copy.clone(),
             _ => match self.begin_copy(name, one, replica)? {
                 Some(copy) => copy,
-                // Somebody thought better of it meanwhile.
+                // The move was cancelled meanwhile.
                 None => return Ok(Step::Done(Vec::new())),
             },
         };
@@ -189,7 +190,7 @@ impl Partitions {
             }
             match copy_piece(replica.partition.log(), &copy.log)? {
                 0 => {
-                    // What is flushed by now doesn't hold anybody up later.
+                    // Flush now, so that there is less to flush while the role lock is held.
                     copy.log.flush()?;
                     return Ok(Step::Copied);
                 }
@@ -200,7 +201,7 @@ impl Partitions {
         Ok(Step::Rest(Duration::ZERO))
     }
 
-    /// Opens an empty copy, in the place of one that is of no use any more; none if the replica isn't to go there any more.
+    /// Opens an empty copy, replacing an obsolete one. Returns `None` if the move to that directory was cancelled.
     fn begin_copy(
         &self,
         name: &TopicPartition,
@@ -221,7 +222,7 @@ impl Partitions {
         Ok(is_same.then_some(copy))
     }
 
-    /// Lets the copy take the replica's place; what that changes. None if the copy has to go on, or to begin anew.
+    /// Replaces the replica with the copy and returns the changes. Returns `None` if the copy must continue or start over.
     fn put_in_place(&self, to: &Arc<LogDirectory>, copy: &Copy) -> Result<Option<Vec<Change>>, LogError> {
         let closed = self.changing.lock();
         let (partition, source) = (&copy.of, copy.of.log());
@@ -260,7 +261,7 @@ impl Partitions {
         if let Err(error) = self.folders.settle(&replica.folder) {
             tracing::warn!(%partition, %error, "directory fsync failed; a moved replica's old directory may reappear after a crash");
         }
-        // After a crash the checkpoints must not bring back what was deleted from the log's beginning.
+        // After a crash, the checkpoints must not restore records that were deleted from the start of the log.
         self.checkpoint_all();
         let view = self.peer_brokers.view();
         if let Some(topic) = view.topic(topic) {
@@ -270,7 +271,7 @@ impl Partitions {
         Ok(Some(changes))
     }
 
-    /// Gives the folder of a copy the partition's name, for good or not at all.
+    /// Renames a copy's directory to the partition's name, either durably or not at all.
     fn give_name(&self, to: &LogDirectory, copy: &Path, place: &Path) -> Result<(), LogError> {
         let failed = |source| LogError::Io { action: "renaming", path: copy.to_owned(), source };
         self.world.disk.rename(copy, place).map_err(failed)?;
@@ -283,7 +284,7 @@ impl Partitions {
 }
 
 impl Copy {
-    /// Whether it is still a beginning of this replica's log.
+    /// Whether the copy is still a prefix of this replica's log.
     fn is_of(&self, partition: &Arc<Partition>) -> bool {
         let log = partition.log();
         Arc::ptr_eq(&self.of, partition)
@@ -292,7 +293,7 @@ impl Copy {
     }
 }
 
-/// Copies what follows the copy's end, as it lies there; how many bytes that was.
+/// Copies the next batches unchanged, and returns the number of bytes.
 fn copy_piece(source: &Log, copy: &Log) -> Result<usize, LogError> {
     let limits = ReadLimits { max_bytes: PIECE_BYTES, at_least_one: true, until: i64::MAX };
     let data = source.read(copy.log_end_offset(), limits)?.into_bytes();
@@ -307,7 +308,7 @@ fn copy_piece(source: &Log, copy: &Log) -> Result<usize, LogError> {
     let until = batches.last().map_or(first, |batch| batch.header().next_offset());
     copy.add_writers(source.writers_for(copy.log_end_offset(), until, copy.latest_epoch().unwrap_or(-1)));
     copy.append_with_offsets(&batches)?;
-    // Or the copy would keep every transaction in mind as one whose marker isn't committed.
+    // Otherwise the copy would track every transaction as one whose marker is uncommitted.
     copy.advance_high_watermark(source.high_watermark());
     Ok(size)
 }

@@ -14,7 +14,7 @@ const STEP_BYTES: u64 = 4 << 20;
 const STEP_BYTES_MIN: u64 = 64 << 10;
 /// The first pass starts this long after the broker, unless `log.scrub.interval.ms` is shorter.
 const FIRST_PASS_MS: i64 = 5 * 60_000;
-/// The pause after verifying records that a follower has asked for twice. Throttled followers do that all the time.
+/// The pause after verifying records that a follower has fetched twice. Throttled followers do that all the time.
 const SUSPECT_PAUSE: Duration = Duration::from_secs(1);
 
 impl Partitions {

@@ -1,8 +1,8 @@
-//! A topic's effective settings as its logs take them.
+//! Converts a topic's effective settings to a log configuration.
 use controller::config::{BrokerConfig, CleanupPolicy, TimestampType, TopicCompression, TopicConfig};
 use log::{Codec, Compression, LogConfig, Retention};
 
-/// The settings of a topic's logs on this broker. Sizes that a row of the settings cannot make negative are taken as they are.
+/// The configuration of a topic's logs on this broker. Sizes whose setting cannot be negative are converted without a check.
 pub(crate) fn log_config(topic: &TopicConfig, broker: &BrokerConfig) -> LogConfig {
     let CleanupPolicy { delete, compact } = topic.cleanup_policy;
     LogConfig {
@@ -48,7 +48,7 @@ fn compression(topic: TopicCompression) -> Option<Compression> {
     match topic {
         TopicCompression::Producer => None,
         TopicCompression::Uncompressed => Some(Compression::NONE),
-        // -1 leaves the level to the library.
+        // -1 selects the library's default level.
         TopicCompression::Gzip(-1) => Some(Compression::new(Codec::Gzip)),
         TopicCompression::Gzip(level) => with(Codec::Gzip, level),
         TopicCompression::Snappy => Some(Compression::new(Codec::Snappy)),

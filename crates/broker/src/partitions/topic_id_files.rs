@@ -9,12 +9,12 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Behind each mark.
+/// The pause after each topic ID file.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How many lots have a mark under way, or pause behind one.
+/// The maximum number of groups that are writing a file or pausing after one.
 const CONCURRENT_GROUPS_MAX: usize = 8;
 
-/// The turns of all lots.
+/// Limits the number of concurrent groups.
 pub(super) struct Marks(Arc<Semaphore>);
 
 impl Marks {
@@ -22,11 +22,11 @@ impl Marks {
         Marks(Arc::new(Semaphore::new(CONCURRENT_GROUPS_MAX)))
     }
 
-    /// Marks a lot of partitions one after another, without blocking the runtime.
+    /// Writes the topic ID files of a group of partitions sequentially, without blocking the runtime.
     pub(super) fn make_later(&self, workers: Workers, lot: impl Iterator<Item = Arc<Partition>>) {
-        // A partition that is deleted meanwhile isn't kept for its mark.
+        // Weak references, so that a deleted partition is not kept alive for its file.
         let lot = lot.map(|partition| Arc::downgrade(&partition)).collect();
-        // Without a runtime nothing goes on in the background.
+        // Without a runtime there is no background work.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             drop(runtime.spawn(mark_all(workers, self.0.clone(), lot)));
         }
@@ -40,7 +40,7 @@ async fn mark_all(workers: Workers, turns: Arc<Semaphore>, lot: Vec<Weak<Partiti
             continue;
         };
         let mark = move || {
-            // A disk that fails takes the log offline.
+            // A disk failure takes the log offline.
             if let Err(error) = partition.log().mark_folder() {
                 tracing::debug!(%partition, %error, "cannot write the topic ID to a partition directory");
             }

@@ -4,12 +4,13 @@
 //! would never get a response from a slow leader. Each missed response therefore doubles the timeout, and a
 //! leader that is known to be slow keeps the longer one.
 
-/// The least patience: longer than a busy disk usually takes, far shorter than the system takes to repeat what a cut swallowed.
+/// The minimum timeout beyond the fetch wait. It exceeds the usual delay of a busy disk, and is far shorter than TCP's
+/// retransmission after a partition.
 const BEYOND_MS_MIN: u64 = 2_000;
-/// How much longer the next answer may take than the last one did.
+/// The factor by which a response may be slower than the previous one.
 const MARGIN: u64 = 4;
 
-/// What one leader is given.
+/// The adaptive fetch timeout for one leader.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct FetchTimeout {
     beyond_ms: u64,
@@ -22,18 +23,18 @@ impl Default for FetchTimeout {
 }
 
 impl FetchTimeout {
-    /// How long the answer to a fetch may take, `replica.socket.timeout.ms` at most, as long as the fetch itself doesn't wait longer.
+    /// The timeout of a fetch. It is at most `replica.socket.timeout.ms`, unless the fetch's own wait is longer.
     pub(super) fn limit_ms(self, wait_ms: u64, socket_timeout_ms: u64) -> u64 {
         wait_ms + self.beyond_ms.min(socket_timeout_ms.saturating_sub(wait_ms)).max(1)
     }
 
-    /// An answer came, so long after its fetch.
+    /// Records a response and its latency.
     pub(super) fn answered(&mut self, took_ms: u64, wait_ms: u64) {
         let beyond_ms = took_ms.saturating_sub(wait_ms);
         self.beyond_ms = (self.beyond_ms / 2).max(beyond_ms.saturating_mul(MARGIN)).max(BEYOND_MS_MIN);
     }
 
-    /// No answer came in time.
+    /// Records a timeout.
     pub(super) fn missed(&mut self, socket_timeout_ms: u64) {
         self.beyond_ms = self.beyond_ms.saturating_mul(2).min(socket_timeout_ms.max(BEYOND_MS_MIN));
     }
@@ -44,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_silent_leader_is_given_up_soon_and_a_slow_one_heard_in_the_end() {
+    fn an_unresponsive_leader_times_out_soon_and_a_slow_one_eventually_gets_through() {
         let mut time_limit = FetchTimeout::default();
         assert_eq!(time_limit.limit_ms(500, 30_000), 2_500);
         let needs_ms = 9_000;
@@ -65,7 +66,7 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_is_that_of_the_settings() {
+    fn the_timeout_is_capped_by_the_settings() {
         let mut time_limit = FetchTimeout::default();
         for _ in 0..100 {
             time_limit.missed(30_000);

@@ -1,11 +1,12 @@
-//! One conversation with one leader: a long poll over all partitions that this fetcher follows, one after another.
+//! A replica fetcher: long-polls one leader for all partitions that are assigned to the fetcher.
 //!
-//! Usually one request is under way. When partitions are added or may be asked for again while it waits, a second one is sent in
-//! the fetcher's other lane; the leader then answers the first at once. Answers are taken in the order of the requests. Memory is
-//! bounded by `replica.fetch.response.max.bytes` per request under way. A leader that can't be reached, and a partition that it
-//! refuses, are asked again after a pause that doubles up to `replica.fetch.backoff.ms`; a new role of the partition ends the pause. A leader
-//! that isn't at the first place where it may be is looked for at the next one.
-//! Throttled partitions pause, too. Until a leader that failed has answered again, it is asked for a few partitions only.
+//! Usually one request is in flight. If partitions are added or become fetchable again while it waits, a second request is sent
+//! on the fetcher's other lane, and the leader completes the first immediately. Responses are processed in request order. Memory
+//! is bounded by `replica.fetch.response.max.bytes` per in-flight request.
+//!
+//! An unreachable leader and a partition with an error are retried after a backoff that doubles up to `replica.fetch.backoff.ms`.
+//! A new role for the partition ends the backoff. If the leader is not at its first address, the next one is tried. Throttled
+//! partitions also pause. Until a failed leader responds again, only a few partitions are requested from it.
 //!
 //! Throttled replicas have a second fetch loop with its own session and connections, so that their large responses do not delay
 //! the in-sync replicas. Invariant: a partition is in one loop. Within a leader epoch it changes loops only between two requests,
@@ -33,17 +34,17 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-/// The version of Fetch that brokers speak with each other.
+/// The version of Fetch used between brokers.
 const FETCH_VERSION: i16 = 17;
-/// The first pause after a failure.
+/// The initial backoff after a failure.
 const PAUSE_MIN_MS: u64 = 20;
 /// The same if the leader has not applied its new epoch yet. That takes about a millisecond for a few partitions, and producers wait meanwhile.
 const NEW_LEADER_PAUSE_MS: u64 = 1;
-/// How often in a row a node may lead nothing that it is asked for until it is taken for another one than the leader. A leader that has yet to
-/// hear of its election says the same for a moment.
+/// After this many consecutive responses in which a node leads none of the requested partitions, it is assumed not to be the
+/// leader. A leader that has not yet learned of its election responds like that briefly.
 const REFUSALS_MAX: u32 = 5;
-/// For how many partitions a leader is asked that didn't answer: to name tens of thousands again and again would keep this node from following
-/// their new leaders.
+/// The number of partitions requested from an unresponsive leader. Listing tens of thousands repeatedly would delay this node in
+/// following their new leaders.
 const PROBED_MAX: usize = 100;
 /// The longest pause of a throttled partition, so that a change of the limit takes effect soon.
 const THROTTLED_PAUSE_MS: u64 = 100;
@@ -57,7 +58,7 @@ const FULL_DISK_BYTES: i32 = 4096;
 /// How long the request that closes a session may occupy its connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A running fetcher; dropping it ends the conversation.
+/// A running fetcher. Dropping it stops its fetch loops.
 pub(crate) struct Fetcher {
     loops: Arc<Loops>,
     tasks: [JoinHandle<()>; 2],
@@ -90,16 +91,16 @@ impl Loops {
 #[derive(Default)]
 struct Shared {
     state: Mutex<State>,
-    /// Something should be said to the leader without waiting for its answer.
+    /// Signals that a request should be sent without waiting for the pending response.
     urgent: Notify,
 }
 
 #[derive(Default)]
 struct State {
     followed: BTreeMap<Key, Followed>,
-    /// Partitions that may have to be asked for differently than before.
+    /// Partitions whose fetch parameters may have changed.
     touched: BTreeSet<Key>,
-    /// Partitions that pause, by the time at which that ends.
+    /// Paused partitions, by the time at which they resume.
     pausing: BTreeSet<(u64, Key)>,
     /// Whether partitions were added since the last request.
     is_urgent: bool,
@@ -109,9 +110,9 @@ struct State {
 struct Followed {
     partition: Arc<Partition>,
     leader_epoch: i32,
-    /// Failures in a row.
+    /// The number of consecutive failures.
     failures: u32,
-    /// When it may be asked for again, if it failed.
+    /// When it may be fetched again after a failure.
     resume_ms: Option<u64>,
     /// The high watermark in the last throttled response.
     leader_high_watermark: i64,
@@ -188,7 +189,7 @@ fn move_fetch_bytes(view: &ClusterView) -> i32 {
 }
 
 impl Fetcher {
-    /// Starts a conversation with a leader; there is nothing to say yet.
+    /// Starts a fetcher for a leader, initially without partitions.
     pub(crate) fn start(leader: i32, number: u16, peer_brokers: Arc<PeerBrokers>, peers: Peers) -> Fetcher {
         let loops = Arc::new(Loops::default());
         let tasks = [false, true].map(|is_throttled| {
@@ -214,7 +215,7 @@ impl Fetcher {
         Fetcher { loops, tasks }
     }
 
-    /// Follows a partition from now on, in an epoch of the leader.
+    /// Starts fetching a partition in a leader epoch.
     pub(crate) fn put(&self, key: Key, partition: Arc<Partition>, leader_epoch: i32) {
         let is_throttled = partition.copy_throttle().is_some();
         let (target, other) = (self.loops.get(is_throttled), self.loops.get(!is_throttled));
@@ -246,7 +247,7 @@ impl Shared {
     fn put(&self, key: Key, partition: Arc<Partition>, leader_epoch: i32) {
         let mut state = self.state.lock();
         let before = state.followed.get(&key);
-        // A replica that has moved to another folder is another one, in the same epoch.
+        // A replica that moved to another log directory is a different object in the same epoch.
         let is_same = |before: &Followed| {
             before.leader_epoch == leader_epoch
                 && before.resume_ms.is_none()
@@ -295,16 +296,16 @@ impl Drop for Fetcher {
     }
 }
 
-/// A request under way.
+/// An in-flight request.
 struct UnderWay {
     calling: PendingCall,
     replaced: Replaced,
     sent_ms: u64,
-    /// How long the leader may wait for records before it answers.
+    /// How long the leader may wait for records before it responds.
     wait_ms: u64,
 }
 
-/// What the fetcher's task owns.
+/// The state owned by the fetcher's task.
 struct FetchLoop {
     leader: i32,
     first_lane: u16,
@@ -316,19 +317,19 @@ struct FetchLoop {
     under_way: VecDeque<UnderWay>,
     /// Whether the last request went through the second lane.
     in_second_lane: bool,
-    /// Failures of the whole conversation in a row.
+    /// The number of consecutive failures of whole requests.
     failures: u32,
-    /// How many places were called in vain: the next one is the leader's in this turn.
+    /// The number of addresses that have failed, which selects the leader's address to try next.
     place: usize,
     /// Where the present session was opened. The view has no address for a leader whose registration has ended.
     last_address: Option<Address>,
-    /// Answers in a row of a node that leads nothing that it was asked for.
+    /// The number of consecutive responses in which the node led none of the requested partitions.
     refusals: u32,
     time_limit: FetchTimeout,
     write_behind: WriteBehind,
 }
 
-/// Why a conversation begins anew.
+/// Why a fetch loop restarts its session.
 #[derive(Debug, thiserror::Error)]
 enum Interruption {
     #[error(transparent)]
@@ -344,7 +345,7 @@ impl Interruption {
         matches!(self, Interruption::Call(CallError::Closed(_) | CallError::Refused(_)))
     }
 
-    /// Whether the leader may be at another place.
+    /// Whether the leader may be at another address.
     fn is_of_a_place(&self) -> bool {
         !matches!(self, Interruption::Call(CallError::Closed(_) | CallError::Busy(_)))
     }
@@ -376,7 +377,7 @@ impl FetchLoop {
         state.is_urgent || state.pausing.first().is_some_and(|(at, _)| *at <= now)
     }
 
-    /// Waits for the first answer; `None` if there is a reason to speak before that.
+    /// Waits for the oldest response. Returns `None` if another request should be sent first.
     async fn next_answer(&mut self) -> Option<Result<Response, CallError>> {
         let listens =
             self.under_way.is_empty() || (self.under_way.len() == 1 && self.session.is_established());
@@ -403,7 +404,7 @@ impl FetchLoop {
         }
     }
 
-    /// Sends the next request, if there is anything to fetch and somebody to ask.
+    /// Sends the next request, if there is anything to fetch and the leader has an address.
     fn say(&mut self) {
         let view = self.peer_brokers.view();
         let wanted = self.wanted(&view);
@@ -495,7 +496,7 @@ impl FetchLoop {
         blocking(|| named.filter_map(sample).collect())
     }
 
-    /// The oldest request has ended: learns from it how long the next ones may take.
+    /// Adapts the fetch timeout after the oldest request has ended.
     fn note_time(&mut self, error: Option<&CallError>) {
         let Some(ended) = self.under_way.pop_front() else { return };
         match error {
@@ -511,7 +512,7 @@ impl FetchLoop {
         }
     }
 
-    /// How the partitions that may have changed are to be asked for.
+    /// The fetch parameters of the partitions that may have changed.
     fn wanted(&self, view: &ClusterView) -> BTreeMap<Key, Option<SessionPartition>> {
         let max_bytes = view.broker_config.replication.fetch_max_bytes;
         let now = self.peer_brokers.now_ms();
@@ -530,7 +531,7 @@ impl FetchLoop {
             && let Some(key) = state.touched.pop_first()
         {
             let throttle = state.hold_back(key, now, &self.peer_brokers);
-            // A replica whose disk failed, or whose role has changed since, asks for nothing.
+            // A replica whose disk has failed or whose role has changed is not fetched.
             let follows = |followed: &&Followed| {
                 followed.resume_ms.is_none()
                     && followed.partition.upstream().map(|upstream| upstream.leader_epoch)
@@ -560,7 +561,7 @@ impl FetchLoop {
         wanted
     }
 
-    /// Takes the answer to the oldest request under way.
+    /// Handles the response to the oldest in-flight request.
     fn take_answer(&mut self, answer: Result<Response, CallError>) -> Result<(), Interruption> {
         let Response::Fetch(response) = answer? else { return Err(Interruption::NoFetch) };
         if response.error_code != ErrorCode::NONE {
@@ -581,14 +582,15 @@ impl FetchLoop {
             return Ok(());
         }
         if response.session_id == 0 {
-            // Nothing is kept for us, so everything has to be said each time.
+            // The leader keeps no session, so every request must list all partitions.
             self.touch_all();
         }
         self.session.answered(response.session_id);
         Ok(())
     }
 
-    /// Whether an answer is none of the leader's: another node may be where it was, or its name may mean this very node here.
+    /// Whether a response is not from the leader. Another node may have taken its address, or its host name may resolve to this
+    /// node.
     fn is_of_another_node(&mut self, response: &FetchResponse) -> bool {
         let is_foreign = |data: &PartitionData| {
             matches!(
@@ -634,7 +636,7 @@ impl FetchLoop {
                 let followed = {
                     let mut state = self.shared().state.lock();
                     let followed = state.followed.get_mut(&key);
-                    // What was asked for in another epoch, or before a pause, counts no more.
+                    // Ignore data that was requested in another epoch or before a pause.
                     let followed = followed.filter(|followed| {
                         followed.leader_epoch == asked.leader_epoch && followed.resume_ms.is_none()
                     });
@@ -701,18 +703,18 @@ impl FetchLoop {
         state.touched.extend(all);
     }
 
-    /// Forgets what was said, so that everything is said once more.
+    /// Resets the session, so that the next request lists all partitions.
     fn begin_anew(&mut self) {
         self.under_way.clear();
         match self.failures {
             0 => self.touch_all(),
-            // The others were touched with the first failure, and still are.
+            // The other partitions were marked at the first failure, and still are.
             _ => self.shared().state.lock().touched.extend(self.session.keys()),
         }
         self.session.restart();
     }
 
-    /// The conversation broke: it begins anew after a pause.
+    /// Restarts the session after a failure and a backoff.
     async fn recover(&mut self, reason: &Interruption) {
         self.begin_anew();
         if self.failures == 0 {
@@ -738,7 +740,7 @@ impl FetchLoop {
         }
         self.failures = self.failures.saturating_add(1);
         tokio::time::sleep(Duration::from_millis(PAUSE_MIN_MS)).await;
-        // A partition that is given to this fetcher meanwhile may mean that the leader is back.
+        // A partition that is added meanwhile may mean that the leader is back.
         let rest = Duration::from_millis(pause.saturating_sub(PAUSE_MIN_MS));
         let _early = tokio::time::timeout(rest, self.shared().urgent.notified()).await;
     }
@@ -754,7 +756,7 @@ fn socket_timeout_ms(view: &ClusterView) -> u64 {
     u64::from(view.broker_config.replication.socket_timeout_ms.max(0).unsigned_abs())
 }
 
-/// The pause after a number of failures in a row.
+/// The backoff after a number of consecutive failures.
 fn pause_ms(first_ms: u64, failures: u32, backoff_ms: i32) -> u64 {
     let most = u64::from(backoff_ms.max(1).unsigned_abs());
     (first_ms << failures.min(16)).min(most)

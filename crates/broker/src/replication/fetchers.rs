@@ -1,6 +1,7 @@
-//! Who fetches what: each leader that this node follows has up to `num.replica.fetchers` fetchers, and each followed partition one.
+//! Assigns followed partitions to fetchers. Each leader has up to `num.replica.fetchers` fetchers.
 //!
-//! Invariant: a partition is with at most one fetcher, the one of its present leader; it is given away before another gets it.
+//! Invariant: a partition belongs to at most one fetcher, that of its current leader. It is removed from one before it is added
+//! to another.
 use super::fetcher::Fetcher;
 use super::peer_brokers::PeerBrokers;
 use super::session::Key;
@@ -35,7 +36,7 @@ impl Fetchers {
         Fetchers { peer_brokers, peers, inner: Mutex::new(Inner::default()) }
     }
 
-    /// A partition's role has changed: it goes to the fetcher of its leader, or to none.
+    /// Assigns a partition whose role has changed to its leader's fetcher, or to none.
     pub(crate) fn place(&self, partition: &Arc<Partition>) {
         let key = (partition.topic_id(), partition.index());
         let mut inner = self.inner.lock();
@@ -79,11 +80,11 @@ impl Fetchers {
         let count = configured.min(u32::from(FETCHERS_MAX));
         let (high, low) = topic_id.as_u64_pair();
         let spread = (high ^ low).wrapping_add(u64::from(index.unsigned_abs()));
-        // Smaller than `count`, which fits.
+        // The remainder is less than `count`, so it fits.
         (spread % u64::from(count)) as u16
     }
 
-    /// Ends all fetching for good: this node is about to stop and must not become in sync again.
+    /// Stops all fetching permanently, because this node is shutting down and must not rejoin an ISR.
     pub(crate) fn stop(&self) {
         let mut inner = self.inner.lock();
         inner.stopped = true;

@@ -1,7 +1,7 @@
-//! Changes of in-sync replicas on their way from the leaders of this node to whoever keeps them.
+//! Sends the ISR changes of this node's leaders to the ISR store.
 //!
-//! Proposals that come together travel together. Each partition hears the outcome of its own; what nobody knows the outcome of is
-//! tried again. Invariant: one request at a time, so that a partition's attempts never overtake each other.
+//! Concurrent proposals are batched. Each partition receives its own outcome, and a change with an unknown outcome is retried.
+//! Invariant: one request is in flight at a time, so that a partition's attempts are never reordered.
 use crate::partitions::Partitions;
 use controller::layout::OfflineReplicas;
 use controller::{IsrChange, IsrError, ReplicaLog};
@@ -10,18 +10,19 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The outcomes, in the order of the changes: the new partition epoch, or why not.
+/// The outcomes, in the order of the changes: the new partition epoch or an error.
 pub type AlteredIsr<'a> = Pin<Box<dyn Future<Output = Vec<Result<i32, IsrError>>> + Send + 'a>>;
 
 /// The log reports that must be sent again.
 pub type UnreportedLogs<'a> = Pin<Box<dyn Future<Output = Vec<ReplicaLog>> + Send + 'a>>;
 
-/// Who keeps the in-sync replicas: the controller's znodes.
+/// The store for ISRs, which is the controller's znodes.
 pub trait InSyncReplicas: Send + Sync + 'static {
-    /// Changes the in-sync replicas of partitions that this broker leads, or takes it out of them, by compare-and-set on the partition epoch.
+    /// Changes the ISR of partitions that this broker leads, or removes it from an ISR, by compare-and-set on the partition
+    /// epoch.
     fn alter(&self, changes: Vec<IsrChange>) -> AlteredIsr<'_>;
 
-    /// Takes note of all replicas that this broker can't serve, in place of those that it named before.
+    /// Records all offline replicas of this broker, replacing the previous report.
     fn report_offline(&self, replicas: OfflineReplicas);
 
     /// Reports all replicas of this broker that have no space for new records.
@@ -31,15 +32,15 @@ pub trait InSyncReplicas: Send + Sync + 'static {
     fn report_logs(&self, logs: Vec<ReplicaLog>) -> UnreportedLogs<'_>;
 }
 
-/// The most changes of one request.
+/// The maximum number of changes per request.
 const CHANGES_MAX: usize = 1_000;
-/// How long to wait before changes of unknown outcome are tried again, at first and at most.
+/// The initial and maximum backoff before changes with an unknown outcome are retried.
 const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
-/// The least time between two looks for replicas that lag.
+/// The minimum interval between checks for lagging replicas.
 const LAG_CHECK_MS_MIN: u64 = 10;
 
-/// Carries proposals until the future is dropped.
+/// Sends proposals until the future is dropped.
 pub(crate) async fn carry_proposals(partitions: Arc<Partitions>, keeper: Arc<dyn InSyncReplicas>) {
     let peer_brokers = partitions.peer_brokers().clone();
     let mut pause = RETRY_MIN;
@@ -70,10 +71,11 @@ pub(crate) async fn carry_proposals(partitions: Arc<Partitions>, keeper: Arc<dyn
             for (partition, change) in proposals {
                 let outcome = outcomes.next().unwrap_or(Err(IsrError::Unavailable));
                 uncertain |= outcome == Err(IsrError::Unavailable);
-                // What could not be opened is asked about again with the next look for replicas that lag.
+                // A change for a partition that could not be opened is retried at the next lag check.
                 if let Some(partition) = partition {
                     partition.note_outcome(&change, outcome);
-                    // Nothing is committed until the ELR is empty, and a conflict with a registration brings no new state that would ask again.
+                    // Nothing is committed until the ELR is empty, and a conflict with a registration produces no new state that
+                    // would trigger a retry.
                     uncertain |= outcome == Err(IsrError::Conflict) && partition.propose_empty_elr();
                 }
             }
@@ -88,7 +90,7 @@ pub(crate) async fn carry_proposals(partitions: Arc<Partitions>, keeper: Arc<dyn
     }
 }
 
-/// Looks for replicas that lag, twice per `replica.lag.time.max.ms`, until the future is dropped.
+/// Checks for lagging replicas twice per `replica.lag.time.max.ms`, until the future is dropped.
 pub(crate) async fn watch_lag(partitions: Arc<Partitions>) {
     loop {
         let interval = (partitions.peer_brokers().lag_max_ms() / 2).max(LAG_CHECK_MS_MIN);

@@ -18,20 +18,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::Notify;
 
-/// The end of the class name that stands for choosing replicas by rack, whatever package it is in.
+/// The class name suffix that selects rack-aware replica selection, in any package.
 const RACK_AWARE_SELECTOR: &str = "RackAwareReplicaSelector";
 
-/// The keys that say at which of their listeners brokers call each other.
+/// The keys that select the inter-broker listener.
 const CHOOSE_LISTENER: [&str; 2] = ["inter.broker.listener.name", "security.inter.broker.protocol"];
-/// For how long a broker that closed its connections, or refused one, is taken for gone at most. Clients ask again by then, and the
-/// controller has moved what it led; after that the picture alone counts.
+/// The maximum time for which a broker that closed or refused connections is presumed dead. By then clients have retried and the
+/// controller has moved its leaderships. After that, only the cluster view counts.
 const GONE_MS: u64 = 1_000;
-/// For how long clients are still told where a broker was that is registered no more. librdkafka (2.x) forgets a broker that metadata doesn't
-/// name, and in doing so undoes the move of its partitions that the same answer tells, until it asks again a second later. What it had asked the
-/// broker itself it asks others only once it has forgotten it, so that the next answers should not name the broker any more.
+/// How long metadata still lists a broker after it has deregistered. librdkafka (2.x) forgets a broker that metadata omits, and
+/// in doing so discards the leader changes in the same response until its next refresh a second later. But it redirects its
+/// requests to that broker only after it has forgotten it, so later responses should omit the broker.
 const DEPARTED_MS: u64 = 500;
 
-/// A partition by topic name and number.
+/// A partition by topic name and index.
 pub(crate) type PartitionName = (Arc<str>, i32);
 
 /// The other brokers, as this node's partitions see them.
@@ -40,24 +40,24 @@ pub struct PeerBrokers {
     /// Identifies this process as the leader that appended a record. Random, and never 0.
     pub(crate) writer_id: i64,
     clock: Arc<dyn Clock>,
-    /// Where this node's own files say that others are.
+    /// The addresses of other nodes in the local configuration.
     places: BTreeMap<i32, Address>,
     view: ArcSwap<ClusterView>,
-    /// Whether consumers are sent to replicas of their own rack (KIP-392), by the newest picture.
+    /// Whether consumers are directed to replicas in their rack (KIP-392), according to the latest view.
     selects_by_rack: AtomicBool,
-    /// Partitions whose proposals wait to be carried out; each is in it at most once.
+    /// The partitions with a proposal to send.
     proposing: Mutex<BTreeSet<PartitionName>>,
     proposed: Notify,
     /// When each broker last fetched from this node.
     fetched: Mutex<BTreeMap<i32, u64>>,
-    /// When each broker that does not answer closed the connection, or refused one.
+    /// When each unresponsive broker closed or refused a connection.
     gone: Mutex<BTreeMap<i32, u64>>,
-    /// The brokers that the last pictures showed and the newest doesn't, with the time when that was seen.
+    /// The brokers that recent views listed and the latest does not, with the time of their removal.
     departed: Mutex<BTreeMap<i32, (Arc<BrokerView>, u64)>>,
     /// What this node may send to replicas that are not in sync, and what it may copy as one, by [`ThrottleKind`].
     sending: [Throttle; 2],
     copying: [Throttle; 2],
-    /// Topic, partition and offset of records that a follower has asked for twice; the scrub verifies them first.
+    /// The topic, partition and offset of records that a follower has fetched twice. The scrub verifies them first.
     pub(crate) suspect_offsets: Queue<(Arc<str>, i32, i64)>,
     /// Signalled when a follower has truncated flushed records, so that the checkpoints claim too much.
     pub(crate) recovery_point_lowered: Notify,
@@ -92,7 +92,7 @@ impl PeerBrokers {
         })
     }
 
-    /// A newer picture.
+    /// Installs a newer cluster view.
     pub(crate) fn show(&self, view: Arc<ClusterView>) {
         let selects = match view.broker_config.value("replica.selector.class") {
             Some(ConfigValue::String(class)) => class.ends_with(RACK_AWARE_SELECTOR),
@@ -124,13 +124,14 @@ impl PeerBrokers {
         recent.map(|(broker, _)| broker.clone()).collect()
     }
 
-    /// The newest picture.
+    /// The latest cluster view.
     pub(crate) fn view(&self) -> Arc<ClusterView> {
         self.view.load_full()
     }
 
-    /// Where to call another broker, the likeliest place first. What this node's own files say counts more than what the broker says of itself,
-    /// which may be a name that means nothing here. Whoever chose a listener for brokers wants them to be called there.
+    /// The addresses of another broker, most likely first. The local configuration takes precedence over the broker's advertised
+    /// address, whose host name may not resolve here. If an inter-broker listener is configured explicitly, its advertised
+    /// address comes first instead.
     pub fn places_of(&self, id: i32) -> Vec<Address> {
         let view = self.view.load();
         let Some(broker) = view.brokers.get(&id) else { return Vec::new() };
@@ -158,7 +159,7 @@ impl PeerBrokers {
         self.view.load().broker_config.replication.lag_time_max_ms.max(0).unsigned_abs()
     }
 
-    /// A broker fetches. What it does not name it has as it had it before, which is how idle partitions cost nothing.
+    /// Records a fetch from a broker. Partitions that it omits keep their position, so idle partitions cost nothing.
     pub(crate) fn note_fetch(&self, id: i32, now_ms: u64) {
         self.fetched.lock().insert(id, now_ms);
     }
@@ -184,22 +185,22 @@ impl PeerBrokers {
         self.fetched.lock().get(&id).copied()
     }
 
-    /// A broker that answered closed its connection, or refuses a new one.
+    /// Records that a previously responsive broker closed or refused a connection.
     pub(crate) fn note_gone(&self, id: i32) {
         self.gone.lock().insert(id, self.now_ms());
     }
 
-    /// A broker answers again.
+    /// Records that a broker responds again.
     pub(crate) fn note_back(&self, id: i32) {
         self.gone.lock().remove(&id);
     }
 
-    /// Whether a broker has just gone: its process ended or ends, though the picture may still show it.
+    /// Whether a broker's process has just exited or is exiting, although the view may still list it.
     pub(crate) fn has_just_gone(&self, id: i32) -> bool {
         self.gone.lock().get(&id).is_some_and(|since| self.is_just_now(*since))
     }
 
-    /// Whether any broker has just gone.
+    /// Whether any broker's process has just exited.
     pub(crate) fn misses_another(&self) -> bool {
         self.gone.lock().values().any(|since| self.is_just_now(*since))
     }
@@ -218,7 +219,7 @@ impl PeerBrokers {
         self.sending[kind as usize].is_exhausted(rate, self.now_ms())
     }
 
-    /// Throttled bytes were sent.
+    /// Records throttled bytes that were sent.
     pub(crate) fn note_sent(&self, kind: ThrottleKind, bytes: usize) {
         self.sending[kind as usize].record(bytes);
     }
@@ -234,7 +235,7 @@ impl PeerBrokers {
         self.copying[kind as usize].wait_ms(rate, burst_ms, self.now_ms())
     }
 
-    /// Throttled bytes were copied.
+    /// Records throttled bytes that were fetched.
     pub(crate) fn note_copied(&self, kind: ThrottleKind, bytes: usize) {
         self.copying[kind as usize].record(bytes);
     }
@@ -248,15 +249,15 @@ impl PeerBrokers {
         self.view.load().brokers.get(&id).map(|broker| broker.epoch)
     }
 
-    /// Whether a follower may become in sync: it is alive and fetches as the incarnation that is registered (KIP-841).
+    /// Whether a follower may join the ISR: it is alive and fetches with its registered broker epoch (KIP-841).
     pub(crate) fn may_join(&self, id: i32, follower: &FollowerState) -> bool {
         let view = self.view.load();
         let registered = view.brokers.get(&id).map(|broker| broker.epoch);
         matches!((registered, follower.broker_epoch), (Some(registered), Some(epoch)) if epoch == -1 || epoch == registered)
     }
 
-    /// Refuses a replica that has registered again since it sent its fetch (Kafka's `Replica.updateFetchStateOrThrow`). One that is
-    /// newer than the picture is let through; it can't become in sync before the picture shows it.
+    /// Rejects a replica that has re-registered since it sent its fetch (Kafka's `Replica.updateFetchStateOrThrow`). An epoch
+    /// newer than the view's is accepted, but that replica cannot join the ISR until the view has caught up.
     pub(crate) fn check_epoch(&self, replica: Replica) -> Result<(), ErrorCode> {
         let view = self.view.load();
         match view.brokers.get(&replica.id) {
@@ -267,24 +268,24 @@ impl PeerBrokers {
         }
     }
 
-    /// Whether consumers are sent to replicas of their own rack (KIP-392).
+    /// Whether consumers are directed to replicas in their rack (KIP-392).
     pub(crate) fn selects_by_rack(&self) -> bool {
         self.selects_by_rack.load(Ordering::Relaxed)
     }
 
-    /// A live broker's rack.
+    /// Whether a live broker is in this rack.
     pub(crate) fn rack_is(&self, id: i32, rack: &str) -> bool {
         let view = self.view.load();
         view.brokers.get(&id).is_some_and(|broker| broker.rack.as_deref() == Some(rack))
     }
 
-    /// A partition has something to propose.
+    /// Queues a partition that has a proposal.
     pub(crate) fn propose(&self, partition: PartitionName) {
         self.proposing.lock().insert(partition);
         self.proposed.notify_one();
     }
 
-    /// Waits until partitions have something to propose, and takes them.
+    /// Waits until partitions have proposals, and takes them.
     pub(crate) async fn proposing(&self) -> BTreeSet<PartitionName> {
         loop {
             let all = std::mem::take(&mut *self.proposing.lock());

@@ -8,7 +8,7 @@ use log::Batch;
 use log::batch::ParseFault;
 use log::header::HeaderFault;
 
-/// Takes what came for one partition; why not, if it has to be asked for again after a pause.
+/// Processes the fetched data of one partition. An error means that it must be retried after a backoff.
 pub(super) fn take_data(
     partition: &Partition,
     asked: SessionPartition,
@@ -48,7 +48,7 @@ pub(super) fn take_data(
             let restarted =
                 partition.restart_within(epoch, asked.offset, data.log_start_offset, diverging_end);
             match restarted.transpose() {
-                // Nothing moved, so the same question would bring the same answer.
+                // The log did not change, so the same fetch would get the same response.
                 Ok(Some(end)) if end == asked.offset => {
                     return Err(format!("offset {end} is out of the leader's range"));
                 }
@@ -71,7 +71,7 @@ pub(super) fn take_data(
     })
 }
 
-/// The whole batches of an answer, whose last one may be cut off.
+/// The complete batches of a response, whose last batch may be truncated.
 fn whole_batches(bytes: bytes::Bytes, leader_epoch: i32) -> Result<Vec<Batch>, String> {
     let mut batches = Vec::new();
     for batch in Batch::iter(bytes) {

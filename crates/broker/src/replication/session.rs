@@ -1,16 +1,16 @@
-//! The follower's half of a fetch session (KIP-227): what the leader was told, so that only what changed is said again.
+//! The follower's side of a fetch session (KIP-227). It tracks what the leader has cached, so that only changes are sent.
 //!
-//! Invariants: the leader's session holds exactly `known`, unless a request was lost, after which the session begins anew; up to two
-//! requests are under way, the second only to make the leader answer the first at once, and for each the positions are known that
-//! it was answered by.
+//! Invariants: the leader's session contains exactly `known`, unless a request was lost, after which the session restarts. At
+//! most two requests are in flight, the second only to make the leader complete the first immediately. For each, the fetch
+//! positions that its response refers to are known.
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// A partition by topic id and number.
+/// A partition by topic ID and index.
 pub(crate) type Key = (Uuid, i32);
 
-/// What the leader is asked for, for one partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SessionPartition {
     pub(crate) leader_epoch: i32,
@@ -31,14 +31,14 @@ pub(crate) struct Delta {
     pub(crate) forgotten: Vec<ForgottenTopic>,
 }
 
-/// A request's memory of what it replaced in the session: how its predecessor was asked.
+/// The session entries that a request replaced, which are the parameters of its predecessor.
 #[derive(Debug, Default)]
 pub(crate) struct Replaced(BTreeMap<Key, Option<SessionPartition>>);
 
 /// A session with one leader.
 #[derive(Debug, Default)]
 pub(crate) struct FollowerSession {
-    /// The leader's name for it; 0 while there is none.
+    /// The session ID from the leader; 0 while there is none.
     id: i32,
     /// The epoch of the next request.
     epoch: i32,
@@ -46,28 +46,28 @@ pub(crate) struct FollowerSession {
 }
 
 impl FollowerSession {
-    /// Whether a request may follow another one that is under way.
+    /// Whether a request may be sent while another is in flight.
     pub(crate) fn is_established(&self) -> bool {
         self.id != 0 && self.epoch > 0
     }
 
-    /// Whether the leader was told of no partition.
+    /// Whether the session has no partitions.
     pub(crate) fn is_empty(&self) -> bool {
         self.known.is_empty()
     }
 
-    /// The partitions that the leader was told of.
+    /// The partitions in the session.
     pub(crate) fn keys(&self) -> impl Iterator<Item = Key> {
         self.known.keys().copied()
     }
 
-    /// Begins anew: everything has to be said again, and the leader drops the old session with the next request.
+    /// Restarts the session. The next request lists all partitions, and makes the leader drop the old session.
     pub(crate) fn restart(&mut self) {
         self.epoch = 0;
         self.known.clear();
     }
 
-    /// Takes in what partitions should be asked from now on (none: not at all), and says what the leader must hear of it.
+    /// Applies new fetch parameters, where `None` removes a partition, and returns the changes to send to the leader.
     pub(crate) fn next(&mut self, wanted: BTreeMap<Key, Option<SessionPartition>>) -> (Delta, Replaced) {
         let mut delta = Delta { session_id: self.id, session_epoch: self.epoch, ..Delta::default() };
         let mut replaced = Replaced::default();
@@ -94,7 +94,7 @@ impl FollowerSession {
         (delta, replaced)
     }
 
-    /// The leader has answered under a session id; 0 if it keeps no session for us.
+    /// Records the session ID of a response; 0 if the leader keeps no session.
     pub(crate) fn answered(&mut self, id: i32) {
         if id == 0 {
             self.id = 0;
@@ -105,7 +105,7 @@ impl FollowerSession {
         }
     }
 
-    /// How a partition was asked for in a request; `later` is what the request behind it replaced, if there is one.
+    /// A partition's parameters in a request. `later` is what the following request replaced, if there is one.
     pub(crate) fn asked(&self, key: &Key, later: Option<&Replaced>) -> Option<SessionPartition> {
         match later.and_then(|later| later.0.get(key)) {
             Some(before) => *before,
@@ -114,7 +114,7 @@ impl FollowerSession {
     }
 }
 
-/// Keys come in order, so that a topic's partitions are neighbours.
+/// Keys arrive sorted, so a topic's partitions are adjacent.
 fn push_topic(topics: &mut Vec<FetchTopic>, (topic_id, partition): Key, asked: SessionPartition) {
     let partition = FetchPartition {
         partition,
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn only_changes_are_said_once_there_is_a_session() {
+    fn only_changes_are_sent_once_there_is_a_session() {
         let mut session = FollowerSession::default();
         let (delta, _) = session.next([(key(0), at(0)), (key(1), at(5))].into());
         assert_eq!(said(&delta), (0, 0, vec![(0, 0), (1, 5)], vec![]));
@@ -186,11 +186,11 @@ mod tests {
         assert_eq!(said(&delta), (42, 0, vec![(0, 3)], vec![]), "the old session is named, so that it ends");
         session.answered(0);
         let (delta, _) = session.next([(key(0), at(3))].into());
-        assert_eq!(said(&delta), (0, 0, vec![(0, 3)], vec![]), "without a session everything is said again");
+        assert_eq!(said(&delta), (0, 0, vec![(0, 3)], vec![]), "without a session everything is sent again");
     }
 
     #[test]
-    fn a_request_is_answered_by_the_positions_of_its_time() {
+    fn a_response_is_matched_to_the_positions_of_its_request() {
         let mut session = FollowerSession::default();
         session.next([(key(0), at(0)), (key(1), at(0))].into());
         session.answered(42);

@@ -1,10 +1,10 @@
-//! A limit on the bytes per second of replication that is not to get in the way of everything else (KIP-73).
+//! A limit on replication bytes per second, so that replication does not starve other traffic (KIP-73).
 //!
-//! Only listed partitions and moves of the balancer count, and only replicas that are not in sync are held back. The limit holds on average: a read
-//! may overdraw it, and what follows waits until that is made up for.
+//! Only listed partitions and the balancer's moves count, and only replicas outside the ISR are held back. The limit holds on
+//! average: a read may exceed it, and later reads wait until the excess is repaid.
 use base::Mutex;
 
-/// How many milliseconds' worth of bytes may be saved up.
+/// The maximum burst, in milliseconds at the configured rate.
 pub(super) const BURST_MS: u64 = 1_000;
 /// The same for the receiver of the balancer's moves. It only covers late timers, because a burst delays the in-sync replicas.
 pub(super) const MOVE_BURST_MS: u64 = 4;
@@ -25,7 +25,7 @@ impl ThrottleKind {
     }
 }
 
-/// What is left of the limit.
+/// A token bucket for replication bytes.
 #[derive(Debug, Default)]
 pub(crate) struct Throttle {
     inner: Mutex<Inner>,
@@ -39,7 +39,7 @@ struct Inner {
 }
 
 impl Throttle {
-    /// Whether nothing more may go at the moment.
+    /// Whether the limit is currently exhausted.
     pub(crate) fn is_exhausted(&self, rate: i64, now_ms: u64) -> bool {
         self.wait_ms(rate, BURST_MS, now_ms) > 0
     }
@@ -63,7 +63,7 @@ impl Throttle {
         if inner.left > 0 { 0 } else { u64::try_from(1 - inner.left / rate).unwrap_or(u64::MAX) }
     }
 
-    /// Bytes went.
+    /// Records transferred bytes.
     pub(crate) fn record(&self, bytes: usize) {
         self.inner.lock().left -= 1_000 * i128::try_from(bytes).unwrap_or(i128::MAX / 2_000);
     }
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_average_keeps_to_the_limit() {
+    fn the_average_rate_stays_within_the_limit() {
         let throttle = Throttle::default();
         let mut sent = 0;
         for now in 0..20_000u64 {
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn little_is_saved_up() {
+    fn the_burst_is_small() {
         let throttle = Throttle::default();
         assert!(!throttle.is_exhausted(10, 0));
         throttle.record(10);

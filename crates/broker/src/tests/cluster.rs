@@ -1,5 +1,5 @@
-//! Several brokers in one process: views made by hand in place of the controller, a network of function calls that can be cut, and
-//! in-sync replicas kept by compare-and-set as the znodes keep them.
+//! A test cluster of several brokers in one process. Hand-made views replace the controller, the network is function calls that
+//! can be partitioned, and ISRs are stored by compare-and-set as in the znodes.
 use super::{TestClock, TestDisk, WALL_START_MS, topic_id};
 use crate::requests::{
     Acks, FetchPartition, FetchRequest, Isolation, ProducePartition, ProduceRequest, ProducedPartition,
@@ -25,50 +25,50 @@ use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::watch;
 
-/// Settings that make a test short: replicas lag after 300 ms.
+/// Settings that keep tests short: a replica counts as lagging after 300 ms.
 const SETTINGS: [(&str, &str); 3] = [
     ("replica.lag.time.max.ms", "300"),
     ("replica.fetch.wait.max.ms", "100"),
     ("replica.socket.timeout.ms", "1000"),
 ];
-/// How often a new connection is tried, as `peers` does it.
+/// The reconnect interval, as in `peers`.
 const KNOCK_INTERVAL: Duration = Duration::from_secs(1);
-/// How many steps of a millisecond something may take that is waited for.
+/// The timeout for a wait, in steps of one millisecond.
 const STEPS_MAX: usize = 20_000;
 
 /// What the brokers of a test share.
 pub struct Shared {
-    /// What the znodes say.
+    /// The authoritative state, which the znodes would hold.
     truth: Mutex<ClusterView>,
-    /// Counts the writes of it.
+    /// Counts the writes to it.
     zxid: AtomicI64,
-    /// What each node sees of it; a node that is blind sees nothing new.
+    /// Each node's view of it. A blind node receives no updates.
     views: Mutex<BTreeMap<i32, watch::Sender<Arc<ClusterView>>>>,
     blind: Mutex<BTreeSet<i32>>,
     brokers: Mutex<BTreeMap<i32, Arc<Broker>>>,
-    /// Pairs of nodes that can't call each other.
+    /// Pairs of nodes that cannot reach each other.
     cut: Mutex<BTreeSet<(i32, i32)>>,
-    /// Fetches of replicas that were answered, by the node that asked.
+    /// The number of completed follower fetches, by follower.
     pub fetches: Mutex<BTreeMap<i32, u64>>,
-    /// How many partitions each fetch named that found nobody.
+    /// The number of partitions in each fetch that reached no broker.
     pub named_in_vain: Mutex<Vec<usize>>,
-    /// Whether changes of in-sync replicas get through: if not, they are lost before or after they take effect.
+    /// Whether ISR changes succeed, or are lost before or after they take effect.
     pub keeper: Mutex<IsrOutcome>,
-    /// What was asked for, in order.
+    /// The requested ISR changes, in order.
     pub altered: Mutex<Vec<IsrChange>>,
     /// The last log report of each node.
     pub reported: Mutex<BTreeMap<i32, controller::ReplicaLog>>,
-    /// The part of the path by which each node's disk fails.
+    /// For each node, a path substring for which its disk fails.
     pub broken: Mutex<BTreeMap<i32, Arc<Mutex<Option<String>>>>>,
     /// How many bytes of records each connection transfers per millisecond, if that is limited.
     pub bytes_per_ms: Mutex<Option<usize>>,
     order: Mutex<Lanes>,
 }
 
-/// Who may speak next, by caller, callee and lane.
+/// Serializes the requests of each (caller, callee, lane).
 type Lanes = BTreeMap<(i32, i32, Lane), Arc<tokio::sync::Mutex<()>>>;
 
-/// What becomes of changes of in-sync replicas.
+/// The outcome of ISR changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IsrOutcome {
     Kept,
@@ -80,11 +80,11 @@ pub enum IsrOutcome {
 pub struct TestCluster {
     pub shared: Arc<Shared>,
     folders: BTreeMap<i32, TempDir>,
-    /// Whether nodes have another folder in `log.dirs`, within the first.
+    /// Whether nodes have a second directory in `log.dirs`, inside the first.
     has_second_folder: bool,
     clock: Arc<TestClock>,
     problems: BTreeMap<i32, base::Problems>,
-    /// Where the files of nodes that start say that others are.
+    /// The addresses of other nodes in the configuration of nodes that start.
     pub places: BTreeMap<i32, Address>,
 }
 
@@ -94,7 +94,7 @@ impl TestCluster {
         TestCluster::start_with(count, settings, false).await
     }
 
-    /// The same with two folders in the `log.dirs` of each.
+    /// Like `start`, with two directories in each node's `log.dirs`.
     pub async fn start_with_two_folders(count: i32) -> TestCluster {
         TestCluster::start_with(count, &[], true).await
     }
@@ -124,7 +124,7 @@ impl TestCluster {
             bytes_per_ms: Mutex::default(),
             order: Mutex::default(),
         });
-        let folder = |id| (id, tempfile::tempdir().expect("a temporary folder"));
+        let folder = |id| (id, tempfile::tempdir().expect("a temporary directory"));
         let mut cluster = TestCluster {
             shared,
             folders: (1..=count).map(folder).collect(),
@@ -145,7 +145,7 @@ impl TestCluster {
         self.start_node_as_registered(id).await;
     }
 
-    /// Starts a node under the broker epoch that it has.
+    /// Starts a node with its current broker epoch.
     pub async fn start_node_as_registered(&mut self, id: i32) {
         let disk = TestDisk::new(&self.clock);
         self.shared.broken.lock().insert(id, disk.broken.clone());
@@ -162,7 +162,7 @@ impl TestCluster {
         let dir = loop {
             match LogDir::open(world.clone(), &path) {
                 Ok(dir) => break Arc::new(dir),
-                // The node that had the folder before is still giving it up.
+                // The previous node has not released the directory yet.
                 Err(error) => assert!(steps < STEPS_MAX, "{error}"),
             }
             steps += 1;
@@ -198,7 +198,7 @@ impl TestCluster {
         drop(broker.shutdown().await);
     }
 
-    /// Takes the last batch of `t` off the disk of a node that is stopped, as the loss of a page cache would.
+    /// Removes the last batch of `t` from the disk of a stopped node, as a loss of the page cache would.
     pub fn forget_last_batch(&self, id: i32) {
         let path = self.folders[&id].path().join("t-0/00000000000000000000.log");
         let content = std::fs::read(&path).expect("the segment");
@@ -206,12 +206,12 @@ impl TestCluster {
         std::fs::write(&path, &content[..content.len() - last.size()]).expect("the disk works");
     }
 
-    /// The folder of a node.
+    /// The log directory of a node.
     pub fn path(&self, id: i32) -> &Path {
         self.folders[&id].path()
     }
 
-    /// A node that is stopped gets another disk, an empty one.
+    /// Replaces the disk of a stopped node with an empty one.
     pub fn empty_disk(&self, id: i32) {
         std::fs::remove_dir_all(self.path(id)).expect("the disk works");
         std::fs::create_dir(self.path(id)).expect("the disk works");
@@ -227,14 +227,14 @@ impl TestCluster {
         self.settle().await;
     }
 
-    /// Waits until all nodes that see follow what there is.
+    /// Waits until all nodes that are not blind have applied the latest view.
     pub async fn settle(&self) {
         let nodes: Vec<_> = self.shared.brokers.lock().iter().map(|(id, node)| (*id, node.clone())).collect();
         for (id, broker) in nodes {
             if self.shared.blind.lock().contains(&id) {
                 continue;
             }
-            // The newest picture may be replaced before it is followed, so it is looked up again and again.
+            // The latest view may be replaced before it is applied, so it is read again on each attempt.
             for _ in 0..STEPS_MAX {
                 let wanted = self.shared.views.lock()[&id].borrow().clone();
                 if Arc::ptr_eq(&broker.applied().borrow(), &wanted) {
@@ -264,7 +264,7 @@ impl TestCluster {
         self.settle().await;
     }
 
-    /// Waits until something holds.
+    /// Waits until a condition holds.
     pub async fn until(&self, what: &str, mut holds: impl FnMut() -> bool) {
         for _ in 0..STEPS_MAX {
             if holds() {
@@ -275,7 +275,7 @@ impl TestCluster {
         panic!("never: {what}");
     }
 
-    /// Waits until a node's replica of `t` is that of another one, byte by byte up to the end, and as committed.
+    /// Waits until two nodes' replicas of `t` have identical bytes and the same high watermark.
     pub async fn until_same(&self, one: i32, other: i32) {
         self.until(&format!("{one} and {other} have the same"), || {
             self.content(one) == self.content(other) && self.high_watermark(one) == self.high_watermark(other)
@@ -325,7 +325,7 @@ impl TestCluster {
         all
     }
 
-    /// Produces to `t` at a node; it waits up to a second.
+    /// Produces to `t` on a node, with a timeout of one second.
     pub async fn produce(&self, id: i32, acks: Acks, records: Bytes) -> ProducedPartition {
         let request = ProduceRequest {
             acks,
@@ -339,7 +339,7 @@ impl TestCluster {
 }
 
 impl Shared {
-    /// Changes what there is, and shows it to every node that sees.
+    /// Changes the authoritative state, and publishes it to every node that is not blind.
     pub fn change<T>(&self, change: impl FnOnce(&mut ClusterView) -> T) -> T {
         let mut truth = self.truth.lock();
         let result = change(&mut truth);
@@ -352,7 +352,7 @@ impl Shared {
         result
     }
 
-    /// Makes a node miss what happens, or see it again.
+    /// Stops or resumes view updates for a node.
     pub fn blind(&self, id: i32, blind: bool) {
         match blind {
             true => self.blind.lock().insert(id),
@@ -361,7 +361,7 @@ impl Shared {
         self.change(|_| {});
     }
 
-    /// Cuts the line between two nodes, or mends it.
+    /// Cuts or restores the link between two nodes.
     pub fn cut(&self, one: i32, other: i32, cut: bool) {
         for pair in [(one, other), (other, one)] {
             match cut {
@@ -407,12 +407,12 @@ impl Shared {
         }
     }
 
-    /// The first partition of a topic, as the znodes have it.
+    /// The authoritative state of a topic's first partition.
     pub fn partition(&self, topic: &str) -> PartitionView {
         self.truth.lock().partition(topic, 0).expect("it was created").clone()
     }
 
-    /// Whether a node has said that it can't serve the first partition of a topic.
+    /// Whether a node has reported the first partition of a topic as offline.
     pub fn is_offline(&self, id: i32, topic: &str) -> bool {
         self.truth.lock().brokers[&id].is_offline(topic, 0)
     }
@@ -452,7 +452,7 @@ fn registration(id: i32, epoch: i64) -> BrokerView {
     BrokerView { id, epoch, endpoints: vec![endpoint], rack, offline, full: Default::default() }
 }
 
-/// Keeps in-sync replicas for one node.
+/// The ISR store for one node.
 struct Keeper {
     node: i32,
     shared: Arc<Shared>,
@@ -461,7 +461,7 @@ struct Keeper {
 impl InSyncReplicas for Keeper {
     fn alter(&self, changes: Vec<IsrChange>) -> AlteredIsr<'_> {
         Box::pin(async move {
-            // A hop, so that the caller never sees its change before it has ended its own work.
+            // Simulate a network hop, so that the caller never sees its change before it has finished its own work.
             tokio::time::sleep(Duration::from_millis(1)).await;
             let keeping = *self.shared.keeper.lock();
             let alter = |change: IsrChange| {
@@ -554,7 +554,7 @@ impl Transport for TestTransport {
                     .push(request.topics.iter().map(|topic| topic.partitions.len()).sum());
                 return Err(CallError::Refused(address));
             };
-            // A new connection: the other side is knocked at until it is there again.
+            // A new connection, which is retried until the other side is reachable.
             let reached = async {
                 while is_cut() {
                     tokio::time::sleep(KNOCK_INTERVAL).await;
@@ -581,7 +581,7 @@ impl Transport for TestTransport {
     }
 }
 
-/// What the door does with a replica's fetch.
+/// Handles a follower's fetch as the Kafka front end would.
 async fn serve(broker: &Broker, request: kafka_wire::messages::FetchRequest) -> FetchResponse {
     assert_eq!(request.cluster_id.as_deref(), Some("test"));
     let partitions = request.topics.iter().flat_map(|topic| {
@@ -627,7 +627,7 @@ async fn serve(broker: &Broker, request: kafka_wire::messages::FetchRequest) -> 
         FetchResponse { error_code: reply.error, session_id: reply.session_id, ..Default::default() };
     response.histories = crate::take_histories(&mut reply.partitions);
     for partition in reply.partitions {
-        let TopicKey::Id(topic_id) = partition.topic else { panic!("asked by id") };
+        let TopicKey::Id(topic_id) = partition.topic else { panic!("requested by ID") };
         let diverging = |(epoch, end_offset)| EpochEndOffset { epoch, end_offset };
         let leader = |(leader_id, leader_epoch)| LeaderIdAndEpoch { leader_id, leader_epoch };
         let data = PartitionData {

@@ -1,4 +1,4 @@
-//! Fetching: limits, long polls, what wakes them, and sessions over real partitions.
+//! Fetches: limits, long polls and their wakeups, and sessions over real partitions.
 use super::{Node, Setup, batch};
 use crate::requests::{
     Acks, DeleteRecords, FetchPartition, FetchReply, FetchRequest, FetchedPartition, Isolation, Replica,
@@ -64,13 +64,13 @@ fn poll(broker: &Arc<Broker>, request: FetchRequest) -> tokio::task::JoinHandle<
     })
 }
 
-/// Lets everything that can run run, without time passing.
+/// Runs all runnable tasks without advancing time.
 async fn pause() {
     tokio::time::sleep(Duration::from_millis(1)).await;
 }
 
 #[tokio::test]
-async fn kafka_2_10_the_whole_batch_that_holds_the_offset_comes() {
+async fn kafka_2_10_the_whole_batch_that_contains_the_offset_is_returned() {
     let node = Node::with_topic(&[]).await;
     node.produce(batch(&["a", "b", "c"])).await;
     node.produce(batch(&["d"])).await;
@@ -95,7 +95,7 @@ async fn kafka_2_10_only_the_first_non_empty_partition_may_exceed_the_limit() {
     let reply = node.broker.fetch(tiny).await;
     let sizes: Vec<usize> = reply.partitions.iter().map(|fetched| batches(fetched).len()).collect();
     assert_eq!(sizes, [0, 1, 0]);
-    assert_eq!(reply.partitions[2].high_watermark, 2, "the others still tell their offsets");
+    assert_eq!(reply.partitions[2].high_watermark, 2, "the others still report their offsets");
 }
 
 #[tokio::test]
@@ -110,7 +110,7 @@ async fn kafka_2_30_the_aborted_list_is_null_or_empty_by_isolation() {
 }
 
 #[tokio::test]
-async fn kafka_2_17_a_diverging_epoch_is_told_instead_of_records() {
+async fn kafka_2_17_a_diverging_epoch_is_returned_instead_of_records() {
     let node = Node::with_topic(&[]).await;
     node.produce(batch(&["a", "b"])).await;
     let with_epoch = async |epoch, offset| {
@@ -130,7 +130,7 @@ async fn kafka_2_17_a_diverging_epoch_is_told_instead_of_records() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn kafka_2_11_a_poll_ends_when_the_time_is_up_or_the_bytes_are_there() {
+async fn kafka_2_11_a_poll_ends_on_timeout_or_with_enough_bytes() {
     let node = Node::with_topic(&[]).await;
     let mut empty = request(vec![partition("t", 0, 0)]);
     empty.max_wait_ms = 500;
@@ -227,7 +227,7 @@ async fn records_that_become_committed_later_wake_a_poll() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_poll_below_a_start_that_moved_hears_of_it() {
+async fn a_poll_below_a_new_start_offset_is_woken() {
     let node = Node::with_topic(&[]).await;
     node.produce(batch(&["a"])).await;
     let mut at_end = request(vec![partition("t", 0, 1)]);
@@ -249,7 +249,7 @@ async fn kafka_2_11_a_segment_is_read_to_its_end_before_the_next() {
     for value in ["a", "b", "c", "d", "e"] {
         node.produce(batch(&[value])).await;
     }
-    // The tail cache knows no segments, so the logs are opened again.
+    // The tail cache ignores segment boundaries, so reopen the logs.
     let folder = node.folder.clone();
     let cluster = node.cluster.clone();
     node.broker.shutdown().await;
@@ -314,7 +314,7 @@ async fn a_session_of_many_partitions_reads_only_what_woke_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_is_gone_leaves_no_registration_behind() {
+async fn a_disconnected_client_leaves_no_registration_behind() {
     let node = Node::with_topic(&[]).await;
     let mut idle = request(vec![partition("t", 0, 0)]);
     idle.max_wait_ms = 60_000;
@@ -326,7 +326,7 @@ async fn a_client_that_is_gone_leaves_no_registration_behind() {
 }
 
 #[tokio::test]
-async fn kafka_2_13_topics_are_named_by_id_too() {
+async fn kafka_2_13_topics_can_be_identified_by_id() {
     let node = Node::with_topic(&[]).await;
     node.produce(batch(&["a"])).await;
     let id = node.cluster.views.borrow().topic("t").expect("it was created").id;
@@ -342,7 +342,7 @@ async fn kafka_2_13_topics_are_named_by_id_too() {
 }
 
 #[tokio::test]
-async fn zstd_topics_need_a_fetch_that_knows_zstd() {
+async fn zstd_topics_need_a_fetch_version_that_supports_zstd() {
     let node = Node::with_topic(&[("compression.type", "zstd")]).await;
     node.produce(batch(&["a"])).await;
     let mut old = request(vec![partition("t", 0, 0)]);
@@ -352,7 +352,7 @@ async fn zstd_topics_need_a_fetch_that_knows_zstd() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_batch_that_does_not_fit_behind_others_keeps_nobody_waiting() {
+async fn a_batch_that_does_not_fit_after_others_does_not_delay_the_response() {
     let setup = Setup::new(&[]);
     setup.cluster.put("t", 2, &[]);
     let node = setup.start().await;
@@ -368,7 +368,7 @@ async fn a_batch_that_does_not_fit_behind_others_keeps_nobody_waiting() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replicas_request_that_overtakes_the_one_before_it_waits_for_it() {
+async fn a_replicas_request_that_overtakes_its_predecessor_waits_for_it() {
     let node = Node::with_topic(&[]).await;
     let ask = |session_id, session_epoch| FetchRequest {
         replica: Some(Replica { id: 1, epoch: -1 }),

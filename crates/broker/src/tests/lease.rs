@@ -123,7 +123,7 @@ async fn without_a_lease_a_broker_is_not_a_leader() {
     };
     assert_eq!(errors().await, [ErrorCode::OFFSET_OUT_OF_RANGE, ErrorCode::NONE]);
 
-    // A producer that waits for the ISR is answered when the lease runs out, before its own timeout.
+    // A producer that waits for the ISR gets its response when the lease expires, before its own timeout.
     cluster.shared.cut(1, 2, true);
     leases.send_replace(until(broker_epoch, 100));
     let refused = ErrorCode::NOT_LEADER_OR_FOLLOWER;

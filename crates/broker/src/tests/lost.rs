@@ -1,4 +1,4 @@
-//! Folders that have gone: nobody may take an empty log for what was acknowledged, and whoever has the records gives them back.
+//! Missing partition directories: an empty log never replaces acknowledged records, and other replicas restore them.
 use super::cluster::{TestCluster, record};
 use crate::ErrorCode;
 use crate::requests::Acks;
@@ -16,9 +16,9 @@ async fn with_records(replicas: &[i32]) -> TestCluster {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_only_copy_is_never_replaced_by_an_empty_one() {
+async fn the_only_replica_is_never_replaced_by_an_empty_one() {
     let mut cluster = with_records(&[1]).await;
-    let kept = tempfile::tempdir().expect("a temporary folder");
+    let kept = tempfile::tempdir().expect("a temporary directory");
     let (folder, aside) = (cluster.path(1).join("t-0"), kept.path().join("t-0"));
     cluster.stop_node(1).await;
     std::fs::rename(&folder, &aside).expect("the disk works");
@@ -35,7 +35,7 @@ async fn the_only_copy_is_never_replaced_by_an_empty_one() {
     cluster.elect(1, &[1]).await;
     assert_eq!(cluster.produce(1, Acks::All, record("a")).await.base_offset, 40, "it is back, whole");
     cluster.stop_node(1).await;
-    // An operator who has no other copy says so.
+    // An operator without another copy accepts the loss by creating an empty directory.
     std::fs::remove_dir_all(&folder).expect("the disk works");
     std::fs::create_dir(&folder).expect("the disk works");
     cluster.start_node(1).await;
@@ -44,9 +44,9 @@ async fn the_only_copy_is_never_replaced_by_an_empty_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lost_disk_is_filled_from_the_others_and_counts_only_then() {
+async fn a_replica_on_a_replaced_disk_counts_only_after_it_has_caught_up() {
     let mut cluster = with_records(&[1, 2, 3]).await;
-    // All were away, so that no incarnation is older than the state: 2 is in sync on record, and has nothing.
+    // All nodes were down, so no incarnation is older than the state: 2 is in the stored ISR but has no data.
     cluster.stop_node(2).await;
     cluster.empty_disk(2);
     cluster.shared.reregister(2);
@@ -60,7 +60,7 @@ async fn a_lost_disk_is_filled_from_the_others_and_counts_only_then() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_lost_its_disk_leaves_the_lead_to_the_others() {
+async fn a_leader_that_lost_its_disk_gives_up_leadership() {
     let mut cluster = with_records(&[1, 2]).await;
     cluster.stop_node(1).await;
     cluster.empty_disk(1);
@@ -73,9 +73,9 @@ async fn a_leader_that_lost_its_disk_leaves_the_lead_to_the_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_never_had_a_folder_gets_one() {
+async fn a_partition_that_never_had_a_directory_gets_one() {
     let mut cluster = with_records(&[1]).await;
-    // Created for a node that died before it heard of it.
+    // It is created for a node that died before it saw the topic.
     cluster.stop_node(1).await;
     cluster.shared.create_many(1, &[1]);
     cluster.start_node(1).await;
@@ -84,7 +84,7 @@ async fn what_never_had_a_folder_gets_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_that_was_moved_to_a_node_while_it_was_away_is_copied() {
+async fn a_replica_assigned_to_a_node_while_it_was_down_is_replicated() {
     let mut cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1], &[]).await;
     cluster.produce(1, Acks::All, record("a")).await;

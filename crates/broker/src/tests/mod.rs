@@ -1,5 +1,5 @@
-//! Tests of the broker's parts together: real logs in a temporary folder, a disk that can be made to fail, a clock that can be
-//! paused, and views made by hand in place of the controller.
+//! Integration tests of the broker, with real logs in a temporary directory, a fault-injecting disk, a pausable clock, and
+//! hand-made views in place of the controller.
 pub mod cluster;
 #[cfg(test)]
 mod corruption;
@@ -49,7 +49,7 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 impl Broker {
-    /// Fetches as somebody who may read everything.
+    /// Fetches with permission to read everything.
     async fn fetch(&self, request: FetchRequest) -> FetchReply {
         self.fetch_as(request, |_| true, |_| true).await
     }
@@ -58,7 +58,7 @@ impl Broker {
 const NODE: i32 = 0;
 const WALL_START_MS: i64 = 1_700_000_000_000;
 
-/// Time as tokio's timers see it, so that a paused runtime owns it; `skipped_ms` moves the wall clock alone.
+/// A clock based on Tokio's timers, so that a paused runtime controls it. `skipped_ms` moves only the wall clock.
 pub struct TestClock {
     pub origin: tokio::time::Instant,
     pub skipped_ms: AtomicI64,
@@ -93,19 +93,19 @@ impl Clock for TestClock {
     }
 }
 
-/// The machine's disk, with a switch: writes below a path with the given part in its name fail.
+/// The real disk, with a switch that fails writes to paths containing a given substring.
 struct TestDisk {
     broken: Arc<Mutex<Option<String>>>,
     clock: Arc<TestClock>,
     counts: Arc<Counts>,
 }
 
-/// What the disk is asked for.
+/// Counts of disk operations.
 #[derive(Default)]
 pub struct Counts {
-    /// Flushes of folders.
+    /// Directory syncs.
     pub folder_syncs: AtomicU64,
-    /// Folders that are being removed, and the most at once.
+    /// The current and the peak number of concurrent directory removals.
     pub removing: AtomicU64,
     pub removing_most: AtomicU64,
 }
@@ -188,7 +188,7 @@ impl Disk for TestDisk {
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         let now = self.counts.removing.fetch_add(1, Ordering::SeqCst) + 1;
         self.counts.removing_most.fetch_max(now, Ordering::SeqCst);
-        // Long enough for others to begin, if they may.
+        // Long enough for other removals to start, if they are allowed to.
         std::thread::sleep(Duration::from_millis(2));
         let removed = SystemDisk.remove_dir_all(path);
         self.counts.removing.fetch_sub(1, Ordering::SeqCst);
@@ -269,7 +269,7 @@ impl Cluster {
         });
     }
 
-    /// Gives a topic the id of a later incarnation.
+    /// Gives a topic a new ID, as if it had been recreated.
     pub fn recreate(&self, name: &str, incarnation: u8) {
         self.views.send_modify(|view| {
             let mut next = ClusterView::clone(view);
@@ -302,7 +302,7 @@ fn topic_id(name: &str, incarnation: u8) -> Uuid {
     Uuid::from_bytes(bytes)
 }
 
-/// A node's broker with everything around it.
+/// A node's broker and its test environment.
 pub struct Node {
     pub broker: Arc<Broker>,
     pub cluster: Arc<Cluster>,
@@ -312,7 +312,7 @@ pub struct Node {
     pub folder: Arc<TempDir>,
 }
 
-/// What a node is made of, to be started more than once.
+/// The parts of a node that survive a restart.
 pub struct Setup {
     pub cluster: Arc<Cluster>,
     pub folder: Arc<TempDir>,
@@ -322,7 +322,7 @@ pub struct Setup {
 
 impl Setup {
     pub fn new(settings: &[(&str, &str)]) -> Setup {
-        let folder = Arc::new(tempfile::tempdir().expect("a temporary folder"));
+        let folder = Arc::new(tempfile::tempdir().expect("a temporary directory"));
         Setup { cluster: Cluster::new(settings), folder, folders: 1, znodes: None }
     }
 
@@ -360,12 +360,13 @@ impl Setup {
     }
 }
 
-/// No process ends between two nodes of a test: a worker thread of the one before may hold the folder's lock for a moment longer.
+/// Retries the open, because a test restarts nodes within one process, and a worker thread of the previous node may briefly still
+/// hold the directory lock.
 async fn open_once_free(world: &World, path: &Path) -> Arc<LogDir> {
     for _ in 0..3_000 {
         match LogDir::open(world.clone(), path) {
             Err(log::LogDirError::Locked { .. }) => tokio::time::sleep(Duration::from_millis(10)).await,
-            opened => return Arc::new(opened.expect("a folder that opens")),
+            opened => return Arc::new(opened.expect("the directory opens")),
         }
     }
     panic!("the node before never let go of {}", path.display());
@@ -379,7 +380,7 @@ impl Node {
         setup.start().await
     }
 
-    /// Waits until the partitions follow the newest view.
+    /// Waits until the latest view is applied.
     pub async fn settle(&self) {
         let wanted = self.cluster.views.borrow().clone();
         let mut applied = self.broker.applied();
@@ -407,10 +408,10 @@ impl Node {
         self.produce_to("t", 0, Acks::All, records).await
     }
 
-    /// The names of the folders in the first of `log.dirs` that begin with a text.
+    /// The names of the directories with this prefix in the first of `log.dirs`.
     pub fn folders(&self, prefix: &str) -> Vec<String> {
         let mut names: Vec<String> = std::fs::read_dir(self.folder.path().join("data0"))
-            .expect("the folder is there")
+            .expect("the directory exists")
             .map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned())
             .filter(|name| name.starts_with(prefix))
             .collect();

@@ -1,4 +1,4 @@
-//! Replicas move between the folders of `log.dirs` while they are written and read.
+//! Moving replicas between the directories of `log.dirs` while they are written and read.
 use super::cluster::{TestCluster, record};
 use super::{Node, Setup, batch};
 use crate::requests::Acks;
@@ -7,7 +7,7 @@ use controller::view::PartitionView;
 use std::path::Path;
 use std::time::Duration;
 
-/// A node with two folders and the topic `t` in the first.
+/// A node with two log directories, and the topic `t` in the first.
 async fn node(settings: &[(&str, &str)]) -> (Setup, Node) {
     let mut setup = Setup::new(settings);
     setup.folders = 2;
@@ -20,7 +20,7 @@ fn path(node: &Node, folder: usize) -> String {
     node.broker.describe_log_dirs(&|_, _| true)[folder].path.clone()
 }
 
-/// The replicas in a folder: how many there are, and how many on their way into it.
+/// The numbers of current and future replicas in a log directory.
 fn replicas(folder: &LogDirDescription) -> (usize, usize) {
     let future = folder.replicas.iter().filter(|replica| replica.is_future).count();
     (folder.replicas.len() - future, future)
@@ -44,7 +44,7 @@ async fn a_replica_moves_while_it_is_written() {
                 assert!((written..=written + in_doubt).contains(&reply.base_offset), "nothing is lost");
                 (written, in_doubt) = (reply.base_offset + 1, 0);
             }
-            // The moment of the change; clients try again. The record may have been written, as with every change of leader.
+            // Clients retry during the switch. The record may have been written, as in any leader change.
             error => {
                 assert_eq!(error, ErrorCode::NOT_LEADER_OR_FOLLOWER);
                 in_doubt += 1;
@@ -71,25 +71,25 @@ async fn a_replica_moves_while_it_is_written() {
 }
 
 #[tokio::test]
-async fn kafka_what_cant_be_moved_is_refused() {
+async fn kafka_invalid_moves_are_rejected() {
     let (_setup, node) = node(&[]).await;
     let (first, second) = (path(&node, 0), path(&node, 1));
     let to = |topic, folder: &str| node.broker.move_replica(topic, 0, folder);
     assert_eq!(to("t", "/no/such/folder"), Err(ErrorCode::LOG_DIR_NOT_FOUND));
     assert_eq!(to("none", &second), Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
     assert_eq!(to("t", &first), Ok(()), "it is there");
-    // A replica that this node is going to get is made where it is wanted.
+    // A replica that is assigned later is created in the requested directory.
     let elsewhere = PartitionView { leader: 5, isr: vec![5], ..PartitionView::unelected(vec![5]) };
     node.cluster.put_led("u", vec![elsewhere], &[]);
     node.settle().await;
     assert_eq!(to("u", &first), Err(ErrorCode::REPLICA_NOT_AVAILABLE));
     node.cluster.put("u", 1, &[]);
     node.settle().await;
-    assert!(Path::new(&first).join("u-0").exists(), "the other folder has less");
+    assert!(Path::new(&first).join("u-0").exists(), "the other directory has fewer partitions");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn a_move_that_is_slowed_down_can_be_watched_and_taken_back() {
+async fn a_throttled_move_can_be_observed_and_cancelled() {
     let (_setup, node) = node(&[("replica.alter.log.dirs.io.max.bytes.per.second", "1000")]).await;
     for _ in 0..30 {
         node.produce(batch(&[&"x".repeat(100_000)])).await;
@@ -122,7 +122,7 @@ async fn a_copy_that_a_crash_left_behind_is_removed() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_goes_on_copying_in_its_new_folder() {
+async fn a_follower_keeps_replicating_in_its_new_directory() {
     let cluster = TestCluster::start_with_two_folders(2).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.produce(1, Acks::All, record("a")).await;

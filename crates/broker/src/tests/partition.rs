@@ -1,4 +1,4 @@
-//! One partition through the broker's API: what is accepted, what is refused and with which code, what is read back.
+//! One partition through the broker's API: what is accepted, what is rejected with which error code, and what is read back.
 use super::{Node, Setup, WALL_START_MS, batch, batch_at, builder};
 use crate::requests::{
     Acks, DeleteRecords, EpochEndRequest, Isolation, ListOffset, ListedOffset, ProducePartition,
@@ -20,7 +20,7 @@ fn changed(batch: &Bytes, position: usize, change: impl FnOnce(&mut [u8])) -> By
 }
 
 #[tokio::test]
-async fn records_get_offsets_one_after_another() {
+async fn records_get_consecutive_offsets() {
     let node = Node::with_topic(&[]).await;
     for (expected, acks) in [(0, Acks::All), (2, Acks::Leader), (4, Acks::None)] {
         let reply = node.produce_to("t", 0, acks, batch(&["a", "b"])).await;
@@ -80,7 +80,7 @@ async fn kafka_2_9_a_null_key_in_a_compacted_topic_names_the_record() {
 }
 
 #[tokio::test]
-async fn kafka_2_27_a_base_offset_is_not_the_clients_to_choose() {
+async fn kafka_2_27_the_client_cannot_choose_the_base_offset() {
     let node = Node::with_topic(&[]).await;
     let shifted = changed(&batch(&["a"]), BASE_OFFSET, |bytes| bytes[7] = 5);
     assert_eq!(node.produce(shifted).await.error, ErrorCode::INVALID_RECORD);
@@ -151,7 +151,7 @@ async fn kafka_2_16_an_old_producer_epoch_is_47() {
 }
 
 #[tokio::test]
-async fn kafka_2_31_transactional_batches_are_refused_while_there_are_no_transactions() {
+async fn kafka_2_31_transactional_batches_are_rejected_without_a_transaction() {
     let node = Node::with_topic(&[]).await;
     let batch = builder(WALL_START_MS, &["a"]).producer(1, 0, 0).transactional().build().expect("small");
     assert_eq!(node.produce(batch.to_bytes()).await.error, ErrorCode::INVALID_TXN_STATE);
@@ -268,7 +268,7 @@ async fn kafka_2_20_acks_all_waits_for_the_isr_and_needs_enough_of_it() {
     lead(&node, led(0, 1, &[0], &[0, 1]), &two).await;
     assert_eq!(node.produce(batch(&["b"])).await.error, ErrorCode::NOT_ENOUGH_REPLICAS);
     let weak = node.produce_to("t", 0, Acks::Leader, batch(&["b"])).await;
-    assert_eq!(weak.error, ErrorCode::NONE, "acks=1 does not ask");
+    assert_eq!(weak.error, ErrorCode::NONE, "acks=1 does not check the ISR size");
     assert_eq!(
         node.broker.offsets(&TopicKey::Name("t".into()), 0),
         Ok((1, 0)),
@@ -277,7 +277,7 @@ async fn kafka_2_20_acks_all_waits_for_the_isr_and_needs_enough_of_it() {
     lead(&node, led(0, 1, &[0, 1], &[0, 1]), &two).await;
     let unanswered = node.produce(batch(&["c"])).await;
     assert_eq!(unanswered.error, ErrorCode::REQUEST_TIMED_OUT, "the follower has not fetched it");
-    // The ISR shrinks while a request waits: what it waited for is committed by the rest, but that is too few.
+    // The ISR shrinks while a request waits. The remaining members have the records, but they are too few.
     let broker = node.broker.clone();
     let waiting = tokio::spawn(async move {
         let request = ProduceRequest {
@@ -295,7 +295,7 @@ async fn kafka_2_20_acks_all_waits_for_the_isr_and_needs_enough_of_it() {
     });
     tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     lead(&node, led(0, 1, &[0], &[0, 1]), &[("min.insync.replicas", "1")]).await;
-    let reply = waiting.await.expect("it is answered");
+    let reply = waiting.await.expect("it completes");
     assert_eq!((reply.error, reply.base_offset), (ErrorCode::NONE, 3));
 }
 
@@ -376,7 +376,7 @@ async fn a_failing_disk_takes_its_partition_offline_and_no_other() {
     assert_eq!(node.produce_to("t", 1, Acks::All, batch(&["b"])).await.error, ErrorCode::NONE);
     assert_eq!(node.broker.partition_counts(), (1, 1));
     let clean = node.broker.shutdown().await;
-    assert!(clean.is_empty(), "a folder with a failed log is not clean");
+    assert!(clean.is_empty(), "a directory with a failed log is not clean");
     drop((clean, node));
     let node = setup.start().await;
     assert_eq!(node.produce(batch(&["b"])).await.base_offset, 1, "what was acknowledged is there");

@@ -1,4 +1,4 @@
-//! Following views and keeping logs: folders, restarts, settings, checkpoints.
+//! Applying views and managing logs: directories, restarts, settings and checkpoints.
 use super::{NODE, Node, Setup, WALL_START_MS, batch, batch_at, builder};
 use crate::ErrorCode;
 use crate::requests::{Acks, Isolation, ListOffset, TopicKey};
@@ -22,7 +22,7 @@ fn earliest(node: &Node, topic: &str) -> i64 {
 }
 
 #[tokio::test]
-async fn partitions_come_and_go_with_the_view() {
+async fn partitions_are_added_and_removed_with_the_view() {
     let node = Setup::new(&[]).start().await;
     node.cluster.put("t", 1, &[]);
     node.settle().await;
@@ -41,7 +41,7 @@ async fn partitions_come_and_go_with_the_view() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn deleted_folders_are_removed_after_the_delay() {
+async fn deleted_directories_are_removed_after_the_delay() {
     let setup = Setup::new(&[]);
     setup.cluster.put("t", 1, &[("file.delete.delay.ms", "1000")]);
     let node = setup.start().await;
@@ -54,7 +54,7 @@ async fn deleted_folders_are_removed_after_the_delay() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_folders_are_marked_with_their_topic_one_after_another_with_pauses() {
+async fn topic_id_files_of_new_directories_are_written_sequentially_with_pauses() {
     let node = Setup::new(&[]).start().await;
     let begun = tokio::time::Instant::now();
     node.cluster.put("t", 3, &[]);
@@ -68,7 +68,7 @@ async fn new_folders_are_marked_with_their_topic_one_after_another_with_pauses()
 }
 
 #[tokio::test(start_paused = true)]
-async fn topics_that_come_one_by_one_wait_for_each_others_marks() {
+async fn topics_created_one_by_one_wait_for_each_others_topic_id_files() {
     let node = Setup::new(&[]).start().await;
     let begun = tokio::time::Instant::now();
     for number in 0..30 {
@@ -83,14 +83,14 @@ async fn topics_that_come_one_by_one_wait_for_each_others_marks() {
 }
 
 #[tokio::test]
-async fn an_empty_folder_without_a_mark_is_served_and_marked_before_its_first_batch() {
+async fn an_empty_directory_without_a_topic_id_file_is_served_and_gets_one_before_its_first_batch() {
     let setup = Setup::new(&[]);
     setup.cluster.put("t", 1, &[]);
     let node = setup.start().await;
     let mark = node.folder.path().join("data0").join("t-0").join("partition.metadata");
     node.broker.shutdown().await;
     drop(node);
-    // A stop may come before the mark.
+    // The node may stop before the file is written.
     let _missing = std::fs::remove_file(&mark);
     let node = setup.start().await;
     assert_eq!(node.produce(batch(&["a"])).await.error, ErrorCode::NONE);
@@ -143,7 +143,7 @@ async fn kafka_2_15_repeated_batches_are_recognized_after_a_restart() {
     }
     for clean in [true, false] {
         node = restart(&setup, node, clean).await;
-        // Kafka's snapshots hold the last batch of a producer, so that one is known whatever else is read again.
+        // Kafka's producer snapshots contain a producer's last batch, so that one is known regardless of what is replayed.
         assert_eq!(node.produce(sequenced(5)).await.base_offset, 5);
         let forgotten = node.produce(sequenced(0)).await;
         assert_eq!(forgotten.error, ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER, "45, never 46");
@@ -166,7 +166,7 @@ async fn a_repeated_batch_of_old_records_is_recognized_after_a_requests_timeout(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn flush_messages_makes_each_append_durable_before_it_is_answered() {
+async fn flush_messages_makes_each_append_durable_before_it_is_acknowledged() {
     let setup = Setup::new(&[("log.flush.offset.checkpoint.interval.ms", "10")]);
     setup.cluster.put("t", 1, &[("flush.messages", "1")]);
     let node = setup.start().await;
@@ -175,7 +175,7 @@ async fn flush_messages_makes_each_append_durable_before_it_is_answered() {
 }
 
 #[tokio::test]
-async fn a_folder_of_an_earlier_topic_is_set_aside_not_deleted() {
+async fn a_directory_of_an_earlier_topic_is_set_aside_not_deleted() {
     let setup = Setup::new(&[]);
     setup.cluster.put("t", 1, &[]);
     let node = setup.start().await;
@@ -191,7 +191,7 @@ async fn a_folder_of_an_earlier_topic_is_set_aside_not_deleted() {
 }
 
 #[tokio::test]
-async fn a_folder_without_a_topic_is_set_aside_and_stays_so() {
+async fn a_directory_without_a_topic_is_set_aside_permanently() {
     let setup = Setup::new(&[]);
     setup.cluster.put("t", 1, &[]);
     setup.cluster.put("u", 1, &[]);
@@ -210,7 +210,7 @@ async fn a_folder_without_a_topic_is_set_aside_and_stays_so() {
 }
 
 #[tokio::test]
-async fn partitions_are_spread_over_the_folders() {
+async fn partitions_are_spread_over_the_log_directories() {
     let mut setup = Setup::new(&[]);
     setup.folders = 3;
     setup.cluster.put("t", 6, &[]);
@@ -236,7 +236,7 @@ async fn partitions_are_spread_over_the_folders() {
 }
 
 #[tokio::test]
-async fn a_changed_setting_holds_for_the_next_batch() {
+async fn a_changed_setting_applies_to_the_next_batch() {
     let node = Node::with_topic(&[]).await;
     node.cluster.put("t", 1, &[("max.message.bytes", "100")]);
     node.settle().await;
@@ -247,7 +247,7 @@ async fn a_changed_setting_holds_for_the_next_batch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn kafka_2_36_old_dated_records_vanish_at_the_next_check() {
+async fn kafka_2_36_records_with_old_timestamps_are_deleted_at_the_next_check() {
     let setup =
         Setup::new(&[("log.initial.task.delay.ms", "1000"), ("log.retention.check.interval.ms", "5000")]);
     setup.cluster.put("t", 1, &[("retention.ms", "60000")]);
@@ -290,7 +290,7 @@ async fn the_log_start_is_remembered_across_a_crash() {
 /// What a crash would leave of a running node's files.
 fn copy_folder(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("the disk works");
-    for entry in std::fs::read_dir(from).expect("the folder is there") {
+    for entry in std::fs::read_dir(from).expect("the directory exists") {
         let entry = entry.expect("an entry");
         let copy = to.join(entry.file_name());
         match entry.path().is_dir() {
@@ -308,7 +308,7 @@ async fn a_topic_created_again_inherits_no_log_start_after_a_crash() {
     node.produce(batch(&["a", "b", "c"])).await;
     let delete = crate::DeleteRecords { topic: "t".into(), partition: 0, offset: 2 };
     node.broker.delete_records(vec![delete], 1_000).await;
-    // A stop writes the start down; while the node runs, the next time is a minute later.
+    // A shutdown checkpoints the start offset. On a running node, the next checkpoint is a minute later.
     let node = restart(&setup, node, false).await;
     assert_eq!(earliest(&node, "t"), 2);
     setup.cluster.recreate("t", 1);
@@ -331,7 +331,7 @@ async fn a_partition_that_cannot_be_opened_is_offline_and_the_rest_serves() {
     drop(node);
     std::fs::write(dir.join("partition.metadata"), "nonsense").expect("the disk works");
     std::fs::remove_dir_all(&dir).expect("the disk works");
-    std::fs::write(&dir, "a file where the folder should be").expect("the disk works");
+    std::fs::write(&dir, "a file where the directory should be").expect("the disk works");
     let node = setup.start().await;
     assert_eq!(node.produce(batch(&["b"])).await.error, ErrorCode::KAFKA_STORAGE_ERROR);
     assert_eq!(node.produce_to("t", 1, Acks::All, batch(&["b"])).await.error, ErrorCode::NONE);
@@ -339,7 +339,7 @@ async fn a_partition_that_cannot_be_opened_is_offline_and_the_rest_serves() {
 }
 
 #[tokio::test]
-async fn kafka_a_failed_folder_is_shown_as_such() {
+async fn kafka_a_failed_log_directory_is_reported() {
     let mut setup = Setup::new(&[]);
     setup.folders = 2;
     setup.cluster.put("t", 2, &[]);
@@ -374,7 +374,7 @@ async fn a_topic_created_again_gets_nothing_of_a_log_that_could_not_be_opened() 
     make_unreadable(&epochs);
     let node = setup.start().await;
     assert_eq!(node.broker.partition_counts(), (0, 1));
-    // What was in the way goes, as when a full disk has room again.
+    // The obstacle is removed, as when a full disk has space again.
     std::fs::write(&epochs, whole).expect("the disk works");
     setup.cluster.recreate("t", 1);
     node.settle().await;
@@ -382,7 +382,7 @@ async fn a_topic_created_again_gets_nothing_of_a_log_that_could_not_be_opened() 
 }
 
 #[tokio::test]
-async fn a_topic_whose_znode_makes_no_sense_keeps_its_records() {
+async fn a_topic_with_a_malformed_znode_keeps_its_records() {
     let node = Node::with_topic(&[]).await;
     node.produce(batch(&["precious"])).await;
     let known = node.cluster.views.borrow().clone();
@@ -400,7 +400,7 @@ async fn a_topic_whose_znode_makes_no_sense_keeps_its_records() {
 }
 
 #[tokio::test]
-async fn a_node_that_starts_while_a_topics_znode_makes_no_sense_leaves_its_folder_alone() {
+async fn a_node_that_starts_while_a_topics_znode_is_malformed_keeps_its_directory() {
     let setup = Setup::new(&[]);
     setup.cluster.put("t", 2, &[]);
     let node = setup.start().await;
@@ -417,7 +417,7 @@ async fn a_node_that_starts_while_a_topics_znode_makes_no_sense_leaves_its_folde
     });
     let node = restart(&setup, restart(&setup, node, true).await, true).await;
     assert_eq!(node.folders("t-"), ["t-0", "t-1"]);
-    // It makes sense again, but leaves a partition out.
+    // The znode is valid again, but omits a partition.
     setup.cluster.views.send_replace(known.clone());
     setup.cluster.put("t", 1, &[]);
     node.settle().await;
@@ -433,7 +433,7 @@ async fn a_node_that_starts_while_a_topics_znode_makes_no_sense_leaves_its_folde
     assert_eq!(node.folders("t-"), ["t-0", "t-1"], "nor does a running node delete it");
 }
 
-/// A node that can't open its log of three records, which begins at `start`, and the file that is in the way.
+/// A node that cannot open its log of three records, which starts at `start`, and the file that prevents it.
 async fn unopened(start: i64) -> (Setup, Node, std::path::PathBuf) {
     let setup = Setup::new(&[]);
     setup.cluster.put("t", 1, &[]);
@@ -484,10 +484,10 @@ async fn a_topic_created_again_inherits_no_log_start_of_a_log_that_could_not_be_
 }
 
 #[tokio::test]
-async fn a_topic_created_again_serves_nothing_of_a_log_that_cannot_be_put_away() {
+async fn a_topic_created_again_serves_nothing_of_a_log_that_cannot_be_set_aside() {
     let node = Node::with_topic(&[]).await;
     node.produce(batch(&["old"])).await;
-    // Its files can be written, but the folder can't be renamed.
+    // Its files can be written, but the directory cannot be renamed.
     *node.broken.lock() = Some("t-0.".to_owned());
     node.cluster.recreate("t", 1);
     node.settle().await;
@@ -495,7 +495,7 @@ async fn a_topic_created_again_serves_nothing_of_a_log_that_cannot_be_put_away()
 }
 
 #[tokio::test]
-async fn a_partition_that_came_back_is_not_replaced_by_what_it_left_behind() {
+async fn a_reassigned_partition_is_not_replaced_by_its_leftover_directory() {
     let mut setup = Setup::new(&[]);
     setup.folders = 2;
     setup.cluster.put("t", 1, &[]);
@@ -507,7 +507,7 @@ async fn a_partition_that_came_back_is_not_replaced_by_what_it_left_behind() {
     setup.cluster.put_led("t", vec![away], &[]);
     node.settle().await;
     *node.broken.lock() = None;
-    // The first folder has more now, so that the new log goes into the second.
+    // The first log directory has more partitions, so the new log goes into the second.
     setup.cluster.put("u", 1, &[]);
     node.settle().await;
     setup.cluster.put("t", 1, &[]);
@@ -518,7 +518,7 @@ async fn a_partition_that_came_back_is_not_replaced_by_what_it_left_behind() {
 }
 
 #[tokio::test]
-async fn a_stop_says_which_folders_are_clean() {
+async fn shutdown_reports_which_log_directories_are_clean() {
     let setup = Setup::new(&[]);
     setup.cluster.put("t", 1, &[]);
     let node = setup.start().await;
@@ -527,7 +527,7 @@ async fn a_stop_says_which_folders_are_clean() {
     assert_eq!(node.produce(batch(&["late"])).await.error, ErrorCode::NOT_LEADER_OR_FOLLOWER);
 }
 
-/// Whether a node has written down how far it has compacted the topic `t`.
+/// Whether a node has a cleaner checkpoint for the topic `t`.
 fn is_compacted(node: &Node) -> bool {
     let path = node.folder.path().join("data0").join(Checkpoint::Cleaner.file_name());
     std::fs::read_to_string(path).is_ok_and(|text| text.lines().any(|line| line.starts_with("t 0 ")))
@@ -553,11 +553,11 @@ async fn compacted() -> (Setup, Node) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_wait_that_has_begun_follows_the_settings() {
+async fn a_wait_in_progress_follows_changed_settings() {
     let setup = Setup::new(&[("log.cleaner.backoff.ms", "3600000")]);
     setup.cluster.put("t", 1, &[("cleanup.policy", "compact"), ("internal.segment.bytes", "100")]);
     let node = setup.start().await;
-    // The first look finds nothing.
+    // The first check finds nothing.
     tokio::time::sleep(Duration::from_secs(60)).await;
     for value in ["a", "b", "c", "d"] {
         node.produce(batch(&[value])).await;
@@ -578,7 +578,7 @@ async fn a_wait_that_has_begun_follows_the_settings() {
 #[tokio::test(start_paused = true)]
 async fn kafka_2_21_compaction_keeps_the_latest_of_every_key_at_its_offset() {
     let (setup, node) = compacted().await;
-    // The newest batches are in memory as they came; the files show what compaction left.
+    // The newest batches are cached in their original form. Only the files show the result of compaction.
     let node = restart(&setup, node, true).await;
     let partition = node.broker.partition_for_test("t", 0);
     let mut offsets = Vec::new();
@@ -615,7 +615,7 @@ async fn a_topic_created_again_is_compacted_from_its_start() {
 }
 
 #[tokio::test]
-async fn a_topic_of_many_partitions_goes_with_one_flush_and_one_folder_after_another() {
+async fn a_topic_of_many_partitions_is_deleted_with_one_flush_and_one_directory_at_a_time() {
     let setup = Setup::new(&[]);
     setup.cluster.put("t", 100, &[("file.delete.delay.ms", "1")]);
     let node = setup.start().await;

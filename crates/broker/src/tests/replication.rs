@@ -1,4 +1,4 @@
-//! Followers copy, leaders commit: positions, the high watermark, in-sync replicas, truncation, deletion.
+//! Replication: follower positions, the high watermark, the ISR, truncation and deletion.
 use super::cluster::{IsrOutcome, TestCluster, consumer_fetch, record};
 use crate::ErrorCode;
 use crate::requests::{Acks, DeleteRecords, Replica};
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 #[tokio::test(start_paused = true)]
-async fn followers_copy_byte_by_byte_and_acks_all_waits_for_them() {
+async fn followers_replicate_byte_for_byte_and_acks_all_waits_for_them() {
     let cluster = TestCluster::start(3, &[]).await;
     cluster.create(&[1, 2, 3], &[]).await;
     for round in 0..5 {
@@ -26,14 +26,14 @@ async fn followers_copy_byte_by_byte_and_acks_all_waits_for_them() {
     cluster.until_same(1, 3).await;
     assert_eq!(cluster.high_watermark(3), 13);
     assert_eq!(cluster.isr(), [1, 2, 3]);
-    assert!(cluster.shared.altered.lock().is_empty(), "nobody left or joined");
+    assert!(cluster.shared.altered.lock().is_empty(), "the ISR did not change");
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_is_where_the_followers_own_files_say_or_else_where_it_says_itself() {
+async fn a_follower_tries_the_configured_address_of_a_leader_and_then_the_advertised_one() {
     let mut cluster = TestCluster::start(3, &[]).await;
     cluster.create(&[1, 2], &[]).await;
-    // Nobody is at 98 and 99, and node 3 leads nothing.
+    // Nothing listens on ports 98 and 99, and node 3 leads no partition.
     for (by_files, by_itself) in [(1, 99), (98, 1), (3, 1)] {
         cluster.stop_node(2).await;
         cluster.places = BTreeMap::from([(1, Address { host: "test".to_owned(), port: by_files })]);
@@ -48,7 +48,7 @@ async fn a_leader_is_where_the_followers_own_files_say_or_else_where_it_says_its
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_listener_that_was_chosen_for_brokers_comes_first() {
+async fn a_configured_inter_broker_listener_comes_first() {
     let mut ports = Vec::new();
     for chosen in [&[][..], &[("inter.broker.listener.name", "PLAINTEXT")]] {
         let mut cluster = TestCluster::start(2, chosen).await;
@@ -61,7 +61,7 @@ async fn a_listener_that_was_chosen_for_brokers_comes_first() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_follower_asks_rarely_and_hears_at_once() {
+async fn an_idle_follower_fetches_rarely_and_gets_new_records_at_once() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.shared.create_many(50, &[1, 2]);
     cluster.create(&[1, 2], &[]).await;
@@ -77,7 +77,7 @@ async fn an_idle_follower_asks_rarely_and_hears_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_does_not_answer_is_asked_for_few_partitions_and_for_all_once_it_does() {
+async fn few_partitions_are_requested_from_an_unresponsive_leader_until_it_responds() {
     let mut cluster = TestCluster::start(2, &[]).await;
     cluster.shared.create_many(150, &[1, 2]);
     cluster.create(&[1, 2], &[]).await;
@@ -130,7 +130,7 @@ async fn a_follower_that_cannot_fetch_leaves_the_isr_and_joins_again_once_it_has
 }
 
 #[tokio::test(start_paused = true)]
-async fn acks_all_times_out_while_the_isr_does_not_answer() {
+async fn acks_all_times_out_while_the_isr_does_not_respond() {
     let cluster = TestCluster::start(2, &[("replica.lag.time.max.ms", "60000")]).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.produce(1, Acks::All, record("a")).await;
@@ -143,7 +143,7 @@ async fn acks_all_times_out_while_the_isr_does_not_answer() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_back_after_a_cut_commits_again_at_once() {
+async fn a_leader_that_is_back_after_a_network_partition_commits_again_at_once() {
     let kafkas = [
         ("replica.lag.time.max.ms", "30000"),
         ("replica.fetch.wait.max.ms", "500"),
@@ -162,14 +162,14 @@ async fn a_leader_that_is_back_after_a_cut_commits_again_at_once() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_of_unknown_outcome_is_asked_for_until_it_is_known() {
+async fn a_change_with_an_unknown_outcome_is_retried_until_it_is_known() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.shared.blind(1, true);
     *cluster.shared.keeper.lock() = IsrOutcome::LostAfter;
     cluster.shared.cut(1, 2, true);
     let waiting = cluster.produce(1, Acks::All, record("a")).await;
-    assert_eq!(waiting.error, ErrorCode::REQUEST_TIMED_OUT, "nobody has said that 2 is out");
+    assert_eq!(waiting.error, ErrorCode::REQUEST_TIMED_OUT, "the removal of 2 is not confirmed");
     assert_eq!(cluster.isr(), [1], "though it is");
     assert_eq!(cluster.high_watermark(1), 0);
     *cluster.shared.keeper.lock() = IsrOutcome::Kept;
@@ -178,7 +178,7 @@ async fn a_change_of_unknown_outcome_is_asked_for_until_it_is_known() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_shrinking_that_does_not_get_through_commits_nothing() {
+async fn an_isr_shrink_that_is_lost_commits_nothing() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;
     *cluster.shared.keeper.lock() = IsrOutcome::LostBefore;
@@ -196,7 +196,7 @@ async fn a_replica_of_an_earlier_registration_does_not_count() {
     cluster.shared.cut(1, 2, true);
     cluster.produce(1, Acks::Leader, record("alone")).await;
     cluster.until("2 leaves", || cluster.isr() == [1]).await;
-    // Node 2 registers anew but does not know; its fetches name the old epoch.
+    // Node 2 re-registers without seeing it, so its fetches carry the old epoch.
     cluster.shared.blind(2, true);
     cluster.shared.reregister(2);
     cluster.settle().await;
@@ -230,7 +230,7 @@ async fn kafka_2_17_a_divergent_tail_is_truncated_by_epoch() {
     cluster.create(&[1, 2, 3], &[]).await;
     cluster.produce(1, Acks::All, record("committed")).await;
     cluster.until("2 and 3 know", || cluster.high_watermark(2) == 1 && cluster.high_watermark(3) == 1).await;
-    // Node 1 goes on alone; nobody has its tail.
+    // Node 1 continues alone, and no other replica has its tail.
     cluster.shared.cut(1, 2, true);
     cluster.shared.cut(1, 3, true);
     for value in ["x", "y", "z"] {
@@ -252,13 +252,13 @@ async fn kafka_2_17_a_divergent_tail_is_truncated_by_epoch() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn several_divergent_epochs_are_taken_back_one_by_one() {
+async fn several_divergent_epochs_are_truncated_one_by_one() {
     let cluster = TestCluster::start(2, &[("replica.lag.time.max.ms", "60000")]).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.produce(1, Acks::All, record("a")).await;
     cluster.until("2 knows", || cluster.high_watermark(2) == 1).await;
     cluster.shared.cut(1, 2, true);
-    // Each writes in epochs of its own, while the other one does not hear of them.
+    // Each node writes in its own epochs, which the other does not see.
     for round in 0..3 {
         cluster.elect(1, &[1]).await;
         cluster.produce(1, Acks::Leader, record(&format!("one {round}"))).await;
@@ -272,7 +272,7 @@ async fn several_divergent_epochs_are_taken_back_one_by_one() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn after_an_unclean_election_the_new_leader_is_right_and_says_that_it_has_recovered() {
+async fn after_an_unclean_election_the_new_leaders_log_wins_and_it_reports_recovery() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.produce(1, Acks::All, record("a")).await;
@@ -298,7 +298,7 @@ async fn after_an_unclean_election_the_new_leader_is_right_and_says_that_it_has_
 }
 
 #[tokio::test(start_paused = true)]
-async fn kafka_2_21_deleted_records_go_at_every_replica() {
+async fn kafka_2_21_deleted_records_are_removed_from_every_replica() {
     let cluster = TestCluster::start(3, &[("replica.lag.time.max.ms", "60000")]).await;
     cluster.create(&[1, 2, 3], &[]).await;
     for value in ["a", "b", "c"] {
@@ -321,7 +321,7 @@ async fn kafka_2_21_deleted_records_go_at_every_replica() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_below_the_leaders_start_begins_anew() {
+async fn a_follower_below_the_leaders_start_offset_starts_over() {
     let mut cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.produce(1, Acks::All, record("a")).await;
@@ -354,11 +354,11 @@ async fn a_follower_comes_back_after_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_a_follower_said_before_the_leader_knew_its_epoch_counts_afterwards() {
+async fn a_position_sent_before_the_leader_knew_the_followers_epoch_counts_afterwards() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.stop_node(2).await;
-    // What the leader heard of 2 before is not enough to let it in.
+    // The earlier position of 2 is not enough for it to join the ISR.
     cluster.produce(1, Acks::Leader, record("a")).await;
     cluster.elect(1, &[1]).await;
     let view = cluster.broker(1).applied().borrow().clone();
@@ -377,7 +377,7 @@ async fn what_a_follower_said_before_the_leader_knew_its_epoch_counts_afterwards
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_partition_that_a_follower_named_before_the_leader_had_it_is_found_afterwards() {
+async fn a_partition_that_a_follower_requested_before_the_leader_had_it_is_found_afterwards() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.stop_node(2).await;
     let mut request = consumer_fetch(0, "", true);
@@ -391,7 +391,7 @@ async fn a_partition_that_a_follower_named_before_the_leader_had_it_is_found_aft
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_session_does_not_hold_on_to_a_replica_whose_place_another_one_has_taken() {
+async fn a_session_does_not_keep_a_replica_that_was_replaced() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.stop_node(2).await;
     cluster.create(&[1, 2], &[]).await;
@@ -409,7 +409,7 @@ async fn a_session_does_not_hold_on_to_a_replica_whose_place_another_one_has_tak
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_whose_process_has_ended_is_taken_for_gone_until_it_answers_but_not_for_long() {
+async fn a_leader_whose_process_exited_is_presumed_dead_briefly_or_until_it_responds() {
     let mut cluster = TestCluster::start(3, &[]).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.produce(1, Acks::All, record("a")).await;
@@ -426,7 +426,7 @@ async fn a_leader_whose_process_has_ended_is_taken_for_gone_until_it_answers_but
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_came_back_with_less_leaves_the_isr_until_it_has_everything_again() {
+async fn a_member_that_returns_with_missing_records_leaves_the_isr_until_it_has_caught_up() {
     let mut cluster = TestCluster::start(2, &[("replica.lag.time.max.ms", "60000")]).await;
     cluster.create(&[1, 2], &[]).await;
     for value in ["a", "b"] {
@@ -435,7 +435,7 @@ async fn a_member_that_came_back_with_less_leaves_the_isr_until_it_has_everythin
     cluster.until("2 knows", || cluster.high_watermark(2) == 2).await;
     cluster.stop_node(2).await;
     cluster.forget_last_batch(2);
-    assert_eq!(cluster.isr(), [1, 2], "nobody has seen yet that it was gone");
+    assert_eq!(cluster.isr(), [1, 2], "its restart has not been noticed yet");
     cluster.start_node(2).await;
     cluster.until_same(1, 2).await;
     cluster.until("2 joins", || cluster.isr() == [1, 2] && cluster.shared.altered.lock().len() == 2).await;
@@ -498,7 +498,7 @@ async fn consumers_are_sent_to_a_replica_of_their_rack_which_serves_them() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_that_is_ahead_of_its_leaders_picture_asks_again_soon() {
+async fn a_follower_that_is_ahead_of_its_leaders_view_retries_soon() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.produce(1, Acks::All, record("a")).await;
@@ -546,11 +546,11 @@ async fn a_follower_of_an_idle_partition_stays_in_sync_when_it_wakes() {
     cluster.produce(1, Acks::All, record("a")).await;
     tokio::time::sleep(Duration::from_millis(5_000)).await;
     assert_eq!(cluster.high_watermark(2), 1, "the high watermark comes with the poll");
-    // A record that no follower has yet when their lag is judged.
+    // A record that no follower has yet when lag is checked.
     cluster.produce(1, Acks::Leader, record("b")).await;
     cluster.broker(1).partition_for_test("t", 0).check_lag();
     cluster.until_same(1, 2).await;
-    assert!(cluster.shared.altered.lock().is_empty(), "nobody was left out: {:?}", cluster.isr());
+    assert!(cluster.shared.altered.lock().is_empty(), "no replica was removed: {:?}", cluster.isr());
 }
 
 #[tokio::test(start_paused = true)]
@@ -569,7 +569,7 @@ async fn a_follower_of_an_idle_partition_joins_again_as_soon_as_it_is_registered
     let begun = tokio::time::Instant::now();
     cluster.until("2 joins", || cluster.isr() == [1, 2]).await;
     assert!(begun.elapsed() < Duration::from_millis(1_000), "it took {:?}", begun.elapsed());
-    // It registers anew without a restart, as after a lost session.
+    // It re-registers without a restart, as after a lost session.
     cluster.shared.change(|view| {
         view.brokers.remove(&2);
     });
@@ -618,7 +618,7 @@ async fn a_replica_that_can_still_be_elected_is_kept_though_it_is_not_assigned()
     cluster.produce(1, Acks::All, record("a")).await;
     cluster.shared.change_partition("t", 0, |partition| partition.replicas = vec![1]);
     cluster.settle().await;
-    // Node 1 goes before anybody has taken 2 out of the in-sync replicas.
+    // Node 1 fails before 2 has been removed from the ISR.
     cluster.elect(2, &[2]).await;
     assert_eq!(cluster.log_end(2), 1);
 }

@@ -22,7 +22,7 @@ async fn what_was_acknowledged_survives_the_loss_of_the_leader() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_producer_that_waited_at_a_lost_leader_is_not_told_of_other_records() {
+async fn a_producer_waiting_at_a_deposed_leader_is_not_acknowledged_for_other_records() {
     let cluster = TestCluster::start(2, &[("replica.lag.time.max.ms", "60000")]).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.produce(1, Acks::All, record("a")).await;
@@ -43,7 +43,7 @@ async fn a_producer_that_waited_at_a_lost_leader_is_not_told_of_other_records() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lonely_leader_that_was_replaced_acknowledges_nothing() {
+async fn an_isolated_leader_that_was_replaced_acknowledges_nothing() {
     let cluster = TestCluster::start(3, &[]).await;
     cluster.create(&[1, 2, 3], &[]).await;
     cluster.produce(1, Acks::All, record("a")).await;
@@ -64,7 +64,7 @@ async fn a_lonely_leader_that_was_replaced_acknowledges_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_comes_back_with_less_does_not_lead_before_it_is_elected_again() {
+async fn a_leader_that_returns_with_missing_records_does_not_lead_until_it_is_elected_again() {
     let mut cluster = TestCluster::start(2, &[("replica.lag.time.max.ms", "60000")]).await;
     cluster.create(&[1, 2], &[]).await;
     for value in ["a", "b"] {

@@ -1,4 +1,4 @@
-//! A partition's side of transactions: what it lets in, and what readers of committed data get from leader and follower.
+//! Transactions in a partition: what it accepts, and what read_committed consumers get from the leader and a follower.
 use super::cluster::{TestCluster, consumer_fetch};
 use super::{Node, Setup, WALL_START_MS, batch, builder};
 use crate::partition::{Guard, Marker, Partition};
@@ -18,7 +18,7 @@ fn produce(
     let batch = partition.check_produced(&records, Acks::Leader, true, WALL_START_MS).expect("it is valid");
     let mut appended = None;
     partition.append_produced(&mut [batch], Acks::Leader, guard, |outcome| appended = Some(outcome));
-    appended.expect("it is told").map(|appended| appended.base_offset).map_err(|reply| reply.error)
+    appended.expect("a result is reported").map(|appended| appended.base_offset).map_err(|reply| reply.error)
 }
 
 fn begin(partition: &Partition, producer_id: i64) -> i64 {
@@ -41,7 +41,7 @@ fn committed_fetch() -> FetchRequest {
     FetchRequest { isolation: Isolation::ReadCommitted, ..consumer_fetch(0, "", true) }
 }
 
-/// The last stable offset, the aborted transactions, and how many batches came.
+/// The last stable offset, the aborted transactions, and the number of batches returned.
 async fn read_committed(broker: &Broker) -> (i64, Vec<(i64, i64)>, usize) {
     let fetched =
         broker.fetch(FetchRequest { max_wait_ms: 0, ..committed_fetch() }).await.partitions.remove(0);
@@ -50,7 +50,7 @@ async fn read_committed(broker: &Broker) -> (i64, Vec<(i64, i64)>, usize) {
 }
 
 #[tokio::test]
-async fn what_a_partition_refuses_has_kafkas_codes() {
+async fn rejections_have_kafkas_error_codes() {
     let node = Node::with_topic(&[]).await;
     let partition = node.broker.partition_for_test("t", 0);
     let own =
@@ -67,7 +67,7 @@ async fn what_a_partition_refuses_has_kafkas_codes() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_marker_wakes_who_waits_for_more_bytes_than_it_has() {
+async fn a_marker_wakes_a_fetch_that_waits_for_more_bytes_than_the_marker_has() {
     let node = Node::with_topic(&[]).await;
     let partition = node.broker.partition_for_test("t", 0);
     begin(&partition, 1);
@@ -87,7 +87,7 @@ async fn a_marker_wakes_who_waits_for_more_bytes_than_it_has() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_knows_the_transactions_and_goes_on_with_them_as_leader() {
+async fn a_follower_tracks_transactions_and_continues_them_as_leader() {
     let cluster = TestCluster::start(2, &[]).await;
     cluster.create(&[1, 2], &[]).await;
     let [first, second] = [1, 2].map(|id| cluster.broker(id).partition_for_test("t", 0));
@@ -107,7 +107,7 @@ async fn a_follower_knows_the_transactions_and_goes_on_with_them_as_leader() {
 }
 
 #[tokio::test]
-async fn a_replica_takes_its_transactions_to_another_folder() {
+async fn a_replica_keeps_its_transactions_when_it_moves_to_another_directory() {
     let setup = Setup { folders: 2, ..Setup::new(&[]) };
     setup.cluster.put("t", 1, &[]);
     let node = setup.start().await;

@@ -14,11 +14,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// A tree that takes everything but paths below `/closed`.
+/// A tree that accepts everything except paths below `/closed`.
 struct Feed {
     batches: Mutex<Vec<Batch>>,
     high_watermark: watch::Sender<i64>,
-    /// Who read and wrote.
+    /// The identities of the readers and writers.
     asked: Mutex<Vec<Identities>>,
 }
 
@@ -171,7 +171,7 @@ async fn a_batch_is_one_transaction_and_its_offset_the_zxid() {
 }
 
 #[tokio::test]
-async fn the_tree_hears_who_reads_and_who_writes() {
+async fn the_tree_receives_the_identities_of_readers_and_writers() {
     let (node, feed) = node().await;
     let ann = address_identity([10, 0, 0, 7].into());
     let topic = TopicKey::Name(ZNODES_TOPIC.into());
@@ -184,7 +184,7 @@ async fn the_tree_hears_who_reads_and_who_writes() {
         partitions: vec![ProducePartition { topic: topic.clone(), partition: 0, records }],
     };
     assert_eq!(node.broker.produce(request).await[0].error, ErrorCode::NONE);
-    // Whoever poses as a broker is no other reader than he is.
+    // A client that claims to be a broker still reads with its own identities.
     for replica in [None, Some(Replica { id: 1, epoch: -1 })] {
         let request = FetchRequest { identities: ann.clone(), replica, ..fetch(topic.clone(), 0, 0) };
         assert!(!node.broker.fetch(request).await.partitions[0].records.is_empty());
@@ -193,7 +193,7 @@ async fn the_tree_hears_who_reads_and_who_writes() {
 }
 
 #[tokio::test]
-async fn what_the_tree_refuses_is_refused_as_a_whole_with_a_message() {
+async fn a_batch_that_the_tree_rejects_fails_as_a_whole_with_a_message() {
     let (node, feed) = node().await;
     let reply =
         node.produce_to(ZNODES_TOPIC, 0, Acks::All, keyed(&[(b"/a", None), (b"/closed/x", None)])).await;
@@ -216,7 +216,7 @@ async fn consumers_read_it_and_wait_for_it_like_any_topic() {
     feed.write(&[("/a".into(), Some(Bytes::from_static(b"1")))]);
     node.cluster.put(ZNODES_TOPIC, 1, &[]);
     node.settle().await;
-    assert_eq!(node.folders("__znodes").len(), 0, "its folder is not the broker's to make");
+    assert_eq!(node.folders("__znodes").len(), 0, "the broker does not create its directory");
     let id = node.cluster.views.borrow().topic(ZNODES_TOPIC).expect("it was created").id;
     for topic in [TopicKey::Name(ZNODES_TOPIC.into()), TopicKey::Id(id)] {
         assert_eq!(node.broker.current_leader(&topic, 0), Some((0, 1)));
@@ -261,7 +261,7 @@ async fn its_offsets_can_be_listed_and_its_size_described() {
 }
 
 #[tokio::test]
-async fn what_a_batch_expands_to_is_bounded() {
+async fn the_uncompressed_size_of_a_batch_is_bounded() {
     let (node, feed) = node().await;
     let mut builder = BatchBuilder::new(0).compression(log::Compression::new(log::Codec::Gzip));
     builder.append(WALL_START_MS, Some(b"/a"), Some(&vec![0; 2 << 20]), &[]).expect("small");
@@ -278,7 +278,7 @@ fn sequenced(sequence: i32, path: &[u8]) -> Bytes {
 }
 
 #[tokio::test]
-async fn an_idempotent_batch_that_comes_again_is_written_once_and_none_overtakes_another() {
+async fn idempotent_batches_are_written_once_and_in_order() {
     let (node, feed) = node().await;
     let produce = |sequence, path| node.produce_to(ZNODES_TOPIC, 0, Acks::All, sequenced(sequence, path));
     let first = produce(0, b"/a").await;
@@ -292,7 +292,7 @@ async fn an_idempotent_batch_that_comes_again_is_written_once_and_none_overtakes
 }
 
 #[tokio::test]
-async fn a_refusal_names_the_quorums_epoch() {
+async fn a_rejection_carries_the_quorums_epoch() {
     let (node, _feed) = node().await;
     let reply = node.produce_to(ZNODES_TOPIC, 0, Acks::All, keyed(&[(b"/away", None)])).await;
     assert_eq!((reply.error, reply.current_leader), (ErrorCode::NOT_LEADER_OR_FOLLOWER, Some((0, 1))));

@@ -29,7 +29,7 @@ pub(super) enum GapState {
     AllowsUploads,
 }
 
-/// Who has the first records of a gap.
+/// The replica that has the first records of a gap.
 enum Holder {
     Follower(i32),
     /// This replica has not reported its log, or is down.

@@ -1,7 +1,7 @@
-//! Reports the failures of the bucket as problems of the node, and tells the planner whether the node can use it.
+//! Reports the failures of the bucket as problems of the node, and informs the planner whether the node can use it.
 //!
-//! Invariants: each kind of problem has one entry, however many partitions fail, and it ends by itself when the cause does.
-//! A node contacts the bucket for this only while the cluster has tiered topics.
+//! Invariants: each kind of problem has one entry, however many partitions fail, and it ends by itself when the cause does. A
+//! node contacts the bucket for this only while the cluster has tiered topics.
 use super::metrics::Counters;
 use super::{Tier, Tiering};
 use crate::broker::Broker;

@@ -153,7 +153,7 @@ impl Tiering {
     }
 }
 
-/// A reader waits for an unavailable bucket, and is told of a missing or corrupt object.
+/// A reader waits for an unavailable bucket, and gets an error for a missing or corrupt object.
 fn for_reader<T>(cached: Option<Result<T, RemoteError>>) -> Result<Option<T>, ErrorCode> {
     match cached {
         Some(Err(RemoteError::Unavailable(_))) => Ok(None),
