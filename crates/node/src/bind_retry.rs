@@ -1,6 +1,6 @@
 //! Opens a node's ports, and retries while an address is not available yet (`electionPortBindRetry`).
 //!
-//! Invariant: the client port answers `ruok` meanwhile, because Kubernetes may publish a pod's name only once its probe succeeds.
+//! Invariant: the client port serves `ruok` meanwhile, because Kubernetes may publish a pod's name only once its probe succeeds.
 use crate::node::StartError;
 use crate::ports::{Ports, bind_kafka, of_port};
 use crate::settings::Settings;

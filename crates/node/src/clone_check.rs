@@ -1,7 +1,8 @@
 //! Stops a copy of a running node before it joins the quorum.
 //!
-//! A copy has the original's node ID and directory ID, so the other nodes cannot tell the two apart. The starting process
-//! therefore stays silent and watches the leader's view of the quorum: if its own identity keeps fetching, another process has it.
+//! A copy has the original's node ID and directory ID, so the other nodes cannot distinguish the two. The starting process
+//! therefore does not fetch, and watches the leader's view of the quorum: if its own identity keeps fetching, another process has
+//! it.
 //!
 //! Invariant: the check only reads. Without evidence, such as without a quorum, the node starts.
 use crate::node::StartError;
@@ -21,7 +22,7 @@ use uuid::Uuid;
 const VERSION: i16 = 2;
 /// For how long the other process must keep fetching. Delayed requests of a process that has ended do not last that long.
 const PROOF: Duration = Duration::from_secs(2);
-/// The pause between two looks.
+/// The pause between two queries.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// What the leader knows about the process with this node's identity.
@@ -71,7 +72,7 @@ async fn is_refused(peers: &Peers, address: Option<Address>, timeout: Duration) 
     matches!(peers.call(&address, Lane::Probe, VERSION, request(), timeout).await, Err(CallError::Refused(_)))
 }
 
-/// Asks all peers, which forward the request to the leader, and uses the first description of the quorum.
+/// Queries all peers, which forward the request to the leader, and uses the first description of the quorum.
 async fn look(settings: &Settings, peers: &Peers, directory_id: Uuid, timeout: Duration) -> Option<Sighting> {
     let mut calls = JoinSet::new();
     for (_, address) in settings.peer_addresses() {

@@ -8,13 +8,13 @@ use kafka_wire::messages::DescribeClusterRequest;
 use net::{Address, Lane, Peers};
 use std::time::Duration;
 
-/// How long one of the others may take to say which cluster it is of.
+/// The timeout for querying a peer's cluster ID.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The version in which it is asked.
+/// The version of DescribeCluster that is used.
 const DESCRIBE_CLUSTER_VERSION: i16 = 0;
 
-/// The id of the cluster that one of the others is of, if this node, of cluster `own`, is alone in another one. Warns if none of the
-/// others can be asked.
+/// A peer's cluster ID, if this node, whose cluster is `own`, is the only member of a different cluster. Logs a warning if no
+/// peer can be reached.
 pub(crate) async fn other_cluster(ensemble: &Ensemble, peers: &Peers, own: Option<&str>) -> Option<String> {
     let cluster = &ensemble.config().cluster;
     let voters = cluster.voters.iter().filter(|voter| voter.id != ensemble.config().node_id);
@@ -41,14 +41,14 @@ pub(crate) async fn other_cluster(ensemble: &Ensemble, peers: &Peers, own: Optio
     None
 }
 
-/// The nodes that this one was told of, for a message about them.
+/// The configured nodes, formatted for a message.
 pub(crate) fn named(cluster: &ClusterConfig) -> String {
     let voters = cluster.voters.iter().map(|voter| format!("{}@{}", voter.id, voter.address));
     let all: Vec<String> = voters.chain(cluster.bootstrap.iter().map(ToString::to_string)).collect();
     all.join(", ")
 }
 
-/// Which cluster a node says it is of, if it answers.
+/// The cluster ID that a node reports, if it responds.
 async fn cluster_of(peers: &Peers, node: &Address) -> Option<String> {
     let request = DescribeClusterRequest::default().into();
     match peers.call(node, Lane::Broker, DESCRIBE_CLUSTER_VERSION, request, TIMEOUT).await {

@@ -6,14 +6,14 @@ use kafka_wire::messages::ControlledShutdownRequest;
 use net::{Lane, Peers};
 use std::time::Duration;
 
-/// How long a stopping node waits until its leaderships have moved. Whoever finds a leader gone elects another one in any case.
+/// How long a stopping node waits for its leaderships to move. The controller elects a replacement for a missing leader anyway.
 const TIMEOUT: Duration = Duration::from_millis(100);
-/// The version in which ControlledShutdown is sent, the last one there is.
+/// The version of ControlledShutdown that is sent, which is the latest.
 const CONTROLLED_SHUTDOWN_VERSION: i16 = 3;
 
-/// Lets the controller move this broker's leaderships to others, if there are others. Waits for a moment only.
+/// Requests that the controller move this broker's leaderships to other brokers, if there are any. Waits only briefly.
 pub(crate) async fn hand_over_partitions(controller: &Controller, broker: &Broker, peers: &Peers) {
-    // Nobody has to take over; who finds a leader gone elects another one.
+    // A timeout is harmless, because the controller elects a replacement for a missing leader.
     let _in_time = tokio::time::timeout(TIMEOUT, hand_over(controller, broker, peers)).await;
 }
 
@@ -43,7 +43,7 @@ async fn hand_over(controller: &Controller, broker: &Broker, peers: &Peers) {
     }
 }
 
-/// Asks the controller on another node.
+/// Sends the request to the controller on another node.
 async fn ask(
     peers: &Peers,
     broker: &Broker,

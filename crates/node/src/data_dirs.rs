@@ -10,26 +10,26 @@ use log::{FoundLog, Identity, LogDir, LogDirError, LogError, MetaProperties};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The folder of the znode log within a data folder.
+/// The directory of the znode log within a data directory.
 pub(crate) const ZNODES_DIR: &str = "__znodes-0";
 
-/// Why the data folders cannot be used.
+/// Why the data directories cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
-    /// Locked, of another node, or on a disk that fails.
+    /// A directory is locked, belongs to another node, or is on a failing disk.
     #[error("cannot use a data directory: {error}")]
     Unusable {
-        /// What is wrong.
+        /// The cause.
         #[source]
         error: LogDirError,
     },
-    /// A folder cannot be listed.
+    /// A directory cannot be listed.
     #[error("cannot read a data directory: {0}")]
     Log(#[from] LogError),
-    /// No znodes where some should be.
+    /// Znodes are expected but missing.
     #[error("{} contains no znodes; pass the configuration files and overrides that the node runs with", path.display())]
     NoZnodes {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
     /// Partitions without their metadata.
@@ -40,11 +40,11 @@ pub enum DirectoryError {
         path.display(), znodes.display()
     )]
     ForeignPartitions {
-        /// The folder.
+        /// The directory with the partitions.
         path: PathBuf,
         /// One of its partitions.
         example: String,
-        /// The folder without znodes.
+        /// The directory without znodes.
         znodes: PathBuf,
     },
 }
@@ -55,18 +55,18 @@ impl From<LogDirError> for DirectoryError {
     }
 }
 
-/// The opened folders of a node.
+/// The opened data directories of a node.
 pub(crate) struct DataDirectories {
-    /// Whose they are. The folder of the znode log decides.
+    /// The node and cluster that they belong to. The directory of the znode log is authoritative.
     pub(crate) identity: Identity,
-    /// The folders of `log.dirs`.
+    /// The directories of `log.dirs`.
     pub(crate) logs: Vec<Arc<LogDir>>,
-    /// The folder of the znode log; often one of `logs`.
+    /// The directory of the znode log, which is often one of `logs`.
     znodes: Arc<LogDir>,
 }
 
 impl DataDirectories {
-    /// Creates what is missing, locks all, and makes sure that they belong together.
+    /// Creates missing directories, locks all of them, and checks that they belong together.
     pub(crate) fn open(world: &World, settings: &Settings) -> Result<DataDirectories, DirectoryError> {
         let open = |path: &Path| {
             let dir = LogDir::open(world.clone(), path)?;
@@ -86,7 +86,7 @@ impl DataDirectories {
         Ok(DataDirectories { identity, logs, znodes })
     }
 
-    /// Refuses a folder without a znode log, before anything is created in it.
+    /// Rejects a directory without a znode log, before anything is created in it.
     pub(crate) fn refuse_without_znodes(disk: &dyn Disk, znodes_dir: &Path) -> Result<(), DirectoryError> {
         match disk.exists(&znodes_dir.join(ZNODES_DIR)) {
             true => Ok(()),
@@ -94,7 +94,7 @@ impl DataDirectories {
         }
     }
 
-    /// The partitions whose logs are here.
+    /// The partitions that have a log in these directories.
     pub(crate) fn held_logs(&self) -> Result<HeldLogs, DirectoryError> {
         let mut held = HeldLogs::new();
         for dir in &self.logs {
@@ -113,24 +113,24 @@ impl DataDirectories {
         epochs.all(|epoch| epoch == Some(first)).then_some(first)
     }
 
-    /// Whether any partition's folder holds anything.
+    /// Whether any partition directory is non-empty.
     pub(crate) fn has_partitions(&self, world: &World) -> Result<bool, DirectoryError> {
         Ok(used_partition(world, &self.logs)?.is_some())
     }
 
-    /// The paths from the root, for people.
+    /// The absolute paths, for messages.
     pub(crate) fn paths(&self) -> Vec<PathBuf> {
         let apart = Some(&self.znodes).filter(|znodes| !self.logs.iter().any(|dir| Arc::ptr_eq(dir, znodes)));
         self.logs.iter().chain(apart).map(|dir| absolute(dir.path())).collect()
     }
 }
 
-/// The number of the node whose data a folder holds, if it holds any. The folder may be in use; what can't be read is reported at the start.
+/// The node ID in a data directory, if it has one. The directory may be in use. Read errors are reported at startup instead.
 pub fn number_in(disk: &dyn Disk, folder: &Path) -> Option<i32> {
     MetaProperties::read(disk, folder).ok()??.node_id
 }
 
-/// A path from the root, without touching the disk; a path that has none stays as it is.
+/// Makes a path absolute without accessing the disk. If that fails, the path is returned unchanged.
 fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
@@ -149,7 +149,7 @@ fn refuse_foreign_data(world: &World, znodes: &LogDir, logs: &[Arc<LogDir>]) -> 
     }
 }
 
-/// The first partition whose folder holds anything. ZooKeeper's tools make an empty version-2, which has a partition's name.
+/// The first non-empty partition directory. ZooKeeper's tools create an empty `version-2`, which looks like a partition's name.
 fn used_partition<'a>(
     world: &World,
     logs: &'a [Arc<LogDir>],

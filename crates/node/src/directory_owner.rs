@@ -1,7 +1,7 @@
 //! Decides whether a node may adopt a data directory that was written under another node ID.
 //!
-//! The directory can be a copy, as when all nodes are restored from one backup. It can also be a member's only volume, mounted
-//! on the wrong node. The two look the same, so the node asks its peers.
+//! The directory can be a copy, as when all nodes are restored from one backup. It can also be a member's only volume, mounted on
+//! the wrong node. The two look the same, so the node queries its peers.
 //!
 //! Invariant: the node changes nothing in the directory until this check has passed.
 use crate::node::StartError;
@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 /// The pause between two rounds of queries.
 const RETRY: Duration = Duration::from_millis(100);
-/// How often a waiting node says so.
+/// How often a waiting node logs that it is waiting.
 const WAITING_REPORT: Duration = Duration::from_secs(10);
 /// For how long the owner may fail to respond without refusing the connection. It may be waiting for this node in the same way.
 const SILENCE_MAX: Duration = Duration::from_secs(30);

@@ -1,35 +1,35 @@
 //! Chooses the chroot of Kafka's metadata: the root, or the path at the end of `zookeeper.connect`.
 //!
-//! Invariants: a cluster has one chroot, whatever its nodes' settings say. The first broker records it in a
-//! znode. Metadata at the root stays there, including that of older versions. Existing znodes of other
-//! writers are adopted only if they describe the partitions that a node brings.
+//! Invariants: a cluster has one chroot, regardless of its nodes' settings. The first broker records it in a znode. Metadata at
+//! the root stays there, including that of older versions. Existing znodes of other writers are adopted only if they describe the
+//! partitions that a node brings.
 use controller::layout;
 use ensemble::{Chroot, Ensemble, Refusal};
 use std::time::Duration;
 use takeover::{is_kafka_at_root, kafka_place};
 use tree::{AclList, AuthId, Create, CreateMode, Op, Request, Tree};
 
-/// The znode that names the place. While that is the root, the note is there only until the metadata is.
+/// The znode that records the chroot. If the chroot is the root, the znode exists only until the metadata has been written.
 const NOTE: &str = takeover::KAFKA_CHROOT_ZNODE;
-/// The place where others use the names at the root.
+/// The chroot that is used if other applications occupy Kafka's paths at the root.
 const ASIDE: &str = "/zoolog";
-/// The pause before the note is written again.
+/// The backoff before the znode is written again.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// What a broker knows of its place before that is settled.
+/// A broker's input to the choice of the chroot.
 pub(crate) struct ChrootClaim<'a> {
     /// The path that `zookeeper.connect` ends with.
     pub(crate) told: &'a Chroot,
     /// Whether that key is set at all.
     pub(crate) is_named: bool,
-    /// The cluster that its folders are of.
+    /// The cluster ID in its data directories.
     pub(crate) cluster_id: Option<&'a str>,
-    /// Whether they hold partitions.
+    /// Whether they contain partitions.
     pub(crate) has_partitions: bool,
 }
 
 impl ChrootClaim<'_> {
-    /// The place in a tree that has none yet; an error says why there is none.
+    /// Chooses the chroot for a tree that has none yet. An error explains why none is possible.
     fn choose(&self, tree: &Tree) -> Result<Chroot, String> {
         let told = self.told;
         let has = |path: &str| tree.get(&told.full(path)).is_some();
@@ -72,19 +72,19 @@ impl ChrootClaim<'_> {
     }
 }
 
-/// The place, as this node's tree shows it; `None` before it is settled.
+/// The chroot according to this node's tree; `None` before it has been chosen.
 ///
 /// # Errors
-/// What is wrong with the note, for the user.
+/// A message for the user if the chroot znode is invalid.
 pub(crate) fn shown(ensemble: &Ensemble) -> Result<Option<Chroot>, String> {
     ensemble.read(|view| kafka_place(view.tree()))
 }
 
-/// Settles the place: this node's claim counts if no broker was here before.
+/// Determines the chroot. This node's claim applies only if it is the first broker.
 pub(crate) async fn settle(ensemble: &Ensemble, claim: &ChrootClaim<'_>) -> Result<Chroot, String> {
     let told = claim.told;
     loop {
-        // At one look: what another node writes once it has settled the place must not pass for a stranger's.
+        // Read both from one view, so that what another node writes after choosing the chroot is not mistaken for foreign data.
         let (place, is_settled) = ensemble.read(|view| match kafka_place(view.tree())? {
             Some(place) => Ok((place, true)),
             None => claim.choose(view.tree()).map(|place| (place, false)),
@@ -105,14 +105,14 @@ pub(crate) async fn settle(ensemble: &Ensemble, claim: &ChrootClaim<'_>) -> Resu
             ttl_ms: None,
         };
         if let Err(error) = write(ensemble, Op::Create(note)).await {
-            // Another node was faster, or nobody leads at the moment.
+            // Another node was faster, or there is currently no leader.
             tracing::debug!(%error, "retrying the lookup of the Kafka chroot");
             tokio::time::sleep(RETRY).await;
         }
     }
 }
 
-/// Removes the note once the root itself shows the metadata.
+/// Deletes the chroot znode once the metadata exists at the root.
 pub(crate) async fn tidy(ensemble: &Ensemble) {
     let is_superfluous =
         ensemble.read(|view| is_kafka_at_root(view.tree()) && view.tree().get(NOTE).is_some());

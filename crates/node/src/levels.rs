@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 /// How long a broker may take to respond.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// The pause before a broker that did not respond is asked again.
+/// The backoff before an unresponsive broker is queried again.
 const RETRY: Duration = Duration::from_millis(250);
 /// How long a start waits for the first results. A broker that is registered but dead never responds.
 const START_TIMEOUT: Duration = Duration::from_secs(10);

@@ -13,7 +13,7 @@ use std::path::Path;
 use takeover::{Directories, Report};
 use tree::Tree;
 
-/// The folders of a node, as a takeover or an import needs them.
+/// A node's directories, as a migration or an import needs them.
 pub fn folders_of(settings: &Settings) -> Directories {
     Directories {
         znodes: settings.ensemble.dir.clone(),
@@ -24,7 +24,7 @@ pub fn folders_of(settings: &Settings) -> Directories {
     }
 }
 
-/// Takes over what Apache's servers have left in the node's folders, unless the node has znodes of its own.
+/// Migrates the data that Apache's servers left in the node's directories, unless the node has its own znodes.
 pub(crate) async fn move_in(world: &World, network: &Network, settings: &Settings) -> Result<(), StartError> {
     let folders = folders_of(settings);
     if !folders.is_takeover_due(&*world.disk)? {
@@ -45,14 +45,14 @@ pub(crate) async fn move_in(world: &World, network: &Network, settings: &Setting
     Ok(())
 }
 
-/// The data of a stopped node, to be written for Apache's servers. Nobody else uses its folders meanwhile.
+/// The data of a stopped node, for export to Apache's servers. Its directories are locked meanwhile.
 pub struct Export {
     world: World,
     node_id: i32,
     folders: DataDirectories,
     tree: Tree,
     members: Option<MemberList>,
-    /// Where the tree has Kafka's metadata, if it has any.
+    /// The chroot of Kafka's metadata, if the tree has any.
     place: Option<Chroot>,
 }
 
@@ -60,7 +60,7 @@ impl Export {
     /// Reads the tree.
     ///
     /// # Errors
-    /// Folders without znodes, in use, or damaged.
+    /// The directories have no znodes, are in use, or are corrupt.
     pub fn open(world: World, settings: &Settings) -> Result<Export, StartError> {
         DataDirectories::refuse_without_znodes(&*world.disk, &settings.ensemble.dir)?;
         let folders = DataDirectories::open(&world, settings)?;
@@ -83,7 +83,7 @@ impl Export {
     /// Writes a `dataDir` for Apache ZooKeeper.
     ///
     /// # Errors
-    /// A folder that isn't empty, or a disk that fails.
+    /// The target directory is not empty, or the disk fails.
     pub fn to_zookeeper(&self, target: &Path) -> Result<Report, StartError> {
         Ok(takeover::export_zookeeper(
             &*self.world.disk,
@@ -94,10 +94,10 @@ impl Export {
         )?)
     }
 
-    /// Writes a log dir for Apache Kafka; `None` if this cluster has never had a broker.
+    /// Writes a log directory for Apache Kafka. Returns `None` if this cluster has never had a broker.
     ///
     /// # Errors
-    /// A folder that isn't empty, metadata that makes no sense, or a disk that fails.
+    /// The target directory is not empty, the metadata is invalid, or the disk fails.
     pub fn to_kafka(&self, target: &Path) -> Result<Option<Report>, StartError> {
         let Export { world, node_id, folders, tree, place, .. } = self;
         let export = |place| takeover::export_kafka(world, tree, place, &folders.logs, *node_id, target);

@@ -1,12 +1,15 @@
-//! One node: what it is made of, the order in which that starts, and the order in which it stops.
+//! One node: its components, and the order in which they start and stop.
 //!
-//! Start: folders are locked, ports are opened and answer health checks, the znode log is opened, the other nodes are answered; once
-//! the ensemble has a leader and this node follows it, the broker registers itself, partitions are opened, and last the doors let clients
-//! in, so that a client who gets in is served. Stop is the reverse: leaderships move to other brokers, clients are let go, the partitions
-//! are flushed and closed, the broker's session ends, the quorum gets another leader, the znode log is completed and marked as clean, and
-//! last the other nodes are not answered any more.
+//! Startup locks the data directories, opens the ports, which serve health checks, opens the znode log, and starts serving peers.
+//! Once the ensemble has a leader and this node has caught up, the broker registers and opens its partitions. The front ends
+//! admit clients last, so that every admitted client is served.
 //!
-//! Invariant: whatever has started is in [`Node`] before anything is waited for, so that a start that is given up can be stopped.
+//! Shutdown is the reverse. Leaderships move to other brokers, clients are disconnected, the partitions are flushed and closed,
+//! and the broker's session ends. Then the quorum gets another leader, and the znode log is finalized and marked clean. Peers are
+//! served until the end.
+//!
+//! Invariant: every started component is stored in [`Node`] before anything is awaited, so that an abandoned startup can be
+//! stopped.
 use crate::bind_retry::open_ports;
 use crate::cluster_time::ClusterClock;
 use crate::data_dirs::{DataDirectories, DirectoryError, ZNODES_DIR};
@@ -38,29 +41,29 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use zookeeper::ZooKeeperConfig;
 
-/// Memory for the newest small batches of all partitions, which consumers at the tail read; large ones are sent from their files.
+/// The memory for the newest small batches of all partitions, for tailing consumers. Large batches are sent from their files.
 const TAIL_BYTES: u64 = 16 << 20;
-/// What one partition may take of it.
+/// The share of it that one partition may use.
 const TAIL_BYTES_PER_PARTITION: u64 = 2 << 20;
-/// How often a node that waits for its cluster says so.
+/// How often a node logs that it is waiting for its cluster.
 const WAITING_REPORT: Duration = Duration::from_secs(10);
 
-/// Why a node can't start. Each is one line for the user.
+/// Why a node cannot start. Each is a one-line message for the user.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A data folder.
+    /// A data directory is unusable.
     #[error(transparent)]
     Folder(#[from] DirectoryError),
-    /// Data of Apache's servers.
+    /// Migrating the data of Apache's servers failed.
     #[error(transparent)]
     Takeover(#[from] takeover::TakeoverError),
-    /// Clients could not log in.
+    /// The authentication settings are invalid.
     #[error(transparent)]
     Logins(#[from] kafka::LoginsError),
-    /// The port for ZooKeeper clients.
+    /// The port for ZooKeeper clients cannot be bound.
     #[error(transparent)]
     ZooKeeperPort(#[from] zookeeper::BindError),
-    /// A port for Kafka clients.
+    /// A port for Kafka clients cannot be bound.
     #[error(transparent)]
     KafkaPort(#[from] kafka::BindError),
     /// A stored dynamic broker setting.
@@ -68,44 +71,44 @@ pub enum StartError {
         "a dynamic setting of this broker is not supported: {0}. To start without it, set the same key to an empty value in the configuration file"
     )]
     DynamicSetting(controller::config::ConfigError),
-    /// The port for the other nodes.
+    /// The peer port cannot be bound.
     #[error(
         "cannot listen for peers at {own}, the address in this node's server entry: {error}; correct \
          the entry, or set quorumListenOnAllIPs=true if the address is not local to this host"
     )]
     PeerPort {
-        /// The address of the line.
+        /// The address in this node's server entry.
         own: Address,
-        /// Why not.
+        /// The cause.
         #[source]
         error: io::Error,
     },
     /// A listener of the schema registry.
     #[error("cannot listen for schema registry clients on port {0}: {1}; change schema.registry.listeners")]
     RegistryPort(u16, #[source] io::Error),
-    /// The port for HTTP.
+    /// The HTTP port cannot be bound.
     #[error(
         "cannot listen for HTTP on port {port}: {error}; choose another admin.serverPort, or set admin.enableServer=false"
     )]
     AdminPort {
         /// The port.
         port: u16,
-        /// Why not.
+        /// The cause.
         #[source]
         error: io::Error,
     },
-    /// The znode log.
+    /// The ensemble cannot start.
     #[error("the znode log cannot be opened: {0}")]
     Ensemble(#[from] ensemble::StartError),
-    /// The others are of another cluster.
+    /// The peers belong to another cluster.
     #[error(
         "this node's data belongs to cluster {own}, but its configured peers belong to cluster \
          {theirs}; correct their addresses or mount this node's own volume. An empty data directory also works, but loses its data"
     )]
     OtherCluster {
-        /// The cluster of this node's folders.
+        /// The cluster ID in this node's data directories.
         own: String,
-        /// The cluster that the others' tree names.
+        /// The cluster ID in the peers' tree.
         theirs: String,
     },
     /// The data directory is another member's.
@@ -133,7 +136,7 @@ pub enum StartError {
         /// ` at HOST:PORT`, if the address is known.
         place: String,
     },
-    /// The partitions.
+    /// The broker cannot start.
     #[error("the partitions cannot be opened: {0}")]
     Broker(#[from] broker::StartError),
     /// The configuration of the bucket.
@@ -142,19 +145,20 @@ pub enum StartError {
     /// The node failed before it served.
     #[error("the node failed during startup: {0}")]
     Failed(String),
-    /// The system refused something small.
+    /// Another I/O error.
     #[error("the node cannot start: {0}")]
     Io(#[from] io::Error),
 }
 
-/// A step of a node's life. It is boxed so that this crate compiles it; the body of an `async fn` is compiled anew by every program that awaits it.
+/// A lifecycle step of a node. It is boxed so that this crate compiles it. The body of an `async fn` would be compiled again in
+/// every binary that awaits it.
 pub type Step<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
-/// A node. Dropping it ends it as a crash would; [`Node::stop`] stops it.
+/// A node. Dropping it has the effect of a crash; [`Node::stop`] shuts it down cleanly.
 pub struct Node {
     world: World,
     settings: Settings,
-    /// The id that the settings want a cluster to get that has none yet.
+    /// The configured ID for a cluster that has none yet.
     new_cluster_id: Option<String>,
     /// Locked for as long as the node lives.
     folders: DataDirectories,
@@ -190,7 +194,7 @@ impl Node {
         Ok(node)
     }
 
-    /// The first step of a start: the node has its folders and ports and answers the other nodes.
+    /// The first step of startup: locks the directories, opens the ports, and starts serving peers.
     pub fn open(
         world: World,
         network: Network,
@@ -348,8 +352,8 @@ impl Node {
         })
     }
 
-    /// The second step: waits until the node is a working part of its cluster and lets clients in. A node whose start is given up here, or failed,
-    /// can only be stopped.
+    /// The second step: waits until the node is a working member of its cluster, and admits clients. If this is cancelled or
+    /// fails, the node can only be stopped.
     pub fn serve(&mut self) -> Step<'_, Result<(), StartError>> {
         Box::pin(self.join_and_serve())
     }
@@ -368,7 +372,7 @@ impl Node {
         }
         match self.settings.is_broker {
             true => within(self.broker_runtime.handle().clone(), self.start_broker()).await?,
-            // Clients who take the port of the other nodes for a broker's needn't wait.
+            // Clients that mistake the peer port for a broker's should not be kept waiting.
             false => self.kafka.serve_without_broker(),
         }
         self.until_failure(self.ensemble().until_membership_applied()).await?;
@@ -379,7 +383,7 @@ impl Node {
         Ok(())
     }
 
-    /// The half of the node that is Kafka's.
+    /// Starts the Kafka side of the node.
     async fn start_broker(&mut self) -> Result<(), StartError> {
         let options = ControllerOptions {
             world: self.world.clone(),
@@ -431,7 +435,7 @@ impl Node {
             tiering: Some(tiering.clone()),
         });
         let broker = self.until_failure(starting).await??;
-        // The tree knows all that is here by this node's number now; the rest are strays.
+        // The tree now lists all local partitions under this node's ID. Any others are strays.
         self.folders.identity.forget_former_node_ids().map_err(DirectoryError::from)?;
         broker.require_lease(controller.lease());
         if let Some(watchdog) = &self.watchdog {
@@ -466,7 +470,7 @@ impl Node {
         Ok(())
     }
 
-    /// Takes over the partitions that are here and belong to a number that this node's data had before, unless a node has that one now.
+    /// Takes over the local partitions that are assigned to a former ID of this node's data, unless another node has that ID.
     async fn inherit(&self, controller: &Controller) -> Result<(), StartError> {
         let former = self.folders.identity.former_node_ids().iter().filter(|id| !self.settings.names(**id));
         for former in former {
@@ -483,22 +487,22 @@ impl Node {
         self.ensemble.ensemble()
     }
 
-    /// The door of the Kafka protocol, for clients and for other nodes.
+    /// The Kafka front end, for clients and for other nodes.
     pub fn kafka(&self) -> &kafka::RunningFrontend {
         &self.kafka
     }
 
-    /// The door for ZooKeeper clients, if the node has it.
+    /// The ZooKeeper front end, if the node has one.
     pub fn zookeeper(&self) -> Option<&zookeeper::RunningFrontend> {
         self.zookeeper.as_ref()
     }
 
-    /// Who changes the cluster's metadata; none before the node serves, or without a broker.
+    /// The controller; `None` before the node serves, or without a broker.
     pub fn controller(&self) -> Option<&Controller> {
         self.controller.as_ref().map(|(controller, _)| controller)
     }
 
-    /// The partitions; none before the node serves, or without a broker.
+    /// The broker; `None` before the node serves, or if it has none.
     pub fn broker(&self) -> Option<&Arc<Broker>> {
         self.broker.as_ref()
     }
@@ -508,7 +512,7 @@ impl Node {
         self.coordinators.as_ref()
     }
 
-    /// Where the node can be found.
+    /// The node's addresses and directories.
     pub fn places(&self) -> NodeEndpoints {
         let for_peers = &self.settings.broker.controller_listener_names;
         let is_for_peers = |name: &String| !self.settings.is_broker || for_peers.contains(name);
@@ -541,19 +545,19 @@ impl Node {
         }
     }
 
-    /// Where in the tree Kafka's metadata lies, as far as that is known.
+    /// The chroot of Kafka's metadata, as far as it is known.
     fn place(&self) -> Chroot {
         kafka_chroot::shown(self.ensemble()).ok().flatten().unwrap_or_default()
     }
 
-    /// Waits until the node can't go on; says why.
+    /// Waits until the node fails, and returns the reason.
     pub async fn failed(&self) -> String {
         let mut failure = self.ensemble().failure();
         let ensemble_failed = async {
             let reason = failure.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
             match reason {
                 Some(reason) => reason,
-                // The ensemble's workers hold the sender, so it outlives them only in a stop.
+                // The ensemble's workers hold the sender, so it is dropped only during shutdown.
                 None => std::future::pending().await,
             }
         };
@@ -569,8 +573,8 @@ impl Node {
         }
     }
 
-    /// Stops everything in order. After a success the next start needs no recovery. Returns how many connections of the Kafka protocol
-    /// had to be left behind.
+    /// Shuts down cleanly. After a success, the next start needs no recovery. Returns the number of Kafka connections that had to
+    /// be abandoned.
     pub fn stop(self) -> Step<'static, Result<usize, String>> {
         Box::pin(self.stop_in_order())
     }
@@ -593,7 +597,7 @@ impl Node {
             if let Some((controller, controlling)) = self.controller {
                 broker_epoch = controller.last_broker_epoch().filter(|_| is_proof);
                 controller.stop().await;
-                // It has ended already; that it did is all there is to know.
+                // The task has already ended, and its result is irrelevant.
                 let _ended = controlling.await;
             }
             (closed, broker_epoch)
@@ -613,15 +617,15 @@ impl Node {
         Ok(left)
     }
 
-    /// Closes ports and connections at once, as the end of a process does, and gives back the rest, which others may take for alive until it
-    /// is dropped; for tests.
+    /// For tests: closes ports and connections immediately, as a process exit does. Returns the rest of the node, which peers may
+    /// consider alive until it is dropped.
     pub fn vanish(self) -> impl Sized {
         self.admin.iter().for_each(RunningAdmin::stop);
         self.kafka.abandon();
         (self.ensemble, self.controller, self.broker, self.folders, self.broker_runtime)
     }
 
-    /// Waits until the ensemble has a leader and this node serves; says now and then what it waits for.
+    /// Waits until the ensemble has a leader and this node serves, and periodically logs what it is waiting for.
     async fn until_serving(&self) -> Result<(), StartError> {
         let ensemble = self.ensemble();
         let serving = ensemble.serving();
@@ -647,7 +651,7 @@ impl Node {
         }
     }
 
-    /// Waits for `done`, unless the node fails before.
+    /// Waits for `done`, unless the node fails first.
     async fn until_failure<T>(&self, done: impl Future<Output = T>) -> Result<T, StartError> {
         tokio::select! {
             done = done => Ok(done),
@@ -655,7 +659,7 @@ impl Node {
         }
     }
 
-    /// Removes the files that let this node begin without data: it has some now.
+    /// Removes the marker files that allowed this node to start without data, because it has data now.
     fn use_up_permissions(&self) {
         for file in self.settings.permissions.iter().filter(|file| self.world.disk.exists(file)) {
             if let Err(error) = self.world.disk.remove_file(file) {
@@ -664,7 +668,8 @@ impl Node {
         }
     }
 
-    /// Has the folders say that they are of this node and its cluster, unless they belong to another one. Without a broker a cluster may have no id.
+    /// Records the node ID and cluster ID in the data directories, unless they belong to another cluster. A cluster without a
+    /// broker may have no ID.
     fn join_cluster(&mut self, id: Option<&str>) -> Result<(), StartError> {
         let own = self.folders.identity.cluster_id();
         if let (Some(own), Some(id)) = (own, id.filter(|id| Some(*id) != own)) {
@@ -678,7 +683,8 @@ impl Node {
     }
 }
 
-/// Lets the node tell the others where it is. Its own line may name every address of the machine, which is of no use to them.
+/// Sets the address that the node advertises to its peers. Its own server entry may have a wildcard address, which they cannot
+/// use.
 fn advertise(reached: &Option<controller::config::Listener>, node_id: i32, cluster: &mut ClusterConfig) {
     let Some(reached) = reached else { return };
     let address = Address { host: reached.host.clone().unwrap_or_default(), port: reached.port };
@@ -688,13 +694,13 @@ fn advertise(reached: &Option<controller::config::Listener>, node_id: i32, clust
     cluster.advertised = Some(address);
 }
 
-/// The cluster's id, as far as this node's tree shows it.
+/// The cluster ID, if this node's tree contains it.
 fn cluster_id(ensemble: &Ensemble) -> Option<String> {
-    // A place that makes no sense is reported when a broker wants to know it.
+    // An invalid chroot is reported when a broker needs it.
     let path = kafka_chroot::shown(ensemble).ok()??.full(layout::CLUSTER_ID).into_owned();
     let data = ensemble.read(|view| view.tree().get(&path)?.data().map(<[u8]>::to_vec))?;
     let decoded = layout::decode::<layout::ClusterId>("cluster id", layout::CLUSTER_ID, &data);
-    // What makes no sense is reported when the tree is followed.
+    // Invalid data is reported when the cluster view is built.
     decoded.ok().map(|cluster| cluster.id)
 }
 

@@ -29,7 +29,7 @@ pub(crate) enum Reply {
     Silent,
 }
 
-/// Asks a node about itself. With `node_ids` the report includes its directory, and which of these nodes are members.
+/// Queries a node's status. With `node_ids`, the report includes its directory, and which of these nodes are members.
 pub(crate) async fn ask(peers: Peers, address: Address, node_ids: Vec<i32>) -> Reply {
     let Ok(request_data) = kafka_wire::encode_prefixed(&NodeQuery { node_ids }, VERSION) else {
         return Reply::Silent;

@@ -12,17 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::runtime::Handle;
 
-/// The ways to the other nodes.
+/// The clients for requests to other nodes.
 #[derive(Clone)]
 pub(crate) struct PeerTransports {
-    /// To where the quorum knows them.
+    /// For the addresses that the quorum knows.
     pub(crate) to_quorum: Peers,
-    /// To brokers, who are called at their lines in the configuration or where they say that they are.
+    /// For brokers, at their configured server entries or their advertised addresses.
     pub(crate) to_brokers: Peers,
 }
 
 impl PeerTransports {
-    /// One way for everything.
+    /// Uses one client for both.
     pub(crate) fn carried(peers: Peers) -> PeerTransports {
         PeerTransports { to_quorum: peers.clone(), to_brokers: peers }
     }
@@ -55,7 +55,7 @@ impl PeerTransports {
     }
 }
 
-/// The name of the listener where the quorum meets. Other nodes are taken to have theirs as this one has.
+/// The name of the quorum's listener. Other nodes are assumed to configure theirs like this one.
 pub(crate) fn quorum_listener(settings: &Settings) -> &String {
     let broker = &settings.broker;
     let at_port = |port: u16| broker.listeners.iter().find(|it| it.port == port).map(|it| &it.name);
@@ -81,7 +81,7 @@ pub(crate) fn broker_fallbacks(settings: &Settings) -> BTreeMap<i32, Address> {
     places.map(|(id, place)| (id, place.clone())).collect()
 }
 
-/// Two transports, of which the address chooses one.
+/// Two transports, selected by address.
 struct ByPlace {
     lines: Vec<Address>,
     at_lines: Peers,

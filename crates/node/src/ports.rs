@@ -1,4 +1,4 @@
-//! The ports of a node, and where others find them.
+//! A node's ports and its advertised addresses.
 use crate::node::StartError;
 use crate::settings::Settings;
 use controller::config::Listener;
@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use zookeeper::{BoundPort, ZooKeeperConfig};
 
-/// Ports that are this node's and are not served yet.
+/// Ports that are bound but not served yet.
 #[derive(Debug, Default)]
 pub struct Ports {
     pub(crate) zookeeper: Option<BoundPort>,
@@ -17,10 +17,10 @@ pub struct Ports {
 }
 
 impl Ports {
-    /// Opens the ports that the settings ask for.
+    /// Opens the configured ports.
     ///
     /// # Errors
-    /// The first one that can't be had, unless it is a default that nobody asked for: then the node does without it and says so.
+    /// The first port that cannot be bound. A default port that was not configured explicitly is skipped with a warning instead.
     pub async fn open(settings: &Settings) -> Result<Ports, StartError> {
         let zookeeper = match &settings.zookeeper {
             Some(config) => bind_zookeeper(config, settings.zookeeper_port_is_default).await?,
@@ -54,10 +54,10 @@ impl Ports {
         Ok(Ports { zookeeper, kafka, admin })
     }
 
-    /// The names of the listeners of the Kafka protocol with the addresses that they got, in the order of the settings.
+    /// The names of the Kafka listeners with their bound addresses, in configuration order.
     ///
     /// # Errors
-    /// If the system doesn't know its own socket.
+    /// The kernel does not report a socket's address.
     pub fn listeners(&self) -> io::Result<Vec<(String, SocketAddr)>> {
         self.kafka.iter().map(|port| Ok((port.name().to_owned(), port.local_addr()?))).collect()
     }
@@ -106,7 +106,7 @@ pub(crate) async fn bind_kafka(settings: &Settings) -> Result<Vec<BoundListener>
     }
 }
 
-/// Tells the port that this node has for its own line from those that `listeners` asks for.
+/// Converts a bind error, distinguishing the port of this node's server entry from those in `listeners`.
 pub(crate) fn of_port(settings: &Settings, error: kafka::BindError) -> StartError {
     let for_peers = |name: &&String| error.listener.starts_with(&format!("{name}://"));
     match settings.broker.controller_listener_names.iter().find(for_peers).and(settings.own_line.clone()) {
@@ -115,18 +115,18 @@ pub(crate) fn of_port(settings: &Settings, error: kafka::BindError) -> StartErro
     }
 }
 
-/// An address to tell others, with the port that its listener got if none was asked for.
+/// An advertised address, with port 0 replaced by the listener's bound port.
 pub(crate) fn fill_in(told: &Listener, bound: &[(String, SocketAddr)]) -> Listener {
     let got = bound.iter().find(|(name, _)| *name == told.name).map_or(0, |(_, address)| address.port());
     Listener { port: if told.port == 0 { got } else { told.port }, ..told.clone() }
 }
 
-/// Where a node can be found.
+/// A node's addresses and directories.
 #[derive(Clone, Debug)]
 pub struct NodeEndpoints {
     /// The address for ZooKeeper clients.
     pub zookeeper: Option<SocketAddr>,
-    /// The address for ZooKeeper clients with TLS alone.
+    /// The TLS-only address for ZooKeeper clients.
     pub zookeeper_secure: Option<SocketAddr>,
     /// The addresses for Kafka clients, one for each listener.
     pub kafka: Vec<SocketAddr>,
@@ -136,10 +136,10 @@ pub struct NodeEndpoints {
     pub admin: Vec<SocketAddr>,
     /// The URLs of the schema registry.
     pub schema_registry: Vec<String>,
-    /// Those among these addresses where one has to log in.
+    /// The addresses among these that require authentication.
     pub with_logins: Vec<SocketAddr>,
-    /// The data folders.
+    /// The data directories.
     pub data: Vec<PathBuf>,
-    /// The znode below which the topics are; none on a node without a broker.
+    /// The parent znode of the topics; `None` on a node without a broker.
     pub topics: Option<String>,
 }

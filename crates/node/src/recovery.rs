@@ -1,4 +1,4 @@
-//! Goes on with the data of one stopped node when a majority of the others has lost theirs: makes it the only voter of its cluster.
+//! Recovers from the data of one stopped node after a majority has lost its data, by making that node the cluster's only voter.
 use crate::data_dirs::{DataDirectories, DirectoryError};
 use crate::node::StartError;
 use crate::settings::Settings;
@@ -6,17 +6,17 @@ use base::World;
 use ensemble::{DataSummary, ForcedQuorum, Timeline, TimelineCause};
 use std::path::PathBuf;
 
-/// The data of a stopped node. Nobody else uses its folders meanwhile.
+/// The data of a stopped node. Its directories are locked meanwhile.
 pub struct Recovery {
     folders: DataDirectories,
     survivor: ForcedQuorum,
 }
 
 impl Recovery {
-    /// Looks at what there is.
+    /// Opens the node's data.
     ///
     /// # Errors
-    /// Folders without znodes, in use, or damaged.
+    /// The directories have no znodes, are in use, or are corrupt.
     pub fn open(world: World, settings: &Settings) -> Result<Recovery, StartError> {
         DataDirectories::refuse_without_znodes(&*world.disk, &settings.ensemble.dir)?;
         let folders = DataDirectories::open(&world, settings)?;
@@ -26,28 +26,28 @@ impl Recovery {
         Ok(Recovery { folders, survivor: ForcedQuorum::open(world, ensemble)? })
     }
 
-    /// The id of the cluster, if it has one.
+    /// The cluster ID, if there is one.
     pub fn cluster_id(&self) -> Option<&str> {
         self.folders.identity.cluster_id()
     }
 
-    /// The data folders.
+    /// The data directories.
     pub fn data(&self) -> Vec<PathBuf> {
         self.folders.paths()
     }
 
-    /// Who voted, and how far the log goes.
+    /// The voters and the extent of the log.
     ///
     /// # Errors
-    /// A log that can't be read.
+    /// The log cannot be read.
     pub fn remains(&self) -> Result<DataSummary, StartError> {
         Ok(self.survivor.remains()?)
     }
 
-    /// Begins a new timeline with this node as the only voter. Directories that were another node's are its own from now on.
+    /// Starts a new timeline with this node as the only voter. It adopts directories that belonged to another node.
     ///
     /// # Errors
-    /// A disk that fails. Then nothing has changed for the node, or all; it can be tried again.
+    /// The disk fails. The change is atomic for the node, and can be retried.
     pub fn found_quorum(mut self, cause: TimelineCause) -> Result<Timeline, StartError> {
         let timeline = self.survivor.found_quorum(cause)?;
         self.folders.identity.settle(None).map_err(DirectoryError::from)?;

@@ -1,4 +1,4 @@
-//! What a node is told at its start, as values: who reads files and flags makes them, tests write them down.
+//! A node's startup settings as plain values. The binary builds them from files and flags, and tests construct them directly.
 use crate::ports::Ports;
 use admin::AdminConfig;
 use controller::ClusterLevel;
@@ -12,47 +12,50 @@ use std::sync::Arc;
 use uuid::Uuid;
 use zookeeper::ZooKeeperConfig;
 
-/// Everything that a node is told. [`Settings::new`] has the values of a node that is alone.
+/// All settings of a node. [`Settings::new`] has the values for a standalone node.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The coordination side with the folder of `__znodes`. The node itself fills in the identity of that folder, the cluster that it
-    /// belongs to, and where others reach it.
+    /// The ensemble's settings, including the directory of `__znodes`. The node fills in the directory ID, the cluster ID and its
+    /// advertised address.
     pub ensemble: EnsembleConfig,
-    /// Files by which an operator lets this node begin without data. They count once: the node removes them when it serves.
+    /// Marker files with which an operator allows this node to start without data. They apply once: the node removes them when it
+    /// serves.
     pub permissions: Vec<PathBuf>,
     /// `dataDir`, where an Apache ZooKeeper may have left its snapshots.
     pub data_dir: Option<PathBuf>,
-    /// The door for ZooKeeper clients; without it there is none.
+    /// The ZooKeeper front end's settings; `None` disables it.
     pub zookeeper: Option<ZooKeeperConfig>,
-    /// Whether nobody asked for the port of ZooKeeper clients: if it is taken, the node does without that door.
+    /// Whether the ZooKeeper client port is an implicit default. If so and it is in use, the node runs without that front end.
     pub zookeeper_port_is_default: bool,
-    /// Where HTTP is answered: metrics, health, and ZooKeeper's AdminServer.
+    /// The HTTP listeners, for metrics, health checks and ZooKeeper's AdminServer.
     pub admin: Vec<AdminConfig>,
     /// The broker, and all ports of the Kafka protocol, those for other nodes included.
     pub broker: BrokerConfig,
-    /// Whether nobody asked for the port of the first of these listeners: if it is taken, the listener gets another one.
+    /// Whether the port of the first of these listeners is an implicit default. If so and it is in use, the listener gets another
+    /// port.
     pub kafka_port_is_default: bool,
-    /// Whether there is a broker. Without one the ports of the Kafka protocol answer other nodes alone, and the tree holds nothing of Kafka's.
+    /// Whether the node runs a broker. Without one, the Kafka ports serve only other nodes, and the tree has no Kafka metadata.
     pub is_broker: bool,
-    /// Where in the tree Kafka's metadata is to lie, if this is the cluster's first broker.
+    /// The chroot for Kafka's metadata, if this is the cluster's first broker.
     pub chroot: Chroot,
-    /// The folders of partitions, no two the same.
+    /// The log directories, without duplicates.
     pub log_dirs: Vec<PathBuf>,
-    /// What Kafka clients are told to connect to. Port 0 stands for the port that the listener of this name got.
+    /// The listeners advertised to Kafka clients. Port 0 means the bound port of the listener with this name.
     pub for_clients: Vec<Listener>,
-    /// Where the other nodes reach this one; the port as in [`Settings::for_clients`]. `None` on a node that nobody asks.
+    /// The address advertised to other nodes, with the port as in [`Settings::for_clients`]. `None` on a node that peers never
+    /// contact.
     pub for_peers: Option<Listener>,
-    /// The address of this node's own line (`server.N`, `controller.quorum.voters`), if it has one.
+    /// The address in this node's server entry (`server.N`, `controller.quorum.voters`), if it has one.
     pub own_line: Option<Address>,
     /// `electionPortBindRetry`: how often an address that is not available yet is tried; 0 is unlimited.
     pub bind_attempts: u32,
-    /// `portUnification`: whether the port of that line takes connections with and without TLS.
+    /// `portUnification`: whether the port of that entry accepts both TLS and plaintext.
     pub unifies_own_line: bool,
-    /// What the JAAS file says (`java.security.auth.login.config`), if there is one.
+    /// The contents of the JAAS file (`java.security.auth.login.config`), if there is one.
     pub jaas: Option<JaasFile>,
-    /// The library of Kerberos, if this build has it.
+    /// The Kerberos library, if this build has it.
     pub kerberos: Option<OpenService>,
-    /// How many nodes the configuration names, this one included.
+    /// The number of nodes in the configuration, including this one.
     pub cluster_size: usize,
     /// [`ClusterLevel::LATEST`], unless a test or the simulator lets the node stand in for an older version. No setting changes it.
     pub supported_level: ClusterLevel,
@@ -63,8 +66,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// A node that is alone, with its data in the first of the broker's folders and without a door for ZooKeeper clients. Kafka clients
-    /// are told the listeners themselves.
+    /// A standalone node with its znodes in the broker's first log directory and no ZooKeeper front end. Its listeners are
+    /// advertised unchanged.
     pub fn new(broker: BrokerConfig) -> Settings {
         let log_dirs: Vec<PathBuf> = broker.log_dirs.iter().map(PathBuf::from).collect();
         let znodes_dir = log_dirs.first().cloned().unwrap_or_default();
@@ -111,12 +114,12 @@ impl Settings {
         }
     }
 
-    /// Whether the configuration names no other node.
+    /// Whether the configuration lists no other node.
     pub(crate) fn is_alone(&self) -> bool {
         self.cluster_size <= 1 && self.ensemble.cluster.bootstrap.is_empty()
     }
 
-    /// The names by which clients and other nodes know this one.
+    /// The host names by which clients and other nodes reach this one.
     pub(crate) fn hosts(&self) -> Vec<String> {
         let listeners = self.for_clients.iter().chain(&self.for_peers).chain(&self.broker.listeners);
         let own = self.own_line.iter().map(|address| address.host.clone());
@@ -131,7 +134,7 @@ impl Settings {
         listed.chain(cluster.bootstrap.iter().map(|address| (None, address.clone()))).collect()
     }
 
-    /// Whether the configuration names a node of this number.
+    /// Whether the configuration lists a node with this ID.
     pub(crate) fn names(&self, id: i32) -> bool {
         let mut members = self.ensemble.membership.iter().flat_map(|membership| membership.named.iter());
         self.ensemble.cluster.voters.iter().any(|voter| voter.id == id)
@@ -139,12 +142,13 @@ impl Settings {
     }
 }
 
-/// How a node is reached, and reaches others.
+/// How a node communicates.
 pub enum Network {
-    /// By sockets. The node opens its ports itself.
+    /// Over sockets. The node opens its ports itself.
     Sockets,
-    /// By sockets. The ports are open already, so that others could be told of them first.
+    /// Over sockets that are already open, so that their addresses could be given to other nodes first.
     Opened(Ports),
-    /// By whoever started it, who hands in bytes ([`crate::Node::kafka`], [`crate::Node::zookeeper`]) and carries those of the node; without a carrier it is alone.
+    /// Through the caller, which passes in connections ([`crate::Node::kafka`], [`crate::Node::zookeeper`]) and provides the
+    /// client for outgoing requests. Without that client, the node is standalone.
     Carried(Option<Peers>),
 }

@@ -3,7 +3,7 @@
 use crate::cluster_id_check;
 use ensemble::{ClusterConfig, ElectionStatus, OtherVoter, Presence};
 
-/// One line for the operator.
+/// A one-line message for the operator about what the node is waiting for.
 pub(crate) fn for_whom(cluster: &ClusterConfig, election_status: &ElectionStatus) -> String {
     if cluster.voters.is_empty() && election_status.others.is_empty() {
         return format!(
@@ -46,7 +46,7 @@ pub(crate) fn for_whom(cluster: &ClusterConfig, election_status: &ElectionStatus
     text
 }
 
-/// The voters that are so, for people.
+/// The voters with this reachability, formatted for a message.
 fn with(election_status: &ElectionStatus, presence: Presence) -> String {
     let found = election_status.others.iter().filter(|voter| voter.presence == presence);
     found.map(name).collect::<Vec<_>>().join(", ")
@@ -73,7 +73,7 @@ mod tests {
         OtherVoter { id, address: Some(address(host)), presence }
     }
 
-    /// What a node says that knows this of 2 and 3.
+    /// The message of a node for which nodes 2 and 3 have this reachability.
     fn said(presences: [Presence; 2], election_status: ElectionStatus) -> String {
         let voter = ConfiguredVoter { id: 1, address: address("a") };
         let cluster = ClusterConfig { voters: vec![voter], ..ClusterConfig::alone() };
@@ -82,14 +82,14 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_only_joins_says_what_begins_a_cluster() {
+    fn a_node_that_only_joins_explains_how_to_start_a_cluster() {
         let joins = ClusterConfig { bootstrap: vec![address("b"), address("c")], ..ClusterConfig::alone() };
         let text = for_whom(&joins, &ElectionStatus::default());
         assert!(text.contains("b:9093, c:9093;") && text.contains("controller.quorum.voters"), "{text}");
     }
 
     #[test]
-    fn those_who_are_missing_are_named_with_what_helps() {
+    fn missing_voters_are_listed_with_a_remedy() {
         use Presence::{Answers, OtherCluster, Silent};
         let new = ElectionStatus { needs_everybody: true, ..ElectionStatus::default() };
         let text = said([Answers, Silent], new.clone());

@@ -1,4 +1,4 @@
-//! Each door can be closed, and a port that nobody asked for can be done without.
+//! Each front end can be disabled, and an implicit default port is optional.
 use base::World;
 use node::{Network, Node, StartError};
 use std::net::{SocketAddr, TcpListener};
@@ -21,7 +21,7 @@ async fn without_a_broker_the_tree_is_as_empty_as_apaches() {
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_without_brokers_make_an_ensemble() {
     let opened = open_ensemble(3, |settings| settings.is_broker = false).await;
-    // Before there is a quorum health checks are answered.
+    // Health checks are served before there is a quorum.
     let lone = opened[0].zookeeper();
     assert_eq!(ask(lone, "ruok").await, "imok");
     assert_eq!(ask(lone, "srvr").await, NOT_SERVING);
@@ -43,7 +43,7 @@ async fn a_broker_needs_no_port_for_zookeeper_clients() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_port_that_nobody_asked_for_may_be_taken() {
+async fn an_implicit_default_port_may_be_in_use() {
     let (first, second) = (taken(), taken());
     let (zookeeper, kafka) = (port(&first), port(&second));
     let running = start(|settings| {
@@ -57,10 +57,10 @@ async fn a_port_that_nobody_asked_for_may_be_taken() {
     assert!(places.zookeeper.is_none(), "{places:?}");
     let view = running.node.controller().expect("a broker").view();
     let told = view.brokers[&0].endpoints[0].port;
-    assert_eq!((told, told == kafka), (places.kafka[0].port(), false), "clients are told where it is");
+    assert_eq!((told, told == kafka), (places.kafka[0].port(), false), "the bound port is advertised");
     running.stop().await;
-    // One that was asked for is another matter.
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    // An explicitly configured port must be available.
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let mut settings = settings(&folder, 0);
     ask_for(&mut settings, zookeeper, kafka);
     let refused = Node::start(World::system(), Network::Sockets, settings).await.err();

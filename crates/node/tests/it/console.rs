@@ -1,4 +1,4 @@
-//! The calls of the console: what they tell and change, and whom they refuse.
+//! The console's API: what it returns and changes, and which callers it rejects.
 use crate::http::{exchange, with_http};
 use controller::config::BrokerConfig;
 use kafka_wire::messages::create_acls::AclCreation;
@@ -11,12 +11,12 @@ use testkit::node::{Running, open_ensemble, serve_all, start};
 use testkit::{until, within};
 use zookeeper_client::{Acls, CreateMode};
 
-/// What makes a call one from another machine.
+/// The header that makes a call appear to come from another host.
 const AFAR: &str = "X-Forwarded-For: 10.0.0.9\r\n";
 const ACCOUNTS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"node\" password=\"n\" user_node=\"n\" \
                         user_admin=\"a\" user_ann=\"secret\";";
 
-/// Somebody at the console of one node.
+/// A console user on one node.
 #[derive(Clone)]
 struct Browser {
     address: SocketAddr,
@@ -46,7 +46,7 @@ impl Browser {
         self.call(name, body).await.0
     }
 
-    /// The answer of a call that succeeds, once leaders and coordinators are there.
+    /// The response of a successful call, retried until leaders and coordinators are available.
     async fn get(&self, name: &str, body: Value) -> Value {
         within(async {
             loop {
@@ -65,7 +65,7 @@ impl Browser {
         self.with(&format!("Authorization: Bearer {}\r\n", answer["token"].as_str().expect("a token")))
     }
 
-    /// Makes a topic and waits until the leaders of all its partitions answer.
+    /// Creates a topic and waits until the leaders of all its partitions respond.
     async fn create_topic(&self, name: &str, partitions: i32) {
         self.get("topic/create", json!({ "name": name, "partitions": partitions, "copies": 1 })).await;
         until(|| async { self.call("topic", json!({ "name": name })).await.1["topic"]["records"] == 0 })
@@ -104,7 +104,7 @@ fn column(rows: &Value, pointer: &str) -> Value {
         .collect()
 }
 
-/// Logins with PLAIN at the only listener, and Kafka's ACLs.
+/// Configures SASL/PLAIN on the only listener, and Kafka ACLs.
 fn secure(settings: &mut Settings) {
     let (folder, id) = (settings.broker.log_dirs[0].clone(), settings.broker.node_id.to_string());
     let pairs = [
@@ -124,10 +124,10 @@ fn secure(settings: &mut Settings) {
     with_http(settings);
 }
 
-/// HTTP, and a door for ZooKeeper clients that isn't for this machine alone.
+/// Enables HTTP, and a ZooKeeper front end on all interfaces.
 fn on_every_address(settings: &mut Settings) {
     with_http(settings);
-    settings.zookeeper.as_mut().expect("a door").client_port_address = None;
+    settings.zookeeper.as_mut().expect("a front end").client_port_address = None;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -135,7 +135,7 @@ async fn records_are_paged_without_gaps_searched_and_followed() {
     let running = start(with_http).await;
     let browser = Browser::at(&running);
     browser.create_topic("orders", 2).await;
-    // Some are so large that a span of offsets doesn't fit into one fetch.
+    // Some records are so large that an offset range does not fit in one fetch.
     for number in 0..70 {
         let padding = " ".repeat(if number % 7 == 0 { 90_000 } else { 0 });
         browser
@@ -245,7 +245,7 @@ async fn the_tree_is_paged_changed_and_has_a_history() {
 async fn locks_sessions_and_watches_show_no_more_than_acls_allow() {
     let running = start(on_every_address).await;
     let (browser, first, second) = (Browser::at(&running), running.client().await, running.client().await);
-    first.auth("digest", b"ann:secret").await.expect("anybody has a digest");
+    first.auth("digest", b"ann:secret").await.expect("any digest is accepted");
     for (path, acls) in [("/lock", Acls::anyone_all()), ("/vault", Acls::creator_all())] {
         first.create(path, b"gold", &CreateMode::Persistent.with_acls(acls)).await.expect("created");
     }
@@ -268,12 +268,12 @@ async fn locks_sessions_and_watches_show_no_more_than_acls_allow() {
     assert!(!browser.get("locks", json!({})).await.to_string().contains("hidden"));
     assert!(browser.records(json!({ "topic": "__znodes", "filter": { "key": "/vault" } })).await.is_empty());
 
-    // From another machine a digest opens what names it, and is no login that may change something.
+    // From another host, a digest grants read access where an ACL lists it, but does not authorize changes.
     let ann = browser.with(AFAR).log_in("ann", "secret", true).await;
     assert_eq!(ann.get("znode", json!({ "path": "/vault" })).await["data"]["text"], "gold");
     assert!(ann.get("locks", json!({})).await.to_string().contains("hidden"));
     assert_eq!(ann.status("znode/set", json!({ "path": "/vault", "version": -1 })).await, 403);
-    // Kafka's port is for this machine alone.
+    // The Kafka port is local only.
     assert_eq!(ann.status("topics", json!({})).await, 403);
     ann.get("logout", json!({})).await;
     assert_eq!(ann.status("znode", json!({ "path": "/lock" })).await, 401);
@@ -282,7 +282,7 @@ async fn locks_sessions_and_watches_show_no_more_than_acls_allow() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_sites_and_other_machines_change_nothing() {
+async fn other_sites_and_other_hosts_change_nothing() {
     let running = start(|settings| {
         on_every_address(settings);
         settings.admin[0].console_hosts = vec!["zoo.example".to_owned()];
@@ -322,10 +322,10 @@ async fn other_sites_and_other_machines_change_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_door_that_demands_a_login_hands_out_nothing_without_one() {
+async fn a_front_end_that_requires_authentication_serves_nothing_without_it() {
     let running = start(|settings| {
         on_every_address(settings);
-        let frontend = settings.zookeeper.as_mut().expect("a door");
+        let frontend = settings.zookeeper.as_mut().expect("a front end");
         let module = "org.apache.zookeeper.server.auth.DigestLoginModule required user_bob=\"b\";";
         frontend.logins = Some(security::jaas::LoginModule::parse(module).expect("a module").users());
         frontend.required_schemes = vec!["sasl".to_owned()];
@@ -353,7 +353,7 @@ async fn a_door_that_demands_a_login_hands_out_nothing_without_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_node_judges_a_guest_of_another_by_kafkas_acls() {
+async fn every_node_applies_kafka_acls_to_requests_forwarded_from_another_console() {
     let nodes = serve_all(open_ensemble(3, secure).await).await;
     let nobody = Browser::at(&nodes[0]);
     assert_eq!(nobody.status("topics", json!({})).await, 401);
@@ -389,7 +389,7 @@ async fn every_node_judges_a_guest_of_another_by_kafkas_acls() {
         permission_type: 3,
     };
     let creations = [("open", 3), ("listed", 8)].map(allow).into();
-    internal_client("admin", "a").ask(1, 3, CreateAclsRequest { creations }.into()).await.expect("an answer");
+    internal_client("admin", "a").ask(1, 3, CreateAclsRequest { creations }.into()).await.expect("a response");
     until(|| async { column(&ann.get("topics", json!({})).await["rows"], "/records") == json!([3, 3]) })
         .await;
     assert_eq!(ann.records(json!({ "topic": "open" })).await.len(), 3);
@@ -406,14 +406,14 @@ async fn every_node_judges_a_guest_of_another_by_kafkas_acls() {
     let settings = admin.get("settings", json!({ "of": { "broker": 2 } })).await.to_string();
     assert!(settings.contains("sasl.jaas.config") && !settings.contains("user_ann"));
 
-    // Only a node may speak for somebody else.
+    // Only a node may act for another principal.
     let posing = EnvelopeRequest { request_principal: Some("User:admin".into()), ..Default::default() };
-    let refused = internal_client("ann", "secret").ask(1, 0, posing.into()).await.expect("an answer");
+    let refused = internal_client("ann", "secret").ask(1, 0, posing.into()).await.expect("a response");
     assert!(
         matches!(refused, Response::Envelope(it) if it.error_code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
     );
 
-    // The coordinator has a copy of one partition, and asks for the ends of the others.
+    // The coordinator has a replica of one partition, and requests the end offsets of the others.
     admin.get("group/seek", json!({ "name": "g", "topic": "open", "to": "oldest" })).await;
     assert_eq!(admin.get("group", json!({ "name": "g" })).await["lag"], 3);
     assert_eq!(ann.get("groups", json!({})).await["total"], 0);

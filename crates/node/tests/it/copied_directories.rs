@@ -1,4 +1,4 @@
-//! Data folders that were another node's: backups that are put back, and a lone server that becomes one of three.
+//! Data directories that belonged to another node: restored backups, and a standalone server that becomes one of three.
 use broker::{Acks, ErrorCode, ProducePartition, ProduceRequest, TopicKey};
 use controller::admin::NewTopic;
 use log::BatchBuilder;
@@ -18,7 +18,7 @@ async fn create(server: &Running, path: &str) {
     within(server.client().await.create(path, b"value", &options)).await.expect("created");
 }
 
-/// Waits until every server shows a znode.
+/// Waits until every server has a znode.
 async fn all_show(servers: &[Running], path: &str) {
     for server in servers {
         let client = server.client().await;
@@ -26,7 +26,7 @@ async fn all_show(servers: &[Running], path: &str) {
     }
 }
 
-/// Creates the topic on the only broker there is.
+/// Creates the topic on the only broker.
 async fn create_topic(server: &Running) {
     let topic = NewTopic {
         name: TOPIC.to_owned(),
@@ -39,7 +39,7 @@ async fn create_topic(server: &Running) {
     within(controller.create_topic(&topic, false, 20_000)).await.expect("the topic is created");
 }
 
-/// Writes a record and gives its offset; `None` if this server doesn't lead the partition.
+/// Writes a record and returns its offset; `None` if this server is not the partition's leader.
 async fn produce(server: &Running) -> Option<i64> {
     let mut batch = BatchBuilder::new(0);
     batch.append(1_700_000_000_000, None, Some(b"value"), &[]).expect("a small record");
@@ -59,21 +59,21 @@ async fn produce(server: &Running) -> Option<i64> {
     (reply.error == ErrorCode::NONE).then_some(reply.base_offset)
 }
 
-/// What `meta.properties` says under a key.
+/// The value of a key in `meta.properties`.
 fn meta(folder: &Path, key: &str) -> String {
     let text = std::fs::read_to_string(folder.join("meta.properties")).expect("the file");
     let value = text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
     value.unwrap_or_else(|| panic!("{key} is missing in {text}")).to_owned()
 }
 
-/// A copy of a folder with everything in it, as `cp -r` makes it.
+/// A recursive copy of a directory, like `cp -r`.
 fn copy(folder: &Path) -> TempDir {
     fn copy_into(from: &Path, to: &Path) {
-        for entry in std::fs::read_dir(from).expect("a folder") {
+        for entry in std::fs::read_dir(from).expect("a directory") {
             let entry = entry.expect("an entry");
             let (source, target) = (entry.path(), to.join(entry.file_name()));
             if source.is_dir() {
-                std::fs::create_dir(&target).expect("a folder");
+                std::fs::create_dir(&target).expect("a directory");
                 copy_into(&source, &target);
             } else {
                 std::fs::copy(&source, &target).expect("a copy");
@@ -94,7 +94,7 @@ async fn stop_all(servers: Vec<Running>) -> Vec<TempDir> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_server_becomes_one_of_three_with_its_znodes() {
+async fn a_standalone_server_becomes_one_of_three_with_its_znodes() {
     let alone = start(|_| {}).await;
     create(&alone, "/kept").await;
     create_topic(&alone).await;
@@ -108,7 +108,7 @@ async fn a_lone_server_becomes_one_of_three_with_its_znodes() {
         let folder = server.folder.path();
         assert_eq!((meta(folder, "node.id"), meta(folder, "cluster.id")), (id.to_string(), cluster.clone()));
     }
-    assert_eq!(produce(&servers[0]).await, Some(2), "its partitions go on under the new number");
+    assert_eq!(produce(&servers[0]).await, Some(2), "its partitions continue under the new node ID");
     assert!(
         !std::fs::read_to_string(servers[0].folder.path().join("meta.properties"))
             .expect("the file")
@@ -125,7 +125,7 @@ async fn a_lone_server_becomes_one_of_three_with_its_znodes() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_backup_of_one_server_is_put_back_on_all() {
+async fn the_backup_of_one_server_is_restored_on_all() {
     let servers = serve_all(open_ensemble(3, |_| {}).await).await;
     create(&servers[0], "/kept").await;
     all_show(&servers, "/kept").await;
@@ -151,7 +151,7 @@ async fn the_backup_of_one_server_is_put_back_on_all() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_starts_on_a_machine_of_its_own() {
+async fn a_backup_starts_on_a_separate_host() {
     for is_broker in [false, true] {
         let servers = serve_all(open_ensemble(3, |settings| settings.is_broker = is_broker).await).await;
         create(&servers[0], "/kept").await;
@@ -164,9 +164,9 @@ async fn a_backup_starts_on_a_machine_of_its_own() {
     }
 }
 
-/// Its registration under the former number outlives it for a while.
+/// Its registration under the former ID outlives it for a while.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_broker_comes_back_under_another_number_with_its_partitions() {
+async fn a_killed_broker_restarts_under_another_id_with_its_partitions() {
     let quickly = |settings: &mut node::Settings| {
         settings.ensemble.tick_ms = 200;
         settings.ensemble.session_timeout_min_ms = 400;

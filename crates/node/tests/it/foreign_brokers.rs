@@ -1,10 +1,10 @@
-//! A Kafka of another kind that keeps its metadata in this tree, at the same place as this cluster.
+//! A foreign Kafka broker that keeps its metadata in this tree, under the same chroot as this cluster.
 use controller::admin::NewTopic;
 use testkit::node::start;
 use testkit::{until, within};
 use zookeeper_client::{Acls, CreateMode};
 
-/// What a Kafka 3.9 writes of itself.
+/// The registration that Kafka 3.9 writes.
 const REGISTRATION: &[u8] = br#"{"features":{},"listener_security_protocol_map":{"PLAINTEXT":"PLAINTEXT"},"endpoints":["PLAINTEXT://other:9092"],"jmx_port":-1,"port":9092,"host":"other","version":5,"timestamp":"1700000000000"}"#;
 const CONTROLLER: &[u8] =
     br#"{"version":2,"brokerid":7,"timestamp":"1700000000000","kraftControllerEpoch":-1}"#;
@@ -28,13 +28,13 @@ async fn a_foreign_broker_gets_no_partitions_and_does_not_lead_the_cluster() {
     let view = controller.view();
     assert_eq!(view.brokers.keys().copied().collect::<Vec<_>>(), [0]);
     assert!((0..PARTITIONS).all(|index| view.partition("t", index).is_some_and(|it| it.leader == 0)));
-    // It sees a moment without a controller and takes the place.
+    // It takes `/controller` during a moment without a controller.
     let mut take = foreign.new_multi_writer();
     take.add_delete("/controller", None).expect("added");
     take.add_create("/controller", CONTROLLER, &ephemeral).expect("added");
     within(take.commit()).await.expect("it is elected");
     until(|| async {
-        let (data, _) = foreign.get_data("/controller").await.expect("somebody is the controller");
+        let (data, _) = foreign.get_data("/controller").await.expect("there is a controller");
         String::from_utf8_lossy(&data).contains("\"brokerid\":0,")
     })
     .await;

@@ -1,4 +1,4 @@
-//! What a node answers over HTTP: health checks, Prometheus, and scripts that know ZooKeeper's AdminServer.
+//! A node's HTTP endpoints: health checks, Prometheus metrics, and ZooKeeper's AdminServer commands.
 use admin::AdminConfig;
 use base::World;
 use controller::admin::NewTopic;
@@ -10,7 +10,7 @@ use testkit::{until, within};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
-/// Families that boards for both worlds ask for on a fresh broker that leads a topic.
+/// The metric families that ZooKeeper and Kafka dashboards query, on a new broker that leads a topic.
 const FAMILIES: [&str; 56] = [
     "avg_latency",
     "max_latency",
@@ -78,25 +78,25 @@ fn on_port(port: u16, is_default: bool) -> AdminConfig {
     AdminConfig { host: Some("127.0.0.1".to_owned()), port, is_default, ..AdminConfig::default() }
 }
 
-/// Status and body of an answer, and its head.
+/// The status, body and head of the response to a request.
 async fn ask(address: SocketAddr, line: &str) -> (u16, String, String) {
     exchange(address, &format!("{line} HTTP/1.1\r\nHost: localhost\r\n"), "").await
 }
 
-/// The same for a request with these first lines and a body.
+/// The same for a request with this head and a body.
 pub(crate) async fn exchange(address: SocketAddr, head: &str, body: &str) -> (u16, String, String) {
     let mut stream = TcpStream::connect(address).await.expect("the port is open");
     let request = format!("{head}Connection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     stream.write_all(request.as_bytes()).await.expect("sent");
     let mut answer = String::new();
-    within(stream.read_to_string(&mut answer)).await.expect("an answer in text");
+    within(stream.read_to_string(&mut answer)).await.expect("a text response");
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
     (status, head.to_lowercase(), body.to_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn boards_find_what_they_ask_for() {
+async fn the_metrics_that_dashboards_query_are_exported() {
     let running = start(with_http).await;
     let topic = NewTopic {
         name: "orders".to_owned(),
@@ -124,7 +124,7 @@ async fn boards_find_what_they_ask_for() {
     ] {
         assert!(text.contains(line), "{line} in {text}");
     }
-    // Every family stands once, or Prometheus refuses the page.
+    // Each family must appear once, or Prometheus rejects the page.
     let mut names: Vec<&str> = text.lines().filter(|line| line.starts_with("# TYPE")).collect();
     names.sort_unstable();
     let count = names.len();
@@ -153,7 +153,7 @@ async fn a_node_is_alive_before_it_is_ready() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn commands_answer_as_the_admin_servers() {
+async fn commands_respond_like_zookeepers_admin_server() {
     let running = start(with_http).await;
     let client = running.client().await;
     let http = running.node.places().admin[0];
@@ -180,7 +180,7 @@ async fn commands_answer_as_the_admin_servers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_default_port_may_be_taken() {
+async fn a_default_port_may_be_in_use() {
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let port = taken.local_addr().expect("an address").port();
     let running = start(|settings| settings.admin = vec![on_port(port, true)]).await;
@@ -191,7 +191,7 @@ async fn a_default_port_may_be_taken() {
     assert!(matches!(refused, Some(StartError::AdminPort { .. })), "{refused:?}");
 }
 
-/// What is answered to these bytes until the node ends the connection.
+/// Sends these bytes and returns everything received until the node closes the connection.
 async fn until_closed(mut stream: TcpStream, sent: &[u8]) -> String {
     let mut answer = Vec::new();
     // The node may close before it has read all.
@@ -201,7 +201,7 @@ async fn until_closed(mut stream: TcpStream, sent: &[u8]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_that_are_slow_or_large_end_their_connections() {
+async fn slow_or_large_requests_close_their_connections() {
     let time_limit = Duration::from_millis(200);
     let running =
         start(|settings| settings.admin = vec![AdminConfig { time_limit, ..on_port(0, false) }]).await;

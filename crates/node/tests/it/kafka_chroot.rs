@@ -1,4 +1,4 @@
-//! Where in the tree Kafka's metadata lies, whatever nodes are told about it.
+//! The chroot of Kafka's metadata, under different node configurations.
 use base::World;
 use controller::admin::NewTopic;
 use ensemble::Chroot;
@@ -12,7 +12,7 @@ fn path(text: &str) -> Chroot {
     Chroot::parse(text).expect("a path")
 }
 
-/// Starts the node of a folder that is told a path.
+/// Starts the node of a directory with a configured chroot.
 async fn start(folder: &TempDir, told: &str) -> Node {
     let settings = node::Settings { chroot: path(told), ..settings(folder, 0) };
     within(Node::start(World::system(), Network::Sockets, settings)).await.expect("the node starts")
@@ -49,8 +49,8 @@ async fn stop(node: Node) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn kafkas_metadata_lies_below_the_path_and_stays_there() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+async fn kafkas_metadata_is_stored_under_the_chroot_and_stays_there() {
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let node = start(&folder, "/shop/kafka").await;
     create_topic(&node).await;
     assert_eq!(
@@ -59,7 +59,7 @@ async fn kafkas_metadata_lies_below_the_path_and_stays_there() {
     );
     assert_eq!(children(&node, "/shop/kafka/brokers/ids"), ["0"]);
     // What Kafka's older tools write there changes the cluster.
-    let frontend = node.places().zookeeper.expect("a door for ZooKeeper clients");
+    let frontend = node.places().zookeeper.expect("a ZooKeeper port");
     let client = within(Client::connect(&frontend.to_string())).await.expect("a session");
     let more = br#"{"version":1,"partitions":{"0":[0],"1":[0]}}"#;
     within(client.set_data("/shop/kafka/brokers/topics/t", more, None)).await.expect("it is written");
@@ -78,7 +78,7 @@ async fn kafkas_metadata_lies_below_the_path_and_stays_there() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_earlier_version_put_at_the_root_stays_there() {
-    let folder = tempfile::tempdir().expect("a temporary folder");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let node = start(&folder, "").await;
     create_topic(&node).await;
     assert_eq!(children(&node, "/zookeeper"), ["config", "quota"]);
@@ -91,7 +91,7 @@ async fn what_an_earlier_version_put_at_the_root_stays_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nodes_that_are_told_different_paths_settle_on_one() {
+async fn nodes_with_different_configured_chroots_agree_on_one() {
     const TOLD: [&str; 3] = ["", "/a", "/b"];
     let opened = open_ensemble(3, |settings| {
         let index = usize::try_from(settings.broker.node_id).expect("a number") - 1;

@@ -1,4 +1,4 @@
-//! Whole nodes in one process: which doors they have, and what goes through them.
+//! Tests of complete nodes in one process, through their front ends.
 mod access;
 mod client_ports;
 mod console;

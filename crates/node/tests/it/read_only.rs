@@ -1,4 +1,4 @@
-//! A server without a quorum lets clients read that are content with that (`readonlymode.enabled`).
+//! A server without a quorum serves reads to clients that accept read-only mode (`readonlymode.enabled`).
 use node::Settings;
 use std::net::SocketAddr;
 use testkit::node::{bind_ensemble, open_ensemble, serve_all};
@@ -6,7 +6,7 @@ use testkit::zookeeper::ask;
 use testkit::{until, within};
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, SessionState};
 
-/// A server of ZooKeeper clients alone, which soon notices that it is cut off.
+/// Configures a ZooKeeper-only server that quickly detects the loss of its quorum.
 fn read_only_mode(settings: &mut Settings) {
     settings.is_broker = false;
     settings.ensemble.tick_ms = 500;
@@ -19,7 +19,7 @@ fn open_to_all() -> CreateOptions<'static> {
     CreateMode::Persistent.with_acls(Acls::anyone_all())
 }
 
-/// Who is content to read sees `/kept`, and nobody can write.
+/// Asserts that a read-only client sees `/kept`, and that no client can write.
 async fn only_reads(server: SocketAddr) {
     until(|| async { ask(server, "isro").await == "ro" }).await;
     assert!(ask(server, "srvr").await.contains("Mode: read-only\n"));
@@ -32,7 +32,7 @@ async fn only_reads(server: SocketAddr) {
         within(reader.create("/new", b"", &open_to_all())).await.expect_err("nobody can agree to it");
     assert!(matches!(refused, Error::NotReadOnly), "{refused:?}");
     let eager = Client::connector().with_fail_eagerly().connect(&address);
-    assert!(within(eager).await.is_err(), "who wants to write finds another server");
+    assert!(within(eager).await.is_err(), "a read-write client is rejected");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -48,7 +48,7 @@ async fn without_a_quorum_clients_may_read() {
         folders.push(server.stop().await);
     }
     only_reads(last.zookeeper()).await;
-    // Without the others it has nobody to hand over to; what it has is flushed all the same.
+    // Without the others there is no successor, but its data is still flushed.
     folders.insert(0, last.stop().await);
 
     let mut stopped = bind_ensemble(folders, read_only_mode).await;

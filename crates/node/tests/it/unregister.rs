@@ -1,4 +1,4 @@
-//! A node that won't come back, as `kafka-cluster.sh unregister` takes it out.
+//! Removing a node permanently, as `kafka-cluster.sh unregister` does.
 use ensemble::Mode;
 use kafka_wire::messages::UnregisterBrokerRequest;
 use kafka_wire::{ErrorCode, Request, RequestHeader, Response};
@@ -7,13 +7,13 @@ use std::net::SocketAddr;
 use testkit::node::{Running, open_ensemble, serve_all};
 use testkit::{until, within};
 
-/// Asks a node to forget a broker.
+/// Sends UnregisterBroker to a node.
 async fn unregister(server: &Running, broker_id: i32) -> ErrorCode {
     let request = Request::from(UnregisterBrokerRequest { broker_id });
     let header = RequestHeader { api: request.api(), version: 0, correlation_id: 1, client_id: None };
     let frame = request.to_frame(&header).expect("a frame").concat();
     let client = server.node.kafka().in_process().connect(SocketAddr::from(([127, 0, 0, 1], 1)), "PLAINTEXT");
-    let answer = within(client.call(frame[4..].to_vec().into())).await.expect("an answer").concat();
+    let answer = within(client.call(frame[4..].to_vec().into())).await.expect("a response").concat();
     let (_, answer) =
         kafka_wire::decode_response(header.api, 0, answer[4..].to_vec().into()).expect("a response");
     let Response::UnregisterBroker(answer) = answer else { panic!("{answer:?}") };
@@ -21,7 +21,7 @@ async fn unregister(server: &Running, broker_id: i32) -> ErrorCode {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_is_unregistered_has_no_vote_and_no_copies() {
+async fn an_unregistered_node_has_no_vote_and_no_replicas() {
     let mut servers = serve_all(open_ensemble(3, |_| {}).await).await;
     assert_eq!(unregister(&servers[0], 3).await, ErrorCode::INVALID_REQUEST, "it is alive");
     let _data = servers.remove(2).stop().await;
@@ -31,7 +31,7 @@ async fn a_node_that_is_unregistered_has_no_vote_and_no_copies() {
     // Until its registration is gone, the broker counts as alive.
     until(|| async { unregister(asked, 3).await == ErrorCode::NONE }).await;
     let znodes = controller.view().partition("__znodes", 0).cloned().expect("the topic");
-    // The leader's copy comes first, whoever leads.
+    // The order depends on the leader, whose replica comes first.
     let copies: BTreeSet<i32> = znodes.replicas.iter().copied().collect();
     assert_eq!(copies, BTreeSet::from([1, 2]));
     for server in &servers {

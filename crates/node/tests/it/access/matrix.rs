@@ -1,7 +1,7 @@
 //! Runs the access matrix of docs/operating/security.md against each node of a three-node cluster.
 //!
-//! A cell says whether a client that does not meet the column's requirement gets access. A client that meets it
-//! runs the same probes, so that no probe can pass by failing for an unrelated reason.
+//! A cell states whether a client that does not meet the column's requirement gets access. A client that meets it runs the same
+//! probes, so that no probe can pass by failing for an unrelated reason.
 use super::clients::{Client, create, delete, is_authorized, kafka_request, round_trip};
 use super::setups::Setup;
 use super::standalone;

@@ -84,7 +84,7 @@ pub(super) async fn assert_external_registry(setup: Setup, skip_acl: bool, clien
     }
 }
 
-/// Logs in as soon as the node knows the password, and returns the `Authorization` header.
+/// Authenticates as soon as the node knows the password, and returns the `Authorization` header.
 async fn log_in(node: &Node, name: &str, password: &str) -> String {
     let attempt = || call(Client::default(), node, "login", json!({ "name": name, "password": password }));
     until(|| async { attempt().await.0 == 200 }).await;
