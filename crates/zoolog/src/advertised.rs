@@ -1,25 +1,25 @@
-//! What clients and other nodes are told to connect to.
+//! The addresses advertised to clients and other nodes.
 //!
-//! An address that the configuration gives is told as it is. Without one it is the host that the listener has, and its port; port 0 stands
-//! for the one that the listener will get. A listener on every address has no host: then it is the host of the node's own line (`server.N`,
-//! `controller.quorum.voters`), or this machine's name, as in Kafka. It is `localhost` for a node without configuration files that has no others
-//! elsewhere, because that one is for trying out on the same machine.
+//! A configured address is advertised unchanged. Otherwise the listener's host and port are used, where port 0 means the port
+//! that the listener will be bound to. A wildcard listener has no host. It advertises the host in the node's server entry
+//! (`server.N`, `controller.quorum.voters`) or, as in Kafka, the machine's host name. A node without configuration files or
+//! remote peers advertises `localhost`, because it is meant for local experiments.
 use crate::config::{NodeConfig, is_loopback, is_unspecified, parse_address};
 use controller::config::{Listener, SecurityProtocol};
 use net::Address;
 
-/// The host of a node that nobody configured, or whose machine has no usable name.
+/// The host of an unconfigured node, or of one whose machine has no usable name.
 const LOCAL_HOST: &str = "localhost";
 
-/// Knows the names of a node.
+/// Derives a node's advertised addresses.
 pub(crate) struct Naming<'a, F> {
     config: &'a NodeConfig,
-    /// Gives this machine's name.
+    /// Returns this machine's host name.
     host_name: F,
 }
 
 impl<'a, F: Fn() -> std::io::Result<String>> Naming<'a, F> {
-    /// The names that the configuration and the machine give.
+    /// Uses the configuration and the machine's host name.
     pub(crate) fn new(config: &'a NodeConfig, host_name: F) -> Naming<'a, F> {
         Naming { config, host_name }
     }
@@ -34,7 +34,7 @@ impl<'a, F: Fn() -> std::io::Result<String>> Naming<'a, F> {
         self.config.broker.advertised_listeners.iter().map(fill_in).collect()
     }
 
-    /// Where the other nodes reach this one: as its own line says, or at its listener for them, or where brokers reach it.
+    /// The address advertised to other nodes: its server entry, or else its peer listener, or else its inter-broker listener.
     pub(crate) fn for_peers(&self, for_clients: &[Listener]) -> Listener {
         let plaintext = |name: &str, host: String, port| Listener {
             name: name.to_owned(),
@@ -54,7 +54,7 @@ impl<'a, F: Fn() -> std::io::Result<String>> Naming<'a, F> {
         }
         let inter_broker = &broker.inter_broker_listener_name;
         let shared = for_clients.iter().find(|listener| listener.name == *inter_broker);
-        // The configuration has a listener under the inter-broker name in any case.
+        // The configuration always has a listener with the inter-broker name.
         let listener = apart.or(shared).or(for_clients.first());
         let (name, port) = listener.map_or(("", 0), |listener| (&listener.name, listener.port));
         let given = broker.listeners.iter().chain(&broker.advertised_listeners);
@@ -64,7 +64,8 @@ impl<'a, F: Fn() -> std::io::Result<String>> Naming<'a, F> {
         plaintext(name, host.unwrap_or_else(|| self.host_for_peers()), port)
     }
 
-    /// What `advertised.listeners` says of a listener for nodes only. The loopback, which Kafka's own file names, is of no use to nodes elsewhere.
+    /// The entry of `advertised.listeners` for a peer-only listener. A loopback address, as in Kafka's sample file, is useless to
+    /// remote nodes.
     fn advertised_apart(&self, name: &str) -> Option<Address> {
         let mut all = self.config.broker.file_value("advertised.listeners")?.split(',');
         let address = all.find_map(|one| {
@@ -74,7 +75,7 @@ impl<'a, F: Fn() -> std::io::Result<String>> Naming<'a, F> {
         parse_address(address).filter(|told| !is_unspecified(&told.host) && !is_loopback(&told.host))
     }
 
-    /// The host for other nodes where nothing names one. Those that join a node that was alone can be on any machine.
+    /// The default host for other nodes. Nodes that later join a standalone node can be on any machine.
     fn host_for_peers(&self) -> String {
         let cluster = &self.config.cluster;
         match cluster.host() {
@@ -84,7 +85,8 @@ impl<'a, F: Fn() -> std::io::Result<String>> Naming<'a, F> {
         }
     }
 
-    /// The host for clients where nothing names one. Who writes files may have clients elsewhere, also if all nodes are on one machine.
+    /// The default host for clients. A node with configuration files may have remote clients, even if all nodes are on one
+    /// machine.
     fn host_for_clients(&self) -> String {
         let NodeConfig { broker, cluster, has_files, .. } = self.config;
         match cluster.host().filter(|host| !(*has_files && is_loopback(host))) {
@@ -113,7 +115,7 @@ mod tests {
     use crate::config::load;
     use std::io;
 
-    /// What clients are told, then what the other nodes are told.
+    /// The addresses advertised to clients, and the one advertised to other nodes.
     fn all_told(pairs: &[(&str, &str)], host_name: io::Result<&str>) -> (Vec<String>, String) {
         let pairs: Vec<_> =
             pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
@@ -137,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_of_a_cluster_has_the_name_of_its_line() {
+    fn a_cluster_node_advertises_the_host_of_its_server_entry() {
         let pairs = [("server.1", "zk1:2888:3888"), ("server.2", "zk2:2888:3888"), ("node.id", "2")];
         assert_eq!(
             all_told(&pairs, Ok("n")),
@@ -148,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn other_nodes_are_told_the_listener_for_them() {
+    fn the_peer_listener_is_advertised_to_other_nodes() {
         let pairs = [
             ("node.id", "4"),
             ("controller.quorum.bootstrap.servers", "a:9093"),
@@ -177,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_without_configuration_is_for_this_machine() {
+    fn a_node_without_configuration_advertises_localhost() {
         let here = ["PLAINTEXT://localhost:9092"];
         assert_eq!(
             all_told(&[], Ok("node.example")),
@@ -187,8 +189,8 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_an_address_means_the_name_of_the_machine() {
-        let folder = tempfile::tempdir().expect("a folder");
+    fn a_file_without_an_address_advertises_the_host_name() {
+        let folder = tempfile::tempdir().expect("a directory");
         let told_by = |content: &str| {
             let file = folder.path().join("file");
             std::fs::write(&file, content).expect("a file");
@@ -198,7 +200,7 @@ mod tests {
         let three =
             "server.1=localhost:2888:3888\nserver.2=localhost:2889:3889\nserver.3=localhost:2890:3890\n";
         for (content, for_peers) in [
-            // What Kafka 0.10 to 3.9 come with, and ZooKeeper's zoo_sample.cfg.
+            // The sample files of Kafka 0.10 to 3.9, and ZooKeeper's zoo_sample.cfg.
             (
                 "broker.id=0\nlog.dirs=/nowhere/d\nzookeeper.connect=localhost:2181\n",
                 "kafka1.shop.example:9092",
@@ -215,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configured_listener_on_every_address_has_the_name_of_the_machine() {
+    fn a_configured_wildcard_listener_advertises_the_host_name() {
         for every in ["PLAINTEXT://:9092", "PLAINTEXT://0.0.0.0:9092", "PLAINTEXT://[::]:9092"] {
             assert_eq!(told(&[("listeners", every)], Ok("node.example")), ["PLAINTEXT://node.example:9092"]);
         }
@@ -224,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn port_0_stays_until_the_listener_has_one() {
+    fn port_0_stays_until_the_listener_is_bound() {
         let listeners = "PLAINTEXT://127.0.0.1:0,OTHER://127.0.0.1:0";
         let map = "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT";
         let pairs = [("listeners", listeners), ("listener.security.protocol.map", map)];
@@ -232,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_configured_is_told_as_it_is() {
+    fn a_configured_address_is_advertised_unchanged() {
         let pairs =
             [("listeners", "PLAINTEXT://:9092"), ("advertised.listeners", "PLAINTEXT://outside:19092")];
         assert_eq!(told(&pairs, Ok("n")), ["PLAINTEXT://outside:19092"]);

@@ -1,7 +1,7 @@
-//! What the node prints on the standard output once it serves, for people and for scripts that wait for it.
+//! What the node prints to standard output once it serves, for users and for scripts that wait for it.
 //!
-//! Invariant: the lines `zookeeper listening on`, `kafka listening on`, `nodes listening on`, `http listening on`, `data in` and the last line `ready` keep
-//! their form; a script may rely on them. Everything else goes to the standard error.
+//! Invariant: scripts may rely on the format of the lines `zookeeper listening on`, `kafka listening on`, `nodes listening on`,
+//! `http listening on`, `data in` and the final `ready`. Everything else goes to standard error.
 use node::NodeEndpoints;
 use std::io::{self, Write};
 use std::net::SocketAddr;
@@ -46,7 +46,7 @@ fn text(places: &NodeEndpoints) -> String {
     text
 }
 
-/// What the user should know if others can reach the node where nobody has to log in.
+/// A warning if other hosts can reach the node without authentication.
 pub(crate) fn warning(places: &NodeEndpoints) -> Option<String> {
     let all = places.zookeeper.iter().chain(&places.kafka).chain(&places.peers).chain(&places.admin);
     let is_open = |address: &&SocketAddr| {
@@ -63,7 +63,7 @@ pub(crate) fn warning(places: &NodeEndpoints) -> Option<String> {
     })
 }
 
-/// What our command line has to be told to find a door; nothing if it is where that looks anyway.
+/// The flag that the CLI needs to reach a front end; empty for the default address.
 fn flag(name: &str, address: SocketAddr, usual_port: u16) -> String {
     let is_local =
         address.ip().is_unspecified() || ["127.0.0.1", "::1"].contains(&&*address.ip().to_string());
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn one_warning_names_every_address_that_other_machines_reach() {
+    fn one_warning_lists_every_address_that_other_hosts_can_reach() {
         let places = |zookeeper: &str, kafka: &str, peers: &str| NodeEndpoints {
             zookeeper: Some(zookeeper.parse().expect("an address")),
             zookeeper_secure: None,

@@ -1,6 +1,6 @@
-//! The command line: what can be asked for, and the texts of `--help`.
+//! The command-line definition and the `--help` texts.
 //!
-//! Invariant: nothing here reads a file or knows a key; a wrong use ends with exit code 2 before anything is touched.
+//! Invariant: nothing here reads a file or knows a configuration key. A usage error exits with code 2 before anything is changed.
 use crate::config::parse_address;
 use clap::{Arg, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use commands::ClientCommand;
@@ -10,7 +10,7 @@ use std::path::PathBuf;
 
 const ABOUT: &str = "A ZooKeeper server and a Kafka broker in one process, each built on the other";
 
-// The help is wrapped to the terminal, so a paragraph is one line here; what is indented fits into 80 columns.
+// The help is wrapped to the terminal, so each paragraph is one line here. Indented lines fit in 80 columns.
 const AFTER_HELP: &str = "\
 Without a command, a node starts with defaults: ports 2181 and 9092 on localhost, data in \
 ./zoolog-data. In a terminal, it prompts first unless that directory exists.
@@ -83,9 +83,9 @@ data directories.
 Pass the configuration files and overrides that the node runs with. They determine the data directory \
 and the node ID.";
 
-/// The most nodes that `dev` starts.
+/// The maximum number of nodes that `dev` starts.
 const NODES_MAX: i64 = 9;
-/// The highest port that leaves room for those of the other nodes.
+/// The highest first port that leaves room for the other nodes' ports.
 const FIRST_PORT_MAX: i64 = 65_535 - NODES_MAX;
 
 /// What the user asked for.
@@ -122,22 +122,22 @@ enum Command {
     Export(crate::export::Export),
 }
 
-/// What to do.
+/// The task to run.
 #[derive(Clone, Debug)]
 pub(crate) enum Task {
-    /// Be a node.
+    /// Run a node.
     Serve(Serve),
-    /// Start nodes.
+    /// Start a local cluster.
     Dev(Dev),
-    /// Ask a running cluster.
+    /// Query a running cluster.
     Ask(Box<ClientCommand>),
-    /// Ask it in SQL.
+    /// Query it with SQL.
     Sql(crate::sql::Sql),
-    /// Make a new quorum.
+    /// Force a new quorum.
     Recover(Recover),
-    /// Move in.
+    /// Import from Apache's servers.
     Import(crate::import::Import),
-    /// Move out.
+    /// Export for Apache's servers.
     Export(crate::export::Export),
 }
 
@@ -217,7 +217,7 @@ pub(crate) struct Dev {
     pub(crate) overrides: Vec<(String, String)>,
 }
 
-/// The whole command line. Verbs that ask a cluster have no diagnostics, so their help leaves that flag out.
+/// The complete definition. Client subcommands do not log, so their help omits `--log-level`.
 pub(crate) fn definition() -> clap::Command {
     let hidden = Arg::new("log_level").long("log-level").global(true).hide(true);
     let is_verb = |command: &clap::Command| ClientCommand::has_subcommand(command.get_name());
@@ -225,14 +225,14 @@ pub(crate) fn definition() -> clap::Command {
 }
 
 impl Cli {
-    /// What the arguments of this process say; it ends here if they are wrong, or ask for help.
+    /// Parses the process's arguments. Exits on a usage error or after printing help.
     pub(crate) fn read() -> Cli {
         let (mut words, definition) = (std::env::args_os(), definition());
         let words = words.next().into_iter().chain(commands::normalize(words.collect(), &definition));
         Cli::from_arg_matches(&definition.get_matches_from(words)).unwrap_or_else(|error| error.exit())
     }
 
-    /// What to do; without a command be a node with defaults.
+    /// The task to run. Without a subcommand, that is a node with default settings.
     pub(crate) fn task(self) -> Task {
         match self.command {
             Some(Command::Serve(serve)) => Task::Serve(serve),
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_for_trying_out_has_three_nodes() {
+    fn a_dev_cluster_has_three_nodes() {
         let Task::Dev(dev) = Cli::parse_from(["zoolog", "dev"]).task() else { panic!("it is dev") };
         assert_eq!((dev.nodes, dev.zookeeper_port, dev.kafka_port), (3, 2181, 9092));
         for wrong in [["--nodes", "0"], ["--nodes", "10"], ["--kafka-port", "65535"]] {

@@ -1,7 +1,7 @@
-//! What the node is configured to be: defaults, then the files in their order, then variables, then the overrides of the command line.
+//! Loads a node's configuration: defaults, then the files in order, then environment variables, then command-line overrides.
 //!
-//! Invariants: a [`NodeConfig`] is complete and consistent; every mistake is reported at once and says where it stands; a key that
-//! nobody knows is warned about once. Which world a file belongs to follows from its keys, never from its name or place.
+//! Invariants: a [`NodeConfig`] is complete and consistent. All errors are reported together, each with its location. An unknown
+//! key gets one warning. Whether a file is for ZooKeeper or Kafka is determined by its keys, never by its name or position.
 mod certificates;
 mod client_ports;
 mod cluster;
@@ -41,51 +41,52 @@ use std::sync::Arc;
 use zoo::ZooSettings;
 use zookeeper::{QuorumView, ZooKeeperConfig};
 
-/// The file in `dataDir` that holds the node's number.
+/// The file in `dataDir` that contains the node ID.
 const MYID_FILE: &str = "myid";
-/// The file by which ZooKeeper's zkServer-initialize.sh lets a server begin without data.
+/// The marker file with which ZooKeeper's zkServer-initialize.sh lets a server start without data.
 const INITIALIZE_FILE: &str = "initialize";
-/// Of these, one is in a folder that has held a tree: the log of `__znodes`, or what ZooKeeper's zkServer-initialize.sh makes.
+/// A directory that has held a tree contains one of these: the log of `__znodes`, or what ZooKeeper's zkServer-initialize.sh
+/// creates.
 const HOLD_DATA: [&str; 2] = ["__znodes-0", "version-2"];
-/// What every folder of `log.dirs` holds that a node has used.
+/// The file that every used directory of `log.dirs` contains.
 const META_FILE: &str = "meta.properties";
-/// The largest `myid` that is read.
+/// The maximum size of `myid`.
 const MYID_BYTES_MAX: u64 = 1024;
-/// Where Kafka clients connect to a node that was started without any file or key.
+/// The Kafka listener of a node that was started without any file or key.
 const LOCAL_LISTENER: &str = "PLAINTEXT://localhost:9092";
 
-/// Everything that a node is told at start.
+/// A node's complete startup configuration.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeConfig {
-    /// The number of the node.
+    /// The node ID.
     pub(crate) node_id: i32,
-    /// The folder of `__znodes`.
+    /// The directory of `__znodes`.
     pub(crate) znodes_dir: PathBuf,
-    /// The folders of partitions, no two the same.
+    /// The log directories, without duplicates.
     pub(crate) log_dirs: Vec<PathBuf>,
-    /// The door for ZooKeeper clients.
+    /// The ZooKeeper front end.
     pub(crate) zookeeper: ZooKeeperConfig,
-    /// Where HTTP is answered.
+    /// The HTTP listeners.
     pub(crate) admin: Vec<admin::AdminConfig>,
-    /// The broker and the door for Kafka clients.
+    /// The broker and the Kafka front end.
     pub(crate) broker: BrokerConfig,
-    /// The path in the tree that `zookeeper.connect` ends with.
+    /// The chroot from `zookeeper.connect`.
     pub(crate) chroot: Chroot,
-    /// Who may log in, as the JAAS file says it.
+    /// The contents of the JAAS file.
     pub(crate) jaas: Option<JaasFile>,
     /// The other nodes.
     pub(crate) cluster: Cluster,
     /// The files that list the members.
     pub(crate) member_files: MemberFiles,
-    /// The id that the cluster gets if it is new.
+    /// The cluster ID to use if the cluster is new.
     pub(crate) new_cluster_id: Option<String>,
-    /// Which of the two doors are open for clients.
+    /// Which of the two front ends accept clients.
     pub(crate) frontends: ClientPorts,
-    /// Whether any of it stands in files.
+    /// Whether any setting comes from a file.
     pub(crate) has_files: bool,
-    /// The files that are there and let this node begin without data, whatever `db.autocreate` says.
+    /// The existing marker files that let this node start without data, regardless of `db.autocreate`.
     pub(crate) permissions: Vec<PathBuf>,
-    /// What the user should know, and where it stands.
+    /// Warnings for the user, with their locations.
     pub(crate) warnings: Vec<Diagnostic>,
     /// Why a data directory may not be the intended one.
     pub(crate) directory_warnings: Vec<Diagnostic>,
@@ -98,17 +99,17 @@ impl NodeConfig {
         self.zoo.data_dir.clone()
     }
 
-    /// Whether the other nodes may come with and without TLS.
+    /// Whether peers may connect both with and without TLS.
     pub(crate) fn unifies_own_line(&self) -> bool {
         self.zoo.quorum.unifies_port()
     }
 
-    /// The folders that the node writes to.
+    /// The directories that the node writes to.
     pub(crate) fn folders(&self) -> impl Iterator<Item = &PathBuf> {
         [&self.znodes_dir].into_iter().chain(&self.zoo.data_dir).chain(&self.log_dirs)
     }
 
-    /// The settings of the coordination side. `directory_id` is the identity of the folder of `__znodes`.
+    /// The ensemble's settings. `directory_id` is the ID of the directory of `__znodes`.
     pub(crate) fn ensemble(&self, directory_id: uuid::Uuid) -> ensemble::EnsembleConfig {
         let mut config = ensemble::EnsembleConfig::new(self.znodes_dir.clone(), self.node_id, directory_id);
         config.tick_ms = u64::from(self.zoo.tick_ms);
@@ -147,7 +148,7 @@ impl NodeConfig {
         config
     }
 
-    /// The node's place among others. `known` is the cluster that its folders belong to, `advertised` where the others reach it.
+    /// The node's quorum settings. `known` is the cluster ID in its directories, and `advertised` its address for peers.
     pub(crate) fn quorum(
         &self,
         known: Option<String>,
@@ -181,7 +182,7 @@ impl NodeConfig {
     }
 }
 
-/// A warning or an error, and where it stands.
+/// A warning or an error, with its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Diagnostic {
     origin: Option<Origin>,
@@ -197,7 +198,7 @@ impl fmt::Display for Diagnostic {
     }
 }
 
-/// Where a setting was made.
+/// Where a setting came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Origin {
     File { path: Arc<str>, lines: Vec<u32> },
@@ -213,7 +214,7 @@ impl Origin {
         }
     }
 
-    /// Adds the lines of another place in the same file.
+    /// Adds the line numbers of another location in the same file.
     fn and(&mut self, other: Origin) {
         if let (Origin::File { lines, .. }, Origin::File { lines: more, .. }) = (self, other) {
             lines.extend(more);
@@ -241,14 +242,14 @@ struct Entry {
     key: String,
     value: String,
     origin: Origin,
-    /// Whether it is from a file with more of ZooKeeper's keys than of Kafka's.
+    /// Whether it is from a file with more ZooKeeper keys than Kafka keys.
     in_zoo_cfg: bool,
 }
 
-/// Reads the configuration.
+/// Loads the configuration.
 ///
 /// # Errors
-/// Everything that is wrong, in the order of the files.
+/// All errors, in the order of the files.
 pub(crate) fn load(
     disk: &dyn Disk,
     files: &[PathBuf],
@@ -259,7 +260,7 @@ pub(crate) fn load(
     load_given(disk, &ConfigSources { files, overrides, join, ..ConfigSources::default() })
 }
 
-/// The same with what a container says.
+/// Loads the configuration from sources that may include a container's settings.
 pub(crate) fn load_given(disk: &dyn Disk, given: &ConfigSources) -> Result<NodeConfig, Vec<Diagnostic>> {
     let mut loading = Loading {
         join: given.join.clone(),
@@ -316,7 +317,7 @@ impl Loading {
         }));
     }
 
-    /// The content of a file, with the name under which messages speak of it.
+    /// The contents of a file, with the name to use in messages.
     fn read_properties(&mut self, disk: &dyn Disk, path: &Path) -> Option<(Arc<str>, Properties)> {
         let name: Arc<str> = Arc::from(path.display().to_string());
         let content = match disk.read_file(path, FILE_BYTES_MAX) {
@@ -374,7 +375,7 @@ impl Loading {
             frontends.zookeeper = PortSetting::Configured;
         }
         if !is_configured {
-            // Nobody has said who may come, and there is no login: both doors are for this machine, whose name clients are told.
+            // Without any configuration there is no authentication, so both front ends listen on, and advertise, localhost only.
             pairs.push(("listeners".to_owned(), LOCAL_LISTENER.to_owned()));
             zookeeper.client_port_address = Some(net::LOCAL_HOST.to_owned());
             admin.iter_mut().for_each(|it| it.host = Some(net::LOCAL_HOST.to_owned()));
@@ -437,7 +438,7 @@ impl Loading {
         .restrict_default_ports(&self.entries))
     }
 
-    /// Drops settings that a later file or the command line makes again.
+    /// Drops settings that a later file or the command line overrides.
     fn keep_last_of_each(&mut self) {
         let mut seen = BTreeSet::new();
         let mut kept: Vec<Entry> = Vec::with_capacity(self.entries.len());
@@ -452,7 +453,7 @@ impl Loading {
 
     fn zookeeper(&mut self) -> ZooSettings {
         let (mut reading, mut told, mut refusals) = (zoo::Reading::default(), Vec::new(), Vec::new());
-        // What both worlds know is judged with Kafka's keys.
+        // Keys that both ZooKeeper and Kafka know are validated with Kafka's.
         for entry in self.entries.clone().iter().filter(|entry| !knows_kafka(&entry.key)) {
             match reading.set(&entry.key, &entry.value) {
                 Ok(warnings) => told.extend(warnings),
@@ -471,7 +472,7 @@ impl Loading {
         zoo
     }
 
-    /// Adds warnings about settings, with the places where these were made. What is alike in one file becomes one line.
+    /// Adds warnings about settings, with their locations. Similar warnings for one file are merged into one line.
     fn warn(&mut self, warnings: &[ConfigWarning]) {
         let mut groups: Vec<(Option<Origin>, Vec<ConfigWarning>)> = Vec::new();
         for warning in warnings {
@@ -495,7 +496,7 @@ impl Loading {
         self.warnings.extend(remarks);
     }
 
-    /// The settings for the broker: Kafka's keys, and those that nobody knows, because Kafka keeps and shows them.
+    /// The settings for the broker: Kafka's keys, and unknown keys, because Kafka keeps and reports them.
     fn kafka_pairs(&mut self) -> Vec<(String, String)> {
         let (mut pairs, mut unknown) = (Vec::new(), Vec::new());
         for entry in &self.entries {
@@ -531,11 +532,11 @@ impl Loading {
         self.entries.iter().find(|entry| entry.key == key).map(|entry| entry.origin.clone())
     }
 
-    /// The node's number if `myid` or a `server.N` gives one. They and Kafka's keys must agree.
+    /// The node ID, if `myid` or a `server.N` entry determines it. These and Kafka's keys must agree.
     fn node_id(&mut self, disk: &dyn Disk, zoo: &ZooSettings) -> Option<i32> {
         let mut given: Vec<(String, i32)> = Vec::new();
         for entry in &self.entries {
-            // A broker.id of -1 asks for a number; other values are judged with the rest of Kafka's keys.
+            // A `broker.id` of -1 requests a generated ID. Other values are validated with the rest of Kafka's keys.
             let is_id = entry.key == "node.id" || entry.key == "broker.id";
             if let Some(id) = entry.value.trim().parse().ok().filter(|id| is_id && *id != -1) {
                 given.push((format!("{} in {}", entry.key, entry.origin), id));
@@ -560,7 +561,7 @@ impl Loading {
         Some(id)
     }
 
-    /// Works out who the others are. The broker's settings change if this node has to listen where its line says.
+    /// Resolves the cluster membership. The broker's settings change if this node needs a listener for its server entry.
     fn cluster(
         &mut self,
         disk: &dyn Disk,
@@ -596,7 +597,7 @@ impl Loading {
         }
         pairs.extend(resolved.listener);
         match BrokerConfig::from_file(pairs) {
-            // Its warnings are those of the first time.
+            // Its warnings were already reported by the first parse.
             Ok((broker, _)) => (broker, resolved.cluster),
             Err(errors) => {
                 errors.into_iter().for_each(|error| self.refuse(error.to_string()));
@@ -605,7 +606,7 @@ impl Loading {
         }
     }
 
-    /// The path that `zookeeper.connect` ends with. Refuses to leave the metadata to a ZooKeeper that is not this cluster itself.
+    /// The chroot from `zookeeper.connect`. Rejects a connect string that points to a ZooKeeper other than this cluster.
     fn chroot(&mut self, zoo: &ZooSettings, broker: &BrokerConfig, client_port: u16) -> Chroot {
         let connect = broker.zookeeper.connect.as_deref().unwrap_or_default().trim();
         if connect.is_empty() {
@@ -650,8 +651,8 @@ impl Loading {
         zookeeper.cloned().or(kafka).or(first).unwrap_or_default()
     }
 
-    /// Refuses folders without data if `datadir.autocreate` forbids to begin with them. The folder alone says nothing: that of a volume which
-    /// is not mounted is there, too.
+    /// Rejects directories without data if `datadir.autocreate` is off. The directory's existence is not enough, because the
+    /// mount point of an unmounted volume exists too.
     fn check_mounted(&mut self, disk: &dyn Disk, zoo: &ZooSettings, znodes_dir: &Path, log_dirs: &[PathBuf]) {
         if zoo.makes_folders {
             return;
@@ -681,7 +682,7 @@ impl Loading {
     }
 }
 
-/// A path from the root, without touching the disk; a path that has none stays as it is.
+/// Makes a path absolute without accessing the disk. If that fails, the path is returned unchanged.
 pub(crate) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }
@@ -694,7 +695,7 @@ fn knows_kafka(key: &str) -> bool {
     broker_config_or_listener_override(key).is_some()
 }
 
-/// Whether more of a file's keys are only ZooKeeper's than are only Kafka's.
+/// Whether a file has more ZooKeeper-only keys than Kafka-only keys.
 fn is_zoo_cfg(properties: &Properties) -> bool {
     let only = |this: &dyn Fn(&str) -> bool, other: &dyn Fn(&str) -> bool| {
         properties.effective().filter(|entry| this(&entry.key) && !other(&entry.key)).count()
@@ -702,7 +703,7 @@ fn is_zoo_cfg(properties: &Properties) -> bool {
     only(&zoo::knows, &knows_kafka) > only(&knows_kafka, &zoo::knows)
 }
 
-/// The number in the first line; `None` if there is no such file.
+/// The ID in the first line; `None` if there is no such file.
 fn read_myid(disk: &dyn Disk, path: &Path) -> Result<Option<i32>, String> {
     if !disk.exists(path) {
         return Ok(None);
@@ -710,7 +711,7 @@ fn read_myid(disk: &dyn Disk, path: &Path) -> Result<Option<i32>, String> {
     let content = disk.read_file(path, MYID_BYTES_MAX).map_err(|error| format!("cannot be read: {error}"))?;
     let text = text_of(&content);
     let line = text.lines().next().unwrap_or_default().trim();
-    // What Debian's package puts there until somebody writes the number.
+    // The placeholder that Debian's package installs.
     if line.starts_with("replace this text with") {
         return Ok(None);
     }
@@ -718,7 +719,7 @@ fn read_myid(disk: &dyn Disk, path: &Path) -> Result<Option<i32>, String> {
     id.map(Some).ok_or_else(|| format!("contains {line:?}, but a node ID must be 0 to {}", i32::MAX))
 }
 
-/// Whether a `zookeeper.connect` leads to this node's own tree, so that it says nothing new.
+/// Whether a `zookeeper.connect` points to this node's own front end, and so is redundant.
 fn names_own_frontend(connect: &str, port: u16) -> bool {
     let (host, given) = connect.rsplit_once(':').unwrap_or((connect, "2181"));
     let is_local = matches!(host, "localhost" | "127.0.0.1" | "[::1]" | "::1")

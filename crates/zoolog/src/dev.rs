@@ -1,7 +1,7 @@
-//! `zoolog dev`: a cluster of several nodes on this machine, each a process of its own, as long as this process runs.
+//! `zoolog dev`: runs a local cluster, with one child process per node.
 //!
-//! Invariants: no node outlives this process; a node that ends by itself is reported and not started again, so that one can see
-//! what a cluster does without it; a node's configuration is a file with which it can be started again alone.
+//! Invariants: no node outlives this process. A node that exits is reported and not restarted, so that the user can watch how the
+//! cluster copes. Each node has a configuration file with which it can be restarted separately.
 use crate::cli::Dev;
 use crate::signals::Signals;
 use crate::{FAILED, fail};
@@ -15,12 +15,12 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::{mpsc, watch};
 
-/// The line by which a node says that it serves.
+/// The line that a node prints when it serves.
 const READY: &str = "ready";
 const REGISTRY_KEY: &str = "schema.registry.listeners";
 /// The first node's schema registry port.
 const REGISTRY_PORT: u16 = 8081;
-/// How many events of all nodes wait to be looked at.
+/// The capacity of the event queue for all nodes.
 const EVENTS_MAX: usize = 64;
 
 /// One of the nodes.
@@ -35,13 +35,13 @@ struct Member {
     config: PathBuf,
 }
 
-/// What happens to a node.
+/// An event of a node.
 enum Event {
     Ready(u16),
     Ended(u16, ExitStatus),
 }
 
-/// Starts the nodes and waits until all have ended. `log_level` is handed on to them.
+/// Starts the nodes and waits until all have exited. `log_level` is passed on to them.
 pub(crate) async fn run(dev: &Dev, log_level: Option<&str>, signals: &mut Signals) -> ExitCode {
     let members = match prepare(dev) {
         Ok(members) => members,
@@ -53,7 +53,7 @@ pub(crate) async fn run(dev: &Dev, log_level: Option<&str>, signals: &mut Signal
         );
     }
     let (events, mut received) = mpsc::channel(EVENTS_MAX);
-    // How often the nodes were told to stop.
+    // The number of stop requests so far.
     let stop = watch::Sender::new(0_u32);
     let mut cluster = Cluster { members, ready: Vec::new(), running: Vec::new(), has_failed: false };
     for member in cluster.members.clone() {
@@ -91,7 +91,7 @@ pub(crate) async fn run(dev: &Dev, log_level: Option<&str>, signals: &mut Signal
     }
 }
 
-/// How the nodes are.
+/// The state of the nodes.
 struct Cluster {
     members: Vec<Member>,
     ready: Vec<u16>,
@@ -100,7 +100,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Takes note of an event; false if the others are to stop.
+    /// Handles an event. Returns false if the other nodes must stop.
     fn note(&mut self, event: &Event, is_stopping: bool) -> bool {
         match *event {
             Event::Ready(id) => {
@@ -129,12 +129,12 @@ impl Cluster {
         }
     }
 
-    /// Whether every node has served.
+    /// Whether every node has become ready.
     fn is_complete(&self) -> bool {
         self.members.iter().all(|member| self.ready.contains(&member.id))
     }
 
-    /// Prints where clients find the nodes. Nobody has to read it.
+    /// Prints the nodes' client addresses. Write errors are ignored.
     fn say_where(&self) {
         let mut out = std::io::stdout();
         let _nobody_reads = out.write_all(places(&self.members).as_bytes()).and_then(|()| out.flush());
@@ -148,7 +148,7 @@ impl Cluster {
     }
 }
 
-/// The lines for people and for scripts that wait for `ready`.
+/// The output for users, and for scripts that wait for `ready`.
 fn places(members: &[Member]) -> String {
     let mut text = String::new();
     for Member { id, zookeeper_port, kafka_port, folder, .. } in members {
@@ -233,7 +233,7 @@ fn member(dev: &Dev, dir: &Path, id: u16) -> Member {
         zookeeper_port: dev.zookeeper_port + id - 1,
         kafka_port: dev.kafka_port + id - 1,
         registry_port: None,
-        // Without a dash, so that a single node with its data in `dir` doesn't take the folder for one of its partitions.
+        // No dash, so that a single node with its data in `dir` does not mistake the directory for a partition.
         folder: dir.join(format!("node{id}")),
         config: dir.join(format!("node{id}.properties")),
     }
@@ -245,12 +245,12 @@ fn configuration(dev: &Dev, members: &[Member], member: &Member) -> String {
     let mut properties = Properties::new();
     properties.push("node.id", member.id.to_string());
     properties.push("clientPort", member.zookeeper_port.to_string());
-    // As with a single node, only a cluster that is configured is open to other machines.
+    // As with a single node, only a configured cluster is reachable from other hosts.
     let host = if dev.overrides.is_empty() { LOCAL_HOST } else { "" };
     if !host.is_empty() {
         properties.push("clientPortAddress", host);
     }
-    // There is one default port for HTTP, which the first node has if it is free.
+    // There is only one default HTTP port, which the first node gets if it is free.
     match member.id {
         1 if !host.is_empty() => properties.push("admin.serverAddress", host),
         1 => {}
@@ -273,7 +273,7 @@ fn configuration(dev: &Dev, members: &[Member], member: &Member) -> String {
     )
 }
 
-/// The text of a file in which values have `:` and `=` as people write them. Java escapes these, but only a key needs that.
+/// Formats properties with `:` and `=` unescaped in values. Java escapes them, but only keys need that.
 fn for_people(properties: &Properties) -> String {
     let escaped = |key: &str, value: &str| Properties::from_iter([(key, value)]).to_text();
     let line = |entry: &Property| {
@@ -290,13 +290,13 @@ fn start(member: &Member, log_level: Option<&str>) -> std::io::Result<Child> {
         .arg(&member.config)
         .args(log_level.into_iter().flat_map(|level| ["--log-level", level]));
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    // Signals of the terminal go to this process only, which hands them on once.
+    // Terminal signals go only to this process, which forwards each once.
     command.process_group(0).kill_on_drop(true);
     crate::machine::end_with_parent(&mut command);
     command.spawn()
 }
 
-/// Looks after one process: passes on what it says, stops it when asked, reports its end.
+/// Supervises one process: forwards its output, stops it on request, and reports its exit.
 async fn attend(id: u16, mut child: Child, mut stop: watch::Receiver<u32>, events: mpsc::Sender<Event>) {
     if let Some(stderr) = child.stderr.take() {
         tokio::spawn(pass_on(id, stderr));
@@ -306,12 +306,12 @@ async fn attend(id: u16, mut child: Child, mut stop: watch::Receiver<u32>, event
     }
     let mut told = 0;
     loop {
-        // The sender lives as long as the nodes are attended to.
+        // The sender lives as long as the nodes are supervised.
         let stopped = async { stop.wait_for(|times| *times > told).await.map(|times| *times) };
         tokio::select! {
             status = child.wait() => {
                 match status {
-                    // Nobody hears of it only if everything ends.
+                    // The send fails only when everything is shutting down.
                     Ok(status) => drop(events.send(Event::Ended(id, status)).await),
                     Err(error) => eprintln!("zoolog: cannot wait for node {id}: {error}"),
                 }
@@ -337,16 +337,16 @@ fn terminate(child: &Child) {
     }
 }
 
-/// Shows the lines of a node under its name.
+/// Prints a node's lines, prefixed with its name.
 async fn pass_on(id: u16, stderr: impl AsyncRead + Unpin) {
     let mut lines = BufReader::new(stderr).lines();
     while let Ok(Some(line)) = lines.next_line().await {
-        // In one piece, or what the nodes say gets mixed up. Nobody may be reading it.
+        // Write the line in one call, so that the nodes' output does not interleave. Standard error may be closed.
         let _unread = io::stderr().write_all(format!("node {id} | {line}\n").as_bytes());
     }
 }
 
-/// Reports that a node serves, and reads on, so that its output never fills up.
+/// Reports when a node is ready, and keeps reading so that its pipe never fills up.
 async fn wait_for_ready(id: u16, stdout: impl AsyncRead + Unpin, events: mpsc::Sender<Event>) {
     let mut lines = BufReader::new(stdout).lines();
     while let Ok(Some(line)) = lines.next_line().await {
@@ -374,7 +374,7 @@ mod tests {
 
     #[test]
     fn each_node_has_a_file_that_it_can_be_started_with() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let members = prepare(&dev(folder.path())).expect("files");
         assert_eq!(members.len(), 3);
         for member in &members {
@@ -392,8 +392,8 @@ mod tests {
     }
 
     #[test]
-    fn without_overrides_the_nodes_are_for_this_machine_alone() {
-        let folder = tempfile::tempdir().expect("a folder");
+    fn without_overrides_the_nodes_listen_on_localhost_only() {
+        let folder = tempfile::tempdir().expect("a directory");
         let members = prepare(&Dev { overrides: Vec::new(), ..dev(folder.path()) }).expect("files");
         for member in &members {
             let config =
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn the_files_are_written_as_people_write_them() {
+    fn the_files_have_no_unnecessary_escapes() {
         let pairs = [("listeners", "PLAINTEXT://localhost:9092"), ("a:b", r"=c\:d=")];
         let text = for_people(&pairs.into_iter().collect());
         assert!(text.starts_with("listeners=PLAINTEXT://localhost:9092\n"), "{text}");
@@ -429,7 +429,7 @@ mod tests {
 
     #[test]
     fn ports_must_not_overlap() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let overlapping = Dev { kafka_port: 2183, ..dev(folder.path()) };
         assert!(prepare(&overlapping).expect_err("2183 twice").contains("--kafka-port"));
     }
@@ -457,6 +457,6 @@ mod tests {
         assert!(!cluster.note(&ended(2, 1), false) && cluster.has_failed);
         let mut cluster = Cluster { ready: vec![1, 2], running: vec![1, 2], has_failed: false, ..cluster };
         assert!(cluster.note(&ended(2, 1), false) && !cluster.has_failed, "the other one serves on");
-        assert!(cluster.note(&ended(1, 1), false) && cluster.has_failed, "nobody is left");
+        assert!(cluster.note(&ended(1, 1), false) && cluster.has_failed, "no node is left");
     }
 }

@@ -1,6 +1,6 @@
-//! What the process tells on the standard error: as much as `--log-level` says, until an operator changes that over the Kafka protocol.
+//! The server log on standard error. `--log-level` sets the initial level, which an operator can change over the Kafka protocol.
 //!
-//! The lines of the audit log name their target, so that they can be picked out.
+//! Audit lines include their target, so that they can be filtered.
 mod audit;
 mod escape;
 mod filter;
@@ -23,7 +23,7 @@ use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-/// The parts of the program that have a level: its crates, and what tells of each use of a right, under Kafka's name for it.
+/// The loggers that have a level: the crates, and the authorizer log under Kafka's name for it.
 const PARTS: [&str; 18] = [
     "admin",
     "base",
@@ -110,7 +110,7 @@ pub(crate) fn start(Filter { targets: filter, warning }: Filter, format: LogForm
     }
 }
 
-/// Has the audit log told, whatever the level of the rest.
+/// Enables the audit log, regardless of the other levels.
 pub(crate) fn audit() {
     loggers::change(tell_audit);
 }
@@ -125,7 +125,7 @@ fn is_audit(event: &Metadata<'_>) -> bool {
     audit::TARGETS.contains(&event.target())
 }
 
-/// How lines look.
+/// The line format.
 struct Lines {
     of_parts: Format,
     of_audit: Format,
@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[test]
-    fn the_audit_log_is_told_whatever_the_level_of_the_rest() {
+    fn the_audit_log_is_written_regardless_of_other_levels() {
         for (text, debugs) in [("error", false), ("off,kafka.authorizer.logger=debug", true)] {
             let mut levels = levels_of(&text.parse().expect("a good filter"));
             tell_audit(&mut levels);
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_survives_the_way_to_levels_and_back() {
+    fn a_filter_round_trips_through_levels() {
         for text in ["info", "warn,broker=debug", "off,log=trace,kafka=error"] {
             let filter: Targets = text.parse().expect("a good filter");
             let levels = levels_of(&filter);

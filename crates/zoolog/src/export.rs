@@ -1,6 +1,6 @@
-//! `zoolog export`: writes one stopped node's data so that Apache's servers start on it.
+//! `zoolog export`: writes one stopped node's data so that Apache's servers can start on it.
 //!
-//! Invariant: the node can be started again afterwards, with all that it had.
+//! Invariant: the node can be restarted afterwards, with all its data.
 use crate::cli::parse_override;
 use crate::config::NodeConfig;
 use crate::import::print;
@@ -74,7 +74,7 @@ fn write(world: World, config: NodeConfig, export: &Export) -> Result<(), String
     Ok(())
 }
 
-/// Apache's servers read the members from configuration files. Updates those, or prints what they must say.
+/// Apache's servers read the members from configuration files. Updates those, or prints what they must contain.
 fn export_members(list: &MemberList, configured: &Members, local: Option<LocalMembership>, export: &Export) {
     let voters = list.members.voters();
     let is_standalone = configured.is_empty() && voters.len() == 1;

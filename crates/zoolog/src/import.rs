@@ -1,6 +1,7 @@
-//! `zoolog import`: the rehearsal of a takeover, and the copy of a running cluster into a new node's folders.
+//! `zoolog import`: a dry run of a migration, or a copy of a running cluster into a new node's directories.
 //!
-//! Invariants: `--check` writes nothing and locks nothing, and ends with 1 if a start would refuse the data or the configuration. Nothing is ever written to a source.
+//! Invariants: `--check` writes and locks nothing, and exits with 1 if startup would reject the data or the configuration.
+//! Nothing is ever written to a source.
 use crate::cli::parse_override;
 use crate::signals::Signals;
 use crate::{configured, fail, wiring};
@@ -40,11 +41,11 @@ Examples:
   zoolog import zoo.cfg --from-keeper keeper1:9181
   zoolog import server.properties --from-bucket s3://bucket/prefix --dry-run";
 
-/// The first port of a line `server.N`, as most files have it.
+/// The usual first port of a `server.N` entry.
 const QUORUM_PORT_DEFAULT: u16 = 2888;
-/// How often the progress is told.
+/// How often progress is reported.
 pub(crate) const PROGRESS_INTERVAL_MS: u64 = 2_000;
-/// The pause after the source has failed.
+/// The backoff after a failure of the source.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The arguments of `import`.
@@ -146,7 +147,7 @@ fn rehearse(world: &World, import: &Import) -> Outcome {
         None => takeover::rehearse(&*world.disk, &dirs)?,
     };
     print(&report, "would migrate", "would skip");
-    // A takeover reads as this did, and writes and loads the result.
+    // A migration reads as much as this check did, and also writes and loads the result.
     let seconds = (2 * (world.clock.monotonic_ms() - begun_ms)).div_ceil(1_000).max(1);
     println!("the migration would take about {seconds} s");
     Ok(code)
@@ -195,7 +196,7 @@ async fn from_kafka(
     Ok(if import.finish { ExitCode::from(request.exit_code) } else { ExitCode::SUCCESS })
 }
 
-/// Copies for ever, or until both ends are equal and the import is finished.
+/// Copies indefinitely, or until source and target are equal and the import is finished.
 async fn follow(
     world: &World,
     mirror: &mut Mirror,
@@ -220,14 +221,14 @@ async fn follow(
         if finishes && progress.is_equal() {
             return mirror.finish().await;
         }
-        // Without leaders, or without partitions, no fetch has waited.
+        // Without leaders or partitions, no fetch has waited, so pause here.
         if progress.behind == 0 && (progress.unknown > 0 || progress.partitions == 0) {
             tokio::time::sleep(PAUSE).await;
         }
     }
 }
 
-/// How far the copy is, and how quick it was since the line before.
+/// The progress of the copy, and its rate since the previous line.
 fn line(before: &Progress, now: &Progress, span_ms: u64) -> String {
     const MIB: f64 = (1 << 20) as f64;
     let seconds = span_ms.max(1) as f64 / 1_000.0;
@@ -266,7 +267,7 @@ async fn from_zookeeper(
                 print(&report??, "imported", "skipped");
                 return Ok(ExitCode::SUCCESS);
             }
-            // The first signal asks for the tree, the second one gives up.
+            // The first signal requests the final copy of the tree, and the second aborts.
             request = signals.next() => if is_ending.swap(true, Ordering::Relaxed) {
                 return Ok(ExitCode::from(request.exit_code));
             },
@@ -288,7 +289,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_tells_the_rate_and_the_time_left() {
+    fn a_progress_line_shows_the_rate_and_the_time_left() {
         let before = Progress { partitions: 3, offsets: 100, bytes: 1 << 20, ..Progress::default() };
         let now = Progress { behind: 1_000, offsets: 300, bytes: 5 << 20, ..before };
         assert_eq!(

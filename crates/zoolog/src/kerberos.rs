@@ -1,7 +1,7 @@
-//! Kerberos by the system's library, in builds with the feature `gssapi`. The node only checks tickets, with a key from a keytab: it never talks
-//! to a KDC.
+//! Kerberos through the system's library, in builds with the `gssapi` feature. The node only verifies tickets with a key from a
+//! keytab, and never contacts a KDC.
 //!
-//! Invariant: only the mechanism Kerberos is taken, whatever else the library has.
+//! Invariant: only the Kerberos mechanism is accepted, even if the library supports others.
 #![allow(unsafe_code, reason = "calls the GSSAPI library")]
 use base::Mutex;
 use libgssapi::context::{SecurityContext, ServerCtx};
@@ -28,7 +28,8 @@ struct Keytab {
 #[derive(Debug)]
 struct Client(Mutex<ServerCtx>);
 
-/// Finds the key of the module's `principal` in its `keyTab`. Without a keytab it is the system's; the principal `*` stands for all that are in it.
+/// Finds the key of the module's `principal` in its `keyTab`, or in the system's keytab by default. The principal `*` means all
+/// principals in the keytab.
 pub(crate) fn open(module: &LoginModule) -> Result<Arc<dyn Service>, String> {
     let option = |name: &str| module.option(name).map(Secret::expose);
     let principal =
@@ -43,7 +44,7 @@ pub(crate) fn open(module: &LoginModule) -> Result<Arc<dyn Service>, String> {
                 told(error)
             )
         })?;
-    // Without one in krb5.conf, that of the service is what people mean.
+    // Without a default realm in krb5.conf, use the service's realm.
     let realm_of = |principal: &str| principal.rsplit_once('@').map(|(_, realm)| realm.to_owned());
     let completed = Name::new(b"somebody", Some(GSS_NT_KRB5_PRINCIPAL))
         .and_then(|it| it.canonicalize(Some(GSS_MECH_KRB5)));
@@ -52,7 +53,7 @@ pub(crate) fn open(module: &LoginModule) -> Result<Arc<dyn Service>, String> {
     Ok(Arc::new(Keytab { credential, default_realm: default_realm.unwrap_or_default() }))
 }
 
-/// What tickets are accepted with.
+/// Acquires the credential for accepting tickets.
 fn acquire(principal: Option<&str>, keytab: Option<&CStr>) -> Result<Cred, Error> {
     let checked = |major, minor| match major {
         0 => Ok(()),
@@ -77,7 +78,8 @@ fn acquire(principal: Option<&str>, keytab: Option<&CStr>) -> Result<Cred, Error
     let mut place =
         keytab.map(|path| sys::gss_key_value_element_desc { key: c"keytab".as_ptr(), value: path.as_ptr() });
     let store = place.as_mut().map(|elements| sys::gss_key_value_set_desc { count: 1, elements });
-    // SAFETY: as above; what isn't wanted may be null. The name is ours to release, and the credential has no other owner.
+    // SAFETY: as above; unused output pointers may be null. We own the name and may release it, and the credential has no other
+    // owner.
     unsafe {
         let major = sys::gss_acquire_cred_from(
             &mut minor,
@@ -95,7 +97,7 @@ fn acquire(principal: Option<&str>, keytab: Option<&CStr>) -> Result<Cred, Error
     }
 }
 
-/// The library's words as one line; they may quote what a client has sent.
+/// The library's error as a single line. It may quote what a client sent.
 fn told(error: Error) -> String {
     error.to_string().trim().replace(char::is_control, " ")
 }

@@ -1,4 +1,4 @@
-//! What the process asks of the machine itself: its name and addresses, more open files, which signals it was started to ignore.
+//! Queries and settings of the host and the process: host name, addresses, the open file limit, and ignored signals.
 #![allow(unsafe_code, reason = "getaddrinfo, sigaction and pre_exec have no safe form")]
 use base::{Descriptors, FdCacheDisk, World};
 use std::ffi::CStr;
@@ -6,16 +6,16 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::sync::Arc;
 use std::{io, ptr};
 
-/// A port to name where none is used.
+/// A placeholder port for a socket that sends nothing.
 const ANY_PORT: u16 = 9;
 
-/// The name under which other machines know this one: what its host name resolves to, in full (as Java's canonical host name).
+/// The fully qualified name that the host name resolves to, like Java's canonical host name.
 ///
 /// # Errors
-/// The machine's own name does not resolve.
+/// The host name does not resolve.
 pub(crate) fn canonical_host_name() -> io::Result<String> {
     let name = rustix::system::uname().nodename().to_owned();
-    // SAFETY: an all-zero addrinfo is what hints begin with: every pointer null, every number 0.
+    // SAFETY: an all-zero addrinfo is a valid initial value for hints: every pointer is null and every number is 0.
     let mut hints: libc::addrinfo = unsafe { std::mem::zeroed() };
     hints.ai_flags = libc::AI_CANONNAME;
     hints.ai_socktype = libc::SOCK_STREAM;
@@ -46,7 +46,7 @@ pub(crate) fn is_own_name(name: &str) -> bool {
     short.is_some_and(|own| is_same(&own)) || canonical_host_name().is_ok_and(|own| is_same(&own))
 }
 
-/// Whether an IP address is this machine's. Nothing is sent: the system only chooses the address to send from.
+/// Whether an IP address is local. Nothing is sent: the kernel only selects a source address.
 pub(crate) fn has_address(host: &str) -> bool {
     let Ok(address) = host.parse::<IpAddr>() else { return false };
     let any: IpAddr = match address {
@@ -60,7 +60,7 @@ pub(crate) fn has_address(host: &str) -> bool {
     chosen.is_ok_and(|chosen| chosen.ip() == address)
 }
 
-/// The machine, for a process that may have any number of partitions.
+/// The real `World`, for a process that may have any number of partitions.
 pub(crate) fn world() -> World {
     match Descriptors::raise() {
         Ok(descriptors) => {
@@ -74,16 +74,16 @@ pub(crate) fn world() -> World {
     }
 }
 
-/// Whether the process ignores a signal, as whoever started it can arrange.
+/// Whether the process ignores a signal, which its parent can arrange.
 pub(crate) fn ignores(signal: libc::c_int) -> bool {
-    // SAFETY: an all-zero sigaction is a valid one, and without a new action the call does no more than to fill it in.
+    // SAFETY: an all-zero sigaction is valid, and without a new action the call only fills it in.
     unsafe {
         let mut present: libc::sigaction = std::mem::zeroed();
         libc::sigaction(signal, ptr::null(), &raw mut present) == 0 && present.sa_sigaction == libc::SIG_IGN
     }
 }
 
-/// Lets a process that is about to be started get SIGTERM when this one ends in whatever way.
+/// Makes a child process receive SIGTERM when this process exits for any reason.
 pub(crate) fn end_with_parent(command: &mut tokio::process::Command) {
     #[cfg(target_os = "linux")]
     // SAFETY: prctl is safe to call between fork and exec, and touches nothing but the new process itself.
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn the_machine_knows_its_addresses() {
+    fn local_addresses_are_recognized() {
         assert!(has_address("127.0.0.1"));
         assert!(!has_address("192.0.2.7") && !has_address("localhost"));
     }

@@ -1,9 +1,9 @@
 //! The process: command line, configuration, one node (or the processes of several), signals, exit code.
 //!
-//! The allocator is the system's: with mimalloc an idle node took three times the memory and a million znodes a tenth more, at the
-//! same speed.
+//! The system allocator is used. With mimalloc, an idle node took three times the memory and a million znodes a tenth more, at
+//! the same speed.
 //!
-//! Invariants: exit code 0 means a clean stop; every failure is one line on the standard error that says what to do.
+//! Invariants: exit code 0 means a clean stop. Every failure is one line on standard error that explains what to do.
 mod advertised;
 mod banner;
 mod check;
@@ -44,7 +44,7 @@ use std::time::Duration;
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 /// The exit code of a node that could not start or had to stop.
 const FAILED: u8 = 1;
-/// The exit code of a wrong command line, clap's own.
+/// The exit code for a usage error, the same as clap's.
 const USAGE: u8 = 2;
 
 fn main() -> ExitCode {
@@ -62,7 +62,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Does what needs threads and tells what it does.
+/// Runs a task that needs a runtime and logging.
 fn with_diagnostics(task: Task, log_level: Option<&str>) -> ExitCode {
     let filter = match diagnostics::Filter::choose(log_level, std::env::var("RUST_LOG").ok().as_deref()) {
         Ok(filter) => filter,
@@ -85,7 +85,7 @@ fn with_diagnostics(task: Task, log_level: Option<&str>) -> ExitCode {
     code
 }
 
-/// Prints the one line that says why the process ends.
+/// Prints the line that explains why the process exits.
 fn fail(reason: &str) -> ExitCode {
     diagnostics::fatal(reason);
     ExitCode::from(FAILED)
@@ -96,20 +96,20 @@ async fn run(task: Task, log_level: Option<&str>) -> ExitCode {
     ended.unwrap_or_else(|error| fail(&format!("cannot install signal handlers: {error}")))
 }
 
-/// Does what was asked for. An error means that signals can't be received.
+/// Runs the task. An error means that signal handlers cannot be installed.
 async fn carry_out(task: Task, log_level: Option<&str>) -> io::Result<ExitCode> {
     Ok(match task {
         Task::Ask(_) | Task::Sql(_) => unreachable!("verbs have a runtime of their own"),
         Task::Serve(serve) => be_a_node(&serve, &mut Signals::listen()?).await,
         Task::Dev(dev) => dev::run(&dev, log_level, &mut Signals::listen()?).await,
-        // It leaves signals alone, so that Ctrl-C ends it while it asks.
+        // No signal handlers, so that Ctrl-C exits at the confirmation prompt.
         Task::Recover(recover) => recover::run(&recover),
         Task::Import(import) => import::run(&import).await?,
         Task::Export(export) => export::run(&export),
     })
 }
 
-/// Reads the configuration and tells its warnings; an error is the exit code, after the reason was printed.
+/// Loads the configuration and logs its warnings. On an error, prints the reason and returns the exit code.
 fn configured(
     world: &World,
     files: &[PathBuf],
@@ -133,7 +133,7 @@ fn told(loaded: Result<NodeConfig, Vec<config::Diagnostic>>) -> Result<NodeConfi
     Ok(config)
 }
 
-/// What the node is to be, once the process is the user that it is to run as.
+/// Loads the node's configuration and switches to the user that it must run as.
 async fn prepared(world: &World, serve: &Serve) -> Result<NodeConfig, ExitCode> {
     let config = if serve.env {
         let reading = image::read(serve).await.map_err(|reason| fail(&reason))?;
@@ -221,7 +221,7 @@ async fn serve_until_stopped(
     };
     tracing::info!("{}: shutting down; a second signal terminates the node immediately", request.name);
     systemd::stopping();
-    // A task of its own, so that the limit and the second signal hold even if a thread of the stop hangs.
+    // Use a separate task, so that the timeout and a second signal work even if a shutdown thread hangs.
     let stopping = tokio::spawn(async {
         if let Some(worker) = worker {
             worker.stop().await;
@@ -241,8 +241,8 @@ async fn serve_until_stopped(
     }
 }
 
-/// A stop that panicked is one that failed.
+/// Treats a panic during shutdown as a failure.
 fn flatten(ended: Result<Result<usize, String>, tokio::task::JoinError>) -> Result<(), String> {
-    // The door has warned about connections that it left behind.
+    // The front end has already warned about abandoned connections.
     ended.unwrap_or_else(|error| Err(error.to_string())).map(|_left| ())
 }

@@ -1,6 +1,6 @@
-//! `zoolog recover`: says what one stopped node has, asks, and makes a new quorum of it.
+//! `zoolog recover`: describes a stopped node's data, prompts for confirmation, and forces a new quorum from it.
 //!
-//! Invariants: nothing is changed before somebody has agreed; without a terminal only `--yes` agrees.
+//! Invariants: nothing is changed before the user confirms. Without a terminal, only `--yes` confirms.
 use crate::cli::Recover;
 use crate::{configured, fail, wiring};
 use base::World;
@@ -14,7 +14,7 @@ use std::time::Duration;
 /// immediate second restore of the same copy gets higher ones.
 const FIRST_EPOCHS: Duration = Duration::from_secs(3);
 
-/// What else may be lost, and what must not happen meanwhile.
+/// What else may be lost, and what the operator must prevent meanwhile.
 const CONSEQUENCES: &str = "\
 Writes acknowledged without this node will be lost: znode changes after this offset, and records stored \
 only on other nodes.
@@ -48,13 +48,13 @@ pub(crate) fn run(recover: &Recover) -> ExitCode {
     }
 }
 
-/// How it ended.
+/// The outcome of the command.
 enum Outcome {
     Done(Timeline),
-    /// There is nobody else.
+    /// The node is already the only voter.
     Needless,
     Refused,
-    /// Nobody can answer.
+    /// There is no terminal to prompt on.
     Unasked,
 }
 
@@ -84,7 +84,7 @@ fn found_quorum(
     Ok(Outcome::Done(recovery.found_quorum(cause)?))
 }
 
-/// What this node has.
+/// Describes this node's data.
 fn report(node_id: i32, data: &str, cluster: Option<&str>, remains: &DataSummary) -> String {
     let mut text = format!("data of node {node_id} in {data}\n");
     let mut line = |name: &str, value: &str| {
@@ -105,7 +105,7 @@ fn report(node_id: i32, data: &str, cluster: Option<&str>, remains: &DataSummary
     text
 }
 
-/// Asks on the terminal.
+/// Prompts on the terminal.
 fn agrees(node_id: i32) -> io::Result<bool> {
     print!("Make node {node_id} the only voter? [y/N] ");
     io::stdout().flush()?;
@@ -120,7 +120,7 @@ mod tests {
     use net::Address;
 
     #[test]
-    fn the_report_says_whose_data_it_is_and_how_far_it_goes() {
+    fn the_report_shows_the_owner_and_the_extent_of_the_data() {
         let at = |host: &str| Some(Address { host: host.to_owned(), port: 2888 });
         let remains = DataSummary {
             voters: vec![(1, at("a")), (2, at("b")), (3, None)],

@@ -1,12 +1,12 @@
-//! The signals by which a service is stopped.
+//! The signals that stop a service.
 //!
-//! Invariants: once [`Signals`] exists none of them ends the process by itself, so whoever holds it must keep asking; a process that was
-//! started to outlive its terminal (`nohup`) does.
+//! Invariants: once [`Signals`] exists, none of them terminates the process, so its owner must keep polling it. A process that
+//! was started with `nohup` outlives its terminal.
 use crate::machine;
 use std::io;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// What a shell shows of a process that a signal ended: this and the signal's number.
+/// A shell reports a process that a signal killed with this exit code plus the signal's number.
 const SIGNAL_EXIT_BASE: u8 = 128;
 
 /// A request to stop.
@@ -14,7 +14,7 @@ const SIGNAL_EXIT_BASE: u8 = 128;
 pub(crate) struct StopRequest {
     /// The signal's name.
     pub(crate) name: &'static str,
-    /// The exit code of a process that the signal ended.
+    /// The exit code of a process that the signal killed.
     pub(crate) exit_code: u8,
 }
 
@@ -26,7 +26,7 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Begins to listen.
+    /// Installs the signal handlers.
     pub(crate) fn listen() -> io::Result<Signals> {
         let hangup = SignalKind::hangup();
         let is_ignored = machine::ignores(hangup.as_raw_value());
@@ -37,7 +37,7 @@ impl Signals {
         })
     }
 
-    /// Waits for the next one.
+    /// Waits for the next signal.
     pub(crate) async fn next(&mut self) -> StopRequest {
         let hangup = async {
             match &mut self.hangup {

@@ -1,8 +1,8 @@
-//! SQL is a program of its own, `zoolog-sql`, so that no query can harm a node. The verb becomes that program, and a node keeps one
-//! running as its worker.
+//! SQL runs in a separate binary, `zoolog-sql`, so that no query can harm a node. The `sql` subcommand executes that binary, and
+//! a node keeps one instance running as its worker.
 //!
-//! Invariants: without the program a node does and says nothing about it; a node's worker has no right that any client of the node lacks,
-//! since anybody who writes a job's znode acts through it; the worker ends with the node, however that ends.
+//! Invariants: if the binary is missing, a node silently runs without a worker. A worker has no permission that any client of the
+//! node lacks, because any client that writes a job's znode acts through it. The worker exits with the node, however that exits.
 use admin::{SQL_IS_MISSING, sql_program};
 use controller::config::SecurityProtocol;
 use node::{NodeEndpoints, Settings};
@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
-/// The first and the longest pause before a worker that has ended is started again.
+/// The initial and maximum backoff before an exited worker is restarted.
 const PAUSE_MIN: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// How often a node without the program checks for it.
@@ -34,7 +34,7 @@ pub(crate) struct Sql {
     arguments: Vec<OsString>,
 }
 
-/// Becomes the program, and returns only if it can't.
+/// Replaces this process with the SQL binary. Returns only if that fails.
 pub(crate) fn run(Sql { arguments }: &Sql) -> ExitCode {
     let Some(program) = sql_program() else {
         if arguments.iter().any(|argument| argument == "--help" || argument == "-h") {
@@ -47,14 +47,14 @@ pub(crate) fn run(Sql { arguments }: &Sql) -> ExitCode {
     crate::fail(&format!("{} cannot be started: {error}", program.display()))
 }
 
-/// Whether all Kafka clients of a node are alike: none authenticates, and no ACL tells them apart.
+/// Whether all Kafka clients of a node have the same permissions: there is no authentication and no authorizer.
 pub(crate) fn is_open(settings: &Settings) -> bool {
     let broker = &settings.broker;
     let is_plain = |name: &str| broker.listener_protocol(name) == Some(SecurityProtocol::Plaintext);
     !broker.access.has_authorizer && broker.listeners.iter().all(|listener| is_plain(&listener.name))
 }
 
-/// Keeps a node's worker running. Dropping it lets the worker end by itself.
+/// Keeps a node's worker running. After it is dropped, the worker exits by itself.
 pub(crate) struct Supervisor {
     stop: oneshot::Sender<()>,
     supervising: JoinHandle<()>,
@@ -113,7 +113,7 @@ fn worker(program: PathBuf, node_id: i32, kafka: SocketAddr, zookeeper: SocketAd
     command
 }
 
-/// Where a port is reached from this machine.
+/// The address at which this host reaches a listener.
 fn near(address: SocketAddr) -> String {
     if address.ip().is_unspecified() {
         format!("{}:{}", net::LOCAL_HOST, address.port())

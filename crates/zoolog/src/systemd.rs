@@ -1,7 +1,7 @@
-//! Tells systemd how the node does, as `sd_notify(3)` has it: that it is ready, what it is, that it still works, and that it stops.
+//! Notifies systemd of readiness, status, watchdog heartbeats and shutdown, as in `sd_notify(3)`.
 //!
-//! Invariants: without `NOTIFY_SOCKET` nothing happens; nothing ever waits for systemd; the watchdog hears of the node only while its tasks run and
-//! its tree can be read.
+//! Invariants: without `NOTIFY_SOCKET` nothing happens. Nothing ever blocks on systemd. Watchdog heartbeats are sent only while
+//! the node's tasks run and its tree is readable.
 use ensemble::{Ensemble, Mode};
 use std::ffi::OsStr;
 use std::io;
@@ -10,20 +10,20 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// How often the status is looked at, unless the watchdog wants to hear more often.
+/// How often the status is checked, unless the watchdog needs a shorter interval.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Says that the node is on its way.
+/// Reports that the node is starting.
 pub(crate) fn starting() {
     tell("STATUS=starting: loading data and connecting to peers");
 }
 
-/// Says that the node has begun to stop.
+/// Reports that the node is stopping.
 pub(crate) fn stopping() {
     tell("STOPPING=1\nSTATUS=stopping");
 }
 
-/// Says that the node is ready, and goes on telling how it does. Never ends.
+/// Reports that the node is ready, and then keeps reporting its status. Never returns.
 pub(crate) async fn attend(ensemble: &Ensemble) -> std::convert::Infallible {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return std::future::pending().await;

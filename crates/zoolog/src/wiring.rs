@@ -1,4 +1,4 @@
-//! From what the files and flags say to what a node is told, in one place.
+//! Converts the loaded configuration into a node's settings.
 use crate::advertised::Naming;
 use crate::config::{KERBEROS, NodeConfig, PortSetting};
 use crate::machine;
@@ -19,7 +19,7 @@ pub(crate) fn settings(mut config: NodeConfig) -> Settings {
     let kafka_port_is_default = config.frontends.kafka == PortSetting::Default
         && own_port != config.broker.listeners.first().map(|it| it.port);
     if kafka_port_is_default {
-        // What others are told follows the port that the listener gets.
+        // The advertised port follows the port that the listener is bound to.
         for told in &mut config.broker.advertised_listeners {
             told.port = 0;
         }
@@ -27,7 +27,7 @@ pub(crate) fn settings(mut config: NodeConfig) -> Settings {
     let naming = Naming::new(&config, machine::canonical_host_name);
     let for_clients = naming.for_clients();
     let for_peers = naming.for_peers(&for_clients);
-    // The node knows the folder's identity, the cluster and its own address.
+    // The node fills in the directory ID, the cluster ID and its own address.
     let mut ensemble = config.ensemble(Uuid::nil());
     ensemble.cluster = config.quorum(config.new_cluster_id.clone(), None);
     Settings {
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_that_nobody_asked_for_may_be_taken() {
+    fn an_implicit_default_port_may_be_in_use() {
         assert_eq!(may_be_elsewhere(&[]), (true, true));
         let zoo = [
             ("clientPort", "2182"),
@@ -82,17 +82,17 @@ mod tests {
         ];
         let zoo = [&zoo[..], &[("node.id", "1")]].concat();
         assert_eq!(may_be_elsewhere(&zoo), (false, true));
-        assert_eq!(of(&zoo).for_clients[0].port, 0, "clients are told the port that it gets");
+        assert_eq!(of(&zoo).for_clients[0].port, 0, "the bound port is advertised");
         assert_eq!(may_be_elsewhere(&[("listeners", "PLAINTEXT://:9093")]), (true, false));
         assert_eq!(may_be_elsewhere(&[("advertised.listeners", "PLAINTEXT://outside:9092")]), (true, false));
-        // A broker that is sent to a ZooKeeper there must not take its own tree for that one.
+        // A broker that points to a ZooKeeper on that port must not silently use its own tree instead.
         assert_eq!(may_be_elsewhere(&[("zookeeper.connect", "localhost:2181")]), (false, true));
         let voters = [("controller.quorum.voters", "1@localhost:9092,2@localhost:9093"), ("node.id", "1")];
         assert_eq!(may_be_elsewhere(&voters), (true, false));
     }
 
     #[test]
-    fn an_empty_value_closes_a_door() {
+    fn an_empty_value_disables_a_front_end() {
         let zookeeper = of(&[("listeners", "")]);
         assert!(
             !zookeeper.is_broker && zookeeper.zookeeper.is_some() && zookeeper.broker.listeners.is_empty()

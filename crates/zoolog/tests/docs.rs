@@ -1,15 +1,15 @@
-//! The tables of the manual that follow from the code.
+//! The tables in the manual that are generated from the code.
 //!
-//! Invariant: what stands between the marker lines of these pages is exactly what the code's own tables say. The rest of the pages is
-//! written by hand.
+//! Invariant: the text between the marker lines of these pages matches the code's tables exactly. The rest of each page is not
+//! generated.
 use settings::{ConfigDef, ConfigType, Effect, Listing, Section, UpdateMode, Validator};
 use std::fmt::Write as _;
 use std::path::Path;
 
-/// The environment variable that has the pages written anew.
+/// The environment variable that regenerates the pages.
 const WRITE: &str = "ZOOLOG_WRITE_DOCS";
 
-/// Compares what stands between two marker lines of a page with what should stand there, or writes it.
+/// Compares the text between two marker lines of a page with the expected text, or writes it.
 fn check(page: &str, marker: &str, expected: &str) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page);
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{page}: {error}"));
@@ -48,7 +48,7 @@ fn the_page_of_settings_has_every_key() {
     check("docs/operating/settings.md", "settings", &text);
 }
 
-/// The keys of a section, those that act first.
+/// The keys of a section, starting with those that have an effect.
 fn table(section: &Section, with_change: bool) -> String {
     let mut rows: Vec<&ConfigDef> = section.tables.iter().copied().flatten().collect();
     rows.sort_by_key(|row| (!row.effect.acts(), row.name.to_ascii_lowercase()));

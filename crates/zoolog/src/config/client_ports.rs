@@ -4,29 +4,29 @@
 use super::{Entry, LONE_PEER_PORT};
 use settings::SecurityProtocol;
 
-/// What a configuration says of one door.
+/// How one client port is configured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum PortSetting {
-    /// It stays closed.
+    /// It is disabled.
     Closed,
-    /// Nothing: it is where everybody looks for it, if that port can be had.
+    /// It is not configured, and uses the default port if that is available.
     #[default]
     Default,
-    /// Where it is.
+    /// It is configured explicitly.
     Configured,
 }
 
-/// Both doors.
+/// The settings of both client ports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClientPorts {
-    /// That for ZooKeeper clients.
+    /// The port for ZooKeeper clients.
     pub(crate) zookeeper: PortSetting,
-    /// That for Kafka clients.
+    /// The port for Kafka clients.
     pub(crate) kafka: PortSetting,
 }
 
 impl ClientPorts {
-    /// Reads them off the settings. An empty `listeners` is taken out, because Kafka knows no broker without one.
+    /// Derives them from the settings. An empty `listeners` is removed, because Kafka's settings require a listener.
     pub(super) fn take(entries: &mut Vec<Entry>) -> ClientPorts {
         let of = |keys: &[&str]| {
             let is_given = |entry: &&Entry| keys.contains(&entry.key.as_str());
@@ -38,7 +38,8 @@ impl ClientPorts {
         };
         let frontends = ClientPorts {
             zookeeper: match of(&["clientPort", "zookeeper.clientPort"]) {
-                // A broker whose metadata is to be at this port must not take another server's place for its own.
+                // A broker that expects its metadata at this port must not silently use its own tree if another server has the
+                // port.
                 PortSetting::Default if of(&["zookeeper.connect"]) == PortSetting::Configured => {
                     PortSetting::Configured
                 }
@@ -57,12 +58,12 @@ impl ClientPorts {
         frontends
     }
 
-    /// Closes the Kafka door of a container that was a controller, or a ZooKeeper and has no word of Kafka. A lone ZooKeeper gets a listener at
-    /// which brokers join it; the servers of an ensemble have one by their lines.
+    /// Disables the Kafka client port of a container that was a controller, or a ZooKeeper without Kafka settings. A standalone
+    /// ZooKeeper gets a listener through which brokers can join it. Ensemble members already have one from their server entries.
     pub(super) fn keep_kafka_for_nodes(&mut self, is_lone: bool, pairs: &mut Vec<(String, String)>) {
         let has_roles = pairs.iter().any(|(key, _)| key == "process.roles");
         if self.kafka == PortSetting::Default && is_lone && !has_roles {
-            // Kafka knows no broker without a listener for clients; it stays closed.
+            // Kafka's settings require a client listener. It is never opened.
             pairs.push(("listeners".to_owned(), format!("PLAINTEXT://:9092,CONTROLLER://:{LONE_PEER_PORT}")));
             pairs.push(("controller.listener.names".to_owned(), "CONTROLLER".to_owned()));
         }
@@ -75,7 +76,7 @@ impl ClientPorts {
     }
 }
 
-/// Gives a controller the listener for brokers that the settings demand of every node. It is never opened.
+/// Adds the inter-broker listener that the settings require of every node to a controller. It is never opened.
 fn add_unused_listener(pairs: &mut Vec<(String, String)>) {
     const MAP: &str = "listener.security.protocol.map";
     let value = |key: &str| pairs.iter().rfind(|(it, _)| it == key).map(|(_, value)| value.trim().to_owned());

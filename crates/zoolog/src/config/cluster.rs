@@ -1,8 +1,8 @@
-//! This node's place among others: what `server.N`, `controller.quorum.voters`, `controller.quorum.bootstrap.servers` and `--join` say
-//! together.
+//! Resolves this node's cluster membership from `server.N`, `controller.quorum.voters`, `controller.quorum.bootstrap.servers` and
+//! `--join`.
 //!
-//! Invariants: the ways of saying it agree or are refused; a node that has a line of its own listens where that line says; a node
-//! without others is alone, whatever its own line says.
+//! Invariants: these settings must agree, or the configuration is rejected. A node with its own server entry listens at that
+//! address. A node without peers is standalone, regardless of its own entry.
 use super::quorum::Secured;
 use super::zoo::ZooSettings;
 use super::{is_loopback, is_unspecified};
@@ -11,42 +11,42 @@ use net::{Address, LOCAL_HOST};
 use settings::{BrokerConfig, ConfigValue, Listener, SecurityProtocol};
 use std::collections::BTreeMap;
 
-/// The names of a listener that is opened for the other nodes only; the second one if the first is in use.
+/// The names for a peer-only listener. The second is used if the first is taken.
 const PEER_LISTENERS: [&str; 2] = ["CONTROLLER", "PEERS"];
-/// Whether observers become voters by themselves. Whoever sets it sees to the voters, and files don't.
+/// Whether observers become voters automatically. If it is set, the operator manages the voters, and the files do not.
 const AUTO_JOIN: &str = "controller.quorum.auto.join.enable";
 
-/// Who the others are.
+/// The node's configured peers.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Cluster {
-    /// The voters that a new cluster begins with, this node among them if it votes. Empty on a node that is alone or joins a
+    /// The initial voters of a new cluster, including this node if it votes. Empty on a node that is standalone or joins a
     /// cluster.
     pub(crate) voters: Vec<ConfiguredVoter>,
-    /// Everybody else whom lines name.
+    /// All other nodes that have a server entry.
     pub(crate) others: Vec<ConfiguredVoter>,
-    /// Whom to ask for the cluster.
+    /// The addresses for discovering the cluster.
     pub(crate) bootstrap: Vec<Address>,
-    /// Where the others reach this node, if a line says so. The host may stand for every address of the machine.
+    /// The address in this node's server entry, if it has one. The host may be a wildcard address.
     pub(crate) own: Option<Address>,
-    /// Whether this node becomes a voter by itself once it has caught up.
+    /// Whether this node becomes a voter automatically once it has caught up.
     pub(crate) auto_join: bool,
-    /// Whether the lines say who votes also later: who is named there joins, who isn't any more leaves.
+    /// Whether the server entries keep defining the voters: a node that is added to them joins, and one that is removed leaves.
     pub(crate) follows_files: bool,
-    /// The nodes that lines name, in ZooKeeper's form; none on a node that is alone.
+    /// The nodes with a server entry, in ZooKeeper's format. Empty on a standalone node.
     pub(crate) members: Members,
-    /// How many nodes the configuration names, this one included.
+    /// The number of nodes in the configuration, including this one.
     pub(crate) size: usize,
     is_alone: bool,
 }
 
 impl Cluster {
-    /// Whether there are no others.
+    /// Whether the node has no peers.
     pub(crate) fn is_alone(&self) -> bool {
         self.is_alone
     }
 
-    /// The host under which this node is known to clients that are not told one: its own line's, or this machine's loopback if the
-    /// others are there, too.
+    /// The default host to advertise to clients: that of this node's server entry, or the loopback address if the peers use it
+    /// too.
     pub(crate) fn host(&self) -> Option<&str> {
         if let Some(own) = &self.own {
             return Some(own.host.as_str()).filter(|host| !is_unspecified(host));
@@ -56,34 +56,34 @@ impl Cluster {
     }
 }
 
-/// What a configuration says, as far as it is about other nodes.
+/// The settings that concern other nodes.
 pub(super) struct ClusterSettings<'a> {
     pub(super) zoo: &'a ZooSettings,
     pub(super) broker: &'a BrokerConfig,
-    /// This node's number, if something gives it.
+    /// This node's ID, if it is configured.
     pub(super) id: Option<i32>,
     /// `--join`
     pub(super) join: &'a [Address],
     /// The port for ZooKeeper clients.
     pub(super) client_port: u16,
-    /// What `sslQuorum` asks of the port of the lines.
+    /// The security that `sslQuorum` requires on the peer port.
     pub(super) secured: Option<&'a Secured>,
-    /// Whether the node does without partitions, as its roles say.
+    /// Whether the node's roles exclude the broker.
     pub(super) is_no_broker: bool,
     /// Whether the entries are the result of reconfigs, so that other keys may be outdated.
     pub(super) is_reconfigured: bool,
 }
 
-/// What follows from it.
+/// The resolved membership.
 #[derive(Debug, Default)]
 pub(super) struct Resolved {
     pub(super) cluster: Cluster,
-    /// Kafka's settings that have to change, because this node listens where its line says.
+    /// The Kafka settings that must change so that this node listens at the address of its server entry.
     pub(super) listener: Vec<(String, String)>,
     pub(super) warnings: Vec<String>,
 }
 
-/// A node that a line names.
+/// A node with a server entry.
 #[derive(Clone, Debug)]
 struct Named {
     address: Address,
@@ -91,7 +91,7 @@ struct Named {
 }
 
 impl ClusterSettings<'_> {
-    /// Works out the node's place, or says everything that is wrong.
+    /// Resolves the membership, or returns all errors.
     pub(super) fn resolve(&self) -> Result<Resolved, Vec<String>> {
         let mut errors = Vec::new();
         let named = self.named(&mut errors);
@@ -114,7 +114,7 @@ impl ClusterSettings<'_> {
                 "--join refers to this node itself; specify another node in the cluster".to_owned(),
             ]);
         }
-        // Where `standaloneEnabled` is false, a server with a line of its own is an ensemble that others can join.
+        // With `standaloneEnabled=false`, a single server with its own entry is an ensemble that others can join.
         let leads_alone = !self.zoo.may_be_standalone && self.zoo.members.len() == 1 && is_named_voter;
         let is_alone = !has_others && bootstrap.is_empty() && !leads_alone;
         let voters = if is_alone || !self.join.is_empty() { Vec::new() } else { all_voters };
@@ -149,7 +149,7 @@ impl ClusterSettings<'_> {
         Ok(resolved)
     }
 
-    /// The nodes that lines name, by number.
+    /// The nodes with a server entry, by ID.
     fn named(&self, errors: &mut Vec<String>) -> BTreeMap<i32, Named> {
         let mut voters = BTreeMap::new();
         for voter in &self.broker.quorum_voters {
@@ -198,7 +198,7 @@ impl ClusterSettings<'_> {
         }
     }
 
-    /// This node must have a number, and its line if lines name everyone.
+    /// Checks that this node has an ID, and a server entry if the entries must list all nodes.
     fn check_number(&self, named: &BTreeMap<i32, Named>, errors: &mut Vec<String>) {
         let Some(id) = self.id else {
             if named.len() > 1 {
@@ -230,7 +230,7 @@ impl ClusterSettings<'_> {
         if own.is_some() || named.is_empty() || !self.join.is_empty() {
             return;
         }
-        // A broker of Kafka that is no voter isn't named anywhere; a server of ZooKeeper has its line.
+        // A Kafka broker that is not a voter is not listed anywhere, but every ZooKeeper server has an entry.
         if has_role("controller") && !self.broker.quorum_voters.is_empty() {
             errors.push(format!(
                 "process.roles contains controller, but node {id} is not among \
@@ -246,7 +246,7 @@ impl ClusterSettings<'_> {
         }
     }
 
-    /// Whom to ask for the cluster, without this node.
+    /// The addresses for discovering the cluster, without this node's.
     fn bootstrap(&self, voters: &[ConfiguredVoter], is_named_voter: bool) -> Vec<Address> {
         let servers = match self.broker.value("controller.quorum.bootstrap.servers") {
             Some(ConfigValue::List(servers)) => servers,
@@ -268,7 +268,7 @@ impl ClusterSettings<'_> {
         bootstrap
     }
 
-    /// Whether this node listens at an address, as far as the configuration and the machine tell.
+    /// Whether this node listens at an address, judging by the configuration and the local interfaces.
     fn is_own(&self, address: &Address) -> bool {
         let broker = self.broker;
         let matches = |listener: &Listener| {
@@ -283,7 +283,7 @@ impl ClusterSettings<'_> {
                     }
                 }
         };
-        // `advertised_listeners` lacks those for controllers, but they say where this node is, too.
+        // `advertised_listeners` omits the controller listeners, but they also identify this node.
         let advertised = broker.file_value("advertised.listeners").unwrap_or_default();
         let mut advertised =
             advertised.split(',').filter_map(|one| super::parse_address(one.split_once("://")?.1));
@@ -294,7 +294,7 @@ impl ClusterSettings<'_> {
     fn auto_join(&self, is_named_voter: bool) -> bool {
         match (self.broker.file_value(AUTO_JOIN), self.broker.value(AUTO_JOIN)) {
             (Some(_), Some(ConfigValue::Boolean(enabled))) => enabled,
-            // A voter that lost its disk comes back as one. Where the operation reconfig gives votes, the quorum sees to that.
+            // A voter that lost its disk rejoins as a voter. With reconfig enabled, the quorum handles that.
             _ => is_named_voter && !self.zoo.by_reconfig,
         }
     }
@@ -327,7 +327,8 @@ impl ClusterSettings<'_> {
         warnings
     }
 
-    /// Lets the node listen where its line says, unless it does, and speak to the others as `sslQuorum` says.
+    /// Adds a listener at the address of this node's server entry, unless one exists, and applies `sslQuorum` to peer
+    /// connections.
     fn add_listener(&self, resolved: &mut Resolved) -> Result<(), String> {
         let Some(own) = resolved.cluster.own.clone() else {
             match (self.secured, resolved.cluster.is_alone) {
@@ -350,7 +351,7 @@ impl ClusterSettings<'_> {
         let broker = self.broker;
         let at_line = broker.listeners.iter().find(|listener| listener.port == own.port);
         let for_peers = |listener: &&Listener| broker.controller_listener_names.contains(&listener.name);
-        // The port of a server.N is ZooKeeper's, and Kafka's listener for controllers doesn't stand for it.
+        // The port of a `server.N` entry is ZooKeeper's, and Kafka's controller listener does not replace it.
         let forwarded = broker.listeners.iter().find(for_peers).filter(|_| self.zoo.members.is_empty());
         match at_line.or(forwarded) {
             Some(listener) if self.secured.is_some_and(|secured| !secured.is_optional) => {
@@ -370,13 +371,13 @@ impl ClusterSettings<'_> {
         Ok(())
     }
 
-    /// The settings of a listener for the other nodes. Without a line of its own the node only calls theirs.
+    /// The settings of a peer listener. A node without its own server entry uses them only for outgoing connections.
     fn peer_listener(&self, own: Option<&Address>) -> Vec<(String, String)> {
         let broker = self.broker;
         let is_free = |name: &&str| !broker.listeners.iter().any(|listener| listener.name == **name);
         let given = broker.controller_listener_names.first().map(String::as_str);
         let Some(name) = given.into_iter().chain(PEER_LISTENERS).find(is_free) else { return Vec::new() };
-        // Unless zoo.cfg says more, it is encrypted if that of brokers is.
+        // Unless zoo.cfg requires more, it is encrypted if the inter-broker listener is.
         let of_brokers = broker.listener_protocol(&broker.inter_broker_listener_name);
         let asked = self.secured.map_or(SecurityProtocol::Plaintext, |secured| secured.protocol);
         let mut settings = Vec::new();
@@ -395,7 +396,7 @@ impl ClusterSettings<'_> {
         settings.extend(self.secured.iter().flat_map(|secured| secured.settings(name)));
         let mut set = |key: &str, value: String| settings.push((key.to_owned(), value));
         if let Some(own) = own {
-            // As ZooKeeper does it, only the named address is listened on (quorumListenOnAllIPs).
+            // As in ZooKeeper, listen only on the entry's address, unless `quorumListenOnAllIPs` is set.
             let host =
                 Some(own.host.clone()).filter(|host| !self.zoo.listens_on_all && !is_unspecified(host));
             let added = Listener { name: name.to_owned(), protocol, host, port: own.port };
@@ -416,7 +417,7 @@ impl ClusterSettings<'_> {
         settings
     }
 
-    /// The named nodes in ZooKeeper's form.
+    /// The nodes with a server entry, in ZooKeeper's format.
     fn members(&self, named: &BTreeMap<i32, Named>) -> Members {
         let line = |id: &i32, node: &Named| {
             self.zoo.members.get(id).cloned().unwrap_or_else(|| Member::at(node.address.clone()))

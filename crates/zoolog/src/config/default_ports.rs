@@ -1,15 +1,15 @@
 //! Restricts the ports that the configuration does not mention when it secures another one.
 //!
-//! A file written for ZooKeeper says nothing about the Kafka port, and the reverse, but each port leads to the
-//! other's data.
+//! A file written for ZooKeeper does not configure the Kafka port, and the reverse, but each port gives access to the other's
+//! data.
 //!
-//! Invariant: next to a secured port, no port is reachable from other hosts unless a key asks for it.
+//! Invariant: next to a secured port, no port is reachable from other hosts unless it is configured explicitly.
 use super::{Diagnostic, Entry, NodeConfig, Origin, PortSetting};
 use ensemble::AccessDenied;
 use net::{LOCAL_HOST, is_loopback};
 use settings::{Listener, SecurityProtocol};
 
-/// The keys that ask for the HTTP port.
+/// The keys that configure the HTTP port explicitly.
 const HTTP_KEYS: [&str; 6] = [
     "admin.enableServer",
     "admin.serverAddress",
@@ -93,7 +93,7 @@ impl NodeConfig {
     }
 
     fn restrict_kafka(&mut self, zookeeper: Restriction) {
-        // A voter list or `--join` asks for a shared listener.
+        // A voter list or `--join` requires a shared listener.
         if self.frontends.kafka != PortSetting::Default || self.shared_listener().is_some() {
             return;
         }

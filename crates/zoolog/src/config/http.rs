@@ -1,6 +1,6 @@
-//! Where HTTP is answered, in the words of ZooKeeper's AdminServer and of its Prometheus provider.
+//! The HTTP listeners, configured with the keys of ZooKeeper's AdminServer and Prometheus provider.
 //!
-//! Invariant: a node that is to speak HTTPS does, or doesn't start.
+//! Invariant: a node that is configured for HTTPS either serves it or does not start.
 use super::tls::store;
 use super::{Loading, is_unspecified};
 use admin::{AdminConfig, Https};
@@ -8,10 +8,10 @@ use net::{ClientAuth, TlsOptions};
 use settings::ServerSettings;
 use std::time::Duration;
 
-/// The ports; `has_port` if somebody has set `admin.serverPort`.
+/// The HTTP listeners. `has_port` is whether `admin.serverPort` is set.
 pub(super) fn ports(said: &ServerSettings, has_port: bool) -> Vec<AdminConfig> {
     let usual = AdminConfig::default();
-    // Connections that may be silent for ever would keep everybody else out.
+    // Without an idle timeout, idle connections could lock out all other clients.
     let time_limit = u64::try_from(said.admin_idle_ms).ok().filter(|ms| *ms > 0);
     let at = |host: &str, number: i32| AdminConfig {
         host: Some(host.trim().to_owned()).filter(|host| !host.is_empty() && !is_unspecified(host)),
@@ -41,7 +41,7 @@ pub(super) fn ports(said: &ServerSettings, has_port: bool) -> Vec<AdminConfig> {
     own.into_iter().chain(for_metrics).collect()
 }
 
-/// The AdminServer has the keys of the quorum (`JettyAdminServer`).
+/// The AdminServer uses the quorum's TLS settings (`JettyAdminServer`).
 fn https(said: &ServerSettings) -> Option<Https> {
     let options = TlsOptions {
         key_store: store(
@@ -66,7 +66,7 @@ fn https(said: &ServerSettings) -> Option<Https> {
 }
 
 impl Loading {
-    /// Refuses HTTPS that lacks a file.
+    /// Rejects an HTTPS configuration with a missing file.
     pub(super) fn https(&mut self, ports: &[AdminConfig]) {
         for Https { options, .. } in ports.iter().filter_map(|port| port.https.as_ref()) {
             if options.key_store.is_none() {

@@ -1,6 +1,7 @@
-//! How clients of both doors prove who they are, from the settings and the JAAS file.
+//! Client authentication for both front ends, from the settings and the JAAS file.
 //!
-//! Invariant: a JAAS section that cannot be used stops the start, and a configuration under which no client can authenticate gets a warning.
+//! Invariant: an unusable JAAS section prevents startup, and a configuration under which no client can authenticate gets a
+//! warning.
 use super::jaas::JAAS_KEY;
 use super::zoo::{AuthenticationSettings, ZooSettings};
 use super::{Diagnostic, Loading};
@@ -12,18 +13,18 @@ use settings::BrokerConfig;
 use std::sync::Arc;
 use zookeeper::ZooKeeperConfig;
 
-/// The key by which logins are asked for.
+/// The key that enforces authentication.
 const SCHEMES_KEY: &str = "enforce.auth.schemes";
 
-/// The library of Kerberos, if this build has it.
+/// The Kerberos library, if this build has it.
 #[cfg(feature = "gssapi")]
 pub(crate) const KERBEROS: Option<OpenService> = Some(crate::kerberos::open);
-/// The library of Kerberos, if this build has it.
+/// The Kerberos library, if this build has it.
 #[cfg(not(feature = "gssapi"))]
 pub(crate) const KERBEROS: Option<OpenService> = None;
 
 impl Loading {
-    /// Tells the door what its clients can and must prove, and what follows from that.
+    /// Configures the front end's available and required authentication schemes, and its identity mapping.
     pub(super) fn logins(
         &mut self,
         zoo: &ZooSettings,
@@ -59,7 +60,7 @@ impl Loading {
         frontend.required_schemes.clone_from(required);
     }
 
-    /// What the JAAS file says, if there are listeners at which Kafka clients log in.
+    /// The contents of the JAAS file, if any Kafka listener uses SASL.
     pub(super) fn kafka_logins(&mut self, zoo: &ZooSettings, broker: &BrokerConfig) -> Option<JaasFile> {
         let source = zoo.proofs.jaas_file.as_ref().filter(|_| broker.has_logins())?;
         let file = source.sections(&|name| name.ends_with("KafkaServer"));
@@ -104,7 +105,7 @@ impl Loading {
     }
 }
 
-/// Why nobody can prove anything by a scheme.
+/// Why no client can authenticate with a scheme.
 fn missing(scheme: &str, frontend: &ZooKeeperConfig) -> Option<String> {
     match scheme {
         "ip" | "sasl" => None,
@@ -116,7 +117,7 @@ fn missing(scheme: &str, frontend: &ZooKeeperConfig) -> Option<String> {
     }
 }
 
-/// How clients log in with the key that a `Krb5LoginModule` names.
+/// The Kerberos settings for the key that a `Krb5LoginModule` specifies.
 fn kerberos(module: &LoginModule, proofs: &AuthenticationSettings) -> Result<Kerberos, String> {
     let open = KERBEROS.ok_or(gssapi::NOT_BUILT)?;
     let rules = proofs.kerberos_rules.parse().map_err(|error| format!("security.auth_to_local: {error}"))?;
@@ -124,7 +125,7 @@ fn kerberos(module: &LoginModule, proofs: &AuthenticationSettings) -> Result<Ker
     Ok(Kerberos { service: open(module)?, naming: Arc::new(naming) })
 }
 
-/// Who clients are to both doors, by what they have proven.
+/// The rules that map credentials to identities, for both front ends.
 fn subject_rules(proofs: &AuthenticationSettings, broker: &BrokerConfig) -> SubjectRules {
     SubjectRules {
         sasl_super_users: proofs.sasl_super_users.clone(),
@@ -142,7 +143,7 @@ mod tests {
     const MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
 
     fn configured(jaas: &str, pairs: &[(&str, &str)]) -> Result<NodeConfig, Vec<Diagnostic>> {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let path = folder.path().join("jaas.conf");
         std::fs::write(&path, jaas).expect("a file");
         let path = path.display().to_string();
@@ -157,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn the_users_of_the_jaas_file_can_log_in() {
+    fn the_users_of_the_jaas_file_can_authenticate() {
         let jaas =
             format!(r#"Server {{ {MODULE} user_bob="secret"; }}; Other {{ {MODULE} user_ann="a"; }};"#);
         let config =
@@ -194,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn what_must_be_proven_can_be() {
+    fn an_enforced_scheme_must_be_available() {
         let jaas = format!(r#"Server {{ {MODULE} user_bob="secret"; }};"#);
         let required = |pairs| configured(&jaas, pairs).expect("good").zookeeper.required_schemes;
         assert_eq!(required(&[("sessionRequireClientSASLAuth", "true")]), ["sasl"]);
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_jaas_file_that_lets_nobody_in_is_told_of() {
+    fn a_jaas_file_that_admits_no_client_is_reported() {
         let wants = [("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider")];
         let kerberos = "Server { com.sun.security.auth.module.Krb5LoginModule required keyTab=x; };";
         for (jaas, reason) in [
@@ -225,7 +226,7 @@ mod tests {
             assert!(config.warnings[0].to_string().contains("no section Server with user_NAME"));
             assert!(config.zoo.tree.sasl);
         }
-        // A file for Kafka alone is nobody's mistake.
+        // A file with only a Kafka section is not a mistake.
         let config = configured("KafkaServer { };", &[]).expect("it starts");
         assert!(config.warnings.is_empty(), "{:?}", config.warnings);
     }

@@ -5,9 +5,10 @@ use base::Disk;
 use settings::BrokerConfig;
 use std::path::PathBuf;
 
-/// The number that the data says, unless lines name the members and it is none of theirs. The folder of the znodes comes first.
+/// The node ID stored in the data directories, unless there are server entries and none has that ID. The znode directory takes
+/// precedence.
 pub(super) fn of_data(disk: &dyn Disk, zoo: &ZooSettings, pairs: &[(String, String)]) -> Option<i32> {
-    // Settings that make no sense are told of when the broker's are read.
+    // Invalid settings are reported when the broker's configuration is parsed.
     let (broker, _) = BrokerConfig::from_file(pairs.to_vec()).ok()?;
     let zookeeper = zoo.data_log_dir.iter().chain(&zoo.data_dir).cloned();
     let kafka = broker.metadata_log_dir.iter().chain(&broker.log_dirs).map(PathBuf::from);

@@ -1,8 +1,10 @@
-//! Values that stand elsewhere, such as `${file:/etc/secrets.properties:password}`: passwords need not be in the files that name everything else.
+//! Configuration providers (KIP-297), which resolve references such as `${file:/etc/secrets.properties:password}` so that
+//! passwords can stay out of the main configuration files.
 //!
-//! Kafka calls them configuration providers (KIP-297): `config.providers` names them, and a class says what each reads. They serve the keys of both
-//! worlds. Invariants: a value that names one of them is replaced, or the node doesn't start; other text stays as it is; no message repeats what was
-//! read.
+//! `config.providers` lists the providers, and a class name selects what each reads. They apply to both ZooKeeper and Kafka keys.
+//!
+//! Invariants: a reference to a configured provider is resolved, or the node does not start. Other text is unchanged. No message
+//! contains a resolved value.
 use super::{Diagnostic, Entry, FILE_BYTES_MAX, Loading};
 use base::Disk;
 use base::properties::Properties;
@@ -10,10 +12,10 @@ use security::JavaPattern;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// The key that names the providers; their own keys begin with it.
+/// The key that lists the providers. It is also the prefix of their own keys.
 const KEY: &str = "config.providers";
 const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
-/// Names of folders, with commas between them, that files are read from.
+/// The comma-separated directories from which files may be read.
 const ALLOWED_PATHS: &str = "param.allowed.paths";
 /// A regular expression for the environment variables that may be read.
 const ALLOWLIST: &str = "param.allowlist.pattern";
@@ -23,9 +25,9 @@ const ALLOWLIST: &str = "param.allowlist.pattern";
 enum Source {
     /// A key of a properties file: `${NAME:/path:key}`.
     File,
-    /// A variable of the environment: `${NAME:VARIABLE}`.
+    /// An environment variable: `${NAME:VARIABLE}`.
     Environment,
-    /// A whole file: `${NAME:/folder:file}`.
+    /// A whole file: `${NAME:/directory:file}`.
     Folder,
 }
 
@@ -44,12 +46,12 @@ struct Provider {
     /// None for a class that is not built in. That is an error only if a value uses it.
     source: Option<Source>,
     allowlist: Option<JavaPattern>,
-    /// Folders that files may be in; any if there are none.
+    /// The allowed directories. If it is empty, all are allowed.
     allowed: Vec<PathBuf>,
 }
 
 impl Loading {
-    /// Puts values in the place of what names them.
+    /// Replaces references with their values.
     pub(super) fn resolve_variables(&mut self, disk: &dyn Disk) {
         let is_of_providers = |entry: &Entry| {
             entry.key.strip_prefix(KEY).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
@@ -57,7 +59,7 @@ impl Loading {
         let (about, mut entries): (Vec<Entry>, Vec<Entry>) =
             std::mem::take(&mut self.entries).into_iter().partition(is_of_providers);
         let providers = self.providers(&about);
-        // The list of their names is a key of the broker.
+        // The list of providers is also a broker key.
         entries.extend(about.into_iter().filter(|entry| entry.key == KEY));
         for entry in &mut entries {
             match resolved(&entry.value, &providers, disk) {
@@ -101,7 +103,7 @@ impl Loading {
     }
 }
 
-/// The text with values in the place of what names them.
+/// The text with its references resolved.
 fn resolved(text: &str, providers: &BTreeMap<String, Provider>, disk: &dyn Disk) -> Result<String, String> {
     let mut done = String::with_capacity(text.len());
     let mut rest = text;
@@ -152,7 +154,7 @@ impl Provider {
             disk.read_file(&path, FILE_BYTES_MAX).map_err(|error| format!("cannot be read: {error}"))?;
         if source == Source::Folder {
             let text = String::from_utf8(content).map_err(|_| "is not valid UTF-8")?;
-            // Editors end a file with a line.
+            // Editors add a trailing newline.
             return Ok(text.trim_end_matches(['\r', '\n']).to_owned());
         }
         let properties = Properties::parse(&content).map_err(|error| error.to_string())?;
@@ -170,7 +172,7 @@ mod tests {
     const DIR: &str = "org.apache.kafka.common.config.provider.DirectoryConfigProvider";
     const ENVIRONMENT: &str = "org.apache.kafka.common.config.provider.EnvVarConfigProvider";
 
-    /// What `broker.rack` becomes.
+    /// The resolved value of `broker.rack`.
     fn rack(value: &str, more: &[(&str, &str)]) -> Result<Option<String>, String> {
         let pairs = [
             ("config.providers", "file, dir,env"),
@@ -191,8 +193,8 @@ mod tests {
     }
 
     #[test]
-    fn values_come_from_where_they_are_said_to_be() {
-        let folder = tempfile::tempdir().expect("a folder");
+    fn references_are_resolved_from_their_sources() {
+        let folder = tempfile::tempdir().expect("a directory");
         std::fs::write(folder.path().join("secrets"), "password=secret-1\nother=x\n").expect("a file");
         let shown = folder.path().display().to_string();
         let path = std::env::var("PATH").expect("every process has it");

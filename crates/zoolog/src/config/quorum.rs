@@ -1,8 +1,8 @@
-//! TLS and logins between nodes in ZooKeeper's words (`sslQuorum`, `ssl.quorum.*`, `quorum.auth.*`), as the settings of the listener at which the
-//! lines `server.N` meet.
+//! Translates ZooKeeper's settings for TLS and authentication between nodes (`sslQuorum`, `ssl.quorum.*`, `quorum.auth.*`) into
+//! those of the listener for the `server.N` entries.
 //!
-//! Invariants: what is asked for holds, or the node doesn't start; without TLS, nodes authenticate with SCRAM, which sends no password.
-//! With TLS they use PLAIN, which older nodes understand.
+//! Invariants: the configured security is enforced, or the node does not start. Without TLS, nodes authenticate with SCRAM, which
+//! sends no password. With TLS they use PLAIN, which older nodes understand.
 use super::jaas::JaasSource;
 use super::tls::store;
 use super::zoo::ZooSettings;
@@ -14,7 +14,7 @@ use security::Secret;
 use security::jaas::{JaasFile, LoginModule, LoginModuleKind};
 use settings::{SecurityProtocol, ServerSettings};
 
-/// What zoo.cfg says.
+/// The quorum security settings in zoo.cfg.
 #[derive(Clone, Debug)]
 pub(crate) struct QuorumSecurity {
     has_tls: bool,
@@ -31,14 +31,14 @@ pub(crate) struct QuorumSecurity {
     requires_login: bool,
     /// `quorum.auth.learnerRequireSasl`, which `serverRequireSasl` implies.
     sends_login: bool,
-    /// The sections of the JAAS file for those who are called and for those who call.
+    /// The JAAS sections for the server side and the client side.
     sections: [String; 2],
 }
 
-/// The listener that follows from it.
+/// The resulting listener settings.
 #[derive(Debug)]
 pub(super) struct Secured {
-    /// How the others are called. Without TLS the keys are there for those who call with it.
+    /// The protocol for outgoing connections. Without TLS, the key store is still used for peers that connect with TLS.
     pub(super) protocol: SecurityProtocol,
     /// Whether it only prepares for SASL and demands nothing of the others.
     pub(super) is_optional: bool,
@@ -93,7 +93,7 @@ impl QuorumSecurity {
         }
     }
 
-    /// Whether the port of the own line takes connections with and without TLS.
+    /// Whether the port of this node's server entry accepts both TLS and plaintext.
     pub(super) fn unifies_port(&self) -> bool {
         self.takes_both && self.stores.iter().all(Option::is_some)
     }
@@ -111,7 +111,7 @@ impl QuorumSecurity {
         })
     }
 
-    /// What the user should know.
+    /// Warnings for the user.
     pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
         let idle_logins =
             "the quorum port accepts unauthenticated servers until quorum.auth.serverRequireSasl=true is set";
@@ -125,7 +125,7 @@ impl QuorumSecurity {
         all.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned())
     }
 
-    /// The listener that is asked for, if any is. `jaas` is the JAAS file.
+    /// The listener that the settings require, if any. `jaas` is the JAAS file.
     pub(super) fn resolve(
         &self,
         disk: &dyn Disk,
@@ -140,7 +140,7 @@ impl QuorumSecurity {
         let has_stores = self.has_tls || self.unifies_port();
         let mut keys = if has_stores { self.tls_keys(disk)? } else { Vec::new() };
         let sasl = match self.has_logins.then(|| self.sasl_keys(jaas)).transpose() {
-            // Nothing depends on SASL yet, and a warning says that the port is open.
+            // Nothing depends on SASL yet, and a warning reports that the port is open.
             Err(_) if !self.sends_login => None,
             sasl => sasl?,
         };
@@ -175,7 +175,7 @@ impl QuorumSecurity {
         ])
     }
 
-    /// What isn't said is set to nothing, so that no key or password of Kafka's listeners counts here.
+    /// The TLS settings. Unset ones are set to empty values, so that no key or password is inherited from Kafka's listeners.
     fn tls_keys(&self, disk: &dyn Disk) -> Result<Vec<(String, Secret)>, String> {
         let client_auth = match ClientAuth::from_name(&self.client_auth) {
             Some(ClientAuth::Required) => "required",
@@ -239,10 +239,11 @@ impl QuorumSecurity {
 }
 
 impl Loading {
-    /// Handles a certificate that does not match this node's `server.N` entry, with which no peer that verifies host names would connect.
+    /// Handles a certificate that does not match this node's `server.N` entry, with which no peer that verifies host names would
+    /// connect.
     ///
-    /// ZooKeeper's default `fips-mode=true` skips that verification (`X509Util`), so such ensembles exist. They keep that behavior, with a
-    /// warning, unless the configuration asks for verification.
+    /// ZooKeeper's default `fips-mode=true` skips that verification (`X509Util`), so such ensembles exist. They keep that
+    /// behavior, with a warning, unless the configuration enables verification.
     pub(super) fn check_quorum_host_name(&mut self, zoo: &mut ZooSettings, id: Option<i32>) {
         const KEY: &str = "ssl.quorum.hostnameVerification";
         let quorum = &mut zoo.quorum;
@@ -307,8 +308,8 @@ mod tests {
     }
 
     #[test]
-    fn the_port_of_the_own_line_gets_the_keys_of_the_quorum_and_no_others() {
-        let folder = tempfile::tempdir().expect("a folder");
+    fn the_peer_port_gets_only_the_quorums_tls_settings() {
+        let folder = tempfile::tempdir().expect("a directory");
         let file = folder.path().join("password").display().to_string();
         std::fs::write(&file, "of-file\n").expect("a file");
         let more = [
@@ -329,7 +330,7 @@ mod tests {
             assert_eq!(config.broker.file_value(&format!("listener.name.controller.ssl.{key}")), Some(value));
         }
         assert_eq!(warnings(&config), "");
-        // An observer without a line has no such port, and calls the others all the same.
+        // An observer without a server entry has no such port, but still connects to the others.
         let observer =
             configured(&[&LINES, &TLS, &[("node.id", "3"), ("peerType", "observer")]]).expect("good").broker;
         assert_eq!(observer.listeners.len(), 1);
@@ -340,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_not_hold_is_refused_or_told() {
+    fn unenforceable_settings_are_rejected_or_warned_about() {
         let refusal = |parts: &[&[(&str, &str)]]| configured(parts).expect_err("it is refused");
         assert!(refusal(&[&LINES, &TLS[..2]]).contains("ssl.quorum.trustStore.location"));
         assert!(refusal(&[&LINES, &TLS, &[("ssl.quorum.clientAuth", "x")]]).contains("need, want or none"));
@@ -366,7 +367,7 @@ mod tests {
 
     #[test]
     fn servers_authenticate_with_the_accounts_of_the_jaas_file() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let path = folder.path().join("jaas.conf").display().to_string();
         let with = |users: &str| {
             let class = "org.apache.zookeeper.server.auth.DigestLoginModule required";
@@ -379,7 +380,7 @@ mod tests {
         let config = with(r#"user_zk="a\"\\b""#).expect("good");
         assert_eq!(config.broker.listeners[1].protocol, SecurityProtocol::SaslSsl);
         let login =
-            kafka::node_login(&config.broker, None, "CONTROLLER").expect("good").expect("they log in");
+            kafka::node_login(&config.broker, None, "CONTROLLER").expect("good").expect("they authenticate");
         assert_eq!((login.name.as_str(), login.password.expose()), ("zk", r#"a"\b"#));
         assert!(with("user_zk=other").expect_err("it is refused").contains("section QuorumLearner needs"));
         with(r#"user_zk="a\"\\b" user_two=x"#).expect("a second account, for a change of the account");

@@ -4,13 +4,13 @@ use security::Secret;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// Where other nodes reach a lone node that is no broker, if it may be joined: the port that ZooKeeper's servers have for each other.
+/// The peer port of a standalone node without a broker that others may join. It is ZooKeeper's usual quorum port.
 pub(crate) const LONE_PEER_PORT: u16 = 2888;
 
-/// What a node is told.
+/// The sources of a node's configuration.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ConfigSources {
-    /// What a container's image has in place of the usual defaults.
+    /// The container image's replacements for the usual defaults.
     pub(crate) defaults: Vec<(String, String)>,
     pub(crate) files: Vec<PathBuf>,
     pub(crate) variables: Vec<Variable>,
@@ -22,7 +22,7 @@ pub(crate) struct ConfigSources {
     pub(crate) is_no_broker: bool,
 }
 
-/// A setting that a variable of the environment makes.
+/// A setting from an environment variable.
 #[derive(Clone, Debug)]
 pub(crate) struct Variable {
     pub(crate) name: String,

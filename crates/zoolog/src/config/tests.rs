@@ -3,12 +3,12 @@ use super::*;
 use base::SystemDisk;
 use std::fs;
 
-/// A folder with configuration files.
+/// A directory with configuration files.
 struct Files(tempfile::TempDir);
 
 impl Files {
     fn new() -> Files {
-        Files(tempfile::tempdir().expect("a folder"))
+        Files(tempfile::tempdir().expect("a directory"))
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -17,7 +17,7 @@ impl Files {
 
     fn write(&self, name: &str, content: &str) -> PathBuf {
         let path = self.path(name);
-        fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+        fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
         fs::write(&path, content).expect("a file");
         path
     }
@@ -41,7 +41,7 @@ fn warnings(config: &NodeConfig) -> Vec<String> {
 }
 
 #[test]
-fn without_anything_there_is_one_node_with_its_data_here() {
+fn without_configuration_there_is_one_node_with_its_data_in_the_working_directory() {
     let config = loaded(&[], &[]);
     assert_eq!(config.node_id, 0);
     assert_eq!(config.log_dirs, [PathBuf::from("./zoolog-data")]);
@@ -51,7 +51,7 @@ fn without_anything_there_is_one_node_with_its_data_here() {
 }
 
 #[test]
-fn only_a_start_without_anything_is_for_this_machine_alone() {
+fn only_a_start_without_configuration_is_restricted_to_localhost() {
     let hosts = |config: &NodeConfig| {
         let listeners = config.broker.listeners.iter().map(|listener| listener.host.clone());
         listeners.chain([config.zookeeper.client_port_address.clone()]).collect::<Vec<_>>()
@@ -97,7 +97,7 @@ fn later_files_win_and_overrides_win_over_all() {
 }
 
 #[test]
-fn each_folder_key_alone_is_enough() {
+fn each_directory_key_alone_is_enough() {
     let logs = loaded(&[], &[("log.dirs", "/a,/b")]);
     assert_eq!((logs.znodes_dir, logs.log_dirs.len()), (PathBuf::from("/a"), 2));
     let data = loaded(&[], &[("dataDir", "/nowhere/d")]);
@@ -119,7 +119,7 @@ fn each_folder_key_alone_is_enough() {
 }
 
 #[test]
-fn every_mistake_is_listed_with_its_place() {
+fn every_error_is_listed_with_its_location() {
     let files = Files::new();
     let zoo = files.write("zoo.cfg", "# a comment\ntickTime=soon\nclientPort=70000\n");
     let kafka = files.write("server.properties", "\n\nnum.partitions=none\n");
@@ -175,7 +175,7 @@ fn a_key_that_occurs_twice_in_a_file_is_warned_about() {
 }
 
 #[test]
-fn the_numbers_of_the_node_must_agree() {
+fn all_sources_of_the_node_id_must_agree() {
     let files = Files::new();
     files.write("data/myid", "3\n");
     let data = files.path("data").display().to_string();
@@ -196,7 +196,7 @@ fn the_numbers_of_the_node_must_agree() {
 }
 
 #[test]
-fn a_number_may_be_as_large_as_in_kafka() {
+fn a_node_id_may_be_as_large_as_in_kafka() {
     let (files, largest) = (Files::new(), i32::MAX.to_string());
     for key in ["node.id", "broker.id"] {
         assert_eq!(loaded(&[], &[(key, &largest)]).node_id, i32::MAX);
@@ -210,17 +210,17 @@ fn a_number_may_be_as_large_as_in_kafka() {
 }
 
 #[test]
-fn a_broker_without_a_number_keeps_that_of_its_folders() {
+fn a_broker_without_an_id_keeps_that_of_its_directories() {
     let files = Files::new();
     files.write("b/meta.properties", "#\n#Tue Mar 05 10:00:00 UTC 2024\nbroker.id=1001\nversion=0\n");
     let dirs = format!("{},{}", files.path("a").display(), files.path("b").display());
     let kafka = files.write("server.properties", &format!("broker.id=-1\nlog.dirs={dirs}\n"));
     assert_eq!(loaded(std::slice::from_ref(&kafka), &[]).node_id, 1001);
-    assert_eq!(loaded(&[kafka], &[("broker.id", "7")]).node_id, 7, "whoever is told one has that");
+    assert_eq!(loaded(&[kafka], &[("broker.id", "7")]).node_id, 7, "a configured ID takes precedence");
 }
 
 #[test]
-fn a_folder_knows_the_number_of_its_node() {
+fn the_node_id_is_read_from_the_data_directory() {
     let files = Files::new();
     files.write("data/meta.properties", "version=1\nnode.id=3\n");
     let data = files.path("data").display().to_string();
@@ -243,7 +243,7 @@ fn a_folder_knows_the_number_of_its_node() {
 }
 
 #[test]
-fn a_zookeeper_outside_is_refused() {
+fn an_external_zookeeper_is_rejected() {
     let outside = errors(&[], &[("zookeeper.connect", "zk1:2181,zk2:2181/kafka")]);
     assert!(outside[0].contains("zookeeper.connect"), "{outside:?}");
     loaded(&[], &[("zookeeper.connect", "localhost:2181")]);
@@ -259,7 +259,7 @@ fn a_zookeeper_outside_is_refused() {
 }
 
 #[test]
-fn kafkas_metadata_lies_where_zookeeper_connect_ends() {
+fn the_chroot_comes_from_zookeeper_connect() {
     let chroot = |connect| loaded(&[], &[("zookeeper.connect", connect)]).chroot.to_string();
     assert_eq!(chroot("localhost:2181/kafka"), "/kafka");
     assert_eq!(chroot("localhost:2181,127.0.0.1:2181/a/kafka/"), "/a/kafka");
@@ -297,7 +297,7 @@ fn files_in_utf_16_are_read() {
     let utf16 = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let write = |name: &str, text: &str| {
         let path = files.path(name);
-        fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+        fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
         fs::write(&path, [vec![0xff, 0xfe], utf16(text)].concat()).expect("a file");
         path
     };
@@ -310,7 +310,7 @@ fn files_in_utf_16_are_read() {
 }
 
 #[test]
-fn a_misspelt_key_is_told_the_one_that_was_meant() {
+fn a_misspelt_key_gets_a_suggestion() {
     let files = Files::new();
     let zoo = files.write("zoo.cfg", "ClientPort=2191\ndataDir=/nowhere/d\ntickTime=2000\n");
     let kafka = files.write("server.properties", "num.partitons=3\nlog.retention.hours=1\n");
@@ -321,18 +321,18 @@ fn a_misspelt_key_is_told_the_one_that_was_meant() {
 }
 
 #[test]
-fn a_volume_that_is_not_mounted_is_no_empty_tree() {
+fn an_unmounted_volume_is_not_treated_as_an_empty_tree() {
     let files = Files::new();
-    fs::create_dir_all(files.path("data")).expect("a folder");
+    fs::create_dir_all(files.path("data")).expect("a directory");
     let data = files.path("data").display().to_string();
     let guarded = [("dataDir", data.as_str()), ("datadir.autocreate", "false")];
     let refused = errors(&[], &guarded);
     assert!(refused.len() == 1 && refused[0].contains("contains no data"), "{refused:?}");
     loaded(&[], &guarded[..1]);
-    fs::create_dir_all(files.path("data/__znodes-0")).expect("a folder");
+    fs::create_dir_all(files.path("data/__znodes-0")).expect("a directory");
     loaded(&[], &guarded);
-    // The same for partitions on a volume of their own.
-    fs::create_dir_all(files.path("partitions")).expect("a folder");
+    // The same holds for partitions on a separate volume.
+    fs::create_dir_all(files.path("partitions")).expect("a directory");
     let partitions = files.path("partitions").display().to_string();
     let apart = [&guarded[..], &[("log.dirs", partitions.as_str())]].concat();
     let refused = errors(&[], &apart);
@@ -343,7 +343,7 @@ fn a_volume_that_is_not_mounted_is_no_empty_tree() {
 }
 
 #[test]
-fn a_file_lets_a_server_begin_without_data() {
+fn a_marker_file_lets_a_server_start_without_data() {
     let files = Files::new();
     let data = files.path("data").display().to_string();
     let begins = |pairs: &[(&str, &str)]| {
@@ -357,14 +357,14 @@ fn a_file_lets_a_server_begin_without_data() {
 }
 
 #[test]
-fn what_does_nothing_for_one_reason_is_told_in_one_line() {
+fn keys_that_are_ignored_for_the_same_reason_share_one_warning() {
     let files = Files::new();
     let kafka = files.write(
         "server.properties",
         "num.network.threads=3\nnum.partitions=2\nnum.io.threads=8\nmetrics.num.samples=3\n",
     );
     let found = warnings(&loaded(std::slice::from_ref(&kafka), &[("background.threads", "4")]));
-    let threads = found.iter().find(|warning| warning.contains("num.io.threads")).expect("it is told");
+    let threads = found.iter().find(|warning| warning.contains("num.io.threads")).expect("it is reported");
     let start = format!("{}:1,3: num.io.threads and num.network.threads have no effect: ", kafka.display());
     assert!(threads.starts_with(&start), "{threads}");
     assert_eq!(found.len(), 3, "{found:?}");

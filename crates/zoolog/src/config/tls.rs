@@ -1,6 +1,6 @@
-//! TLS at the door for ZooKeeper clients, in ZooKeeper's words.
+//! TLS for the ZooKeeper front end, configured with ZooKeeper's keys.
 //!
-//! Invariant: a node that is to speak TLS does, or doesn't start.
+//! Invariant: a node that is configured for TLS either serves it or does not start.
 use super::Loading;
 use super::zoo::ZooSettings;
 use net::{ClientAuth, Password, Store, StoreSource, TlsOptions};
@@ -9,7 +9,7 @@ use settings::ServerSettings;
 use std::path::PathBuf;
 use zookeeper::{SecurePort, ZooKeeperConfig};
 
-/// What the settings say of TLS.
+/// The TLS settings.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Tls {
     /// `secureClientPort` and `secureClientPortAddress`
@@ -71,7 +71,7 @@ impl ZooSettings {
     }
 }
 
-/// A store with its password. A file with the password counts more than the password itself, as in `X509Util`.
+/// A key or trust store with its password. A password file takes precedence over the password, as in `X509Util`.
 pub(super) fn store(
     setting: &str,
     location: Option<&String>,
@@ -88,7 +88,7 @@ pub(super) fn store(
 }
 
 impl Loading {
-    /// Tells the door how it speaks TLS, if it does.
+    /// Configures the front end's TLS, if it is enabled.
     pub(super) fn tls(&mut self, tls: &Tls, frontend: &mut ZooKeeperConfig) {
         if !tls.is_on() {
             return;
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_port_with_tls_takes_the_place_of_one_without() {
+    fn a_tls_port_replaces_the_plaintext_port() {
         let keys = [
             ("secureClientPort", "2281"),
             ("ssl.keyStore.location", "/keys.jks"),
@@ -183,7 +183,7 @@ mod tests {
         assert!(frontend.has_client_port && frontend.unifies_ports && frontend.secure_port.is_none());
         let bad = configured(&[&unified[..], &[("ssl.clientAuth", "perhaps")]].concat());
         assert!(bad.expect_err("it is refused")[0].to_string().contains("need, want or none"));
-        // Files that nobody uses needn't be there.
+        // Unused files need not exist.
         assert!(configured(&unified[1..]).expect("good").zookeeper.tls.is_none());
     }
 }

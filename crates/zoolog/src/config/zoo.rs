@@ -1,5 +1,5 @@
-//! What zoo.cfg and the system properties of a ZooKeeper server say, in the shape in which the parts of a node take it. The keys themselves
-//! are rows of the crate `settings`.
+//! Converts zoo.cfg and ZooKeeper's system properties into the settings of a node's components. The keys themselves are defined
+//! in the `settings` crate.
 use super::jaas::JaasSource;
 use super::quorum::QuorumSecurity;
 use super::tls::Tls;
@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 use zookeeper::{ConnectionThrottle, Weights, Whitelist, ZooKeeperConfig};
 
-/// What zoo.cfg and the system properties say. `None` is a default that depends on other settings.
+/// The settings from zoo.cfg and the system properties. `None` means a default that depends on other settings.
 #[derive(Clone, Debug)]
 pub(crate) struct ZooSettings {
-    /// The door's settings.
+    /// The front end's settings.
     pub(crate) frontend: ZooKeeperConfig,
     /// `admin.*` and `metricsProvider.*`
     pub(crate) admin: Vec<AdminConfig>,
@@ -50,7 +50,7 @@ pub(crate) struct ZooSettings {
     pub(crate) container_check_ms: u64,
     /// `znode.container.maxPerMinute`
     pub(crate) containers_per_minute: usize,
-    /// What decides about requests: extended types, skipACL, enforceQuota.
+    /// The options for request validation: extended types, `skipACL` and `enforceQuota`.
     pub(crate) tree: tree::Options,
     /// `readonlymode.enabled`
     read_only_mode: bool,
@@ -72,15 +72,15 @@ pub(crate) struct ZooSettings {
     pub(crate) init_limit: Option<u32>,
     /// `syncLimit`
     pub(crate) sync_limit: Option<u32>,
-    /// What clients can and must prove.
+    /// The available and required client authentication.
     pub(crate) proofs: AuthenticationSettings,
-    /// `secureClientPort`, `client.portUnification` and the keys of TLS.
+    /// `secureClientPort`, `client.portUnification` and the TLS keys.
     pub(crate) tls: Tls,
     /// `sslQuorum`, `ssl.quorum.*` and `quorum.auth.*`
     pub(crate) quorum: QuorumSecurity,
 }
 
-/// What the settings say about how clients prove who they are.
+/// The client authentication settings.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AuthenticationSettings {
     /// `java.security.auth.login.config`
@@ -89,9 +89,9 @@ pub(crate) struct AuthenticationSettings {
     pub(crate) super_password: Option<security::Secret>,
     /// `sasl.serverconfig`
     pub(crate) jaas_section: String,
-    /// Whether `authProvider.N` asks for logins by SASL.
+    /// Whether `authProvider.N` enables SASL.
     pub(crate) wants_sasl: bool,
-    /// `enforce.auth.schemes`, or what `sessionRequireClientSASLAuth` makes of it; none if nothing is enforced.
+    /// `enforce.auth.schemes`, or its equivalent from `sessionRequireClientSASLAuth`; `None` if nothing is enforced.
     pub(crate) required: Option<Vec<String>>,
     /// `superUser` and `superUser.N`
     pub(crate) sasl_super_users: HashSet<String>,
@@ -99,9 +99,9 @@ pub(crate) struct AuthenticationSettings {
     pub(crate) x509_super_user: Option<String>,
     /// `security.auth_to_local`
     pub(crate) kerberos_rules: String,
-    /// Unless `kerberos.removeHostFromPrincipal`.
+    /// The negation of `kerberos.removeHostFromPrincipal`.
     pub(crate) keeps_host: bool,
-    /// Unless `kerberos.removeRealmFromPrincipal`.
+    /// The negation of `kerberos.removeRealmFromPrincipal`.
     pub(crate) keeps_realm: bool,
 }
 
@@ -131,19 +131,19 @@ impl AuthenticationSettings {
     }
 }
 
-/// The settings while they are read.
+/// The settings while they are being parsed.
 #[derive(Debug, Default)]
 pub(crate) struct Reading {
     cfg: ZooCfg,
     members: BTreeMap<i32, Member>,
-    /// Users by the key that names them.
+    /// The super users, by configuration key.
     super_users: BTreeMap<String, String>,
     /// The classes of `authProvider.N`.
     providers: BTreeMap<String, String>,
 }
 
 impl Reading {
-    /// Takes a setting over, if ZooKeeper has the key.
+    /// Applies a setting, if it is a ZooKeeper key.
     pub(crate) fn set(&mut self, key: &str, value: &str) -> Result<Vec<ConfigWarning>, ConfigError> {
         let mut warnings = self.cfg.set(key, value)?;
         let mut warn = |text| warnings.push(ConfigWarning::new(key, text));
@@ -173,7 +173,7 @@ impl Reading {
         Ok(warnings)
     }
 
-    /// Everything that was said, with the defaults filled in.
+    /// Returns the settings, with defaults filled in.
     pub(crate) fn finish(self) -> ZooSettings {
         let said = self.cfg.settings();
         let timeout = |ms: i32| Some(ms).filter(|ms| *ms > 0);
@@ -208,7 +208,7 @@ impl Reading {
             tree: tree::Options {
                 protection: None,
                 extended_types: said.extended_types,
-                // Only exactly this word, as in `ZooKeeperServer`: anything else must not open what the ACLs close.
+                // Only this exact value counts, as in `ZooKeeperServer`. No other value may disable ACL checks.
                 skip_acl: said.skip_acl == "yes",
                 enforce_quota: said.enforce_quota,
                 unused_container_ms: said.unused_container_ms,
@@ -235,9 +235,9 @@ impl Reading {
     }
 }
 
-/// The door's own settings; the ports may still follow from the line of this server.
+/// The front end's own settings. The ports may still come from this server's entry.
 fn frontend(said: &ServerSettings) -> ZooKeeperConfig {
-    // A number below 0 is none.
+    // A negative number counts as 0.
     let count = |number: i32| u32::try_from(number).unwrap_or(0);
     let weights = Weights {
         new: count(said.new_session_weight),
@@ -276,12 +276,12 @@ fn frontend(said: &ServerSettings) -> ZooKeeperConfig {
     }
 }
 
-/// A port that its row allows.
+/// Converts a port whose range has already been validated.
 fn port(number: i32) -> u16 {
     u16::try_from(number).unwrap_or(zookeeper::DEFAULT_CLIENT_PORT)
 }
 
-/// The number of a key `server.N`.
+/// The ID in a `server.N` key.
 pub(super) fn member_number(key: &str) -> Option<i64> {
     key.strip_prefix("zookeeper.").unwrap_or(key).strip_prefix("server.")?.parse().ok()
 }
@@ -292,24 +292,24 @@ pub(crate) fn knows(key: &str) -> bool {
 }
 
 impl ZooSettings {
-    /// The shortest session timeout: as given, or two ticks.
+    /// The minimum session timeout: as configured, or two ticks.
     pub(crate) fn session_timeout_min_ms(&self) -> i32 {
         self.session_timeout_min_ms.unwrap_or_else(|| ticks(self.tick_ms, 2))
     }
 
-    /// The longest session timeout: as given, or twenty ticks.
+    /// The maximum session timeout: as configured, or twenty ticks.
     pub(crate) fn session_timeout_max_ms(&self) -> i32 {
         self.session_timeout_max_ms.unwrap_or_else(|| ticks(self.tick_ms, 20))
     }
 
-    /// Whether something says where the clients of the node with this number connect.
+    /// Whether a client port is configured for the node with this ID.
     pub(crate) fn has_client_port(&self, id: Option<i32>) -> bool {
         let own = id.and_then(|id| self.members.get(&id));
         self.tls.secure_port.is_some() || self.client_port.or_else(|| own?.client_port).is_some()
     }
 
-    /// Where the line of the node with this number says something else of clients than `clientPort` and `clientPortAddress` do. ZooKeeper
-    /// refuses to start then (`setupClientPort`); this server has always gone by the two keys.
+    /// The conflicts between the client address in this node's server entry and `clientPort` or `clientPortAddress`. ZooKeeper
+    /// refuses to start on a conflict (`setupClientPort`), while this server uses the two keys.
     pub(crate) fn contradictions(&self, id: Option<i32>) -> Vec<String> {
         let Some((id, own)) = id.and_then(|id| Some((id, self.members.get(&id)?))) else { return Vec::new() };
         let mut found = Vec::new();
@@ -331,13 +331,13 @@ impl ZooSettings {
         found
     }
 
-    /// The door's settings for the node with this number, with those that depend on others filled in.
+    /// The front end's settings for the node with this ID, with dependent settings filled in.
     pub(crate) fn frontend(&self, id: Option<i32>) -> ZooKeeperConfig {
         let mut frontend = self.frontend.clone();
         let own = id.and_then(|id| self.members.get(&id));
         let port = self.client_port.or_else(|| own?.client_port);
         frontend.client_port = port.unwrap_or(zookeeper::DEFAULT_CLIENT_PORT);
-        // Who asks for a port with TLS doesn't want one without that nobody asked for.
+        // Configuring a TLS port disables the implicit plaintext port.
         frontend.has_client_port = port.is_some() || self.tls.secure_port.is_none();
         frontend.secure_port.clone_from(&self.tls.secure_port);
         frontend.unifies_ports = self.tls.unifies_ports;
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn what_zookeeper_refuses_is_refused_with_what_is_allowed() {
+    fn what_zookeeper_rejects_is_rejected_with_the_allowed_values() {
         assert!(refusal("clientPort", "65536").ends_with("Value must be no more than 65535"));
         assert!(refusal("tickTime", "0").ends_with("Value must be at least 1"));
         assert!(refusal("tickTime", "soon").starts_with("Invalid value soon for configuration tickTime"));
@@ -421,7 +421,7 @@ mod tests {
     }
 
     #[test]
-    fn what_zookeeper_takes_or_corrects_never_stops_a_start() {
+    fn what_zookeeper_accepts_or_corrects_never_prevents_startup() {
         assert!(!read(&[("skipACL", "true")]).tree.skip_acl && !read(&[("skipACL", "YES")]).tree.skip_acl);
         assert!(told("forceSync", "no").contains("every write is flushed"));
         assert_eq!(told("forceSync", "yes"), "");
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unsupported_key_that_decides_who_may_connect_is_refused() {
+    fn an_unsupported_access_control_key_is_rejected() {
         for (key, refused, accepted) in [
             ("ssl.crl", "true", "false"),
             ("ssl.quorum.ocsp", "true", "false"),
@@ -462,13 +462,13 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_value_is_no_value() {
+    fn an_empty_value_counts_as_unset() {
         assert_eq!(told("secureClientPort", ""), "");
         assert_eq!(read(&[("tickTime", "5"), ("tickTime", " ")]).tick_ms, 3_000);
     }
 
     #[test]
-    fn what_has_no_effect_is_said() {
+    fn settings_without_effect_are_reported() {
         assert!(told("jvm.pause.monitor", "true").starts_with("jvm.pause.monitor has no effect: "));
         assert!(told("preAllocSize", "64").contains("__znodes"));
         let provider =
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn the_own_server_line_may_name_the_client_port() {
+    fn the_own_server_entry_may_specify_the_client_port() {
         let settings = read(&[
             ("server.1", "localhost:2888:3888:participant;127.0.0.1:2191"),
             ("server.2", "h:1:2;2192"),
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_line_that_contradicts_the_client_port_is_told_of() {
+    fn a_server_entry_that_contradicts_the_client_port_is_reported() {
         let other =
             read(&[("server.1", "h:1:2;h:2191"), ("clientPort", "5"), ("clientPortAddress", "127.0.0.1")]);
         assert_eq!(other.frontend(Some(1)).client_port, 5);
@@ -519,7 +519,7 @@ mod tests {
     }
 
     #[test]
-    fn http_is_answered_where_both_of_zookeepers_servers_would() {
+    fn http_is_served_on_the_ports_of_both_of_zookeepers_http_servers() {
         let of = |pairs: &[(&str, &str)]| -> Vec<(Option<String>, u16, bool)> {
             let admin = read(pairs).admin.into_iter();
             admin.map(|it| (it.host, it.port, it.is_default)).collect()

@@ -1,6 +1,6 @@
-//! Writes the lines of the audit log in the place of those who tell them, who must not wait: some hold the lock of the tree.
+//! Writes audit lines on a separate thread, because the callers must not block: some hold the tree lock.
 //!
-//! Invariant: at most [`QUEUED_BYTES_MAX`] wait to be written. What comes beyond that is left out, and a line in its place says how much.
+//! Invariant: at most [`QUEUED_BYTES_MAX`] are queued. Further lines are dropped, and a line in their place reports how many.
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -10,15 +10,15 @@ use std::time::Duration;
 /// The targets of tracing whose lines are the audit log: changes of znodes, decisions of the authorizer, and changes of schemas.
 pub(crate) const TARGETS: [&str; 3] = ["zookeeper.audit", "kafka.authorizer.logger", "schema.registry.audit"];
 
-/// How much may wait to be written.
+/// The maximum size of the queued lines.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
-/// How long the end of the process waits for the last lines.
+/// How long the process waits for the last lines before it exits.
 const LAST_LINES_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What the writer is given.
+/// A message to the writer.
 enum Piece {
     Line(Vec<u8>),
-    /// Everything before it is written: whoever waits is told.
+    /// A flush request, which is acknowledged once everything before it is written.
     End(Sender<()>),
 }
 
@@ -30,7 +30,7 @@ struct Queue {
     left_out: Arc<AtomicU64>,
 }
 
-/// There from the first line on; `None` if the system has no thread for it.
+/// Created with the first line; `None` if the thread could not be started.
 static QUEUE: OnceLock<Option<Queue>> = OnceLock::new();
 
 fn start() -> Option<Queue> {
@@ -41,12 +41,12 @@ fn start() -> Option<Queue> {
     Some(queue)
 }
 
-/// Waits a moment until everything is written.
+/// Waits briefly until everything is written.
 pub(crate) fn finish() {
     let Some(Some(queue)) = QUEUE.get() else { return };
     let (done, written) = channel();
     if queue.pieces.send(Piece::End(done)).is_ok() {
-        // Nobody reads the standard error if this takes so long.
+        // A timeout means that standard error is not being read.
         let _in_time = written.recv_timeout(LAST_LINES_TIMEOUT);
     }
 }
@@ -69,7 +69,7 @@ impl Queue {
 }
 
 fn write_out(pieces: &Receiver<Piece>, queue: &Queue, mut out: impl Write) {
-    // Nobody is left to hear of an error: this is where errors are told.
+    // Write errors are ignored, because this is where errors would be reported.
     for piece in pieces {
         match piece {
             Piece::Line(line) => {
@@ -91,7 +91,7 @@ fn write_out(pieces: &Receiver<Piece>, queue: &Queue, mut out: impl Write) {
     }
 }
 
-/// Takes the lines of one event.
+/// Receives the output of one event.
 pub(super) struct Line;
 
 impl Write for Line {
@@ -113,13 +113,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_there_is_no_room_for_is_counted_in_its_place() {
+    fn dropped_lines_are_replaced_by_a_count() {
         let (queue, pieces) = queue();
         queue.put(b"first\n");
         queue.put(&vec![b'x'; QUEUED_BYTES_MAX]);
         queue.put(b"second\n");
         let mut out = Vec::new();
-        // It ends when nobody can give it more, so this end of the queue has to go.
+        // The writer ends when all senders are gone, so drop this one.
         let Queue { bytes, left_out, pieces: sender } = queue;
         drop(sender);
         let writer = Queue { pieces: channel().0, bytes: bytes.clone(), left_out };

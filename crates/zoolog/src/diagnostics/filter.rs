@@ -1,12 +1,13 @@
-//! What `--log-level` and `RUST_LOG` ask for.
+//! The log filter from `--log-level` and `RUST_LOG`.
 //!
-//! Invariant: no mistake silences the node. The flag's is refused; the variable may be meant for other programs, so it is warned about.
+//! Invariant: no mistake silences the node. An invalid flag is rejected. An invalid variable only gets a warning, because it may
+//! be meant for other programs.
 use super::{audit, logger_names};
 use tracing_subscriber::filter::{LevelFilter, Targets};
 
 const ADVICE: &str = "use error, warn, info, debug, trace, or a list such as info,broker=debug";
 
-/// A filter, and what is strange about it.
+/// A log filter, and any warning about it.
 #[derive(Debug)]
 pub(crate) struct Filter {
     pub(crate) targets: Targets,
@@ -62,7 +63,7 @@ mod tests {
     }
 
     #[test]
-    fn the_flag_counts_more_than_the_variable() {
+    fn the_flag_takes_precedence_over_the_variable() {
         let level =
             |flag, variable| Filter::choose(flag, variable).expect("it is taken").targets.default_level();
         assert_eq!(level(Some("WARN,broker::group=debug"), Some("debug")), Some(LevelFilter::WARN));

@@ -1,7 +1,7 @@
-//! `KAFKA_ZOOKEEPER_CONNECT`: a broker whose ZooKeeper is a container of Zoolog becomes a node of that one's cluster.
+//! `KAFKA_ZOOKEEPER_CONNECT`: a broker whose ZooKeeper is a Zoolog container joins that container's cluster.
 //!
-//! Invariants: a broker never runs by itself in place of joining, since several would then be clusters apart; its number is its own unless a
-//! server there has the same.
+//! Invariants: a broker never runs standalone instead of joining, because several brokers would then form separate clusters. It
+//! keeps its ID unless a server in the ensemble has the same one.
 use crate::config::{ConfigSources, LONE_PEER_PORT, Variable, is_unspecified};
 use client::Access;
 use client::zookeeper::{Ensemble, ZooKeeper, four_letters};
@@ -15,24 +15,24 @@ const CONFIG: &str = "/zookeeper/config";
 /// How long the other containers may take to serve.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const PAUSE: Duration = Duration::from_millis(250);
-/// How long the leader of a new ensemble gets to write down its servers.
+/// How long the leader of a new ensemble may take to publish its server entries.
 const LINES_TIMEOUT: Duration = Duration::from_secs(1);
-/// What is added to a number that is taken. Kafka makes numbers up from 1001 on, too.
+/// The offset added to an ID that is taken. Kafka also generates IDs from 1001.
 const NUMBER_SHIFT: i32 = 1000;
 
 /// The servers of an ensemble.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Servers {
     numbers: Vec<i32>,
-    /// Where nodes reach them.
+    /// Their peer addresses.
     addresses: Vec<Address>,
 }
 
-/// Takes the connect string out of the variables. Its path stays.
+/// Removes the connect string from the variables, keeping its chroot.
 pub(super) fn take_connect(given: &mut ConfigSources) -> Option<String> {
     let place = given.variables.iter().position(|variable| variable.key == KEY)?;
     let ensemble = Ensemble::parse(&given.variables[place].value).ok()?;
-    // It was a broker alone, and may share its network with the ZooKeeper.
+    // The container was only a broker, and may share its network with the ZooKeeper container.
     given.defaults.push(("clientPort".to_owned(), String::new()));
     let connect = given.variables.remove(place).value;
     if !ensemble.chroot.is_empty() {
@@ -41,7 +41,7 @@ pub(super) fn take_connect(given: &mut ConfigSources) -> Option<String> {
     Some(connect)
 }
 
-/// Waits for the servers, and has this node join them.
+/// Waits for the servers, and configures this node to join them.
 pub(super) async fn join(connect: &str, given: &mut ConfigSources) -> Result<(), String> {
     let ensemble = Ensemble::parse(connect).map_err(|error| format!("{VARIABLE}: {error}"))?;
     let deadline = Instant::now() + TIMEOUT;
@@ -81,7 +81,7 @@ async fn ask(server: &Address) -> Result<Servers, client::Error> {
     let is = |mode: &str| said.lines().any(|line| line.strip_prefix("Mode: ") == Some(mode));
     let alone = Ensemble { servers: vec![server.clone()], chroot: String::new() };
     let mut session = ZooKeeper::connect(&alone, &access).await?;
-    // A standalone server has no lines, and need not let anybody look for them.
+    // A standalone server has no server entries, and may not allow reading them.
     let lines = if is("standalone") { Ok(String::new()) } else { members(&mut session, is("leader")).await };
     let number = session.server_number();
     session.close().await;
@@ -94,22 +94,23 @@ async fn ask(server: &Address) -> Result<Servers, client::Error> {
     if servers.addresses.is_empty() { Err(not_yet()) } else { Ok(servers) }
 }
 
-/// What a server shows in `/zookeeper/config`.
+/// Reads a server's `/zookeeper/config`.
 async fn members(session: &mut ZooKeeper, leads: bool) -> Result<String, client::Error> {
     let mut lines = session.get(CONFIG).await?.0.unwrap_or_default();
     if lines.is_empty() && leads {
-        // A new ensemble writes its lines a moment after it has begun to serve. A lone server never does, and leads once a broker has joined.
+        // A new ensemble writes its entries shortly after it starts serving. A single server never does, and reports itself as
+        // leader once a broker has joined.
         tokio::time::sleep(LINES_TIMEOUT).await;
         lines = session.get(CONFIG).await?.0.unwrap_or_default();
     }
     Ok(String::from_utf8_lossy(&lines).into_owned())
 }
 
-/// What the lines of `/zookeeper/config` say, which a server with this number and host has shown.
+/// Parses the entries of `/zookeeper/config`, read from the server with this ID and host.
 fn servers_of(lines: &str, own: i32, host: &str) -> Servers {
     let mut servers = Servers::default();
     for (number, line) in lines.lines().filter_map(|line| line.strip_prefix("server.")?.split_once('=')) {
-        // What is left without the client port, the role and the election port.
+        // Strip the client port, the role and the election port.
         let address = line.split(';').next().and_then(|it| net::parse_address(it.rsplitn(3, ':').nth(2)?));
         if let (Ok(number), Some(mut address)) = (number.parse(), address) {
             servers.numbers.push(number);
@@ -122,7 +123,7 @@ fn servers_of(lines: &str, own: i32, host: &str) -> Servers {
     servers
 }
 
-/// Brokers and ZooKeeper servers count apart, but nodes don't.
+/// Avoids an ID collision: brokers and ZooKeeper servers have separate ID spaces, but nodes share one.
 fn choose_number(taken: &[i32], given: &mut ConfigSources) {
     let is_number = |variable: &Variable| variable.key == "broker.id" || variable.key == "node.id";
     let wished =
@@ -145,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_servers_are_reached_where_their_lines_say() {
+    fn the_servers_are_reached_at_the_addresses_of_their_entries() {
         let lines = "server.1=0.0.0.0:2888:3888:participant;0.0.0.0:2181\nserver.2=[::2]:2889:3888:observer\n\
                      server.3=0.0.0.0:2890:3888:participant\nversion=0";
         let told = |servers: Servers| {
@@ -159,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_keeps_its_number_unless_it_is_taken() {
+    fn a_broker_keeps_its_id_unless_it_is_taken() {
         for (wished, number) in [("4", "4"), ("2", "1002"), ("-1", "1001")] {
             let mut given = ConfigSources {
                 variables: vec![Variable::new("KAFKA_BROKER_ID", "broker.id", wished)],

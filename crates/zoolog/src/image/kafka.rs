@@ -2,27 +2,27 @@
 use super::Container;
 use crate::config::{ConfigSources, Variable};
 
-/// Where apache/kafka looks for a file.
+/// Where apache/kafka looks for a configuration file.
 const FILE: &str = "/mnt/shared/config/server.properties";
 /// Where stores and their passwords are mounted.
 const SECRETS: &str = "/etc/kafka/secrets";
-/// What follows `KAFKA_` in variables that are about Java or the image, or how it begins.
+/// The names and prefixes, after `KAFKA_`, of variables that configure Java or the image.
 const NO_KEYS: [&str; 5] = ["VERSION", "OPTS", "HOME", "DEBUG", "PORT"];
 const NO_KEYS_BEGIN: [&str; 6] =
     ["HEAP_OPTS", "LOG4J_", "JMX_", "JVM_PERFORMANCE_OPTS", "GC_LOG_OPTS", "TOOLS_LOG4J_"];
-/// Variables that name a store among the secrets.
+/// Variables that specify a key or trust store in the secrets directory.
 const STORES: [(&str, &str); 2] = [
     ("SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
     ("SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
 ];
-/// Variables that name a file there with a password in it.
+/// Variables that specify a password file in the secrets directory.
 const PASSWORDS: [(&str, &str); 3] = [
     ("SSL_KEYSTORE_CREDENTIALS", "ssl.keystore.password"),
     ("SSL_KEY_CREDENTIALS", "ssl.key.password"),
     ("SSL_TRUSTSTORE_CREDENTIALS", "ssl.truststore.password"),
 ];
 
-/// Adds what they say; false if nothing says that this is a Kafka.
+/// Adds the settings from these variables. Returns false if nothing indicates a Kafka container.
 pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Result<bool, String> {
     let before = given.variables.len();
     let is_key =
@@ -55,7 +55,7 @@ pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Resu
     Ok(has_file || given.variables.len() > before)
 }
 
-/// Whether anything speaks of logins, TLS or ACLs. A file is not looked into.
+/// Whether any setting concerns authentication, TLS or ACLs. A file's contents are not inspected.
 pub(super) fn may_be_secured(container: &Container<'_>) -> bool {
     let speaks = |text: &str| ["SASL", "SSL", "AUTHORIZER"].iter().any(|word| text.contains(word));
     container.has(FILE) || container.all("KAFKA_").any(|(name, _, value)| speaks(name) || speaks(value))

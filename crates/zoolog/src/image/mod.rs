@@ -1,8 +1,9 @@
-//! `serve --env`: a node that is configured as the images apache/kafka, confluentinc/cp-kafka, zookeeper and confluentinc/cp-zookeeper are.
+//! `serve --env`: configures a node like the images apache/kafka, confluentinc/cp-kafka, zookeeper and confluentinc/cp-zookeeper.
 //!
-//! Which of them it stands in for follows from the variables and from what is mounted. Invariants: a file counts less than a variable, and
-//! that less than `--override`; data lies where the other image has it if that folder is mounted, and else in this image's volume; a container that
-//! was a ZooKeeper or a controller gets no partitions.
+//! The variables and the mounts determine which image it replaces.
+//!
+//! Invariants: variables take precedence over files, and `--override` over both. Data is stored in the replaced image's directory
+//! if that is mounted, and otherwise in this image's volume. A container that was a ZooKeeper or a controller gets no partitions.
 mod joining;
 mod kafka;
 mod owner;
@@ -22,21 +23,21 @@ const VOLUME: &str = "/var/lib/kafka/data";
 /// The variables of a container, and its files.
 struct Container<'a> {
     variables: BTreeMap<String, String>,
-    /// The root of its files.
+    /// The root of its file system.
     root: &'a Path,
 }
 
-/// What a container says.
+/// The configuration read from a container.
 #[derive(Debug, Default)]
 pub(crate) struct Reading {
     pub(crate) given: ConfigSources,
-    /// The id of a cluster that is new.
+    /// The cluster ID to use if the cluster is new.
     pub(crate) cluster_id: Option<String>,
     /// `KAFKA_ZOOKEEPER_CONNECT`.
     outside: Option<String>,
 }
 
-/// Reads the variables of this process, and finds the cluster that they name.
+/// Reads this process's environment, and discovers the cluster that it refers to.
 pub(crate) async fn read(serve: &Serve) -> Result<Reading, String> {
     let variables =
         std::env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
@@ -73,11 +74,12 @@ impl<'a> Container<'a> {
             (false, true) => {
                 reading.outside = joining::take_connect(given);
                 if kafka::may_be_secured(self) {
-                    // Whoever has closed a broker doesn't know that there is a second door, to its ACLs among others.
+                    // An operator who secured a broker does not expect a ZooKeeper port, which would also expose the broker's
+                    // ACLs.
                     given.defaults.push(("clientPortAddress".to_owned(), net::LOCAL_HOST.to_owned()));
                 }
             }
-            // As apache/kafka without any variable: for clients on the machine that has published the port.
+            // Like apache/kafka without variables, serve clients on the host that published the port.
             (false, false) => given
                 .defaults
                 .push(("advertised.listeners".to_owned(), "PLAINTEXT://localhost:9092".to_owned())),
@@ -106,7 +108,7 @@ impl<'a> Container<'a> {
         self.variables.get(name).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
 
-    /// The variables that begin with `prefix`: name, the rest of it, value.
+    /// The variables that start with `prefix`: the name, the name without the prefix, and the value.
     fn all(&self, prefix: &str) -> impl Iterator<Item = (&str, &str, &str)> {
         self.variables
             .iter()
@@ -139,7 +141,7 @@ fn unescape(value: &str) -> Result<String, PropertiesError> {
     Ok(Properties::parse(text.as_bytes())?.get("value").unwrap_or_default().to_owned())
 }
 
-/// Whether Kubernetes has set it, as it does in every pod beside a service that is called kafka or zookeeper.
+/// Whether this is a service link, which Kubernetes sets in every pod if there is a service called kafka or zookeeper.
 fn is_link(name: &str, value: &str) -> bool {
     let is_of_port = |(_, rest): (&str, &str)| rest.starts_with(|c: char| c.is_ascii_digit());
     value.starts_with("tcp://")

@@ -1,11 +1,12 @@
-//! `--run-as`: a process that was started as root hands its folders to a user and goes on as that one, since volumes come as root's.
+//! `--run-as`: a process that started as root transfers its directories to a user and then runs as that user, because volumes are
+//! initially owned by root.
 #![allow(unsafe_code, reason = "only the C library changes the user of all threads")]
 use crate::config::NodeConfig;
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::Path;
 
-/// Does nothing for anybody but root.
+/// Does nothing unless the process runs as root.
 pub(crate) fn run_as(user: u32, config: &NodeConfig) -> Result<(), String> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
@@ -13,7 +14,7 @@ pub(crate) fn run_as(user: u32, config: &NodeConfig) -> Result<(), String> {
     for folder in config.folders() {
         match std::fs::create_dir_all(folder).and_then(|()| hand_over(folder, user)) {
             Ok(()) => {}
-            // A container that has no other user, or may not give files away.
+            // The container has no other user, or may not change file ownership.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EPERM)) => {
                 tracing::warn!(%error, dir = %folder.display(), "cannot make user {user} the owner of the data; continuing as root");
                 return Ok(());
@@ -37,7 +38,8 @@ pub(crate) fn run_as(user: u32, config: &NodeConfig) -> Result<(), String> {
     }
 }
 
-/// A folder comes last, so that one which is the user's says the same of all in it. Links are not followed.
+/// Changes ownership recursively. A directory is changed last, so if the user owns it, the user owns everything in it. Links are
+/// not followed.
 fn hand_over(path: &Path, user: u32) -> io::Result<()> {
     let found = std::fs::symlink_metadata(path)?;
     if found.uid() == user {

@@ -1,14 +1,14 @@
-//! Compose files of the other images, as nodes read them.
+//! How nodes interpret Compose files written for the other images.
 use super::*;
 use crate::config::{NodeConfig, PortSetting, load_given};
 use tempfile::TempDir;
 
-/// A container with these files, and variables as words `NAME=value`, in which `~` is a space.
+/// A container with these files and with space-separated `NAME=value` variables, in which `~` stands for a space.
 fn reading(files: &[(&str, &str)], variables: &str) -> (TempDir, Result<Reading, String>) {
-    let root = tempfile::tempdir().expect("a folder");
+    let root = tempfile::tempdir().expect("a directory");
     for (name, content) in files {
         let path = root.path().join(name);
-        std::fs::create_dir_all(path.parent().expect("a parent")).expect("a folder");
+        std::fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
         std::fs::write(path, content).expect("a file");
     }
     let pairs = variables.split_whitespace().filter_map(|word| word.split_once('='));
@@ -29,7 +29,7 @@ fn listeners(config: &NodeConfig) -> String {
 }
 
 #[test]
-fn names_become_keys_and_what_is_about_java_or_kubernetes_does_not() {
+fn variables_become_keys_except_those_for_java_or_kubernetes() {
     let variables = "KAFKA_A_B__C___D=1 KAFKA_HEAP_OPTS=-Xmx1g KAFKA_JMX_PORT=1 KAFKA_PORT=tcp://10.0.0.1:9092 \
         KAFKA_SERVICE_HOST=h KAFKA_SERVICE_PORT_CLIENTS=1 KAFKA_PORT_9092_TCP_ADDR=h ZOOKEEPER_PORT_2181_TCP_PORT=1 \
         KAFKA_OPTS=-Xss1m~-Dcom.example=1~-Djava.security.auth.login.config=/j KAFKA_SSL_KEY_CREDENTIALS=pw";
@@ -43,7 +43,7 @@ fn names_become_keys_and_what_is_about_java_or_kubernetes_does_not() {
 }
 
 #[test]
-fn a_variable_counts_more_than_the_file_and_a_default_less() {
+fn a_variable_overrides_the_file_and_the_file_overrides_a_default() {
     let file = (
         "mnt/shared/config/server.properties",
         "num.partitions=2\nlog.dirs=/elsewhere\nlisteners=PLAINTEXT://:1",
@@ -54,7 +54,7 @@ fn a_variable_counts_more_than_the_file_and_a_default_less() {
 }
 
 #[test]
-fn a_broker_listens_where_it_says_that_it_is() {
+fn a_broker_listens_on_its_advertised_listeners() {
     let (root, config) = node(&[("data/x", "")], "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://kafka:29092");
     assert_eq!(config.broker.listeners.iter().map(|it| it.port).collect::<Vec<_>>(), [29092]);
     assert_eq!(
@@ -64,7 +64,7 @@ fn a_broker_listens_where_it_says_that_it_is() {
 }
 
 #[test]
-fn a_mistake_names_its_variable() {
+fn an_error_names_its_variable() {
     let given = reading(&[], "KAFKA_NUM_PARTITIONS=many").1.expect("it is read").given;
     let errors = load_given(&base::SystemDisk, &given).expect_err("no number");
     assert!(errors[0].to_string().starts_with("KAFKA_NUM_PARTITIONS: "), "{errors:?}");
@@ -85,7 +85,7 @@ fn a_zookeeper_is_no_broker_and_keeps_its_data_in_its_volumes() {
 }
 
 #[test]
-fn with_a_zoo_cfg_only_the_number_counts() {
+fn with_a_zoo_cfg_only_the_id_variable_is_used() {
     let file = ("conf/zoo.cfg", "clientPort=1\nserver.1=a:2888:3888\nserver.2=b:2888:3888");
     let (_root, config) = node(&[file], "ZOO_MY_ID=2 ZOO_CFG_EXTRA=clientPort=2");
     assert_eq!((config.node_id, config.zookeeper.client_port), (2, 1));
@@ -124,7 +124,7 @@ fn a_controller_is_no_broker() {
 }
 
 #[test]
-fn a_zookeeper_elsewhere_is_joined_and_its_path_stays() {
+fn a_remote_zookeeper_is_joined_and_its_chroot_is_kept() {
     let read = reading(&[], "KAFKA_ZOOKEEPER_CONNECT=a:2181,b/kafka").1.expect("it is read");
     assert_eq!(read.outside.as_deref(), Some("a:2181,b/kafka"));
     assert_eq!(read.given.variables[0].value, "localhost:2181/kafka");
@@ -133,7 +133,7 @@ fn a_zookeeper_elsewhere_is_joined_and_its_path_stays() {
 }
 
 #[test]
-fn a_secured_broker_keeps_its_tree_to_itself() {
+fn a_secured_broker_does_not_expose_its_tree() {
     let address = |variables| node(&[], variables).1.zookeeper.client_port_address;
     assert_eq!(address("KAFKA_NODE_ID=1"), None);
     assert_eq!(

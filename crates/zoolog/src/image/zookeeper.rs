@@ -3,25 +3,25 @@ use super::{Container, VOLUME};
 use crate::config::{ConfigSources, Variable, is_unknown_security_setting};
 use std::path::Path;
 
-/// With this file, `ZOO_*` say nothing but the number.
+/// If this file exists, all `ZOO_*` variables except the ID are ignored.
 const FILE: &str = "/conf/zoo.cfg";
-/// Where the two images keep data: what is mounted, `dataDir`, `dataLogDir`.
+/// The data directories of the two images: the mount point, `dataDir` and `dataLogDir`.
 const DIRS: [(&str, &str, &str); 2] = [
     ("/data", "/data", "/datalog"),
     ("/var/lib/zookeeper", "/var/lib/zookeeper/data", "/var/lib/zookeeper/log"),
 ];
-/// Variables whose names are not their keys'.
+/// Variables whose names differ from their keys.
 const RENAMED: [(&str, &str); 2] = [("ADMINSERVER_ENABLED", "admin.enableServer"), ("PEER_TYPE", "peerType")];
-/// What follows the prefix in variables that are read elsewhere, or are about Java or the image; or how it begins.
+/// The names and prefixes, after the variable prefix, of variables that are read elsewhere or configure Java or the image.
 const NO_KEYS: [&str; 8] =
     ["MY_ID", "SERVER_ID", "SERVERS", "CFG_EXTRA", "CONF_DIR", "LOG_DIR", "LOG4J_", "TOOLS_LOG4J_"];
 
-/// Adds what they say; false if nothing says that this is a ZooKeeper.
+/// Adds the settings from these variables. Returns false if nothing indicates a ZooKeeper container.
 pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Result<bool, String> {
     let prefixed = || container.all("ZOO_").chain(container.all("ZOOKEEPER_"));
     let mounted = DIRS.iter().find(|(mount, ..)| container.has(mount));
     let has_file = container.has(FILE);
-    // `/data` is a name that anybody may give to a broker's folder.
+    // `/data` could also be a broker's directory.
     let is_bare = container.all("KAFKA_").all(|(name, ..)| name == "KAFKA_OPTS");
     if !(has_file || prefixed().next().is_some() || (is_bare && mounted.is_some())) {
         return Ok(false);
@@ -50,7 +50,7 @@ pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Resu
     if !has_file {
         default("tickTime", if container.all("ZOOKEEPER_").next().is_some() { "3000" } else { "2000" });
     }
-    // A lone server takes no number, so that the first broker keeps its own.
+    // A standalone server takes no ID, so that the first broker can keep its own.
     let is_alone = !has_file && !given.variables.iter().any(|variable| variable.key.starts_with("server."));
     let has_myid = Path::new(container.get("ZOO_DATA_DIR").unwrap_or(&data)).join("myid").exists();
     let number =
@@ -62,7 +62,7 @@ pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Resu
     Ok(true)
 }
 
-/// The variables that hold whole lines.
+/// Reads the variables that contain complete configuration lines.
 fn read_lines(container: &Container<'_>, given: &mut ConfigSources) -> Result<(), String> {
     for name in ["ZOO_SERVERS", "ZOO_CFG_EXTRA"] {
         for line in container.get(name).unwrap_or_default().split_whitespace() {
@@ -78,7 +78,7 @@ fn read_lines(container: &Container<'_>, given: &mut ConfigSources) -> Result<()
     Ok(())
 }
 
-/// The key that has the same letters and digits; one that there isn't is warned about later.
+/// The key with the same letters and digits. An unknown key gets a warning later.
 fn key_of(name: &str) -> String {
     let letters = |text: &str| text.replace(|c: char| !c.is_ascii_alphanumeric(), "").to_ascii_lowercase();
     let renamed = RENAMED.iter().find(|(variable, _)| *variable == name).map(|(_, key)| *key);

@@ -23,7 +23,7 @@ impl ClientAddress {
     }
 }
 
-/// What a server's files should say.
+/// The entries that a server's files should contain.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entries {
     pub(super) node_id: i32,
@@ -84,7 +84,7 @@ impl Resolver {
             return entry;
         };
         let (is_own, is_reconfigured) = (id == self.node_id, self.reconfigured.contains(&id));
-        // Servers whose own entries say 0.0.0.0 advertise host names that the others may be unable to resolve.
+        // Servers whose own entries have 0.0.0.0 advertise host names that the others may be unable to resolve.
         let keeps_host = self.has_wildcard_entry()
             && (is_own || (!is_reconfigured && local.address.port == committed.address.port));
         if keeps_host {
@@ -127,7 +127,7 @@ impl Resolver {
         self.configured.voters() != entries.members.voters()
     }
 
-    /// Warns if the server listens for other nodes at another address than the membership says.
+    /// Warns if the server's peer address differs from the one in the membership.
     pub(super) fn warn_about_own_address(&self, list: &MemberList) {
         let id = self.node_id;
         let (Some(local), Some(committed)) = (self.configured.get(id), list.members.get(id)) else { return };

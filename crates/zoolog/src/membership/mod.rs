@@ -1,6 +1,6 @@
 //! With `reconfigEnabled`, applies the committed membership to this server: its configuration files and its ports.
 //!
-//! `entries` decides what the server's own copy says, and `files` writes it.
+//! `entries` computes the server's own copy, and `files` writes it.
 //!
 //! Invariant: the log holds the membership. A failure here is logged and retried, and never stops the node.
 mod entries;

@@ -1,7 +1,7 @@
 //! The audit log as operators read it.
 use testkit::process::{Home, Session};
 
-/// The parts of the audit lines, without the moment and the session.
+/// The fields of the audit lines, without the timestamp and the session.
 fn audited(stderr: &[String]) -> Vec<String> {
     let lines = stderr.iter().filter_map(|line| line.split_once(" INFO zookeeper.audit: "));
     let without_session = |line: &str| match line.split_once('\t') {
@@ -36,7 +36,7 @@ fn each_change_is_one_line() {
 }
 
 #[test]
-fn there_is_no_audit_log_unless_it_is_wanted() {
+fn there_is_no_audit_log_unless_it_is_enabled() {
     let home = Home::new();
     let server = home.start(&[]);
     assert_eq!(Session::open(server.zookeeper()).create("/a", b""), 0);

@@ -1,4 +1,4 @@
-//! Several nodes as processes: how they find each other, who is let in, what outlives the loss of one.
+//! Clusters of node processes: discovery, admission, and surviving the loss of a node.
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
@@ -7,17 +7,17 @@ use std::thread;
 use std::time::Duration;
 use testkit::process::{Home, Server, Session, binary, exists, four_letter_word, run};
 
-/// How often a test looks for something before it gives up on it.
+/// The maximum number of polls in a wait.
 const POLLS_MAX: u32 = 3_000;
-/// The pause between two looks at something that is waited for.
+/// The interval between polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A port that the nodes of a test can be told before they start.
+/// A free port that a test can put in its nodes' configuration.
 fn free_port() -> u16 {
     free_ports(1)
 }
 
-/// The first of so many ports in a row. They are below those that a system hands out by itself, and no other test gets them.
+/// The first of this many consecutive free ports. They are below the ephemeral range, and no other test gets them.
 fn free_ports(count: u16) -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     const FIRST: u16 = 12_000;
@@ -42,7 +42,7 @@ pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
     panic!("{what} did not happen");
 }
 
-/// Three nodes that know each other by the lines of a zoo.cfg.
+/// Three nodes with `server.N` entries in a zoo.cfg.
 pub(crate) struct Three {
     pub(crate) home: Home,
     ports: Vec<u16>,
@@ -53,7 +53,7 @@ impl Three {
         Three { home: Home::new(), ports: (0..3).map(|_| free_port()).collect() }
     }
 
-    /// `serve` with a zoo.cfg and a myid, as ZooKeeper wants them.
+    /// `serve` with a zoo.cfg and a myid, as for ZooKeeper.
     pub(crate) fn command(&self, id: usize, settings: &[&str]) -> Command {
         let data = format!("{id}");
         self.home.write(&format!("{data}/myid"), &format!("{id}\n"));
@@ -79,7 +79,7 @@ impl Three {
         starting.into_iter().map(Server::ready).collect()
     }
 
-    /// `serve --join` with the number of the node that joins.
+    /// `serve --join` with the ID of the joining node.
     fn join(&self, id: i32, settings: &[&str]) -> Command {
         let data = format!("log.dirs={}", self.home.path(&format!("joined-{id}")).display());
         let mut command = self.home.command();
@@ -95,7 +95,7 @@ impl Three {
     }
 }
 
-/// What `srvr` calls a node.
+/// A node's mode in `srvr`.
 pub(crate) fn mode(address: SocketAddr) -> String {
     let srvr = four_letter_word(address, "srvr");
     let mode = srvr.lines().find_map(|line| line.strip_prefix("Mode: "));
@@ -159,14 +159,15 @@ fn three_zoo_cfgs_make_an_ensemble_without_a_format_step() {
     let version = lines[3].strip_prefix("version=").expect("a version");
     assert!(lines.len() == 4 && i64::from_str_radix(version, 16).is_ok_and(|zxid| zxid > 0), "{version}");
     stop_all(servers);
-    // Whoever comes back remembers, and so does a majority alone.
+    // The data survives a restart, even of only a majority.
     let two: Vec<Server> = [1, 3].map(|id| Server::spawn(three.command(id, &[]))).into_iter().collect();
     let two: Vec<Server> = two.into_iter().map(Server::ready).collect();
     assert_eq!(text(Session::open(two[0].zookeeper()).get("/shared")), "value");
     stop_all(two);
 }
 
-/// The zoo.cfg that the ZooKeeper of Kubernetes' own tutorial writes for its first pod, which must be ready before the others are started.
+/// Uses the zoo.cfg that the ZooKeeper of the Kubernetes tutorial writes for its first pod, which must be ready before the others
+/// start.
 #[test]
 fn probes_succeed_before_there_is_a_quorum() {
     let (home, client_port) = (Home::new(), free_port());
@@ -188,15 +189,15 @@ fn probes_succeed_before_there_is_a_quorum() {
     until("the port opens", || TcpStream::connect(address).ok());
     assert_eq!(four_letter_word(address, "ruok"), "imok");
     assert_eq!(mode(address), "This ZooKeeper instance is not currently serving requests");
-    assert!(Session::try_open(address).is_none(), "clients go on to another server");
+    assert!(Session::try_open(address).is_none(), "clients try another server");
     server.end(libc::SIGKILL);
 }
 
 #[test]
-fn words_tell_who_leads_and_who_follows() {
+fn four_letter_commands_report_the_leader_and_the_followers() {
     let three = Three::new();
     let servers = three.start();
-    let at = leader(&servers).expect("somebody leads");
+    let at = leader(&servers).expect("there is a leader");
     let mntr = until("both followers are up to date", || {
         let mntr = four_letter_word(servers[at].zookeeper(), "mntr");
         mntr.contains("zk_synced_followers\t2\n").then_some(mntr)
@@ -232,10 +233,10 @@ fn words_tell_who_leads_and_who_follows() {
 }
 
 #[test]
-fn a_node_without_a_majority_serves_nobody() {
+fn a_node_without_a_majority_serves_no_clients() {
     let three = Three::new();
     let mut servers = three.start();
-    let last = servers.remove(leader(&servers).expect("somebody leads"));
+    let last = servers.remove(leader(&servers).expect("there is a leader"));
     for server in servers {
         server.end(libc::SIGKILL);
     }
@@ -261,7 +262,7 @@ fn the_leader_may_stop_or_die() {
             session.send_create(&path, b"x");
             session.try_receive()
         });
-        // The answer to an earlier attempt may have been lost with the leader.
+        // The response to an earlier attempt may have been lost with the leader.
         assert!(written == 0 || written == -110, "{written}");
         servers.insert(at, Server::start(three.command(id, &[])));
         let mut session = Session::open(servers[at].zookeeper());
@@ -276,9 +277,9 @@ fn a_voter_with_an_emptied_disk_comes_back_as_one() {
     let three = Three::new();
     let mut servers = three.start();
     assert_eq!(Session::open(servers[0].zookeeper()).create("/kept", b"value"), 0);
-    let at = (leader(&servers).expect("somebody leads") + 1) % 3;
+    let at = (leader(&servers).expect("there is a leader") + 1) % 3;
     servers.remove(at).end(libc::SIGKILL);
-    std::fs::remove_dir_all(three.home.path(&(at + 1).to_string())).expect("the folder is removed");
+    std::fs::remove_dir_all(three.home.path(&(at + 1).to_string())).expect("the directory is removed");
     servers.insert(at, Server::start(three.command(at + 1, &[])));
     let mut session = Session::open(servers[at].zookeeper());
     session.sync();
@@ -288,7 +289,7 @@ fn a_voter_with_an_emptied_disk_comes_back_as_one() {
 }
 
 #[test]
-fn voters_in_kafkas_words_share_the_port_of_clients() {
+fn voters_from_kafkas_voter_list_share_the_client_port() {
     let home = Home::new();
     let ports = [free_port(), free_port()];
     let voters: Vec<String> =
@@ -333,7 +334,7 @@ fn a_node_joins_without_a_vote() {
     assert_eq!(text(other.get("/through-the-observer")), "2");
     assert!(other.get("/brokers/ids/4").is_some(), "it is a broker as well");
     assert_eq!(cluster_id(&three.home.path("joined-4")), cluster_id(&three.home.path("1")));
-    // It comes back without being told where the others are.
+    // It rejoins without the peers' addresses.
     joined.stop();
     let joined = Server::start(three.join(4, &[]));
     assert_eq!(mode(joined.zookeeper()), "observer");
@@ -342,7 +343,7 @@ fn a_node_joins_without_a_vote() {
 }
 
 #[test]
-fn a_node_joins_with_a_vote_if_it_is_told_to() {
+fn a_node_joins_as_a_voter_if_configured_to() {
     let three = Three::new();
     let servers = three.start();
     let joined = Server::start(three.join(4, &["controller.quorum.auto.join.enable=true"]));
@@ -352,14 +353,14 @@ fn a_node_joins_with_a_vote_if_it_is_told_to() {
 }
 
 #[test]
-fn a_further_server_line_makes_a_further_voter() {
+fn an_additional_server_entry_adds_a_voter() {
     let mut three = Three::new();
     let servers = three.start();
     assert_eq!(Session::open(servers[0].zookeeper()).create("/before", b"1"), 0);
     three.ports.push(free_port());
     let fourth = Server::start(three.command(4, &[]));
     assert_eq!(text(Session::open(fourth.zookeeper()).get("/before")), "1");
-    let at = leader(&servers).expect("somebody leads");
+    let at = leader(&servers).expect("there is a leader");
     until("it gets a vote", || {
         four_letter_word(servers[at].zookeeper(), "mntr").contains("zk_quorum_size\t4\n").then_some(())
     });
@@ -402,7 +403,7 @@ fn the_port_for_other_nodes_may_be_in_use() {
 }
 
 #[test]
-fn a_node_that_was_alone_can_be_joined() {
+fn a_standalone_node_can_be_joined() {
     let home = Home::new();
     let (port, first) = (free_port(), Home::new());
     let alone = first.start(&[&format!("listeners=PLAINTEXT://127.0.0.1:{port}"), "node.id=1"]);
@@ -439,7 +440,7 @@ fn two_lost_disks_of_three_leave_the_data_of_the_third() {
     assert_eq!(text(last.get("/kept")), "value");
     stop_all(servers);
     for id in ["1", "2"] {
-        std::fs::remove_dir_all(three.home.path(id)).expect("the folder is removed");
+        std::fs::remove_dir_all(three.home.path(id)).expect("the directory is removed");
     }
     let servers = three.start();
     for server in &servers {
@@ -456,20 +457,20 @@ fn a_voter_of_an_earlier_cluster_is_refused() {
     stop_all(three.start());
     let (folder, aside) = (three.home.path("3"), three.home.path("aside"));
     let other = cluster_id(&folder);
-    std::fs::rename(&folder, &aside).expect("the folder is set aside");
+    std::fs::rename(&folder, &aside).expect("the directory is set aside");
     for id in ["1", "2"] {
-        std::fs::remove_dir_all(three.home.path(id)).expect("the folder is removed");
+        std::fs::remove_dir_all(three.home.path(id)).expect("the directory is removed");
     }
     let mut servers = three.start();
     servers.remove(2).stop();
-    std::fs::remove_dir_all(&folder).expect("the folder is removed");
+    std::fs::remove_dir_all(&folder).expect("the directory is removed");
     std::fs::rename(&aside, &folder).expect("the old one is back");
     run(three.command(3, &[])).assert_refused(1, &["cluster", &other]);
     stop_all(servers);
 }
 
 #[test]
-fn a_number_that_is_taken_is_refused() {
+fn a_node_id_that_is_taken_is_rejected() {
     let three = Three::new();
     let servers = three.start();
     let ended = run(three.join(2, &[]));

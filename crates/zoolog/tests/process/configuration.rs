@@ -1,4 +1,4 @@
-//! Configuration files as they reach the running node.
+//! The effect of configuration files on a running node.
 use testkit::process::{Home, Server, Session, four_letter_word};
 
 fn conf(server: &Server) -> Vec<(String, String)> {
@@ -60,7 +60,7 @@ fn overrides_win_over_files_and_later_files_over_earlier_ones() {
 }
 
 #[test]
-fn unknown_keys_are_warned_about_and_do_not_hinder() {
+fn unknown_keys_are_warned_about_and_do_not_prevent_startup() {
     let home = Home::new();
     let zoo = home.write("zoo.cfg", "tickTime=1000\nno.such.key=1\n");
     let mut command = home.serve(&[]);
@@ -72,7 +72,7 @@ fn unknown_keys_are_warned_about_and_do_not_hinder() {
 }
 
 #[test]
-fn a_broker_of_kafka_3_keeps_its_number_and_its_path() {
+fn a_kafka_3_broker_keeps_its_id_and_its_chroot() {
     let home = Home::new();
     let data = home.path("data").display().to_string();
     let kafka = home.write(

@@ -1,7 +1,7 @@
-//! The process as a service manager and its users see it: what it prints, how it starts, stops, fails and comes back.
+//! The process as a service manager and its users see it: its output, startup, shutdown, failures and restarts.
 //!
-//! Every test has its own folder, takes free ports and ends the process it started. Times are limits for a process that hangs, never
-//! something that a test is about.
+//! Every test has its own directory, uses free ports, and stops the process that it started. Timeouts only guard against hangs;
+//! no test measures time.
 mod auditing;
 mod cluster;
 mod configuration;

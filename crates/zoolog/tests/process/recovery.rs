@@ -13,14 +13,14 @@ impl Three {
 }
 
 #[test]
-fn one_server_goes_on_alone_and_the_others_join_it() {
+fn one_server_continues_alone_and_the_others_join_it() {
     let three = Three::new();
     let mut servers = three.start();
     assert_eq!(Session::open(servers[0].zookeeper()).create("/kept", b"value"), 0);
-    let last = (leader(&servers).expect("somebody leads") + 1) % 3;
+    let last = (leader(&servers).expect("there is a leader") + 1) % 3;
     let in_use = three.recover(last + 1, &["--yes"]);
     in_use.assert_failed_with(&["in use by another process"]);
-    // The one that will be left misses what the others acknowledge after its end.
+    // The eventual survivor misses what the others acknowledge after it is killed.
     servers.remove(last).end(libc::SIGKILL);
     let written = until("a write without it", || {
         let mut session = Session::try_open(servers[0].zookeeper())?;
@@ -44,9 +44,9 @@ fn one_server_goes_on_alone_and_the_others_join_it() {
     let mut session = Session::open(survivor.zookeeper());
     assert!(session.get("/kept").is_some() && session.get("/missed").is_none());
     assert_eq!(session.create("/after", b"value"), 0);
-    // One comes with its old disk, one with an empty one.
+    // One rejoins with its old disk, and one with an empty disk.
     let (old, new) = ((last + 1) % 3 + 1, (last + 2) % 3 + 1);
-    std::fs::remove_dir_all(three.home.path(&new.to_string())).expect("the folder is removed");
+    std::fs::remove_dir_all(three.home.path(&new.to_string())).expect("the directory is removed");
     let others: Vec<Server> =
         [old, new].map(|id| Server::spawn(three.command(id, &[]))).into_iter().collect();
     let others: Vec<Server> = others.into_iter().map(Server::ready).collect();

@@ -1,4 +1,4 @@
-//! Everything that a node refuses to start with: one clear line and an exit code that is not 0.
+//! Startup failures: each prints one clear line and exits with a non-zero code.
 use std::net::TcpListener;
 use testkit::process::{Home, run};
 
@@ -14,12 +14,12 @@ fn a_port_in_use() {
 }
 
 #[test]
-fn a_data_folder_in_use() {
+fn a_data_directory_in_use() {
     let home = Home::new();
     let server = home.start(&[]);
     let data = home.path("data").display().to_string();
     run(home.serve(&[])).assert_refused(1, &[&data, "in use by another process"]);
-    // Each of several folders counts.
+    // Each of several directories is checked.
     let other = home.path("other").display().to_string();
     run(home.serve(&[&format!("log.dirs={other},{data}")])).assert_refused(1, &[&data, "in use"]);
     run(home.serve(&[&format!("log.dirs={other}"), &format!("dataDir={data}")]))
@@ -28,15 +28,15 @@ fn a_data_folder_in_use() {
 }
 
 #[test]
-fn a_folder_that_zookeepers_tool_prepared_is_empty() {
+fn a_directory_that_zookeepers_tool_prepared_counts_as_empty() {
     let home = Home::new();
     home.write("data/myid", "1\n");
-    std::fs::create_dir(home.path("data/version-2")).expect("a folder");
+    std::fs::create_dir(home.path("data/version-2")).expect("a directory");
     home.start(&[]).stop();
 }
 
 #[test]
-fn a_data_folder_that_cannot_be_written() {
+fn a_data_directory_that_cannot_be_written() {
     let home = Home::new();
     let file = home.write("file", "");
     let below = file.join("data").display().to_string();
@@ -47,7 +47,7 @@ fn a_data_folder_that_cannot_be_written() {
 }
 
 #[test]
-fn folders_of_different_nodes() {
+fn directories_of_different_nodes() {
     let home = Home::new();
     home.start(&["node.id=3"]).stop();
     let other = Home::new();
@@ -60,7 +60,7 @@ fn folders_of_different_nodes() {
 }
 
 #[test]
-fn a_folder_with_data_that_are_not_ours() {
+fn a_directory_with_foreign_data() {
     let home = Home::new();
     home.write("zk/version-2/snapshot.0", "");
     let apache = home.path("zk").display().to_string();
@@ -71,7 +71,7 @@ fn a_folder_with_data_that_are_not_ours() {
 }
 
 #[test]
-fn bad_values_are_all_listed_with_their_places() {
+fn bad_values_are_all_listed_with_their_locations() {
     let home = Home::new();
     let zoo = home.write("zoo.cfg", "clientPort=0\ntickTime=often\n");
     let kafka = home.write("server.properties", "listeners=PLAINTEXT://127.0.0.1:0\nnum.partitions=many\n");

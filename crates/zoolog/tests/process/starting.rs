@@ -1,8 +1,8 @@
-//! What a node prints, where it listens, what it remembers.
+//! A node's startup output, its ports, and its data across restarts.
 use testkit::process::{Home, Session, api_versions, exists, four_letter_word, run};
 
 #[test]
-fn the_version_and_the_help_say_what_there_is() {
+fn version_and_help_describe_the_binary() {
     let home = Home::new();
     let with = |argument: &[&str]| {
         let mut command = home.command();
@@ -38,7 +38,7 @@ fn port_0_takes_free_ports_and_prints_them() {
 }
 
 #[test]
-fn an_empty_value_closes_a_door() {
+fn an_empty_value_disables_a_front_end() {
     let home = Home::new();
     let zookeeper = home.start(&["listeners="]);
     assert!(zookeeper.all_said_after("kafka listening on ").is_empty(), "{:?}", zookeeper.said());
@@ -52,7 +52,7 @@ fn an_empty_value_closes_a_door() {
 }
 
 #[test]
-fn without_a_folder_the_data_is_where_the_process_was_started() {
+fn without_a_data_directory_the_data_is_in_the_working_directory() {
     let home = Home::new();
     let mut command = home.command();
     command.arg("serve");
@@ -76,7 +76,7 @@ fn a_restart_remembers_everything() {
 }
 
 #[test]
-fn a_server_that_expects_data_begins_without_any_only_once_and_if_told_to() {
+fn a_server_that_expects_data_starts_without_any_only_once_and_only_if_allowed() {
     let home = Home::new();
     let expects = ["db.autocreate=false"];
     run(home.serve(&expects)).assert_refused(1, &["contains no znodes", "db.autocreate", "initialize"]);
@@ -88,9 +88,9 @@ fn a_server_that_expects_data_begins_without_any_only_once_and_if_told_to() {
     run(home.serve(&expects)).assert_refused(1, &["contains no znodes"]);
 }
 
-/// As people try a backup out: the folder of one node, on another machine.
+/// This is how users test a backup: one node's directory on another host.
 #[test]
-fn a_copy_of_a_folder_starts_under_any_number() {
+fn a_copy_of_a_directory_starts_under_any_node_id() {
     let home = Home::new();
     let server = home.start(&["node.id=3"]);
     assert_eq!(Session::open(server.zookeeper()).create("/kept", b"value"), 0);
@@ -124,7 +124,7 @@ fn what_was_acknowledged_survives_a_kill() {
 }
 
 #[test]
-fn the_cluster_keeps_its_id_in_the_tree_and_in_every_folder() {
+fn the_cluster_keeps_its_id_in_the_tree_and_in_every_directory() {
     let home = Home::new();
     let (one, two, znodes) = (home.path("one"), home.path("two"), home.path("znodes"));
     let dirs = format!("log.dirs={},{}", one.display(), two.display());

@@ -1,4 +1,4 @@
-//! How a node ends: by a signal, by two, by a disk that fails.
+//! How a node exits: on one signal, on two, and on a disk failure.
 use std::process::Command;
 use testkit::process::{Home, Server, Session, exists};
 
@@ -37,7 +37,7 @@ fn clients_do_not_hold_up_a_stop() {
 fn a_second_signal_ends_the_process_at_once() {
     let home = Home::new();
     let server = home.start(&[]);
-    // A client that asks for much and reads nothing is waited for in a clean stop.
+    // A clean stop waits for a client that requests a lot and reads nothing.
     let mut session = Session::open(server.zookeeper());
     assert_eq!(session.create("/large", &vec![1; 900_000]), 0);
     for _ in 0..64 {
@@ -45,7 +45,7 @@ fn a_second_signal_ends_the_process_at_once() {
     }
     server.signal(libc::SIGTERM);
     let stopping = server.wait_to_say("a second signal terminates the node");
-    assert!(stopping, "the node says that it stops");
+    assert!(stopping, "the node logs that it is stopping");
     let ended = server.end(libc::SIGTERM);
     assert_eq!(ended.status.code(), Some(128 + libc::SIGTERM), "{ended:#?}");
     drop(session);
@@ -54,7 +54,7 @@ fn a_second_signal_ends_the_process_at_once() {
     server.stop();
 }
 
-/// The command in the place of a shell that has done something for it.
+/// Wraps the command in a shell that runs `before` and then executes it.
 fn in_shell(before: &str, command: &Command) -> Command {
     let mut shell = Command::new("sh");
     let script = format!("{before}; exec \"$@\"");
@@ -63,15 +63,15 @@ fn in_shell(before: &str, command: &Command) -> Command {
     shell
 }
 
-/// The command with a limit for how long a file may become, as a full disk does for the node.
+/// Wraps the command with a file size limit, which simulates a full disk.
 fn with_file_limit(command: &Command, blocks: u32) -> Command {
     in_shell(&format!("trap '' XFSZ; ulimit -f {blocks}"), command)
 }
 
 #[test]
-fn a_disk_that_fails_under_the_znode_log_stops_the_node_loudly() {
+fn a_disk_failure_under_the_znode_log_stops_the_node_with_an_error() {
     let home = Home::new();
-    // The blocks of ulimit have 512 or 1024 bytes; either way the znodes below do not fit.
+    // ulimit's blocks are 512 or 1024 bytes. Either way, the znodes below do not fit.
     let server = Server::start(with_file_limit(&home.serve(&[]), 512));
     let mut session = Session::open(server.zookeeper());
     let mut acknowledged = 0;
@@ -85,7 +85,7 @@ fn a_disk_that_fails_under_the_znode_log_stops_the_node_loudly() {
     let ended = server.wait();
     ended.assert_failed_with(&["the node had to stop", "__znodes"]);
     assert!(acknowledged < 64 && !exists(&home.path("data"), ".kafka_cleanshutdown"));
-    // With room on the disk everything that was acknowledged is there.
+    // With free disk space, everything that was acknowledged is there.
     let server = home.start(&[]);
     let mut session = Session::open(server.zookeeper());
     for number in 0..acknowledged {

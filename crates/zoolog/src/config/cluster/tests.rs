@@ -1,9 +1,9 @@
-//! Who the others are, as users write it.
+//! Cluster membership as users configure it.
 use crate::config::{NodeConfig, load};
 use base::SystemDisk;
 use net::Address;
 
-/// Settings on the command line, then the nodes of `--join`.
+/// Resolves command-line settings and the nodes of `--join`.
 fn resolve(pairs: &[(&str, &str)], join: &[&str]) -> Result<NodeConfig, Vec<String>> {
     let overrides: Vec<_> =
         pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
@@ -36,12 +36,12 @@ const THREE: [(&str, &str); 3] =
 const VOTERS: (&str, &str) = ("controller.quorum.voters", "1@a:9093,2@b:9093,3@c:9093");
 
 #[test]
-fn without_others_a_node_is_alone() {
+fn without_peers_a_node_is_standalone() {
     let own_ways: [&[(&str, &str)]; 5] = [
         &[],
         &[("server.7", "a:2888:3888")],
         &[("node.id", "1"), ("controller.quorum.voters", "1@localhost:9093")],
-        // The file that Kafka comes with.
+        // Kafka's sample file.
         &[
             ("node.id", "1"),
             ("process.roles", "broker,controller"),
@@ -79,7 +79,7 @@ fn a_server_that_may_not_be_standalone_leads_an_ensemble_of_one() {
 }
 
 #[test]
-fn where_reconfig_gives_votes_the_lines_only_begin_an_ensemble() {
+fn with_reconfig_the_server_entries_only_bootstrap_an_ensemble() {
     let by_lines = resolved(&[&THREE[..], &[("node.id", "2")]].concat());
     let by_reconfig = resolved(&[&THREE[..], &[("node.id", "2"), ("reconfigEnabled", "true")]].concat());
     let decides = |config: &NodeConfig| {
@@ -91,7 +91,7 @@ fn where_reconfig_gives_votes_the_lines_only_begin_an_ensemble() {
 }
 
 #[test]
-fn server_lines_make_a_cluster() {
+fn server_entries_make_a_cluster() {
     let config = resolved(&[&THREE[..], &[("node.id", "2")]].concat());
     assert!(!config.cluster.is_alone() && config.cluster.bootstrap.is_empty());
     assert_eq!(voters(&config), ["1@a:2888", "2@b:2888", "3@[::1]:2888"]);
@@ -107,7 +107,7 @@ fn server_lines_make_a_cluster() {
 }
 
 #[test]
-fn every_line_says_where_a_node_is() {
+fn every_server_entry_gives_a_nodes_address() {
     let lines = [THREE[0], ("server.2", "b:2888:3888:observer"), ("node.id", "1")];
     let places = |join: &[&str]| {
         let quorum = resolve(&lines, join).expect("a configuration").quorum(None, None);
@@ -116,11 +116,11 @@ fn every_line_says_where_a_node_is() {
     };
     let texts = |all: &[&str]| all.iter().map(|text| (*text).to_owned()).collect::<Vec<_>>();
     assert_eq!(places(&[]), (1, texts(&["1@a:2888", "2@b:2888"])));
-    assert_eq!(places(&["c:9092"]), (0, texts(&["2@b:2888"])), "lines name no voters to one who joins");
+    assert_eq!(places(&["c:9092"]), (0, texts(&["2@b:2888"])), "a joining node takes no voters from server entries");
 }
 
 #[test]
-fn voters_in_kafkas_words_make_the_same_cluster() {
+fn kafkas_voter_list_makes_the_same_cluster() {
     let config = resolved(&[VOTERS, ("node.id", "3"), ("controller.quorum.fetch.timeout.ms", "700")]);
     assert_eq!(voters(&config), ["1@a:9093", "2@b:9093", "3@c:9093"]);
     assert_eq!(listeners(&config), ["PLAINTEXT://:9092", "CONTROLLER://c:9093"]);
@@ -139,7 +139,7 @@ fn voters_in_kafkas_words_make_the_same_cluster() {
 }
 
 #[test]
-fn a_node_listens_where_its_line_says() {
+fn a_node_listens_at_the_address_of_its_server_entry() {
     let own = |more: &[(&str, &str)]| {
         let config = resolved(&[&THREE[..], &[("node.id", "1")], more].concat());
         let names = config.broker.controller_listener_names.clone();
@@ -169,7 +169,7 @@ fn a_node_listens_where_its_line_says() {
 }
 
 #[test]
-fn the_port_of_the_line_has_tls_where_brokers_have_it() {
+fn the_peer_port_uses_tls_if_brokers_do() {
     let secured = [("node.id", "2"), ("listeners", "SSL://:9093"), ("security.inter.broker.protocol", "SSL")];
     for (more, protocol) in [(&secured[..], "SSL"), (&secured[..1], "PLAINTEXT")] {
         let config = resolved(&[&THREE[..], more].concat());
@@ -196,7 +196,7 @@ fn a_forwarded_port_is_warned_about() {
 }
 
 #[test]
-fn the_own_line_may_stand_for_every_address() {
+fn the_own_server_entry_may_have_a_wildcard_address() {
     let config = resolved(&[("server.1", "0.0.0.0:2888:3888"), THREE[1], ("node.id", "1")]);
     assert_eq!((listeners(&config)[1].as_str(), config.cluster.host()), ("CONTROLLER://:2888", None));
 }
@@ -211,7 +211,7 @@ fn a_cluster_on_one_machine_is_reached_there() {
 }
 
 #[test]
-fn observers_have_lines_too() {
+fn observers_have_server_entries_too() {
     let with_observer = [&THREE[..], &[("server.4", "d:2888:3888:observer"), ("node.id", "4")]].concat();
     let config = resolved(&with_observer);
     assert_eq!(voters(&config), ["1@a:2888", "2@b:2888", "3@[::1]:2888"]);
@@ -225,7 +225,7 @@ fn observers_have_lines_too() {
 }
 
 #[test]
-fn a_node_that_joins_asks_everyone_it_knows() {
+fn a_joining_node_bootstraps_from_all_known_nodes() {
     let config = resolve(&[("node.id", "4")], &["a:9092", "b:9092", "a:9092"]).expect("it joins");
     assert!(voters(&config).is_empty() && !config.cluster.auto_join && !config.cluster.is_alone());
     assert_eq!(config.cluster.bootstrap.len(), 2);
@@ -246,7 +246,7 @@ fn a_node_that_joins_asks_everyone_it_knows() {
 }
 
 #[test]
-fn a_node_must_know_which_one_it_is() {
+fn a_node_must_know_its_id() {
     let nameless = refused(&THREE);
     assert!(nameless.contains("server.1, server.2, server.3") && nameless.contains("myid"), "{nameless}");
     let with_dir = refused(&[&THREE[..], &[("dataDir", "/nowhere/d")]].concat());
@@ -264,7 +264,7 @@ fn a_node_must_know_which_one_it_is() {
 }
 
 #[test]
-fn lines_must_make_sense_together() {
+fn server_entries_must_be_consistent() {
     let same = refused(&[THREE[0], ("server.2", "a:2888:3889"), ("node.id", "1")]);
     assert!(same.contains("1 and 2 have the same address, a:2888"), "{same}");
     let port = refused(&[&THREE[..], &[("node.id", "1"), ("clientPort", "2888")]].concat());
@@ -283,8 +283,8 @@ fn lines_must_make_sense_together() {
 }
 
 #[test]
-fn kafkas_controller_listener_does_not_replace_the_port_of_the_line() {
-    // A zoo.cfg together with the file that Kafka comes with.
+fn kafkas_controller_listener_does_not_replace_the_port_of_the_server_entry() {
+    // A zoo.cfg together with Kafka's sample file.
     let kafka = [
         ("node.id", "1"),
         ("process.roles", "broker,controller"),
@@ -299,7 +299,7 @@ fn kafkas_controller_listener_does_not_replace_the_port_of_the_line() {
 }
 
 #[test]
-fn a_node_knows_itself_by_its_advertised_controller_listener() {
+fn a_node_identifies_itself_by_its_advertised_controller_listener() {
     let config = resolved(&[
         ("node.id", "1"),
         ("process.roles", "broker,controller"),
