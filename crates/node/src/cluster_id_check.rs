@@ -13,8 +13,8 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The version of DescribeCluster that is used.
 const DESCRIBE_CLUSTER_VERSION: i16 = 0;
 
-/// A peer's cluster ID, if this node, whose cluster is `own`, is the only member of a different cluster. Logs a warning if no
-/// peer can be reached.
+/// A peer's cluster ID, if this node is the only voter of cluster `own` and that peer belongs to a different cluster. If no such
+/// peer is found, it logs that this node is the only voter.
 pub(crate) async fn other_cluster(ensemble: &Ensemble, peers: &Peers, own: Option<&str>) -> Option<String> {
     let cluster = &ensemble.config().cluster;
     let voters = cluster.voters.iter().filter(|voter| voter.id != ensemble.config().node_id);

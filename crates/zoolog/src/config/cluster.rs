@@ -268,7 +268,7 @@ impl ClusterSettings<'_> {
         bootstrap
     }
 
-    /// Whether this node listens at an address, judging by the configuration and the local interfaces.
+    /// Whether this node listens at an address, according to the configuration and the local interfaces.
     fn is_own(&self, address: &Address) -> bool {
         let broker = self.broker;
         let matches = |listener: &Listener| {

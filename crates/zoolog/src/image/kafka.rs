@@ -55,7 +55,7 @@ pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Resu
     Ok(has_file || given.variables.len() > before)
 }
 
-/// Whether any setting concerns authentication, TLS or ACLs. A file's contents are not inspected.
+/// Whether any variable concerns authentication, TLS or ACLs. A mounted configuration file is assumed to, without being read.
 pub(super) fn may_be_secured(container: &Container<'_>) -> bool {
     let speaks = |text: &str| ["SASL", "SSL", "AUTHORIZER"].iter().any(|word| text.contains(word));
     container.has(FILE) || container.all("KAFKA_").any(|(name, _, value)| speaks(name) || speaks(value))
