@@ -1,5 +1,7 @@
-//! What the core asks of the shell. Invariant: the actions of a step are carried out in their order, each finished as
-//! its documentation says before the next one starts, and all of them before the next step.
+//! The actions that the core returns to the shell.
+//!
+//! Invariant: the actions of a step are executed in order. Each is completed as documented before the next one starts, and all of
+//! them before the next step.
 
 use uuid::Uuid;
 
@@ -7,7 +9,7 @@ use crate::event::{ControlRecord, SnapshotPiece};
 use crate::message::{Peer, RecordRange, Request, Response};
 use crate::{LogOffset, Millis, VoteState};
 
-/// Something to do.
+/// An action for the shell to execute.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
     /// Make the vote durable (write, fsync, rename, fsync of the directory) *before the next action*. If that fails:
@@ -28,108 +30,108 @@ pub enum Action {
         /// Which of the log's offsets they take; `base_offset` is the log's end.
         range: RecordRange,
     },
-    /// Cut the log so that it ends here, durably, then report `Event::Truncated`.
+    /// Durably truncate the log to this offset, then report `Event::Truncated`.
     TruncateTo {
-        /// The new end.
+        /// The new log end offset.
         offset: i64,
     },
-    /// Write a piece of the fetch-snapshot response that is being handled. A piece at position 0 starts the snapshot
-    /// over, also when another one was begun.
+    /// Write a chunk of the FetchSnapshot response that is being handled. A chunk at position 0 starts a new snapshot, even if
+    /// another is in progress.
     AppendSnapshot(SnapshotPiece),
-    /// The snapshot is complete: check it, make it durable, let the log start and end where it ends, and report
-    /// `Event::SnapshotInstalled` or `Event::SnapshotRejected`. May take long; other events may come in between.
+    /// The snapshot is complete: verify it, make it durable, reset the log to its end offset, and report
+    /// `Event::SnapshotInstalled` or `Event::SnapshotRejected`. This may take long, and other events may arrive meanwhile.
     InstallSnapshot(LogOffset),
-    /// Everything below this offset is committed, for ever. Rises only.
+    /// Everything below this offset is permanently committed. The offset only increases.
     HighWatermark(i64),
     /// Send a request.
     Send {
-        /// To whom.
+        /// The recipient.
         to: Peer,
-        /// The core's number for it; comes back in `Event::Response` or `Event::RequestFailed`.
+        /// The core's correlation ID, which is returned in `Event::Response` or `Event::RequestFailed`.
         correlation: u64,
         /// The request.
         request: Request,
     },
-    /// Answer a request.
+    /// Respond to a request.
     Reply {
-        /// The number of `Event::Request`.
+        /// The correlation ID of the `Event::Request`.
         correlation: u64,
-        /// The answer.
+        /// The response.
         response: Response,
     },
-    /// This replica leads from now on. Clients' entries may be appended at this epoch, behind the control batch that
-    /// was just appended. State read from the log is complete once the high watermark is above `start_offset`.
+    /// This replica is now the leader. Client entries may be appended in this epoch, after the control batch that was just
+    /// appended. State read from the log is complete once the high watermark is above `start_offset`.
     BecameLeader {
         /// The epoch to append with.
         epoch: i32,
         /// The offset of the epoch's first entry.
         start_offset: i64,
     },
-    /// This replica was elected by everybody, among them these voters, which came with other disks than the log knows. Whatever only their
-    /// former disks held is lost.
+    /// This replica was elected unanimously, including by these voters, whose directory IDs differ from those in the log.
+    /// Anything that only their former disks held is lost.
     Renewed {
-        /// Their ids.
+        /// Their IDs.
         voters: Vec<i32>,
     },
-    /// This replica leads no more: nothing may be appended with this epoch from now on.
+    /// This replica lost its leadership. Nothing more may be appended in this epoch.
     LostLeadership {
         /// The epoch that it led.
         epoch: i32,
     },
-    /// The leader or the epoch is another one than before.
+    /// The leader or the epoch changed.
     LeaderChanged {
         /// The leader, when known.
         leader: Option<i32>,
         /// The current epoch.
         epoch: i32,
     },
-    /// A replica that started with `damaged` has everything committed again; the mark on the disk may go.
+    /// A replica that started with `damaged` has all committed entries again. The marker on disk may be removed.
     Repaired,
-    /// After `Event::Shutdown`: nobody waits for this replica any more, or the others have been told.
+    /// After `Event::Shutdown`: no replica depends on this one, or the others have been notified.
     ShutdownComplete,
-    /// Call `step` with `Event::Tick` at this moment. Replaces the timer that was set before.
+    /// Call `step` with `Event::Tick` at this time. Replaces the previous timer.
     SetTimer(Millis),
-    /// Consensus can't go on without breaking a promise. Stop the node; the core does nothing any more.
+    /// Consensus cannot continue without violating an invariant. Stop the node; the core does nothing more.
     Fatal(Fatal),
 }
 
 /// Why a replica must stop.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 pub enum Fatal {
-    /// The leader asked to drop entries that are committed. The shell must start again without them.
+    /// The leader requested the truncation of committed entries. The shell must restart without them.
     #[error(
         "leader {leader} of epoch {epoch} requested truncation to offset {offset}, below the high \
          watermark {high_watermark}"
     )]
     TruncationBelowHighWatermark {
-        /// Who asked.
+        /// The leader.
         leader: i32,
         /// Its epoch.
         epoch: i32,
         /// Where to truncate to.
         offset: i64,
-        /// What is committed here.
+        /// The local high watermark.
         high_watermark: i64,
     },
-    /// The only voter lost flushed entries; nobody has a copy.
+    /// The only voter lost flushed entries, and there is no other replica.
     #[error(
         "the log lost flushed entries and this node is the only voter, so there is no replica to \
          recover from: restore the log directory from a backup, or, if other voters exist, empty it and \
          let the node rejoin"
     )]
     OnlyCopyDamaged,
-    /// Another process runs under this node's id: the leader hears it, and refuses this one.
+    /// Another process is running with this node's ID. The leader accepts that one and rejects this one.
     #[error(
         "node id {id} is taken by a live replica with another log directory (this one has directory id \
          {directory}); set a unique node.id (myid), or stop the other process to replace it"
     )]
     NodeIdTaken {
-        /// The id.
+        /// The node ID.
         id: i32,
-        /// The directory id of this replica.
+        /// This replica's directory ID.
         directory: Uuid,
     },
-    /// Epochs ran out.
+    /// The epoch has reached its maximum.
     #[error("epoch {0} is the protocol's maximum; no further election is possible")]
     EpochsExhausted(i32),
 }

@@ -1,5 +1,6 @@
-//! For model checkers (feature `model`): makes replicas that will act alike equal, so that an exhaustive search ends.
-//! Invariant: what is forgotten here can change a replica's future only in *when* it acts by itself.
+//! For model checkers (feature `model`): makes replicas with the same behaviour equal, so that an exhaustive search terminates.
+//!
+//! Invariant: the state that is discarded here can affect only *when* a replica's timers fire.
 
 use crate::Millis;
 use crate::message::Peer;
@@ -7,25 +8,25 @@ use crate::quorum::Quorum;
 use crate::requests::{Kind, Slot};
 use crate::role::Role;
 
-/// New requests get numbers above this one, so that they can't be taken for renamed ones.
+/// New requests get correlation IDs above this one, so that they cannot collide with renamed ones.
 const FIRST_NEW_REQUEST: u64 = 1 << 40;
 
-/// The new numbers of what [`Quorum::canonicalize`] renamed, as (old, new).
+/// The correlation IDs that [`Quorum::canonicalize`] renamed, as (old, new).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Renamed {
-    /// This replica's own requests that are still out. An answer to any other number would be ignored.
+    /// This replica's in-flight requests. A response with any other ID would be ignored.
     pub requests: Vec<(u64, u64)>,
-    /// Requests to this replica that it has not answered yet.
+    /// The requests to this replica that it has not responded to yet.
     pub unanswered: Vec<(u64, u64)>,
 }
 
 impl Quorum {
-    /// Forgets history: how many requests were sent, how many elections were tried, when a replica was last caught up,
-    /// since when its id is said to be taken (so that nobody ever stops for that where no time passes).
-    /// Requests get a number that depends only on whom and what they ask. Every moment goes through `time`, which must
-    /// keep the order, and keep what is at or before `now` so; pauses that are over are dropped.
+    /// Discards history: the numbers of requests and elections, when a replica was last caught up, and since when its ID has been
+    /// reported as taken. No replica therefore stops for a taken ID in a model without time. Each request gets an ID that depends
+    /// only on its peer and kind. Every timestamp is mapped by `time`, which must preserve order and must keep times at or before
+    /// `now` there. Elapsed backoffs are dropped.
     ///
-    /// The shell has to use the new numbers from now on, and to call `step` with a clock that fits `time`.
+    /// Afterwards the shell must use the new IDs, and call `step` with a clock that is consistent with `time`.
     pub fn canonicalize(&mut self, now: Millis, time: impl Fn(Millis) -> Millis) -> Renamed {
         let mut renamed = Renamed::default();
         self.role_changes = 0;
@@ -84,7 +85,7 @@ impl Quorum {
     }
 }
 
-/// A number that no other request which is out at the same time has.
+/// A correlation ID that is unique among concurrent requests.
 fn number_of_request(peer: Peer, kind: Kind) -> u64 {
     let peer = match peer {
         Peer::Node(id) => u64::from(id.unsigned_abs()) << 1,

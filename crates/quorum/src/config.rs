@@ -1,45 +1,48 @@
-//! The core's configuration. Invariant: a [`Config`] that passed `validate` has timeouts that can't starve each other.
+//! The core's configuration. Invariant: the timeouts of a [`Config`] that passed `validate` cannot starve each other.
 
 use crate::voters::{Endpoint, ReplicaId, VoterSet};
 
-/// What a replica is told at start. Durations are milliseconds; the names are those of `controller.quorum.*`.
+/// A replica's startup configuration. Durations are in milliseconds, and the names follow `controller.quorum.*`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
     /// This replica.
     pub local: ReplicaId,
-    /// Where this replica listens; written into the voter set when it differs there. Empty: leave it alone.
+    /// This replica's endpoints, which are written to the voter set if they differ from it. If empty, the voter set is left
+    /// unchanged.
     pub local_endpoints: Vec<Endpoint>,
-    /// `controller.quorum.voters` or the `server.N` lines: in effect until the log holds a voter set of its own.
+    /// `controller.quorum.voters` or the `server.N` entries. In effect until the log contains a voter set.
     pub voters: VoterSet,
     /// How many `controller.quorum.bootstrap.servers` the shell can reach as [`crate::Peer::Bootstrap`].
     pub bootstrap_servers: u32,
     /// `controller.quorum.election.timeout.ms`: how long an election may take before another one is tried.
     pub election_timeout_ms: u64,
-    /// `controller.quorum.election.backoff.max.ms`: the longest pause between two elections.
+    /// `controller.quorum.election.backoff.max.ms`: the maximum backoff between two elections.
     pub election_backoff_max_ms: u64,
-    /// `controller.quorum.fetch.timeout.ms`: a follower that can't fetch for so long calls an election; a leader that
-    /// a majority stops fetching from for one and a half of it steps down.
+    /// `controller.quorum.fetch.timeout.ms`: a follower that cannot fetch for this long starts an election. A leader steps down
+    /// after 1.5 times this long without fetches from a majority.
     pub fetch_timeout_ms: u64,
-    /// `controller.quorum.request.timeout.ms`: how long an answer may take.
+    /// `controller.quorum.request.timeout.ms`: how long to wait for a response.
     pub request_timeout_ms: u64,
-    /// `controller.quorum.retry.backoff.ms`: the pause before a failed request is sent again.
+    /// `controller.quorum.retry.backoff.ms`: the backoff before a failed request is resent.
     pub retry_backoff_ms: u64,
-    /// How long a leader may keep a follower's fetch waiting for news. Below `fetch_timeout_ms`.
+    /// How long a leader may park a follower's fetch. Must be less than `fetch_timeout_ms`.
     pub fetch_max_wait_ms: u64,
-    /// `controller.quorum.fetch.max.bytes`: the most bytes that a fetch asks for.
+    /// `controller.quorum.fetch.max.bytes`: the maximum size of a fetch response.
     pub fetch_max_bytes: u32,
-    /// `controller.quorum.fetch.snapshot.max.bytes`: the most bytes of a snapshot that are asked for at once.
+    /// `controller.quorum.fetch.snapshot.max.bytes`: the maximum size of a snapshot chunk.
     pub fetch_snapshot_max_bytes: u32,
-    /// `controller.quorum.auto.join.enable`: an observer that has caught up asks to become a voter. Not where files decide.
+    /// `controller.quorum.auto.join.enable`: an observer that has caught up requests to become a voter. Does not apply if
+    /// configuration files define the voters.
     pub auto_join: bool,
-    /// `voters` are what this replica's files say, and whoever they name votes, also later. Without it only requests change the voters.
+    /// Whether `voters` comes from this replica's configuration files, and the files keep defining the voters. Otherwise only
+    /// requests change the voters.
     pub follows_files: bool,
-    /// Only requests change the voters, whatever anybody's files say. This replica takes the place that its number has with a disk that is lost, and no
-    /// other one.
+    /// Whether only requests change the voters, regardless of any replica's files. This replica then joins only to replace the
+    /// voter that has its ID and a lost disk.
     pub by_request: bool,
     /// A majority of `voters` may bootstrap the cluster, if every voter that responds allows this and has an empty log.
     pub allows_majority_bootstrap: bool,
-    /// Spreads the timeouts of replicas that start together; anything that differs between them.
+    /// A seed that spreads the timeouts of replicas that start together. Any value that differs between them works.
     pub jitter: u64,
 }
 
@@ -67,7 +70,7 @@ impl Config {
         }
     }
 
-    /// Refuses a configuration that can't work.
+    /// Rejects an invalid configuration.
     pub fn validate(&self) -> Result<(), ConfigError> {
         if self.local.id < 0 {
             return Err(ConfigError::NegativeId(self.local.id));
@@ -98,19 +101,19 @@ impl Config {
     }
 }
 
-/// Why a configuration is refused.
+/// Why a configuration is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    /// A node id below zero.
+    /// A negative node ID.
     #[error("node id {0} is negative; set node.id (or myid) to 0 or above")]
     NegativeId(i32),
-    /// The local directory id is nil.
+    /// The local directory ID is nil.
     #[error("the log directory has no id; the directory id must be generated before the quorum starts")]
     NoDirectory,
     /// A timeout of zero.
     #[error("{0} is 0; it must be at least 1 ms")]
     Zero(&'static str),
-    /// A fetch may wait longer than the follower would believe the leader alive.
+    /// A fetch could be parked for longer than the follower considers the leader alive.
     #[error(
         "the maximum fetch wait ({wait} ms) must be less than controller.quorum.fetch.timeout.ms ({timeout} ms)"
     )]
@@ -120,7 +123,7 @@ pub enum ConfigError {
         /// The configured timeout.
         timeout: u64,
     },
-    /// Nobody to vote and nobody to ask.
+    /// There are neither voters nor bootstrap servers.
     #[error("no voter is known; set controller.quorum.voters or controller.quorum.bootstrap.servers")]
     NoPeers,
 }

@@ -21,25 +21,25 @@ use crate::role::Role;
 use crate::voters::{Endpoint, ReplicaId, Voter, VoterSet};
 use crate::{Config, Millis};
 
-/// The most voters that a file may name.
+/// The maximum number of voters in a configuration file.
 pub const MAX_NAMED: usize = 1000;
-/// For how many fetch timeouts a voter must have been silent to be taken for gone.
+/// The number of fetch timeouts after which an unresponsive voter is presumed dead.
 const GONE_TIMEOUTS: u64 = 5;
-/// How often in a fetch timeout a leader compares the voters with the files.
+/// How many times per fetch timeout a leader compares the voters with the files.
 const REVIEWS: u64 = 8;
 
-/// What a replica's files say.
+/// The voters in a replica's configuration files.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct ConfiguredVoters {
-    /// The voters that they name.
+    /// Their IDs.
     voters: BTreeSet<i32>,
-    /// When the replica read them, by the leader's clock; negative before that began.
+    /// When the replica read the files, on the leader's clock. Negative if that was before the clock started.
     since_ms: i64,
     endpoints: Vec<Endpoint>,
 }
 
 impl ConfiguredVoters {
-    /// What a replica says of itself at its start; nothing where files leave the voters to the quorum.
+    /// This replica's own configuration at startup; `None` if its files do not define the voters.
     pub(crate) fn at_start(config: &Config, now: Millis) -> Option<ConfiguredVoters> {
         config.follows_files.then(|| ConfiguredVoters {
             voters: config.voters.iter().map(|voter| voter.replica.id).collect(),
@@ -48,7 +48,7 @@ impl ConfiguredVoters {
         })
     }
 
-    /// What another one tells.
+    /// The configuration that another replica reports.
     fn told(request: &UpdateVoterRequest, now: Millis) -> Option<ConfiguredVoters> {
         (!request.named.is_empty()).then(|| ConfiguredVoters {
             voters: request.named.iter().copied().collect(),
@@ -57,12 +57,12 @@ impl ConfiguredVoters {
         })
     }
 
-    /// The voters' ids, to be told to a leader.
+    /// The voters' IDs, for reporting to a leader.
     pub(crate) fn named(&self) -> Vec<i32> {
         self.voters.iter().copied().collect()
     }
 
-    /// For how long the files have been read.
+    /// The time since the files were read.
     pub(crate) fn uptime_ms(&self, now: Millis) -> u64 {
         u64::try_from(signed(now.0).saturating_sub(self.since_ms)).unwrap_or(0)
     }
@@ -72,14 +72,14 @@ fn signed(ms: u64) -> i64 {
     i64::try_from(ms).unwrap_or(i64::MAX)
 }
 
-/// A change that the files ask for.
+/// A change that the files require.
 #[derive(Debug, PartialEq, Eq)]
 enum Wanted {
     Join(Voter),
     Leave(i32),
 }
 
-/// What a leader compares.
+/// The inputs of a leader's comparison.
 struct Review<'a> {
     local: ReplicaId,
     voters: &'a VoterSet,
@@ -90,7 +90,7 @@ struct Review<'a> {
 }
 
 impl Quorum {
-    /// Takes note of what a replica's files say. Only of one that has fetched, so that there are no more of them than replicas.
+    /// Records a replica's configured voters, but only if it has fetched, which bounds the number of entries.
     pub(crate) fn note_said(&mut self, request: &UpdateVoterRequest, now: Millis) {
         let Role::Leader(leader) = &mut self.role else { return };
         if let Some(said) = ConfiguredVoters::told(request, now)
@@ -101,13 +101,13 @@ impl Quorum {
         }
     }
 
-    /// Whether a replica's own files say that it doesn't vote.
+    /// Whether a replica's own files list it as a non-voter.
     pub(crate) fn is_left_out(&self, replica: ReplicaId) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         leader.said.get(&replica).is_some_and(|said| !said.voters.contains(&replica.id))
     }
 
-    /// Whether a majority of these voters is heard of, as the leader.
+    /// On the leader, whether a majority of these voters is alive.
     pub(crate) fn can_do_with(&self, voters: &VoterSet, now: Millis) -> bool {
         self.review(now).is_some_and(|review| review.can_do_with(voters))
     }
@@ -125,7 +125,7 @@ impl Quorum {
         })
     }
 
-    /// Begins the next change of the voters that the files ask for.
+    /// Starts the next voter change that the files require.
     pub(crate) fn follow_files(&mut self, step: &mut Step<'_>) {
         let pause = (self.config.fetch_timeout_ms / REVIEWS).max(1);
         let Role::Leader(leader) = &mut self.role else { return };
@@ -152,14 +152,14 @@ impl Review<'_> {
         let named = &newest.voters;
         let leaves = self.gone(named).or_else(|| self.leaving(named));
         let leaves = leaves.filter(|id| self.can_do_without(*id)).map(Wanted::Leave);
-        // A dead voter makes room first: with one more to count, the others might be too few.
+        // Remove a dead voter first, because with one more voter the live ones might not be a majority.
         match self.joining(named) {
             Some(voter) if self.gone(named).is_none() => Some(Wanted::Join(voter)),
             _ => leaves,
         }
     }
 
-    /// What those say that are heard of.
+    /// The configurations of the live replicas.
     fn present(&self) -> impl Iterator<Item = (&ReplicaId, &ConfiguredVoters)> {
         self.leader.said.iter().filter(|(replica, _)| self.is_heard(**replica))
     }
@@ -169,14 +169,14 @@ impl Review<'_> {
         replica.names(self.local) || last.is_some_and(|last| last.plus(self.fetch_timeout_ms) > self.now)
     }
 
-    /// Whether a majority of these voters is heard of.
+    /// Whether a majority of these voters is alive.
     fn can_do_with(&self, voters: &VoterSet) -> bool {
         let heard = voters.iter().filter(|voter| self.is_heard(voter.replica)).count();
         !voters.is_empty() && heard >= voters.majority()
     }
 
-    /// Whether a majority of the others is heard of and has all that is committed. One that lacks something may be damaged, and then gives no
-    /// vote: if the leader went now, nobody could be elected to repair it.
+    /// Whether a majority of the other voters is alive and has all committed entries. A voter that lacks some may be corrupt and
+    /// would not vote, so if the leader left now, no successor could be elected to repair it.
     fn can_do_without(&self, id: i32) -> bool {
         let is_fit = |replica: ReplicaId| {
             let end = self.leader.progress(replica).end_offset;
@@ -187,7 +187,7 @@ impl Review<'_> {
         !others.is_empty() && others.iter().filter(|voter| is_fit(voter.replica)).count() >= others.majority()
     }
 
-    /// A replica that is to become a voter.
+    /// A replica that should become a voter.
     fn joining(&self, named: &BTreeSet<i32>) -> Option<Voter> {
         let mut wanting = self.present().filter(|(replica, said)| {
             let is_new = self.voters.get(replica.id).is_none();
@@ -198,7 +198,7 @@ impl Review<'_> {
         self.can_do_with(&self.voters.with(voter.clone())).then_some(voter)
     }
 
-    /// A voter that is silent, and that isn't to come back: no file names it, or another disk has its place.
+    /// An unresponsive voter that will not return: no file lists it, or a replica with another directory has replaced it.
     fn gone(&self, named: &BTreeSet<i32>) -> Option<i32> {
         let time_limit = self.fetch_timeout_ms.saturating_mul(GONE_TIMEOUTS);
         let is_gone = |voter: &&Voter| {
@@ -212,7 +212,7 @@ impl Review<'_> {
         self.voters.iter().find(is_gone).map(|voter| voter.replica.id)
     }
 
-    /// A voter that is heard of and has no vote any more. The leader is the last to go.
+    /// A live voter that should lose its vote. The leader is removed last.
     fn leaving(&self, named: &BTreeSet<i32>) -> Option<i32> {
         let agreeing =
             self.present().filter(|(replica, said)| named.contains(&replica.id) && said.voters == *named);

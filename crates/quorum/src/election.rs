@@ -1,5 +1,7 @@
-//! Elections: pre-vote, vote, and the answers to both. Invariants: a vote is durable before its answer or the requests
-//! that rest on it leave; a vote goes only to a log that covers ours; a damaged or stopping replica asks for none.
+//! Elections: pre-votes, votes, and their responses.
+//!
+//! Invariants: a vote is durable before its response or any request that depends on it is sent. A vote goes only to a candidate
+//! whose log is at least as up to date. A corrupt or stopping replica requests no votes.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +12,7 @@ use crate::requests::Kind;
 use crate::role::{Election, Role};
 use crate::{Millis, VoteState};
 
-/// The first pause after a lost election; doubles with each one.
+/// The initial backoff after a lost election, which doubles with each further one.
 const BACKOFF_BASE_MS: u64 = 50;
 
 impl Quorum {
@@ -68,8 +70,8 @@ impl Quorum {
         Ok(if request.pre_vote { self.would_vote(step) } else { self.give_vote(request, step) })
     }
 
-    /// A candidate whose log is behind this one has raised the epoch, so nobody leads any more, and it may be that nobody else can: this
-    /// replica stands as soon as the candidate has had the time to win with the votes of others.
+    /// Schedules an election after a candidate with a shorter log has raised the epoch. There is no leader, and this replica may
+    /// be the only eligible one, so it runs as soon as the candidate has had time to win with other votes.
     fn stand_soon(&mut self, now: Millis) {
         let pause = self.pause_before_turn();
         if let Role::Unattached(unattached) = &mut self.role {
@@ -77,7 +79,7 @@ impl Quorum {
         }
     }
 
-    /// Whether this replica has no leader worth keeping.
+    /// Whether this replica has no live leader to keep.
     fn would_vote(&self, step: &Step<'_>) -> bool {
         match &self.role {
             Role::Leader(_) => false,
@@ -122,8 +124,8 @@ impl Quorum {
         }
     }
 
-    /// A voter whose process is gone gives no vote: without it the others may be too few, and the next election comes
-    /// after a pause and not after a timeout.
+    /// Counts a dead voter as a rejection. If the remaining voters are too few, the next election follows after a backoff instead
+    /// of a timeout.
     pub(crate) fn on_voter_refused(&mut self, to: Peer) {
         if let (Role::Prospective(election) | Role::Candidate(election), Peer::Node(id)) =
             (&mut self.role, to)
@@ -194,7 +196,7 @@ impl Quorum {
             let (granting, newcomers) = (election.granted.clone(), election.newcomers.clone());
             return self.become_leader(&granting, &newcomers, step);
         }
-        // In a pre-vote the leader may still speak for itself.
+        // In a pre-vote, the old leader may still respond.
         let silent = self.silent.filter(|_| !pre_vote);
         if election.lost(self.voters(), silent) || election.deadline <= step.now {
             return self.lose_election(pre_vote, step);
@@ -202,14 +204,14 @@ impl Quorum {
         self.ask_for_votes(pre_vote, step);
     }
 
-    /// Without a majority: back to the leader that was given up too early, or a pause before the next try.
+    /// Handles a lost election: returns to a leader that was abandoned too early, or backs off before the next attempt.
     fn lose_election(&mut self, pre_vote: bool, step: &mut Step<'_>) {
         match self.vote.leader {
             Some(leader) if pre_vote => {
                 let attempts = self.attempts;
                 self.become_follower(self.vote.epoch, leader, step);
                 self.attempts = attempts;
-                // One that lives answers a fetch within this time.
+                // A live leader responds to a fetch within this time.
                 let time_limit = self.config.fetch_max_wait_ms + self.pause_before_turn();
                 if let Role::Follower(follower) = &mut self.role {
                     follower.deadline = follower.deadline.min(step.now.plus(time_limit));
@@ -230,7 +232,8 @@ impl Quorum {
         let deadline = step.now.plus(self.config.request_timeout_ms);
         for voter in self.voters.last().iter().map(|voter| voter.replica) {
             let to = Peer::Node(voter.id);
-            // A vote is refused for good; but who wouldn't vote now, because it still believes in the leader, may do so in a moment.
+            // A rejected vote is final. But a voter that rejects a pre-vote because it still follows the leader may grant one
+            // shortly.
             let refused = !pre_vote && election.rejected.contains(&voter.id);
             if refused
                 || election.granted.contains(&voter.id)

@@ -1,6 +1,7 @@
-//! Following: fetching, truncating, starting over from a snapshot, and finding the leader. Invariants: a fetch is sent
-//! only when everything appended is flushed, because its offset is the acknowledgement; the log is never cut below the
-//! high watermark; no election is called while a snapshot replaces the log.
+//! The follower role: fetching, truncating, installing a snapshot, and finding the leader.
+//!
+//! Invariants: a fetch is sent only when everything appended is flushed, because its offset is the acknowledgement. The log is
+//! never truncated below the high watermark. No election starts while a snapshot replaces the log.
 
 use crate::action::{Action, Fatal};
 use crate::event::SnapshotPiece;
@@ -14,10 +15,10 @@ use crate::role::{Role, Unattached};
 use crate::voters::{ReplicaId, VoterSet};
 use crate::{LogOffset, Millis};
 
-/// How many voters can take their turns, one after the other, within an election timeout once the leader is gone.
+/// The number of slots per election timeout in which voters start staggered elections once the leader is gone.
 const ELECTION_SLOTS: u64 = 20;
 
-/// A snapshot on its way from the leader.
+/// A snapshot download in progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Download {
     pub(crate) snapshot_id: LogOffset,
@@ -26,16 +27,16 @@ pub(crate) struct Download {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Follower {
-    /// When the leader is taken for lost.
+    /// When the leader is presumed lost.
     pub(crate) deadline: Millis,
     /// The last fetch succeeded, and the leader's host hasn't refused a connection since.
     pub(crate) alive: bool,
-    /// A fetch was tried again at once after a connection broke.
+    /// Whether a fetch was retried immediately after a connection broke.
     pub(crate) retried: bool,
-    /// The leader's high watermark, once it told one.
+    /// The leader's high watermark, once it has reported one.
     pub(crate) leader_high_watermark: Option<i64>,
     pub(crate) download: Option<Download>,
-    /// The leader knows what this replica's files say.
+    /// Whether the leader knows this replica's configured voters.
     pub(crate) has_told: bool,
 }
 
@@ -60,7 +61,7 @@ impl Quorum {
         step: &mut Step<'_>,
     ) {
         let error = self.judge_leader_claim(request.leader_id, request.leader_epoch, step);
-        // The leader is taken up in any case: a node that lost its disk learns here whom to fetch from.
+        // Follow the leader even on an error, because this is how a node that lost its disk learns where to fetch.
         let error = match error {
             ErrorCode::None if !request.voter.names(self.config.local) => ErrorCode::InvalidVoterKey,
             error => error,
@@ -83,7 +84,7 @@ impl Quorum {
         step.reply(correlation, Response::EndQuorumEpoch(QuorumEpochResponse { error, leader }));
     }
 
-    /// Checks the claim to be, or to have been, the leader of an epoch, and follows who makes it rightly.
+    /// Validates a claim to be, or to have been, the leader of an epoch, and follows the claimant if it is valid.
     fn judge_leader_claim(&mut self, leader_id: i32, epoch: i32, step: &mut Step<'_>) -> ErrorCode {
         if leader_id < 0 || leader_id == self.config.local.id || epoch < 0 {
             return ErrorCode::InvalidRequest;
@@ -101,8 +102,8 @@ impl Quorum {
         ErrorCode::None
     }
 
-    /// The leader ended its epoch: the first of its preferred successors asks for votes at once, and needs no pre-vote,
-    /// for nobody has a leader to keep; the others give way, each twice as long as the one before.
+    /// Handles the end of the leader's epoch. The first preferred successor requests votes immediately, without a pre-vote,
+    /// because there is no leader to keep. The others back off, each twice as long as the previous one.
     fn leave_leader(&mut self, successors: &[ReplicaId], step: &mut Step<'_>) {
         if !matches!(self.role, Role::Follower(_) | Role::Prospective(_)) {
             return;
@@ -144,7 +145,7 @@ impl Quorum {
         self.ask_for_membership(to, step);
     }
 
-    /// A replica that calls no election asks every peer in turn who leads.
+    /// Queries each peer in turn for the leader. Used by a replica that does not start elections.
     pub(crate) fn probe_for_leader(&mut self, step: &mut Step<'_>) {
         let local = self.config.local.id;
         let voters = self.voters().iter().map(|voter| voter.replica.id).filter(|id| *id != local);
@@ -210,7 +211,7 @@ impl Quorum {
         }
     }
 
-    /// Whether an answer comes from the leader that is followed and tells no error; if so, the leader is alive.
+    /// Whether a response is from the current leader and has no error, which shows that the leader is alive.
     fn accept_from_leader(
         &mut self,
         from: Peer,
@@ -239,7 +240,7 @@ impl Quorum {
                 if error == ErrorCode::NotLeaderOrFollower
                     && leader == (CurrentLeader { id: None, epoch: self.vote.epoch })
                 {
-                    // Its process has started again, and leads no more.
+                    // Its process has restarted and is not the leader.
                     self.on_leader_refused(from, step);
                 }
                 false
@@ -271,7 +272,7 @@ impl Quorum {
         }
     }
 
-    /// The leader's high watermark holds here as far as the log reaches, for the log is a prefix of the leader's.
+    /// Adopts the leader's high watermark up to the local log end, which is safe because the log is a prefix of the leader's.
     pub(crate) fn follow_high_watermark(&mut self, step: &mut Step<'_>) {
         let Role::Follower(follower) = &self.role else { return };
         let Some(leader_high_watermark) = follower.leader_high_watermark else { return };
@@ -285,8 +286,7 @@ impl Quorum {
         }
     }
 
-    /// The log and the leader's part ways: cut back to where the leader's `diverging` epoch, or the newest of ours
-    /// before it, ends on both sides.
+    /// Truncates a diverged log to where the leader's `diverging` epoch, or the latest local epoch before it, ends in both logs.
     pub(crate) fn truncate(&mut self, diverging: LogOffset, step: &mut Step<'_>) {
         let end = step.log.end().offset;
         let offset = step.log.end_offset_for_epoch(diverging.epoch).offset.min(diverging.offset);
@@ -327,7 +327,7 @@ impl Quorum {
         if matches!(response.error, ErrorCode::SnapshotNotFound | ErrorCode::PositionOutOfRange)
             && let Role::Follower(follower) = &mut self.role
         {
-            // The leader replaced the snapshot meanwhile; the next fetch tells which one to take.
+            // The leader has replaced the snapshot. The next fetch returns the new one.
             follower.download = None;
         }
         if !self.accept_from_leader(from, response.leader, response.error, step) {
@@ -368,19 +368,19 @@ impl Quorum {
         self.allow_time_to_fetch(step.now);
     }
 
-    /// The leader couldn't be heard while the log was being replaced, so its time starts again.
+    /// Restarts the fetch timeout, because no fetch was possible while the log was being replaced.
     pub(crate) fn allow_time_to_fetch(&mut self, now: Millis) {
         if let Role::Follower(follower) = &mut self.role {
             follower.deadline = now.plus(self.config.fetch_timeout_ms);
         }
     }
 
-    /// Whether this replica fetches from a leader that answers.
+    /// Whether this replica follows a responsive leader.
     pub(crate) fn has_live_leader(&self, now: Millis) -> bool {
         matches!(&self.role, Role::Follower(follower) if follower.alive && follower.deadline > now)
     }
 
-    /// The connection to the leader broke: the next one, made at once, tells whether its process is gone.
+    /// Handles a broken connection to the leader. An immediate reconnect shows whether its process is gone.
     pub(crate) fn on_fetch_lost(&mut self, to: Peer) {
         let of_leader = self.vote.leader.map(Peer::Node) == Some(to);
         if let Role::Follower(follower) = &mut self.role
@@ -393,9 +393,9 @@ impl Quorum {
         }
     }
 
-    /// The leader's host refused the connection, so its process is gone: call an election soon instead of waiting for
-    /// the fetch timeout. The voters that notice at the same moment go one after the other, each in its turn; the order
-    /// changes with the epoch. Pre-vote keeps a leader that others still hear.
+    /// Handles a refused connection, which means that the leader's process is gone: starts an election soon instead of waiting
+    /// for the fetch timeout. Voters that notice simultaneously use staggered slots, whose order changes with the epoch. Pre-vote
+    /// protects a leader that others can still reach.
     pub(crate) fn on_leader_refused(&mut self, to: Peer, step: &Step<'_>) {
         if self.vote.leader.map(Peer::Node) != Some(to) {
             return;
@@ -407,18 +407,18 @@ impl Quorum {
         }
     }
 
-    /// How long a turn takes.
+    /// The length of an election slot.
     pub(crate) fn turn_ms(&self) -> u64 {
         (self.config.election_timeout_ms / ELECTION_SLOTS).max(1)
     }
 
-    /// How long this replica waits until it is its turn to call an election.
+    /// How long this replica waits for its election slot.
     pub(crate) fn pause_before_turn(&self) -> u64 {
         let turn = self.turn_ms();
         self.config.retry_backoff_ms + self.turn() * turn + self.jitter(turn / 4)
     }
 
-    /// This replica's place among the voters that are left when the leader is gone.
+    /// This replica's slot among the voters that remain without the leader.
     fn turn(&self) -> u64 {
         let left = self.voters().iter().map(|voter| voter.replica.id);
         let left: Vec<i32> = left.filter(|id| Some(*id) != self.vote.leader).collect();

@@ -1,6 +1,7 @@
-//! Leading: acknowledgements, the high watermark, serving and parking fetches, check-quorum, resigning. Invariants: an
-//! acknowledgement is a flushed offset, our own included; the high watermark moves only over an entry of this epoch;
-//! a leader without a majority that fetches steps down; at most one fetch per replica is parked.
+//! The leader role: acknowledgements, the high watermark, serving and parking fetches, check-quorum, and resigning.
+//!
+//! Invariants: an acknowledgement is a flushed offset, including the leader's own. The high watermark advances only past an entry
+//! of this epoch. A leader steps down if no majority fetches. At most one fetch per replica is parked.
 
 use std::collections::BTreeMap;
 
@@ -22,23 +23,23 @@ use crate::role::{Resigned, Role};
 use crate::voters::{ReplicaId, Voter, VoterSet};
 use crate::{LogOffset, Millis};
 
-/// The most replicas whose progress a leader keeps; a fetch of one more is turned away.
+/// The maximum number of replicas that a leader tracks. Fetches from further ones are rejected.
 pub const MAX_REPLICAS: usize = 4096;
-/// A replica that isn't a voter is forgotten when it hasn't fetched for this long.
+/// An observer is forgotten when it has not fetched for this long.
 const OBSERVER_SESSION_MS: u64 = 300_000;
 
-/// How far another replica is.
+/// Another replica's progress.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Progress {
     /// Its flushed log end; `None` until a fetch of this epoch matched the log.
     pub(crate) end_offset: Option<i64>,
     pub(crate) last_fetch: Option<Millis>,
     pub(crate) last_caught_up: Option<Millis>,
-    /// Where the leader's log ended at its last fetch.
+    /// The leader's log end offset at the replica's last fetch.
     pub(crate) leader_end: i64,
 }
 
-/// A fetch that waits for news.
+/// A fetch that waits for new entries or a new high watermark.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Parked {
     pub(crate) correlation: u64,
@@ -55,16 +56,16 @@ pub(crate) struct Leader {
     pub(crate) since: Millis,
     pub(crate) replicas: BTreeMap<ReplicaId, Progress>,
     pub(crate) parked: BTreeMap<ReplicaId, Parked>,
-    /// When each voter was last told about this epoch.
+    /// When this epoch was last announced to each voter.
     pub(crate) told: BTreeMap<i32, Millis>,
     pub(crate) change: Option<Change>,
-    /// What the replicas' files say about the voters, this one's among them.
+    /// The configured voters of each replica, including this one.
     pub(crate) said: BTreeMap<ReplicaId, ConfiguredVoters>,
-    /// When that was last compared with the voters.
+    /// When they were last compared with the voter set.
     pub(crate) reviewed: Millis,
 }
 
-/// What a fetch position is to the leader's log.
+/// How a fetch position relates to the leader's log.
 enum Position {
     Valid,
     Diverging(LogOffset),
@@ -91,7 +92,7 @@ impl Leader {
         }
     }
 
-    /// The progress of a voter; of several incarnations that a voter of unknown directory names, the latest.
+    /// A voter's progress. If its directory is unknown and several incarnations match, that of the latest.
     pub(crate) fn progress(&self, voter: ReplicaId) -> Progress {
         if !voter.directory.is_nil() {
             return self.replicas.get(&voter).copied().unwrap_or_default();
@@ -100,7 +101,7 @@ impl Leader {
         named.map(|(_, progress)| *progress).max_by_key(|progress| progress.last_fetch).unwrap_or_default()
     }
 
-    /// Every replica with this node id that has fetched.
+    /// Every replica with this node ID that has fetched.
     pub(crate) fn incarnations(&self, id: i32) -> impl Iterator<Item = (&ReplicaId, &Progress)> {
         self.replicas.range(ReplicaId::of_unknown_directory(id)..=ReplicaId::new(id, Uuid::max()))
     }
@@ -111,8 +112,8 @@ impl Leader {
 }
 
 impl Quorum {
-    /// The records that open an epoch: who leads, and the voters when the log doesn't hold them as they are.
-    /// Voters that came with other disks are `renewed`: whoever has their ids now.
+    /// The records that open an epoch: the leader change, and the voter set if the log's differs. Voters with new disks are
+    /// `renewed`: their entries match any replica with their ID.
     pub(crate) fn start_of_epoch(&self, granting_voters: Vec<i32>, renewed: &[i32]) -> Vec<ControlRecord> {
         let voters = VoterSet::new(self.voters().iter().cloned().map(|voter| {
             let is_renewed = renewed.contains(&voter.replica.id);
@@ -133,7 +134,7 @@ impl Quorum {
         records
     }
 
-    /// This replica as it wants to stand in the voter set.
+    /// This replica's desired entry in the voter set.
     pub(crate) fn own_voter(&self) -> Voter {
         let known = self.voters().get(self.config.local.id).map(|voter| voter.endpoints.clone());
         let endpoints = match self.config.local_endpoints.as_slice() {
@@ -164,13 +165,13 @@ impl Quorum {
         all.min().unwrap_or(Millis::NEVER)
     }
 
-    /// When a majority will have been silent for too long, should nobody fetch any more.
+    /// When the leader loses its quorum, unless more fetches arrive.
     fn quorum_deadline(&self, leader: &Leader) -> Millis {
         let limit = self.config.fetch_timeout_ms + self.config.fetch_timeout_ms / 2;
         self.majority_heard(leader).plus(limit)
     }
 
-    /// Since when the fetches of a majority are all newer; never, for a single voter.
+    /// The latest time since which a majority has fetched; `Millis::NEVER` for a single voter.
     pub(crate) fn majority_heard(&self, leader: &Leader) -> Millis {
         let voters = self.voters();
         let mut heard: Vec<Millis> = voters
@@ -184,7 +185,8 @@ impl Quorum {
         heard.get(voters.majority() - 1).copied().unwrap_or(Millis::NEVER)
     }
 
-    /// When a voter is to be told (again) who leads: at once, and when it has been silent for a while.
+    /// When the leadership should next be announced to a voter: immediately, and again after it has been unresponsive for a
+    /// while.
     fn next_announcement(&self, leader: &Leader, voter: ReplicaId) -> Millis {
         let pause = (self.config.fetch_timeout_ms / 2).max(1);
         let told = leader.told.get(&voter.id).copied();
@@ -219,14 +221,14 @@ impl Quorum {
         }
     }
 
-    /// The announcement may not have arrived, so it isn't held back until the voter has been silent for a while.
+    /// Schedules a prompt resend of an announcement that may not have arrived.
     pub(crate) fn on_begin_epoch_lost(&mut self, to: Peer) {
         if let (Role::Leader(leader), Peer::Node(id)) = (&mut self.role, to) {
             leader.told.remove(&id);
         }
     }
 
-    /// The refusal of a request that only the leader of `epoch` can serve.
+    /// Rejects a request that only the leader of `epoch` can serve.
     pub(crate) fn refuse_unless_leader_of(&self, epoch: i32) -> Result<(), ErrorCode> {
         if epoch < self.vote.epoch {
             return Err(ErrorCode::FencedLeaderEpoch);
@@ -276,14 +278,14 @@ impl Quorum {
         self.hear(request.replica, now)
     }
 
-    /// A follower that refuses a replica tells it, too, when the leader has its id and lives.
+    /// Makes a follower report a duplicate ID too, if its live leader has the requester's ID.
     fn or_namesake(&self, error: ErrorCode, replica: i32, now: Millis) -> ErrorCode {
         let of_leader = self.vote.leader == Some(replica) && self.has_live_leader(now);
         if of_leader && error == ErrorCode::NotLeaderOrFollower { ErrorCode::DuplicateVoter } else { error }
     }
 
-    /// Whether a replica with the id of `replica` and another directory is alive, or may be. A voter in the incarnation
-    /// that the others know is never turned away.
+    /// Whether a replica with the ID of `replica` and another directory is or may be alive. The incarnation of a voter that is in
+    /// the voter set is never rejected.
     fn has_namesake(&self, replica: ReplicaId, now: Millis) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         if replica.id == self.config.local.id {
@@ -304,7 +306,7 @@ impl Quorum {
         incarnations.any(|(other, progress)| *other != replica && progress.last_fetch.is_some_and(lives))
     }
 
-    /// Notes that a replica is alive. Fails when another one has its id, or when too many are known already.
+    /// Records that a replica is alive. Fails if another one has its ID, or if too many are tracked.
     fn hear(&mut self, replica: ReplicaId, now: Millis) -> Result<(), ErrorCode> {
         if self.has_namesake(replica, now) {
             return Err(ErrorCode::DuplicateVoter);
@@ -325,7 +327,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// Takes a fetch that matched the log for what it is: the acknowledgement of everything below its offset.
+    /// Treats a fetch that matches the log as the acknowledgement of everything below its offset.
     fn acknowledge(&mut self, request: &FetchRequest, step: &mut Step<'_>) {
         let end = step.log.end().offset;
         let high_watermark = self.high_watermark;
@@ -384,7 +386,7 @@ impl Quorum {
         FetchResponse { records, ..self.empty_fetch(log) }
     }
 
-    /// The high watermark that others may rely on: complete only once an entry of this epoch is below it.
+    /// The high watermark to report, which is valid only once an entry of this epoch is below it.
     pub(crate) fn told_high_watermark(&self) -> i64 {
         match &self.role {
             Role::Leader(leader) if self.high_watermark > leader.epoch_start => self.high_watermark,
@@ -392,7 +394,7 @@ impl Quorum {
         }
     }
 
-    /// Answers the parked fetches that there are news for: entries, or a higher high watermark (KIP-1166).
+    /// Completes the parked fetches for which there are new entries or a higher high watermark (KIP-1166).
     pub(crate) fn complete_parked(&mut self, step: &mut Step<'_>) {
         let end = step.log.end().offset;
         let told = self.told_high_watermark();
@@ -476,13 +478,13 @@ impl Quorum {
         }
     }
 
-    /// Whether a fetch waits here for new entries.
+    /// Whether a fetch is parked here.
     pub fn has_parked_fetch(&self) -> bool {
         matches!(&self.role, Role::Leader(leader) if !leader.parked.is_empty())
     }
 
-    /// Whether a flush can help to commit anything now. It can't while a leader has flushed more than the others that a majority needs:
-    /// their next acknowledgements come first, and a flush that begins then is done before those after them.
+    /// Whether a flush can advance the commit now. It cannot while the leader has flushed more than the followers that a majority
+    /// needs. Their next acknowledgements come first, and a flush that starts then finishes before the following ones.
     pub fn awaits_flush(&self, log: &dyn LogView) -> bool {
         let Role::Leader(leader) = &self.role else { return true };
         let flushed = Some(log.flushed());
@@ -496,8 +498,8 @@ impl Quorum {
         step.reply(correlation, Response::DescribeQuorum(response));
     }
 
-    /// How far every replica is, as a leader sees it; any other replica names the leader that knows. Complete as
-    /// [`Request::DescribeQuorum`] is, which it answers.
+    /// The response to [`Request::DescribeQuorum`]. A leader reports every replica's progress, and any other replica reports only
+    /// the leader.
     pub fn describe(&self, log: &dyn LogView, now: Millis) -> DescribeQuorumResponse {
         let leader = self.current_leader();
         match &self.role {
@@ -545,7 +547,7 @@ impl Quorum {
         (voters.collect(), observers.map(|(replica, progress)| state(*replica, *progress)).collect())
     }
 
-    /// Gives up leadership of this epoch; does nothing on a replica that doesn't lead.
+    /// Gives up leadership of this epoch. Does nothing on a replica that is not the leader.
     pub(crate) fn resign(&mut self, step: &mut Step<'_>) {
         self.resign_for(&[], step);
     }
@@ -565,7 +567,7 @@ impl Quorum {
         self.detach(Role::Resigned(Resigned { deadline, successors, untold }), step);
     }
 
-    /// Takes leave of everything that waited for this leader.
+    /// Fails everything that was waiting on this leader.
     pub(crate) fn end_leadership(&mut self, leader: Leader, step: &mut Step<'_>) {
         self.contact = Some(self.majority_heard(&leader).min(step.now));
         for parked in leader.parked.values() {

@@ -1,9 +1,9 @@
 //! Consensus: a pure `step(event, log view, now) -> actions`, in the shape of KRaft (KIP-595, 630, 853, 996, 1166).
 //!
-//! The core does no I/O, reads no clock and has no random source, so that a simulator or a model checker runs the code that
-//! production runs. It decides; a shell (the `ensemble` crate) reads and writes the log, keeps the vote file, maps the
-//! [`message`]s to Kafka's wire and sends them. Replication is by pull: followers fetch, and the offset that a fetch
-//! asks for is the acknowledgement of everything below it.
+//! The core does no I/O, reads no clock and has no random source, so that a simulator or a model checker runs the production
+//! code. It only makes decisions. A shell (the `ensemble` crate) reads and writes the log, keeps the vote file, and maps the
+//! [`message`]s to the Kafka protocol and sends them. Replication is pull-based: followers fetch, and the fetch offset
+//! acknowledges everything below it.
 //!
 //! # Roles
 //!
@@ -33,29 +33,28 @@
 //! *observer*) is only ever Unattached, when it polls its peers to find the leader, or Follower. A voter whose log lost
 //! flushed entries ([`Start::damaged`]) behaves like an observer until it has them again.
 //!
-//! # One node id, one replica
+//! # One replica per node ID
 //!
-//! A leader answers a fetch with `DuplicateVoter` while another replica with the same node id and another directory is
-//! alive, or may be: one that fetched within the fetch timeout, or a voter for so long after the election. The voter
-//! in the incarnation that the others know is never rejected. A follower applies the same rule to the node that it follows. A node
-//! that lost its disk therefore waits for one fetch timeout, until its former incarnation is forgotten, and joins; a
-//! replica that is still rejected after three of them ends with [`Fatal::NodeIdTaken`]. No voter is removed
-//! while it and a replica with the same ID are both active.
+//! A leader rejects a fetch with `DuplicateVoter` while another replica with the same node ID and another directory is or may be
+//! alive: one that fetched within the fetch timeout, or any voter for that long after the election. The incarnation of a voter
+//! that is in the voter set is never rejected. A follower applies the same rule to its leader. A node that lost its disk
+//! therefore waits for one fetch timeout, until its former incarnation is forgotten, and then joins. A replica that is still
+//! rejected after three timeouts stops with [`Fatal::NodeIdTaken`]. No voter is removed while it and a replica with the same ID
+//! are both active.
 //!
 //! # Requirements on the shell
 //!
-//! 1. The actions of a step are carried out in order, each finished as [`Action`] says before the next one starts, and
-//!    all of them before the next step. So whatever follows a `PersistVote` rests on a durable vote: the response to a
-//!    vote request, our own requests for votes, the first batch of an epoch, a response that carries the epoch.
+//! 1. The actions of a step are executed in order, each completed as [`Action`] documents before the next one starts, and all of
+//!    them before the next step. So everything after a `PersistVote` can rely on a durable vote: the response to a vote request,
+//!    our own vote requests, the first batch of an epoch, and any response that carries the epoch.
 //! 2. The [`LogView`] of a step shows the effect of every earlier action. Appending may only reach the page cache;
 //!    `TruncateTo`, `InstallSnapshot` and `PersistVote` are durable when done.
-//! 3. After `AppendControl` and `AppendFetched` the next event is `Event::Appended`; after `TruncateTo` it is
-//!    `Event::Truncated`. A leader's shell appends clients' entries by itself, at the epoch of `BecameLeader` and until
-//!    `LostLeadership`, in the same place where it calls `step`, and reports them by `Event::Appended` (many at once
-//!    will do).
+//! 3. After `AppendControl` and `AppendFetched` the next event is `Event::Appended`; after `TruncateTo` it is `Event::Truncated`.
+//!    A leader's shell appends client entries itself, in the epoch of `BecameLeader` and until `LostLeadership`, serialized with
+//!    its calls to `step`. It reports them with `Event::Appended`, which may cover many.
 //! 4. `Event::Flushed` follows every flush. A flush or write that fails stops the node; it is never tried again.
-//! 5. Every request of `Send` ends in one `Response` or `RequestFailed`; if neither comes, the core gives it up by
-//!    itself. Requests of another cluster, and of an earlier incarnation of a node, don't reach the core.
+//! 5. Every request from `Send` ends in one `Response` or `RequestFailed`. If neither arrives, the core times it out. Requests
+//!    from another cluster, or from an earlier incarnation of a node, do not reach the core.
 //!
 //! # What must be durable before what
 //!
@@ -69,14 +68,13 @@
 //! | `HighWatermark` | the entries on a majority | the two lines above |
 //! | `Reply` to a change of the voters | its record on a majority of the *new* set | `HighWatermark` |
 //!
-//! Neither a leader that becomes known nor a pre-vote is worth a flush: a replica that forgets them still can't
-//! vote twice.
+//! Neither learning the leader nor a pre-vote needs a flush: a replica that forgets them still cannot vote twice.
 //!
 //! # Excluded states
 //!
-//! Asserted where it is decided, and checked by the tests over many seeds: two leaders in an epoch; two votes of a
-//! replica in an epoch; two different entries with the same offset and epoch; a committed entry missing from a later
-//! leader; a high watermark that goes back, that passes the log's end, or that an entry of an earlier epoch moved.
+//! These are asserted where the decision is made, and checked by tests over many seeds: two leaders in an epoch; two votes by a
+//! replica in an epoch; two different entries with the same offset and epoch; a committed entry missing from a later leader; a
+//! high watermark that decreases, passes the log end, or is advanced by an entry of an earlier epoch.
 
 mod action;
 mod bootstrap;

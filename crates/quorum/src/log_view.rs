@@ -1,5 +1,7 @@
-//! What the core may ask of the log. The core never writes it: it returns actions. Invariant: between two calls of
-//! `step`, `flushed <= end`, `start <= end`, and `end` moves back only by a `TruncateTo` or `InstallSnapshot` action.
+//! The core's read-only view of the log. The core changes the log only through actions.
+//!
+//! Invariant: between two calls of `step`, `flushed <= end` and `start <= end`, and `end` decreases only through a `TruncateTo`
+//! or `InstallSnapshot` action.
 
 use crate::LogOffset;
 
@@ -12,15 +14,15 @@ pub trait LogView {
     /// not have reached the disk. An empty log ends where it starts.
     fn end(&self) -> LogOffset;
 
-    /// Everything below this offset survives a crash. What recovery found at start counts, once it is synced.
+    /// Everything below this offset survives a crash. That includes what recovery found at startup, once it is synced.
     fn flushed(&self) -> i64;
 
     /// The newest complete snapshot, if there is one. It must exist when `start().offset > 0`.
     fn snapshot(&self) -> Option<LogOffset>;
 
-    /// The complete snapshot that a replica takes that begins anew; `None` if it is to begin with the log, whose start is 0 then.
-    /// It ends at or behind `start()`. It may be older than the newest, so that such a replica holds some of the log before the newest
-    /// one, too. Safe however old it is: whatever that replica may have acknowledged lies below `start()`.
+    /// The complete snapshot for a replica that starts from scratch; `None` if it should start with the log, which then starts at
+    /// 0. It ends at or after `start()`. It may be older than the newest snapshot, so that such a replica also gets some of the
+    /// log before that one. Any age is safe, because whatever that replica may have acknowledged is below `start()`.
     fn replica_snapshot(&self) -> Option<LogOffset>;
 
     /// The size in bytes of a snapshot that can be read now; `None` when this replica doesn't hold it.

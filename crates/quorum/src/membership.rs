@@ -1,6 +1,8 @@
-//! Changes of the voter set (KIP-853), one voter at a time. Invariants: a change begins only when an entry of the
-//! leader's epoch is committed and so is the last voter set (the flaw of 2015 in Raft's single-server changes); a set
-//! is in effect once appended; a leader outside of the committed set resigns.
+//! Voter set changes (KIP-853), one voter at a time.
+//!
+//! Invariants: a change starts only when both an entry of the leader's epoch and the last voter set are committed (the flaw found
+//! in 2015 in Raft's single-server changes). A set takes effect when it is appended. A leader that is not in the committed set
+//! resigns.
 
 use crate::Millis;
 use crate::action::Action;
@@ -15,10 +17,10 @@ use crate::requests::Kind;
 use crate::role::Role;
 use crate::voters::{ReplicaId, Voter, VoterSet};
 
-/// The longest that a change may keep its request waiting.
+/// The maximum time for which a change may keep its request waiting.
 const MAX_CHANGE_MS: u64 = 300_000;
 
-/// Which response the request wants.
+/// The API of the request, which determines the response type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Api {
     Add,
@@ -26,7 +28,7 @@ pub(crate) enum Api {
     Update,
 }
 
-/// How far a change is.
+/// The phase of a change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Phase {
     /// The new voter hasn't fetched what is committed yet.
@@ -35,10 +37,10 @@ enum Phase {
     Committing(i64),
 }
 
-/// The one change that is under way.
+/// The change in progress.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Change {
-    /// Whose request it is, by its number; nobody's if files ask for it.
+    /// The correlation ID and API of its request; `None` if the configuration files triggered it.
     pub(crate) asked: Option<(u64, Api)>,
     phase: Phase,
     pub(crate) deadline: Millis,
@@ -145,8 +147,8 @@ impl Quorum {
         self.append_voters(Some((correlation, Api::Update)), voters, step);
     }
 
-    /// Whether a voter lives, and so does another replica with its id: perhaps it is that one that wants it removed, to
-    /// take its place.
+    /// Whether a voter and another replica with its ID are both alive. The other one may be requesting the removal in order to
+    /// replace it.
     fn is_contested(&self, voter: ReplicaId, now: Millis) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let since = now.0.saturating_sub(self.config.fetch_timeout_ms);
@@ -155,7 +157,7 @@ impl Quorum {
         lives && others.any(|(_, progress)| progress.last_fetch.is_some_and(|moment| moment.0 > since))
     }
 
-    /// Why no change of the voters may begin now.
+    /// The reason why no voter change may start now, if any.
     pub(crate) fn refuse_change(&self) -> Option<(ErrorCode, &'static str)> {
         let Role::Leader(leader) = &self.role else {
             return Some((ErrorCode::NotLeaderOrFollower, "this node doesn't lead the quorum"));
@@ -179,7 +181,7 @@ impl Quorum {
         }
     }
 
-    /// Lets a replica become a voter, if it is as caught up as it seems.
+    /// Starts adding a replica as a voter, provided that it has caught up.
     pub(crate) fn promote(&mut self, voter: Voter, step: &mut Step<'_>) {
         let deadline = step.now.plus(self.config.request_timeout_ms);
         self.begin_change(Change { asked: None, phase: Phase::CatchingUp(voter), deadline });
@@ -198,7 +200,7 @@ impl Quorum {
         step.log_changes = true;
     }
 
-    /// Promotes the observer that waits to be a voter once it has caught up; gives up on a change that takes too long.
+    /// Promotes the waiting observer once it has caught up, and aborts a change that has timed out.
     pub(crate) fn poll_change(&mut self, step: &mut Step<'_>) {
         let high_watermark = self.high_watermark;
         let Role::Leader(leader) = &mut self.role else { return };
@@ -222,7 +224,7 @@ impl Quorum {
         }
     }
 
-    /// The high watermark moved: a change may be done, and this leader may have been voted out by it.
+    /// Handles a new high watermark, which may complete a change that removes this leader.
     pub(crate) fn on_committed(&mut self, step: &mut Step<'_>) {
         let Some(offset) = self.voters.last_offset().filter(|offset| *offset < self.high_watermark) else {
             return;
@@ -266,10 +268,10 @@ impl Quorum {
         );
     }
 
-    /// What a follower wants changed about its own place: a voter its endpoints or its unknown directory, an observer
-    /// that joins by itself (`controller.quorum.auto.join.enable`) a vote, after the one of its lost disk is gone. Where
-    /// files decide who votes, it tells what they say, and the leader sees to the rest, unless it is a legacy node. Where only
-    /// requests do, it wants the vote of its lost disk, but no new one.
+    /// Requests changes to this follower's own membership. A voter updates its endpoints or its unknown directory ID. An
+    /// auto-joining observer (`controller.quorum.auto.join.enable`) requests a vote, after the voter with its lost disk has been
+    /// removed. If files define the voters, the follower reports them and the leader does the rest, unless it is a legacy node.
+    /// If only requests do, it reclaims the vote of its lost disk but requests no new one.
     pub(crate) fn ask_for_membership(&mut self, leader: Peer, step: &mut Step<'_>) {
         let Role::Follower(follower) = &self.role else { return };
         let caught_up = follower.leader_high_watermark.is_some_and(|offset| step.log.flushed() >= offset);
@@ -309,7 +311,7 @@ impl Quorum {
         step.push(Action::Send { to: leader, correlation, request });
     }
 
-    /// The change, if any, arrives with the log; until then the leader isn't asked again.
+    /// Handles the response. Any change arrives through the log, and the request is not repeated until then.
     pub(crate) fn on_membership_response(
         &mut self,
         from: Peer,

@@ -1,16 +1,17 @@
-//! The messages between replicas: plain structs whose fields mirror Kafka's RPCs, one topic and one partition unpacked.
-//! The shell maps them to the wire, checks the cluster id, and fills endpoints in from the voter set. Invariant: a
-//! response always carries the sender's epoch and the leader it knows of.
+//! The messages between replicas: plain structs that mirror Kafka's RPCs for a single partition. The shell maps them to the wire
+//! format, checks the cluster ID, and fills in endpoints from the voter set.
+//!
+//! Invariant: a response always carries the sender's epoch and its known leader.
 
 use crate::voters::{Endpoint, ReplicaId};
 use crate::{LogOffset, Millis};
 
-/// Who a request goes to.
+/// The recipient of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Peer {
-    /// The node with this id; its endpoints are in the voter set, or came with an earlier response.
+    /// The node with this ID. Its endpoints are in the voter set, or came with an earlier response.
     Node(i32),
-    /// One of `controller.quorum.bootstrap.servers`, by its place in the list.
+    /// One of `controller.quorum.bootstrap.servers`, by index.
     Bootstrap(u32),
 }
 
@@ -19,9 +20,9 @@ pub enum Peer {
 pub enum ErrorCode {
     /// 0.
     None,
-    /// 6 NOT_LEADER_OR_FOLLOWER: ask the leader that the response names.
+    /// 6 NOT_LEADER_OR_FOLLOWER: retry with the leader in the response.
     NotLeaderOrFollower,
-    /// 7 REQUEST_TIMED_OUT: not now; try again.
+    /// 7 REQUEST_TIMED_OUT: retry later.
     RequestTimedOut,
     /// 42 INVALID_REQUEST.
     InvalidRequest,
@@ -78,7 +79,7 @@ impl ErrorCode {
 /// The leader that the sender of a response knows of, and the sender's epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct CurrentLeader {
-    /// The leader's id; -1 on the wire when unknown.
+    /// The leader's ID; -1 on the wire when unknown.
     pub id: Option<i32>,
     /// The sender's epoch.
     pub epoch: i32,
@@ -87,38 +88,39 @@ pub struct CurrentLeader {
 /// Vote (52), version 2 with pre-vote (KIP-996).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct VoteRequest {
-    /// Who is asked (`VoterId`, `VoterDirectoryId`), as the candidate knows it.
+    /// The recipient (`VoterId`, `VoterDirectoryId`), as the candidate knows it.
     pub voter: ReplicaId,
     /// The candidate's epoch: already raised for a vote, its current one for a pre-vote.
     pub epoch: i32,
-    /// Who asks.
+    /// The candidate.
     pub candidate: ReplicaId,
     /// Where the candidate's log ends.
     pub last: LogOffset,
-    /// Whether this only asks if a vote would be granted.
+    /// Whether this only checks if a vote would be granted.
     pub pre_vote: bool,
 }
 
-/// The answer to a [`VoteRequest`].
+/// The response to a [`VoteRequest`].
 ///
-/// With [`ErrorCode::InvalidVoterKey`] it comes from another replica than the candidate knows under this id: a server with a new disk, or one that was
-/// set up with a copy of another's data. If such a newcomer agrees, its vote counts only where everybody does.
+/// With [`ErrorCode::InvalidVoterKey`], it comes from a different replica than the candidate knows under this ID: a server with a
+/// new disk, or one that was set up from a copy of another's data. The vote of such a newcomer counts only in a unanimous
+/// election.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct VoteResponse {
-    /// Why the request itself was refused.
+    /// The error code.
     pub error: ErrorCode,
-    /// What the voter knows.
+    /// The voter's known leader and epoch.
     pub leader: CurrentLeader,
-    /// Whether the voter agrees.
+    /// Whether the vote is granted.
     pub vote_granted: bool,
     /// Whether the voter has no data and agrees that a majority bootstraps the cluster.
     pub allows_majority_bootstrap: bool,
 }
 
-/// BeginQuorumEpoch (53): a new leader makes itself known.
+/// BeginQuorumEpoch (53): a new leader announces itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct BeginQuorumEpochRequest {
-    /// Who is told, as the leader knows it.
+    /// The recipient, as the leader knows it.
     pub voter: ReplicaId,
     /// The leader.
     pub leader_id: i32,
@@ -133,23 +135,23 @@ pub struct EndQuorumEpochRequest {
     pub leader_id: i32,
     /// The epoch that ends.
     pub leader_epoch: i32,
-    /// Who should lead next, the most caught-up first (`PreferredCandidates`).
+    /// The preferred successors, most caught-up first (`PreferredCandidates`).
     pub preferred_successors: Vec<ReplicaId>,
 }
 
-/// The answer to BeginQuorumEpoch and to EndQuorumEpoch.
+/// The response to BeginQuorumEpoch and EndQuorumEpoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct QuorumEpochResponse {
-    /// Why it was refused.
+    /// The error code.
     pub error: ErrorCode,
-    /// What the receiver knows.
+    /// The responder's known leader and epoch.
     pub leader: CurrentLeader,
 }
 
-/// Fetch (1): asks for entries, and acknowledges everything below `fetch_offset` as flushed.
+/// Fetch (1): requests entries, and acknowledges everything below `fetch_offset` as flushed.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FetchRequest {
-    /// Who fetches (`ReplicaState.ReplicaId`, `ReplicaDirectoryId`).
+    /// The fetching replica (`ReplicaState.ReplicaId`, `ReplicaDirectoryId`).
     pub replica: ReplicaId,
     /// The epoch the fetcher is in; -1 when it only looks for the leader.
     pub current_leader_epoch: i32,
@@ -157,11 +159,11 @@ pub struct FetchRequest {
     pub fetch_offset: i64,
     /// The epoch of the entry before `fetch_offset`; 0 for an empty log.
     pub last_fetched_epoch: i32,
-    /// The fetcher's high watermark (KIP-1166): a leader that knows a higher one answers at once.
+    /// The fetcher's high watermark (KIP-1166). A leader with a higher one responds immediately.
     pub high_watermark: i64,
-    /// How long the leader may wait for news.
+    /// How long the leader may park the fetch.
     pub max_wait_ms: u64,
-    /// The most bytes to send.
+    /// The maximum response size in bytes.
     pub max_bytes: u32,
 }
 
@@ -174,12 +176,12 @@ pub struct RecordRange {
     pub end_offset: i64,
 }
 
-/// The answer to a [`FetchRequest`].
+/// The response to a [`FetchRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FetchResponse {
-    /// Why it was refused.
+    /// The error code.
     pub error: ErrorCode,
-    /// What the receiver knows.
+    /// The responder's known leader and epoch.
     pub leader: CurrentLeader,
     /// The leader's high watermark; -1 until an entry of its epoch is committed.
     pub high_watermark: i64,
@@ -189,47 +191,47 @@ pub struct FetchResponse {
     pub diverging_epoch: Option<LogOffset>,
     /// The fetcher must start over from this snapshot (`SnapshotId`).
     pub snapshot_id: Option<LogOffset>,
-    /// In a reply of the core: what the shell may send, as many whole batches as fit `max_bytes`. In an event: what the
-    /// response held, its batches checked by the shell.
+    /// In a reply from the core, the range from which the shell sends as many complete batches as fit in `max_bytes`. In an
+    /// event, the range of the response's batches, which the shell has verified.
     pub records: Option<RecordRange>,
 }
 
-/// FetchSnapshot (59): asks for a piece of a snapshot.
+/// FetchSnapshot (59): requests a chunk of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FetchSnapshotRequest {
-    /// Who fetches.
+    /// The fetching replica.
     pub replica: ReplicaId,
     /// The epoch the fetcher is in.
     pub current_leader_epoch: i32,
-    /// Which snapshot.
+    /// The snapshot.
     pub snapshot_id: LogOffset,
-    /// The first byte wanted.
+    /// The position of the first requested byte.
     pub position: u64,
-    /// The most bytes to send.
+    /// The maximum chunk size in bytes.
     pub max_bytes: u32,
 }
 
-/// The answer to a [`FetchSnapshotRequest`].
+/// The response to a [`FetchSnapshotRequest`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct FetchSnapshotResponse {
-    /// Why it was refused.
+    /// The error code.
     pub error: ErrorCode,
-    /// What the receiver knows.
+    /// The responder's known leader and epoch.
     pub leader: CurrentLeader,
-    /// Which snapshot.
+    /// The snapshot.
     pub snapshot_id: LogOffset,
     /// Its size in bytes.
     pub size: u64,
-    /// The first byte of this piece.
+    /// The position of this chunk's first byte.
     pub position: u64,
-    /// In a reply of the core: the most bytes to send. In an event: how many bytes came.
+    /// In a reply from the core, the maximum number of bytes to send. In an event, the number received.
     pub bytes: u32,
 }
 
-/// How far a replica is, as the leader sees it (`DescribeQuorumResponse.ReplicaState`).
+/// A replica's progress, as the leader sees it (`DescribeQuorumResponse.ReplicaState`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ReplicaState {
-    /// Which replica.
+    /// The replica.
     pub replica: ReplicaId,
     /// Its flushed log end, -1 when unknown.
     pub log_end_offset: i64,
@@ -239,18 +241,18 @@ pub struct ReplicaState {
     pub last_caught_up: Option<Millis>,
 }
 
-/// The answer to DescribeQuorum (55), which has no fields of interest to the core.
+/// The response to DescribeQuorum (55), whose request has no fields that the core needs.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DescribeQuorumResponse {
-    /// Why it was refused.
+    /// The error code.
     pub error: ErrorCode,
-    /// What the receiver knows.
+    /// The responder's known leader and epoch.
     pub leader: CurrentLeader,
     /// The leader's high watermark; -1 until an entry of its epoch is committed.
     pub high_watermark: i64,
     /// The voters.
     pub voters: Vec<ReplicaState>,
-    /// Everyone else that fetched lately.
+    /// The other replicas that fetched recently.
     pub observers: Vec<ReplicaState>,
 }
 
@@ -259,18 +261,19 @@ pub struct DescribeQuorumResponse {
 pub struct AddVoterRequest {
     /// The observer that becomes a voter.
     pub voter: ReplicaId,
-    /// Where it listens.
+    /// Its endpoints.
     pub endpoints: Vec<Endpoint>,
     /// How long the leader may wait for it to catch up and for the change to be committed.
     pub timeout_ms: u64,
 }
 
-/// A number gets a vote, whoever comes with it, and though nobody may have come yet. A server asks this of itself alone; Kafka has no such request.
+/// Adds a voter by node ID alone, for any replica with that ID, even one that has not started yet. A server sends this only to
+/// itself; Kafka has no such request.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct NameVoterRequest {
-    /// The number.
+    /// The node ID.
     pub id: i32,
-    /// Where it is to listen.
+    /// Its future endpoints.
     pub endpoints: Vec<Endpoint>,
 }
 
@@ -286,24 +289,24 @@ pub struct RemoveVoterRequest {
 pub struct UpdateVoterRequest {
     /// The epoch the voter is in.
     pub current_leader_epoch: i32,
-    /// The voter, or an observer that tells what its files say.
+    /// The voter, or an observer that reports its configured voters.
     pub voter: ReplicaId,
-    /// Where it listens.
+    /// Its endpoints.
     pub endpoints: Vec<Endpoint>,
-    /// The voters that its files name; nobody where files leave that to the quorum.
+    /// The voters in its configuration files; empty if the files do not define the voters.
     pub named: Vec<i32>,
-    /// For how long it has been running, and so how old its files' word is.
+    /// Its uptime, which is also the age of that configuration.
     pub uptime_ms: u64,
 }
 
-/// The answer to a change of the voters.
+/// The response to a voter change.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MembershipResponse {
-    /// Why it was refused.
+    /// The error code.
     pub error: ErrorCode,
-    /// The same in words, for an operator; empty when nothing is wrong.
+    /// An error message for an operator; empty on success.
     pub message: String,
-    /// What the receiver knows.
+    /// The responder's known leader and epoch.
     pub leader: CurrentLeader,
 }
 
@@ -332,7 +335,7 @@ pub enum Request {
     UpdateVoter(UpdateVoterRequest),
 }
 
-/// The answer to a [`Request`].
+/// The response to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Response {
     /// To Vote.

@@ -31,10 +31,10 @@ impl LogOffset {
 pub struct Millis(pub u64);
 
 impl Millis {
-    /// A moment that never comes.
+    /// A time that is never reached.
     pub const NEVER: Millis = Millis(u64::MAX);
 
-    /// This moment and `ms` milliseconds; stays at [`Millis::NEVER`] instead of wrapping.
+    /// Adds `ms` milliseconds, saturating at [`Millis::NEVER`].
     pub fn plus(self, ms: u64) -> Self {
         Millis(self.0.saturating_add(ms))
     }

@@ -1,6 +1,7 @@
-//! The state machine itself: the entry point `step`, and the moves between roles. Invariants, all asserted: the epoch
-//! never goes back; within an epoch the vote is given once; the high watermark never goes back and never passes the
-//! log's end; a role change forgets every request that is out.
+//! The state machine: the entry point `step`, and the transitions between roles.
+//!
+//! Invariants, all asserted: the epoch never decreases. A replica votes at most once per epoch. The high watermark never
+//! decreases and never passes the log end. A role change drops all in-flight requests.
 
 use std::collections::BTreeSet;
 
@@ -17,23 +18,23 @@ use crate::role::{Role, RoleName, Unattached};
 use crate::voters::{ReplicaId, VoterHistory, VoterSet};
 use crate::{LogOffset, Millis, VoteState};
 
-/// More role changes than one step can need; more of them means that two roles pass the ball for ever.
+/// More role changes than one step can need. Exceeding it means that two roles alternate forever.
 const MAX_ROLE_CHANGES_PER_STEP: u32 = 16;
-/// For how many fetch timeouts a replica bears to be told that its id is taken. After one of them a former incarnation
-/// of itself is forgotten; an answer may be on its way for as long as another one.
+/// For how many fetch timeouts a replica tolerates reports that its ID is taken. Its own former incarnation is forgotten after
+/// one, and a response may be in flight for another.
 const DUPLICATE_ID_TIMEOUTS: u64 = 3;
 
-/// One replica's part in the quorum. See the crate's documentation.
+/// One replica's consensus state machine. See the crate's documentation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Quorum {
     pub(crate) config: Config,
-    /// The epoch, vote and leader as they are now; the leader may be newer than on disk.
+    /// The current epoch, vote and leader. The leader may be newer than the one on disk.
     pub(crate) vote: VoteState,
-    /// What is on disk.
+    /// The state on disk.
     durable: VoteState,
     pub(crate) role: Role,
     pub(crate) voters: VoterHistory,
-    /// What this replica's files say.
+    /// The voters in this replica's configuration files.
     pub(crate) said: Option<ConfiguredVoters>,
     /// This replica has requested the removal of its lost disk's vote, so it may request a vote of its own.
     pub(crate) succeeds: bool,
@@ -45,27 +46,27 @@ pub struct Quorum {
     pub(crate) damaged: bool,
     /// See [`Start::shared_end`].
     pub(crate) shared_end: Option<LogOffset>,
-    /// A snapshot that the shell is putting in the place of the log.
+    /// The snapshot that the shell is installing in place of the log.
     pub(crate) installing: Option<LogOffset>,
     pub(crate) stopping: bool,
     shutdown_complete: bool,
     halted: bool,
-    /// Elections since a leader was known; grows the pause between them.
+    /// The number of elections since a leader was last known, which increases the backoff.
     pub(crate) attempts: u32,
-    /// The last leader, if it fell silent and there was none since: two candidates that share the other votes would wait for its vote
-    /// until the election times out.
+    /// The last leader, if it became unresponsive and has no successor yet. Two candidates that split the other votes would
+    /// otherwise wait for its vote until the election times out.
     pub(crate) silent: Option<i32>,
     pub(crate) requests: Requests,
-    /// When a leader could last be reached, this replica's own majority included.
+    /// The last contact with a leader or, on the leader, with a majority.
     pub(crate) contact: Option<Millis>,
-    /// The epoch in which another replica was said to hold this node's id, and when that was said first.
+    /// The epoch in which this node's ID was reported as taken, and the time of the first report.
     pub(crate) taken: Option<(i32, Millis)>,
     told_leader: (Option<i32>, i32),
     pub(crate) timer: Millis,
     pub(crate) role_changes: u32,
 }
 
-/// Whether an answer says that another replica with the asker's id is alive.
+/// Whether a response reports that another replica with the requester's ID is alive.
 fn tells_of_a_namesake(response: &Response) -> bool {
     let error = match response {
         Response::Vote(response) => response.error,
@@ -76,7 +77,7 @@ fn tells_of_a_namesake(response: &Response) -> bool {
     error == ErrorCode::DuplicateVoter
 }
 
-/// What one step works on.
+/// The context of one step.
 pub(crate) struct Step<'a> {
     pub(crate) log: &'a dyn LogView,
     pub(crate) now: Millis,
@@ -99,7 +100,7 @@ impl<'a> Step<'a> {
     }
 }
 
-/// A replica that starts without knowing a leader calls an election after this part of the election timeout, and up to as much again.
+/// A replica that starts without a known leader begins an election after one to two times this fraction of the election timeout.
 const START_SHARE: u64 = 16;
 
 impl Quorum {
@@ -117,7 +118,7 @@ impl Quorum {
         let log_epoch = log.end().epoch;
         let mut vote = if durable.epoch < log_epoch { VoteState::unknown(log_epoch) } else { durable };
         if vote.leader == Some(config.local.id) {
-            // Entries of that epoch may have been lost with the page cache, so it must not be led on.
+            // Entries of that epoch may have been lost with the page cache, so this replica must not continue to lead it.
             vote.leader = None;
         }
         let committed = log.snapshot().map_or(0, |snapshot| snapshot.offset).max(log.start().offset);
@@ -153,7 +154,8 @@ impl Quorum {
             None if quorum.is_unconfirmed_only_voter() => {
                 Role::Unattached(Unattached { deadline: now.plus(quorum.discovery_timeout_ms()), probe: 0 })
             }
-            // Who starts with others needn't give a leader time to be heard of: pre-vote keeps one that they know.
+            // At startup there is no need to wait a full timeout for a leader, because pre-vote protects one that the others
+            // follow.
             None => quorum.unattached(now, quorum.config.election_timeout_ms / START_SHARE),
         };
         if quorum.damaged && quorum.shared_end.is_none() && quorum.is_only_voter() {
@@ -163,9 +165,9 @@ impl Quorum {
         Ok((quorum, step.actions))
     }
 
-    /// Takes one event and returns what is to be done about it, in order.
+    /// Handles one event and returns the resulting actions, in order.
     ///
-    /// `now` must not go back between calls. The order of the actions is the order of durability; see [`Action`].
+    /// `now` must not decrease between calls. The order of the actions is the order of durability; see [`Action`].
     pub fn step(&mut self, event: Event, log: &dyn LogView, now: Millis) -> Vec<Action> {
         let mut step = Step::new(log, now);
         if self.halted {
@@ -173,10 +175,10 @@ impl Quorum {
         }
         self.role_changes = 0;
         if event == Event::Tick {
-            // The timer has gone off, so it must be set again even for the same moment.
+            // The timer has fired, so it must be set again even for the same time.
             self.timer = Millis::NEVER;
         }
-        // First of all, so that a process that was stopped doesn't take old news for new ones when it goes on.
+        // Expire requests first, so that a process that was paused does not mistake stale responses for fresh ones.
         for (peer, kind) in self.requests.expire(now) {
             self.on_failure(peer, kind, Failure::Lost, &mut step);
         }
@@ -200,7 +202,7 @@ impl Quorum {
         self.taken.is_some_and(|(epoch, _)| epoch == self.vote.epoch)
     }
 
-    /// What this replica is.
+    /// This replica's role.
     pub fn role(&self) -> RoleName {
         match &self.role {
             Role::Leader(_) => RoleName::Leader,
@@ -223,7 +225,7 @@ impl Quorum {
         self.voters.last()
     }
 
-    /// Whether only the configuration names the voters, so that one of them leads only if all vote for it.
+    /// Whether the voters come only from the configuration, so that an election must be unanimous.
     pub fn needs_everybody(&self) -> bool {
         self.voters.is_configured()
     }
@@ -233,9 +235,9 @@ impl Quorum {
         self.voters().contains(self.config.local)
     }
 
-    /// When this replica last was in touch with a leader that leads: for a follower when a fetch was last answered, for
-    /// a leader when a majority, itself included, had last fetched (a single voter is always in touch). Stays as it was
-    /// when the leader is lost; `None` until there was one. What a client is told rests on nothing newer.
+    /// This replica's last contact with an active leader. For a follower, that is its last successful fetch. For a leader, it is
+    /// the last time by which a majority, including itself, had fetched; a single voter is always in contact. The value is kept
+    /// when the leader is lost, and is `None` until there has been one. Nothing that a client sees is newer.
     pub fn last_contact(&self, now: Millis) -> Option<Millis> {
         match &self.role {
             Role::Leader(leader) => Some(self.majority_heard(leader).min(now)),
@@ -252,7 +254,7 @@ impl Quorum {
         self.is_voter() && self.voters().len() == 1
     }
 
-    /// Whether this replica may ask for votes.
+    /// Whether this replica may request votes.
     pub(crate) fn may_campaign(&self) -> bool {
         (self.is_voter() || self.is_leaving())
             && !self.damaged
@@ -261,8 +263,8 @@ impl Quorum {
             && !self.knows_existing_cluster()
     }
 
-    /// Whether this replica was voted out by a set that may not be committed. Perhaps no voter has a log as long as
-    /// this one, so it must be able to lead until that set is committed, without a vote of its own.
+    /// Whether this replica was removed by a voter set that may be uncommitted. It may have the longest log, so it must be able
+    /// to lead until that set is committed, without counting its own vote.
     fn is_leaving(&self) -> bool {
         let uncommitted = self.voters.last_offset().is_some_and(|offset| offset >= self.high_watermark);
         uncommitted && !self.is_voter() && self.voters.previous().contains(self.config.local)
@@ -340,7 +342,7 @@ impl Quorum {
         }
         match (kind, response) {
             (Kind::Vote, Response::Vote(response)) => self.on_vote_response(from, response, step),
-            // A voter has taken up the epoch when it fetches; that it answered tells no more.
+            // A voter confirms the epoch by fetching, so this response adds nothing.
             (Kind::BeginEpoch, Response::BeginQuorumEpoch(_)) => {}
             (Kind::EndEpoch, Response::EndQuorumEpoch(_)) => self.on_end_epoch_answered(from),
             (Kind::Fetch, Response::Fetch(response)) => self.on_fetch_response(from, response, step),
@@ -371,9 +373,9 @@ impl Quorum {
         }
     }
 
-    /// Another replica is said to have this node's id. That passes when it is this node's own former incarnation, whose
-    /// last fetch the leader still remembers, or whose leadership a follower does; if it doesn't, that other one lives.
-    /// Returns whether this replica has stopped for it.
+    /// Handles a report that another replica has this node's ID. That is temporary if it is this node's former incarnation, which
+    /// a leader still remembers as a fetcher or a follower as its leader. If the reports persist, the other replica is alive.
+    /// Returns whether this replica has stopped as a result.
     fn is_replaced(&mut self, epoch: i32, step: &mut Step<'_>) -> bool {
         let time_limit = self.config.fetch_timeout_ms.saturating_mul(DUPLICATE_ID_TIMEOUTS);
         match self.taken {
@@ -388,8 +390,8 @@ impl Quorum {
         self.halted
     }
 
-    /// Takes up what a response says about the epoch and its leader. Returns whether that changed this replica's role,
-    /// in which case the response was meant for what it no longer is.
+    /// Adopts the epoch and leader in a response. Returns whether that changed this replica's role, in which case the rest of the
+    /// response is obsolete.
     pub(crate) fn learn(&mut self, leader: CurrentLeader, step: &mut Step<'_>) -> bool {
         let other = leader.id.filter(|id| *id != self.config.local.id);
         if leader.epoch > self.vote.epoch {
@@ -421,7 +423,7 @@ impl Quorum {
         }
     }
 
-    /// Lets the clock and the events just taken have their effect, then tells what changed.
+    /// Runs the timers and the follow-up work of the last event, then reports what changed.
     fn finish(&mut self, step: &mut Step<'_>) {
         while !self.halted {
             let before = self.role_changes;
@@ -486,13 +488,13 @@ impl Quorum {
         }
     }
 
-    /// A role without a leader that calls an election after `wait` and up to as much again.
+    /// The leaderless role, which starts an election after one to two times `wait`.
     pub(crate) fn unattached(&self, now: Millis, wait: u64) -> Role {
         Role::Unattached(Unattached { deadline: now.plus(wait + self.jitter(wait)), probe: 0 })
     }
 
-    /// Takes up the vote; makes it durable when the epoch or the vote itself changed. A leader alone isn't worth a
-    /// flush: who forgets it can still not give a second vote.
+    /// Updates the vote state, and persists it if the epoch or the vote changed. A new leader alone needs no flush, because a
+    /// replica that forgets it still cannot vote twice.
     pub(crate) fn set_vote(&mut self, vote: VoteState, step: &mut Step<'_>) {
         assert!(vote.epoch >= self.vote.epoch, "the epoch went back: {:?} -> {vote:?}", self.vote);
         assert!(
@@ -509,7 +511,7 @@ impl Quorum {
         self.vote = vote;
     }
 
-    /// Gives up the present role for `role`. The vote must be up to date: the answers sent here carry it.
+    /// Switches to `role`. The vote state must be up to date, because the responses sent here carry it.
     pub(crate) fn change_role(&mut self, role: Role, step: &mut Step<'_>) {
         self.role_changes += 1;
         self.requests.clear();
@@ -526,7 +528,7 @@ impl Quorum {
         self.change_role(role, step);
     }
 
-    /// Stays in the epoch and forgets its leader; calls an election after `wait`, when it may.
+    /// Forgets the leader but stays in the epoch. `role` starts an election at its deadline, if this replica may.
     pub(crate) fn detach(&mut self, role: Role, step: &mut Step<'_>) {
         self.vote.leader = None;
         self.change_role(role, step);
@@ -540,14 +542,14 @@ impl Quorum {
         self.change_role(Role::Follower(Follower::new(step.now.plus(self.config.fetch_timeout_ms))), step);
     }
 
-    /// Leads the epoch for which these voters voted, `newcomers` among them only if everybody did.
+    /// Becomes the leader of the epoch with these votes. `newcomers` count only in a unanimous election.
     pub(crate) fn become_leader(
         &mut self,
         granting: &BTreeSet<i32>,
         newcomers: &BTreeSet<i32>,
         step: &mut Step<'_>,
     ) {
-        // Where the log's voters make a majority, the newcomers have to be taken up like anybody else.
+        // If the log's voters form a majority, the newcomers must join like any other replica.
         let is_majority = !self.voters.is_configured() && self.voters().has_majority(granting);
         let renewed: Vec<i32> = newcomers.iter().copied().filter(|_| !is_majority).collect();
         let granting: Vec<i32> = granting.iter().copied().chain(renewed.iter().copied()).collect();
@@ -577,7 +579,8 @@ impl Quorum {
         step.push(Action::HighWatermark(offset));
     }
 
-    /// Takes up what was committed before the start. A leader moves its high watermark by entries of its own epoch, and by nothing else.
+    /// Restores the high watermark from before the start. A leader advances its high watermark only through entries of its own
+    /// epoch.
     fn recall(&mut self, committed: i64, step: &mut Step<'_>) {
         let reached = committed.min(step.log.end().offset);
         let is_free = self.installing.is_none() && !matches!(self.role, Role::Leader(_));

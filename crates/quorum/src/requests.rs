@@ -1,12 +1,14 @@
-//! The requests that are out. Invariants: at most one per peer and kind; an answer counts only if its number is the one
-//! that is out, so a late or repeated answer of an earlier role or epoch is never taken for a current one.
+//! Tracks in-flight requests.
+//!
+//! Invariants: there is at most one per peer and kind. A response counts only if its correlation ID is in flight, so a late or
+//! duplicate response from an earlier role or epoch is never mistaken for a current one.
 
 use std::collections::BTreeMap;
 
 use crate::Millis;
 use crate::message::Peer;
 
-/// What a request is about; a peer may have one of each kind out.
+/// The kind of a request. One of each kind may be in flight per peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Kind {
     Vote,
@@ -16,7 +18,7 @@ pub(crate) enum Kind {
     Membership,
 }
 
-/// One peer and kind: out until a deadline, or not to be sent before one.
+/// The state of one peer and kind: in flight until a deadline, or backing off until one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Slot {
     Out { correlation: u64, deadline: Millis },
@@ -35,7 +37,7 @@ impl Requests {
         self.not_before(peer, kind).is_some_and(|moment| moment <= now)
     }
 
-    /// When a request of this kind may be sent to `peer`; `None` while one is out.
+    /// When a request of this kind may be sent to `peer`; `None` while one is in flight.
     pub(crate) fn not_before(&self, peer: Peer, kind: Kind) -> Option<Millis> {
         match self.slots.get(&(peer, kind)) {
             None => Some(Millis(0)),
@@ -44,14 +46,14 @@ impl Requests {
         }
     }
 
-    /// Notes that a request goes out; returns its number.
+    /// Records a sent request and returns its correlation ID.
     pub(crate) fn open(&mut self, peer: Peer, kind: Kind, deadline: Millis) -> u64 {
         self.next += 1;
         self.slots.insert((peer, kind), Slot::Out { correlation: self.next, deadline });
         self.next
     }
 
-    /// Takes the answer with this number; `None` when it isn't awaited (any more).
+    /// Completes the request with this correlation ID. Returns `None` if it is not in flight.
     pub(crate) fn close(&mut self, peer: Peer, correlation: u64) -> Option<Kind> {
         let (key, _) = self.slots.iter().find(
             |((to, _), slot)| matches!(slot, Slot::Out { correlation: out, .. } if *to == peer && *out == correlation),
@@ -61,12 +63,12 @@ impl Requests {
         Some(key.1)
     }
 
-    /// Lets `peer` have no request of this kind before `until`.
+    /// Blocks requests of this kind to `peer` until `until`.
     pub(crate) fn back_off(&mut self, peer: Peer, kind: Kind, until: Millis) {
         self.slots.insert((peer, kind), Slot::Idle { not_before: until });
     }
 
-    /// Gives up the requests whose deadline has passed.
+    /// Removes and returns the requests whose deadline has passed.
     pub(crate) fn expire(&mut self, now: Millis) -> Vec<(Peer, Kind)> {
         let late: Vec<_> = self
             .slots
@@ -80,7 +82,7 @@ impl Requests {
         late
     }
 
-    /// When something changes by itself: a request expires or a pause ends.
+    /// The next time at which a request expires or a backoff ends.
     pub(crate) fn next_deadline(&self, now: Millis) -> Millis {
         let moments = self.slots.values().map(|slot| match slot {
             Slot::Out { deadline, .. } => *deadline,
@@ -89,7 +91,7 @@ impl Requests {
         moments.filter(|moment| *moment > now).min().unwrap_or(Millis::NEVER)
     }
 
-    /// Forgets everything that is out; the answers will be ignored.
+    /// Drops all in-flight requests. Their responses will be ignored.
     pub(crate) fn clear(&mut self) {
         self.slots.clear();
     }

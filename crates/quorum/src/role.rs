@@ -1,4 +1,4 @@
-//! What a replica is at the moment. Invariant: the state of a role exists only while the role is held.
+//! A replica's role. Invariant: the state of a role exists only while the role is held.
 
 use std::collections::BTreeSet;
 
@@ -7,14 +7,14 @@ use crate::leader::Leader;
 use crate::voters::{ReplicaId, VoterSet};
 use crate::{LogOffset, Millis};
 
-/// The name of what a replica is, for operators.
+/// The name of a replica's role, for operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RoleName {
-    /// A voter that knows no leader and has not asked for votes yet.
+    /// A voter that knows no leader and has not requested votes yet.
     Unattached,
-    /// A voter that asks whether it would get votes (KIP-996).
+    /// A voter that requests pre-votes (KIP-996).
     Prospective,
-    /// A voter that asks for votes.
+    /// A voter that requests votes.
     Candidate,
     /// The leader of the epoch.
     Leader,
@@ -36,26 +36,27 @@ pub(crate) enum Role {
     Resigned(Resigned),
 }
 
-/// Knows no leader.
+/// The state of a replica that knows no leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Unattached {
-    /// When a voter calls an election.
+    /// When a voter starts an election.
     pub(crate) deadline: Millis,
-    /// Which peer an observer asks for the leader next.
+    /// The peer that an observer queries for the leader next.
     pub(crate) probe: usize,
 }
 
-/// Asks for pre-votes or votes.
+/// The state of a replica that requests pre-votes or votes.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Election {
     pub(crate) deadline: Millis,
-    /// Where the log ended when the votes were asked for.
+    /// The log end when the votes were requested.
     pub(crate) last: LogOffset,
     pub(crate) granted: BTreeSet<i32>,
-    /// Voters that agree, but are other replicas than the log knows. They count where everybody agrees.
+    /// Voters that granted their vote but are different replicas than those in the log. They count only in a unanimous election.
     pub(crate) newcomers: BTreeSet<i32>,
     pub(crate) rejected: BTreeSet<i32>,
-    /// Whether everybody must agree, because only the configuration names the voters: one of them may have data that the others lack.
+    /// Whether the election must be unanimous because the voters come only from the configuration, and one of them may have data
+    /// that the others lack.
     pub(crate) needs_all: bool,
     /// Whether the candidate and every voter that has responded waive `needs_all`.
     pub(crate) allows_majority_bootstrap: bool,
@@ -72,7 +73,7 @@ impl Election {
         (majority_suffices && voters.has_majority(&self.granted)) || is_unanimous()
     }
 
-    /// Whether those that haven't refused are too few. A leader that fell silent isn't waited for.
+    /// Whether too few voters remain that have not rejected. An unresponsive former leader is not waited for.
     pub(crate) fn lost(&self, voters: &VoterSet, silent: Option<i32>) -> bool {
         let hopeless =
             |id: &i32| self.rejected.contains(id) || (silent == Some(*id) && !self.granted.contains(id));
@@ -83,12 +84,12 @@ impl Election {
     }
 }
 
-/// Gave up leadership of the current epoch.
+/// The state of a leader that has resigned the current epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Resigned {
-    /// When it takes part again.
+    /// When it takes part in elections again.
     pub(crate) deadline: Millis,
     pub(crate) successors: Vec<ReplicaId>,
-    /// The voters that haven't answered EndQuorumEpoch.
+    /// The voters that have not responded to EndQuorumEpoch.
     pub(crate) untold: BTreeSet<i32>,
 }

@@ -1,5 +1,6 @@
-//! The durable vote: what a replica must not forget between two starts. Invariants: the epoch never goes back, and
-//! within one epoch `voted_for` is set at most once.
+//! The vote state, which a replica must persist across restarts.
+//!
+//! Invariants: the epoch never decreases, and `voted_for` is set at most once per epoch.
 
 use crate::ReplicaId;
 
@@ -15,7 +16,7 @@ pub struct VoteState {
 }
 
 impl VoteState {
-    /// A state for `epoch` in which nobody was voted for and no leader is known.
+    /// The state for `epoch` without a vote or a known leader.
     pub const fn unknown(epoch: i32) -> Self {
         Self { epoch, voted_for: None, leader: None }
     }

@@ -1,17 +1,19 @@
-//! Who votes: replicas, sets of voters and the history of sets that the log holds. Invariants: the ids of a set are
-//! distinct; a history is ordered by offset; the newest set of the log is in effect as soon as it is appended.
+//! Replica IDs, voter sets, and the history of voter sets in the log.
+//!
+//! Invariants: the IDs in a set are distinct. A history is ordered by offset. The log's newest set takes effect as soon as it is
+//! appended.
 
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
-/// A replica: a node id and the id of its log directory (KIP-853). A node that lost its disk comes back with another
-/// directory id, and is another replica: it must not vote as the one that is gone.
+/// A replica: a node ID and the ID of its log directory (KIP-853). A node that lost its disk returns with another directory ID
+/// and is a different replica, which must not vote as the old one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReplicaId {
-    /// The node id.
+    /// The node ID.
     pub id: i32,
-    /// The id of the log directory; nil when it isn't known yet.
+    /// The ID of the log directory; nil if it is not known yet.
     pub directory: Uuid,
 }
 
@@ -21,13 +23,12 @@ impl ReplicaId {
         Self { id, directory }
     }
 
-    /// A voter that a configuration names by its id alone (`controller.quorum.voters`, `server.N`).
+    /// A voter that is configured by its node ID alone (`controller.quorum.voters`, `server.N`).
     pub const fn of_unknown_directory(id: i32) -> Self {
         Self { id, directory: Uuid::nil() }
     }
 
-    /// Whether `other` may be the replica that `self` names: the same id, and the same directory unless `self` doesn't
-    /// know it.
+    /// Whether `other` matches this replica: the same ID, and the same directory unless this one's is unknown.
     pub fn names(self, other: ReplicaId) -> bool {
         self.id == other.id && (self.directory.is_nil() || self.directory == other.directory)
     }
@@ -53,20 +54,20 @@ pub struct Endpoint {
 /// One member of a [`VoterSet`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Voter {
-    /// Which replica it is.
+    /// The replica.
     pub replica: ReplicaId,
-    /// Where it listens; the core only carries this.
+    /// Its endpoints, which the core only passes on.
     pub endpoints: Vec<Endpoint>,
 }
 
-/// The replicas whose majority decides, by id.
+/// The replicas whose majority decides, by ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct VoterSet {
     voters: BTreeMap<i32, Voter>,
 }
 
 impl VoterSet {
-    /// A set of these voters; of two with the same id the last one stays.
+    /// A set of these voters. Of two with the same ID, the last one is kept.
     pub fn new(voters: impl IntoIterator<Item = Voter>) -> Self {
         Self { voters: voters.into_iter().map(|voter| (voter.replica.id, voter)).collect() }
     }
@@ -76,7 +77,7 @@ impl VoterSet {
         self.voters.len()
     }
 
-    /// Whether there are none (an observer that hasn't heard of a quorum yet).
+    /// Whether the set is empty, as for an observer that has not found a quorum yet.
     pub fn is_empty(&self) -> bool {
         self.voters.is_empty()
     }
@@ -86,12 +87,12 @@ impl VoterSet {
         self.voters.len() / 2 + 1
     }
 
-    /// The voters in the order of their ids.
+    /// The voters in ID order.
     pub fn iter(&self) -> impl Iterator<Item = &Voter> {
         self.voters.values()
     }
 
-    /// The voter with this id.
+    /// The voter with this ID.
     pub fn get(&self, id: i32) -> Option<&Voter> {
         self.voters.get(&id)
     }
@@ -101,20 +102,20 @@ impl VoterSet {
         self.get(replica.id).is_some_and(|voter| voter.replica.names(replica))
     }
 
-    /// Whether the ids in `ids` hold a majority; ids of others don't count.
+    /// Whether `ids` contains a majority. IDs of non-voters are ignored.
     pub fn has_majority<'a>(&self, ids: impl IntoIterator<Item = &'a i32>) -> bool {
         let count = ids.into_iter().filter(|id| self.voters.contains_key(id)).count();
         !self.is_empty() && count >= self.majority()
     }
 
-    /// This set with `voter` added, or put in the place of the one with its id.
+    /// This set with `voter` added, or replacing the voter with its ID.
     pub fn with(&self, voter: Voter) -> Self {
         let mut voters = self.voters.clone();
         voters.insert(voter.replica.id, voter);
         Self { voters }
     }
 
-    /// This set without the voter of this id.
+    /// This set without the voter with this ID.
     pub fn without(&self, id: i32) -> Self {
         let mut voters = self.voters.clone();
         voters.remove(&id);
@@ -127,7 +128,8 @@ impl VoterSet {
 pub(crate) struct VoterHistory {
     initial: VoterSet,
     entries: Vec<(i64, VoterSet)>,
-    /// The records are about another place; the configured voters count until there is a new one, or a leader who shares the log.
+    /// The records describe another cluster. The configured voters apply until there is a new record, or a leader that shares the
+    /// log.
     is_foreign: bool,
 }
 
@@ -148,12 +150,13 @@ impl VoterHistory {
         self.entries.last().filter(|_| !self.is_foreign)
     }
 
-    /// Whether only the configuration names the voters: there may be others with data that it would overrule.
+    /// Whether the voters come only from the configuration. Some of them may have data that an election without them would
+    /// discard.
     pub(crate) fn is_configured(&self) -> bool {
         self.newest().is_none()
     }
 
-    /// The records count: a leader has this log, too.
+    /// Makes the records apply, because a leader shares this log.
     pub(crate) fn settle(&mut self) {
         self.is_foreign = false;
     }
@@ -169,7 +172,7 @@ impl VoterHistory {
         self.newest().map(|(offset, _)| *offset)
     }
 
-    /// Takes up records that were appended; those that are already known are skipped.
+    /// Adds appended records, skipping those that are already known.
     pub(crate) fn append(&mut self, entries: Vec<(i64, VoterSet)>) {
         for (offset, set) in entries {
             if self.entries.last().is_none_or(|(last, _)| *last < offset) {
@@ -179,12 +182,12 @@ impl VoterHistory {
         }
     }
 
-    /// Forgets the records at `end` and above.
+    /// Removes the records at or above `end`.
     pub(crate) fn truncate_to(&mut self, end: i64) {
         self.entries.retain(|(offset, _)| *offset < end);
     }
 
-    /// Forgets records that a later one below `start` has replaced.
+    /// Removes the records that a later one below `start` has superseded.
     pub(crate) fn trim_below(&mut self, start: i64) {
         let below = self.entries.iter().filter(|(offset, _)| *offset < start).count();
         if below > 1 {
