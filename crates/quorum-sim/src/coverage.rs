@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorum::message::{ErrorCode, MembershipResponse, Response};
 
-/// Something worth having seen.
+/// An event that a simulation should cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum CoveragePoint {
     /// A leader was elected.
@@ -24,7 +24,7 @@ pub enum CoveragePoint {
     CommittedWrite,
     /// A voter set was committed.
     CommittedVoters,
-    /// A leader found that a log parts from its own.
+    /// A leader found that a follower's log diverges.
     Divergence,
     /// A log was truncated.
     Truncation,
@@ -36,11 +36,11 @@ pub enum CoveragePoint {
     VoterAdded,
     /// A voter was removed.
     VoterRemoved,
-    /// A voter's place in the set was brought up to date.
+    /// A voter's entry in the set was updated.
     VoterUpdated,
-    /// A voter heard that its leader has ended the epoch.
+    /// A voter learned that its leader ended the epoch.
     EpochEnded,
-    /// A snapshot took the place of a log.
+    /// A snapshot replaced a log.
     SnapshotInstalled,
     /// A replica that had lost flushed entries has everything again.
     Repair,
@@ -49,7 +49,7 @@ pub enum CoveragePoint {
 }
 
 impl CoveragePoint {
-    /// Every sight.
+    /// All coverage points.
     pub const ALL: [CoveragePoint; 18] = [
         CoveragePoint::Leader,
         CoveragePoint::LostLeader,
@@ -95,7 +95,7 @@ impl CoveragePoint {
         }
     }
 
-    /// What an answer shows; `is_vote` if it answers a request for a vote that counts.
+    /// The coverage points of a response. `is_vote` is set if it responds to a real vote rather than a pre-vote.
     pub(crate) fn of_answer(response: &Response, is_vote: bool) -> &'static [CoveragePoint] {
         let is_done = |answer: &MembershipResponse| answer.error == ErrorCode::None;
         match response {
@@ -119,7 +119,7 @@ impl CoveragePoint {
     }
 }
 
-/// How often each was seen.
+/// The hit count of each coverage point.
 #[derive(Debug, Default)]
 pub struct Coverage {
     counts: [AtomicU64; CoveragePoint::ALL.len()],
@@ -130,14 +130,14 @@ impl Coverage {
         self.counts[sight as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Adds what was seen elsewhere.
+    /// Adds the counts of another run.
     pub(crate) fn add(&self, other: &Coverage) {
         for (count, more) in self.counts.iter().zip(&other.counts) {
             count.fetch_add(more.load(Ordering::Relaxed), Ordering::Relaxed);
         }
     }
 
-    /// How many transitions showed it.
+    /// The number of transitions that hit it.
     pub fn count(&self, sight: CoveragePoint) -> u64 {
         self.counts[sight as usize].load(Ordering::Relaxed)
     }

@@ -19,18 +19,19 @@ pub enum Invariant {
     LogMatching,
     /// A leader holds everything that an earlier epoch committed.
     LeaderCompleteness,
-    /// Two replicas never hold different entries to be committed at the same offset.
+    /// Two replicas never consider different entries committed at the same offset.
     StateMachineSafety,
-    /// What is committed is flushed by a majority, when it is committed and, while the voters stay the same, ever after.
+    /// A committed entry is flushed on a majority when it is committed, and remains so while the voters stay the same.
     NoLostFlush,
     /// A replica gives one vote per epoch.
     OneVote,
-    /// The core keeps its own promises: no failed assert, every request answered once, no batch torn, no giving up.
+    /// The core keeps its contract: no assertion fails, every request gets one response, no batch is torn, and there is no fatal
+    /// error.
     Contract,
 }
 
 impl Invariant {
-    /// Every law.
+    /// All invariants.
     pub const ALL: [Invariant; 7] = [
         Invariant::ElectionSafety,
         Invariant::LogMatching,
@@ -55,10 +56,10 @@ impl Invariant {
     }
 }
 
-/// A law that an action broke.
+/// An invariant that an action violated.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Violation {
-    /// Which one.
+    /// The invariant.
     pub law: Invariant,
     /// How.
     pub how: String,
@@ -70,19 +71,19 @@ impl Violation {
     }
 }
 
-/// What no node remembers, but the laws do.
+/// The global history that the invariants need and no node keeps.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History {
-    /// Who was elected in which epoch.
+    /// The leader of each epoch.
     leaders: Vec<(i32, i32)>,
-    /// Which vote left which replica: (replica, epoch, candidate).
+    /// The votes that were sent: (replica, epoch, candidate).
     votes: Vec<(ReplicaId, i32, ReplicaId)>,
-    /// What was committed, each with the epoch of the leader that did it.
+    /// The committed entries, each with the epoch of the leader that committed it.
     committed: Vec<(Entry, i32)>,
 }
 
 impl History {
-    /// What was committed, each entry with the epoch of the leader that did it.
+    /// The committed entries, each with the epoch of the leader that committed it.
     pub fn committed(&self) -> &[(Entry, i32)] {
         &self.committed
     }
@@ -102,7 +103,7 @@ impl History {
         Err(Violation::new(Invariant::LeaderCompleteness, how))
     }
 
-    /// A vote leaves `node`.
+    /// Records a vote that `node` sends.
     pub(crate) fn voted(&mut self, node: &Node, epoch: i32, candidate: ReplicaId) -> Result<(), Violation> {
         let (id, replica) = (node.id(), node.replica());
         let first = self.votes.iter().find(|(of, at, _)| (*of, *at) == (replica, epoch));
@@ -121,7 +122,7 @@ impl History {
         Ok(())
     }
 
-    /// `node` tells that everything below `offset` is committed. Returns how many entries that adds.
+    /// Records that `node` reports everything below `offset` as committed. Returns the number of newly committed entries.
     pub(crate) fn committed_by(&mut self, node: &Node, offset: i64) -> Result<usize, Violation> {
         let known = self.committed.len();
         let held = usize::try_from(offset).ok().and_then(|end| node.disk.log.entries.get(..end));
@@ -138,8 +139,8 @@ impl History {
         Ok(self.committed.len() - known)
     }
 
-    /// Whether `voters` have everything committed on a majority of their disks. What a `lossy` replica had flushed when a leader heard so
-    /// may be lost since; the sets of voters are large enough to bear one such loss.
+    /// Whether a majority of `voters` has flushed everything committed. A `lossy` replica may have lost entries since it
+    /// acknowledged them; the voter sets are large enough to tolerate one such loss.
     pub(crate) fn flushed_by_majority(
         &self,
         voters: &VoterSet,
@@ -171,20 +172,20 @@ impl History {
         })
     }
 
-    /// Drops what can't matter any more.
+    /// Drops history that cannot matter any more.
     pub(crate) fn forget<'a>(&mut self, nodes: impl Iterator<Item = &'a Node> + Clone) {
         let durable = |replica: ReplicaId| {
             nodes.clone().find(|node| node.replica() == replica).map_or(0, Node::durable_epoch)
         };
         self.votes.retain(|(replica, epoch, _)| *epoch >= durable(*replica));
-        // Nobody that has left an epoch, or doesn't ask for votes in it, can still win it.
+        // A node that has left an epoch, or is not requesting votes in it, cannot still win it.
         self.leaders.retain(|(epoch, _)| {
             nodes.clone().any(|node| node.durable_epoch() < *epoch || node.asks_for_votes_in(*epoch))
         });
     }
 }
 
-/// Whether any two logs agree up to the last place where they hold an entry of the same epoch.
+/// Whether any two logs agree up to the last offset at which they have an entry of the same epoch.
 pub(crate) fn logs_match(nodes: &[&Node]) -> bool {
     nodes.iter().enumerate().all(|(at, one)| {
         nodes.iter().skip(at + 1).all(|other| {

@@ -1,6 +1,7 @@
-//! A log in memory: entries in batches, the point up to which they survive a crash, and snapshots. Invariants: `flushed` lies at the
-//! edge of a batch and within the log; batches are written, sent and lost whole; entries below `start` stay here for the laws to look
-//! at, and the core is never shown them.
+//! An in-memory log, with batches, a flushed offset and snapshots.
+//!
+//! Invariants: `flushed` is on a batch boundary within the log. Batches are written, sent and lost atomically. Entries below
+//! `start` are kept for checking invariants, and the core never sees them.
 
 use std::sync::Arc;
 
@@ -13,11 +14,11 @@ pub enum Payload {
     LeaderChange(i32),
     /// A voter set.
     Voters(Arc<VoterSet>),
-    /// A client's entry, by a number of its own.
+    /// A client's entry, with a unique number.
     Data(u64),
 }
 
-/// One entry; its offset is its place.
+/// One entry. Its offset is its index.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
     /// The epoch of its batch.
@@ -33,18 +34,18 @@ pub struct Entry {
 pub struct VirtualLog {
     /// All entries, from offset 0.
     pub entries: Vec<Entry>,
-    /// Where the log begins; a snapshot holds what is below.
+    /// The log start offset. A snapshot covers everything below it.
     pub start: i64,
     /// Everything below survives a crash.
     pub flushed: i64,
     /// The newest snapshot.
     pub snapshot: Option<LogOffset>,
-    /// The snapshot before, which is kept too.
+    /// The previous snapshot, which is also kept.
     pub older: Option<LogOffset>,
 }
 
 impl VirtualLog {
-    /// The log of a node that has just put a snapshot in the place of everything that it had.
+    /// The log of a node that has just replaced everything with a snapshot.
     pub fn from_snapshot(entries: Vec<Entry>, snapshot: LogOffset) -> Self {
         Self {
             entries,
@@ -87,24 +88,24 @@ impl VirtualLog {
         offset == 0 || self.before(offset).is_some_and(|entry| entry.ends_batch)
     }
 
-    /// Cuts the log so that it ends at `offset`.
+    /// Truncates the log to `offset`.
     pub fn truncate_to(&mut self, offset: i64) {
         self.entries.truncate(usize::try_from(offset).unwrap_or(0));
         self.flushed = self.flushed.min(offset);
     }
 
-    /// Brings everything to the disk.
+    /// Flushes everything.
     pub fn flush(&mut self) {
         self.flushed = self.end_offset();
     }
 
-    /// Where the batches end that aren't flushed; the first value is the flushed offset itself.
+    /// The end offsets of the unflushed batches, preceded by the flushed offset itself.
     pub(crate) fn unflushed_edges(&self) -> impl Iterator<Item = i64> {
         (self.flushed..=self.end_offset()).filter(|offset| self.is_edge(*offset))
     }
 
-    /// The entries from the batch of `offset` on can't be read any more. A log that would end below its newest snapshot begins behind
-    /// that.
+    /// Loses the entries from the batch containing `offset` onwards. A log that would end below its newest snapshot starts after
+    /// that snapshot instead.
     pub(crate) fn lose_from(&mut self, offset: i64) {
         let edge = (0..=offset).rev().find(|offset| self.is_edge(*offset)).unwrap_or(0);
         let snapshot = self.snapshot.map_or(0, |snapshot| snapshot.offset);
@@ -132,7 +133,7 @@ impl VirtualLog {
         sets.collect()
     }
 
-    /// The entries of whole batches from one offset up to another one at the most.
+    /// The entries of the complete batches from `from` up to at most `to`.
     pub(crate) fn read(&self, from: i64, to: i64) -> &[Entry] {
         let place = |offset: i64| usize::try_from(offset).unwrap_or(0).min(self.entries.len());
         &self.entries[place(from)..place(to).max(place(from))]
@@ -173,7 +174,7 @@ impl LogView for VirtualLog {
     }
 }
 
-/// What the core is shown of a log: all that is true, but for how far it is flushed, about which planted bugs lie.
+/// The core's view of a log. It is accurate, except that planted bugs may falsify the flushed offset.
 pub(crate) struct View<'a> {
     pub(crate) log: &'a VirtualLog,
     pub(crate) flushed: i64,

@@ -1,5 +1,7 @@
-//! Planted bugs, each a small change of what passes between the real core and the world: what it finds at its start, the events that it
-//! takes, the log that it sees, the actions that it returns. Invariant: the core itself is the one that runs in production.
+//! Planted bugs. Each is a small change to the real core's inputs or outputs: its startup state, its events, its log view, or its
+//! actions.
+//!
+//! Invariant: the core itself is the production code.
 
 use quorum::message::{
     ErrorCode, FetchRequest, FetchSnapshotRequest, MembershipResponse, Request, Response, VoteRequest,
@@ -9,31 +11,31 @@ use quorum::{Action, ControlRecord, Event, LogOffset, LogView, Millis, RoleName,
 use crate::log::VirtualLog;
 use crate::node::Node;
 
-/// The number of requests that nobody sent; their answers go nowhere.
+/// The correlation ID of injected requests, whose responses are dropped.
 pub(crate) const PLANTED: u64 = 1 << 60;
-/// From when on a leader is told that its majority lives although it is silent: long before it would step down.
+/// The delay after which a leader gets fake contact from an unresponsive majority. It is long before the leader would step down.
 const FALSE_LIVENESS_AFTER_MS: u64 = 1_000;
 
-/// A bug that the laws must catch.
+/// A bug that the invariants must catch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mutant {
-    /// A leader counts the copies of entries of earlier epochs (figure 8 of the Raft paper).
+    /// A leader commits entries of earlier epochs by counting replicas (figure 8 of the Raft paper).
     CommitOlderEpoch,
-    /// A follower fetches on, and so acknowledges, what it has not flushed.
+    /// A follower keeps fetching, and so acknowledges entries that it has not flushed.
     AcknowledgeBeforeFlush,
     /// The vote file is never written.
     VoteNotDurable,
-    /// The vote file is written when the answer has left.
+    /// The vote file is written after the response is sent.
     VoteAfterAnswer,
     /// A leader counts what it has appended itself, flushed or not.
     CommitAppended,
-    /// A follower cuts its log back to its high watermark when there is a new leader (Kafka before KIP-101).
+    /// A follower truncates to its high watermark when there is a new leader (Kafka before KIP-101).
     TruncateToHighWatermark,
     /// A change of the voters begins while the one before isn't committed (Raft's single-server changes of 2014).
     TwoChanges,
     /// A change of the voters begins before an entry of the leader's epoch is committed (the flaw in them that was found in 2015).
     ChangeBeforeOwnEpoch,
-    /// A replica whose leader lives grants pre-votes.
+    /// A replica with a live leader grants pre-votes.
     PreVoteIgnored,
     /// A second candidate of an epoch gets a vote too.
     TwoVotes,
@@ -41,13 +43,13 @@ pub enum Mutant {
     VoteForShorterLog,
     /// A replica that lost flushed entries votes like any other.
     DamagedVotes,
-    /// A leader doesn't compare the epoch that a fetch names with its log.
+    /// A leader does not compare a fetch's last epoch with its log.
     NoDivergenceCheck,
-    /// A leader that no majority fetches from leads on.
+    /// A leader does not step down when no majority fetches.
     NoCheckQuorum,
-    /// A fetch that waits isn't answered when the high watermark moves, but half a second later.
+    /// A parked fetch is completed half a second after the high watermark moves, instead of immediately.
     CommitToldLate,
-    /// A leader goes on appending with its epoch after it has lost the leadership.
+    /// A leader keeps appending in its epoch after it has lost leadership.
     StaleLeaderAppends,
 }
 
@@ -94,23 +96,23 @@ impl Mutant {
         }
     }
 
-    /// The bug of a name.
+    /// The bug with this name.
     pub fn of_name(name: &str) -> Option<Mutant> {
         Mutant::ALL.into_iter().find(|mutant| mutant.name() == name)
     }
 
-    /// What the core is told that it finds on its disk.
+    /// The startup state that the core is given.
     pub(crate) fn start(self, found: Start) -> Start {
         Start { damaged: found.damaged && self != Mutant::DamagedVotes, ..found }
     }
 
-    /// Events that never happened, and that the core is told of before the next one.
+    /// Fake events that the core receives before the next real one.
     pub(crate) fn events_before(self, node: &Node, now: Millis) -> Vec<Event> {
         let heard = node.quorum.last_contact(now).map_or(now, |moment| moment.plus(FALSE_LIVENESS_AFTER_MS));
         if self != Mutant::NoCheckQuorum || node.quorum.role() != RoleName::Leader || heard >= now {
             return Vec::new();
         }
-        // A request for a snapshot that isn't there says only that its sender lives.
+        // A request for a nonexistent snapshot only shows that its sender is alive.
         let voters = node.quorum.voters().iter().map(|voter| voter.replica);
         let others = voters.filter(|voter| voter.id != node.id() && !voter.directory.is_nil());
         let requests = others.map(|replica| {
@@ -125,7 +127,7 @@ impl Mutant {
         requests.map(|request| Event::Request { correlation: PLANTED, request }).collect()
     }
 
-    /// What the core is told instead of `event`.
+    /// The event that the core receives instead of `event`.
     pub(crate) fn event(self, node: &Node, event: Event) -> Event {
         match (self, event) {
             (Mutant::VoteForShorterLog, Event::Request { correlation, request: Request::Vote(vote) }) => {
@@ -145,7 +147,7 @@ impl Mutant {
         }
     }
 
-    /// How far the core is told that the log is flushed.
+    /// The flushed offset that the core sees.
     pub(crate) fn flushed(self, log: &VirtualLog, role: RoleName) -> i64 {
         let lies = match self {
             Mutant::AcknowledgeBeforeFlush => role != RoleName::Leader,
@@ -155,7 +157,8 @@ impl Mutant {
         if lies { log.end_offset() } else { log.flushed }
     }
 
-    /// What is done instead of `actions`, which answer `event`; `committed` is how much any leader has committed.
+    /// The actions that replace `actions`, the core's reaction to `event`. `committed` is the highest offset that any leader has
+    /// committed.
     pub(crate) fn actions(
         self,
         node: &Node,
@@ -188,7 +191,7 @@ impl Mutant {
         }
     }
 
-    /// By how much an answer is late, in milliseconds.
+    /// The extra delay of a response, in milliseconds.
     pub(crate) fn lateness(self, answer: &Response) -> u64 {
         let brings_nothing = matches!(
             answer,
@@ -197,7 +200,7 @@ impl Mutant {
         if self == Mutant::CommitToldLate && brings_nothing { 500 } else { 0 }
     }
 
-    /// Grants what was refused to a candidate whose log is long enough.
+    /// Turns a rejection into a grant for a candidate whose log is long enough.
     fn grant(self, node: &Node, event: &Event, mut actions: Vec<Action>) -> Vec<Action> {
         let Event::Request { request: Request::Vote(vote), .. } = event else { return actions };
         let durable = node.disk.vote.unwrap_or_default();
@@ -216,7 +219,7 @@ impl Mutant {
         actions
     }
 
-    /// Appends the voters that were asked for although the leader refused them for now.
+    /// Appends the requested voter set although the leader temporarily rejected the change.
     fn change_voters(self, node: &Node, event: &Event, now: Millis, mut actions: Vec<Action>) -> Vec<Action> {
         let voters = node.quorum.voters();
         let wanted = match event {
@@ -250,7 +253,7 @@ impl Mutant {
     }
 }
 
-/// Counts as the core does, but for the rule that an entry of the current epoch must be part of it.
+/// Computes the high watermark as the core does, but without requiring an entry of the current epoch.
 fn commit_older(node: &Node, committed: i64, now: Millis, mut actions: Vec<Action>) -> Vec<Action> {
     let changes_log = actions.iter().any(|action| matches!(action, Action::AppendControl { .. }));
     if node.quorum.role() != RoleName::Leader || changes_log {

@@ -8,18 +8,18 @@ use crate::log::{Entry, VirtualLog};
 /// What survives a crash.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Disk {
-    /// The log; of what isn't flushed, any number of batches may survive.
+    /// The log. Any number of unflushed batches may survive.
     pub log: VirtualLog,
     /// The vote file.
     pub vote: Option<VoteState>,
-    /// The mark that flushed entries were lost, until the core has them again.
+    /// Set from the loss of flushed entries until the core has refetched them.
     pub damaged: bool,
-    /// The log is a copy of another node's, until the core has found a leader.
+    /// Set while the log is a copy of another node's and the core has not found a leader.
     pub transplanted: bool,
 }
 
 impl Disk {
-    /// What a process finds here.
+    /// The startup state on this disk.
     pub(crate) fn start(&self) -> Start {
         Start {
             vote: self.vote,
@@ -40,7 +40,7 @@ pub struct Node {
     pub quorum: Quorum,
     /// The epoch that this node may append clients' entries with.
     pub leads: Option<i32>,
-    /// The pieces of a snapshot that have come so far.
+    /// The snapshot entries received so far.
     pub(crate) download: Vec<Entry>,
     replica: ReplicaId,
 }
@@ -50,12 +50,12 @@ impl Node {
         Self { disk, quorum, leads: None, download: Vec::new(), replica }
     }
 
-    /// The node's id.
+    /// The node ID.
     pub fn id(&self) -> i32 {
         self.replica.id
     }
 
-    /// The node's id and its disk's.
+    /// The node ID and directory ID.
     pub fn replica(&self) -> ReplicaId {
         self.replica
     }
@@ -74,7 +74,7 @@ pub fn replica(id: i32) -> ReplicaId {
     ReplicaId::new(id, Uuid::from_u128(u128::from(id.unsigned_abs()) + 1))
 }
 
-/// The same as a voter.
+/// Node `id` with its first disk, as a voter.
 pub fn voter(id: i32) -> Voter {
     Voter { replica: replica(id), endpoints: Vec::new() }
 }

@@ -1,6 +1,7 @@
-//! The shell around the core, as `quorum`'s documentation asks for it: it carries out the actions of a step in order, and may die between
-//! any two of them. Both worlds drive nodes through it: the one that is searched exhaustively, and the one in which time passes.
-//! Invariant: what the core asks for is judged by the laws in the moment in which it happens.
+//! The shell around the core, as `quorum`'s documentation specifies it. It executes the actions of a step in order, and may crash
+//! between any two of them. Both the model checker and the timed simulation drive nodes through it.
+//!
+//! Invariant: each action of the core is checked against the invariants when it is executed.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -14,12 +15,12 @@ use crate::log::{Entry, Payload, View};
 use crate::mutant::{Mutant, PLANTED};
 use crate::node::Node;
 
-/// Why a node went no further.
+/// Why a node stopped executing actions.
 pub(crate) enum Stop {
     Broken(Violation),
     /// The process died.
     Died,
-    /// The process was to die where it makes no difference to when it dies after the turn.
+    /// The crash was scheduled at a point that is equivalent to a crash after the step.
     Pointless,
 }
 
@@ -29,33 +30,33 @@ impl From<Violation> for Stop {
     }
 }
 
-/// The world around a node.
+/// A node's environment.
 pub(crate) trait Environment {
-    /// The bug that is planted.
+    /// The planted bug.
     fn mutant(&self) -> Option<Mutant>;
-    /// What the laws remember.
+    /// The history for the invariants.
     fn history(&mut self) -> &mut History;
-    /// All nodes, `node` as it is now.
+    /// All nodes, with `node` in its current state.
     fn nodes<'a>(&'a self, node: &'a Node) -> Vec<&'a Node>;
     /// The replicas that may have lost what they had flushed.
     fn lossy(&self) -> Vec<ReplicaId>;
-    /// Something happened at a node that is worth having seen.
+    /// Records a coverage point at a node.
     fn note(&mut self, node: &Node, sight: CoveragePoint);
-    /// Whether the process dies before it carries out the first of these actions.
+    /// Whether the process dies before it executes the first of these actions.
     fn dies(&mut self, actions: &[Action]) -> Option<Stop>;
     /// The log of `node` has new entries from an offset on.
     fn appended(&mut self, node: &Node, from: i64) -> Result<(), Violation>;
-    /// `node` committed so many entries that nobody had committed before.
+    /// `node` committed this many entries that no node had committed before.
     fn committed(&mut self, node: &Node, more: usize) -> Result<(), Violation>;
-    /// A request leaves `node`.
+    /// `node` sends a request.
     fn send(&mut self, node: &Node, to: Peer, number: u64, request: Request) -> Result<(), Violation>;
-    /// An answer leaves `node`.
+    /// `node` sends a response.
     fn reply(&mut self, node: &Node, number: u64, response: Response) -> Result<(), Violation>;
-    /// The core asks for something that concerns neither the log nor the others: a timer, a snapshot in the place of the log.
+    /// Executes an action that the environment implements itself, such as a timer or a snapshot installation.
     fn arrange(&mut self, node: &mut Node, action: Action) -> Result<(), Violation>;
 }
 
-/// One node that takes events, for as long as the world stands still.
+/// Drives one node while the rest of the cluster is paused.
 pub(crate) struct Shell<'a, A> {
     pub(crate) around: &'a mut A,
     pub(crate) node: &'a mut Node,
@@ -65,7 +66,7 @@ pub(crate) struct Shell<'a, A> {
 }
 
 impl<A: Environment> Shell<'_, A> {
-    /// Lets the core take an event from outside, and does all that follows from it.
+    /// Passes an external event to the core, and executes everything that follows from it.
     pub(crate) fn take(&mut self, event: Event) -> Result<(), Stop> {
         let mutant = self.around.mutant();
         for event in mutant.map_or_else(Vec::new, |mutant| mutant.events_before(self.node, self.now)) {
@@ -83,7 +84,7 @@ impl<A: Environment> Shell<'_, A> {
         self.go_on(actions)
     }
 
-    /// One step of the core. Its asserts are laws too.
+    /// One step of the core. Its assertions count as invariants.
     fn step(&mut self, event: Event) -> Result<Vec<Action>, Stop> {
         let (log, quorum, now) = (&self.node.disk.log, &mut self.node.quorum, self.now);
         let mutant = self.around.mutant();
@@ -108,7 +109,7 @@ impl<A: Environment> Shell<'_, A> {
         Ok(actions)
     }
 
-    /// Carries out actions, and takes the events that follow from them.
+    /// Executes actions, and handles the events that they cause.
     pub(crate) fn go_on(&mut self, mut actions: Vec<Action>) -> Result<(), Stop> {
         loop {
             let mut follow_up = None;
@@ -201,7 +202,7 @@ impl<A: Environment> Shell<'_, A> {
         Ok(None)
     }
 
-    /// Appends one batch; returns the event that tells so.
+    /// Appends one batch and returns the event that reports it.
     pub(crate) fn append(&mut self, epoch: i32, payloads: Vec<Payload>) -> Result<Event, Violation> {
         let log = &mut self.node.disk.log;
         let from = log.end_offset();
@@ -243,7 +244,7 @@ impl<A: Environment> Shell<'_, A> {
         }
         self.around.committed(self.node, more)?;
         let lossy = self.around.lossy();
-        // Taken out for a moment, for the nodes are asked of the same world.
+        // Take the history out temporarily, because the nodes are borrowed from the same environment.
         let history = std::mem::take(self.around.history());
         let voters = self.node.quorum.voters();
         let flushed = history.flushed_by_majority(voters, &self.around.nodes(self.node), &lossy);

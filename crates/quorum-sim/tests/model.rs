@@ -41,7 +41,7 @@ fn changes_of_the_voters() {
 }
 
 #[test]
-fn every_configuration_has_a_name_of_its_own() {
+fn every_configuration_has_a_unique_name() {
     for plan in [slice(), full().into_iter().chain(large()).collect()] {
         let mut names: Vec<&str> = plan.iter().map(|bounds| bounds.name).collect();
         let count = names.len();
@@ -59,8 +59,8 @@ fn plant(mutant: Mutant) -> Outcome {
     search(shows(mutant), Search::Breadth, 1, LIMIT)
 }
 
-/// Plants a bug and demands that `law` catches it; and that the same configuration is sound without it as far as the
-/// search for the bug went.
+/// Plants a bug and asserts that `law` catches it, and that the same configuration is clean without the bug, as far as that
+/// search went.
 fn is_caught(mutant: Mutant, law: Invariant) {
     let outcome = plant(mutant);
     let laws: Vec<Invariant> = outcome.broken.keys().copied().collect();
@@ -125,7 +125,7 @@ fn a_change_of_voters_on_top_of_an_unfinished_one_is_caught() {
     is_caught(Mutant::TwoChanges, Invariant::LeaderCompleteness);
 }
 
-/// Both orders of visiting find the same states: what the depth-first runs exhaust is what there is.
+/// Both search orders find the same states, so the depth-first runs are really exhaustive.
 #[test]
 fn the_order_of_the_search_does_not_matter() {
     let bounds = || Bounds { mutant: None, ..shows(Mutant::TwoVotes) };

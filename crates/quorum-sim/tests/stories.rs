@@ -1,9 +1,9 @@
-//! Elections and repairs that can be read: each text of `tests/stories` says what happens, and it must happen so. `quorum_sim::clusters::tell`
-//! knows the commands.
+//! Readable scenarios of elections and repairs. Each file in `tests/stories` describes what must happen.
+//! `quorum_sim::clusters::tell` documents the commands.
 
 use quorum_sim::clusters::tell;
 
-/// A story fails with what really happens, to be read and, if it is right, taken over.
+/// Runs a scenario. A failure prints what really happened, which can be reviewed and, if correct, copied into the file.
 fn is_true(story: &str) {
     let told = tell(story);
     assert!(told == story, "it goes otherwise:\n{told}");
@@ -35,7 +35,7 @@ fn a_follower_starts_over_from_a_snapshot() {
 }
 
 #[test]
-fn a_leader_falls_silent() {
+fn a_leader_becomes_unresponsive() {
     is_true(include_str!("stories/a_leader_falls_silent.txt"));
 }
 
@@ -55,7 +55,7 @@ fn five_servers_become_three() {
 }
 
 #[test]
-fn a_number_gets_a_vote_before_its_server_has_come() {
+fn a_voter_is_added_by_id_before_its_server_starts() {
     is_true(include_str!("stories/a_number_gets_a_vote.txt"));
 }
 

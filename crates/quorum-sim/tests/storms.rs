@@ -1,18 +1,18 @@
-//! A slice of the gate `cargo xtask sim`, with fixed seeds: storms that break no promise, and the planted bugs that they find.
+//! A subset of `cargo xtask sim` with fixed seeds: randomized faults violate no invariant, and expose the planted bugs.
 
 use quorum_sim::Mutant;
 use quorum_sim::clusters::sweep;
 
-/// How many seeds run, from 0 on.
+/// The number of seeds, starting at 0.
 const SEEDS: u64 = 120;
 
 #[test]
-fn a_storm_breaks_no_promise_and_ends_in_progress() {
+fn randomized_faults_violate_no_invariant_and_end_in_progress() {
     let outcome = sweep(0, SEEDS, 2, None);
     if let Some(broken) = &outcome.broken {
         panic!("{}\nreplay: cargo xtask sim --loud --seed {}", broken.how, broken.seed);
     }
-    assert_eq!(outcome.missed(), [""; 0], "the storms never brought these about");
+    assert_eq!(outcome.missed(), [""; 0], "the simulations never covered these");
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn no_progress_is_demanded_of_two_voters_one_of_which_lost_its_disk_before_the_l
     assert!(broken.is_none(), "{broken:?}");
 }
 
-/// Those that these seeds find; `cargo xtask sim --mutants` plants every one.
+/// Covers the bugs that these seeds find. `cargo xtask sim --mutants` plants all of them.
 #[test]
 fn planted_bugs_are_found() {
     let planted = [

@@ -1,5 +1,5 @@
-//! The gate `cargo xtask model`: exhausts the configurations of `quorum_sim::model`, and shows that planted bugs are caught.
-//! Ends with an error if a law is broken, if a search is not exhausted, or if a planted bug gets through.
+//! `cargo xtask model`: exhaustively searches the configurations of `quorum_sim::model`, and checks that planted bugs are caught.
+//! Exits with an error if an invariant is violated, a search is incomplete, or a planted bug is missed.
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use clap::Parser;
 use quorum_sim::model::{Bounds, Outcome, Search, caught_by, full, large, search, slice};
 use quorum_sim::{CoveragePoint, Mutant};
 
-/// More transitions than any configuration has; a search that needs more isn't exhaustive, and fails.
+/// More transitions than any configuration has. A search that needs more is incomplete and fails.
 const LIMIT: usize = 200_000_000;
 
 /// The command line.
@@ -30,7 +30,7 @@ struct Arguments {
     /// Print the names and stop
     #[arg(long)]
     list: bool,
-    /// How many threads search; as many as there are cores unless told
+    /// How many threads search; one per core by default
     #[arg(long)]
     threads: Option<usize>,
     /// Give up a search after so many transitions
@@ -49,7 +49,7 @@ fn main() -> ExitCode {
         for mutant in Mutant::ALL.into_iter().filter(|mutant| wanted(mutant.name())) {
             let Some(bounds) = caught_by(mutant) else { continue };
             println!("{}", mutant.name());
-            // One thread, so that the trace is the shortest one.
+            // Use one thread, so that the trace is the shortest.
             let run = || search(bounds, Search::Breadth, 1, arguments.limit);
             failures += usize::from(!arguments.list && !mutant_is_caught(mutant, run));
         }
@@ -70,7 +70,7 @@ fn main() -> ExitCode {
     if failures == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// The wall clock of this tool; what it checks runs on a clock of the model.
+/// This tool's wall clock. The checked code runs on the model's clock.
 #[expect(clippy::disallowed_methods, reason = "a tool that times its searches is not simulated")]
 fn now() -> Instant {
     Instant::now()

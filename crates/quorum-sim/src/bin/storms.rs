@@ -1,5 +1,6 @@
-//! The gate `cargo xtask sim`: storms over clusters that run the consensus core, one seed after another. Prints the first seed, and for a
-//! seed that breaks a promise how it did and the command that replays it. With planted bugs it is the other way round: each must be found.
+//! `cargo xtask sim`: randomized fault simulations of clusters that run the consensus core, one per seed. Prints the first seed
+//! and, for a seed that violates an invariant, the violation and the command that replays it. With planted bugs, it instead
+//! requires that each is found.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::path::PathBuf;
@@ -9,7 +10,7 @@ use clap::Parser;
 use quorum_sim::clusters::{Broken, End, Outages, run, sweep, tell};
 use quorum_sim::{CoveragePoint, Mutant};
 
-/// How many seeds there are unless told, and how many each planted bug is given.
+/// The default number of seeds, without and with a planted bug.
 const SEEDS: u64 = 2_000;
 const MUTANT_SEEDS: u64 = 10_000;
 
@@ -17,13 +18,13 @@ const MUTANT_SEEDS: u64 = 10_000;
 #[derive(Parser)]
 #[command(name = "cargo xtask sim", about = "Storms over clusters that run the consensus core")]
 struct Arguments {
-    /// How many seeds; 2,000 unless told, 10,000 for each planted bug
+    /// How many seeds; 2,000 by default, 10,000 for each planted bug
     #[arg(long)]
     seeds: Option<u64>,
-    /// The first seed; a fresh one unless told, 0 for planted bugs
+    /// The first seed; random by default, 0 for planted bugs
     #[arg(long)]
     seed: Option<u64>,
-    /// How many seeds run at a time; as many as there are cores unless told
+    /// How many seeds run at a time; one per core by default
     #[arg(long)]
     threads: Option<usize>,
     /// Run just the first seed, and print everything that happens
@@ -35,10 +36,10 @@ struct Arguments {
     /// Plant this bug, and demand that it is found
     #[arg(long, value_parser = mutant)]
     mutant: Option<Mutant>,
-    /// Measure instead how long clusters are without a leader, over so many seeds for each way in which one ends
+    /// Instead measure how long clusters are without a leader, over this many seeds for each kind of leader failure
     #[arg(long, value_name = "ROUNDS")]
     outages: Option<u64>,
-    /// Tell the story in this file instead: prints it with what really happens
+    /// Instead run the scenario in this file, and print it with what really happens
     #[arg(long, value_name = "FILE")]
     story: Option<PathBuf>,
 }
@@ -64,7 +65,7 @@ fn main() -> ExitCode {
     }
     if let Some(rounds) = arguments.outages {
         let cases = [3, 5].into_iter().flat_map(|voters| End::ALL.map(|end| (voters, end)));
-        // Of three voters two may not be dead.
+        // Three voters cannot tolerate two failures.
         for (voters, end) in cases.filter(|(voters, end)| *voters > 3 || *end != End::DiesAfterAnother) {
             println!("{voters} voters, {}: {}", end.name(), Outages::measure(voters, rounds, end));
         }
@@ -109,7 +110,7 @@ fn storms(first: u64, seeds: u64, threads: usize) -> bool {
     true
 }
 
-/// Runs seeds until one shows a planted bug; whether one did.
+/// Runs seeds until one exposes a planted bug, and returns whether one did.
 fn hunt(first: u64, seeds: u64, threads: usize, mutant: Mutant) -> bool {
     let name = mutant.name();
     match sweep(first, seeds, threads, Some(mutant)).broken {
@@ -126,7 +127,7 @@ fn hunt(first: u64, seeds: u64, threads: usize, mutant: Mutant) -> bool {
     }
 }
 
-/// A seed that nobody chose; short enough to be typed.
+/// A random seed that is short enough to type.
 fn fresh_seed() -> u64 {
     RandomState::new().build_hasher().finish() >> 24
 }

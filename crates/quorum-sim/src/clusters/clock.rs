@@ -1,11 +1,11 @@
-//! A node's clock: a monotonic one that runs too fast or too slow. Invariant: it never goes back.
+//! A node's monotonic clock, which may run too fast or too slow. Invariant: it never goes backwards.
 
 use quorum::Millis;
 
-/// What a true clock runs at.
+/// The rate of an accurate clock.
 pub(super) const TRUE_RATE: u64 = 1_000;
 
-/// A clock, by what it showed at one moment and how fast it runs.
+/// A clock, defined by its reading at one time and its rate.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
     at: u64,
@@ -19,12 +19,12 @@ impl Clock {
         Self { at: 0, shown: 0, rate: TRUE_RATE }
     }
 
-    /// What it shows at the true time `now`.
+    /// Its reading at the true time `now`.
     pub(super) fn shows(&self, now: u64) -> Millis {
         Millis(self.shown + (now - self.at) * self.rate / TRUE_RATE)
     }
 
-    /// How long it is from `now` until it shows `moment`; at least 1.
+    /// The true time from `now` until it reads `moment`; at least 1.
     pub(super) fn until(&self, moment: Millis, now: u64) -> u64 {
         let due = self.at + (moment.0.saturating_sub(self.shown) * TRUE_RATE).div_ceil(self.rate);
         due.saturating_sub(now).max(1)

@@ -1,5 +1,6 @@
-//! A cluster in which time passes: nodes with disks that crash, and a network that drops, repeats, delays and splits. Invariants: one
-//! seed decides everything; a broken law is a panic that says how.
+//! A simulated cluster with virtual time: nodes that crash, and a network that drops, duplicates, delays and partitions.
+//!
+//! Invariants: one seed determines everything. A violated invariant panics with a description.
 
 use std::collections::BTreeSet;
 
@@ -17,20 +18,20 @@ use crate::mutant::Mutant;
 use crate::node::{Disk, Node};
 use crate::shell::{Shell, Stop};
 
-/// A machine: a node, and what is done to its process.
+/// A host: a node and the state of its process.
 pub(super) struct Machine {
     pub(super) config: Config,
-    /// Of a process that is down, the core is what it was at its death; nobody asks it.
+    /// While the process is down, the core keeps its last state and is not used.
     pub(super) node: Node,
     pub(super) is_up: bool,
-    /// Counts starts, so that what belongs to an earlier one is recognized.
+    /// Counts starts, to recognize events from an earlier incarnation.
     pub(super) generation: u64,
     is_flushing: bool,
     paused_until: u64,
     clock: Clock,
-    /// What the last process has noted as committed.
+    /// The committed offset that the last process recorded.
     noted: i64,
-    /// Whether the core said that its shutdown is complete.
+    /// Whether the core reported that its shutdown is complete.
     pub(super) has_left: bool,
 }
 
@@ -41,12 +42,12 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Nobody yet, and fair weather.
+    /// An empty cluster without faults.
     pub fn new(seed: u64) -> Self {
         Self { machines: Vec::new(), traffic: Traffic::new(seed) }
     }
 
-    /// The same with a planted bug, and perhaps with every event on standard error.
+    /// An empty cluster with a planted bug, which optionally prints every event to standard error.
     pub fn haunted(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Self {
         let mut cluster = Self::new(seed);
         cluster.traffic.mutant = mutant;
@@ -76,11 +77,11 @@ impl Cluster {
         self.start(id);
     }
 
-    // ---- looking -----------------------------------------------------------------------------------------------------
+    // ---- queries -----------------------------------------------------------------------------------------------------
 
     fn place(&self, id: i32) -> usize {
         let found = self.machines.iter().position(|machine| machine.node.id() == id);
-        found.expect("whoever is named was added")
+        found.expect("the node was added")
     }
 
     pub(super) fn machine(&self, id: i32) -> &Machine {
@@ -92,7 +93,7 @@ impl Cluster {
         &mut self.machines[place]
     }
 
-    /// The nodes' ids, in the order in which they were added.
+    /// The node IDs, in the order in which the nodes were added.
     pub fn ids(&self) -> Vec<i32> {
         self.machines.iter().map(|machine| machine.node.id()).collect()
     }
@@ -128,7 +129,7 @@ impl Cluster {
         self.machines.iter().filter(|machine| machine.is_up).map(|machine| &machine.node.quorum)
     }
 
-    /// The nodes that lead, each in its own view.
+    /// The nodes that consider themselves leaders.
     pub fn leaders(&self) -> Vec<i32> {
         let leaders = self.machines.iter().filter(|machine| machine.node.leads.is_some());
         leaders.map(|machine| machine.node.id()).collect()
@@ -139,7 +140,7 @@ impl Cluster {
         self.leaders().into_iter().max_by_key(|id| self.node(*id).leads)
     }
 
-    /// What was committed, each entry with the epoch of the leader that did it.
+    /// The committed entries, each with the epoch of the leader that committed it.
     pub fn committed(&self) -> &[(Entry, i32)] {
         self.traffic.history.committed()
     }
@@ -149,22 +150,22 @@ impl Cluster {
         self.traffic.now
     }
 
-    /// What a node's clock shows.
+    /// The reading of a node's clock.
     pub fn clock(&self, id: i32) -> quorum::Millis {
         self.machine(id).clock.shows(self.traffic.now)
     }
 
-    /// The answers that operators got, in order.
+    /// The responses to operator requests, in order.
     pub fn answers(&self) -> &[Response] {
         &self.traffic.operator_answers
     }
 
-    /// What happened since the last call that is worth telling, with the time of each; from the first call on.
+    /// The notable events since the last call, with their times. Recording starts with the first call.
     pub(super) fn take_journal(&mut self) -> Vec<(u64, String)> {
         self.traffic.journal.replace(Vec::new()).unwrap_or_default()
     }
 
-    /// How often something happened.
+    /// How often a coverage point was hit.
     pub fn saw(&self, sight: CoveragePoint) -> u64 {
         self.traffic.seen.count(sight)
     }
@@ -173,12 +174,12 @@ impl Cluster {
         self.traffic.seen
     }
 
-    /// Whether a node that was asked to shut down has nobody left to tell.
+    /// Whether a node has completed its requested shutdown.
     pub fn has_left(&self, id: i32) -> bool {
         self.machine(id).has_left
     }
 
-    /// Where everybody is, for people.
+    /// A human-readable description of all nodes.
     pub fn describe(&self) -> String {
         let lines = self.machines.iter().map(|machine| {
             let (id, log, quorum) = (machine.node.id(), &machine.node.disk.log, &machine.node.quorum);
@@ -222,7 +223,8 @@ impl Cluster {
         self.act(id, Vec::new(), |shell| shell.go_on(actions));
     }
 
-    /// Starts a node after a crash. Every other time it remembers at once what was committed, and else it waits for a leader who tells.
+    /// Restarts a node after a crash. On every other restart it restores its committed offset immediately. Otherwise it waits to
+    /// learn it from a leader.
     fn restart(&mut self, id: i32) {
         self.start(id);
         let Machine { is_up, generation, noted, .. } = *self.machine(id);
@@ -231,14 +233,14 @@ impl Cluster {
         }
     }
 
-    /// Kills the process: what wasn't flushed is lost, or some of its batches.
+    /// Kills the process. Some or all unflushed batches are lost.
     pub fn crash(&mut self, id: i32) {
         let batches = self.log(id).unflushed_edges().count();
         let kept = if batches > 1 { self.traffic.random.below(batches as u64) as usize } else { 0 };
         let committed = self.committed().len() as i64;
         let machine = self.machine_mut(id);
         if machine.is_up {
-            // A process that died in the middle of a step may have noted less than its core knew.
+            // A process that died in the middle of a step may have recorded less than its core knew.
             machine.noted = machine.node.quorum.high_watermark().min(committed);
         }
         machine.is_up = false;
@@ -264,7 +266,7 @@ impl Cluster {
         self.traffic.push(delay, Item::Restart { node: id });
     }
 
-    /// The disk is gone: the node comes back empty, under another directory id.
+    /// Wipes the disk. The node restarts empty, with another directory ID.
     pub fn wipe(&mut self, id: i32, directory: Uuid) {
         self.crash_with_loss(id);
         let machine = self.machine_mut(id);
@@ -276,20 +278,20 @@ impl Cluster {
         self.traffic.tell(|| format!("{id} loses its disk"));
     }
 
-    /// The node's disk is from now on a copy of another one's, under an id of its own.
+    /// Replaces a node's disk with a copy of another node's, under its own directory ID.
     pub fn transplant(&mut self, from: i32, to: i32, directory: Uuid) {
         self.wipe(to, directory);
         let copied = self.node(from).disk.clone();
         self.machine_mut(to).node.disk = Disk { transplanted: true, ..copied };
     }
 
-    /// The last flushed entries can't be read any more.
+    /// Makes the last flushed entries unreadable.
     pub fn damage(&mut self, id: i32, entries: i64) {
         self.crash_with_loss(id);
         let machine = self.machine_mut(id);
         let log = &mut machine.node.disk.log;
         let mut end = (log.end_offset() - entries).max(log.start);
-        // A log that goes back to the time of a single voter makes its node stop, which is a story of its own.
+        // Truncating back to a single-voter set would stop the node, which is tested separately.
         let sets = log.voters(0);
         let left = sets.iter().rfind(|(offset, _)| *offset < end).map(|(_, set)| set);
         if left.unwrap_or(&machine.config.voters).len() < 2 {
@@ -302,35 +304,35 @@ impl Cluster {
         self.traffic.tell(|| format!("{id} lost flushed entries down to {end}"));
     }
 
-    /// Stops a process for a while; what arrives meanwhile waits in its sockets.
+    /// Pauses a process for a while. Messages that arrive meanwhile wait in its sockets.
     pub fn pause(&mut self, id: i32, until: u64) {
         self.machine_mut(id).paused_until = until;
     }
 
-    /// Sets how many milliseconds a node's clock shows for each second.
+    /// Sets how many milliseconds a node's clock advances per second.
     pub fn set_clock_rate(&mut self, id: i32, rate: u64) {
         let now = self.traffic.now;
         self.machine_mut(id).clock.set_rate(rate, now);
     }
 
-    /// What a node is started with the next time.
+    /// The configuration for a node's next start.
     pub fn config_mut(&mut self, id: i32) -> &mut Config {
         &mut self.machine_mut(id).config
     }
 
     // ---- time and network --------------------------------------------------------------------------------------------
 
-    /// Lets the network behave otherwise from now on.
+    /// Changes the fault rates.
     pub fn set_weather(&mut self, weather: FaultRates) {
         self.traffic.weather = weather;
     }
 
-    /// Lets nothing pass any more from one node to another.
+    /// Drops all messages from one node to another.
     pub fn cut(&mut self, from: i32, to: i32) {
         self.traffic.cut.insert((from, to));
     }
 
-    /// Lets nothing pass any more between a node and all others.
+    /// Drops all messages between a node and all others.
     pub fn isolate(&mut self, id: i32) {
         for other in self.ids().into_iter().filter(|other| *other != id) {
             self.cut(id, other);
@@ -338,12 +340,12 @@ impl Cluster {
         }
     }
 
-    /// Lets everything pass again.
+    /// Heals all network partitions.
     pub fn join(&mut self) {
         self.traffic.cut.clear();
     }
 
-    /// Lets everything happen that is due until `end`.
+    /// Runs all events that are due until `end`.
     pub fn run_until(&mut self, end: u64) {
         while let Some(item) = self.traffic.due(end) {
             self.deliver(item);
@@ -351,12 +353,12 @@ impl Cluster {
         self.traffic.now = self.traffic.now.max(end);
     }
 
-    /// Lets time pass.
+    /// Runs for a duration.
     pub fn run_for(&mut self, ms: u64) {
         self.run_until(self.traffic.now + ms);
     }
 
-    /// Runs until something holds; fails after `limit` ms.
+    /// Runs until a condition holds, and fails after `limit` ms.
     pub fn run_until_holds(&mut self, limit: u64, what: &str, holds: impl Fn(&Cluster) -> bool) {
         let end = self.traffic.now + limit;
         while !holds(self) {
@@ -365,7 +367,7 @@ impl Cluster {
         }
     }
 
-    /// Runs until there is a leader whom everyone follows and whose log is committed everywhere; returns it.
+    /// Runs until all nodes follow one leader whose log is committed everywhere, and returns that leader.
     pub fn settle(&mut self) -> i32 {
         self.run_until_holds(20_000, "a leader whom everyone follows", Cluster::is_settled);
         self.leader().expect("it settled")
@@ -400,7 +402,7 @@ impl Cluster {
                     self.traffic.loss =
                         loss.and_then(|loss| loss.after_fetch(from, generation, is_damaged, now));
                 }
-                // Nobody listens where a voter was named who hasn't come yet.
+                // A voter that was added by ID may not have started yet.
                 match self.ids().contains(&to) && self.machine(to).is_up {
                     true => self.take_request(asker, to, request),
                     false => self.traffic.refuse(asker, to),
@@ -446,7 +448,7 @@ impl Cluster {
 
     // ---- the shell ---------------------------------------------------------------------------------------------------
 
-    /// Tells a node's core something.
+    /// Passes an event to a node's core.
     pub fn step(&mut self, id: i32, event: Event) {
         self.take(id, event, Vec::new());
     }
@@ -458,7 +460,7 @@ impl Cluster {
         }
     }
 
-    /// Lets a node act; the process may die meanwhile.
+    /// Runs a node's actions. The process may die meanwhile.
     fn act(
         &mut self,
         id: i32,
@@ -489,7 +491,7 @@ impl Cluster {
         self.restart_later(id, delay);
     }
 
-    /// A client's entries reach a node; it takes them if it leads.
+    /// Submits client entries to a node, which accepts them if it is the leader.
     pub fn write(&mut self, id: i32, count: u64) {
         let Some(epoch) = self.node(id).leads.filter(|_| self.machine(id).is_up) else { return };
         let first = self.traffic.next_entry;
@@ -524,7 +526,7 @@ impl Cluster {
         let machine = self.machine_mut(id);
         machine.is_flushing = false;
         let log = &mut machine.node.disk.log;
-        // What was truncated since isn't there to be flushed.
+        // Entries that were truncated since are not flushed.
         let kept = log.end_offset_for_epoch(end.epoch).offset.min(end.offset);
         log.flushed = log.flushed.max(kept);
         self.step(id, Event::Flushed);
@@ -543,9 +545,9 @@ impl Cluster {
         self.step(id, Event::SnapshotInstalled { voters });
     }
 
-    /// Whether the voters can bear that one of them loses its promises now: all logs hold the same set of them,
-    /// committed, so that no change is under way and none of them forgets it, it is large enough, and nobody else has
-    /// lost any that wasn't replaced or repaired.
+    /// Whether the voters can tolerate one of them losing its durable state now. All logs must contain the same committed voter
+    /// set, so that no change is in progress and none can forget it. The set must be large enough, and every earlier loss must
+    /// have been replaced or repaired.
     pub(super) fn can_lose_one(&self) -> bool {
         let committed_set = |machine: &Machine| {
             let log = &machine.node.disk.log;

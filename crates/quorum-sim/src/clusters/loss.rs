@@ -1,17 +1,18 @@
-//! A disk that was lost or damaged a moment ago.
+//! A disk that was lost or corrupted a moment ago.
 //!
-//! Two voters can't lose one. A storm takes a disk only from three or more, but a leader learns of that a while later. If it makes two voters of three
-//! meanwhile, it does just what it would have done had the disk lasted a moment longer. No protocol can do better, so no progress is demanded then.
+//! Two voters cannot tolerate a loss. The simulation removes a disk only from three or more, but a leader learns of it later. If
+//! it shrinks three voters to two meanwhile, it does exactly what it would have done had the disk lasted a moment longer. No
+//! protocol can do better, so progress is not required in that case.
 
 use quorum::{Config, VoterSet};
 
-/// For how many fetch timeouts after a sign of life a leader may count on a replica; its clock may be slow.
+/// For how many fetch timeouts after its last contact a leader may count on a replica. The leader's clock may be slow.
 const TRUSTED_TIMEOUTS: u64 = 2;
 
-/// The last loss, as long as a leader can't know of it.
+/// The last loss, while a leader cannot know of it yet.
 pub(super) struct Loss {
     id: i32,
-    /// Of the process that ended with it.
+    /// The generation of the process that ended with the loss.
     generation: u64,
     trusted_ms: u64,
     /// When the last fetch of that process arrived, or when it ended.
@@ -24,7 +25,8 @@ impl Loss {
         Loss { id: config.local.id, generation, trusted_ms, last_sign: now }
     }
 
-    /// What is left of it once a leader gets a fetch: an old one is a sign of life, and one of the damaged log shows what it lacks.
+    /// Updates the loss when a leader gets a fetch. An old fetch counts as contact, and one from the corrupt log reveals what is
+    /// missing.
     pub(super) const fn after_fetch(
         self,
         from: i32,
@@ -43,12 +45,12 @@ impl Loss {
         }
     }
 
-    /// When every leader has missed the replica.
+    /// When every leader has noticed the replica's absence.
     pub(super) const fn known_at(&self) -> u64 {
         self.last_sign + self.trusted_ms
     }
 
-    /// Whether these voters have no majority without the replica, and a leader can't know that yet.
+    /// Whether these voters have no majority without the replica, and a leader cannot know that yet.
     pub(super) fn overtakes(&self, voters: &VoterSet, now: u64) -> bool {
         now < self.known_at() && voters.get(self.id).is_some() && voters.len() == voters.majority()
     }

@@ -1,4 +1,5 @@
-//! Clusters in which time passes: [`Cluster`] is one that a test drives, [`sweep`] runs storms over many, [`tell`] lets a text drive one.
+//! Simulated clusters with virtual time. A test drives a [`Cluster`] directly, [`sweep`] runs randomized faults over many seeds,
+//! and [`tell`] runs a scripted scenario.
 
 mod clock;
 mod cluster;

@@ -14,7 +14,7 @@ use crate::mutant::Mutant;
 use crate::node::Node;
 use crate::shell::{Environment, Stop};
 
-/// Something on its way.
+/// A scheduled message or event.
 #[derive(Clone, Debug)]
 pub(super) enum Item {
     Request { from: i32, generation: u64, to: i32, peer: Peer, number: u64, request: Request },
@@ -27,7 +27,7 @@ pub(super) enum Item {
 }
 
 impl Item {
-    /// Where it arrives.
+    /// The node that it is for.
     pub(super) fn target(&self) -> i32 {
         match self {
             Item::Request { to, .. } | Item::Response { to, .. } => *to,
@@ -38,7 +38,7 @@ impl Item {
     }
 }
 
-/// The world around a node that acts.
+/// The environment of a node while it executes actions.
 pub(super) struct NodeIo<'a> {
     pub(super) traffic: &'a mut Traffic,
     /// The other nodes.
@@ -56,7 +56,7 @@ fn listed(ids: &[i32]) -> String {
     ids.iter().map(i32::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Fails unless a promise is kept.
+/// Returns a violation unless the invariant holds.
 fn promise(is_kept: bool, law: Invariant, how: impl FnOnce() -> String) -> Result<(), Violation> {
     if is_kept { Ok(()) } else { Err(Violation::new(law, how())) }
 }

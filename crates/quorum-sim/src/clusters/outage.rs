@@ -1,4 +1,5 @@
-//! How long a cluster is without a leader, in its own time: from the end of one to the first commit of the next, over many seeds.
+//! Measures, in virtual time and over many seeds, how long a cluster is without a leader: from the loss of one to the first
+//! commit of the next.
 
 use quorum::{Config, Event};
 
@@ -6,34 +7,34 @@ use super::cluster::Cluster;
 use super::random::Random;
 use crate::node::config;
 
-/// How long a cluster may take at the most before something is wrong.
+/// The time limit for a failover.
 const TIMEOUT_MS: u64 = 20_000;
-/// How long clients write before the leader's end.
+/// How long clients write before the leader is lost.
 const WRITES_MS: u64 = 1_000;
 /// The longest pause between two writes.
 const PAUSE_MS: u64 = 10;
 
-/// How a leader ends.
+/// How a leader is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// There was none yet: the voters start together.
+    /// There is none yet: the voters start together.
     NeverBegan,
-    /// Its process dies after a quiet time, and its host refuses connections.
+    /// Its process dies after an idle period, and its host refuses connections.
     Dies,
-    /// The same, when a follower is dead already.
+    /// The same, while a follower is already dead.
     DiesAfterAnother,
-    /// Nothing comes from it any more, and nothing is refused, in the middle of writes or after them.
+    /// It becomes unresponsive without refusing connections, during or after writes.
     FallsSilent,
     /// It is stopped cleanly in the middle of writes.
     Stops,
 }
 
 impl End {
-    /// Every end.
+    /// All cases.
     pub const ALL: [End; 5] =
         [End::NeverBegan, End::Dies, End::DiesAfterAnother, End::FallsSilent, End::Stops];
 
-    /// What happens, in words.
+    /// A description of the case.
     pub fn name(self) -> &'static str {
         match self {
             End::NeverBegan => "voters start together",
@@ -45,19 +46,19 @@ impl End {
     }
 }
 
-/// Times without a leader, in order.
+/// Sorted durations without a leader.
 #[derive(Clone, Debug)]
 pub struct Outages(Vec<u64>);
 
 impl Outages {
-    /// Lets a leader among so many voters end in each of `rounds` seeds from 0 on.
+    /// Measures a failover among this many voters for each of `rounds` seeds, starting at 0.
     pub fn measure(voters: i32, rounds: u64, end: End) -> Self {
         let mut outages: Vec<u64> = (0..rounds).map(|seed| outage(voters, seed, end)).collect();
         outages.sort_unstable();
         Self(outages)
     }
 
-    /// So many in a hundred are no longer than this, in milliseconds.
+    /// A percentile of the durations, in milliseconds.
     pub fn within(&self, per_cent: usize) -> u64 {
         let place = (self.0.len() * per_cent).div_ceil(100).saturating_sub(1);
         self.0.get(place).copied().unwrap_or(0)

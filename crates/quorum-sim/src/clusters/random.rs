@@ -1,11 +1,11 @@
-//! A small deterministic source of numbers.
+//! A small deterministic random number generator.
 
 /// SplitMix64.
 #[derive(Clone, Debug)]
 pub struct Random(pub u64);
 
 impl Random {
-    /// The next number, any at all.
+    /// The next number, from the full range.
     pub fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
         let mut x = self.0;
@@ -19,12 +19,12 @@ impl Random {
         self.draw() % bound
     }
 
-    /// A number from the first to the second, both included.
+    /// A number in the inclusive range.
     pub fn between(&mut self, (low, high): (u64, u64)) -> u64 {
         low + self.below(high.saturating_sub(low) + 1)
     }
 
-    /// True once in `n` times.
+    /// True with a probability of 1 in `n`.
     pub fn one_in(&mut self, n: u64) -> bool {
         self.below(n) == 0
     }

@@ -15,9 +15,9 @@ use crate::mutant::Mutant;
 
 const STORM_MS: u64 = 30_000;
 const HEAL_MS: u64 = 60_000;
-/// Time enough to join, to be announced to, and to fetch.
+/// Long enough to join, receive the leader's announcement, and fetch.
 const QUIET_MS: u64 = 5_000;
-/// Long enough for check-quorum to end a lonely leadership, and for pre-votes.
+/// Long enough for check-quorum to depose an isolated leader, and for pre-votes.
 const ABSENCE_MS: u64 = 4_000;
 /// Two rounds of hops of at most 10 ms, and the flushes; a fetch may wait for much longer.
 const PROMPT_MS: u64 = 200;
@@ -67,7 +67,7 @@ fn bad_weather(random: &mut Random) -> FaultRates {
     }
 }
 
-/// One thing that goes wrong, or that somebody does.
+/// Injects one random fault or operator action.
 fn disturb(cluster: &mut Cluster, random: &mut Random) {
     let ids = cluster.ids();
     let id = ids[random.below(ids.len() as u64) as usize];
@@ -108,7 +108,7 @@ fn disturb(cluster: &mut Cluster, random: &mut Random) {
         13 if cluster.can_lose_one() => {
             cluster.wipe(id, directory(id, u128::from(now) + 2));
             let config = cluster.config_mut(id);
-            // A lone voter with an empty disk would found a cluster of its own, so it joins as others do.
+            // A single voter with an empty disk would form its own cluster, so it joins instead.
             if config.voters.len() == 1 || random.one_in(2) {
                 config.voters = VoterSet::default();
                 config.bootstrap_servers = ids.len() as u32;
@@ -124,14 +124,15 @@ fn disturb(cluster: &mut Cluster, random: &mut Random) {
     }
 }
 
-/// An operator changes the lines of one server and restarts it.
+/// An operator changes one server's configured voters and restarts it.
 fn change_file(cluster: &mut Cluster, random: &mut Random, id: i32) {
     let config = cluster.config_mut(id);
     if !config.follows_files || config.voters.is_empty() {
         return;
     }
     let named: Vec<i32> = cluster.ids().into_iter().filter(|_| !random.one_in(3)).collect();
-    // Lines that name only servers without data found another cluster, and no protocol can tell that from a first start.
+    // A configuration that lists only servers without data forms another cluster, which no protocol can distinguish from a first
+    // start.
     let has_data = |id: &i32| {
         let (log, first) = (cluster.log(*id), cluster.committed().first().map(|(entry, _)| entry));
         log.flushed > 0 && first.is_some() && log.entries.first() == first
@@ -156,7 +157,7 @@ fn change_voters(cluster: &mut Cluster, random: &mut Random, id: i32) {
     let Some(leader) = cluster.leader() else { return };
     let replica = cluster.machine(id).config.local;
     let voters = voters_of(cluster, leader);
-    // An operator doesn't take voters away while another one is lost: the rest might be no majority any more.
+    // An operator does not remove voters while another one is lost, because the rest might not be a majority.
     if voters.contains(replica) && (voters.len() == 2 || voters.len() > 2 && cluster.can_lose_one()) {
         cluster.ask(leader, Request::RemoveVoter(RemoveVoterRequest { voter: replica }));
     } else {
@@ -166,7 +167,7 @@ fn change_voters(cluster: &mut Cluster, random: &mut Random, id: i32) {
     }
 }
 
-/// Runs one seed to its end; a promise that is broken is a panic.
+/// Runs one seed to completion, and panics on a violated invariant.
 pub(super) fn run(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Cluster {
     let mut cluster = build(seed, mutant, is_loud);
     let mut random = Random(seed ^ 0x5EED);
@@ -192,7 +193,7 @@ fn storm(cluster: &mut Cluster, random: &mut Random) {
     }
 }
 
-/// Everything runs and reaches everything, until every leader can know what was lost.
+/// Starts all nodes, heals the network, and runs until every leader can know what was lost.
 fn calm(cluster: &mut Cluster) {
     cluster.set_weather(FaultRates::default());
     cluster.join();
@@ -209,7 +210,7 @@ fn calm(cluster: &mut Cluster) {
     });
 }
 
-/// One leader, and each replica holds what is written from now on.
+/// Checks that there is one leader, and that new writes reach every replica.
 fn heal(cluster: &mut Cluster) {
     cluster.run_until_holds(HEAL_MS, "one leader that everybody follows", |cluster| {
         let leader = cluster.leader();
@@ -232,8 +233,8 @@ fn heal(cluster: &mut Cluster) {
     });
 }
 
-/// Nobody is harmed by a voter that was cut off for a while and comes back: a leader has stepped down meanwhile, and
-/// any other one unseats no leader. What is written is known everywhere at once.
+/// Checks that a temporarily isolated voter does no harm: an isolated leader steps down, and any other voter does not depose the
+/// leader when it returns. Also checks that commits propagate immediately.
 fn come_and_go(cluster: &mut Cluster, random: &mut Random) {
     cluster.run_for(QUIET_MS);
     let Some(leader) = cluster.leader() else { panic!("the leader is gone; {}", cluster.describe()) };
@@ -258,11 +259,11 @@ fn come_and_go(cluster: &mut Cluster, random: &mut Random) {
     }
     cluster.run_for(ABSENCE_MS + random.below(ABSENCE_MS));
     if absent == leader {
-        assert_ne!(cluster.node(leader).leads, epoch, "{leader} leads on although nobody follows");
+        assert_ne!(cluster.node(leader).leads, epoch, "{leader} is still the leader without followers");
     }
     cluster.join();
     cluster.run_for(QUIET_MS);
-    // While files differ, the voters rightly change with whose files are heard of.
+    // While the files differ, the voters legitimately change depending on which replicas are reachable.
     if absent != leader && !files_differ(cluster) {
         let newest = cluster.quorums().map(Quorum::epoch).max();
         let now = (cluster.node(leader).leads, newest);

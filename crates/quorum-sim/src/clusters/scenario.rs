@@ -5,17 +5,17 @@
 //! | command | does |
 //! |---|---|
 //! | `3 voters` or `2 voters, 1 observer` | starts nodes 1, 2, and so on |
-//! | `write 2` or `write 2 at 1` | clients write entries at the leader, or at another node that holds itself for one |
-//! | `3 voters by their files` | the same where files say who votes, also later |
+//! | `write 2` or `write 2 at 1` | clients write entries at the leader, or at another node that considers itself the leader |
+//! | `3 voters by their files` | the same, with the voters defined by configuration files |
 //! | `1 dies`, `1 starts`, `1 stops` | kill -9, a start, a clean stop |
-//! | `4 starts with 1, 2, 4` | a start, or the first one of a new node, with a file that names these voters |
-//! | `4 starts by request of 1, 2, 4` | the same where requests alone say who votes |
+//! | `4 starts with 1, 2, 4` | a start, or the first one of a new node, with a file that lists these voters |
+//! | `4 starts by request of 1, 2, 4` | the same, with the voters changed only by requests |
 //! | `3 loses its disk` | it comes back empty |
 //! | `1 is cut off`, `3 hears nothing of 1`, `all hear each other` | the network |
 //! | `1 takes a snapshot` | of everything that it knows to be committed |
-//! | `3 voters by request` | the same where requests alone do |
-//! | `add 4`, `remove 3` | an operator asks the leader for another voter, or for one less |
-//! | `name 4` | an operator gives a number a vote that nobody may have come with yet |
+//! | `3 voters by request` | starts nodes whose voters are changed only by requests |
+//! | `add 4`, `remove 3` | an operator adds or removes a voter |
+//! | `name 4` | an operator adds a voter by ID, even before that node has started |
 //! | `200 ms pass`, `until 2 leads`, `until all agree` | time |
 //! | `logs` | shows the epochs of the entries of every node |
 //!
@@ -28,15 +28,15 @@ use super::cluster::Cluster;
 use super::traffic::FaultRates;
 use crate::node::{config, replica};
 
-/// How long a story waits for something at the most.
+/// The time limit for a wait in a scenario.
 const TIMEOUT_MS: u64 = 60_000;
 /// How long an operator gives a new voter to catch up.
 const OPERATOR_MS: u64 = 10_000;
 
-/// Tells a story: the same text with what really happens behind each command.
+/// Runs a scenario, and returns its text with the actual effects after each command.
 ///
 /// # Panics
-/// If a command makes no sense, or a law is broken.
+/// If a command is invalid or an invariant is violated.
 pub fn tell(story: &str) -> String {
     let mut told = String::new();
     let mut cluster = Cluster::new(1);
@@ -127,7 +127,7 @@ fn obey(cluster: &mut Cluster, command: &str, shown: &mut Vec<String>) {
 }
 
 fn leader(cluster: &Cluster) -> i32 {
-    cluster.leader().expect("somebody leads")
+    cluster.leader().expect("there is a leader")
 }
 
 fn begin(cluster: &mut Cluster, voters: i32, observers: i32, decides: impl Fn(&mut Config)) {
@@ -153,7 +153,7 @@ fn start_with(cluster: &mut Cluster, id: i32, named: Vec<i32>, decides: impl Fn(
     cluster.start(id);
 }
 
-/// The epochs of a node's entries, with a bar behind what it knows to be committed.
+/// The epochs of a node's entries, with a bar after those that it knows to be committed.
 fn log(cluster: &Cluster, id: i32) -> String {
     let log = cluster.log(id);
     let committed = cluster.running(id).map_or(0, quorum::Quorum::high_watermark);

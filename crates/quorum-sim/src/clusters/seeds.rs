@@ -1,4 +1,5 @@
-//! Many storms, one seed after another, some at a time. Invariant: a seed's outcome depends on nothing but the seed and the planted bug.
+//! Runs randomized fault simulations for many seeds, several in parallel. Invariant: a seed's outcome depends only on the seed
+//! and the planted bug.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
@@ -8,7 +9,7 @@ use super::random_faults;
 use crate::coverage::{Coverage, CoveragePoint, quietly};
 use crate::mutant::Mutant;
 
-/// What storms must bring about, or they prove nothing.
+/// The coverage points that the simulations must hit to be meaningful.
 const MUST_HAPPEN: [CoveragePoint; 13] = [
     CoveragePoint::Leader,
     CoveragePoint::LostLeader,
@@ -25,33 +26,33 @@ const MUST_HAPPEN: [CoveragePoint; 13] = [
     CoveragePoint::FailedFlush,
 ];
 
-/// A seed that broke a promise.
+/// A seed that violated an invariant.
 #[derive(Clone, Debug)]
 pub struct Broken {
     /// The seed.
     pub seed: u64,
-    /// The promise, and how it was broken.
+    /// A description of the violation.
     pub how: String,
 }
 
-/// What came of many seeds.
+/// The result of many seeds.
 #[derive(Debug, Default)]
 pub struct Sweep {
-    /// How often what happened.
+    /// The coverage counts.
     pub seen: Coverage,
-    /// The first seed that broke a promise, of those that were run; none was begun after it.
+    /// The first of the seeds that ran and violated an invariant. No seed was started after it.
     pub broken: Option<Broken>,
 }
 
 impl Sweep {
-    /// What never happened, although storms are there to bring it about.
+    /// The required coverage points that were never hit.
     pub fn missed(&self) -> Vec<&'static str> {
         let missed = MUST_HAPPEN.into_iter().filter(|sight| self.seen.count(*sight) == 0);
         missed.map(CoveragePoint::name).collect()
     }
 }
 
-/// Runs `count` seeds from `first` on, `threads` at a time, until one breaks a promise.
+/// Runs `count` seeds from `first`, `threads` at a time, until one violates an invariant.
 pub fn sweep(first: u64, count: u64, threads: usize, mutant: Option<Mutant>) -> Sweep {
     let (next, seen, broken) = (AtomicU64::new(0), Coverage::default(), Mutex::new(None::<Broken>));
     let work = || {
@@ -65,7 +66,7 @@ pub fn sweep(first: u64, count: u64, threads: usize, mutant: Option<Mutant>) -> 
                 Ok(happened) => seen.add(&happened),
                 Err(how) => {
                     next.store(count, Ordering::Relaxed);
-                    let mut broken = broken.lock().expect("nobody panics while holding it");
+                    let mut broken = broken.lock().expect("the lock is not poisoned");
                     if broken.as_ref().is_none_or(|known| seed < known.seed) {
                         *broken = Some(Broken { seed, how });
                     }
@@ -82,10 +83,10 @@ pub fn sweep(first: u64, count: u64, threads: usize, mutant: Option<Mutant>) -> 
     Sweep { seen, broken: broken.into_inner().expect("the threads have ended") }
 }
 
-/// Runs one seed; `is_loud` prints every event on standard error.
+/// Runs one seed. `is_loud` prints every event to standard error.
 ///
 /// # Errors
-/// Which promise was broken, and how.
+/// A description of the violated invariant.
 pub fn run(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Result<Coverage, String> {
     let storm = || random_faults::run(seed, mutant, is_loud).into_seen();
     quietly(|| catch_unwind(AssertUnwindSafe(storm))).map_err(|panic| {

@@ -1,5 +1,6 @@
-//! What is on its way in a cluster, and what the laws remember of it. Invariant: every random draw comes from the one generator here, in the
-//! order of events, so that a seed always runs the same.
+//! A cluster's in-flight messages, and the history that the invariants need.
+//!
+//! Invariant: every random draw comes from the one generator here, in event order, so that a seed is reproducible.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,12 +15,12 @@ use crate::coverage::Coverage;
 use crate::invariants::History;
 use crate::mutant::Mutant;
 
-/// How the network and the disks behave. What happens by chance happens once in so many times; 0 is never.
+/// The behaviour of the network and the disks. A fault rate of n means once in n times, and 0 means never.
 #[derive(Clone, Copy, Debug)]
 pub struct FaultRates {
-    /// How long a message is on its way, at least and at most.
+    /// The minimum and maximum message latency.
     pub hop_ms: (u64, u64),
-    /// How long a flush takes, at least and at most.
+    /// The minimum and maximum flush latency.
     pub flush_ms: (u64, u64),
     /// A message is lost.
     pub drop: u64,
@@ -27,11 +28,11 @@ pub struct FaultRates {
     pub repeat: u64,
     /// A message takes up to a second.
     pub slow: u64,
-    /// An answer brings only a part of what it could.
+    /// A response contains only part of the available data.
     pub split: u64,
     /// A process dies between two actions of one step.
     pub crash_mid_step: u64,
-    /// A flush fails; its node stops, and what was to be flushed is lost or a part of it.
+    /// A flush fails. Its node stops, and some or all of the unflushed data is lost.
     pub flush_fails: u64,
 }
 
@@ -50,7 +51,7 @@ impl Default for FaultRates {
     }
 }
 
-/// Where an answer goes: to a node's request, or to an operator's.
+/// The sender of a request: a node or an operator.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Requester {
     Node { id: i32, generation: u64, peer: Peer, number: u64 },
@@ -66,7 +67,7 @@ pub(super) struct Traffic {
     /// Replicas whose disk is gone.
     pub(super) wiped: BTreeSet<ReplicaId>,
     pub(super) loss: Option<Loss>,
-    /// Whether a leader has made voters that need a disk which it couldn't know to be lost.
+    /// Whether a leader has switched to a voter set that needs a disk which it could not know was lost.
     pub(super) is_overtaken: bool,
     pub(super) history: History,
     pub(super) written: Written,
@@ -74,13 +75,13 @@ pub(super) struct Traffic {
     pub(super) seen: Coverage,
     pub(super) mutant: Option<Mutant>,
     pub(super) is_loud: bool,
-    /// What is worth telling, with its time, if somebody keeps it.
+    /// The notable events with their times, if recording is enabled.
     pub(super) journal: Option<Vec<(u64, String)>>,
     items: BTreeMap<(u64, u64), Item>,
     sequence: u64,
-    /// The requests that a node has taken and not answered yet: by its number for them, the node and who asked.
+    /// The requests that await a response, by the receiver's correlation ID: the receiving node and the requester.
     pub(super) askers: BTreeMap<u64, (i32, Requester)>,
-    /// Who asks for a vote in which epoch with those of them that do.
+    /// The candidate and epoch of those that are vote requests.
     pub(super) ballots: BTreeMap<u64, (ReplicaId, i32)>,
 }
 
@@ -109,21 +110,21 @@ impl Traffic {
         }
     }
 
-    /// Prints what happens, if somebody wants to know.
+    /// Prints an event, if verbose output is enabled.
     pub(super) fn tell(&self, text: impl FnOnce() -> String) {
         if self.is_loud {
             eprintln!("{:>7} {}", self.now, text());
         }
     }
 
-    /// Tells what a story is made of.
+    /// Records an event for a scenario's output.
     pub(super) fn report(&mut self, text: impl FnOnce() -> String) {
         if let Some(journal) = &mut self.journal {
             journal.push((self.now, text()));
         }
     }
 
-    /// Tells of a request that elections are made of.
+    /// Records an election-related request.
     pub(super) fn report_request(&mut self, from: i32, to: i32, request: &Request) {
         match request {
             Request::Vote(vote) if vote.pre_vote => {
@@ -146,7 +147,7 @@ impl Traffic {
         }
     }
 
-    /// Tells of an answer that elections are made of.
+    /// Records an election-related response.
     pub(super) fn report_answer(&mut self, from: i32, asker: Requester, answer: &Response) {
         match (answer, asker) {
             (Response::Vote(vote), Requester::Node { id: to, .. }) => {
@@ -177,7 +178,7 @@ impl Traffic {
         self.items.insert((self.now + delay, self.sequence), item);
     }
 
-    /// The next thing that is due until `end`; time moves on to it.
+    /// The next event that is due by `end`. Time advances to it.
     pub(super) fn due(&mut self, end: u64) -> Option<Item> {
         let (&(at, _), _) = self.items.first_key_value()?;
         if at > end {
@@ -187,7 +188,7 @@ impl Traffic {
         self.items.pop_first().map(|(_, item)| item)
     }
 
-    /// Sends something from one node to another, `late` by so much.
+    /// Sends a message from one node to another, with an extra delay of `late`.
     pub(super) fn transmit(&mut self, from: i32, to: i32, late: u64, item: Item) {
         if self.cut.contains(&(from, to)) || self.chance(self.weather.drop) {
             return;
@@ -201,7 +202,7 @@ impl Traffic {
         self.push(delay + late, item);
     }
 
-    /// Notes who waits for the answer to a request that has arrived; returns the node's number for it.
+    /// Records the sender of a request that has arrived, and returns the receiver's correlation ID for it.
     pub(super) fn expect_answer(&mut self, asker: Requester, at: i32, request: &Request) -> u64 {
         self.sequence += 1;
         let number = self.sequence;
@@ -214,7 +215,7 @@ impl Traffic {
         number
     }
 
-    /// The host of a process that is gone refuses the connection, if it is there itself.
+    /// Refuses a connection to a dead process, if its host is reachable.
     pub(super) fn refuse(&mut self, asker: Requester, at: i32) {
         if self.weather.drop == 0 || self.random.one_in(2) {
             self.fail(asker, at, Failure::Refused);
@@ -227,7 +228,7 @@ impl Traffic {
         }
     }
 
-    /// The kernel of a process that died closes its connections: who waits for an answer learns that none will come.
+    /// Closes the connections of a dead process, which fails the requests that were waiting for it.
     pub(super) fn break_connections(&mut self, id: i32) {
         let numbers: Vec<u64> =
             self.askers.iter().filter(|(_, (at, _))| *at == id).map(|(number, _)| *number).collect();
@@ -238,7 +239,7 @@ impl Traffic {
         }
     }
 
-    /// Requests of a process that knew more than its successor must not count; the shell refuses an earlier incarnation.
+    /// Drops the requests of a process that knew more than its successor, as the shell rejects an earlier incarnation.
     pub(super) fn forget_requests(&mut self, id: i32) {
         self.items.retain(|_, item| !matches!(item, Item::Request { from, .. } if *from == id));
     }

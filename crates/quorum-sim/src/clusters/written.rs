@@ -1,5 +1,6 @@
-//! Every entry that was ever appended anywhere, also those that are gone since. Invariant: an offset and an epoch name one entry, and the
-//! same one comes before it everywhere (log matching).
+//! Every entry that was ever appended on any node, including truncated ones.
+//!
+//! Invariant: an offset and an epoch identify one entry, which has the same predecessor everywhere (log matching).
 
 use std::collections::BTreeMap;
 
@@ -11,7 +12,7 @@ use crate::log::{Entry, VirtualLog};
 pub(super) struct Written(BTreeMap<(i64, i32), (Entry, i32)>);
 
 impl Written {
-    /// Takes up what a log holds from an offset on. What a leader appends itself, `is_own`, was never seen before.
+    /// Records a log's entries from an offset on. Entries that a leader appends itself (`is_own`) must be new.
     pub(super) fn appended(&mut self, log: &VirtualLog, from: i64, is_own: bool) -> Result<(), Violation> {
         for (offset, entry) in (from..).zip(log.read(from, log.end_offset())) {
             let here = (entry.clone(), log.epoch_before(offset));

@@ -1,4 +1,4 @@
-//! Proof, state by state, of the model's shortcuts. Invariant: what is taken for the same acts the same.
+//! Verifies the model's state space reductions in each state. Invariant: states that are treated as equal behave the same.
 
 use quorum::message::{BeginQuorumEpochRequest, EndQuorumEpochRequest, FetchRequest, Request, VoteRequest};
 use quorum::{Action, Event, LogOffset, Millis, Quorum, Renamed};
@@ -10,13 +10,13 @@ use super::world::World;
 use crate::invariants::{Invariant, Violation};
 use crate::node::{self, Node};
 
-/// The number of the request that a probe makes.
+/// The correlation ID of a probe's request.
 const PROBE: u64 = 1 << 50;
-/// What every new number of the core becomes before a comparison.
+/// The value to which the core's new correlation IDs are normalized before a comparison.
 const NEW: u64 = 1 << 51;
 
 impl World {
-    /// Drops requests that nobody waits for and that can't have an effect any more.
+    /// Drops abandoned requests that cannot have an effect.
     pub(crate) fn drop_inert(&self, state: &mut State) -> Result<(), Violation> {
         let nodes = state.nodes.clone();
         let mut outcome = Ok(());
@@ -35,8 +35,7 @@ impl World {
         outcome
     }
 
-    /// Checks that the core acts after `canonicalize` as it would have acted before it, whatever comes next, but for
-    /// when its timers go off.
+    /// Checks that `canonicalize` does not change how the core reacts to any event, except for when its timers fire.
     pub(crate) fn audit_renaming(
         &self,
         node: &Node,
@@ -66,7 +65,7 @@ impl World {
         Ok(())
     }
 
-    /// Events to compare with, each as the old and as the canonical core gets it.
+    /// The events to compare with, each in the form for the original and for the canonical core.
     fn probes(&self, node: &Node, renamed: &Renamed) -> Vec<(Event, Event)> {
         let epoch = node.quorum.epoch();
         let end = node.disk.log.end_offset();
@@ -117,8 +116,7 @@ impl World {
     }
 }
 
-/// Whether a request that nobody waits for is refused by `node` now and for ever, without any effect: the disk holds
-/// what fences it.
+/// Whether `node` rejects an abandoned request without any effect, now and forever, because its durable state fences it.
 fn is_inert(node: &Node, request: &Request) -> bool {
     let durable = node.durable_epoch();
     let has_voted = node.disk.vote.is_some_and(|vote| vote.voted_for.is_some());
@@ -155,7 +153,7 @@ fn audit_inert(node: &Node, request: &Request) -> Result<(), Violation> {
     Err(Violation::new(Invariant::Contract, how))
 }
 
-/// Actions without what may differ: timers, and the numbers of requests.
+/// Actions without the parts that may differ: timers and correlation IDs.
 fn comparable(actions: Vec<Action>, renamed: &Renamed, old: bool) -> Vec<Action> {
     let actions = actions.into_iter().filter(|action| !matches!(action, Action::SetTimer(_)));
     let actions = actions.map(|action| match action {

@@ -1,10 +1,11 @@
-//! What one run of the checker covers. Invariant: everything that is counted here is part of the state, so that a bound
-//! cuts no execution that stays within it.
+//! The bounds of one model checker run.
+//!
+//! Invariant: everything that is counted here is part of the state, so that a bound prunes no execution that stays within it.
 
 use crate::coverage::CoveragePoint;
 use crate::mutant::Mutant;
 
-/// A change of the voters that an operator asks for.
+/// A voter change that an operator requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Change {
     /// AddRaftVoter of this node.
@@ -13,27 +14,26 @@ pub enum Change {
     Remove(i32),
 }
 
-/// Where the search begins.
+/// The initial state of the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Begin {
-    /// Empty disks, nobody knows anything.
+    /// All disks are empty.
     Empty,
     /// Node 1 leads epoch 1; everything is replicated, flushed and known to be committed, and every other node's fetch
     /// waits at the leader.
     Settled,
-    /// The start of figure 8 of the Raft paper, out of [`Begin::Settled`]: node 1 has appended a client's entry that
-    /// nobody fetched, and node 3 was elected in epoch 2 and has flushed the first entry of that epoch, that nobody
-    /// fetched either.
+    /// The start of figure 8 of the Raft paper, reached from [`Begin::Settled`]. Node 1 has appended a client entry that no node
+    /// fetched. Node 3 was elected in epoch 2 and has flushed that epoch's first entry, which no node fetched either.
     TwoTails,
 }
 
-/// What happens to pre-votes.
+/// How pre-votes are modelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PreVotes {
     /// They are messages like all others.
     Sent,
-    /// They are granted at once and always: any voter can start an election at any moment. Wider than what can really
-    /// happen, and much smaller.
+    /// They are always granted immediately, so any voter can start an election at any time. This allows more behaviours than are
+    /// really possible, with far fewer states.
     Granted,
 }
 
@@ -42,11 +42,11 @@ pub enum PreVotes {
 pub struct Bounds {
     /// The name in reports.
     pub name: &'static str,
-    /// How many nodes vote at first: 1, 2, and so on.
+    /// The number of initial voters, with IDs from 1.
     pub voters: i32,
-    /// How many more nodes there are.
+    /// The number of additional nodes.
     pub observers: i32,
-    /// Where the search begins.
+    /// The initial state.
     pub begin: Begin,
     /// No replica gets beyond this epoch.
     pub epochs: i32,
@@ -54,34 +54,34 @@ pub struct Bounds {
     pub writes: u8,
     /// How often a process dies and starts again.
     pub crashes: u8,
-    /// How often a request fails although both ends live: the request or its answer is lost, or the request comes late.
-    /// (Without any, a message can still stay on its way until nobody waits for it any more.)
+    /// How often a request fails although both ends are alive: the request or its response is lost, or the request is late. Even
+    /// with 0, a message can stay in flight until it is abandoned.
     pub losses: u8,
     /// How often a message arrives twice.
     pub repeats: u8,
-    /// How often a leader gives up because no majority fetches from it. (It is deposed by a later epoch at any time.)
+    /// How often a leader resigns because no majority fetches. A later epoch can depose it at any time.
     pub resigns: u8,
-    /// How often a timeout goes off, everywhere together; any number if not said.
+    /// The total number of timeouts that fire; unlimited if `None`.
     pub timeouts: Option<u8>,
-    /// Whether a log is flushed in the moment it is appended to once no process can die any more.
+    /// Whether appends are flushed immediately once no more crashes are possible.
     pub quick_flush: bool,
-    /// The changes of the voters that are asked for, each once, in any order and at any moment.
+    /// The voter changes that are requested, each once, in any order and at any time.
     pub changes: &'static [Change],
-    /// What happens to pre-votes.
+    /// How pre-votes are modelled.
     pub pre_votes: PreVotes,
-    /// Whether answers that bring nothing but the sender's epoch arrive in the moment they are given: those to
-    /// BeginQuorumEpoch and EndQuorumEpoch, refused votes and refused fetches.
+    /// Whether responses that carry only the sender's epoch are delivered instantly: those to BeginQuorumEpoch and
+    /// EndQuorumEpoch, rejected votes, and rejected fetches.
     pub instant_answers: bool,
-    /// What must be seen, or the search has shown nothing.
+    /// The coverage points that the search must hit to be meaningful.
     pub expects: &'static [CoveragePoint],
     /// A planted bug.
     pub mutant: Option<Mutant>,
-    /// Check every step of the model's own shortcuts: see `World::audit_renaming` and `World::audit_inert`. Slow.
+    /// Whether to verify the model's reductions at every step: see `World::audit_renaming` and `World::audit_inert`. Slow.
     pub audit: bool,
 }
 
 impl Bounds {
-    /// The smallest thing there is to check: `voters` nodes from empty disks, one epoch.
+    /// The smallest configuration: `voters` nodes with empty disks, and one epoch.
     pub const fn new(name: &'static str, voters: i32) -> Self {
         Self {
             name,

@@ -1,24 +1,26 @@
-//! Time in the model: none passes between two events, and a timer may go off at any moment, in any order between nodes
-//! and between timers of different classes. Invariant: every node's clock shows [`NOW`] between two events.
+//! Time in the model. None passes between two events. A timer may fire at any moment, in any order across nodes and across timer
+//! classes.
+//!
+//! Invariant: every node's clock reads [`NOW`] between two events.
 
 use quorum::{Config, Millis};
 
-/// What every clock shows.
+/// The reading of every clock.
 pub(crate) const NOW: Millis = Millis(10_000);
 
-/// A moment before [`NOW`] that is too long ago for any timeout.
+/// A time before [`NOW`] that is older than any timeout.
 const LONG_AGO: Millis = Millis(5_000);
-/// From this age on a moment counts as long ago.
+/// The age from which a time counts as long ago.
 const AGE_LIMIT_MS: u64 = 500;
 
-/// How far a clock jumps when a timer goes off. Everything that is due in the same class or an earlier one goes off too.
+/// How far a clock jumps when a timer fires. All timers of the same or a shorter class fire too.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Span {
-    /// The pause before a failed request is sent again, and the one after a lost election.
+    /// The backoff after a failed request or a lost election.
     Short,
-    /// The time that an operator's request to add a voter may take.
+    /// The timeout of an operator's request to add a voter.
     Medium,
-    /// Every timeout: elections, fetches, requests, a leader that isn't heard from.
+    /// All other timeouts: elections, fetches, requests and leader liveness.
     Long,
 }
 
@@ -41,7 +43,7 @@ impl Span {
         }
     }
 
-    /// What a timer of this class is set to between two events.
+    /// The deadline of a timer of this class between two events.
     fn reset(self) -> Millis {
         match self {
             Span::Short => NOW.plus(10),
@@ -51,7 +53,7 @@ impl Span {
     }
 }
 
-/// The class of the timer that goes off first, if one is set.
+/// The class of the next timer to fire, if one is set.
 pub(crate) fn due(next_tick: Millis) -> Option<Span> {
     (next_tick < Millis::NEVER).then(|| Span::of(next_tick.0.saturating_sub(NOW.0)))
 }
@@ -70,8 +72,8 @@ pub(crate) fn set_timeouts(config: &mut Config) {
 /// How long an operator's request may take: [`Span::Medium`].
 pub(crate) const OPERATOR_TIMEOUT_MS: u64 = 100;
 
-/// What a moment becomes when the clock goes back from `now` to [`NOW`]: a timer is set to its class's full time again,
-/// a moment that has passed is just past or long ago.
+/// Maps a time when the clock is reset from `now` to [`NOW`]. A pending timer gets its class's full duration again, and a past
+/// time becomes either just past or long ago.
 pub(crate) fn canonical(moment: Millis, now: Millis) -> Millis {
     if moment == Millis::NEVER {
         moment

@@ -1,8 +1,8 @@
-//! An exhaustive check of small clusters that run the real core (`quorum`), by stateright.
+//! Exhaustive model checking, with stateright, of small clusters that run the real core (`quorum`).
 //!
-//! [`World`] is the model: nodes with virtual disks, a network that reorders, loses and repeats, processes that die, and
-//! an operator. [`Bounds`] says how much of that one run covers, [`crate::Invariant`] what must hold, [`crate::Mutant`] which bugs can be
-//! planted to see that the laws catch them. The README of this crate says what a clean run proves.
+//! [`World`] is the model: nodes with virtual disks, a network that reorders, loses and duplicates messages, crashing processes,
+//! and an operator. [`Bounds`] limits what one run covers. [`crate::Invariant`] lists what must hold, and [`crate::Mutant`] the
+//! bugs that can be planted to check that the invariants catch them. This crate's README explains what a clean run proves.
 
 mod audit;
 mod bounds;

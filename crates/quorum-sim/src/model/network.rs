@@ -1,57 +1,59 @@
-//! What is on its way between the nodes. Invariants: packets are sorted, so that equal networks are equal values; a
-//! request that its sender has given up is there once however often it was sent, and its answer never is.
+//! The in-flight messages between nodes.
+//!
+//! Invariants: packets are sorted, so that equal networks are equal values. An abandoned request appears once, however often it
+//! was sent, and its response never does.
 
 use quorum::message::{Request, Response};
 
 use super::shared::Shared;
 use crate::log::Entry;
 
-/// The number of a request that its sender has given up: it may still arrive, but nobody waits for the answer.
+/// The correlation ID of a request that its sender has abandoned. It may still arrive, but its response is dropped.
 pub(crate) const GIVEN_UP: u64 = 0;
 
-/// Who waits for an answer: the node and its number for the request.
+/// The sender of a request: the node and its correlation ID.
 pub(crate) type Requester = (i32, u64);
 
-/// One message on its way, or the end of a connection.
+/// An in-flight message, or a connection failure.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Packet {
     /// A request.
     Request {
-        /// Who sent it.
+        /// The sender.
         from: i32,
-        /// To whom.
+        /// The recipient.
         to: i32,
-        /// The sender's number for it, or 0 when the sender has given it up.
+        /// The sender's correlation ID, or 0 if the sender has abandoned the request.
         correlation: u64,
-        /// What is asked.
+        /// The request.
         request: Request,
     },
-    /// An answer.
+    /// A response.
     Response {
-        /// Who answers.
+        /// The responder.
         from: i32,
-        /// Who asked.
+        /// The requester.
         to: i32,
-        /// The asker's number.
+        /// The requester's correlation ID.
         correlation: u64,
-        /// The answer.
+        /// The response.
         response: Response,
         /// The entries of a fetch response.
         entries: Vec<Entry>,
     },
-    /// The process that had the request is gone; the asker will learn that no answer comes.
+    /// The process that held the request has died. The requester will learn that there is no response.
     Broken {
-        /// Who had the request.
+        /// The node that held the request.
         from: i32,
-        /// Who asked.
+        /// The requester.
         to: i32,
-        /// The asker's number.
+        /// The requester's correlation ID.
         correlation: u64,
     },
 }
 
 impl Packet {
-    /// Who waits, or would wait, for how this ends.
+    /// The requester that this packet belongs to.
     pub(crate) fn asker(&self) -> Requester {
         match self {
             Packet::Request { from, correlation, .. } => (*from, *correlation),
@@ -61,7 +63,7 @@ impl Packet {
         }
     }
 
-    /// The other side of the asker.
+    /// The recipient of the request that this packet belongs to.
     pub(crate) fn asked(&self) -> i32 {
         match self {
             Packet::Request { to, .. } => *to,
@@ -92,14 +94,14 @@ impl Packet {
     }
 }
 
-/// Everything that is on its way.
+/// All in-flight packets.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Network {
     packets: Vec<Shared<Packet>>,
 }
 
 impl Network {
-    /// The packets, in an order that only depends on what they are.
+    /// The packets, in a canonical order.
     pub fn packets(&self) -> &[Shared<Packet>] {
         &self.packets
     }
@@ -117,7 +119,7 @@ impl Network {
         self.packets.remove(at)
     }
 
-    /// Gives the requests of `asker` their new numbers; those without one are given up.
+    /// Renumbers the requests of `asker`. Those without a new correlation ID are abandoned.
     pub(crate) fn renumber(&mut self, asker: i32, numbers: &[(u64, u64)]) {
         let of_asker = |packet: &Shared<Packet>| packet.asker().0 == asker && packet.is_awaited();
         let changes = self.packets.iter().any(|packet| {

@@ -18,15 +18,15 @@ use crate::mutant::Mutant;
 use crate::node::{self, Disk, Node};
 use crate::shell::{Environment, Shell, Stop};
 
-/// The shell's number for the request that the turn begins with.
+/// The shell's correlation ID for the request that starts a node step.
 const FRESH: u64 = 1 << 41;
 
-/// What a turn begins with.
+/// The input of a node step.
 pub(crate) struct Input {
     pub(crate) event: Event,
     /// The entries of the fetch response in `event`.
     pub(crate) entries: Vec<Entry>,
-    /// Who waits for the answer to the request in `event`.
+    /// The sender of the request in `event`.
     pub(crate) asker: Option<Requester>,
     pub(crate) now: Millis,
 }
@@ -42,32 +42,31 @@ impl Input {
     }
 }
 
-/// How a turn ended.
+/// How a node step ended.
 pub(crate) enum Ended {
-    /// With a whole state, or a violation in it.
+    /// With a complete state, which may contain a violation.
     Done,
     /// The state must be thrown away: see [`Stop::Pointless`].
     Pointless,
 }
 
-/// The world around the node whose turn it is.
+/// The environment of the node that is stepping.
 struct NodeStep<'a> {
     world: &'a World,
     state: &'a mut State,
     history: History,
-    /// The request that came in and has no answer yet.
+    /// The incoming request, until it has a response.
     fresh: Option<Option<Requester>>,
     ballot: Option<VoteRequest>,
     /// How many actions are left until the process dies.
     dies_after: Option<usize>,
-    /// Pre-votes that were asked for and not sent.
+    /// Pre-vote requests that were intercepted instead of sent.
     withheld: Vec<(Peer, u64)>,
-    /// Answers that arrive in the moment they are given.
+    /// Responses that are delivered instantly.
     instant: Vec<(Requester, Response)>,
 }
 
-/// Lets node `id` take `input`; with `dies`, its process dies after so many actions and keeps so many of the batches
-/// that weren't flushed.
+/// Passes `input` to node `id`. With `dies`, its process dies after that many actions and keeps that many unflushed batches.
 pub(crate) fn take(
     world: &World,
     state: &mut State,
@@ -103,7 +102,7 @@ pub(crate) fn take(
     }
 }
 
-/// With [`super::bounds::PreVotes::Granted`]: every voter agrees at once.
+/// With [`super::bounds::PreVotes::Granted`], grants all pre-votes immediately.
 fn grant_withheld(shell: &mut Shell<'_, NodeStep<'_>>) -> Result<(), Stop> {
     for (from, correlation) in std::mem::take(&mut shell.around.withheld) {
         if shell.node.quorum.role() != RoleName::Prospective {
@@ -121,7 +120,7 @@ fn grant_withheld(shell: &mut Shell<'_, NodeStep<'_>>) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Lets the process of node `id` die and start again; `kept` of the batches that weren't flushed survive.
+/// Crashes and restarts node `id`. `kept` of the unflushed batches survive.
 pub(crate) fn crash(world: &World, state: &mut State, id: i32, kept: usize) -> Ended {
     let Some(node) = state.nodes.get(State::place(id)) else { return Ended::Pointless };
     let disk = node.disk.clone();
@@ -145,7 +144,7 @@ fn start(world: &World, id: i32, disk: Disk) -> (Node, Vec<Action>) {
     (Node::new(node::replica(id), disk, quorum), actions)
 }
 
-/// Carries out what a process does at its start.
+/// Executes a process's startup actions.
 fn begin(world: &World, state: &mut State, mut node: Node, actions: Vec<Action>) -> Ended {
     let mut turn = NodeStep::new(world, state);
     let mut shell = Shell { around: &mut turn, node: &mut node, now: NOW, entries: Vec::new() };
@@ -160,7 +159,7 @@ pub(crate) fn boot(world: &World, state: &mut State, id: i32) {
     begin(world, state, node, actions);
 }
 
-/// The connections of a process that died break.
+/// Breaks the connections of a dead process.
 fn forget_process(state: &mut State, id: i32) {
     state.network.renumber(id, &[]);
     for waiting in std::mem::take(&mut state.waiting) {
@@ -286,7 +285,7 @@ impl Environment for NodeStep<'_> {
                 let how = format!("{} installs a snapshot that isn't there", node.id());
                 Err(Violation::new(Invariant::Contract, how))
             }
-            // Every timer may go off at any moment, whatever it was set to.
+            // Any timer may fire at any time, regardless of its deadline.
             _ => Ok(()),
         }
     }
@@ -307,7 +306,7 @@ impl<'a> NodeStep<'a> {
         }
     }
 
-    /// Puts the node back in its canonical form, or the violation in its place.
+    /// Stores the node in canonical form, or records the violation.
     fn end(mut self, mut node: Node, now: Millis, outcome: Result<(), Stop>) -> Ended {
         let outcome = match outcome {
             Ok(()) => self.settle(&mut node, now),
@@ -368,7 +367,7 @@ impl<'a> NodeStep<'a> {
     }
 }
 
-/// Appends one batch on a leader, as its shell does for clients, and tells the core.
+/// Appends one batch on a leader, as its shell does for clients, and notifies the core.
 pub(crate) fn append(world: &World, state: &mut State, id: i32, epoch: i32, payload: Payload) -> Ended {
     let Some(node) = state.nodes.get(State::place(id)) else { return Ended::Pointless };
     let mut node = Node::clone(node);
@@ -379,13 +378,13 @@ pub(crate) fn append(world: &World, state: &mut State, id: i32, epoch: i32, payl
     turn.end(node, NOW, outcome)
 }
 
-/// A failed request, as the asker learns of it.
+/// The event for a failed request.
 pub(crate) fn failed(peer: i32, correlation: u64, refused: bool) -> Event {
     let failure = if refused { Failure::Refused } else { Failure::Lost };
     Event::RequestFailed { to: Peer::Node(peer), correlation, failure }
 }
 
-/// Whether an answer only says how the sender's epoch stands.
+/// Whether a response carries only the sender's epoch.
 fn brings_nothing(response: &Response) -> bool {
     match response {
         Response::Vote(answer) => !answer.vote_granted,

@@ -1,4 +1,4 @@
-//! The configurations. Invariant: every one is exhausted; a bound that can't be is no part of the gate.
+//! The model's configurations. Invariant: each is searched exhaustively; bounds that are too large for that are not included.
 
 use super::bounds::{Begin, Bounds, Change, PreVotes};
 use crate::coverage::CoveragePoint;
@@ -22,7 +22,7 @@ const TRUNCATIONS: &[CoveragePoint] = &[
 const CHANGES: &[CoveragePoint] =
     &[CoveragePoint::Leader, CoveragePoint::CommittedVoters, CoveragePoint::ChangeDone];
 
-/// Three voters with the shortcuts that make them small: see [`Bounds`].
+/// Three voters, with the reductions that keep the state space small: see [`Bounds`].
 const fn three(name: &'static str) -> Bounds {
     Bounds {
         begin: Begin::Settled,
@@ -34,13 +34,13 @@ const fn three(name: &'static str) -> Bounds {
     }
 }
 
-/// Two voters without any shortcut.
+/// Two voters, without reductions.
 const fn two(name: &'static str) -> Bounds {
     Bounds { begin: Begin::Settled, epochs: 2, ..Bounds::new(name, 2) }
 }
 
-/// What the crate's own tests exhaust: less than a minute in a debug build. Audited, so that the model's shortcuts are
-/// checked as well.
+/// The configurations for the crate's own tests, which take less than a minute in a debug build. They are audited, so that the
+/// model's reductions are checked too.
 pub fn slice() -> Vec<Bounds> {
     let slice = [
         Bounds { epochs: 4, writes: 2, crashes: 2, expects: WRITES, ..Bounds::new("one voter", 1) },
@@ -79,7 +79,7 @@ pub fn slice() -> Vec<Bounds> {
     slice.into_iter().map(|bounds| Bounds { audit: true, ..bounds }).collect()
 }
 
-/// What `cargo xtask model` exhausts, in about five minutes on two cores.
+/// The configurations for `cargo xtask model`, which take about five minutes on two cores.
 pub fn full() -> Vec<Bounds> {
     let mut plan = few_voters();
     plan.extend(three_voters());
@@ -87,7 +87,7 @@ pub fn full() -> Vec<Bounds> {
     plan
 }
 
-/// What `cargo xtask model --large` exhausts besides, in about as long again.
+/// The additional configurations for `cargo xtask model --large`, which take about as long again.
 pub fn large() -> Vec<Bounds> {
     vec![
         Bounds {
@@ -150,7 +150,8 @@ fn few_voters() -> Vec<Bounds> {
 
 fn three_voters() -> Vec<Bounds> {
     vec![
-        // Nothing is cut here: an election among voters that only files name needs them all, the one with the longest log included.
+        // Nothing is truncated here: an election among voters that come only from files needs all of them, including the one with
+        // the longest log.
         Bounds {
             begin: Begin::Empty,
             pre_votes: PreVotes::Sent,
@@ -226,7 +227,8 @@ fn changes() -> Vec<Bounds> {
     ]
 }
 
-/// A small configuration in which a planted bug shows; `None` if it takes what no configuration has, such as the passing of time.
+/// A small configuration that exposes a planted bug; `None` if the bug needs something that the model lacks, such as the passing
+/// of time.
 pub fn caught_by(mutant: Mutant) -> Option<Bounds> {
     let bounds = match mutant {
         // Two candidates of one epoch are enough.

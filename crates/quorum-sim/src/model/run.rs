@@ -10,12 +10,12 @@ use super::world::World;
 use crate::coverage::{Coverage, CoveragePoint};
 use crate::invariants::Invariant;
 
-/// In which order states are visited.
+/// The order in which states are visited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Search {
-    /// Near ones first: the shortest trace of a broken law, and about 0.5 KB of memory for every state.
+    /// Breadth first: finds the shortest trace of a violation, and uses about 0.5 KB per state.
     Breadth,
-    /// Deep ones first: about 16 bytes of memory for every state.
+    /// Depth first: uses about 16 bytes per state.
     Depth,
 }
 
@@ -30,22 +30,22 @@ pub struct Outcome {
     pub depth: usize,
     /// Whether every state within the bounds was visited.
     pub exhausted: bool,
-    /// The laws that were broken, each with the trace that leads there.
+    /// The violated invariants, each with its trace.
     pub broken: BTreeMap<Invariant, Vec<String>>,
-    /// What happened.
+    /// The coverage counts.
     pub seen: Arc<Coverage>,
-    /// What was to happen and didn't.
+    /// The expected coverage points that were not hit.
     pub missed: Vec<CoveragePoint>,
 }
 
 impl Outcome {
-    /// Whether every state was visited, none breaks a law, and everything happened that was to.
+    /// Whether every state was visited, none violates an invariant, and all expected coverage points were hit.
     pub fn is_clean(&self) -> bool {
         self.exhausted && self.broken.is_empty() && self.missed.is_empty()
     }
 }
 
-/// Visits every state within `bounds` until one breaks a law, or until there were `limit` transitions.
+/// Visits every state within `bounds`, until one violates an invariant or `limit` transitions are reached.
 pub fn search(bounds: Bounds, order: Search, threads: usize, limit: usize) -> Outcome {
     let expected = bounds.expects;
     let world = World::new(bounds);

@@ -1,5 +1,6 @@
-//! Parts of a state that most transitions leave alone. Invariant: a [`Shared`] value never changes, so that its hash is
-//! computed once.
+//! Parts of a state that most transitions do not change.
+//!
+//! Invariant: a [`Shared`] value is immutable, so its hash is computed once.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Deref;
@@ -19,7 +20,7 @@ impl<T: Hash> Shared<T> {
         Self { hash: hasher.finish(), value: Arc::new(value) }
     }
 
-    /// A number to sort by; the same in every run.
+    /// A deterministic sort key.
     pub(crate) fn fingerprint(&self) -> u64 {
         self.hash
     }

@@ -1,5 +1,6 @@
-//! A state of the search, and what can happen in it. Invariant: states that will behave alike are equal, as far as the
-//! model knows.
+//! A state of the search, and its transitions.
+//!
+//! Invariant: states with the same future behaviour are equal, as far as the model can detect.
 
 use super::clock::Span;
 use super::network::{Network, Requester};
@@ -7,18 +8,18 @@ use super::shared::Shared;
 use crate::invariants::{History, Violation};
 use crate::node::Node;
 
-/// A request that a node has taken and not answered.
+/// A request that a node has received and not responded to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Waiting {
-    /// The node that has to answer.
+    /// The node that must respond.
     pub(crate) at: i32,
-    /// Its number for the request.
+    /// Its correlation ID for the request.
     pub(crate) number: u64,
-    /// Who waits; nobody when the asker has given up, or is an operator.
+    /// The requester; `None` if it has abandoned the request or is an operator.
     pub(crate) asker: Option<Requester>,
 }
 
-/// What may still happen.
+/// The remaining budget of faults and operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FaultBudget {
     pub(crate) writes: u8,
@@ -36,11 +37,11 @@ pub struct FaultBudget {
 pub struct State {
     pub(crate) nodes: Vec<Shared<Node>>,
     pub(crate) network: Network,
-    /// In order.
+    /// Sorted.
     pub(crate) waiting: Vec<Waiting>,
     pub(crate) history: Shared<History>,
     pub(crate) left: FaultBudget,
-    /// Set by the action that broke a law; nothing happens after it.
+    /// Set by the action that violated an invariant. The state has no successors.
     pub(crate) violation: Option<Violation>,
 }
 
@@ -50,91 +51,91 @@ impl State {
         self.nodes.iter().map(|node| &**node)
     }
 
-    /// What was committed, and who led.
+    /// The committed entries and the leaders so far.
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// Which law was broken, if an action broke one.
+    /// The violated invariant, if any.
     pub fn violation(&self) -> Option<&Violation> {
         self.violation.as_ref()
     }
 
-    /// The place of node `id` in `nodes`.
+    /// The index of node `id` in `nodes`.
     pub(crate) fn place(id: i32) -> usize {
         usize::try_from(id - 1).expect("node ids begin at 1")
     }
 }
 
-/// What can happen next. Places are those in the state that it happens in.
+/// A possible next step. Indexes refer to the state in which it happens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Step {
-    /// A packet arrives; of a fetch response the first `batches` batches.
+    /// A packet arrives. For a fetch response, only the first `batches` batches do.
     Deliver {
-        /// The place of the packet in the network.
+        /// The index of the packet in the network.
         packet: usize,
-        /// How many batches it brings.
+        /// The number of batches delivered.
         batches: usize,
     },
     /// A packet arrives and will arrive again.
     Repeat {
-        /// The place of the packet in the network.
+        /// The index of the packet in the network.
         packet: usize,
     },
-    /// The asker learns that no answer comes.
+    /// The requester learns that there will be no response.
     Fail {
-        /// The place of the packet in the network.
+        /// The index of the packet in the network.
         packet: usize,
         /// The other side's host refused the connection.
         refused: bool,
         /// The request is not lost; it will arrive late.
         late: bool,
     },
-    /// The asker gives up a request that the other side holds back.
+    /// The requester abandons a request that the recipient has parked.
     GiveUp {
-        /// The place among those that wait.
+        /// The index among the waiting requests.
         waiting: usize,
     },
-    /// A timer goes off.
+    /// A timer fires.
     Tick {
-        /// Where.
+        /// The node.
         node: i32,
-        /// How far the clock has got.
+        /// How far the clock jumps.
         span: Span,
     },
-    /// A flush ends.
+    /// A flush completes.
     Flush {
-        /// Where.
+        /// The node.
         node: i32,
         /// How many batches it covers; those that were appended after it began aren't flushed.
         batches: usize,
     },
     /// A client's entry is appended.
     Write {
-        /// Where.
+        /// The node.
         node: i32,
     },
-    /// An operator asks for a change of the voters.
+    /// An operator requests a voter change.
     Change {
-        /// Whom.
+        /// The node that receives the request.
         node: i32,
-        /// The place among the changes of the bounds.
+        /// The index among the changes of the bounds.
         change: usize,
     },
     /// The process dies and starts again.
     Crash {
-        /// Where.
+        /// The node.
         node: i32,
         /// How many of the batches that weren't flushed survive.
         kept: usize,
     },
 }
 
-/// Something that happens, perhaps not to its end.
+/// A step, which a crash may interrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Transition {
-    /// What.
+    /// The step.
     pub step: Step,
-    /// The process dies after so many of the step's actions, and starts again with so many of its unflushed batches.
+    /// The process dies after this many of the step's actions, and restarts with this many of its unflushed batches.
     pub dies: Option<(usize, usize)>,
 }

@@ -1,5 +1,6 @@
-//! The model: which states there are, what can happen in each, and what must hold. Invariant: an execution of real nodes
-//! within the bounds is one of the model's, up to the moments at which things happen.
+//! The model: its states, transitions and properties.
+//!
+//! Invariant: every execution of real nodes within the bounds is an execution of the model, except for timing.
 
 use std::sync::Arc;
 
@@ -18,9 +19,9 @@ use crate::invariants::{History, Invariant, logs_match};
 use crate::log::Payload;
 use crate::node::{self, Node};
 
-/// A process may die after this many of a step's actions at most; later deaths are the same as deaths after the step.
+/// The maximum number of a step's actions before a crash. A later crash is equivalent to one after the step.
 const MAX_ACTIONS_BEFORE_DEATH: usize = 3;
-/// More steps than any scripted beginning takes.
+/// More steps than any scripted initial state needs.
 const MAX_SCRIPT: usize = 1_000;
 
 /// A configuration to check.
@@ -43,12 +44,12 @@ impl World {
         Self { bounds, configs, seen: Arc::default() }
     }
 
-    /// What is covered.
+    /// The bounds.
     pub fn bounds(&self) -> &Bounds {
         &self.bounds
     }
 
-    /// What has happened so far.
+    /// The coverage so far.
     pub fn seen(&self) -> &Arc<Coverage> {
         &self.seen
     }
@@ -61,7 +62,7 @@ impl World {
         self.bounds.pre_votes == PreVotes::Granted
     }
 
-    /// The state that the search begins with. No bug is planted yet on the way there, and nothing is counted.
+    /// The initial state of the search. It is built without the planted bug, and without counting coverage.
     pub fn begin(&self) -> State {
         let script = World::new(Bounds { mutant: None, ..self.bounds.clone() });
         let mut state = script.run_script();
@@ -120,7 +121,7 @@ impl World {
         assert_eq!(state.violation, None, "the beginning {:?} is sound", self.bounds.begin);
     }
 
-    /// Lets `id` win an election, then lets everything happen that `reaches` allows until nothing is left to happen.
+    /// Makes `id` win an election, then delivers all packets that `reaches` allows until none is left.
     fn elect(&self, state: &mut State, id: i32, reaches: impl Fn(&Packet) -> bool) {
         if state.nodes[State::place(id)].leads.is_none() {
             self.apply(state, Step::Tick { node: id, span: Span::Long });
@@ -247,7 +248,7 @@ impl World {
         };
         let before = state.nodes[State::place(id)].clone();
         let ended = node_step::take(self, state, id, Input::request(request, None), None);
-        // One that is refused changes nothing, and can be asked for again.
+        // A rejected change has no effect, and can be requested again.
         let accepted = state.violation.is_some() || state.nodes[State::place(id)] != before;
         accepted.then_some(ended)
     }
@@ -316,8 +317,8 @@ impl World {
         }
     }
 
-    /// The deaths in the middle of `step` that differ from a death before or after it: those between two changes of the
-    /// disk, or between a message and a change of the disk.
+    /// The crashes during `step` that differ from a crash before or after it: those between two disk changes, or between a
+    /// message and a disk change.
     fn deaths(&self, state: &State, step: Step, happenings: &mut Vec<Transition>) {
         let id = match step {
             Step::Deliver { packet, .. } => match &*state.network.packets()[packet] {
@@ -339,7 +340,7 @@ impl World {
         }
     }
 
-    /// What `happening` is, in words, for the trace of a violation.
+    /// Describes `happening` for the trace of a violation.
     pub fn describe(&self, state: &State, happening: &Transition) -> String {
         let packet = |at: usize| format!("{:?}", &*state.network.packets()[at]);
         let text = match happening.step {
@@ -359,7 +360,7 @@ impl World {
     }
 }
 
-/// Who takes a packet, and how.
+/// The recipient of a packet, and its input.
 fn arrival(packet: &Packet, batches: usize) -> (i32, Input) {
     match packet {
         Packet::Request { from, to, correlation, request } => {
@@ -444,7 +445,7 @@ fn holds(state: &State, law: Invariant) -> bool {
 }
 
 impl World {
-    /// While the voters stay the same, a majority holds what is committed for ever.
+    /// While the voters stay the same, a majority keeps every committed entry.
     fn keeps_what_is_committed(&self, state: &State) -> bool {
         if !self.bounds.changes.is_empty() || state.history.committed().is_empty() {
             return true;

@@ -18,7 +18,7 @@ fn a_dead_leader_is_replaced_at_once() {
 }
 
 #[test]
-fn a_silent_leader_is_replaced_soon_after_the_fetch_timeout() {
+fn an_unresponsive_leader_is_replaced_soon_after_the_fetch_timeout() {
     are_short(3, End::FallsSilent, 2_300, 2_800);
     are_short(5, End::FallsSilent, 2_300, 2_800);
 }

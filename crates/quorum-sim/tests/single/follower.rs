@@ -1,4 +1,4 @@
-//! One replica, driven by hand through moments that a cluster meets too rarely.
+//! One replica, driven directly through situations that are too rare in a cluster.
 
 use std::sync::Arc;
 
@@ -69,13 +69,13 @@ impl Hand {
         self.step(Event::Tick)
     }
 
-    /// Answers the last request that was sent.
+    /// Responds to the last request that was sent.
     fn answer(&mut self, response: Response) -> Vec<Action> {
         let (from, correlation, _) = self.sent.last().cloned().expect("something was sent");
         self.step(Event::Response { from, correlation, response })
     }
 
-    /// Does what `AppendFetched` asks, up to the flush.
+    /// Executes `AppendFetched`, without the flush.
     fn append(&mut self, entries: i64) -> Vec<Action> {
         for at in 0..entries {
             self.log.append(EPOCH, Payload::Data(1_000 + at as u64));
@@ -116,14 +116,14 @@ fn a_fetch_waits_for_the_flush_of_what_was_fetched_before() {
 }
 
 #[test]
-fn entries_that_do_not_fit_the_log_are_not_taken() {
+fn entries_that_do_not_continue_the_log_are_not_appended() {
     let mut hand = Hand::follower(4, false);
     let actions = hand.answer(Response::Fetch(fetched(-1, Some((3, 6)))));
     assert!(!actions.iter().any(|action| matches!(action, Action::AppendFetched { .. })));
 }
 
 #[test]
-fn a_damaged_replica_is_whole_when_it_holds_everything_committed_and_not_before() {
+fn a_corrupt_replica_is_repaired_only_when_it_has_everything_committed() {
     let mut hand = Hand::follower(4, true);
     hand.answer(Response::Fetch(fetched(10, Some((4, 8)))));
     assert!(!hand.append(4).contains(&Action::Repaired));
@@ -144,7 +144,7 @@ fn a_truncation_below_the_high_watermark_stops_the_replica() {
 }
 
 #[test]
-fn diverging_epochs_cut_the_log_where_both_sides_end() {
+fn diverging_epochs_truncate_the_log_where_both_sides_end() {
     let mut hand = Hand::follower(4, false);
     let diverging_epoch = Some(LogOffset::new(3, 1));
     let actions = hand.answer(Response::Fetch(FetchResponse { diverging_epoch, ..fetched(-1, None) }));
@@ -213,7 +213,7 @@ fn a_snapshot_below_the_high_watermark_is_not_fetched() {
 }
 
 #[test]
-fn the_preferred_successor_asks_for_votes_at_once_and_without_a_pre_vote() {
+fn the_preferred_successor_requests_votes_at_once_and_without_a_pre_vote() {
     let mut hand = Hand::follower(4, false);
     let preferred_successors = vec![replica(1), replica(3)];
     let request = EndQuorumEpochRequest { leader_id: LEADER, leader_epoch: EPOCH, preferred_successors };
@@ -247,18 +247,18 @@ fn a_rejected_snapshot_is_fetched_again() {
 }
 
 #[test]
-fn the_second_leader_of_an_epoch_is_not_believed() {
+fn a_second_leader_of_an_epoch_is_rejected() {
     let mut hand = Hand::follower(4, false);
     let request = BeginQuorumEpochRequest { voter: replica(1), leader_id: 3, leader_epoch: EPOCH };
     let actions = hand.step(Event::Request { correlation: 1, request: Request::BeginQuorumEpoch(request) });
     let Some(Action::Reply { response: Response::BeginQuorumEpoch(answer), .. }) = actions.first() else {
-        panic!("not an answer: {actions:?}")
+        panic!("not a response: {actions:?}")
     };
     assert_eq!((answer.error, answer.leader.id), (ErrorCode::InvalidRequest, Some(LEADER)));
 }
 
 #[test]
-fn a_late_answer_of_an_earlier_request_is_not_taken_for_a_current_one() {
+fn a_late_response_to_an_earlier_request_is_ignored() {
     let mut hand = Hand::follower(4, false);
     let (from, correlation, _) = hand.sent[0].clone();
     hand.answer(Response::Fetch(fetched(2, None)));
@@ -291,7 +291,7 @@ fn an_early_tick_sets_the_timer_again() {
 }
 
 #[test]
-fn a_voter_set_that_is_truncated_is_in_effect_no_more() {
+fn a_truncated_voter_set_is_not_in_effect() {
     let mut hand = Hand::follower(4, false);
     let more = set(&[replica(1), replica(2), replica(3), replica(4)]);
     hand.answer(Response::Fetch(fetched(-1, Some((4, 5)))));

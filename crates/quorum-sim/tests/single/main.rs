@@ -1,4 +1,4 @@
-//! The core from outside, one promise at a time: in small clusters, or alone and driven by hand.
+//! Black-box tests of the core, one guarantee at a time, in small clusters or with a single directly driven replica.
 
 mod bootstrap;
 mod failover;
@@ -14,7 +14,7 @@ use quorum::message::{ErrorCode, Response};
 use quorum_sim::clusters::Cluster;
 use quorum_sim::config;
 
-/// Voters 1 to `voters`, then observers up to `nodes`, once they have a leader whom everyone follows.
+/// Voters 1 to `voters` and observers up to `nodes`, once they all follow one leader.
 pub(crate) fn settled(voters: i32, nodes: i32) -> (Cluster, i32) {
     let mut cluster = Cluster::new(42);
     for id in 1..=nodes {
@@ -33,7 +33,7 @@ pub(crate) fn others(cluster: &Cluster, id: i32) -> Vec<i32> {
 }
 
 pub(crate) fn last_answer(cluster: &Cluster) -> Response {
-    cluster.answers().last().cloned().expect("the request was answered")
+    cluster.answers().last().cloned().expect("the request got a response")
 }
 
 pub(crate) fn membership_error(cluster: &Cluster) -> ErrorCode {
@@ -41,6 +41,6 @@ pub(crate) fn membership_error(cluster: &Cluster) -> ErrorCode {
         Response::AddVoter(answer) | Response::RemoveVoter(answer) | Response::UpdateVoter(answer) => {
             answer.error
         }
-        other => panic!("not an answer to a change of the voters: {other:?}"),
+        other => panic!("not a response to a change of the voters: {other:?}"),
     }
 }

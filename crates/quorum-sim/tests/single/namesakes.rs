@@ -1,5 +1,5 @@
-//! Two processes with one node id: the one that the others know stays, the other one stops with a clear error; and a
-//! node that lost its disk is no namesake of itself.
+//! Two processes with the same node ID: the one that the others know stays, and the other stops with a clear error. A node that
+//! lost its disk does not count as a duplicate of itself.
 
 use quorum::message::{
     CurrentLeader, ErrorCode, FetchRequest, FetchResponse, RemoveVoterRequest, Request, Response,
@@ -22,7 +22,7 @@ fn namesake(id: i32) -> ReplicaId {
     ReplicaId::new(id, OTHER_DIRECTORY)
 }
 
-/// What `at` answers to a fetch of `replica`.
+/// The error code with which `at` responds to a fetch from `replica`.
 fn fetch(cluster: &mut Cluster, at: i32, replica: ReplicaId) -> ErrorCode {
     let end = cluster.log(at).end();
     let request = FetchRequest {
@@ -37,7 +37,7 @@ fn fetch(cluster: &mut Cluster, at: i32, replica: ReplicaId) -> ErrorCode {
     cluster.ask(at, Request::Fetch(request));
     match last_answer(cluster) {
         Response::Fetch(answer) => answer.error,
-        other => panic!("not an answer to a fetch: {other:?}"),
+        other => panic!("not a response to a fetch: {other:?}"),
     }
 }
 
@@ -46,7 +46,7 @@ fn remove(cluster: &mut Cluster, leader: i32, voter: ReplicaId) {
 }
 
 #[test]
-fn a_namesake_of_a_live_voter_is_turned_away() {
+fn a_duplicate_of_a_live_voter_is_rejected() {
     let (mut cluster, leader) = settled(3, 3);
     let taken = others(&cluster, leader)[0];
     for _ in 0..10 {
@@ -57,7 +57,7 @@ fn a_namesake_of_a_live_voter_is_turned_away() {
 }
 
 #[test]
-fn a_namesake_of_the_leader_is_turned_away_by_everyone() {
+fn a_duplicate_of_the_leader_is_rejected_by_every_node() {
     let (mut cluster, leader) = settled(3, 3);
     cluster.run_for(1_000);
     for at in [1, 2, 3] {
@@ -71,18 +71,18 @@ fn a_namesake_of_the_leader_is_turned_away_by_everyone() {
         pre_vote: true,
     };
     cluster.ask(others(&cluster, leader)[0], Request::Vote(request));
-    let Response::Vote(answer) = last_answer(&cluster) else { panic!("not an answer to a vote") };
+    let Response::Vote(answer) = last_answer(&cluster) else { panic!("not a response to a vote") };
     assert_eq!((answer.error, answer.vote_granted), (ErrorCode::DuplicateVoter, false));
 }
 
 #[test]
-fn a_namesake_of_a_live_observer_is_turned_away() {
+fn a_duplicate_of_a_live_observer_is_rejected() {
     let (mut cluster, leader) = settled(1, 2);
     assert_eq!(fetch(&mut cluster, leader, namesake(2)), ErrorCode::DuplicateVoter);
 }
 
 #[test]
-fn a_voter_that_is_gone_gives_way_to_the_one_that_takes_its_place() {
+fn a_dead_voter_is_replaced_by_its_successor() {
     let (mut cluster, leader) = settled(3, 3);
     let gone = others(&cluster, leader)[0];
     cluster.crash(gone);
@@ -95,7 +95,7 @@ fn a_voter_that_is_gone_gives_way_to_the_one_that_takes_its_place() {
 }
 
 #[test]
-fn a_voter_that_came_back_to_life_is_not_removed_for_its_namesake() {
+fn a_voter_that_is_alive_again_is_not_removed_for_its_duplicate() {
     let (mut cluster, leader) = settled(3, 3);
     let contested = others(&cluster, leader)[0];
     cluster.crash(contested);
@@ -107,7 +107,7 @@ fn a_voter_that_came_back_to_life_is_not_removed_for_its_namesake() {
     assert_eq!(membership_error(&cluster), ErrorCode::DuplicateVoter);
     assert_eq!(cluster.quorum(leader).voters().len(), 3);
     assert_eq!(fetch(&mut cluster, leader, namesake(contested)), ErrorCode::DuplicateVoter);
-    // Once the other one is gone, an operator may take the voter away, alive or not.
+    // Once the duplicate is gone, an operator may remove the voter, whether or not it is alive.
     cluster.run_for(2_100);
     remove(&mut cluster, leader, replica(contested));
     cluster.run_for(200);
@@ -115,7 +115,7 @@ fn a_voter_that_came_back_to_life_is_not_removed_for_its_namesake() {
 }
 
 #[test]
-fn a_new_leader_takes_every_voter_for_alive_at_first() {
+fn a_new_leader_initially_assumes_that_every_voter_is_alive() {
     let (mut cluster, old) = settled(3, 3);
     let silent = others(&cluster, old)[0];
     cluster.crash(silent);
@@ -158,7 +158,7 @@ impl Newcomer {
         }
     }
 
-    /// Refuses everything that it asks in `epoch`, until `end` or until it stops.
+    /// Rejects all its requests in `epoch`, until `end` or until it stops.
     fn refuse_until(&mut self, end: u64, epoch: i32) {
         while self.now < end && self.fatal.is_none() {
             for (from, correlation, request) in std::mem::take(&mut self.sent) {
@@ -193,7 +193,7 @@ impl Newcomer {
 }
 
 #[test]
-fn a_node_whose_id_is_taken_stops_and_says_so() {
+fn a_node_whose_id_is_taken_stops_with_an_error() {
     let mut newcomer = Newcomer::new(VoteState { epoch: 4, voted_for: None, leader: Some(1) });
     newcomer.refuse_until(5_000, 4);
     assert_eq!(newcomer.fatal, None, "it may still be its own former incarnation that is remembered");

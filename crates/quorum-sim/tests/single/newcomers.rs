@@ -1,11 +1,11 @@
-//! Servers whose disks aren't those that the log knows: empty ones, and copies of another server's.
+//! Servers whose disks differ from those in the log: empty ones, and copies of another server's.
 
 use quorum::{Config, ReplicaId, Voter, VoterSet};
 use quorum_sim::clusters::Cluster;
 use quorum_sim::replica;
 use uuid::Uuid;
 
-/// Servers whose files name these voters; their disks are empty.
+/// Starts servers with empty disks and these configured voters.
 fn begin(cluster: &mut Cluster, ids: &[i32], named: &[i32]) {
     let voters =
         named.iter().map(|id| Voter { replica: ReplicaId::of_unknown_directory(*id), endpoints: Vec::new() });
@@ -21,7 +21,7 @@ fn voters(cluster: &Cluster, id: i32) -> Vec<i32> {
 }
 
 #[test]
-fn a_lone_servers_data_founds_an_ensemble() {
+fn a_standalone_servers_data_bootstraps_an_ensemble() {
     let mut cluster = Cluster::new(1);
     begin(&mut cluster, &[9], &[9]);
     cluster.settle();
@@ -44,7 +44,7 @@ fn a_lone_servers_data_founds_an_ensemble() {
 }
 
 #[test]
-fn copies_of_one_backup_found_an_ensemble() {
+fn copies_of_one_backup_bootstrap_an_ensemble() {
     let mut cluster = Cluster::new(2);
     begin(&mut cluster, &[1, 2, 3], &[1, 2, 3]);
     let leader = cluster.settle();
@@ -69,7 +69,7 @@ fn copies_of_one_backup_found_an_ensemble() {
 }
 
 #[test]
-fn a_copy_joins_the_servers_that_live() {
+fn a_copy_joins_the_live_servers() {
     let mut cluster = Cluster::new(3);
     begin(&mut cluster, &[1, 2, 3], &[1, 2, 3]);
     let leader = cluster.settle();
@@ -80,12 +80,12 @@ fn a_copy_joins_the_servers_that_live() {
     cluster.write(leader, 5);
     cluster.start(4);
     cluster.run_until_holds(20_000, "the copy votes", |cluster| voters(cluster, leader) == [1, 2, 3, 4]);
-    assert_eq!(cluster.leader(), Some(leader), "nobody was disturbed");
+    assert_eq!(cluster.leader(), Some(leader), "the leader did not change");
     cluster.settle();
 }
 
 #[test]
-fn a_file_takes_the_vote_of_its_own_server() {
+fn a_servers_own_file_can_remove_its_vote() {
     let mut cluster = Cluster::new(4);
     begin(&mut cluster, &[1, 2, 3, 4], &[1, 2, 3, 4]);
     cluster.settle();

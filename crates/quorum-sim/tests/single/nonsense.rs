@@ -1,5 +1,5 @@
-//! Anything may come in from outside, in any role, with the most inconvenient numbers: a replica answers or ignores it,
-//! keeps its invariants, and never panics.
+//! Fuzzes a replica with arbitrary input and extreme values in every role. It must respond or ignore the input, keep its
+//! invariants, and never panic.
 
 use std::sync::Arc;
 
@@ -110,7 +110,7 @@ fn response(random: &mut Random, log: &VirtualLog, epoch: i32) -> Response {
     let error = ErrorCode::from_code([0, 0, 0, 6, 42, 74, 98, 99, 77][random.below(9) as usize]);
     let leader = CurrentLeader {
         id: [None, Some(1), Some(2), Some(3), Some(-5)][random.below(5) as usize],
-        // The highest epochs end everything at once, so they come rarely.
+        // The highest epochs are immediately fatal, so they are generated rarely.
         epoch: if random.one_in(50) { int(random, epoch) } else { epoch },
     };
     let at = position(random, log);
@@ -147,7 +147,7 @@ fn response(random: &mut Random, log: &VirtualLog, epoch: i32) -> Response {
     }
 }
 
-/// Carries out what changes the log; notes the requests that are out.
+/// Executes the actions that change the log, and records the in-flight requests.
 fn carry_out(
     log: &mut VirtualLog,
     out: &mut Vec<(Peer, u64)>,
@@ -188,7 +188,7 @@ fn carry_out(
 }
 
 #[test]
-fn nonsense_from_outside_never_panics() {
+fn arbitrary_input_never_causes_a_panic() {
     for seed in 0..RUNS {
         let mut random = Random(seed);
         let voters = (1..=1 + random.below(3) as i32).map(|id| {
@@ -233,7 +233,7 @@ fn nonsense_from_outside_never_panics() {
 }
 
 #[test]
-fn kafka_error_codes_go_both_ways() {
+fn kafka_error_codes_round_trip() {
     for code in -2..=150 {
         assert_eq!(ErrorCode::from_code(code).code(), code);
     }

@@ -1,4 +1,4 @@
-//! Small clusters in fair weather, each about one promise.
+//! Small clusters without random faults, each testing one guarantee.
 
 use quorum::message::{
     AddVoterRequest, ErrorCode, FetchRequest, RemoveVoterRequest, Request, Response, UpdateVoterRequest,
@@ -42,7 +42,7 @@ fn a_killed_leader_is_replaced_long_before_the_fetch_timeout() {
 }
 
 #[test]
-fn a_leader_that_stops_hands_over_to_the_replica_that_has_most() {
+fn a_stopping_leader_hands_over_to_the_most_caught_up_replica() {
     let (mut cluster, leader) = settled(3, 3);
     let lagging = others(&cluster, leader)[0];
     cluster.isolate(lagging);
@@ -62,7 +62,7 @@ fn a_leader_that_stops_hands_over_to_the_replica_that_has_most() {
 }
 
 #[test]
-fn a_leader_cut_off_steps_down_and_its_entries_give_way() {
+fn a_partitioned_leader_steps_down_and_its_entries_are_truncated() {
     let (mut cluster, old) = settled(3, 3);
     cluster.isolate(old);
     cluster.write(old, 7);
@@ -80,7 +80,7 @@ fn a_leader_cut_off_steps_down_and_its_entries_give_way() {
 }
 
 #[test]
-fn a_follower_that_was_cut_off_disturbs_nobody_when_it_returns() {
+fn a_partitioned_follower_causes_no_election_when_it_returns() {
     let (mut cluster, leader) = settled(3, 3);
     let (before, lonely) = (epoch(&cluster), others(&cluster, leader)[0]);
     cluster.isolate(lonely);
@@ -97,7 +97,7 @@ fn a_follower_that_was_cut_off_disturbs_nobody_when_it_returns() {
 }
 
 #[test]
-fn a_follower_that_hears_nothing_but_is_heard_does_not_unseat_the_leader() {
+fn a_follower_that_can_send_but_not_receive_does_not_depose_the_leader() {
     let (mut cluster, leader) = settled(3, 3);
     let (before, deaf) = (epoch(&cluster), others(&cluster, leader)[0]);
     for other in others(&cluster, deaf) {
@@ -108,10 +108,10 @@ fn a_follower_that_hears_nothing_but_is_heard_does_not_unseat_the_leader() {
 }
 
 #[test]
-fn entries_of_an_older_epoch_are_not_committed_by_counting_copies() {
+fn entries_of_an_older_epoch_are_not_committed_by_counting_replicas() {
     let (mut cluster, leader) = settled(3, 3);
     let followers = others(&cluster, leader);
-    // An entry of the old epoch reaches nobody, then its leader comes back to lead a new epoch.
+    // An entry of the old epoch reaches no follower, and then its leader returns to lead a new epoch.
     cluster.isolate(leader);
     cluster.write(leader, 1);
     cluster.run_for(50);
@@ -193,7 +193,7 @@ fn an_observer_becomes_a_voter_on_request_once_it_has_caught_up() {
 }
 
 #[test]
-fn an_observer_that_lags_is_promoted_only_behind_what_was_committed() {
+fn a_lagging_observer_is_promoted_only_after_it_has_everything_committed() {
     let (mut cluster, leader) = settled(1, 2);
     cluster.write(leader, 2_000);
     cluster.run_for(30);
@@ -217,7 +217,7 @@ fn an_observer_that_does_not_catch_up_in_time_is_not_added() {
 }
 
 #[test]
-fn only_one_change_of_the_voters_is_under_way() {
+fn only_one_voter_change_is_in_progress() {
     let (mut cluster, leader) = settled(3, 5);
     add(&mut cluster, leader, 4, 5_000);
     add(&mut cluster, leader, 5, 5_000);
@@ -253,7 +253,7 @@ fn no_change_before_the_leader_has_committed_in_its_epoch() {
 }
 
 #[test]
-fn changes_that_make_no_sense_are_refused() {
+fn invalid_changes_are_rejected() {
     let (mut cluster, leader) = settled(1, 2);
     remove(&mut cluster, leader, 7);
     assert_eq!(membership_error(&cluster), ErrorCode::VoterNotFound);
@@ -320,7 +320,7 @@ fn directories_that_the_configuration_does_not_know_become_part_of_the_voter_set
 }
 
 #[test]
-fn a_newcomer_says_that_it_is_not_the_replica_that_was_asked() {
+fn a_newcomer_reports_that_it_is_not_the_addressed_replica() {
     let (mut cluster, leader) = settled(3, 3);
     let asked = others(&cluster, leader)[0];
     let request = VoteRequest {
@@ -331,7 +331,7 @@ fn a_newcomer_says_that_it_is_not_the_replica_that_was_asked() {
         pre_vote: false,
     };
     cluster.ask(asked, Request::Vote(request));
-    let Response::Vote(answer) = last_answer(&cluster) else { panic!("not an answer to a vote") };
+    let Response::Vote(answer) = last_answer(&cluster) else { panic!("not a response to a vote") };
     assert_eq!(
         (answer.error, answer.vote_granted),
         (ErrorCode::InvalidVoterKey, true),
@@ -340,7 +340,7 @@ fn a_newcomer_says_that_it_is_not_the_replica_that_was_asked() {
 }
 
 #[test]
-fn a_damaged_voter_gives_no_vote_until_it_has_everything_again() {
+fn a_corrupt_voter_does_not_vote_until_it_has_everything_again() {
     let (mut cluster, leader) = settled(3, 3);
     let damaged = others(&cluster, leader)[0];
     cluster.write(leader, 10);
@@ -356,7 +356,7 @@ fn a_damaged_voter_gives_no_vote_until_it_has_everything_again() {
         pre_vote: false,
     };
     cluster.ask(damaged, Request::Vote(request));
-    let Response::Vote(answer) = last_answer(&cluster) else { panic!("not an answer to a vote") };
+    let Response::Vote(answer) = last_answer(&cluster) else { panic!("not a response to a vote") };
     assert_eq!((answer.error, answer.vote_granted), (ErrorCode::None, false));
     cluster.run_for(20_000);
     assert_eq!(cluster.quorum(damaged).role(), RoleName::Unattached, "it calls no election");
@@ -365,7 +365,7 @@ fn a_damaged_voter_gives_no_vote_until_it_has_everything_again() {
 }
 
 #[test]
-fn a_leader_tells_how_far_every_replica_is() {
+fn a_leader_reports_the_progress_of_every_replica() {
     let (mut cluster, leader) = settled(3, 4);
     cluster.write(leader, 4);
     cluster.settle();
@@ -384,7 +384,7 @@ fn a_leader_tells_how_far_every_replica_is() {
 }
 
 #[test]
-fn a_fetch_of_another_epoch_is_told_so() {
+fn a_fetch_with_another_epoch_gets_an_epoch_error() {
     let (mut cluster, leader) = settled(3, 3);
     let epoch = epoch(&cluster);
     let fetch = |current_leader_epoch| FetchRequest {
@@ -402,13 +402,13 @@ fn a_fetch_of_another_epoch_is_told_so() {
         (epoch, ErrorCode::None),
     ] {
         cluster.ask(leader, Request::Fetch(fetch(asked)));
-        let Response::Fetch(answer) = last_answer(&cluster) else { panic!("not an answer to a fetch") };
+        let Response::Fetch(answer) = last_answer(&cluster) else { panic!("not a response to a fetch") };
         assert_eq!(answer.error, error);
     }
 }
 
 #[test]
-fn a_fetch_parked_at_a_leader_is_answered_when_it_stops_leading() {
+fn a_fetch_parked_at_a_leader_completes_when_it_stops_leading() {
     let (mut cluster, leader) = settled(3, 3);
     let end = cluster.log(leader).end();
     let request = FetchRequest {
@@ -423,7 +423,7 @@ fn a_fetch_parked_at_a_leader_is_answered_when_it_stops_leading() {
     cluster.ask(leader, Request::Fetch(request));
     assert!(cluster.answers().is_empty(), "there is no news");
     cluster.step(leader, Event::Resign);
-    let Response::Fetch(answer) = last_answer(&cluster) else { panic!("not an answer to a fetch") };
+    let Response::Fetch(answer) = last_answer(&cluster) else { panic!("not a response to a fetch") };
     assert_eq!(answer.error, ErrorCode::NotLeaderOrFollower);
 }
 
@@ -435,7 +435,7 @@ fn a_leader_ahead_of_the_others_needs_no_flush_until_they_acknowledge() {
         let (quorum, log) = (cluster.quorum(leader), cluster.log(leader));
         (quorum.has_parked_fetch(), quorum.awaits_flush(log))
     };
-    assert_eq!(state(&cluster), (true, true), "everybody waits for entries");
+    assert_eq!(state(&cluster), (true, true), "all followers wait for entries");
     let followers = others(&cluster, leader);
     for follower in &followers {
         cluster.pause(*follower, cluster.now() + 300);
@@ -467,7 +467,7 @@ fn every_epoch_starts_with_a_leader_change_record() {
 }
 
 #[test]
-fn every_replica_knows_when_it_was_last_in_touch_with_a_leader() {
+fn every_replica_knows_its_last_contact_with_a_leader() {
     let (mut cluster, leader) = settled(3, 4);
     let contact = |cluster: &Cluster, id| {
         let now = cluster.clock(id);
@@ -490,7 +490,7 @@ fn every_replica_knows_when_it_was_last_in_touch_with_a_leader() {
 }
 
 #[test]
-fn a_lone_voter_is_always_in_touch_with_itself() {
+fn a_single_voter_is_always_in_contact_with_itself() {
     let (mut cluster, leader) = settled(1, 1);
     cluster.run_for(10_000);
     let now = cluster.clock(leader);

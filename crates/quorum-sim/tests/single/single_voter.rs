@@ -1,4 +1,4 @@
-//! A quorum of one voter, as one node runs it: the same interface that many nodes use.
+//! A single-voter quorum, as a standalone node runs it, through the same interface as a cluster.
 
 use std::sync::Arc;
 
@@ -109,7 +109,7 @@ fn a_restart_takes_a_new_epoch_and_commits_the_old_entries_only_with_one_of_it()
 }
 
 #[test]
-fn the_epoch_that_was_led_before_a_restart_is_not_led_on() {
+fn the_epoch_that_was_led_before_a_restart_is_not_resumed() {
     let log = VirtualLog::default();
     let vote = VoteState { epoch: 4, voted_for: Some(LOCAL), leader: Some(1) };
     let (quorum, actions) = start(Start { vote: Some(vote), ..Start::default() }, &log);
