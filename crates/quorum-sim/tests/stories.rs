@@ -35,7 +35,7 @@ fn a_follower_starts_over_from_a_snapshot() {
 }
 
 #[test]
-fn a_leader_becomes_unresponsive() {
+fn a_leader_falls_silent() {
     is_true(include_str!("stories/a_leader_falls_silent.txt"));
 }
 
