@@ -13,7 +13,7 @@ use tree::{
 const PARENTS: usize = 1_000;
 const CHILDREN: usize = 1_000;
 const DATA_BYTES: usize = 100;
-/// Transactions in flight before a group is applied, as a group commit has it.
+/// The number of in-flight transactions that are applied together, as in a group commit.
 const GROUP: usize = 64;
 
 /// Resident memory in bytes; 0 where there is no /proc.
@@ -59,7 +59,7 @@ impl Run {
         }
     }
 
-    /// Runs `work` and says what one of `count` operations took.
+    /// Runs `work` and prints the time for each of its `count` operations.
     fn time<T>(&mut self, what: &str, count: usize, work: impl FnOnce(&mut Run) -> T) -> T {
         let begun_us = self.clock.monotonic_us();
         let result = work(self);

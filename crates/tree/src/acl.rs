@@ -1,11 +1,11 @@
-//! Owns access control lists: who (`Id`) may do what (`Perms`) with one znode. A list is shared, never copied: a tree
-//! has few different ones.
+//! Access control lists, which grant permissions (`Perms`) on a znode to identities (`Id`). Lists are shared rather than copied,
+//! because a tree has few distinct ones.
 
 use std::fmt;
 use std::str::FromStr;
 use std::sync::{Arc, LazyLock};
 
-/// A set of permissions. Bits that ZooKeeper doesn't know are kept and mean nothing.
+/// A set of permissions. Bits that ZooKeeper does not define are kept and ignored.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Perms(pub i32);
 
@@ -59,7 +59,7 @@ impl fmt::Debug for Perms {
     }
 }
 
-/// A text is no set of permissions.
+/// A string is not a valid set of permissions.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid permissions {0:?}; expected letters from cdrwa or a decimal number")]
 pub struct ParsePermsError(String);
@@ -82,32 +82,32 @@ impl FromStr for Perms {
     }
 }
 
-/// An identity, or what an ACL entry says about identities (e.g. `ip:10.0.0.0/8`).
+/// An identity, or an ACL entry's pattern for identities (such as `ip:10.0.0.0/8`).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Id {
     /// The scheme: `world`, `auth`, `digest`, `ip`, `sasl`, `x509`, `super`.
     pub scheme: Box<str>,
-    /// What the scheme makes of it.
+    /// The scheme-specific ID.
     pub id: Box<str>,
 }
 
 impl Id {
-    /// An id of a scheme.
+    /// An ID in a scheme.
     pub fn new(scheme: &str, id: &str) -> Id {
         Id { scheme: scheme.into(), id: id.into() }
     }
 
-    /// `world:anyone`: everybody.
+    /// `world:anyone`, which matches every client.
     pub fn anyone() -> Id {
         Id::new("world", "anyone")
     }
 
-    /// The identity that no ACL binds.
+    /// The identity that bypasses ACLs.
     pub fn superuser() -> Id {
         Id::new("super", "")
     }
 
-    /// The bytes of its text.
+    /// The length of its strings in bytes.
     pub fn size(&self) -> usize {
         self.scheme.len() + self.id.len()
     }
@@ -119,7 +119,7 @@ impl fmt::Display for Id {
     }
 }
 
-/// An identity that a connection has proven.
+/// An authenticated identity of a connection.
 pub type AuthId = Id;
 
 /// One entry of an ACL.
@@ -127,7 +127,7 @@ pub type AuthId = Id;
 pub struct Acl {
     /// What is permitted.
     pub perms: Perms,
-    /// To whom.
+    /// The grantee.
     pub id: Id,
 }
 
@@ -144,12 +144,13 @@ static READ_ONLY: LazyLock<AclList> =
 
 /// An access control list. Cloning shares it.
 ///
-/// The open list, however it was made, is `None`: every write passes it on several times, and all threads would count that in one place.
+/// The open ACL is always represented as `None`. Every write clones it several times, and all threads would otherwise contend for
+/// one reference count.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct AclList(Option<Arc<[Acl]>>);
 
 impl AclList {
-    /// `world:anyone:cdrwa`, what nearly every znode has.
+    /// `world:anyone:cdrwa`, the ACL of nearly every znode.
     #[inline]
     pub const fn open() -> AclList {
         AclList(None)
@@ -160,8 +161,8 @@ impl AclList {
         READ_ONLY.clone()
     }
 
-    /// Nothing for anybody: only super users, and the server itself, get at the znode. Everybody is named with no permission, because a list
-    /// without entries permits all.
+    /// Grants nothing, so only super users and the server itself can access the znode. It has a `world:anyone` entry without
+    /// permissions, because an empty list permits everything.
     pub fn closed() -> AclList {
         AclList::from(vec![Acl { perms: Perms::default(), id: Id::anyone() }])
     }
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_open_list_is_known_however_it_was_made() {
+    fn the_open_acl_is_recognized_however_it_was_built() {
         assert!(AclList::open().is_open());
         assert!(AclList::from(vec![Acl::new(Perms::ALL, "world", "anyone")]).is_open());
         assert!(!AclList::read_only().is_open());

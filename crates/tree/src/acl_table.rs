@@ -1,17 +1,18 @@
-//! Owns the different ACLs of a tree: a node holds a number. Invariant: an entry lives as long as a node uses it; number
-//! 0 is `world:anyone:cdrwa` and always there.
+//! Interns the distinct ACLs of a tree, so that a node stores only an ID.
+//!
+//! Invariants: an entry lives as long as a node uses it. ID 0 is `world:anyone:cdrwa` and always exists.
 
 use hashbrown::HashMap;
 
 use crate::acl::AclList;
 use crate::auth;
 
-/// The number of an ACL in an [`AclTable`].
+/// The ID of an ACL in an [`AclTable`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AclId(u32);
 
 impl AclId {
-    /// The number, if it is as short as almost all are.
+    /// The ID as a `u16`, if it fits, as almost all do.
     pub(crate) fn short(self) -> Option<u16> {
         u16::try_from(self.0).ok()
     }
@@ -31,7 +32,7 @@ struct Entry {
     has_secrets: bool,
 }
 
-/// Interned ACLs with their numbers of uses.
+/// Interned ACLs with their reference counts.
 #[derive(Debug)]
 pub(crate) struct AclTable {
     entries: Vec<Entry>,
@@ -49,7 +50,7 @@ impl AclTable {
         }
     }
 
-    /// Notes one use of `acl` and gives its number.
+    /// Adds a reference to `acl` and returns its ID.
     pub(crate) fn acquire(&mut self, acl: &AclList) -> AclId {
         if acl.is_open() {
             return OPEN;
@@ -75,7 +76,7 @@ impl AclTable {
         id
     }
 
-    /// Takes back one use.
+    /// Releases one reference.
     pub(crate) fn release(&mut self, id: AclId) {
         if id == OPEN {
             return;
@@ -89,23 +90,23 @@ impl AclTable {
         }
     }
 
-    /// The ACL of a number.
+    /// The ACL with this ID.
     pub(crate) fn get(&self, id: AclId) -> &AclList {
         &self.entries[id.0 as usize].acl
     }
 
-    /// Whether not everybody may read under the ACL of a number.
+    /// Whether the ACL with this ID is not world-readable.
     #[inline]
     pub(crate) fn is_private(&self, id: AclId) -> bool {
         id != OPEN && self.entries[id.0 as usize].is_private
     }
 
-    /// Whether that is so, or not everybody may see the ACL itself.
+    /// Whether the ACL is not world-readable, or has digests that `getACL` masks.
     pub(crate) fn has_secrets(&self, id: AclId) -> bool {
         id != OPEN && self.entries[id.0 as usize].has_secrets
     }
 
-    /// Number of different ACLs in use.
+    /// The number of distinct ACLs in use.
     pub(crate) fn len(&self) -> usize {
         self.numbers.len()
     }
@@ -117,7 +118,7 @@ mod tests {
     use crate::acl::{Acl, Perms};
 
     #[test]
-    fn an_acl_lives_as_long_as_its_uses() {
+    fn an_acl_lives_as_long_as_it_is_referenced() {
         let mut table = AclTable::new();
         let acl = |id: &str| AclList::from(vec![Acl::new(Perms::ALL, "digest", id)]);
         let first = table.acquire(&acl("a:1"));
@@ -135,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn an_acl_is_known_for_what_it_keeps_from_everybody() {
+    fn private_acls_and_acls_with_secrets_are_flagged() {
         let mut table = AclTable::new();
         let ann = Acl::new(Perms::ALL, "digest", "a:1");
         let shared = AclList::from(vec![ann.clone(), Acl::new(Perms::READ, "world", "anyone")]);

@@ -1,5 +1,6 @@
-//! Owns `apply`: the execution of a committed transaction, and the events it causes in the order in which ZooKeeper
-//! fires them. Invariant: what happens depends on the transaction and the tree alone, so that replicas stay equal.
+//! `apply`: executes a committed transaction, and produces its events in the order in which ZooKeeper fires them.
+//!
+//! Invariant: the result depends only on the transaction and the tree, so that replicas stay equal.
 
 use bytes::Bytes;
 
@@ -37,8 +38,8 @@ impl Tree {
     /// Executes a transaction and appends its results and events to `applied`.
     ///
     /// # Errors
-    /// [`Inconsistency`] if the transaction was not prepared against this tree; a part of it may have been executed then, and
-    /// the tree is of no more use.
+    /// [`Inconsistency`] if the transaction was not prepared against this tree. It may have been partially executed, so the tree
+    /// is unusable.
     pub fn apply(&mut self, txn: &Txn, applied: &mut Applied) -> Result<(), Inconsistency> {
         applied.results.reserve(txn.changes.len());
         self.execute::<true>(txn, applied)
@@ -170,7 +171,7 @@ impl<const REPORTS: bool> Step<'_, REPORTS> {
         Ok(id)
     }
 
-    /// Notes in a parent that a child came (`counted`) or went.
+    /// Updates a parent after a child was created (`counted`) or deleted.
     fn touch_parent(&mut self, tree: &mut Tree, parent: NodeId, parent_path: &str, counted: bool) {
         let node = tree.slab.get_mut(parent);
         node.children_changed(self.zxid, counted);
@@ -271,7 +272,7 @@ impl<const REPORTS: bool> Step<'_, REPORTS> {
         password_sha256: PasswordDigest,
     ) -> Result<(), InconsistencyReason> {
         if let Some(session) = tree.sessions.get_mut(&id) {
-            // The same session has the same password; only its timeout may be another one.
+            // Reopening a session may change only its timeout, not its password.
             if session.password_sha256 != password_sha256 {
                 return Err(InconsistencyReason::SessionInUse(id));
             }
@@ -285,7 +286,7 @@ impl<const REPORTS: bool> Step<'_, REPORTS> {
         Ok(())
     }
 
-    /// Counts a change that doesn't carry the ACL of its znode, if that is private.
+    /// Counts a change that does not include its znode's ACL, if the znode is private.
     #[inline]
     fn note_without_acl(&mut self, tree: &Tree, acl: AclId) {
         let is_private = usize::from(tree.acls.is_private(acl));

@@ -1,5 +1,5 @@
-//! Owns what the authentication schemes mean: who matches an ACL entry, which entries are valid, how `auth` expands,
-//! what a password's digest is. Proving an identity is the connection's business; this file only compares.
+//! The semantics of the authentication schemes: which identities match an ACL entry, which entries are valid, how `auth` expands,
+//! and how a password's digest is computed. Authentication itself is done by the connection; this file only compares identities.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -12,18 +12,19 @@ use crate::acl::{Acl, AclList, AuthId, Id, Perms};
 use crate::error::TreeError;
 use crate::request::Options;
 
-/// The identities that `auth` may put into an ACL, in bytes: as much as a client could have sent. A few short entries could ask for gigabytes.
+/// The maximum size of the identities that `auth` expands to in one ACL, which is as much as a client could have sent. A few
+/// short entries could otherwise expand to gigabytes.
 const EXPANDED_BYTES_MAX: usize = 1 << 20;
-/// By how many bytes all ACLs of a request may grow together: a multi has room for a thousand of them and is one batch of the log, which the
-/// other nodes must be able to fetch.
+/// The maximum total growth of a request's ACLs, in bytes. A multi can contain a thousand ACLs, and becomes one log batch that
+/// the other nodes must be able to fetch.
 pub(crate) const GROWTH_BYTES_MAX: usize = 16 << 20;
 
-/// Whether the connection has proven to be the superuser.
+/// Whether the identities include the superuser.
 pub fn is_super(auth: &[AuthId]) -> bool {
     auth.iter().any(|id| &*id.scheme == "super")
 }
 
-/// Whether these identities may do any of `perm` under this ACL (`ZooKeeperServer.checkACL`). An empty ACL permits all.
+/// Whether these identities have any of `perm` under this ACL (`ZooKeeperServer.checkACL`). An empty ACL permits everything.
 pub fn permits(acl: &AclList, auth: &[AuthId], perm: Perms, options: &Options) -> bool {
     if options.skip_acl || acl.is_open() || acl.entries().is_empty() || is_super(auth) {
         return true;
@@ -34,14 +35,14 @@ pub fn permits(acl: &AclList, auth: &[AuthId], perm: Perms, options: &Options) -
     })
 }
 
-/// Whether everybody may read under this ACL, without having proven anything. A znode with another one is private.
+/// Whether this ACL allows reads without authentication. A znode with any other ACL is private.
 pub fn is_public(acl: &AclList) -> bool {
     acl.is_open()
         || acl.entries().is_empty()
         || acl.entries().iter().any(|entry| entry.perms.intersects(Perms::READ) && is_anyone(&entry.id))
 }
 
-/// Whether the ACL itself is not for everybody to see as it is: `getACL` masks digests for whoever is no administrator.
+/// Whether the ACL has digests that `getACL` masks for clients without ADMIN permission.
 pub(crate) fn hides_digests(acl: &AclList) -> bool {
     !acl.is_open() && masked_for(acl, &[], &Options::default()) != *acl
 }
@@ -50,7 +51,7 @@ fn is_anyone(id: &Id) -> bool {
     &*id.scheme == "world" && &*id.id == "anyone"
 }
 
-/// Whether a proven identity is what an ACL entry means.
+/// Whether an authenticated identity matches an ACL entry.
 fn matches_entry(proven: &Id, entry: &Id, options: &Options) -> bool {
     proven.scheme == entry.scheme
         && match &*entry.scheme {
@@ -64,10 +65,11 @@ fn matches_entry(proven: &Id, entry: &Id, options: &Options) -> bool {
         }
 }
 
-/// What a new ACL becomes: duplicates removed, `auth` replaced by the proven identities (`fixupACL`).
+/// Normalizes a new ACL: removes duplicates, and replaces `auth` with the authenticated identities (`fixupACL`).
 ///
 /// # Errors
-/// `InvalidAcl` for an empty list, an entry that isn't valid, `auth` without a proven identity, or with more than [`EXPANDED_BYTES_MAX`].
+/// `InvalidAcl` for an empty list, an invalid entry, `auth` without an authenticated identity, or an expansion beyond
+/// [`EXPANDED_BYTES_MAX`].
 pub(crate) fn expand(acl: &AclList, auth: &[AuthId], options: &Options) -> Result<AclList, TreeError> {
     if acl.is_open() {
         return Ok(AclList::open());
@@ -98,7 +100,7 @@ pub(crate) fn expand(acl: &AclList, auth: &[AuthId], options: &Options) -> Resul
     Ok(AclList::from(expanded))
 }
 
-/// Whether a proven identity of this scheme says who somebody is; an address doesn't.
+/// Whether an identity of this scheme identifies a user. An IP address does not.
 fn authenticates(scheme: &str, options: &Options) -> bool {
     match scheme {
         "digest" => true,
@@ -108,7 +110,7 @@ fn authenticates(scheme: &str, options: &Options) -> bool {
     }
 }
 
-/// Whether an ACL may name this id.
+/// Whether this ID is valid in an ACL.
 fn is_valid(id: &Id, options: &Options) -> bool {
     match &*id.scheme {
         "digest" => digest_is_valid(&id.id),
@@ -119,7 +121,7 @@ fn is_valid(id: &Id, options: &Options) -> bool {
     }
 }
 
-/// Two parts around one colon; empty parts at the end don't count, as in Java's `split`.
+/// Requires two parts separated by one colon. Trailing empty parts are ignored, as in Java's `split`.
 fn digest_is_valid(id: &str) -> bool {
     id.trim_end_matches(':').matches(':').count() == 1
 }
@@ -134,7 +136,7 @@ fn kerberos_name_is_valid(id: &str) -> bool {
     }
 }
 
-/// The identity that `user:password` proves: `digest`, `user:base64(sha1(user:password))`.
+/// The identity for `user:password`: scheme `digest`, with the ID `user:base64(sha1(user:password))`.
 pub fn digest_id(user_and_password: &[u8]) -> Id {
     let text = String::from_utf8_lossy(user_and_password);
     let user = text.split(':').next().unwrap_or_default();
@@ -142,12 +144,12 @@ pub fn digest_id(user_and_password: &[u8]) -> Id {
     Id::new("digest", &format!("{user}:{hash}"))
 }
 
-/// The ACL as getACL shows it: without ADMIN the digests are hidden as `user:x`.
+/// The ACL as `getACL` returns it. Without ADMIN permission, digests are masked as `user:x`.
 pub fn masked_for(acl: &AclList, auth: &[AuthId], options: &Options) -> AclList {
     if permits(acl, auth, Perms::ADMIN, options) { acl.clone() } else { masked(acl) }
 }
 
-/// The ACL with its digests hidden.
+/// The ACL with its digests masked.
 pub fn masked(acl: &AclList) -> AclList {
     if !acl.entries().iter().any(|entry| &*entry.id.scheme == "digest") {
         return acl.clone();
@@ -198,7 +200,7 @@ impl IpRange {
     }
 }
 
-/// An address; the zone of a link-local one (`fe80::1%eth0`) is no part of it.
+/// Parses an address, ignoring the zone of a link-local one (`fe80::1%eth0`).
 fn parse_ip(text: &str) -> Option<IpAddr> {
     text.split('%').next()?.parse().ok()
 }
@@ -233,13 +235,13 @@ mod tests {
     }
 
     #[test]
-    fn zk_3_28_auth_expands_to_every_proven_identity() {
+    fn zk_3_28_auth_expands_to_every_authenticated_identity() {
         let (ann, bob) = (digest_id(b"ann:1"), digest_id(b"bob:2"));
         let auth = [Id::new("ip", "127.0.0.1"), ann.clone(), bob.clone(), Id::superuser()];
         let input =
             list(&[(31, "auth", ""), (31, "auth", ""), (1, "world", "anyone"), (31, "digest", &ann.id)]);
         let expanded = expand(&input, &auth, &OFF).expect("valid");
-        // Duplicates go from the input list only: ann is there twice in the result.
+        // Duplicates are removed only from the input, so ann appears twice in the result.
         let wanted = list(&[
             (31, "digest", &ann.id),
             (31, "digest", &bob.id),
@@ -293,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_closed_znode_is_open_to_the_superuser_alone() {
+    fn only_the_superuser_can_access_a_closed_znode() {
         let closed = AclList::closed();
         assert_eq!(expand(&closed, &[], &OFF), Ok(closed.clone()));
         for perm in [Perms::READ, Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN] {
@@ -331,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn public_is_what_nobody_has_to_prove_anything_for() {
+    fn public_means_readable_without_authentication() {
         let ann = digest_id(b"ann:1");
         for public in [
             AclList::open(),

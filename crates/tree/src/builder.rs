@@ -1,5 +1,6 @@
-//! Owns the way back from images to a tree. Invariant: until `finish`, a node that only a descendant has named stands as
-//! a placeholder, which its own image fills.
+//! Rebuilds a tree from snapshot images.
+//!
+//! Invariant: until `finish`, a node that is known only from a descendant's path is a placeholder, which its own image fills in.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -13,20 +14,20 @@ use crate::snapshot::{Image, NodeImage, SessionImage};
 use crate::stat::RawStat;
 use crate::tree::{Ephemerals, Session, Tree};
 
-/// The czxid of a node that was named but never came; no transaction has it.
+/// The czxid of a placeholder. No transaction has it.
 const PLACEHOLDER: Zxid = Zxid(i64::MIN);
 
-/// Puts a tree together from images, in any order.
+/// Builds a tree from images, in any order.
 #[derive(Default)]
 pub struct TreeBuilder {
     tree: Tree,
     placeholders: usize,
-    /// Ephemeral nodes by session; the session may come later.
+    /// Ephemeral nodes by session. The session's image may come later.
     owned: HashMap<SessionId, HashSet<NodeId>>,
 }
 
 impl TreeBuilder {
-    /// Begins with nothing.
+    /// An empty builder.
     pub fn new() -> TreeBuilder {
         TreeBuilder::default()
     }
@@ -39,7 +40,7 @@ impl TreeBuilder {
     /// Adds a znode or a session.
     ///
     /// # Errors
-    /// [`RestoreError`] if the path is none, or the znode or session has come before.
+    /// [`RestoreError`] if the path is invalid, or the znode or session is a duplicate.
     pub fn add(&mut self, image: &Image) -> Result<(), RestoreError> {
         match image {
             Image::Node(node) => self.add_node(node),
@@ -81,8 +82,8 @@ impl TreeBuilder {
         Ok(())
     }
 
-    /// The node that others are below, with placeholders for it and its ancestors where there is nothing yet; `""` is the root. None if the
-    /// path is none.
+    /// Finds a parent node, creating placeholders for it and its ancestors as needed. `""` is the root. Returns `None` if the
+    /// path is invalid.
     fn place(&mut self, path: &str) -> Option<NodeId> {
         let mut id = match self.tree.root {
             Some(root) => root,
@@ -123,10 +124,10 @@ impl TreeBuilder {
         }
     }
 
-    /// The tree, as of transaction `last`.
+    /// Returns the tree as of transaction `last`.
     ///
     /// # Errors
-    /// [`RestoreError`] if a node or a session never came that something else needs.
+    /// [`RestoreError`] if a referenced node or session was never added.
     pub fn finish(mut self, last: Zxid) -> Result<Tree, RestoreError> {
         let missing_root = || RestoreError::MissingNode(path::ROOT.into());
         let root = self.tree.root.ok_or_else(missing_root)?;

@@ -1,10 +1,10 @@
-//! A map that costs little more than its entries.
+//! A map that needs little more memory than its entries.
 //!
-//! A hash table keeps a third of its slots empty on average, and each as large as an entry. Here the entries lie side by side in a list, and
-//! the table holds their places only.
+//! A hash table keeps a third of its slots empty on average, each as large as an entry. Here the entries are contiguous in a
+//! vector, and the table stores only their indexes.
 //!
-//! Invariants: every entry's place is in the table once, under the hash of its key; removing an entry moves the last one into its
-//! place, so that the order is that of nothing.
+//! Invariants: every entry's index is in the table once, under the hash of its key. Removing an entry moves the last one into its
+//! position, so the order is unspecified.
 use hashbrown::{DefaultHashBuilder, HashTable};
 use std::hash::{BuildHasher, Hash};
 
@@ -23,7 +23,7 @@ impl<K, V> Default for DenseMap<K, V> {
 }
 
 impl<K: Hash + Eq, V> DenseMap<K, V> {
-    /// No entries.
+    /// An empty map.
     pub fn new() -> DenseMap<K, V> {
         DenseMap::default()
     }
@@ -33,12 +33,12 @@ impl<K: Hash + Eq, V> DenseMap<K, V> {
         self.entries.len()
     }
 
-    /// Whether there is none.
+    /// Whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Whether there is an entry of this key.
+    /// Whether the map contains this key.
     pub fn contains_key(&self, key: &K) -> bool {
         self.place(key).is_some()
     }
@@ -48,12 +48,12 @@ impl<K: Hash + Eq, V> DenseMap<K, V> {
         self.place(key).map(|place| &self.entries[place].1)
     }
 
-    /// The value of a key, to change it.
+    /// The value of a key, mutably.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         self.place(key).map(|place| &mut self.entries[place].1)
     }
 
-    /// Enters a value and gives the one that the key had before.
+    /// Inserts a value and returns the key's previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         if let Some(before) = self.get_mut(&key) {
             return Some(std::mem::replace(before, value));
@@ -66,7 +66,7 @@ impl<K: Hash + Eq, V> DenseMap<K, V> {
         None
     }
 
-    /// Takes an entry out.
+    /// Removes an entry.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let hash = self.hasher.hash_one(key);
         let found = self.places.find_entry(hash, |place| self.entries[*place as usize].0 == *key).ok()?;
@@ -81,7 +81,7 @@ impl<K: Hash + Eq, V> DenseMap<K, V> {
         Some(self.entries.swap_remove(place as usize).1)
     }
 
-    /// Takes all entries out.
+    /// Removes all entries.
     pub fn drain(&mut self) -> impl Iterator<Item = (K, V)> {
         self.places.clear();
         self.entries.drain(..)
@@ -92,7 +92,7 @@ impl<K: Hash + Eq, V> DenseMap<K, V> {
         self.entries.iter().map(|(key, value)| (key, value))
     }
 
-    /// All entries, to change their values.
+    /// All entries, with mutable values.
     pub fn iter_mut(&mut self) -> impl Iterator<Item = (&K, &mut V)> {
         self.entries.iter_mut().map(|(key, value)| (&*key, value))
     }
@@ -102,7 +102,7 @@ impl<K: Hash + Eq, V> DenseMap<K, V> {
         self.entries.iter().map(|(_, value)| value)
     }
 
-    /// All values, to change them.
+    /// All values, mutably.
     pub fn values_mut(&mut self) -> impl Iterator<Item = &mut V> {
         self.entries.iter_mut().map(|(_, value)| value)
     }
@@ -119,7 +119,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn it_holds_what_an_ordered_map_holds() {
+    fn it_matches_an_ordered_map() {
         let mut dense = DenseMap::new();
         let mut ordered = BTreeMap::new();
         let mut drawn: u64 = 7;

@@ -1,5 +1,5 @@
-//! Owns the digest of a tree: equal for equal trees whatever the order in which they were built, and stable over
-//! versions of this program, so that replicas can compare theirs.
+//! The digest of a tree, which replicas compare. It is independent of the order in which the tree was built, and stable across
+//! Zoolog versions.
 
 use std::fmt;
 
@@ -57,7 +57,7 @@ impl FieldHash {
 }
 
 impl Tree {
-    /// The digest of all znodes (path, data, ACL, owner, stored stat, last offset) and sessions. Reads everything.
+    /// The digest of all znodes (path, data, ACL, owner, stored stat, last offset) and sessions. Scans the whole tree.
     pub fn digest(&self) -> Digest {
         let mut sum: u128 = 0;
         for id in 0..self.slab.slots() {

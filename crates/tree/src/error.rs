@@ -1,20 +1,19 @@
-//! Owns the reasons why the tree refuses a request, with ZooKeeper's codes, and the ways a log or a snapshot can fail
-//! to fit a tree.
+//! The errors of the tree: rejected requests, with ZooKeeper's codes, and logs or snapshots that are inconsistent with a tree.
 
 use crate::ids::{SessionId, Zxid};
 use crate::znode_path::ZnodePath;
 
-/// Why a request is refused. The numbers are `KeeperException.Code`'s.
+/// Why a request is rejected. The numbers are those of `KeeperException.Code`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
 #[non_exhaustive]
 pub enum TreeError {
     /// -2: an op of a multi after the one that failed.
     #[error("not tried: an earlier operation of the same multi failed")]
     RuntimeInconsistency,
-    /// -5: the request could not be read.
+    /// -5: the request could not be decoded.
     #[error("the request is malformed")]
     MarshallingError,
-    /// -6: the operation is unknown or switched off.
+    /// -6: the operation is unknown or disabled.
     #[error("the operation is not supported (TTL nodes need zookeeper.extendedTypesEnabled=true)")]
     Unimplemented,
     /// -8: a bad path, a bad flag or a bad TTL, or a node that the server owns.
@@ -23,7 +22,7 @@ pub enum TreeError {
     /// -101: the node, or the parent of a node to create, is missing.
     #[error("no such znode (or the parent is missing)")]
     NoNode,
-    /// -102: the ACL doesn't let these identities do it.
+    /// -102: the ACL does not grant these identities the permission.
     #[error("not permitted by the znode's ACL")]
     NoAuth,
     /// -103: the expected version is not the current one.
@@ -32,7 +31,7 @@ pub enum TreeError {
     /// -108: an ephemeral node can't have children.
     #[error("an ephemeral znode cannot have children")]
     NoChildrenForEphemerals,
-    /// -110: there is such a node already.
+    /// -110: the node already exists.
     #[error("the znode already exists")]
     NodeExists,
     /// -111: the node to delete has children.
@@ -41,13 +40,13 @@ pub enum TreeError {
     /// -112: the session is closed or was never open.
     #[error("the session has expired")]
     SessionExpired,
-    /// -114: an empty ACL, or an entry whose scheme or id is not valid.
+    /// -114: an empty ACL, or an entry with an invalid scheme or ID.
     #[error("the ACL is empty or has an invalid entry")]
     InvalidAcl,
     /// -118: the session is attached to another server.
     #[error("the session has moved to another server")]
     SessionMoved,
-    /// -120: no session that the log knows asks for the ephemeral node.
+    /// -120: an ephemeral node was requested without a global session.
     #[error("a local session cannot own an ephemeral znode (localSessionsUpgradingEnabled)")]
     EphemeralOnLocalSession,
     /// -125: a hard quota would be exceeded.
@@ -75,12 +74,12 @@ impl TreeError {
         TreeError::QuotaExceeded,
     ];
 
-    /// The error with this code on ZooKeeper's wire, if the tree has it.
+    /// The error with this ZooKeeper code, if it is one of the tree's.
     pub fn from_code(code: i32) -> Option<TreeError> {
         TreeError::ALL.into_iter().find(|error| error.code() == code)
     }
 
-    /// The code on ZooKeeper's wire.
+    /// ZooKeeper's code for this error.
     pub fn code(self) -> i32 {
         match self {
             TreeError::RuntimeInconsistency => -2,
@@ -102,7 +101,7 @@ impl TreeError {
     }
 }
 
-/// A refused request: nothing of it is in [`crate::Pending`].
+/// A rejected request. It leaves nothing in [`crate::Pending`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("operation {index}: {error}")]
 pub struct Refused {
@@ -112,8 +111,8 @@ pub struct Refused {
     pub index: usize,
 }
 
-/// A logged transaction doesn't fit the tree: the log and the tree are not of the same history. The tree may hold a
-/// part of the transaction; the node must stop.
+/// A logged transaction is inconsistent with the tree, so the two have different histories. The transaction may have been
+/// partially applied, and the node must stop.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "transaction {zxid}, change {index} cannot be applied to the tree: {reason}; the log or the snapshot is corrupt"
@@ -127,10 +126,10 @@ pub struct Inconsistency {
     pub reason: InconsistencyReason,
 }
 
-/// What is wrong with a transaction that doesn't fit.
+/// Why a transaction is inconsistent with the tree.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InconsistencyReason {
-    /// The transaction's id is not above the last applied one.
+    /// The transaction's zxid is not above the last applied one.
     #[error("the last applied transaction is {0}")]
     OutOfOrder(Zxid),
     /// The node to change, or the parent of the node to create, is missing.
@@ -150,22 +149,22 @@ pub enum InconsistencyReason {
     SessionInUse(SessionId),
 }
 
-/// The images added to a [`crate::TreeBuilder`] are no whole tree.
+/// The images added to a [`crate::TreeBuilder`] do not form a complete tree.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
     /// A path is not absolute or has empty segments.
     #[error("snapshot: {0:?} is not a path")]
     BadPath(ZnodePath),
-    /// The same node came twice.
+    /// A node was added twice.
     #[error("snapshot: znode {0} occurs twice")]
     DuplicateNode(ZnodePath),
-    /// The same session came twice.
+    /// A session was added twice.
     #[error("snapshot: session {0} occurs twice")]
     DuplicateSession(SessionId),
-    /// A node never came, but one of its descendants (or, for the root, nothing) did.
+    /// The root, or an ancestor of an added node, is missing.
     #[error("snapshot: znode {0} is missing")]
     MissingNode(ZnodePath),
-    /// An ephemeral node's session never came.
+    /// An ephemeral node's session is missing.
     #[error("snapshot: session {1} of ephemeral znode {0} is missing")]
     MissingSession(ZnodePath, SessionId),
 }

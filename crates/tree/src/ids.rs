@@ -1,9 +1,9 @@
-//! Owns the two numbers that name things in the znode log: transaction ids and session ids.
-//! Both are signed because ZooKeeper's wire has them so; both print as `0x` hex, as ZooKeeper's own messages do.
+//! Transaction IDs and session IDs. Both are signed, as in ZooKeeper's protocol, and print as `0x` hex, as in ZooKeeper's
+//! messages.
 
 use std::fmt;
 
-/// The id of a transaction: the offset of its first record in the topic `__znodes` (law 4: zxid = offset).
+/// A transaction ID: the offset of the transaction's first record in the topic `__znodes`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Zxid(pub i64);
 
@@ -24,7 +24,7 @@ impl fmt::Debug for Zxid {
     }
 }
 
-/// The id of a session.
+/// A session ID.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct SessionId(pub i64);
 

@@ -1,5 +1,7 @@
-//! Owns what a znode is beside its name and data: a compact node.
-//! Invariants: a node is 40 bytes, and what most nodes don't have is in a box; a node says the same wherever it keeps it.
+//! The compact representation of a znode, without its name and data.
+//!
+//! Invariants: a node is 40 bytes, and rarely used fields are boxed. A node's accessors return the same values in either
+//! representation.
 
 use std::num::NonZeroU16;
 
@@ -9,7 +11,7 @@ use crate::owner::Owner;
 use crate::stat::RawStat;
 use crate::text::Span;
 
-/// The number of a node in its [`crate::slab::Slab`].
+/// The index of a node in its [`crate::slab::Slab`].
 pub(crate) type NodeId = u32;
 
 /// No node: the root's parent.
@@ -20,17 +22,17 @@ pub(crate) struct Node {
     kind: Kind,
     /// The parent; [`NO_NODE`] for the root.
     pub(crate) parent: NodeId,
-    /// The node's place in the parent's list of children.
+    /// The node's index in its parent's list of children.
     pub(crate) place: u32,
-    /// Where its name and data are.
+    /// The location of its name and data.
     pub(crate) text: Span,
     czxid: Low,
     ctime_ms: Low,
 }
 
-/// Whether a node has what most don't.
+/// Whether a node has the rarely used fields.
 enum Kind {
-    /// It was never more than a leaf of its own with data. All that it says nothing of has an ordinary value.
+    /// A node that has only ever been a persistent leaf with data. All omitted fields have their default values.
     Plain {
         change: Change,
         acl: ShortAcl,
@@ -38,7 +40,7 @@ enum Kind {
     Rare(Box<Rare>),
 }
 
-/// The number of an ACL and 1, so that zero is left to tell the kinds of nodes apart and a [`Kind`] takes no more than what it holds.
+/// An ACL's ID plus 1. Zero is the niche that distinguishes the variants, so that a [`Kind`] is no larger than its contents.
 #[derive(Clone, Copy)]
 struct ShortAcl(NonZeroU16);
 
@@ -52,8 +54,8 @@ impl ShortAcl {
     }
 }
 
-/// The lower 48 bits of a number. The others are 0 for every offset and time that there will be; a node of which that isn't true has them
-/// in its rare half.
+/// The lower 48 bits of a number. The upper bits are 0 for every realistic offset and time. A node for which they are not stores
+/// them in its rare fields.
 #[derive(Clone, Copy)]
 struct Low([u8; 6]);
 
@@ -73,18 +75,18 @@ impl Low {
 #[derive(Clone, Copy, Default, PartialEq)]
 struct High([u8; 2]);
 
-/// The last change of a node's data, told by how far it lies behind the node's creation.
+/// The last change of a node's data, relative to the node's creation.
 #[derive(Clone, Copy)]
 struct Change {
     zxid: Distance,
     time_ms: Distance,
     version: u16,
-    /// How far the last record about the node is behind that of the change.
+    /// The offset of the node's last record, relative to the zxid of the change.
     ahead: u16,
 }
 
 impl Change {
-    /// `None` if a node needs a rare half to tell it.
+    /// Returns `None` if the values need the rare fields.
     fn of(created: (i64, i64), version: i32, zxid: Zxid, time_ms: i64, last_offset: i64) -> Option<Change> {
         Some(Change {
             zxid: Distance::between(created.0, zxid.0)?,
@@ -95,12 +97,12 @@ impl Change {
     }
 }
 
-/// How far a number lies behind another one: up to 2^40, which are 34 years of milliseconds and a year of 34,000 transactions a second.
+/// A non-negative difference below 2^40, which is 34 years in milliseconds, or a year of 34,000 transactions per second.
 #[derive(Clone, Copy)]
 struct Distance([u8; 5]);
 
 impl Distance {
-    /// `None` if it is negative or too far.
+    /// Returns `None` if it is negative or too large.
     fn between(from: i64, to: i64) -> Option<Distance> {
         let [a, b, c, d, e, rest @ ..] = u64::try_from(to.checked_sub(from)?).ok()?.to_le_bytes();
         (rest == [0; 3]).then_some(Distance([a, b, c, d, e]))
@@ -112,14 +114,14 @@ impl Distance {
     }
 }
 
-/// What most nodes don't have: children, an owner, changes of them or of the ACL, a last record that isn't that of the data, data that
-/// was changed very often or long after the node was made.
+/// The fields that most nodes do not need. They hold children, an owner, child or ACL changes, a last record other than the
+/// data's, or data that was changed very often or long after creation.
 struct Rare {
     mzxid: i64,
     mtime_ms: i64,
     pzxid: i64,
     owner: i64,
-    /// Offset of the last record about the node.
+    /// The offset of the node's last record.
     last_offset: i64,
     /// The children in no particular order.
     children: Option<Box<Children>>,
@@ -225,7 +227,7 @@ impl Node {
         }
     }
 
-    /// Offset of the last record about the node.
+    /// The offset of the node's last record.
     pub(crate) fn last_offset(&self) -> i64 {
         match &self.kind {
             Kind::Plain { change, .. } => change.zxid.behind(self.czxid().0) + i64::from(change.ahead),
@@ -238,7 +240,7 @@ impl Node {
         self.data_changed(stat.version, stat.mzxid, stat.mtime_ms, offset);
     }
 
-    /// Gives the node other counters by a record at `offset`.
+    /// Sets the node's counters from a record at `offset`.
     pub(crate) fn set_counters(&mut self, version: i32, cversion: i32, offset: i64) {
         let stat = self.raw_stat();
         self.data_changed(version, stat.mzxid, stat.mtime_ms, offset);
@@ -247,7 +249,7 @@ impl Node {
         }
     }
 
-    /// Notes the last change of the data, and that the last record about the node is at `offset`.
+    /// Records a change of the data by a record at `offset`.
     pub(crate) fn data_changed(&mut self, version: i32, zxid: Zxid, time_ms: i64, offset: i64) {
         let created = (self.czxid().0, self.ctime_ms());
         if let Kind::Plain { change, .. } = &mut self.kind
@@ -263,7 +265,7 @@ impl Node {
         rare.last_offset = offset;
     }
 
-    /// Gives the node another ACL by a record at `offset`; the ACL before is returned.
+    /// Sets the node's ACL from a record at `offset`, and returns the previous ACL.
     pub(crate) fn set_acl(&mut self, acl: AclId, aversion: i32, offset: i64) -> AclId {
         let rare = self.rare_mut();
         rare.aversion = aversion;
@@ -271,7 +273,7 @@ impl Node {
         std::mem::replace(&mut rare.acl, acl)
     }
 
-    /// Notes that a child came, which is counted, or went.
+    /// Records that a child was created (`counted`) or deleted.
     pub(crate) fn children_changed(&mut self, zxid: Zxid, counted: bool) {
         let rare = self.rare_mut();
         rare.pzxid = zxid.0;
@@ -285,14 +287,14 @@ impl Node {
         children.map_or(&[], |children| &children.0)
     }
 
-    /// Enters a child; its place is returned.
+    /// Adds a child and returns its index.
     pub(crate) fn add_child(&mut self, child: NodeId) -> u32 {
         let children = &mut self.rare_mut().children.get_or_insert_default().0;
         children.push(child);
         u32::try_from(children.len() - 1).expect("there are fewer than 2^32 nodes")
     }
 
-    /// Takes out the child at a place. The last one moves there and is returned, if it was another one.
+    /// Removes the child at an index. The last child moves there and is returned, unless it is the removed one.
     pub(crate) fn remove_child(&mut self, place: u32) -> Option<NodeId> {
         let rare = self.rare_mut();
         let children = &mut rare.children.as_mut()?.0;
@@ -332,7 +334,7 @@ impl Node {
         }
     }
 
-    /// Takes everything but the place in the tree, the name and the data from `other`.
+    /// Takes everything from `other` except the position in the tree, the name and the data.
     pub(crate) fn fill_from(&mut self, other: Node) {
         let children = match &mut self.kind {
             Kind::Plain { .. } => None,
@@ -350,12 +352,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_is_40_bytes_and_its_rare_half_72() {
+    fn a_node_is_40_bytes_and_its_rare_fields_72() {
         assert_eq!((size_of::<Node>(), size_of::<Rare>()), (40, 72));
     }
 
     #[test]
-    fn what_a_node_says_does_not_depend_on_where_it_is_kept() {
+    fn a_nodes_values_do_not_depend_on_its_representation() {
         let stat = |pzxid, cversion| RawStat {
             czxid: Zxid(5),
             mzxid: Zxid(70_000),
@@ -415,7 +417,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_far_from_the_creation_is_kept_as_it_is() {
+    fn a_change_long_after_the_creation_is_preserved() {
         let stat = RawStat { czxid: Zxid(5), mzxid: Zxid(5), pzxid: Zxid(5), ..RawStat::default() };
         for (version, zxid, time_ms, is_rare) in [
             (1, 6, 7, false),

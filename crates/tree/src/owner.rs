@@ -1,8 +1,8 @@
-//! Owns what a znode's life depends on (`Owner`) and the seven ways to create one (`CreateMode`).
+//! What determines a znode's lifetime (`Owner`), and the seven create modes (`CreateMode`).
 
 use crate::ids::SessionId;
 
-/// The longest TTL: 40 bits of milliseconds, about 34 years (`EphemeralType.TTL`).
+/// The maximum TTL: 40 bits of milliseconds, about 34 years (`EphemeralType.TTL`).
 pub const TTL_MS_MAX: i64 = (1 << 40) - 1;
 
 /// `ephemeralOwner` of a container as ZooKeeper stores it.
@@ -10,16 +10,16 @@ const CONTAINER_RAW: i64 = i64::MIN;
 /// The high byte that marks a TTL as ZooKeeper stores it.
 const TTL_MASK: i64 = 0xff00_0000_0000_0000_u64 as i64;
 
-/// What a znode's life depends on.
+/// What determines a znode's lifetime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Owner {
     /// Lives until it is deleted.
     Persistent,
-    /// Ephemeral: dies with this session and cannot have children.
+    /// Ephemeral: deleted with this session, and cannot have children.
     Session(SessionId),
     /// Removed by the server when its last child is gone.
     Container,
-    /// Removed by the server when it is childless and unmodified for so many milliseconds (1 to [`TTL_MS_MAX`]).
+    /// Removed by the server when it has no children and has been unmodified for this many milliseconds (1 to [`TTL_MS_MAX`]).
     Ttl(i64),
 }
 
@@ -34,8 +34,8 @@ impl Owner {
         }
     }
 
-    /// The reverse of [`Owner::to_raw`]. Session ids with the top byte 0xff cannot be told from TTLs, as in
-    /// ZooKeeper with extended types: servers must not hand them out.
+    /// The inverse of [`Owner::to_raw`]. Session IDs with the top byte 0xff are indistinguishable from TTLs, as in ZooKeeper with
+    /// extended types, so servers must not issue them.
     pub fn from_raw(raw: i64) -> Owner {
         match raw {
             0 => Owner::Persistent,
@@ -98,7 +98,7 @@ impl CreateMode {
         }
     }
 
-    /// Whether the node dies with its session.
+    /// Whether the node is deleted with its session.
     pub fn is_ephemeral(self) -> bool {
         matches!(self, CreateMode::Ephemeral | CreateMode::EphemeralSequential)
     }

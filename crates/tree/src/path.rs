@@ -1,4 +1,4 @@
-//! Owns the rules of paths (`PathUtils.validatePath`) and the names of the nodes that the server keeps.
+//! Path validation (`PathUtils.validatePath`), and the paths of the system znodes.
 
 use crate::error::TreeError;
 
@@ -26,7 +26,8 @@ pub(crate) fn is_reserved(path: &str) -> bool {
     matches!(path, ROOT | ZOOKEEPER | QUOTA | CONFIG)
 }
 
-/// Checks a final path: absolute, without empty, `.` or `..` segments, without the characters that ZooKeeper refuses.
+/// Validates a final path: it must be absolute, without empty, `.` or `..` segments, and without characters that ZooKeeper
+/// rejects.
 pub(crate) fn validate(path: &str) -> Result<(), TreeError> {
     let Some(segments) = path.strip_prefix('/') else {
         return Err(TreeError::BadArguments);
@@ -44,8 +45,8 @@ pub(crate) fn validate(path: &str) -> Result<(), TreeError> {
     Ok(())
 }
 
-/// Whether an absolute path is printable ASCII, and none of its names is empty or begins with a dot, as with nearly all. Without branches the
-/// compiler looks at many bytes at once.
+/// The fast path: whether an absolute path is printable ASCII, with no segment that is empty or starts with a dot. It has no
+/// branches, so that the compiler can vectorize it.
 fn is_plain(path: &[u8]) -> bool {
     let is_odd = |(before, byte): (&u8, &u8)| {
         !(0x20..0x7f).contains(byte) | ((*before == b'/') & matches!(byte, b'/' | b'.'))
@@ -63,16 +64,16 @@ fn check_segment(segment: &[u8]) -> Result<(), TreeError> {
     if matches!(segment, b"" | b"." | b"..") { Err(TreeError::BadArguments) } else { Ok(()) }
 }
 
-/// The characters that a path can't have. Those beyond U+FFFF are surrogates to Java, hence refused.
+/// Whether a character is illegal in a path. Those beyond U+FFFF are surrogates in Java, and so are rejected.
 fn is_refused(character: char) -> bool {
     matches!(character,
         '\0'..='\u{1f}' | '\u{7f}'..='\u{9f}' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'.. )
 }
 
-/// Splits a path at its last slash into the parent's path (the root as [`ROOT`]) and the name. None if there is no
-/// slash or there is a NUL, which ZooKeeper refuses before anything else.
+/// Splits a path at its last slash into the parent's path (the root as [`ROOT`]) and the name. Returns `None` if there is no
+/// slash or there is a NUL, which ZooKeeper rejects before anything else.
 pub(crate) fn split_parent(path: &str) -> Option<(&str, &str)> {
-    // Without an early end the compiler looks at many bytes at once.
+    // Without an early exit, the compiler can vectorize this.
     if path.bytes().fold(false, |has_nul, byte| has_nul | (byte == 0)) {
         return None;
     }
@@ -81,7 +82,7 @@ pub(crate) fn split_parent(path: &str) -> Option<(&str, &str)> {
     Some((if parent.is_empty() { ROOT } else { parent }, name))
 }
 
-/// Where the last slash is. Names are short: a plain loop finds their beginning sooner than `rfind`.
+/// The position of the last slash. Names are short, so a plain loop is faster than `rfind`.
 pub(crate) fn last_slash(path: &str) -> Option<usize> {
     path.bytes().rposition(|byte| byte == b'/')
 }

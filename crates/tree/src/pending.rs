@@ -1,6 +1,8 @@
-//! Owns what is in flight: the state of every znode and session that a prepared but not yet applied transaction
-//! changes. Invariants: the newest step of a znode or session holds its state after all such transactions, so that the tree plus these is
-//! the tree as it will be; steps are in the order of zxids, and leave at the front when applied, at the back when refused.
+//! The in-flight state: every znode and session that a prepared but unapplied transaction changes.
+//!
+//! Invariants: the newest step of a znode or session has its state after all such transactions, so that the tree overlaid with
+//! these steps is the future tree. Steps are in zxid order. They are removed from the front when applied, and from the back when
+//! rejected.
 
 use std::collections::VecDeque;
 use std::hash::BuildHasher;
@@ -17,7 +19,7 @@ use crate::stat::{RawStat, Stat};
 use crate::tree::{NodeRef, Tree};
 use crate::znode_path::ZnodePath;
 
-/// What `prepare` needs to know of a znode.
+/// The state of a znode that `prepare` needs.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeState {
     pub(crate) acl: AclList,
@@ -34,10 +36,10 @@ pub(crate) struct NodeState {
     pub(crate) data: DataState,
 }
 
-/// The data of a znode: that of the tree, or of a transaction in flight.
+/// The data of a znode, from the tree or from an in-flight transaction.
 #[derive(Clone, Debug)]
 pub(crate) enum DataState {
-    /// The tree has it, in this length.
+    /// The data is in the tree and has this length.
     Applied(usize),
     /// In flight.
     InFlight(Option<Bytes>),
@@ -77,7 +79,7 @@ impl NodeState {
     }
 }
 
-/// What a transaction in flight makes of a znode.
+/// An in-flight transaction's effect on a znode.
 #[derive(Debug)]
 struct NodeStep {
     zxid: Zxid,
@@ -85,11 +87,12 @@ struct NodeStep {
     hash: u64,
     /// None if it deletes the znode.
     state: Option<NodeState>,
-    /// The number of the step that was the znode's newest before.
+    /// The number of the znode's previous step.
     replaces: Option<u64>,
 }
 
-/// The steps of znodes. They are numbered, so that the index finds the newest of a path, and forgets one, without a copy of that path.
+/// The steps of znodes. They are numbered, so that the index can find and remove the newest step of a path without storing a copy
+/// of the path.
 #[derive(Debug, Default)]
 struct NodeSteps {
     steps: VecDeque<NodeStep>,
@@ -136,7 +139,7 @@ impl NodeSteps {
         self.first += count as u64;
     }
 
-    /// Takes back the steps of the newest transaction, of which nothing was dropped yet, nor of what it replaces.
+    /// Undoes the steps of the newest transaction. Neither they nor the steps that they replace may have been dropped yet.
     fn take_back(&mut self, zxid: Zxid) {
         while let Some(step) = self.steps.pop_back_if(|step| step.zxid == zxid) {
             let number = self.first + self.steps.len() as u64;
@@ -155,7 +158,7 @@ struct SessionEntry {
     open: bool,
 }
 
-/// What a transaction in flight has touched beside znodes.
+/// What an in-flight transaction has changed besides znodes.
 #[derive(Debug)]
 enum Touched {
     Session(SessionId),
@@ -163,7 +166,7 @@ enum Touched {
     Ephemeral(SessionId),
 }
 
-/// How to take a step back.
+/// How to undo a step.
 #[derive(Debug)]
 enum Undo {
     Session(SessionId, Option<SessionEntry>),
@@ -175,17 +178,17 @@ enum Undo {
 pub struct Pending {
     nodes: NodeSteps,
     sessions: HashMap<SessionId, SessionEntry>,
-    /// Per session the paths of the ephemeral nodes created in flight, oldest first; some may be deleted again.
+    /// Per session, the paths of the ephemeral nodes created in flight, oldest first. Some may have been deleted again.
     ephemerals: HashMap<SessionId, VecDeque<ZnodePath>>,
     queue: VecDeque<(Zxid, Touched)>,
     /// The steps of sessions in the transaction being prepared; empty between transactions.
     undo: Vec<Undo>,
-    /// Whether a quota may be in flight, which the tree can't know of.
+    /// Whether an in-flight transaction may set a quota, which the tree does not show yet.
     quota_in_flight: bool,
 }
 
 impl Pending {
-    /// Nothing in flight.
+    /// An empty overlay.
     pub fn new() -> Pending {
         Pending::default()
     }
@@ -195,7 +198,7 @@ impl Pending {
         self.nodes.steps.is_empty() && self.queue.is_empty()
     }
 
-    /// Drops what the tree now holds: everything up to and including transaction `last`.
+    /// Drops everything up to and including transaction `last`, which the tree now contains.
     pub fn applied_through(&mut self, last: Zxid) {
         self.nodes.drop_through(last);
         while let Some((zxid, touched)) = self.queue.pop_front_if(|(zxid, _)| *zxid <= last) {
@@ -224,7 +227,7 @@ impl Pending {
         }
     }
 
-    /// Drops everything: nothing of what is in flight will be applied.
+    /// Drops everything, because none of it will be applied.
     pub fn clear(&mut self) {
         *self = Pending::new();
     }
@@ -237,7 +240,7 @@ impl Pending {
         }
     }
 
-    /// A znode as it will be; none if there will be none.
+    /// A znode's future state; `None` if it will not exist.
     pub(crate) fn node(&self, tree: &Tree, path: &str) -> Option<NodeState> {
         match self.nodes.get(canonical(path)) {
             Some(step) => step.state.clone(),
@@ -245,7 +248,7 @@ impl Pending {
         }
     }
 
-    /// Looks at a znode as it will be; none if there will be none.
+    /// Inspects a znode's future state. Returns `None` if it will not exist.
     pub(crate) fn look_at<R>(
         &self,
         tree: &Tree,
@@ -258,7 +261,7 @@ impl Pending {
         }
     }
 
-    /// Whether a znode will be there.
+    /// Whether a znode will exist.
     pub(crate) fn exists(&self, tree: &Tree, path: &str) -> bool {
         match self.nodes.get(canonical(path)) {
             Some(step) => step.state.is_some(),
@@ -309,13 +312,13 @@ impl Pending {
         self.undo.push(Undo::Session(id, previous));
     }
 
-    /// Notes a new ephemeral node.
+    /// Records a new ephemeral node.
     pub(crate) fn add_ephemeral(&mut self, id: SessionId, path: ZnodePath) {
         self.ephemerals.entry(id).or_default().push_back(path);
         self.undo.push(Undo::Ephemeral(id));
     }
 
-    /// Makes the steps since the last commit or rollback one transaction in flight.
+    /// Turns the steps since the last commit or rollback into one in-flight transaction.
     pub(crate) fn commit(&mut self, zxid: Zxid) {
         for step in self.undo.drain(..) {
             let touched = match step {
@@ -326,7 +329,7 @@ impl Pending {
         }
     }
 
-    /// Takes back the steps since the last commit or rollback, which are those of transaction `zxid`.
+    /// Undoes the steps since the last commit or rollback, which belong to transaction `zxid`.
     pub(crate) fn roll_back(&mut self, zxid: Zxid) {
         self.nodes.take_back(zxid);
         while let Some(step) = self.undo.pop() {
@@ -350,7 +353,7 @@ impl Pending {
     }
 }
 
-/// The root goes by one name here.
+/// Normalizes the two spellings of the root.
 fn canonical(path: &str) -> &str {
     if path.is_empty() { path::ROOT } else { path }
 }

@@ -1,6 +1,8 @@
-//! Owns `prepare`: the judgement of a request against the tree as it will be, in the order of checks of Apache's
-//! `PrepRequestProcessor`. Invariant: a refused request leaves no trace in `Pending`; an accepted one leaves exactly the
-//! effects that applying its transaction will have.
+//! `prepare`: validates a request against the tree and the in-flight changes, with the checks in the same order as Apache's
+//! `PrepRequestProcessor`.
+//!
+//! Invariant: a rejected request leaves no trace in `Pending`. An accepted one leaves exactly the effects that applying its
+//! transaction will have.
 
 mod extensions;
 
@@ -28,12 +30,12 @@ pub const CONFIG_VERSION: i32 = -1;
 /// Each of these permissions allows [`Op::RaiseCounters`], because each allows writes that raise a counter.
 pub const COUNTER_PERMS: Perms = Perms(Perms::WRITE.0 | Perms::CREATE.0 | Perms::ADMIN.0);
 
-/// Judges a request against the tree plus what is in flight. If it is accepted, its effects are in `pending` and the
-/// transaction must be logged and applied under `context.zxid` (unless it has no changes: a multi of checks). Zxids of
-/// accepted requests must grow, by at least the number of changes.
+/// Validates a request against the tree and the in-flight changes. If it is accepted, its effects are in `pending`, and the
+/// transaction must be logged and applied under `context.zxid`, unless it has no changes (a multi of checks). The zxids of
+/// accepted requests must increase by at least the number of changes.
 ///
 /// # Errors
-/// [`Refused`] with ZooKeeper's reason; `pending` is then as it was.
+/// [`Refused`] with ZooKeeper's error. `pending` is unchanged then.
 pub fn prepare(
     tree: &Tree,
     pending: &mut Pending,
@@ -68,7 +70,7 @@ pub fn prepare(
     }
 }
 
-/// A transaction in the making.
+/// A transaction that is being built.
 struct Draft<'a> {
     tree: &'a Tree,
     pending: &'a mut Pending,
@@ -165,11 +167,11 @@ impl Draft<'_> {
         if parent.owner.is_ephemeral() {
             return Err(TreeError::NoChildrenForEphemerals);
         }
-        // A valid path that got a suffix has the parent that it had before.
+        // Appending a suffix to a valid path does not change its parent.
         self.do_create(path, parent_path, parent, create.data.clone(), acl, owner)
     }
 
-    /// Refuses modes that are switched off, and TTLs that are none or where there must be none.
+    /// The owner for a create. Rejects disabled modes, invalid TTLs, and a TTL with a mode that has none.
     fn owner_of(&self, create: &Create) -> Result<Owner, TreeError> {
         if create.mode.is_ttl() {
             if !self.context.options.extended_types {
@@ -233,7 +235,7 @@ impl Draft<'_> {
         Ok(Planned::Create(self.push(Change::Create { path, data, acl, owner })))
     }
 
-    /// Deletes at a client's wish; `container` narrows it to containers and TTL nodes.
+    /// Deletes a node for a client. `container` restricts it to containers and TTL nodes.
     fn delete(&mut self, path: &ZnodePath, version: i32, container: bool) -> Result<Planned, TreeError> {
         self.check_session()?;
         let (parent_path, name) = path::split_parent(path).ok_or(TreeError::BadArguments)?;
@@ -304,7 +306,7 @@ impl Draft<'_> {
         Ok(Planned::SetData(self.push(Change::SetData { path: path.clone(), data: data.clone(), version })))
     }
 
-    /// What a node becomes with other data, and what that adds to the quota over it.
+    /// Validates a setData, and returns the node's new state and the change in quota usage.
     fn judge_set_data(
         &self,
         node: &NodeState,
@@ -456,7 +458,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// What a new ACL becomes, unless those of the request grow too much together.
+    /// Expands a new ACL, unless the request's ACLs grow too much in total.
     fn expand(&mut self, acl: &AclList) -> Result<AclList, TreeError> {
         let expanded = auth::expand(acl, self.context.auth, self.context.options)?;
         let size = |acl: &AclList| acl.entries().iter().map(|entry| entry.id.size()).sum::<usize>();
@@ -465,7 +467,7 @@ impl Draft<'_> {
         Ok(expanded)
     }
 
-    /// Notes the ACL of a znode for the change that is pushed next, if not everybody may read it.
+    /// Records a znode's ACL for the next change that is pushed, if the znode is not world-readable.
     #[inline]
     fn note_if_private(&mut self, acl: &AclList) {
         if !auth::is_public(acl) {
@@ -502,7 +504,7 @@ impl Draft<'_> {
         Ok(())
     }
 
-    /// Checks and counts what a write adds to the subtree with a quota that holds the node, if there is one.
+    /// Checks and counts a write against the quota that covers the node, if there is one.
     fn use_quota(&mut self, path: &str, usage: Usage) -> Result<(), TreeError> {
         self.check_quota(path, usage)?;
         self.add_usage(path, usage);
@@ -533,7 +535,7 @@ impl Draft<'_> {
         }
     }
 
-    /// Ends the transaction with the new counts of the quotas that it touched.
+    /// Appends the new usage of the affected quotas to the transaction.
     fn log_usage(&mut self) {
         for (top, usage) in std::mem::take(&mut self.usage) {
             let path = quota::stats_path(&top);

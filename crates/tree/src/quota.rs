@@ -1,7 +1,8 @@
-//! Owns quotas: `/zookeeper/quota<path>/zookeeper_limits` limits the subtree at `path`, `zookeeper_stats` beside it
-//! counts it (`Quotas`, `StatsTrack`). Invariants: from the creation of a stats node on, its counts are those of its
-//! subtree less deeper quotas' changes, whether quotas are enforced or not, as long as the limits node stays; the root
-//! and `/zookeeper` have no quota.
+//! Quotas. `/zookeeper/quota<path>/zookeeper_limits` limits the subtree at `path`, and its sibling `zookeeper_stats` has the
+//! usage (`Quotas`, `StatsTrack`).
+//!
+//! Invariants: once a stats node is created, and as long as the limits node exists, its counts are those of its subtree minus the
+//! changes under deeper quotas, whether or not quotas are enforced. The root and `/zookeeper` have no quota.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +41,7 @@ pub(crate) fn stats_path(top: &str) -> ZnodePath {
     format!("{}{top}{STATS_SUFFIX}", path::QUOTA).into()
 }
 
-/// The deepest subtree with limits that holds the node.
+/// The deepest subtree with limits that contains the node.
 pub(crate) fn top_with_limits<'a>(tree: &Tree, pending: &Pending, path: &'a str) -> Option<&'a str> {
     if !pending.may_have_quota(tree) || path::is_within(path, path::ZOOKEEPER) {
         return None;
@@ -58,7 +59,7 @@ pub(crate) fn top_with_limits<'a>(tree: &Tree, pending: &Pending, path: &'a str)
     None
 }
 
-/// How much a subtree holds or may hold, or a transaction adds to it.
+/// A subtree's usage or limit, or a transaction's change to its usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     /// Bytes of data.
@@ -74,12 +75,12 @@ impl Usage {
     }
 }
 
-/// The quotas within a namespace, which is the first part of paths.
+/// The quotas within a namespace, which is the first path component.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct NamespaceQuota {
-    /// The sum of the limits: of each the hard one, or else the soft one, where -1 is none.
+    /// The sum of the limits, using each quota's hard limit or else its soft limit. -1 means no limit.
     pub limit: Option<Usage>,
-    /// The sum of what is counted.
+    /// The sum of the usage.
     pub usage: Option<Usage>,
 }
 
@@ -108,8 +109,8 @@ pub fn quotas_by_namespace(tree: &Tree) -> BTreeMap<String, NamespaceQuota> {
     quotas
 }
 
-/// Refuses a write that would exceed a hard limit (`ZooKeeperServer.checkQuota`). `already` is what earlier ops of the
-/// same multi add and the stats node doesn't show yet.
+/// Rejects a write that would exceed a hard limit (`ZooKeeperServer.checkQuota`). `already` is what earlier operations of the
+/// same multi add, which the stats node does not include yet.
 pub(crate) fn check(
     tree: &Tree,
     pending: &Pending,
@@ -144,7 +145,7 @@ pub(crate) fn updated(tree: &Tree, pending: &Pending, stats: &str, change: Usage
     Some(track.to_bytes())
 }
 
-/// The data of a new stats node: what the subtree holds, the changes in flight included.
+/// The data of a new stats node: the subtree's usage, including in-flight changes.
 pub(crate) fn counted(tree: &Tree, pending: &Pending, top: &str) -> Bytes {
     let mut usage = Usage::default();
     if let Some(id) = tree.find(top) {
@@ -175,8 +176,8 @@ fn track_at(tree: &Tree, pending: &Pending, path: &str) -> Option<StatsTrack> {
     })
 }
 
-/// The text of limits and stats nodes: `count=1,bytes=2` and, for the rest, `=;key=value` (the odd `=` lets readers
-/// before 3.5 skip it). What can't be read counts as absent; Apache's server fails on it.
+/// The format of limits and stats nodes: `count=1,bytes=2`, followed by `=;key=value` for other keys. The extra `=` lets readers
+/// before 3.5 skip those. Unparsable values count as absent, whereas Apache's server fails on them.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct StatsTrack(BTreeMap<String, i64>);
 

@@ -1,4 +1,4 @@
-//! Owns what can be asked of the tree (`Request`, `Op`) and by whom, when and under which settings (`Context`).
+//! Requests to the tree (`Request`, `Op`), and their requester, time and settings (`Context`).
 
 use std::sync::Arc;
 
@@ -23,11 +23,12 @@ pub struct Options {
     pub extended_types: bool,
     /// `zookeeper.skipACL=yes`: whether ACLs are ignored.
     pub skip_acl: bool,
-    /// `zookeeper.enforceQuota`: whether hard quotas refuse writes. Usage is kept in any case.
+    /// `zookeeper.enforceQuota`: whether hard quotas reject writes. Usage is tracked either way.
     pub enforce_quota: bool,
-    /// `znode.container.maxNeverUsedIntervalMs`: after how long a container is removed that never had a child; 0 is never.
+    /// `znode.container.maxNeverUsedIntervalMs`: the time after which a container that never had a child is removed; 0 means
+    /// never.
     pub unused_container_ms: i64,
-    /// Whether the schemes `sasl` and `x509` have a provider, so that ACLs may name them.
+    /// Whether the schemes `sasl` and `x509` have a provider, so that ACLs may use them.
     pub sasl: bool,
     /// See `sasl`.
     pub x509: bool,
@@ -47,16 +48,16 @@ impl Options {
     }
 }
 
-/// Who asks, when, and where the transaction would go in the log.
+/// The requester, the time, and the transaction's position in the log.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
-    /// The asking session, which must be open; none for the server itself and for producers to `__znodes`.
+    /// The requesting session, which must be open; `None` for the server itself and for producers to `__znodes`.
     pub session: Option<SessionId>,
-    /// The asker's identities, e.g. `ip:10.0.0.1` and `digest:user:hash`. `super` may do everything.
+    /// The requester's identities, such as `ip:10.0.0.1` and `digest:user:hash`. `super` may do everything.
     pub auth: &'a [AuthId],
     /// The transaction's time, milliseconds since 1970.
     pub time_ms: i64,
-    /// The transaction's id: the next free offset of the log.
+    /// The transaction's zxid, which is the next free offset of the log.
     pub zxid: Zxid,
     /// The server's settings.
     pub options: &'a Options,
@@ -67,30 +68,30 @@ pub struct Context<'a> {
 pub enum Request {
     /// One operation.
     Op(Op),
-    /// Several operations with one zxid; all or none.
+    /// Several operations that are applied atomically, with one zxid.
     Multi(Vec<Op>),
     /// A new session.
     OpenSession {
-        /// Its id, not in use.
+        /// Its ID, which must not be in use.
         id: SessionId,
         /// Its negotiated timeout in milliseconds.
         timeout_ms: i32,
         /// SHA-256 of its password.
         password_sha256: PasswordDigest,
     },
-    /// Another timeout for an open session, whose client came back with it.
+    /// Changes the timeout of an open session, whose client reconnected with a different one.
     RenewSession {
-        /// Its id.
+        /// Its ID.
         id: SessionId,
         /// Its negotiated timeout in milliseconds.
         timeout_ms: i32,
     },
-    /// The end of a session and of its ephemeral nodes.
+    /// Closes a session and deletes its ephemeral nodes.
     CloseSession {
-        /// Its id.
+        /// Its ID.
         id: SessionId,
     },
-    /// The server's removal of a container or TTL node whose time has come. It is judged anew, against what is in flight.
+    /// The server's removal of an empty container or an expired TTL node. It is validated again against the in-flight changes.
     Reap {
         /// Its path.
         path: ZnodePath,
@@ -111,11 +112,11 @@ pub struct Create {
     pub path: ZnodePath,
     /// Its data; none is null, which is not empty.
     pub data: Option<Bytes>,
-    /// Its ACL as the client gave it, `auth` not yet expanded.
+    /// Its ACL as the client sent it, with `auth` not yet expanded.
     pub acl: AclList,
     /// How to create it.
     pub mode: CreateMode,
-    /// The TTL in milliseconds exactly if the request has one (`createTTL`), whatever its value.
+    /// The TTL in milliseconds, even if it is invalid. Present exactly if the request has one (`createTTL`).
     pub ttl_ms: Option<i64>,
 }
 
@@ -131,8 +132,8 @@ pub enum Op {
         /// The expected data version, or [`ANY_VERSION`].
         version: i32,
     },
-    /// Deletes a childless container or TTL node at a client's wish. Unlike Apache's it needs DELETE on the parent and
-    /// leaves other nodes alone.
+    /// Deletes a childless container or TTL node for a client. Unlike Apache's, it requires DELETE permission on the parent and
+    /// does not delete other kinds of nodes.
     DeleteContainer {
         /// Its path.
         path: ZnodePath,
@@ -150,16 +151,16 @@ pub enum Op {
     SetAcl {
         /// Its path.
         path: ZnodePath,
-        /// The new ACL as the client gave it.
+        /// The new ACL as the client sent it.
         acl: AclList,
         /// The expected ACL version, or [`ANY_VERSION`].
         version: i32,
     },
-    /// Fails unless the node has this data version. In a multi only: alone it is not implemented, as in ZooKeeper.
+    /// Fails unless the node has this data version. Only valid in a multi; on its own it is unimplemented, as in ZooKeeper.
     Check {
         /// Its path.
         path: ZnodePath,
-        /// The expected data version, or [`ANY_VERSION`] for mere existence.
+        /// The expected data version, or [`ANY_VERSION`] to check only that the node exists.
         version: i32,
     },
     /// Raises a node's counters for a restore or an undo; higher ones stay. No client can send it. It needs one of
@@ -167,22 +168,22 @@ pub enum Op {
     RaiseCounters {
         /// Its path.
         path: ZnodePath,
-        /// The least data version.
+        /// The minimum data version.
         version: i32,
-        /// The least suffix of its next sequential child.
+        /// The minimum suffix of its next sequential child.
         cversion: i32,
         /// The least ACL version.
         aversion: i32,
     },
-    /// What a producer's record with a value means: sets the node's data, or creates it as persistent and open to all.
-    /// The parent must exist.
+    /// A producer's record with a value: sets the node's data, or creates it as a persistent node with the open ACL. The parent
+    /// must exist.
     Put {
         /// Its path.
         path: ZnodePath,
         /// The new data.
         data: Option<Bytes>,
     },
-    /// What a producer's tombstone means: deletes the childless node in whichever version.
+    /// A producer's tombstone: deletes the childless node, regardless of its version.
     Remove {
         /// Its path.
         path: ZnodePath,
@@ -272,7 +273,7 @@ impl Op {
         }
     }
 
-    /// The znode that it is about; of a sequential one, without the suffix.
+    /// The path of its znode, without the suffix for a sequential one.
     pub fn path(&self) -> &ZnodePath {
         match self {
             Op::Create(Create { path, .. })
@@ -288,7 +289,7 @@ impl Op {
         }
     }
 
-    /// The bytes of its path, its data and the ids of its ACL.
+    /// The total size of its path, its data and its ACL's IDs.
     pub fn size(&self) -> usize {
         let of_acl = |acl: &AclList| acl.entries().iter().map(|entry| entry.id.size()).sum::<usize>();
         let of_data = |data: &Option<Bytes>| data.as_ref().map_or(0, Bytes::len);
@@ -301,26 +302,27 @@ impl Op {
     }
 }
 
-/// A request that was accepted: its effects are in `Pending`, its transaction is to be logged (unless it is empty).
+/// An accepted request. Its effects are in `Pending`, and its transaction must be logged unless it is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Prepared {
     /// The transaction.
     pub txn: Txn,
-    /// One per op of the request, in order (one for a request that is no multi; none for sessions).
+    /// One entry per operation, in order: one for a request that is not a multi, and none for session requests.
     pub plan: Plan,
-    /// Under which ACLs changes are made that don't carry them, by their index: for each `SetAcl` the ACL before it, for other changes only
-    /// that of a znode that not everybody may read. Applying them doesn't take it, but who reads the log must not learn more than the tree tells.
+    /// The ACLs that protect changes which do not include them, by change index. For each `SetAcl` it is the previous ACL. Other
+    /// changes have an entry only if the znode is not world-readable. Applying does not need them, but a reader of the log must
+    /// not learn more than it could from the tree.
     pub acls: Vec<(usize, AclList)>,
 }
 
-/// What became of each op of a request.
+/// The result of each operation of a request.
 pub type Plan = SmallVec<[Planned; 1]>;
 
-/// What became of an op: which change of the transaction (an index into `txn.changes`, and so into
-/// [`crate::Applied::results`]) answers it.
+/// The result of an operation: the change that provides its response, as an index into `txn.changes` and so into
+/// [`crate::Applied::results`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Planned {
-    /// `Create`, or `Put` on a missing node: the change's path and resulting stat are the answer.
+    /// `Create`, or `Put` on a missing node. The response is the change's path and resulting stat.
     Create(usize),
     /// `SetData`, `RaiseCounters`, or `Put` on an existing node.
     SetData(usize),

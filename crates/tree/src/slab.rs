@@ -1,5 +1,7 @@
-//! Owns the nodes by number, and with them their names and data, which lie with those of their neighbours.
-//! Invariants: a vacant slot is never reached from the root or the index; slots move never; all spans of a chunk's texts are in its nodes.
+//! Stores nodes by index. Their names and data are packed together per chunk of nodes.
+//!
+//! Invariants: a vacant slot is never reachable from the root or the index. Slots never move. All spans of a chunk's texts belong
+//! to its nodes.
 
 use crate::node::{Node, NodeId};
 use crate::text::{Span, Texts};
@@ -7,7 +9,7 @@ use crate::text::{Span, Texts};
 /// Nodes per chunk: packing their texts takes microseconds, and growing never copies more than a list of chunks.
 const CHUNK: usize = 1 << 6;
 
-/// Some nodes and their texts.
+/// A group of nodes and their texts.
 struct Chunk {
     nodes: Vec<Node>,
     texts: Texts,
@@ -28,17 +30,17 @@ impl Chunk {
     }
 }
 
-/// Nodes by number.
+/// Nodes by index.
 #[derive(Default)]
 pub(crate) struct Slab {
     chunks: Vec<Chunk>,
     free: Vec<NodeId>,
-    /// Slots ever used.
+    /// The number of slots ever used.
     slots: u32,
 }
 
 impl Slab {
-    /// Slots ever used: every node's number is below.
+    /// The number of slots ever used. Every node's index is below it.
     pub(crate) fn slots(&self) -> u32 {
         self.slots
     }
@@ -67,7 +69,7 @@ impl Slab {
         match self.chunks.last_mut() {
             Some(chunk) if chunk.nodes.len() < CHUNK => chunk.nodes.push(node),
             full => {
-                // The new chunk's texts grow in the memory in which those of the last one grew.
+                // The new chunk reuses the buffer in which the previous chunk's texts grew.
                 let memory = full.map(|chunk| chunk.texts.seal(spans(&mut chunk.nodes))).unwrap_or_default();
                 let mut nodes = Vec::with_capacity(CHUNK);
                 nodes.push(node);
@@ -98,7 +100,7 @@ impl Slab {
         Some(self.get(id)).filter(|node| !node.is_vacant())
     }
 
-    /// Whether a node is its parent's child of this name.
+    /// Whether a node is the child of `parent` with this name.
     pub(crate) fn is_child(&self, id: NodeId, parent: NodeId, name: &str) -> bool {
         let chunk = &self.chunks[id as usize / CHUNK];
         let node = &chunk.nodes[id as usize % CHUNK];
@@ -128,12 +130,12 @@ impl Slab {
         }
     }
 
-    /// Enters `child` into the children of `parent`.
+    /// Adds `child` to the children of `parent`.
     pub(crate) fn link(&mut self, parent: NodeId, child: NodeId) {
         self.get_mut(child).place = self.get_mut(parent).add_child(child);
     }
 
-    /// Takes `child` out of the children of `parent`; the last child moves into its place.
+    /// Removes `child` from the children of `parent`. The last child moves into its position.
     pub(crate) fn unlink(&mut self, parent: NodeId, child: NodeId) {
         let place = self.get(child).place;
         if let Some(moved) = self.get_mut(parent).remove_child(place) {
@@ -152,7 +154,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn nodes_keep_their_texts_while_others_come_and_go() {
+    fn nodes_keep_their_texts_while_others_are_added_and_removed() {
         let mut slab = Slab::default();
         let mut wanted: BTreeMap<NodeId, (String, Option<Vec<u8>>)> = BTreeMap::new();
         let mut drawn: u64 = 11;
@@ -166,7 +168,7 @@ mod tests {
                 1 => Some(vec![step as u8; draw(2_000) as usize]),
                 _ => Some(vec![step as u8; draw(200) as usize]),
             };
-            // The nodes become some hundreds, then none, again and again.
+            // The number of nodes repeatedly grows to several hundred and shrinks to zero.
             let grows = step / 3_000 % 2 == 0;
             let some = wanted.keys().nth(draw(wanted.len().max(1) as u64) as usize).copied();
             match (some, draw(4)) {

@@ -1,7 +1,8 @@
-//! Owns snapshots: the tree as of one transaction, handed out piece by piece while later transactions are applied.
-//! Invariants: a node that existed at the snapshot's transaction and changes afterwards leaves a pre-image first, unless
-//! it has been handed out; an image is the node exactly as of that transaction; images come in the order of the offsets
-//! of their last records. A dropped [`Snapshot`] ends itself at the next change.
+//! Snapshots: the tree as of one transaction, emitted incrementally while later transactions are applied.
+//!
+//! Invariants: before a node that existed at the snapshot's transaction changes, its pre-image is saved, unless it has already
+//! been emitted. An image is the node exactly as of that transaction. Images are ordered by the offsets of their last records. A
+//! dropped [`Snapshot`] is cleaned up at the next change.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
@@ -18,7 +19,7 @@ use crate::tree::Tree;
 use crate::txn::PasswordDigest;
 use crate::znode_path::ZnodePath;
 
-/// A znode with everything that is stored of it.
+/// The complete stored state of a znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeImage {
     /// Its path.
@@ -27,18 +28,18 @@ pub struct NodeImage {
     pub data: Option<Bytes>,
     /// Its ACL.
     pub acl: AclList,
-    /// What its life depends on.
+    /// What determines its lifetime.
     pub owner: Owner,
     /// Its stat.
     pub stat: RawStat,
-    /// Offset of the last record about it.
+    /// The offset of its last record.
     pub last_offset: i64,
 }
 
-/// An open session with everything that is stored of it.
+/// The complete stored state of an open session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionImage {
-    /// Its id.
+    /// Its ID.
     pub id: SessionId,
     /// Its timeout in milliseconds.
     pub timeout_ms: i32,
@@ -48,7 +49,7 @@ pub struct SessionImage {
     pub last_offset: i64,
 }
 
-/// A znode of a snapshot while it is handed out: what [`NodeImage`] says, without a copy.
+/// A borrowed [`NodeImage`], as a snapshot emits it.
 #[derive(Clone, Copy, Debug)]
 pub struct NodeView<'a> {
     /// Its path.
@@ -57,11 +58,11 @@ pub struct NodeView<'a> {
     pub data: Option<&'a [u8]>,
     /// Its ACL.
     pub acl: &'a AclList,
-    /// What its life depends on.
+    /// What determines its lifetime.
     pub owner: Owner,
     /// Its stat.
     pub stat: RawStat,
-    /// Offset of the last record about it.
+    /// The offset of its last record.
     pub last_offset: i64,
 }
 
@@ -80,14 +81,14 @@ impl From<NodeView<'_>> for NodeImage {
 }
 
 impl NodeImage {
-    /// The same without a copy.
+    /// Borrows the image.
     pub fn view(&self) -> NodeView<'_> {
         let NodeImage { path, data, acl, owner, stat, last_offset } = self;
         NodeView { path, data: data.as_deref(), acl, owner: *owner, stat: *stat, last_offset: *last_offset }
     }
 }
 
-/// What a snapshot hands out.
+/// An item that a snapshot emits.
 #[derive(Clone, Copy, Debug)]
 pub enum View<'a> {
     /// A znode.
@@ -96,7 +97,7 @@ pub enum View<'a> {
     Session(&'a SessionImage),
 }
 
-/// A piece of a snapshot.
+/// An owned item of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Image {
     /// A znode.
@@ -115,7 +116,7 @@ impl From<View<'_>> for Image {
 }
 
 impl Image {
-    /// Offset of the last record about the znode or session.
+    /// The offset of the last record of the znode or session.
     pub fn last_offset(&self) -> i64 {
         match self {
             Image::Node(node) => node.last_offset,
@@ -124,20 +125,21 @@ impl Image {
     }
 }
 
-/// What the tree keeps for a snapshot under way.
+/// What the tree retains for a snapshot in progress.
 pub(crate) struct PreImages {
     /// The snapshot's transaction.
     at: Zxid,
     nodes: HashMap<NodeId, NodeImage>,
-    /// The highest offset handed out; gone when the [`Snapshot`] is.
+    /// The highest offset emitted. It is dropped with the [`Snapshot`].
     handed_out: Weak<AtomicI64>,
 }
 
-/// A snapshot under way. Three phases: [`Snapshot::collect`] until it says so, [`Snapshot::sort`] once (the only long
-/// step, and it needs no tree), [`Snapshot::hand_out`] until all is taken. Between calls the tree may change.
+/// A snapshot in progress. Call [`Snapshot::collect`] until it returns true, then [`Snapshot::sort`] once, then
+/// [`Snapshot::hand_out`] until everything is taken. Sorting is the only long step, and does not need the tree. The tree may
+/// change between calls.
 pub struct Snapshot {
     at: Zxid,
-    /// Slots of the tree at the beginning: every node of the snapshot is in one of them.
+    /// The tree's number of slots at the start. Every node of the snapshot is in one of them.
     slots: NodeId,
     next_slot: NodeId,
     /// Last offset and slot of every node of the snapshot.
@@ -147,11 +149,11 @@ pub struct Snapshot {
     sessions: Vec<SessionImage>,
     next_session: usize,
     handed_out: Arc<AtomicI64>,
-    /// The path of the node that is handed out, whose memory serves for all.
+    /// A reusable buffer for the path of the emitted node.
     path: Way,
 }
 
-/// The path of a node. That of a sibling begins the same.
+/// A node's path, whose prefix is reused for its siblings.
 #[derive(Default)]
 struct Way {
     text: String,
@@ -160,7 +162,7 @@ struct Way {
 }
 
 impl Tree {
-    /// Begins a snapshot of the tree as it is; none while another one is under way.
+    /// Starts a snapshot of the current tree. Returns `None` while another is in progress.
     pub fn begin_snapshot(&mut self) -> Option<Snapshot> {
         if self.pre_images.as_ref().is_some_and(|images| images.handed_out.strong_count() > 0) {
             return None;
@@ -193,13 +195,13 @@ impl Tree {
         })
     }
 
-    /// Ends a snapshot, whole or not: its pre-images are dropped.
+    /// Ends a snapshot, complete or not, and drops its pre-images.
     pub fn end_snapshot(&mut self, snapshot: Snapshot) {
         drop(snapshot);
         self.pre_images = None;
     }
 
-    /// Keeps a node as it is for a snapshot under way, if the snapshot still needs it. To be called before each change.
+    /// Saves a node's pre-image if a snapshot in progress still needs it. Must be called before each change.
     pub(crate) fn preserve(&mut self, id: NodeId) {
         let Some(images) = &self.pre_images else {
             return;
@@ -221,7 +223,7 @@ impl Tree {
         }
     }
 
-    /// A node as it is; `path` is where its path is put together.
+    /// A view of a node's current state. Its path is built in `way`.
     fn view<'a>(&'a self, id: NodeId, way: &'a mut Way) -> NodeView<'a> {
         let (parent, name) = (self.slab.get(id).parent, self.slab.name(id));
         match way.parent {
@@ -251,12 +253,12 @@ impl Tree {
 }
 
 impl Snapshot {
-    /// The last transaction that the snapshot holds.
+    /// The last transaction that the snapshot includes.
     pub fn at(&self) -> Zxid {
         self.at
     }
 
-    /// Looks at up to `slots_max` more slots of the tree that the snapshot was begun on; true when all are seen.
+    /// Scans up to `slots_max` more slots of the tree on which the snapshot was started. Returns true when all are scanned.
     pub fn collect(&mut self, tree: &Tree, slots_max: usize) -> bool {
         let end = self.slots.min(self.next_slot.saturating_add(slots_max.try_into().unwrap_or(u32::MAX)));
         for id in self.next_slot..end {
@@ -270,7 +272,7 @@ impl Snapshot {
         end == self.slots
     }
 
-    /// Puts what was collected into order. Needs no tree, so that no lock is held meanwhile.
+    /// Sorts the collected items. It does not need the tree, so no lock is held meanwhile.
     pub fn sort(&mut self) {
         self.order.sort_unstable();
         self.sorted = true;
@@ -281,23 +283,23 @@ impl Snapshot {
         self.order.len() + self.sessions.len()
     }
 
-    /// Whether there is nothing in it.
+    /// Whether it is empty.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Hands out what is left, in the order of last offsets, until `take` says that it did not take a piece; that one comes first the
-    /// next time. True once all is taken.
+    /// Emits the remaining items in the order of their last offsets, until `take` declines one, which comes first in the next
+    /// call. Returns true once all are taken.
     ///
     /// # Errors
-    /// What `take` fails with; the snapshot is of no more use then.
+    /// An error from `take`, after which the snapshot is unusable.
     pub fn hand_out<E>(
         &mut self,
         tree: &Tree,
         mut take: impl FnMut(View<'_>) -> Result<bool, E>,
     ) -> Result<bool, E> {
         debug_assert!(self.sorted, "a snapshot is collected and sorted before it is handed out");
-        // The tree may have changed since the last time.
+        // The tree may have changed since the last call.
         self.path.parent = None;
         loop {
             let node = self.order.get(self.next_node).copied();

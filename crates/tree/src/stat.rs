@@ -1,5 +1,5 @@
-//! Owns the two shapes of a znode's statistics: what a client sees (`Stat`) and what is stored (`RawStat`).
-//! They differ in the child version and in the owner of containers and TTL nodes.
+//! The two forms of a znode's statistics: as a client sees them (`Stat`) and as they are stored (`RawStat`). They differ in the
+//! child version, and in the owner of containers and TTL nodes.
 
 use crate::ids::Zxid;
 use crate::owner::Owner;
@@ -53,7 +53,7 @@ pub struct RawStat {
 }
 
 impl RawStat {
-    /// The stat that a client is shown for a node with this owner, data length and number of children.
+    /// The stat that a client sees for a node with this owner, data length and number of children.
     pub fn for_client(&self, owner: Owner, data_length: usize, num_children: usize) -> Stat {
         let num_children = i32::try_from(num_children).unwrap_or(i32::MAX);
         Stat {

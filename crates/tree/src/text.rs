@@ -1,21 +1,22 @@
-//! Owns the names and data of neighbouring nodes. They lie one behind the other in one piece of memory, because an allocator adds 8 bytes to
-//! each piece and rounds it up to 16.
-//! Invariants: every text belongs to one span; gaps take no more than the texts and [`GAPS_BYTES`]; packing moves texts, so whoever may cause it
-//! brings all spans.
+//! Stores the names and data of neighbouring nodes contiguously in one buffer, because an allocator adds 8 bytes to each
+//! allocation and rounds it up to 16.
+//!
+//! Invariants: every text belongs to one span. Gaps take no more space than the texts plus [`GAPS_BYTES`]. Packing moves texts,
+//! so any call that may pack takes all spans.
 
-/// Longer texts have memory of their own: packing never moves much, and all others lie within 64 KiB.
+/// Longer texts get their own allocation, so that packing never moves much and all other texts fit in 64 KiB.
 const LONG_BYTES: usize = 512;
-/// How many bytes may lie idle beside few texts, so that a place that nodes come to and go from isn't packed each time.
+/// The gap size that is always tolerated, so that a sparse chunk with frequent creates and deletes is not packed each time.
 const GAPS_BYTES: usize = 1024;
-/// What is added to an eighth of the texts as room for others when they are packed.
+/// The spare capacity after packing, in addition to an eighth of the texts' size.
 const ROOM_BYTES: usize = 256;
 
 /// Set in the first byte of a text if the data is null.
 const NULL_DATA: u8 = 0x80;
-/// In the rest of the first byte it says that the length of the name is in the next four.
+/// In the rest of the first byte, this value means that the name's length is in the next four bytes.
 const LONG_NAME: u8 = 0x7f;
 
-/// Where a text is.
+/// The location of a text.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Span {
     start: u16,
@@ -23,7 +24,7 @@ pub(crate) struct Span {
 }
 
 impl Span {
-    /// The length of a text that has memory of its own; its start is its place in [`Texts::long`].
+    /// The length that marks a text with its own allocation. Its start is then an index into [`Texts::long`].
     const LONG: u16 = u16::MAX;
 
     fn of(start: usize, length: usize) -> Span {
@@ -33,18 +34,18 @@ impl Span {
     }
 }
 
-/// The texts of some nodes: the length of the name and whether the data is null, the name, the data.
+/// The texts of a chunk of nodes. Each has a header with the name's length and a null data flag, then the name, then the data.
 #[derive(Default)]
 pub(crate) struct Texts {
     bytes: Vec<u8>,
     /// Bytes that belong to no span.
     gaps: usize,
-    /// An empty one is nobody's.
+    /// An empty entry is unused.
     long: Vec<Box<[u8]>>,
 }
 
 impl Texts {
-    /// No texts yet; they will lie in this memory until they need more.
+    /// An empty set that uses this buffer until it needs more.
     pub(crate) fn within(mut memory: Vec<u8>) -> Texts {
         memory.clear();
         Texts { bytes: memory, ..Texts::default() }
@@ -94,13 +95,13 @@ impl Texts {
         }
     }
 
-    /// Moves the texts together, with room for one more of this length and some others.
+    /// Packs the texts, leaving room for one of this length and some spare capacity.
     fn pack<'a>(&mut self, spans: impl Iterator<Item = &'a mut Span>, length: usize) {
         let needed = self.bytes.len() - self.gaps + length;
         self.pack_into(spans, Vec::with_capacity(needed + needed / 8 + ROOM_BYTES));
     }
 
-    /// Moves the texts together into memory of just their size, because no more are to be expected. The memory before is returned.
+    /// Packs the texts into a buffer of exactly their size, because no more are expected. Returns the previous buffer.
     pub(crate) fn seal<'a>(&mut self, spans: impl Iterator<Item = &'a mut Span>) -> Vec<u8> {
         if self.gaps == 0 {
             let exact = self.bytes.clone();
@@ -110,7 +111,7 @@ impl Texts {
     }
 
     fn pack_into<'a>(&mut self, spans: impl Iterator<Item = &'a mut Span>, mut packed: Vec<u8>) -> Vec<u8> {
-        // The span of a node without a text says nothing.
+        // A node without a text has an empty span.
         for span in spans.filter(|span| !matches!(span.length, 0 | Span::LONG)) {
             let start = packed.len();
             packed.extend_from_slice(self.get(*span));
@@ -139,7 +140,7 @@ impl Texts {
         if text[0] & NULL_DATA != 0 { None } else { Some(&text[name_range(text).1..]) }
     }
 
-    /// Puts data of the same length in the place of the old; false if that is not what it is.
+    /// Overwrites the data in place. Returns false unless the new data has the same length.
     pub(crate) fn replace_data(&mut self, span: Span, data: Option<&[u8]>) -> bool {
         let start = usize::from(span.start);
         let text = match span.length {
@@ -190,7 +191,7 @@ mod tests {
 
     const NODES: usize = 64;
 
-    /// Texts, and what they are to be.
+    /// Texts and their expected values.
     struct Case {
         texts: Texts,
         spans: Vec<Span>,
@@ -235,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_are_what_was_put_last_whatever_moves_meanwhile() {
+    fn texts_keep_their_latest_value_across_packing() {
         let mut case = Case::new();
         let mut drawn: u64 = 7;
         let mut draw = |below: u64| {
@@ -245,7 +246,7 @@ mod tests {
         for step in 0..50_000 {
             let at = draw(NODES as u64) as usize;
             let name = "n".repeat([draw(20), draw(20), 126, 127, 600][draw(5) as usize] as usize);
-            // Most of the time there are many texts, and now and then few or none.
+            // There are usually many texts, and occasionally few or none.
             match draw(if step / 5_000 % 2 == 0 { 8 } else { 2 }) {
                 0 => case.remove(at),
                 1 => case.put(at, name, None),
@@ -262,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn texts_that_went_leave_their_memory() {
+    fn removed_texts_free_their_memory() {
         let mut case = Case::new();
         for at in 0..NODES {
             case.put(at, "a".into(), Some(vec![0; if at % 2 == 0 { 400 } else { 4_000 }]));
@@ -273,18 +274,18 @@ mod tests {
     }
 
     #[test]
-    fn texts_can_come_back_after_all_have_gone() {
+    fn texts_can_be_added_after_all_were_removed() {
         let mut case = Case::new();
         let fill = |case: &mut Case| (0..NODES).for_each(|at| case.put(at, "a".into(), Some(vec![1; 100])));
         fill(&mut case);
-        // Most go, which packs the others in front of their places; then these go, too.
+        // Removing most of them packs the rest towards the front. Then those are removed too.
         (0..NODES).rev().for_each(|at| case.remove(at));
         fill(&mut case);
         case.check();
     }
 
     #[test]
-    fn sealed_texts_take_no_more_than_themselves() {
+    fn sealed_texts_have_no_spare_capacity() {
         let mut case = Case::new();
         (0..NODES).for_each(|at| case.put(at, "a".into(), Some(vec![1; at])));
         case.remove(5);

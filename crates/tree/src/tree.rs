@@ -1,6 +1,7 @@
-//! Owns the tree itself: nodes by path, sessions, and what is counted over all nodes; and the reads of it.
-//! Invariants: every node but the root is in the index under (parent, name) and in its parent's children exactly once;
-//! a session's `ephemerals` are exactly the nodes it owns; `last_zxid` moves only after a whole transaction.
+//! The tree itself: nodes by path, sessions, aggregate counts, and reads.
+//!
+//! Invariants: every node except the root is in the index under (parent, name), and in its parent's children exactly once. A
+//! session's `ephemerals` are exactly the nodes that it owns. `last_zxid` advances only after a complete transaction.
 
 use std::hash::{BuildHasher, Hasher};
 
@@ -22,10 +23,10 @@ use crate::stat::{RawStat, Stat};
 use crate::txn::PasswordDigest;
 use crate::znode_path::ZnodePath;
 
-/// A path of so many names is put together without memory of its own.
+/// A path of up to this depth is built without an extra allocation.
 const USUAL_DEPTH: usize = 8;
 
-/// An open session as the log knows it.
+/// An open session as recorded in the log.
 #[derive(Debug)]
 pub struct Session {
     /// The timeout negotiated when it was opened, in milliseconds.
@@ -75,14 +76,15 @@ impl Session {
     }
 }
 
-/// A node's place in the index: enough of the hash to grow the table without touching nodes.
+/// A node's entry in the index. It has enough of the hash to grow the table without touching nodes.
 #[derive(Clone, Copy)]
 struct IndexEntry {
     hash: u32,
     id: NodeId,
 }
 
-/// The 64 bits that the table looks at: the lower ones say where an entry lies, the highest tell it from those beside it.
+/// Widens a hash to the 64 bits that the table uses: the low bits select the bucket, and the highest distinguish neighbouring
+/// entries.
 fn spread(hash: u32) -> u64 {
     u64::from(hash.wrapping_mul(0x9e37_79b9)) << u32::BITS | u64::from(hash)
 }
@@ -97,7 +99,7 @@ pub struct Tree {
     zookeeper: NodeId,
     /// Its children without those in [`path::UNLISTED`].
     listed_in_zookeeper: Vec<NodeId>,
-    /// The parent of the node that was changed last. The next change is mostly beside that one, and its way is known then.
+    /// The parent of the last changed node. The next change is usually to a sibling, whose lookup this saves.
     last_parent: Option<(ZnodePath, NodeId)>,
     pub(crate) acls: AclTable,
     pub(crate) sessions: DenseMap<SessionId, Session>,
@@ -118,7 +120,7 @@ impl Default for Tree {
 }
 
 impl Tree {
-    /// A tree without even a root. The first transaction of its log is made of [`Tree::bootstrap_changes`].
+    /// An empty tree, without even a root. The first transaction of its log consists of [`Tree::bootstrap_changes`].
     pub fn new() -> Tree {
         Tree {
             slab: Slab::default(),
@@ -139,17 +141,17 @@ impl Tree {
         }
     }
 
-    /// The last transaction that was applied: what replies carry in their headers.
+    /// The last applied transaction, which replies carry in their headers.
     pub fn last_zxid(&self) -> Zxid {
         self.last_zxid
     }
 
-    /// The node at a path. `""` is the root too; a path that isn't valid is a node that isn't there.
+    /// The node at a path. `""` is the root too. An invalid path is treated as a missing node.
     pub fn get(&self, path: &str) -> Option<NodeRef<'_>> {
         self.find(path).map(|id| self.node_ref(id))
     }
 
-    /// Number of nodes, the root and the server's own included.
+    /// The number of nodes, including the root and the system znodes.
     pub fn node_count(&self) -> usize {
         self.slab.len()
     }
@@ -159,7 +161,7 @@ impl Tree {
         self.data_size
     }
 
-    /// Number of different ACLs in use.
+    /// The number of distinct ACLs in use.
     pub fn acl_count(&self) -> usize {
         self.acls.len()
     }
@@ -182,7 +184,7 @@ impl Tree {
         self.sessions.get(&id)
     }
 
-    /// All open sessions in the order of their ids, so that what is done with each does not depend on a hash.
+    /// All open sessions in ID order, so that processing them is deterministic.
     pub fn sessions(&self) -> impl Iterator<Item = (SessionId, &Session)> {
         let mut sessions: Vec<_> = self.sessions.iter().map(|(id, session)| (*id, session)).collect();
         sessions.sort_unstable_by_key(|(id, _)| *id);
@@ -247,7 +249,7 @@ impl Tree {
         if segments.is_empty() {
             return Some(root);
         }
-        // Names are short: a plain loop finds their ends sooner than `split`.
+        // Names are short, so a plain loop is faster than `split`.
         let (mut parent, mut rest) = (root, segments);
         while let Some(slash) = rest.bytes().position(|byte| byte == b'/') {
             (parent, rest) = (self.child(parent, &rest[..slash])?, &rest[slash + 1..]);
@@ -275,8 +277,8 @@ impl Tree {
             .map(|entry| entry.id)
     }
 
-    /// Numbered znodes come and go one after another. Siblings that differ in their last byte only lie side by side in the index, so that
-    /// the first of ten brings the others into the processor's cache.
+    /// Hashes an index key. Sequential znodes are created and deleted in order. Siblings that differ only in their last byte are
+    /// adjacent in the index, so that the first of ten brings the others into the CPU cache.
     fn hash(&self, parent: NodeId, name: &str) -> u32 {
         let (last, stem) = name.as_bytes().split_last().unwrap_or((&0, &[]));
         let mut hasher = self.hasher.build_hasher();
@@ -285,7 +287,7 @@ impl Tree {
         (hasher.finish() as u32).wrapping_add(u32::from(*last))
     }
 
-    /// Puts a new node into the tree and into whatever counts it but the sessions.
+    /// Adds a new node to the tree and to all counts and indexes, except its session's.
     pub(crate) fn attach(&mut self, node: Node, name: &str, data: Option<&[u8]>, path: &str) -> NodeId {
         let id = self.place(node, name, data);
         self.count(id, path);
@@ -297,7 +299,7 @@ impl Tree {
         self.index.reserve(count, |entry| spread(entry.hash));
     }
 
-    /// Puts a new node under its parent, uncounted.
+    /// Links a new node under its parent, without counting it.
     pub(crate) fn place(&mut self, node: Node, name: &str, data: Option<&[u8]>) -> NodeId {
         let parent = node.parent;
         let id = self.slab.insert(node, name, data);
@@ -333,7 +335,7 @@ impl Tree {
         }
     }
 
-    /// Removes a childless node that is not the root from everything that holds or counts it.
+    /// Removes a childless, non-root node from all structures and counts.
     pub(crate) fn detach(&mut self, id: NodeId, path: &str) {
         let node = self.slab.get(id);
         let (parent, owner, acl) = (node.parent, node.owner(), node.acl());
@@ -382,7 +384,7 @@ impl Tree {
         path.into()
     }
 
-    /// Puts the path of a node in the place of what `path` holds.
+    /// Writes a node's path to `path`, replacing its contents.
     pub(crate) fn write_path(&self, mut id: NodeId, path: &mut String) {
         path.clear();
         let mut names = SmallVec::<[&str; USUAL_DEPTH]>::new();
@@ -403,7 +405,7 @@ impl Tree {
         }
     }
 
-    /// A node and all its descendants, parents first. Depth costs no stack.
+    /// A node and all its descendants, parents first. It does not recurse.
     pub(crate) fn subtree(&self, top: NodeId) -> impl Iterator<Item = NodeId> {
         let mut open = vec![top];
         std::iter::from_fn(move || {
@@ -414,8 +416,9 @@ impl Tree {
     }
 }
 
-/// Whether the server should remove a node of this owner, whose data is as old as `age_ms`: childless, and a container that once had a child or
-/// has waited for one too long, or a TTL node unmodified for longer than its TTL.
+/// Whether the server should remove a node with this owner, whose data is `age_ms` old. It must have no children. A container
+/// qualifies if it once had a child or has been unused for too long, and a TTL node if it has been unmodified for longer than its
+/// TTL.
 pub(crate) fn is_due(owner: Owner, children: usize, cversion: i32, age_ms: i64, options: &Options) -> bool {
     let unused_ms = options.unused_container_ms;
     children == 0
@@ -426,7 +429,7 @@ pub(crate) fn is_due(owner: Owner, children: usize, cversion: i32, age_ms: i64, 
         }
 }
 
-/// A node, for as long as the tree is read.
+/// A borrowed node.
 #[derive(Clone, Copy)]
 pub struct NodeRef<'a> {
     tree: &'a Tree,
@@ -470,7 +473,7 @@ impl<'a> NodeRef<'a> {
         self.tree.acls.get(self.node.acl())
     }
 
-    /// What the node's life depends on.
+    /// What determines the node's lifetime.
     pub fn owner(&self) -> Owner {
         self.node.owner()
     }
@@ -503,7 +506,7 @@ impl<'a> NodeRef<'a> {
         self.listed().len()
     }
 
-    /// Offset of the last record about the node.
+    /// The offset of the node's last record.
     pub fn last_offset(&self) -> i64 {
         self.node.last_offset()
     }

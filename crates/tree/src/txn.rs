@@ -1,6 +1,7 @@
-//! Owns the transaction: what `prepare` resolves, the log stores and `apply` executes.
-//! Invariants: a change needs nothing but itself and the tree to be applied; the record of `changes[i]` has the offset
-//! `zxid + i`; changes of parents' child counters are implied by their children's creation and deletion.
+//! Transactions, which `prepare` resolves, the log stores and `apply` executes.
+//!
+//! Invariants: a change can be applied with only itself and the tree. The record of `changes[i]` has the offset `zxid + i`.
+//! Changes to a parent's child counters are implied by the creation and deletion of its children.
 
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -14,19 +15,19 @@ use crate::znode_path::ZnodePath;
 /// SHA-256 of a session's password.
 pub type PasswordDigest = [u8; 32];
 
-/// The changes of a transaction. A single one needs no memory of its own, which one thread would take and another give back.
+/// The changes of a transaction. A single change is stored inline, which avoids allocating on one thread and freeing on another.
 pub type Changes = SmallVec<[Change; 1]>;
 
 /// A resolved transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Txn {
-    /// Its id: the offset of its first record.
+    /// Its zxid, which is the offset of its first record.
     pub zxid: Zxid,
     /// Its time, milliseconds since 1970.
     pub time_ms: i64,
-    /// The session that asked for it; none for the server's own.
+    /// The requesting session; `None` for the server's own transactions.
     pub session: Option<SessionId>,
-    /// What it changes, in order. Empty only for a multi of nothing but checks, which is not logged.
+    /// Its changes, in order. Empty only for a multi with only checks, which is not logged.
     pub changes: Changes,
 }
 
@@ -40,7 +41,7 @@ impl Txn {
 /// One changed znode or session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// A znode comes to be.
+    /// A znode is created.
     Create {
         /// Its final path.
         path: ZnodePath,
@@ -48,7 +49,7 @@ pub enum Change {
         data: Option<Bytes>,
         /// Its ACL, expanded.
         acl: AclList,
-        /// What its life depends on.
+        /// What determines its lifetime.
         owner: Owner,
     },
     /// A znode's data changes.
@@ -68,22 +69,22 @@ pub enum Change {
         acl: AclList,
         /// The new ACL version.
         aversion: i32,
-        /// The data that the node has, repeated so that the latest record of a path always holds its live value.
+        /// The node's current data, repeated so that the latest record of a path always has its live value.
         data: Option<Bytes>,
-        /// The mzxid that the node has and keeps.
+        /// The node's unchanged mzxid.
         mzxid: Zxid,
     },
-    /// A quota's `zookeeper_stats` node follows the subtree that it counts. No version, time or mzxid moves and no
-    /// watch fires, as in ZooKeeper; but it is logged, so that the feed holds what a client reads.
+    /// Updates a quota's `zookeeper_stats` node. As in ZooKeeper, no version, time or mzxid changes and no watch fires. It is
+    /// logged so that the change feed matches what a client reads.
     SetUsage {
         /// The path of the `zookeeper_stats` node.
         path: ZnodePath,
         /// Its new data.
         data: Bytes,
-        /// The mzxid that the node has and keeps.
+        /// The node's unchanged mzxid.
         mzxid: Zxid,
     },
-    /// A restore sets a znode's counters. No time or mzxid moves and no watch fires.
+    /// A restore sets a znode's counters. No time or mzxid changes and no watch fires.
     SetCounters {
         /// Its path.
         path: ZnodePath,
@@ -91,9 +92,9 @@ pub enum Change {
         version: i32,
         /// The suffix of its next sequential child.
         cversion: i32,
-        /// The data that the node has, repeated as in [`Change::SetAcl`].
+        /// The node's current data, repeated as in [`Change::SetAcl`].
         data: Option<Bytes>,
-        /// The mzxid that the node has and keeps.
+        /// The node's unchanged mzxid.
         mzxid: Zxid,
     },
     /// A znode is deleted.
@@ -101,9 +102,9 @@ pub enum Change {
         /// Its path.
         path: ZnodePath,
     },
-    /// A session opens, or one that is open gets another timeout.
+    /// A session is opened, or an open session gets a new timeout.
     OpenSession {
-        /// Its id.
+        /// Its ID.
         id: SessionId,
         /// Its negotiated timeout in milliseconds.
         timeout_ms: i32,
@@ -112,7 +113,7 @@ pub enum Change {
     },
     /// A session closes. The deletions of its ephemeral nodes precede this change in the same transaction.
     CloseSession {
-        /// Its id.
+        /// Its ID.
         id: SessionId,
     },
 }
@@ -132,28 +133,28 @@ impl Change {
     }
 }
 
-/// What applying a transaction gave. The caller keeps one and clears it between transactions.
+/// The output of applying a transaction. The caller reuses one and clears it between transactions.
 #[derive(Debug, Default)]
 pub struct Applied {
     /// One per change: the node's stat right after it, for a created or changed node; none for deletions and sessions.
     pub results: Vec<Option<Stat>>,
-    /// What watches may be waiting for, in the order in which ZooKeeper fires them.
+    /// The watch events, in the order in which ZooKeeper fires them.
     pub events: Vec<Event>,
-    /// What of it is not for everybody.
+    /// The counts of changes that are not public.
     pub secret: SecretChanges,
 }
 
-/// Changes of which not everybody may know all.
+/// Counts of changes that are not fully public.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SecretChanges {
-    /// All of them: the znode is private, or was so before, or the change names an ACL with passwords.
+    /// All such changes: the znode is or was private, or the change has an ACL with password digests.
     pub all: usize,
-    /// Those of private znodes that don't carry the ACL: [`crate::Prepared::acls`] has it.
+    /// The changes to private znodes that do not include the ACL. [`crate::Prepared::acls`] has it.
     pub without_acl: usize,
 }
 
 impl Applied {
-    /// Forgets everything and keeps the memory.
+    /// Clears the contents and keeps the allocations.
     pub fn clear(&mut self) {
         self.results.clear();
         self.events.clear();
@@ -161,7 +162,7 @@ impl Applied {
     }
 }
 
-/// What can happen to a znode that a watch can wait for. The numbers are those of `Watcher.Event.EventType`.
+/// The kinds of watch events. The numbers are those of `Watcher.Event.EventType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum EventKind {
     /// The node was created: data and exist watches.
@@ -174,15 +175,15 @@ pub enum EventKind {
     ChildrenChanged = 4,
 }
 
-/// An event that watches may be waiting for.
+/// An event that may trigger watches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// What happened.
     pub kind: EventKind,
-    /// To which node.
+    /// The affected node.
     pub path: ZnodePath,
-    /// In which transaction.
+    /// The transaction that caused it.
     pub zxid: Zxid,
-    /// That node's ACL as the event happened: an event is delivered only to those it lets READ.
+    /// The node's ACL at the time of the event. Only watchers with READ permission receive the event.
     pub acl: AclList,
 }

@@ -1,5 +1,4 @@
-//! Owns the answer to a client that comes back with watches: has what it waits for happened meanwhile? The watches
-//! themselves are not kept here.
+//! Determines which events a reconnecting client's watches have missed. The watches themselves are not stored here.
 
 use crate::ids::Zxid;
 use crate::tree::Tree;
@@ -8,7 +7,7 @@ use crate::txn::EventKind;
 /// The one-shot watches that a client sets again after a reconnect (setWatches).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum WatchKind {
-    /// Set by getData, or by exists on a node that was there.
+    /// Set by getData, or by exists on an existing node.
     Data,
     /// Set by exists on a missing node.
     Exist,
@@ -17,8 +16,9 @@ pub enum WatchKind {
 }
 
 impl Tree {
-    /// The event that a watch on `path` has missed if the client last saw transaction `relative`; none means that the
-    /// watch is to be set again. The event goes out with zxid -1, as in ZooKeeper; who may not read the znode is not to get it.
+    /// The event that a watch on `path` has missed if the client last saw transaction `relative`. `None` means that the watch
+    /// must be set again. The event is sent with zxid -1, as in ZooKeeper. The caller must not send it to a client that may not
+    /// read the znode.
     pub fn catch_up(&self, kind: WatchKind, path: &str, relative: Zxid) -> Option<EventKind> {
         let stat = self.get(path).map(|node| node.raw_stat());
         match (kind, stat) {

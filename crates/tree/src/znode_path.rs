@@ -1,7 +1,7 @@
-//! Owns `ZnodePath`: a path as writes carry it from the door to the tree and on to watches.
+//! `ZnodePath`: the path type that a write carries from the front end to the tree and on to watches.
 //!
-//! Several threads copy a write's path, and the last of them lets go of it. Memory of its own would cost more than applying the write, so a
-//! path of the usual length lies in place. The crates for short strings end at 23 bytes, which few paths keep to.
+//! Several threads clone a write's path, and the last one drops it. A heap allocation would cost more than applying the write, so
+//! a path of typical length is stored inline. The small-string crates stop at 23 bytes, which most paths exceed.
 #![allow(unsafe_code, reason = "text is validated as UTF-8 only once")]
 
 use std::borrow::{Borrow, Cow};
@@ -11,10 +11,10 @@ use std::hash::{Hash, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// With its length and its kind such a path takes 48 bytes.
+/// With its length and its variant tag, such a path takes 48 bytes.
 const IN_PLACE_MAX: usize = 46;
 
-/// A text that is meant as a path; it need not be a valid one. It compares and hashes as a `str`.
+/// A path, which need not be valid. It compares and hashes as a `str`.
 #[derive(Clone)]
 pub struct ZnodePath(Kind);
 
@@ -123,7 +123,7 @@ mod tests {
     use std::collections::{BTreeSet, HashSet};
 
     #[test]
-    fn a_path_is_its_text_wherever_it_lies() {
+    fn a_path_equals_its_string_in_either_representation() {
         let of_length = |length| ["a".repeat(length), format!("{}ü", "a".repeat(length))];
         let texts: BTreeSet<String> =
             (0..IN_PLACE_MAX + 3).chain([255, 256, 300]).flat_map(of_length).collect();

@@ -1,4 +1,4 @@
-//! Owns the bench that the tests of the tree stand on: a tree, what is in flight, a log position and a clock.
+//! The test harness for the tree: a tree, the in-flight changes, a log position and a clock.
 
 use std::collections::HashMap;
 
@@ -8,7 +8,7 @@ use tree::{
     Prepared, Refused, Request, SessionId, Stat, Tree, TreeError, Txn, ZnodePath, Zxid, prepare,
 };
 
-/// Where the log of a bench begins, so that 0 and -1 stand out.
+/// The first zxid of the harness, chosen so that 0 and -1 stand out.
 pub(crate) const FIRST_ZXID: i64 = 1;
 
 pub(crate) struct Bench {
@@ -21,12 +21,12 @@ pub(crate) struct Bench {
     pub(crate) in_flight: Vec<Txn>,
     /// Everything applied.
     pub(crate) log: Vec<Txn>,
-    /// How many changes of private znodes that don't carry the ACL each prepared transaction has.
+    /// For each prepared transaction, the number of changes to private znodes that do not include the ACL.
     without_acl: HashMap<Zxid, usize>,
 }
 
 impl Bench {
-    /// A bench whose tree has the server's own nodes only.
+    /// A harness whose tree has only the system znodes.
     pub(crate) fn new() -> Bench {
         let mut bench = Bench::empty();
         let changes = Tree::bootstrap_changes();
@@ -76,19 +76,19 @@ impl Bench {
         Ok(prepared)
     }
 
-    /// Applies all that is in flight; gives what each transaction gave.
+    /// Applies all in-flight transactions, and returns the output of each.
     pub(crate) fn apply_all(&mut self) -> Vec<Applied> {
         self.apply(usize::MAX)
     }
 
-    /// Applies the first transactions in flight, `max` at most; gives what each gave.
+    /// Applies at most `max` in-flight transactions, and returns the output of each.
     pub(crate) fn apply(&mut self, max: usize) -> Vec<Applied> {
         let mut all = Vec::new();
         for txn in self.in_flight.drain(..max.min(self.in_flight.len())) {
             let mut applied = Applied::default();
             self.tree.apply(&txn, &mut applied).expect("a prepared transaction fits");
             let noted = self.without_acl.get(&txn.zxid).copied().unwrap_or(0);
-            assert_eq!(applied.secret.without_acl, noted, "the log tells the ACL of each: {txn:?}");
+            assert_eq!(applied.secret.without_acl, noted, "the log has the ACL of each: {txn:?}");
             self.pending.applied_through(txn.zxid);
             self.log.push(txn);
             all.push(applied);
@@ -117,7 +117,7 @@ impl Bench {
         self.run(open(session)).expect("a new session opens");
     }
 
-    /// Creates a persistent node that must not be refused; gives its stat.
+    /// Creates a persistent node, which must succeed, and returns its stat.
     pub(crate) fn create(&mut self, path: &str) -> Stat {
         let (_, applied) = self.run(op(create(path))).expect(path);
         applied.results[0].expect("a created node has a stat")

@@ -1,4 +1,4 @@
-//! Owns the tests of the tree through its public face: what it does item by item, and what holds for any history.
+//! Tests of the tree's public API: individual behaviours, and properties of arbitrary histories.
 
 mod bench;
 mod extensions;

@@ -1,5 +1,5 @@
-//! Owns a second, naive tree: a sorted map of whole nodes that each request changes at once. It shares no code with the
-//! real one but the types, so that the two agree only if both are right.
+//! A naive reference model of the tree: a sorted map of complete nodes, which each request changes immediately. It shares only
+//! types with the real tree, so the two agree only if both are right.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,12 +23,12 @@ struct Node {
 pub(crate) struct Model {
     nodes: BTreeMap<String, Node>,
     sessions: BTreeMap<i64, SessionImage>,
-    /// Records of the request under way.
+    /// The number of records of the current request.
     records: i64,
     pub(crate) events: Vec<(EventKind, String)>,
 }
 
-/// Who asks and when.
+/// The requester and time of a request.
 #[derive(Clone, Copy)]
 pub(crate) struct Asker {
     pub(crate) session: Option<i64>,
@@ -54,7 +54,7 @@ impl Model {
         model
     }
 
-    /// All that the model holds, sorted by last offset as snapshots are.
+    /// The model's contents, sorted by last offset like a snapshot.
     pub(crate) fn images(&self) -> Vec<Image> {
         let node = |(path, node): (&String, &Node)| {
             Image::Node(NodeImage {
@@ -86,7 +86,7 @@ impl Model {
         self.nodes.keys()
     }
 
-    /// Executes a request, or leaves everything as it is. Gives the number of records.
+    /// Executes a request atomically, and returns the number of records.
     pub(crate) fn run(&mut self, asker: Asker, request: &Request) -> Result<i64, TreeError> {
         let before = self.clone();
         self.records = 0;
@@ -384,7 +384,7 @@ fn parent(path: &str) -> &str {
     }
 }
 
-/// The model's ACLs say only what everybody may do.
+/// The model's ACLs have only `world:anyone` entries.
 fn permit(node: &Node, perm: Perms) -> Result<(), TreeError> {
     if node.acl.entries().iter().any(|entry| entry.perms.intersects(perm)) {
         Ok(())

@@ -1,5 +1,5 @@
-//! Owns what holds for any history: the tree agrees with the naive model, what is in flight counts as if applied, replays
-//! are equal, a snapshot is the tree as of its transaction, a restored tree is the one that was taken apart.
+//! Properties of arbitrary histories: the tree agrees with the naive model, in-flight changes count as if applied, replays are
+//! equal, a snapshot is the tree as of its transaction, and a restored tree equals the original.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -17,16 +17,16 @@ use crate::model::{Asker, Model};
 
 const SESSIONS: std::ops::RangeInclusive<i64> = 1..=3;
 
-/// One move of a history.
+/// One step of a history.
 #[derive(Clone, Debug)]
 enum Move {
     /// A request, by a session or by the server.
     Ask(Option<i64>, Request),
-    /// Apply the first transactions in flight, so many at most.
+    /// Apply at most this many in-flight transactions.
     Apply(usize),
 }
 
-/// Few names and little depth, so that histories meet.
+/// Few names and little depth, so that operations collide.
 fn any_path() -> impl Strategy<Value = String> {
     vec(prop::sample::select(vec!["a", "b", "c"]), 1..4).prop_map(|names| format!("/{}", names.join("/")))
 }
@@ -108,7 +108,7 @@ fn hand_out(snapshot: &mut Snapshot, tree: &Tree, max: usize, images: &mut Vec<I
     taken.expect("taking can't fail")
 }
 
-/// A snapshot of a tree that nobody changes meanwhile.
+/// A snapshot of a tree that does not change meanwhile.
 fn images_of(tree: &mut Tree) -> Vec<Image> {
     let mut snapshot = tree.begin_snapshot().expect("no other is under way");
     while !snapshot.collect(tree, 7) {}
@@ -135,8 +135,8 @@ fn replayed(log: &[Txn]) -> Tree {
     tree
 }
 
-/// Runs a history on a bench and on the model at once. The model applies at once whatever is accepted, so that their
-/// agreement is that of the overlay too.
+/// Runs a history on both the harness and the model. The model applies accepted requests immediately, so their agreement also
+/// checks the in-flight overlay.
 fn run(moves: &[Move]) -> (Bench, Model) {
     let mut bench = Bench::new();
     let mut model = Model::of(images_of(&mut bench.tree));
@@ -166,7 +166,7 @@ fn run(moves: &[Move]) -> (Bench, Model) {
     (bench, model)
 }
 
-/// Applies the first `max` transactions in flight and takes their events off the model's.
+/// Applies the first `max` in-flight transactions, and removes their events from the model's expected events.
 fn apply(bench: &mut Bench, max: usize, wanted: &mut Vec<(tree::EventKind, String)>) {
     let applied = bench.apply(max);
     let got: Vec<_> = applied
@@ -248,7 +248,7 @@ proptest! {
         prop_assert_eq!(snapshot.len(), images.len());
         bench.tree.end_snapshot(snapshot);
         prop_assert_eq!(&images, &wanted);
-        // Head, then tail: a restart from this snapshot ends with the same tree.
+        // A restart from this snapshot and the rest of the log ends with the same tree.
         let mut restarted = restored(images, at);
         for txn in bench.log.iter().filter(|txn| txn.zxid > at) {
             restarted.apply(txn, &mut Applied::default()).expect("the tail fits");
@@ -270,7 +270,7 @@ proptest! {
         let replica = replayed(&bench.log);
         prop_assert_eq!(replica.digest(), bench.tree.digest());
         prop_assert_eq!(replica.data_size(), bench.tree.data_size());
-        // It also goes on in the same way.
+        // It also behaves the same afterwards.
         for session in SESSIONS {
             let id = SessionId(session);
             prop_assert_eq!(replica.ephemerals(id, ""), bench.tree.ephemerals(id, ""));
@@ -293,7 +293,7 @@ proptest! {
         bench.in_flight.clear();
         bench.pending.clear();
         assert_same(&mut bench, &model);
-        // What is prepared now is judged against the tree alone.
+        // From here on, requests are validated against the tree alone.
         let mut continued = model;
         for step in &lost {
             if let Move::Ask(session, request) = step {
@@ -335,7 +335,7 @@ mod restore_errors {
     }
 
     #[test]
-    fn only_a_whole_tree_is_restored() {
+    fn only_a_complete_tree_is_restored() {
         let plain = |name| node(name, Owner::Persistent);
         let session = || {
             Image::Session(SessionImage {
@@ -362,7 +362,7 @@ mod restore_errors {
 }
 
 #[test]
-fn a_dropped_snapshot_ends_itself() {
+fn a_dropped_snapshot_is_cleaned_up() {
     let mut bench = Bench::new();
     let snapshot = bench.tree.begin_snapshot().expect("none is under way");
     drop(snapshot);

@@ -1,5 +1,5 @@
-//! Owns one test for each item of ZooKeeper's semantics (reference list 3) that the tree carries, beside those that sit
-//! next to the code of paths, ACLs and quotas.
+//! One test for each numbered behaviour in docs/compatibility/zookeeper.md that the tree implements, apart from the unit tests of
+//! paths, ACLs and quotas.
 
 use crate::bench::*;
 use bytes::Bytes;
@@ -53,7 +53,7 @@ fn zk_3_3_ops_of_a_multi_share_a_zxid_and_see_each_other() {
     assert_eq!(applied.results[0].map(|stat| stat.num_children), Some(0));
     assert_eq!(applied.results[2].map(|stat| (stat.version, stat.mzxid)), Some((1, zxid)));
     assert_eq!(bench.tree.last_zxid(), zxid);
-    // The next transaction begins behind all records of this one.
+    // The next transaction starts after all records of this one.
     assert_eq!(bench.create("/next").czxid.0, zxid.0 + 5);
 }
 
@@ -301,7 +301,7 @@ fn ephemerals_by_prefix() {
 }
 
 #[test]
-fn zk_3_25_and_3_43_containers_go_when_their_last_child_is_gone() {
+fn zk_3_25_and_3_43_containers_are_removed_when_their_last_child_is_deleted() {
     let mut bench = Bench::new();
     bench.run(op(create_mode("/c", CreateMode::Container))).expect("created");
     let reap = || Request::Reap { path: path("/c") };
@@ -315,7 +315,7 @@ fn zk_3_25_and_3_43_containers_go_when_their_last_child_is_gone() {
     assert_eq!(bench.run(reap()).err(), Some(TreeError::NotEmpty));
     bench.run(op(delete("/c/child", -1))).expect("deleted");
     assert_eq!(bench.tree.reap_candidates(0, &bench.options), [path("/c")]);
-    // A child in flight saves it.
+    // An in-flight child prevents the removal.
     bench.prepare(None, &[], &op(create("/c/child"))).expect("accepted");
     assert_eq!(bench.prepare(None, &[], &reap()).map_err(|refused| refused.error), Err(TreeError::NotEmpty));
     bench.prepare(None, &[], &op(delete("/c/child", -1))).expect("accepted");
@@ -329,7 +329,7 @@ fn zk_3_25_and_3_43_containers_go_when_their_last_child_is_gone() {
 }
 
 #[test]
-fn a_container_that_never_had_a_child_waits_for_one_only_as_long_as_it_is_told() {
+fn a_container_that_never_had_a_child_is_removed_after_the_configured_time() {
     let mut bench = Bench::new();
     bench.options.unused_container_ms = 100;
     bench.run(op(create_mode("/c", CreateMode::Container))).expect("created");
@@ -371,7 +371,7 @@ fn zk_3_26_and_3_43_ttl_counts_from_the_last_write_and_spares_parents() {
 }
 
 #[test]
-fn zk_3_26_and_3_41_ttls_that_are_none() {
+fn zk_3_26_and_3_41_invalid_ttls() {
     let mut bench = Bench::new();
     let mut run = |mode, ttl| bench.run(op(create_with("/t", mode, AclList::open(), ttl))).err();
     for ttl in [None, Some(-1), Some(0), Some(1 << 40)] {
@@ -407,7 +407,7 @@ fn zk_3_27_delete_container_from_a_client_is_checked() {
 }
 
 #[test]
-fn zk_3_29_which_node_is_asked_for_which_permission() {
+fn zk_3_29_which_node_is_checked_for_which_permission() {
     let ann = [digest_id(b"ann:1")];
     let open_to_ann = |perms| acl(&[(perms, "digest", &ann[0].id)]);
     for (perms, allowed) in [
@@ -431,7 +431,7 @@ fn zk_3_29_which_node_is_asked_for_which_permission() {
             let request = Request::Multi(vec![op]);
             let by_ann = bench.run_as(None, &ann, request.clone()).err();
             assert_eq!(by_ann, (name != allowed).then_some(TreeError::NoAuth), "{name} with {perms}");
-            assert_eq!(bench.run(request).err(), Some(TreeError::NoAuth), "{name} by nobody");
+            assert_eq!(bench.run(request).err(), Some(TreeError::NoAuth), "{name} without identities");
         }
     }
 }
@@ -461,7 +461,7 @@ fn zk_3_29_checks_come_in_the_order_of_prep_request_processor() {
         (None, with("/", &locked), TreeError::NodeExists),
         (None, with("/p/c", &locked), TreeError::NodeExists),
         (None, with("/e/x", &locked), TreeError::NoChildrenForEphemerals),
-        // delete: form of the path, the server's own nodes, parent, its ACL, node, version, children.
+        // delete: form of the path, system znodes, parent, its ACL, node, version, children.
         (None, delete("nothing", 5), TreeError::BadArguments),
         (None, delete("/missing/x", 5), TreeError::NoNode),
         (None, delete("/l/missing", 5), TreeError::NoAuth),
@@ -492,7 +492,7 @@ fn zk_3_29_checks_come_in_the_order_of_prep_request_processor() {
 }
 
 #[test]
-fn zk_3_31_a_sequential_path_is_judged_with_its_suffix() {
+fn zk_3_31_a_sequential_path_is_validated_with_its_suffix() {
     let mut bench = Bench::new();
     bench.create("/a");
     let mut run = |path: &str, mode| {
@@ -517,7 +517,7 @@ fn zk_3_31_reads_do_not_validate_paths() {
 }
 
 #[test]
-fn zk_3_32_the_servers_own_nodes_stay() {
+fn zk_3_32_system_znodes_cannot_be_deleted() {
     let mut bench = Bench::new();
     for node in ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"] {
         for op in
@@ -535,7 +535,7 @@ fn zk_3_32_the_servers_own_nodes_stay() {
 }
 
 #[test]
-fn the_servers_list_of_members_ends_with_its_own_transaction() {
+fn the_member_list_ends_with_the_zxid_of_its_own_transaction() {
     let mut bench = Bench::new();
     for lines in ["server.1=a:1:2:participant\n", ""] {
         let zxid = bench
@@ -624,7 +624,7 @@ fn zk_3_33_usage_is_kept_though_not_enforced() {
 }
 
 #[test]
-fn zk_3_33_hard_quotas_refuse_when_enforced() {
+fn zk_3_33_hard_quotas_reject_writes_when_enforced() {
     let mut bench = Bench::new();
     bench.options.enforce_quota = true;
     bench.create("/a");
@@ -812,7 +812,7 @@ fn counts_of_the_tree() {
 }
 
 #[test]
-fn a_log_that_does_not_fit_is_an_error_and_no_panic() {
+fn an_inconsistent_log_is_an_error_and_not_a_panic() {
     let owned = |session| Change::Create {
         path: path("/e"),
         data: None,
@@ -854,7 +854,7 @@ fn a_log_that_does_not_fit_is_an_error_and_no_panic() {
 fn skip_acl_and_an_empty_tree() {
     let mut bench = Bench::new();
     bench.options = Options { skip_acl: true, ..Options::default() };
-    bench.run(op(set("/zookeeper/config", "x", -1))).expect("no ACL is asked");
+    bench.run(op(set("/zookeeper/config", "x", -1))).expect("no ACL is checked");
     let tree = Tree::new();
     assert!(tree.get("/").is_none() && tree.get("").is_none());
     assert_eq!((tree.node_count(), tree.last_zxid()), (0, Zxid::NONE));
