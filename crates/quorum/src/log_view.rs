@@ -20,8 +20,10 @@ pub trait LogView {
     /// The newest complete snapshot, if there is one. It must exist when `start().offset > 0`.
     fn snapshot(&self) -> Option<LogOffset>;
 
-    /// The complete snapshot for a replica that starts from scratch; `None` if it should start with the log, which then starts at
-    /// 0. It ends at or after `start()`. It may be older than the newest snapshot, so that such a replica also gets some of the
+    /// The complete snapshot for a replica that starts from scratch. `None` means that it should replicate the whole log from
+    /// offset 0 instead.
+    ///
+    /// The snapshot ends at or after `start()`. It may be older than the newest one, so that such a replica also gets some of the
     /// log before that one. Any age is safe, because whatever that replica may have acknowledged is below `start()`.
     fn replica_snapshot(&self) -> Option<LogOffset>;
 

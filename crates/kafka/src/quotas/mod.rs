@@ -174,8 +174,8 @@ impl Quotas {
 
     /// Records fetched bytes, unless they are withheld from the client.
     ///
-    /// A single batch can exceed the quota of all windows together. It is returned once the client has no other recorded usage.
-    /// Otherwise the client would be stuck at that batch, as happens with Kafka.
+    /// A single batch can exceed the quota of all windows together. It is returned once the client's earlier usage needs no
+    /// throttling. Otherwise the client would be stuck at that batch, as happens with Kafka.
     pub(crate) fn fetched(&self, client: Client<'_>, bytes: impl FnOnce() -> usize) -> Fetched {
         let Some(Rule { limit, who }) = self.rule(ClientQuotaType::Consumer, client) else {
             return Fetched::Given(0);

@@ -76,7 +76,7 @@ pub struct Bounds {
     pub expects: &'static [CoveragePoint],
     /// A planted bug.
     pub mutant: Option<Mutant>,
-    /// Whether to verify the model's reductions at every step: see `World::audit_renaming` and `World::audit_inert`. Slow.
+    /// Whether to verify the model's reductions at every step: see `World::audit_renaming` and `audit_inert`. Slow.
     pub audit: bool,
 }
 
