@@ -47,7 +47,7 @@ Examples:
 
 Exit codes: 0 success, 1 failed or incomplete, 2 usage error, 3 not found.";
 
-/// Asks topics in SQL, at once or continuously
+/// Runs one-time or continuous SQL queries over topics
 #[derive(Debug, Parser)]
 #[command(name = "zoolog-sql", bin_name = "zoolog sql", version, after_help = AFTER_HELP, max_term_width = 100)]
 struct Cli {

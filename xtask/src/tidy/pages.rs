@@ -6,13 +6,13 @@ use std::collections::{HashMap, HashSet};
 
 /// The forms of citation: the prefix before a number, and the page that has its heading, such as `### 3.6 ...`.
 ///
-/// `zk_3_6_...` and `kafka_2_15_...` are test names; the `reference` prefixes are for comments.
+/// `zk_3_6_...` and `kafka_2_15_...` are test names; the prefixes with a page name are for comments.
 const CITATIONS: [(&str, &str, &str); 5] = [
     ("zk_3_", "3", ZOOKEEPER),
     ("_and_3_", "3", ZOOKEEPER),
-    ("reference 3.", "3", ZOOKEEPER),
+    ("zookeeper.md, 3.", "3", ZOOKEEPER),
     ("kafka_2_", "2", KAFKA),
-    ("reference 2.", "2", KAFKA),
+    ("kafka.md, 2.", "2", KAFKA),
 ];
 
 const ZOOKEEPER: &str = "docs/compatibility/zookeeper.md";
@@ -179,9 +179,9 @@ mod tests {
             ("fn zk_3_7_events_come_first() {}", 1),
             ("fn zk_3_6_and_3_13_both() {}", 0),
             ("fn zk_3_6_and_3_14_both() {}", 1),
-            ("// They keep their order (reference 3.6).", 0),
-            (concat!("// They don't (reference 3.", "60)."), 1),
-            ("// Not Kafka's either (reference 2.1).", 1),
+            ("// They keep their order (zookeeper.md, 3.6).", 0),
+            (concat!("// They don't (zookeeper.md, 3.", "60)."), 1),
+            (concat!("// Not Kafka's either (kafka.md, 2.", "1)."), 1),
             ("fn kafka_2_07_one_batch() {}", 1),
         ];
         for (code, count) in cases {
