@@ -209,7 +209,7 @@ mod tests {
     use crate::store::{Record, Setup, Turns};
 
     #[test]
-    fn a_section_is_replaced_and_says_where_the_peer_is_ahead() {
+    fn a_section_is_replaced_and_reports_where_the_peer_is_ahead() {
         let (what, name, figure) = HEADLINE[0];
         let workload = Workload::new(name, Kind::Kafka, 3, |_, _| Ok(Vec::new()));
         let [ours, theirs] = [100.0, 200.0].map(|rate| vec![vec![Figure::higher(figure, rate)]]);

@@ -2,7 +2,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// A warning or an error, and where it stands.
+/// A warning or an error, with its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Diagnostic {
     pub(crate) origin: Option<Origin>,
@@ -18,7 +18,7 @@ impl fmt::Display for Diagnostic {
     }
 }
 
-/// Where a setting was made.
+/// Where a setting came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Origin {
     File { path: Arc<str>, lines: Vec<u32> },
@@ -34,7 +34,7 @@ impl Origin {
         }
     }
 
-    /// Adds the lines of another place in the same file.
+    /// Adds the line numbers of another location in the same file.
     pub(crate) fn and(&mut self, other: Origin) {
         if let (Origin::File { lines, .. }, Origin::File { lines: more, .. }) = (self, other) {
             lines.extend(more);
@@ -62,6 +62,6 @@ pub(crate) struct Entry {
     pub(crate) key: String,
     pub(crate) value: String,
     pub(crate) origin: Origin,
-    /// Whether it is from a file with more of ZooKeeper's keys than of Kafka's.
+    /// Whether it is from a file with more ZooKeeper keys than Kafka keys.
     pub(crate) in_zoo_cfg: bool,
 }

@@ -3,11 +3,12 @@ use super::diagnostic::Diagnostic;
 use super::loading::Loading;
 use std::path::{Path, PathBuf};
 
-/// The file in `dataDir` that holds the node's number.
+/// The file in `dataDir` that contains the node ID.
 pub(crate) const MYID_FILE: &str = "myid";
-/// The file by which ZooKeeper's zkServer-initialize.sh lets a server begin without data.
+/// The marker file with which ZooKeeper's zkServer-initialize.sh lets a server start without data.
 pub(crate) const INITIALIZE_FILE: &str = "initialize";
-/// Of these, one is in a folder that has held a tree: the log of `__znodes`, or what ZooKeeper's zkServer-initialize.sh makes.
+/// A directory that has held a tree contains one of these: the log of `__znodes`, or what ZooKeeper's zkServer-initialize.sh
+/// creates.
 pub(crate) const HOLD_DATA: [&str; 2] = ["__znodes-0", "version-2"];
 
 /// The keys that set a directory, and whether each takes a list.
@@ -91,7 +92,7 @@ fn suspicion(path: &str) -> Option<&'static str> {
     )
 }
 
-/// A path from the root, without touching the disk; a path that has none stays as it is.
+/// Makes a path absolute without accessing the disk. If that fails, the path is returned unchanged.
 pub fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
 }

@@ -4,16 +4,16 @@ use std::ffi::CStr;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::{io, ptr};
 
-/// A port to name where none is used.
+/// A placeholder port for a socket that sends nothing.
 const ANY_PORT: u16 = 9;
 
-/// The name under which other machines know this one: what its host name resolves to, in full (as Java's canonical host name).
+/// The fully qualified name that the host name resolves to, like Java's canonical host name.
 ///
 /// # Errors
-/// The machine's own name does not resolve.
+/// The host name does not resolve.
 pub(crate) fn canonical_host_name() -> io::Result<String> {
     let name = rustix::system::uname().nodename().to_owned();
-    // SAFETY: an all-zero addrinfo is what hints begin with: every pointer null, every number 0.
+    // SAFETY: an all-zero addrinfo is a valid initial value for hints: every pointer is null and every number is 0.
     let mut hints: libc::addrinfo = unsafe { std::mem::zeroed() };
     hints.ai_flags = libc::AI_CANONNAME;
     hints.ai_socktype = libc::SOCK_STREAM;
@@ -44,7 +44,7 @@ pub(crate) fn is_own_name(name: &str) -> bool {
     short.is_some_and(|own| is_same(&own)) || canonical_host_name().is_ok_and(|own| is_same(&own))
 }
 
-/// Whether an IP address is this machine's. Nothing is sent: the system only chooses the address to send from.
+/// Whether an IP address is local. Nothing is sent: the kernel only selects a source address.
 pub(crate) fn has_address(host: &str) -> bool {
     let Ok(address) = host.parse::<IpAddr>() else { return false };
     let any: IpAddr = match address {
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn the_machine_knows_its_addresses() {
+    fn local_addresses_are_recognized() {
         assert!(has_address("127.0.0.1"));
         assert!(!has_address("192.0.2.7") && !has_address("localhost"));
     }

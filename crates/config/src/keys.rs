@@ -11,7 +11,7 @@ pub(crate) fn knows_kafka(key: &str) -> bool {
     broker_config_or_listener_override(key).is_some()
 }
 
-/// Whether more of a file's keys are only ZooKeeper's than are only Kafka's.
+/// Whether a file has more ZooKeeper-only keys than Kafka-only keys.
 pub(crate) fn is_zoo_cfg(properties: &Properties) -> bool {
     let only = |this: &dyn Fn(&str) -> bool, other: &dyn Fn(&str) -> bool| {
         properties.effective().filter(|entry| this(&entry.key) && !other(&entry.key)).count()

@@ -1,7 +1,7 @@
-//! What the node is configured to be: defaults, then the files in their order, then variables, then the overrides of the command line.
+//! Loads a node's configuration: defaults, then the files in order, then environment variables, then command-line overrides.
 //!
-//! Invariants: a [`NodeConfig`] is complete and consistent; every mistake is reported at once and says where it stands; a key that
-//! nobody knows is warned about once. Which world a file belongs to follows from its keys, never from its name or place.
+//! Invariants: a [`NodeConfig`] is complete and consistent. All errors are reported together, each with its location. An unknown
+//! key gets one warning. Whether a file is for ZooKeeper or Kafka is determined by its keys, never by its name or position.
 use super::client_ports::{ClientPorts, PortSetting};
 use super::cluster::{Cluster, ClusterSettings};
 use super::diagnostic::{Diagnostic, Entry, Origin};
@@ -20,17 +20,17 @@ use settings::{BrokerConfig, ConfigError, ConfigWarning};
 use std::path::{Path, PathBuf};
 use zookeeper::QuorumView;
 
-/// What every folder of `log.dirs` holds that a node has used.
+/// The file that every used directory of `log.dirs` contains.
 const META_FILE: &str = "meta.properties";
-/// The largest `myid` that is read.
+/// The maximum size of `myid`.
 const MYID_BYTES_MAX: u64 = 1024;
-/// Where Kafka clients connect to a node that was started without any file or key.
+/// The Kafka listener of a node that was started without any file or key.
 const LOCAL_LISTENER: &str = "PLAINTEXT://localhost:9092";
 
 /// Reads the configuration.
 ///
 /// # Errors
-/// Everything that is wrong, in the order of the files.
+/// All errors, in the order of the files.
 pub fn load(
     disk: &dyn Disk,
     files: &[PathBuf],
@@ -41,7 +41,7 @@ pub fn load(
     load_given(disk, &ConfigSources { files, overrides, join, ..ConfigSources::default() })
 }
 
-/// The same with what a container says.
+/// Loads the configuration from sources that may include a container's settings.
 pub fn load_given(disk: &dyn Disk, given: &ConfigSources) -> Result<NodeConfig, Vec<Diagnostic>> {
     let mut loading = Loading {
         join: given.join.clone(),
@@ -117,7 +117,7 @@ impl Loading {
             frontends.zookeeper = PortSetting::Configured;
         }
         if !is_configured {
-            // Nobody has said who may come, and there is no login: both doors are for this machine, whose name clients are told.
+            // Without any configuration there is no authentication, so both front ends listen on, and advertise, localhost only.
             pairs.push(("listeners".to_owned(), LOCAL_LISTENER.to_owned()));
             zookeeper.client_port_address = Some(net::LOCAL_HOST.to_owned());
             admin.iter_mut().for_each(|it| it.host = Some(net::LOCAL_HOST.to_owned()));
@@ -182,7 +182,7 @@ impl Loading {
 
     fn zookeeper(&mut self) -> ZooSettings {
         let (mut reading, mut told, mut refusals) = (zoo::Reading::default(), Vec::new(), Vec::new());
-        // What both worlds know is judged with Kafka's keys.
+        // Keys that both ZooKeeper and Kafka know are validated with Kafka's.
         for entry in self.entries.clone().iter().filter(|entry| !knows_kafka(&entry.key)) {
             match reading.set(&entry.key, &entry.value) {
                 Ok(warnings) => told.extend(warnings),
@@ -201,7 +201,7 @@ impl Loading {
         zoo
     }
 
-    /// The settings for the broker: Kafka's keys, and those that nobody knows, because Kafka keeps and shows them.
+    /// The settings for the broker: Kafka's keys, and unknown keys, because Kafka keeps and reports them.
     fn kafka_pairs(&mut self) -> Vec<(String, String)> {
         let (mut pairs, mut unknown) = (Vec::new(), Vec::new());
         for entry in &self.entries {
@@ -233,11 +233,11 @@ impl Loading {
         }
     }
 
-    /// The node's number if `myid` or a `server.N` gives one. They and Kafka's keys must agree.
+    /// The node ID, if `myid` or a `server.N` entry determines it. These and Kafka's keys must agree.
     fn node_id(&mut self, disk: &dyn Disk, zoo: &ZooSettings) -> Option<i32> {
         let mut given: Vec<(String, i32)> = Vec::new();
         for entry in &self.entries {
-            // A broker.id of -1 asks for a number; other values are judged with the rest of Kafka's keys.
+            // A `broker.id` of -1 requests a generated ID. Other values are validated with the rest of Kafka's keys.
             let is_id = entry.key == "node.id" || entry.key == "broker.id";
             if let Some(id) = entry.value.trim().parse().ok().filter(|id| is_id && *id != -1) {
                 given.push((format!("{} in {}", entry.key, entry.origin), id));
@@ -262,7 +262,7 @@ impl Loading {
         Some(id)
     }
 
-    /// Works out who the others are. The broker's settings change if this node has to listen where its line says.
+    /// Resolves the cluster membership. The broker's settings change if this node needs a listener for its server entry.
     fn cluster(
         &mut self,
         disk: &dyn Disk,
@@ -298,7 +298,7 @@ impl Loading {
         }
         pairs.extend(resolved.listener);
         match BrokerConfig::from_file(pairs) {
-            // Its warnings are those of the first time.
+            // Its warnings were already reported by the first parse.
             Ok((broker, _)) => (broker, resolved.cluster),
             Err(errors) => {
                 errors.into_iter().for_each(|error| self.refuse(error.to_string()));
@@ -307,7 +307,7 @@ impl Loading {
         }
     }
 
-    /// The path that `zookeeper.connect` ends with. Refuses to leave the metadata to a ZooKeeper that is not this cluster itself.
+    /// The chroot from `zookeeper.connect`. Rejects a connect string that points to a ZooKeeper other than this cluster.
     fn chroot(&mut self, zoo: &ZooSettings, broker: &BrokerConfig, client_port: u16) -> Chroot {
         let connect = broker.zookeeper.connect.as_deref().unwrap_or_default().trim();
         if connect.is_empty() {
@@ -352,8 +352,8 @@ impl Loading {
         zookeeper.cloned().or(kafka).or(first).unwrap_or_default()
     }
 
-    /// Refuses folders without data if `datadir.autocreate` forbids to begin with them. The folder alone says nothing: that of a volume which
-    /// is not mounted is there, too.
+    /// Rejects directories without data if `datadir.autocreate` is off. The directory's existence is not enough, because the
+    /// mount point of an unmounted volume exists too.
     fn check_mounted(&mut self, disk: &dyn Disk, zoo: &ZooSettings, znodes_dir: &Path, log_dirs: &[PathBuf]) {
         if zoo.makes_folders {
             return;
@@ -383,7 +383,7 @@ impl Loading {
     }
 }
 
-/// The number in the first line; `None` if there is no such file.
+/// The ID in the first line; `None` if there is no such file.
 fn read_myid(disk: &dyn Disk, path: &Path) -> Result<Option<i32>, String> {
     if !disk.exists(path) {
         return Ok(None);
@@ -391,7 +391,7 @@ fn read_myid(disk: &dyn Disk, path: &Path) -> Result<Option<i32>, String> {
     let content = disk.read_file(path, MYID_BYTES_MAX).map_err(|error| format!("cannot be read: {error}"))?;
     let text = text_of(&content);
     let line = text.lines().next().unwrap_or_default().trim();
-    // What Debian's package puts there until somebody writes the number.
+    // The placeholder that Debian's package installs.
     if line.starts_with("replace this text with") {
         return Ok(None);
     }
@@ -399,7 +399,7 @@ fn read_myid(disk: &dyn Disk, path: &Path) -> Result<Option<i32>, String> {
     id.map(Some).ok_or_else(|| format!("contains {line:?}, but a node ID must be 0 to {}", i32::MAX))
 }
 
-/// Whether a `zookeeper.connect` leads to this node's own tree, so that it says nothing new.
+/// Whether a `zookeeper.connect` points to this node's own front end, and so is redundant.
 fn names_own_frontend(connect: &str, port: u16) -> bool {
     let (host, given) = connect.rsplit_once(':').unwrap_or((connect, "2181"));
     let is_local = matches!(host, "localhost" | "127.0.0.1" | "[::1]" | "::1")

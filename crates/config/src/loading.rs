@@ -22,7 +22,7 @@ pub(crate) struct Loading {
 }
 
 impl Loading {
-    /// The content of a file, with the name under which messages speak of it.
+    /// The contents of a file, with the name to use in messages.
     pub(crate) fn read_properties(&mut self, disk: &dyn Disk, path: &Path) -> Option<(Arc<str>, Properties)> {
         let name: Arc<str> = Arc::from(path.display().to_string());
         let content = match disk.read_file(path, FILE_BYTES_MAX) {
@@ -49,7 +49,7 @@ impl Loading {
         self.errors.push(Diagnostic { origin: Some(origin.clone()), text });
     }
 
-    /// Drops settings that a later file or the command line makes again.
+    /// Drops settings that a later file or the command line overrides.
     pub(crate) fn keep_last_of_each(&mut self) {
         let mut seen = BTreeSet::new();
         let mut kept: Vec<Entry> = Vec::with_capacity(self.entries.len());
@@ -62,7 +62,7 @@ impl Loading {
         self.entries = kept;
     }
 
-    /// Adds warnings about settings, with the places where these were made. What is alike in one file becomes one line.
+    /// Adds warnings about settings, with their locations. Similar warnings for one file are merged into one line.
     pub(crate) fn warn(&mut self, warnings: &[ConfigWarning]) {
         let mut groups: Vec<(Option<Origin>, Vec<ConfigWarning>)> = Vec::new();
         for warning in warnings {

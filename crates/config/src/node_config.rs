@@ -11,38 +11,38 @@ use settings::BrokerConfig;
 use std::path::PathBuf;
 use zookeeper::ZooKeeperConfig;
 
-/// Everything that a node is told at start.
+/// A node's complete startup configuration.
 #[derive(Clone, Debug)]
 pub struct NodeConfig {
-    /// The number of the node.
+    /// The node ID.
     pub node_id: i32,
-    /// The folder of `__znodes`.
+    /// The directory of `__znodes`.
     pub znodes_dir: PathBuf,
-    /// The folders of partitions, no two the same.
+    /// The log directories, without duplicates.
     pub log_dirs: Vec<PathBuf>,
-    /// The door for ZooKeeper clients.
+    /// The ZooKeeper front end.
     pub zookeeper: ZooKeeperConfig,
-    /// Where HTTP is answered.
+    /// The HTTP listeners.
     pub admin: Vec<admin::AdminConfig>,
-    /// The broker and the door for Kafka clients.
+    /// The broker and the Kafka front end.
     pub broker: BrokerConfig,
-    /// The path in the tree that `zookeeper.connect` ends with.
+    /// The chroot from `zookeeper.connect`.
     pub chroot: Chroot,
-    /// Who may log in, as the JAAS file says it.
+    /// The contents of the JAAS file.
     pub jaas: Option<JaasFile>,
     /// The other nodes.
     pub cluster: Cluster,
     /// The files that list the members.
     pub member_files: MemberFiles,
-    /// The id that the cluster gets if it is new.
+    /// The cluster ID to use if the cluster is new.
     pub new_cluster_id: Option<String>,
-    /// Which of the two doors are open for clients.
+    /// Which of the two front ends accept clients.
     pub frontends: ClientPorts,
-    /// Whether any of it stands in files.
+    /// Whether any setting comes from a file.
     pub has_files: bool,
-    /// The files that are there and let this node begin without data, whatever `db.autocreate` says.
+    /// The existing marker files that let this node start without data, regardless of `db.autocreate`.
     pub permissions: Vec<PathBuf>,
-    /// What the user should know, and where it stands.
+    /// Warnings for the user, with their locations.
     pub warnings: Vec<Diagnostic>,
     /// Why a data directory may not be the intended one.
     pub directory_warnings: Vec<Diagnostic>,
@@ -55,7 +55,7 @@ impl NodeConfig {
         self.zoo.data_dir.clone()
     }
 
-    /// Whether the other nodes may come with and without TLS.
+    /// Whether peers may connect both with and without TLS.
     pub(crate) fn unifies_own_line(&self) -> bool {
         self.zoo.quorum.unifies_port()
     }
@@ -69,12 +69,12 @@ impl NodeConfig {
         self.zoo.has_custom_quorums.then_some("the ensemble uses group.N or oraclePath")
     }
 
-    /// The folders that the node writes to.
+    /// The directories that the node writes to.
     pub fn folders(&self) -> impl Iterator<Item = &PathBuf> {
         [&self.znodes_dir].into_iter().chain(&self.zoo.data_dir).chain(&self.log_dirs)
     }
 
-    /// The settings of the coordination side. `directory_id` is the identity of the folder of `__znodes`.
+    /// The ensemble's settings. `directory_id` is the ID of the directory of `__znodes`.
     pub(crate) fn ensemble(&self, directory_id: uuid::Uuid) -> ensemble::EnsembleConfig {
         let mut config = ensemble::EnsembleConfig::new(self.znodes_dir.clone(), self.node_id, directory_id);
         config.tick_ms = u64::from(self.zoo.tick_ms);
@@ -113,7 +113,7 @@ impl NodeConfig {
         config
     }
 
-    /// The node's place among others. `known` is the cluster that its folders belong to, `advertised` where the others reach it.
+    /// The node's quorum settings. `known` is the cluster ID in its directories, and `advertised` its address for peers.
     pub(crate) fn quorum(
         &self,
         known: Option<String>,

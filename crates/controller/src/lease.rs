@@ -1,6 +1,6 @@
 //! The broker's lease: for how long its registration cannot expire, so that no other broker is elected in its place.
 //!
-//! Invariant: a lease that has run out is renewed only after a sync has shown that the registration still exists.
+//! Invariant: a lease that has expired is renewed only after a sync has shown that the registration still exists.
 use crate::controller::{Controller, Shared};
 use crate::isr::read_state;
 use crate::layout;
@@ -17,7 +17,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long the confirmation of leader epochs waits for the quorum.
 const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The time for which a broker may answer clients from its view.
+/// The period during which a broker may serve clients from its view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lease {
     /// The cluster has no other broker that could take over.
@@ -34,7 +34,7 @@ pub enum Lease {
 }
 
 impl Lease {
-    /// The monotonic time at which it runs out, in milliseconds.
+    /// The monotonic time at which it expires, in milliseconds.
     pub fn until_ms(self) -> u64 {
         match self {
             Lease::Unlimited => u64::MAX,
@@ -50,7 +50,7 @@ impl Controller {
         self.shared.lease.subscribe()
     }
 
-    /// Asks the quorum whether each of these partitions is still in this leader epoch. False for all if it does not answer.
+    /// Checks with the quorum whether each partition is still in this leader epoch. False for all if the quorum does not respond.
     pub async fn confirm_leader_epochs(&self, partitions: &[(Arc<str>, i32, i32)]) -> Vec<bool> {
         let mut confirmed = vec![false; partitions.len()];
         let Ok(coordinator) = self.coordinator() else { return confirmed };

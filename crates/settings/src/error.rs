@@ -1,6 +1,6 @@
-//! Why a configuration is refused.
+//! Why a configuration is rejected.
 
-/// A refusal of a configuration, with the key, the value and what is allowed.
+/// A configuration error, with the key, the value and what is allowed.
 ///
 /// The texts follow those of Kafka, because people and tools search for them.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,7 +36,7 @@ pub enum ConfigError {
         /// What is missing.
         reason: &'static str,
     },
-    /// An append to or subtract from a key that is no list.
+    /// An APPEND or SUBTRACT on a key that is not a list.
     #[error("Can't {operation} to key {key} because its type is not LIST.")]
     NotAList {
         /// `APPEND` or `SUBTRACT`.
@@ -86,7 +86,7 @@ pub enum ConfigError {
         /// The key.
         key: String,
     },
-    /// The broker refuses a dynamic update; the text is that of the refusal.
+    /// The broker rejects a dynamic update; the text is that of the rejection.
     #[error("{0}")]
     DynamicUpdate(Box<ConfigError>),
 }
@@ -98,7 +98,7 @@ const INVALID_REQUEST: i16 = 42;
 
 impl ConfigError {
     /// The error code of the Kafka protocol: 40 INVALID_CONFIG for topics and groups, 42 INVALID_REQUEST for malformed
-    /// requests and for every refused broker update (KAFKA-13609 says why Kafka keeps that).
+    /// requests and for every refused broker update (KAFKA-13609 explains why Kafka keeps that).
     pub fn code(&self) -> i16 {
         match self {
             ConfigError::InvalidValue { .. }
@@ -116,7 +116,7 @@ impl ConfigError {
         }
     }
 
-    /// The key that the refusal is about, if it is about one.
+    /// The key that the rejection is about, if it is about one.
     pub fn key(&self) -> Option<&str> {
         match self {
             ConfigError::InvalidValue { key, .. }

@@ -4,7 +4,7 @@ use base::{Descriptors, FdCacheDisk, World};
 use std::ptr;
 use std::sync::Arc;
 
-/// The machine, for a process that may have any number of partitions.
+/// The real `World`, for a process that may have any number of partitions.
 pub(crate) fn world() -> World {
     match Descriptors::raise() {
         Ok(descriptors) => {
@@ -18,16 +18,16 @@ pub(crate) fn world() -> World {
     }
 }
 
-/// Whether the process ignores a signal, as whoever started it can arrange.
+/// Whether the process ignores a signal, which its parent can arrange.
 pub(crate) fn ignores(signal: libc::c_int) -> bool {
-    // SAFETY: an all-zero sigaction is a valid one, and without a new action the call does no more than to fill it in.
+    // SAFETY: an all-zero sigaction is valid, and without a new action the call only fills it in.
     unsafe {
         let mut present: libc::sigaction = std::mem::zeroed();
         libc::sigaction(signal, ptr::null(), &raw mut present) == 0 && present.sa_sigaction == libc::SIG_IGN
     }
 }
 
-/// Lets a process that is about to be started get SIGTERM when this one ends in whatever way.
+/// Makes a child process receive SIGTERM when this process exits for any reason.
 pub(crate) fn end_with_parent(command: &mut tokio::process::Command) {
     #[cfg(target_os = "linux")]
     // SAFETY: prctl is safe to call between fork and exec, and touches nothing but the new process itself.

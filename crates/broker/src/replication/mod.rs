@@ -1,4 +1,4 @@
-//! In-sync replication of partitions between brokers (KIP-101, KIP-227, KIP-279, KIP-595's truncation on fetch).
+//! ISR replication of partitions between brokers (KIP-101, KIP-227, KIP-279, and KIP-595's truncation on fetch).
 //!
 //! `peer_brokers` is what a leader must know of the other brokers; `isr` carries proposed in-sync replicas to whoever keeps them;
 //! `fetchers` decides who fetches what from whom; `fetcher` is one conversation with one leader, `session` the follower's half of its

@@ -6,7 +6,7 @@ use crate::requests::History;
 use kafka_wire::messages::fetch::PartitionData;
 use log::{Batch, CheckedBatches};
 
-/// Takes what came for one partition; why not, if it has to be asked for again after a pause.
+/// Processes the fetched data of one partition. An error means that it must be retried after a backoff.
 pub(super) fn take_data(
     partition: &Partition,
     asked: SessionPartition,
@@ -46,7 +46,7 @@ pub(super) fn take_data(
             let restarted =
                 partition.restart_within(epoch, asked.offset, data.log_start_offset, diverging_end);
             match restarted.transpose() {
-                // Nothing moved, so the same question would bring the same answer.
+                // The log did not change, so the same fetch would get the same response.
                 Ok(Some(end)) if end == asked.offset => {
                     return Err(format!("offset {end} is out of the leader's range"));
                 }
@@ -69,7 +69,7 @@ pub(super) fn take_data(
     })
 }
 
-/// The whole batches of an answer, whose last one may be cut off.
+/// The complete batches of a response, whose last batch may be truncated.
 fn whole_batches(bytes: bytes::Bytes, leader_epoch: i32) -> Result<Vec<Batch>, String> {
     let mut batches = Vec::new();
     let mut checked = CheckedBatches::without_crc(bytes);

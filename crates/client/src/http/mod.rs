@@ -42,11 +42,11 @@ pub enum WebError {
     Io(#[from] io::Error),
 }
 
-/// An address that begins with `http://` or `https://`.
+/// An `http://` or `https://` URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WebAddress {
     is_encrypted: bool,
-    /// The host, and the port if it is written.
+    /// The host, and the port if it is specified.
     authority: String,
     server: Address,
     /// Path and query.
@@ -54,7 +54,7 @@ pub struct WebAddress {
 }
 
 impl WebAddress {
-    /// Reads an address; `None` if it is something else, or has a user and a password in it.
+    /// Parses a URL; `None` if it is invalid or contains credentials.
     pub fn parse(text: &str) -> Option<WebAddress> {
         let (scheme, rest) = text.split('#').next()?.split_once("://")?;
         let (is_encrypted, port) = match scheme.to_ascii_lowercase().as_str() {
@@ -80,10 +80,11 @@ impl WebAddress {
         &self.server.host
     }
 
-    /// The document there. `tls` says whom to trust if the address is encrypted.
+    /// Fetches the document. `tls` provides the trusted certificates for HTTPS.
     ///
     /// # Errors
-    /// The server can't be reached or trusted, takes too long, says anything but 200, or more than `bytes_max` in all.
+    /// The server is unreachable or untrusted, times out, returns a status other than 200, or sends more than `bytes_max` in
+    /// total.
     pub async fn get(&self, tls: Option<&TlsClient>, bytes_max: usize) -> Result<Vec<u8>, WebError> {
         tokio::time::timeout(TIMEOUT, self.request("GET", &[], "", tls, bytes_max))
             .await
@@ -209,7 +210,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     #[test]
-    fn addresses_of_the_web() {
+    fn urls_are_parsed() {
         let parsed = |text| WebAddress::parse(text).map(|it| (it.server.to_string(), it.target));
         let both = |server: &str, target: &str| Some((server.to_owned(), target.to_owned()));
         assert_eq!(parsed("HTTPS://id.example/a/b?c=d#e"), both("id.example:443", "/a/b?c=d"));
@@ -306,7 +307,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_without_an_end_is_given_up() {
+    async fn an_endless_response_is_aborted() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = format!("http://{}/keys", listener.local_addr().expect("its address"));
         let serving = async {

@@ -9,7 +9,7 @@ pub(super) const VOLUME: &str = "/var/lib/kafka/data";
 /// The variables of a container, and its files.
 pub(super) struct Container<'a> {
     variables: BTreeMap<String, String>,
-    /// The root of its files.
+    /// The root of its file system.
     root: &'a Path,
 }
 
@@ -23,7 +23,7 @@ impl<'a> Container<'a> {
         self.variables.get(name).map(|value| value.trim()).filter(|value| !value.is_empty())
     }
 
-    /// The variables that begin with `prefix`: name, the rest of it, value.
+    /// The variables that start with `prefix`: the name, the name without the prefix, and the value.
     pub(super) fn all(&self, prefix: &str) -> impl Iterator<Item = (&str, &str, &str)> {
         self.variables
             .iter()
@@ -56,7 +56,7 @@ pub(super) fn unescape(value: &str) -> Result<String, PropertiesError> {
     Ok(Properties::parse(text.as_bytes())?.get("value").unwrap_or_default().to_owned())
 }
 
-/// Whether Kubernetes has set it, as it does in every pod beside a service that is called kafka or zookeeper.
+/// Whether this is a service link, which Kubernetes sets in every pod if there is a service called kafka or zookeeper.
 fn is_link(name: &str, value: &str) -> bool {
     let is_of_port = |(_, rest): (&str, &str)| rest.starts_with(|c: char| c.is_ascii_digit());
     value.starts_with("tcp://")

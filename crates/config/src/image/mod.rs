@@ -1,8 +1,9 @@
-//! `serve --env`: a node that is configured as the images apache/kafka, confluentinc/cp-kafka, zookeeper and confluentinc/cp-zookeeper are.
+//! `serve --env`: configures a node like the images apache/kafka, confluentinc/cp-kafka, zookeeper and confluentinc/cp-zookeeper.
 //!
-//! Which of them it stands in for follows from the variables and from what is mounted. Invariants: a file counts less than a variable, and
-//! that less than `--override`; data lies where the other image has it if that folder is mounted, and else in this image's volume; a container that
-//! was a ZooKeeper or a controller gets no partitions.
+//! The variables and the mounts determine which image it replaces.
+//!
+//! Invariants: variables take precedence over files, and `--override` over both. Data is stored in the replaced image's directory
+//! if that is mounted, and otherwise in this image's volume. A container that was a ZooKeeper or a controller gets no partitions.
 mod container;
 mod joining;
 mod kafka;
@@ -13,12 +14,12 @@ use container::{Container, VOLUME, unescape};
 use net::Address;
 use std::path::{Path, PathBuf};
 
-/// What a container says.
+/// The configuration read from a container.
 #[derive(Debug, Default)]
 pub struct Reading {
     /// The sources of the configuration.
     pub given: ConfigSources,
-    /// The id of a cluster that is new.
+    /// The cluster ID to use if the cluster is new.
     pub cluster_id: Option<String>,
     /// `KAFKA_ZOOKEEPER_CONNECT`.
     outside: Option<String>,
@@ -61,11 +62,12 @@ impl Container<'_> {
             (false, true) => {
                 reading.outside = joining::take_connect(given);
                 if kafka::may_be_secured(self) {
-                    // Whoever has closed a broker doesn't know that there is a second door, to its ACLs among others.
+                    // An operator who secured a broker does not expect a ZooKeeper port, which would also expose the broker's
+                    // ACLs.
                     given.defaults.push(("clientPortAddress".to_owned(), net::LOCAL_HOST.to_owned()));
                 }
             }
-            // As apache/kafka without any variable: for clients on the machine that has published the port.
+            // Like apache/kafka without variables, serve clients on the host that published the port.
             (false, false) => given
                 .defaults
                 .push(("advertised.listeners".to_owned(), "PLAINTEXT://localhost:9092".to_owned())),

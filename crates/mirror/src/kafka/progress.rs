@@ -1,13 +1,13 @@
 //! The progress of a Kafka import.
 
-/// How far a copy is.
+/// The progress of a copy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// How many partitions the source has.
     pub partitions: usize,
-    /// Of how many the end is not known at the moment.
+    /// The number of partitions whose end offset is currently unknown.
     pub unknown: usize,
-    /// How many offsets the others lack.
+    /// The total lag of the other partitions, in offsets.
     pub behind: i64,
     /// How many offsets this run has copied.
     pub offsets: i64,
@@ -16,7 +16,7 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// Whether both ends were equal at the last look.
+    /// Whether the copy had caught up at the last check.
     pub fn is_equal(&self) -> bool {
         self.behind == 0 && self.unknown == 0
     }

@@ -5,7 +5,7 @@ use log::checkpoint::Offsets;
 use log::{Log, LogConfig, LogDir, LogOptions, TailBudget, TopicPartition};
 use uuid::Uuid;
 
-/// Opens a log in a folder that no node uses. `known` are the checkpoints of what is flushed, and of where logs begin.
+/// Opens a log in a directory that no node uses. `known` are the recovery point and log start offset checkpoints.
 pub fn open_log(
     world: &World,
     dir: &LogDir,

@@ -1,4 +1,4 @@
-//! Apache ZooKeeper's folder `version-2`: snapshots and transaction logs, from 3.3 on.
+//! Apache ZooKeeper's directory `version-2`: snapshots and transaction logs, from 3.3 on.
 //!
 //! `snapshot` and `txn_log` read single files, `replay` moves a tree along transactions, `digest` proves the result, and `data_dir` decides which
 //! files count and whether they are complete. `export` writes such a directory.

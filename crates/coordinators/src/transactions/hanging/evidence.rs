@@ -1,4 +1,4 @@
-//! What the records of `__transaction_state` say about a transaction that is open in a partition. No I/O.
+//! Determines from the records of `__transaction_state` the outcome of a transaction that is open in a partition. No I/O.
 //!
 //! Invariant: a transaction is committed only on a recorded decision to commit it, and aborted without a decision only once its producer can no
 //! longer commit it.
@@ -84,7 +84,7 @@ impl Evidence {
         }
     }
 
-    /// Takes in the next record.
+    /// Applies the next record.
     pub(super) fn note(&mut self, record: &TransactionRecord, leader_epoch: i32) {
         let Some(status) = record.status.as_ref().filter(|it| it.producer.id == self.open.producer.id) else {
             self.latest.take_if(|(id, _)| *id == record.id);
