@@ -56,16 +56,18 @@ pub fn open(Port { mut config, listener }: Port, sources: Sources) -> io::Result
     });
     if shown.config.is_schema_registry {
         let router = Arc::new(RegistryRouter::new(shown.clone()));
-        let accepting = shown.sources.broker_runtime.spawn(listener.serve(
+        let accepting = shown.sources.broker_runtime.spawn(base::boxed(listener.serve(
             shown.config.time_limit,
             Arc::new(move |connection, request| Box::pin(router.clone().dispatch(connection, request))),
-        ));
+        )));
         return Ok(RunningAdmin { address, shown, accepting, sampling: None });
     }
     let router = Arc::new(Router::new(shown.clone()));
-    let sampling =
-        shown.config.has_console.then(|| shown.sources.broker_runtime.spawn(router.clone().sample()));
-    let accepting = tokio::spawn(listener.serve(
+    let sampling = shown
+        .config
+        .has_console
+        .then(|| shown.sources.broker_runtime.spawn(base::boxed(router.clone().sample())));
+    let accepting = base::spawn(listener.serve(
         shown.config.time_limit,
         Arc::new(move |connection, request| Box::pin(router.clone().dispatch(connection, request))),
     ));

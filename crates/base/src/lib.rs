@@ -3,6 +3,7 @@
 //! Invariants: this crate has no domain concepts. The other server crates read clocks, open files and draw
 //! random numbers only through [`World`], so a simulator that replaces it controls everything that could
 //! differ between runs.
+mod btree;
 pub mod clock;
 mod contention;
 mod descriptors;
@@ -19,6 +20,7 @@ pub mod properties;
 pub mod random;
 mod removal;
 pub mod reserve;
+mod task;
 pub mod test_disk;
 mod unflushed;
 mod whole_file;
@@ -26,6 +28,7 @@ pub mod worker;
 
 use std::sync::Arc;
 
+pub use btree::{BTree, CollectBTree};
 pub use clock::{Clock, SystemClock};
 pub use contention::Sleepers;
 pub use descriptors::Descriptors;
@@ -36,6 +39,7 @@ pub use lock::{Mutex, RwLock};
 pub use meters::{Counter, Sizes, Tally};
 pub use problems::{Problem, Problems};
 pub use random::{Random, SystemRandom};
+pub use task::{boxed, spawn};
 pub use worker::Workers;
 
 /// A node's interface to its environment. Cheap to clone; every part is shared.

@@ -35,7 +35,7 @@ impl Workers {
         F: Future<Output = ()> + Send + 'static,
     {
         match self {
-            Workers::Tasks => Ok(Worker::Task(tokio::spawn(work))),
+            Workers::Tasks => Ok(Worker::Task(crate::spawn(work))),
             Workers::Threads => {
                 let runtime = tokio::runtime::Handle::current();
                 std::thread::Builder::new()
@@ -66,7 +66,11 @@ impl Workers {
         R: Send + 'static,
     {
         match self {
-            Workers::Threads => Blocking::Thread(tokio::task::spawn_blocking(work)),
+            Workers::Threads => {
+                // Boxed for the same reason as in `crate::spawn`.
+                let work: Box<dyn FnOnce() -> R + Send> = Box::new(work);
+                Blocking::Thread(tokio::task::spawn_blocking(work))
+            }
             Workers::Tasks => Blocking::Done(Some(work())),
         }
     }

@@ -134,25 +134,25 @@ impl Broker {
         broker.follow(view, true).await;
         broker.partitions.remove_doomed();
         let mut tasks = vec![
-            tokio::spawn(broker.clone().follow_views(views)),
-            tokio::spawn(broker.partitions.clone().keep_up()),
-            tokio::spawn(broker.clone().move_replicas()),
+            base::spawn(broker.clone().follow_views(views)),
+            base::spawn(broker.partitions.clone().keep_up()),
+            base::spawn(broker.clone().move_replicas()),
         ];
         if let Some(keeper) = in_sync_replicas {
-            tasks.push(tokio::spawn(broker.partitions.clone().report_logs(keeper.clone())));
-            tasks.push(tokio::spawn(broker.partitions.clone().watch_directories(keeper.clone())));
-            tasks.push(tokio::spawn(carry_proposals(broker.partitions.clone(), keeper)));
-            tasks.push(tokio::spawn(watch_lag(broker.partitions.clone())));
+            tasks.push(base::spawn(broker.partitions.clone().report_logs(keeper.clone())));
+            tasks.push(base::spawn(broker.partitions.clone().watch_directories(keeper.clone())));
+            tasks.push(base::spawn(carry_proposals(broker.partitions.clone(), keeper)));
+            tasks.push(base::spawn(watch_lag(broker.partitions.clone())));
         }
-        tasks.extend(tiering.map(|tiering| tokio::spawn(tiering.run(broker.partitions.clone()))));
-        tasks.extend(znodes.map(|znodes| tokio::spawn(znodes.run())));
+        tasks.extend(tiering.map(|tiering| base::spawn(tiering.run(broker.partitions.clone()))));
+        tasks.extend(znodes.map(|znodes| base::spawn(znodes.run())));
         *broker.tasks.lock() = tasks;
         Ok(broker)
     }
 
     /// From now on, the broker serves clients only while it has a lease, or for partitions whose followers confirm it as leader.
     pub fn require_lease(&self, leases: watch::Receiver<Lease>) {
-        self.tasks.lock().push(tokio::spawn(follow_lease(self.partitions.clone(), leases)));
+        self.tasks.lock().push(base::spawn(follow_lease(self.partitions.clone(), leases)));
     }
 
     /// Whether the broker may serve clients from its view of the cluster.
@@ -313,7 +313,7 @@ impl Broker {
 
     /// Runs a task until the broker shuts down.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.lock().push(tokio::spawn(task));
+        self.tasks.lock().push(base::spawn(task));
     }
 
     /// The metrics of every open partition on this node, sorted by name.

@@ -163,7 +163,7 @@ impl Prefetch {
         let earlier = self.0.as_ref().filter(|it| it.offset == offset).map_or(0, |it| it.count);
         let (reads, (sender, done)) = (reads.clone(), oneshot::channel());
         self.0 = Some(Box::new(Attempt { offset, count: earlier.saturating_add(1), done }));
-        tokio::spawn(async move {
+        base::spawn(async move {
             reads.prefetch(source, offset, max_bytes, sender, wake).await;
         });
     }

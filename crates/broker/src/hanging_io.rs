@@ -80,6 +80,6 @@ impl Broker {
             (self.listener.get().cloned(), partition.topic().clone(), partition.index());
         let resign =
             self.world().workers.blocking(move || listener.iter().for_each(|it| it.resign(&topic, index)));
-        Some((partition, tokio::spawn(async move { drop(resign.await) })))
+        Some((partition, base::spawn(async move { drop(resign.await) })))
     }
 }

@@ -4,6 +4,7 @@ use crate::output::{Output, counted, listed, warn};
 use crate::position::{self, Position};
 use crate::target::Context;
 use crate::terminal::Confirmation;
+use base::CollectBTree as _;
 use client::kafka::list_offsets::{LATEST, Offsets};
 use client::kafka::{Committed, Isolation, Kafka, Member, OffsetSpec};
 use futures_util::future::join_all;
@@ -113,9 +114,9 @@ pub(crate) async fn list(kafka: &Kafka) -> Result<Value, Failure> {
     });
     let incomplete = |error: client::Error| warn(format!("some lag is unknown: {error}"));
     let committed: BTreeMap<_, _> =
-        join_all(requests).await.into_iter().flat_map(|it| it.map_err(incomplete)).flatten().collect();
+        join_all(requests).await.into_iter().flat_map(|it| it.map_err(incomplete)).flatten().collect_btree();
     let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (topic, index) in committed.values().flat_map(BTreeMap::keys).collect::<BTreeSet<_>>() {
+    for (topic, index) in committed.values().flat_map(BTreeMap::keys).collect_btree::<BTreeSet<_>>() {
         if let Ok(leader) = cluster.leader(topic, *index) {
             by_leader.entry(leader.clone()).or_default().push((topic.as_str(), *index));
         }
@@ -138,12 +139,12 @@ pub(crate) async fn list(kafka: &Kafka) -> Result<Value, Failure> {
 async fn details(kafka: &Kafka, name: &str) -> Result<Value, Failure> {
     let (group, committed) = (kafka.group(name).await?, kafka.committed(name).await?);
     let mut readers: BTreeMap<&(String, i32), Option<&Member>> =
-        committed.keys().map(|key| (key, None)).collect();
+        committed.keys().map(|key| (key, None)).collect_btree();
     for member in &group.members {
         readers.extend(member.partitions.iter().map(|key| (key, Some(member))));
     }
     let mut ends = BTreeMap::new();
-    for topic in readers.keys().map(|(topic, _)| topic).collect::<BTreeSet<_>>() {
+    for topic in readers.keys().map(|(topic, _)| topic).collect_btree::<BTreeSet<_>>() {
         ends.insert(topic, ends_of(kafka, topic).await?);
     }
     let partitions = readers.iter().map(|(key @ (topic, partition), member)| {

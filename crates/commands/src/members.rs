@@ -1,5 +1,6 @@
 //! The part of `status` about the nodes: their versions, the cluster level, and voters that are missing.
 use crate::failure::explained;
+use base::CollectBTree as _;
 use client::kafka::{Cluster, Kafka, Levels, Quorum, Replica};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -32,7 +33,7 @@ fn rows(cluster: &Cluster, quorum: Option<&Quorum>, levels: Option<&Levels>) -> 
     let ids: BTreeSet<i32> = (cluster.brokers.iter().map(|broker| broker.id))
         .chain(replicas.iter().map(|replica| replica.id))
         .chain(members.iter().map(|member| member.id))
-        .collect();
+        .collect_btree();
     let rows = ids.into_iter().map(|id| {
         let member = members.iter().find(|member| member.id == id);
         let replica = quorum.and_then(|quorum| running_replica(quorum, id));
@@ -60,7 +61,8 @@ fn running_replica(quorum: &Quorum, id: i32) -> Option<&Replica> {
 
 /// One problem for each node that should vote and can't.
 fn missing_voters(quorum: &Quorum, configured: &[i32]) -> Vec<String> {
-    let voters: BTreeSet<i32> = quorum.replicas.iter().filter(|it| it.is_voter).map(|it| it.id).collect();
+    let voters: BTreeSet<i32> =
+        quorum.replicas.iter().filter(|it| it.is_voter).map(|it| it.id).collect_btree();
     let expected = voters.iter().chain(configured).copied().filter(|id| *id != quorum.leader);
     let is_current = |it: &&Replica| it.caught_up_ms_ago.is_some_and(|ms| ms <= CAUGHT_UP_WITHIN_MS);
     let problem = |id: i32| match running_replica(quorum, id).filter(is_current) {
@@ -72,7 +74,7 @@ fn missing_voters(quorum: &Quorum, configured: &[i32]) -> Vec<String> {
         )),
         _ => None,
     };
-    expected.collect::<BTreeSet<i32>>().into_iter().filter_map(problem).collect()
+    expected.collect_btree::<BTreeSet<i32>>().into_iter().filter_map(problem).collect()
 }
 
 #[cfg(test)]

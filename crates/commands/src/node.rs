@@ -5,6 +5,7 @@ use crate::output::{Output, note};
 use crate::target::Context;
 use crate::terminal::Confirmation;
 use crate::voters;
+use base::CollectBTree as _;
 use client::kafka::{Cluster, Kafka, Quorum};
 use net::Address;
 use serde_json::{Value, json};
@@ -76,7 +77,7 @@ async fn list(kafka: &Kafka) -> Result<Value, Failure> {
     let (cluster, quorum) = (kafka.cluster_with(&[]).await?, kafka.quorum().await?);
     let replicas = quorum.as_ref().map_or(&[][..], |quorum| &quorum.replicas);
     let ids: BTreeSet<i32> =
-        cluster.brokers.iter().map(|it| it.id).chain(replicas.iter().map(|it| it.id)).collect();
+        cluster.brokers.iter().map(|it| it.id).chain(replicas.iter().map(|it| it.id)).collect_btree();
     let rows = ids.into_iter().map(|id| {
         let broker = cluster.brokers.iter().find(|broker| broker.id == id);
         let replica = replicas.iter().find(|replica| replica.id == id);

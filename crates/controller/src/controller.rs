@@ -120,7 +120,7 @@ impl Controller {
             stopping: watch::Sender::new(false),
             stopped: watch::Sender::new(false),
         });
-        let task = tokio::spawn(shared.clone().run(connect, received));
+        let task = base::spawn(shared.clone().run(connect, received));
         (Controller { shared }, task)
     }
 

@@ -16,6 +16,7 @@ use crate::registration::{create_persistent_paths, create_quietly, register_znod
 use crate::view::ClusterView;
 use crate::view_builder::ViewBuilder;
 use crate::warnings::Warnings;
+use base::CollectBTree as _;
 use ensemble::{Coordinator, CoordinatorError};
 use log::id::random_id;
 use std::collections::{BTreeMap, BTreeSet};
@@ -349,7 +350,7 @@ impl<'a> EventLoop<'a> {
     fn leaving(&mut self) -> BTreeSet<i32> {
         let brokers = &self.follower.picture().brokers;
         self.leaving.retain(|id, epoch| brokers.get(id).is_some_and(|broker| broker.epoch == *epoch));
-        self.leaving.keys().copied().collect()
+        self.leaving.keys().copied().collect_btree()
     }
 
     /// Gives leaderships back to preferred leaders where brokers lead too few of theirs.

@@ -71,7 +71,7 @@ impl FencedSession {
             while under_way.len() < WRITES_IN_FLIGHT && worst != Done::Deposed && waiting.peek().is_some() {
                 let chunk: Vec<Write> = waiting.by_ref().take(WRITES_MAX).collect();
                 let guarded = self.clone();
-                under_way.spawn(async move { guarded.each_of_chunk(chunk).await });
+                under_way.spawn(base::boxed(async move { guarded.each_of_chunk(chunk).await }));
             }
             match under_way.join_next().await {
                 Some(Ok(done)) => match done? {

@@ -97,7 +97,7 @@ impl Controller {
                     registrations: view.registrations,
                     changes: changes.clone(),
                 };
-                under_way.spawn(async move { writer.write_together(chunk).await });
+                under_way.spawn(base::boxed(async move { writer.write_together(chunk).await }));
             }
             match under_way.join_next().await {
                 Some(Ok(done)) => done.into_iter().for_each(|(place, result)| results[place] = result),

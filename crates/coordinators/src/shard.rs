@@ -450,7 +450,7 @@ impl<M: Machine> Shard<M> {
     /// Starts a background task once `last_write` is committed.
     fn send_out(self: &Arc<Self>, key: Arc<str>, errand: M::Errand, last_write: i64) {
         let shard = self.clone();
-        self.runtime.spawn(async move {
+        self.runtime.spawn(base::boxed(async move {
             let work = async {
                 loop {
                     match shard.answer((), last_write).committed().await {
@@ -466,7 +466,7 @@ impl<M: Machine> Shard<M> {
                 () = shard.reached(|phase| phase == Phase::Closed) => {}
                 () = work => {}
             }
-        });
+        }));
     }
 }
 

@@ -100,7 +100,7 @@ impl EmbeddedClient {
         let id = own_session_id(ensemble.config().node_id, number);
         let opened = ensemble.open_as(id, timeout_ms, inbox.clone()).await;
         let connected = opened.map_err(|_| ConnectError::NotServing)?;
-        let keep_alive = tokio::spawn(keep_alive(id, ensemble.clone(), timeout_ms));
+        let keep_alive = base::spawn(keep_alive(id, ensemble.clone(), timeout_ms));
         let expiry_ms = u64::from(timeout_ms.max(0).unsigned_abs()).max(ensemble.config().tick_ms);
         Ok(EmbeddedClient {
             // The rest covers the time between two touches, and clocks that drift.

@@ -304,7 +304,7 @@ impl Core {
     /// Spawns a task that waits for the outcome of a request to a peer and passes it to the quorum.
     fn carry(self: &Arc<Self>, call: Call) {
         let core = self.clone();
-        self.runtime.spawn(async move {
+        self.runtime.spawn(base::boxed(async move {
             let ended = call.end(&core.replica, &core.log, || core.state.subscribe()).await;
             if core.stopped() {
                 return;
@@ -317,7 +317,7 @@ impl Core {
             if let Err(error) = taken.and_then(|()| core.apply_if_calm()) {
                 core.fail(error);
             }
-        });
+        }));
     }
 }
 

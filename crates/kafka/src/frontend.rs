@@ -184,11 +184,11 @@ pub async fn open(listeners: Vec<BoundListener>, config: &BrokerConfig, gate: Pe
     let acceptor = Arc::new(Acceptor::new(config, &listeners, gate).await);
     let (limits, quotas) = (acceptor.clone().follow_limits(), acceptor.clone().follow_quotas());
     let (keys, tls) = (acceptor.logins.clone().run(), acceptor.clone().follow_tls());
-    let following = tokio::spawn(async { tokio::join!(limits, quotas, keys, tls) });
+    let following = base::spawn(async { tokio::join!(limits, quotas, keys, tls) });
     let extra_ports = ExtraPorts::new(acceptor.clone(), &listeners);
     let accepting = listeners
         .into_iter()
-        .map(|listener| tokio::spawn(acceptor.clone().accept_until_closed(listener)))
+        .map(|listener| base::spawn(acceptor.clone().accept_until_closed(listener)))
         .collect();
     RunningFrontend { acceptor, accepting, extra_ports, following }
 }

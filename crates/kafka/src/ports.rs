@@ -221,7 +221,7 @@ impl Acceptor {
         // If too many are already waiting, close it immediately.
         let Ok(place) = self.turned_away.clone().try_acquire_owned() else { return };
         let mut stages = self.stages();
-        tokio::spawn(async move {
+        base::spawn(async move {
             // Close it after either the delay or the start of shutdown.
             let _ended = tokio::time::timeout(pause, stages.wait_for(|stage| *stage >= Stage::Closing)).await;
             drop((socket, place));
@@ -269,7 +269,7 @@ impl Acceptor {
             },
             None => (socket, Handle::current()),
         };
-        runtime.spawn(async move {
+        runtime.spawn(base::boxed(async move {
             let (stream, provisional_tls) = match greeting {
                 TlsMode::Plain => (Stream::from(socket), None),
                 greeting => match Box::pin(acceptor.greet(greeting, socket, &listener)).await {
@@ -286,6 +286,6 @@ impl Acceptor {
                 },
             };
             connection::run(acceptor, stream, remote, listener, side, entry, provisional_tls).await;
-        });
+        }));
     }
 }

@@ -1,5 +1,5 @@
 //! Connects the balancer to the brokers, and moves the quorum leadership off a node that is draining or in maintenance.
-use base::Workers;
+use base::{CollectBTree as _, Workers};
 use broker::Broker;
 use controller::Controller;
 use controller::balancer::UsageProbe;
@@ -36,8 +36,8 @@ pub(crate) fn start(
         false => Box::pin(remote_usage(broker.clone(), peers.clone(), id, with_sizes)),
     });
     let mut tasks = JoinSet::new();
-    tasks.spawn(controller.run_balancer(probe));
-    tasks.spawn(avoid_quorum_leadership(controller.clone(), ensemble.clone()));
+    tasks.spawn(base::boxed(controller.run_balancer(probe)));
+    tasks.spawn(base::boxed(avoid_quorum_leadership(controller.clone(), ensemble.clone())));
     tasks
 }
 
@@ -92,7 +92,7 @@ async fn remote_usage(
 /// Sums the total and usable bytes of the online directories. Directories with equal numbers are assumed to share a file system.
 fn disk_usage(dirs: impl Iterator<Item = (i64, i64)>) -> DiskUsage {
     let online: BTreeSet<(u64, u64)> =
-        dirs.filter_map(|(total, usable)| total.try_into().ok().zip(usable.try_into().ok())).collect();
+        dirs.filter_map(|(total, usable)| total.try_into().ok().zip(usable.try_into().ok())).collect_btree();
     online.into_iter().fold(DiskUsage::default(), |sum, (total, usable)| DiskUsage {
         total: sum.total.saturating_add(total),
         used: sum.used.saturating_add(total.saturating_sub(usable)),

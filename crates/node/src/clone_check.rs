@@ -76,7 +76,7 @@ async fn is_refused(peers: &Peers, address: Option<Address>, timeout: Duration) 
 async fn look(settings: &Settings, peers: &Peers, directory_id: Uuid, timeout: Duration) -> Option<Sighting> {
     let mut calls = JoinSet::new();
     for (_, address) in settings.peer_addresses() {
-        calls.spawn(peers.call(&address, Lane::Probe, VERSION, request(), timeout));
+        calls.spawn(base::boxed(peers.call(&address, Lane::Probe, VERSION, request(), timeout)));
     }
     while let Some(outcome) = calls.join_next().await {
         let Ok(Ok(Response::DescribeQuorum(response))) = outcome else { continue };

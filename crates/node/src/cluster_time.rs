@@ -95,10 +95,10 @@ impl ClusterClock {
         let mut queries = JoinSet::new();
         for (id, address) in others.iter().filter_map(|id| Some((*id, ensemble.address_of(*id)?))) {
             let (query, clock) = (node_query::ask(peers.clone(), address, Vec::new()), self.system.clone());
-            queries.spawn(async move {
+            queries.spawn(base::boxed(async move {
                 let sent_ms = clock.monotonic_ms();
                 (id, query.await, sent_ms, clock.monotonic_ms())
-            });
+            }));
         }
         let own = self.system.wall_ms() - self.elapsed_ms();
         let (mut offsets, mut previous, mut outcome) = (vec![own], self.decided(), None);

@@ -88,7 +88,7 @@ async fn ask_all(
     let mut queries = JoinSet::new();
     for (id, address) in addresses.iter().cloned() {
         let query = node_query::ask(peers.clone(), address, vec![claim.node_id, claim.owner]);
-        queries.spawn(async move { (id, query.await) });
+        queries.spawn(base::boxed(async move { (id, query.await) }));
     }
     let mut replies = Vec::new();
     while let Some(Ok((id, reply))) = queries.join_next().await {

@@ -53,7 +53,7 @@ pub(crate) fn monitor(world: &World) -> JoinSet<()> {
         if let Err(error) = reserve.refresh() {
             tracing::warn!(directory = %reserve.dir().display(), %error, "cannot allocate the ballast file; retrying in the background");
         }
-        tasks.spawn(monitor_directory(world.workers, reserve.clone()));
+        tasks.spawn(base::boxed(monitor_directory(world.workers, reserve.clone())));
     }
     tasks
 }

@@ -3,6 +3,7 @@
 //! Both releases call themselves 0.1.0; only the second one offers transactions.
 //!
 //! Invariant: a result is reported with the broker epoch that was current before the request, so it never applies to a later start.
+use base::CollectBTree as _;
 use controller::{ClusterLevel, ClusterView, Controller};
 use ensemble::Ensemble;
 use kafka_wire::messages::ApiVersionsRequest;
@@ -29,10 +30,10 @@ impl LevelTasks {
     /// A node without `peers` has no other brokers to probe.
     pub(crate) fn start(controller: &Controller, ensemble: &Ensemble, peers: Option<&Peers>) -> LevelTasks {
         let mut tasks = JoinSet::new();
-        tasks.spawn(pass_level_on(controller.clone(), ensemble.clone()));
+        tasks.spawn(base::boxed(pass_level_on(controller.clone(), ensemble.clone())));
         if let Some(peers) = peers {
             let places = ensemble.config().cluster.places().map(|(id, place)| (id, place.clone()));
-            tasks.spawn(keep_probing(controller.clone(), peers.clone(), places.collect()));
+            tasks.spawn(base::boxed(keep_probing(controller.clone(), peers.clone(), places.collect_btree())));
         }
         LevelTasks { _tasks: tasks }
     }
@@ -104,13 +105,13 @@ async fn probe_all(
         let advertised = endpoint.map(|it| Address { host: it.host.clone(), port: it.port });
         let addresses: Vec<Address> = places.get(&id).cloned().into_iter().chain(advertised).collect();
         let (controller, peers) = (controller.clone(), peers.clone());
-        probes.spawn(async move {
+        probes.spawn(base::boxed(async move {
             for address in addresses {
                 if let Some(level) = probe(&peers, &address).await {
                     return controller.report_probed_level(id, epoch, level);
                 }
             }
-        });
+        }));
     }
     while probes.join_next().await.is_some() {}
 }

@@ -287,9 +287,9 @@ impl Node {
         node_query::serve(ensemble.ensemble(), clock.clone());
         if let Some(peers) = peers.clone() {
             if settings.ensemble.conversion.is_some() {
-                monitors.spawn(rolling::monitor(ensemble.ensemble(), &settings, &peers));
+                monitors.spawn(base::boxed(rolling::monitor(ensemble.ensemble(), &settings, &peers)));
             }
-            monitors.spawn(clock.clone().synchronize(ensemble.ensemble().clone(), peers));
+            monitors.spawn(base::boxed(clock.clone().synchronize(ensemble.ensemble().clone(), peers)));
         }
         if settings.is_broker {
             // Until the controller has read the level.
@@ -395,7 +395,11 @@ impl Node {
     /// Admits ZooKeeper clients at once. Their sessions are running out, and a server that still runs Apache ZooKeeper reports no level.
     async fn serve_during_migration(&mut self) -> Result<(), StartError> {
         if let (None, Some(ways)) = (self.settings.ensemble.conversion, &self.ways) {
-            self.monitors.spawn(rolling::monitor(self.ensemble.ensemble(), &self.settings, &ways.to_quorum));
+            self.monitors.spawn(base::boxed(rolling::monitor(
+                self.ensemble.ensemble(),
+                &self.settings,
+                &ways.to_quorum,
+            )));
         }
         self.until_failure(self.ensemble().until_membership_applied()).await?;
         self.zookeeper.iter().for_each(zookeeper::RunningFrontend::serve);
@@ -465,7 +469,7 @@ impl Node {
         let peers = self.ways.as_ref().map(|ways| ways.to_brokers.clone());
         let mut tasks = crate::balancing::start(&controller, &broker, self.ensemble(), peers.clone());
         let reverted_tree = RevertedTree::new(&self.world, &self.settings.ensemble.dir, &controller);
-        tasks.spawn(reverted_tree.clone().raise_leader_epochs(broker.clone()));
+        tasks.spawn(base::boxed(reverted_tree.clone().raise_leader_epochs(broker.clone())));
         self.balancing = Some(tasks);
         self.until_failure(reverted_tree.raise_producer_ids(&broker)).await?;
         let metadata = Arc::new(controller.clone());

@@ -50,7 +50,7 @@ impl Registry {
         call: RegistryCall,
     ) -> Pin<Box<dyn Future<Output = Result<RegistryResult>> + Send>> {
         let this = self.clone();
-        let task = self.runtime.spawn(async move {
+        let task = self.runtime.spawn(base::boxed(async move {
             match call.kind {
                 FETCH => this.read_log(call).await,
                 CHANGE => {
@@ -65,7 +65,7 @@ impl Registry {
                 }
                 kind => Err(Code::BAD_REQUEST.with(format!("Unknown request kind {kind}."))),
             }
-        });
+        }));
         Box::pin(async { task.await.map_err(|error| Code::OUTCOME_UNKNOWN.with(error))? })
     }
 

@@ -161,8 +161,8 @@ pub async fn open(
     let mut running = start(config, ensemble, addresses, resting);
     let (client_port, rebinds) = ClientPort::channel();
     running.client_port = addresses.client.map(|_| client_port);
-    running.accepting = Some(tokio::spawn(accept(running.frontend.clone(), listener, rebinds)));
-    running.tasks.push(tokio::spawn(idle::watch(running.frontend.clone(), poll)));
+    running.accepting = Some(base::spawn(accept(running.frontend.clone(), listener, rebinds)));
+    running.tasks.push(base::spawn(idle::watch(running.frontend.clone(), poll)));
     Ok(running)
 }
 
@@ -207,9 +207,9 @@ fn start(
     if frontend.config.audits {
         audit::follow_sessions(&frontend.ensemble);
     }
-    let mut tasks = vec![tokio::spawn(idle::sweep(frontend.clone()))];
+    let mut tasks = vec![base::spawn(idle::sweep(frontend.clone()))];
     if frontend.config.read_only_mode {
-        tasks.push(tokio::spawn(readonly::attend(frontend.clone())));
+        tasks.push(base::spawn(readonly::attend(frontend.clone())));
     }
     RunningFrontend { frontend, accepting: None, client_port: None, tasks }
 }
@@ -229,9 +229,7 @@ impl InProcess {
         if let Some(connection) =
             Some(&frontend).filter(|frontend| !frontend.is_stopping()).and_then(|it| it.register(remote))
         {
-            tokio::spawn(
-                async move { frontend.after(&connection, serving::open(&connection, server).await) },
-            );
+            base::spawn(async move { frontend.after(&connection, serving::open(&connection, server).await) });
         }
         client
     }
@@ -342,7 +340,7 @@ impl Frontend {
             return;
         };
         let greeting = greeting.clone();
-        tokio::spawn(async move {
+        base::spawn(async move {
             let stream = match greeting {
                 TlsMode::Plain => Some(stream.into()),
                 greeting => Box::pin(handshake::greet(&connection, stream, greeting)).await,
@@ -360,7 +358,7 @@ impl Frontend {
         let Some(connection) = self.register.lock().get(id).cloned() else { return };
         let Some((session, stream)) = connection.rise() else { return };
         let frontend = self.clone();
-        tokio::spawn(async move {
+        base::spawn(async move {
             let served = serving::resume(&connection, session, stream).await;
             frontend.after(&connection, served);
         });

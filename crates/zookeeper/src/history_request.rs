@@ -16,7 +16,7 @@ use std::sync::Arc;
 pub(crate) fn start(connection: &Arc<Connection>, info: RequestInfo, request: &HistoryRequest) -> bool {
     let Some(identities) = connection.line_up_alone() else { return false };
     let (connection, request) = (connection.clone(), request.clone());
-    tokio::spawn(async move {
+    base::spawn(async move {
         let (frontend, watched) = (connection.frontend(), connection.clone());
         let client = InternalClient::of_connection(&connection, identities);
         let response = client.history(request, move || watched.ending() != Ending::Open).await;

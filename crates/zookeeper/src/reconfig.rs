@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub(crate) fn start(connection: &Arc<Connection>, asked: RequestInfo, wanted: &ReconfigRequest) -> bool {
     let Some(identities) = connection.line_up_alone() else { return false };
     let (connection, wanted) = (connection.clone(), wanted.clone());
-    tokio::spawn(async move {
+    base::spawn(async move {
         let ensemble = &connection.frontend().ensemble;
         let done = ensemble.reconfigure(&identities, &wanted).await;
         if connection.frontend().config.audits {

@@ -46,7 +46,7 @@ pub fn listen(port: BoundPort, config: &ZooKeeperConfig, world: &World) -> io::R
     let leave = Arc::new(Notify::new());
     let words = Words { allowed: config.four_letter_words.clone(), disk: world.disk.clone() };
     let mut receiving = JoinSet::new();
-    receiving.spawn(receive(listener, Arc::new(words), leave.clone()));
+    receiving.spawn(base::boxed(receive(listener, Arc::new(words), leave.clone())));
     Ok(StartupListener { addresses, leave, receiving })
 }
 
@@ -90,7 +90,7 @@ async fn receive(listener: Listeners, words: Arc<Words>, leave: Arc<Notify>) -> 
             Ok((stream, _, greeting)) => {
                 let Ok(place) = room.clone().try_acquire_owned() else { continue };
                 let (words, greeting) = (words.clone(), greeting.clone());
-                tokio::spawn(async move {
+                base::spawn(async move {
                     // A client that is too slow or has disconnected is dropped too.
                     let _answered = tokio::time::timeout(TIMEOUT, answer(stream, &greeting, &words)).await;
                     drop(place);

@@ -60,7 +60,7 @@ pub(crate) async fn run(dev: &Dev, log_level: Option<&str>, signals: &mut Signal
         match start(&member, log_level) {
             Ok(child) => {
                 cluster.running.push(member.id);
-                tokio::spawn(attend(member.id, child, stop.subscribe(), events.clone()));
+                base::spawn(attend(member.id, child, stop.subscribe(), events.clone()));
             }
             Err(error) => {
                 cluster.has_failed = true;
@@ -299,10 +299,10 @@ fn start(member: &Member, log_level: Option<&str>) -> std::io::Result<Child> {
 /// Supervises one process: forwards its output, stops it on request, and reports its exit.
 async fn attend(id: u16, mut child: Child, mut stop: watch::Receiver<u32>, events: mpsc::Sender<Event>) {
     if let Some(stderr) = child.stderr.take() {
-        tokio::spawn(pass_on(id, stderr));
+        base::spawn(pass_on(id, stderr));
     }
     if let Some(stdout) = child.stdout.take() {
-        tokio::spawn(wait_for_ready(id, stdout, events.clone()));
+        base::spawn(wait_for_ready(id, stdout, events.clone()));
     }
     let mut told = 0;
     loop {

@@ -22,6 +22,7 @@ mod revert;
 mod run_as;
 mod signals;
 mod sql;
+mod startup_pages;
 mod systemd;
 
 use base::World;
@@ -197,6 +198,7 @@ async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
         tracing::debug!(%error, "cannot write to stdout");
     }
     let worker = sql::Supervisor::start(node.ensemble().config().node_id, is_open, &node.places());
+    startup_pages::unmap();
     serve_until_stopped(node, worker, signals).await
 }
 
@@ -220,7 +222,7 @@ async fn serve_until_stopped(
     tracing::info!("{}: shutting down; a second signal terminates the node immediately", request.name);
     systemd::stopping();
     // Use a separate task, so that the timeout and a second signal work even if a shutdown thread hangs.
-    let stopping = tokio::spawn(async {
+    let stopping = base::spawn(async {
         if let Some(worker) = worker {
             worker.stop().await;
         }

@@ -16,7 +16,7 @@ pub(crate) async fn restart(node: Node, worker: Option<sql::Supervisor>) -> Star
     if let Some(worker) = worker {
         worker.stop().await;
     }
-    if !matches!(tokio::time::timeout(STOP_TIMEOUT, tokio::spawn(node.stop())).await, Ok(Ok(Ok(_)))) {
+    if !matches!(tokio::time::timeout(STOP_TIMEOUT, base::spawn(node.stop())).await, Ok(Ok(Ok(_)))) {
         tracing::warn!("the node did not stop cleanly; recovery runs after the restart");
     }
     tracing::info!("restarting the node");

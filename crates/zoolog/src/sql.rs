@@ -66,7 +66,7 @@ impl Supervisor {
         let kafka = *places.kafka.first()?;
         let zookeeper = places.zookeeper.filter(|_| is_open && places.with_logins.is_empty());
         let (stop, mut stopped) = oneshot::channel();
-        let supervising = tokio::spawn(async move {
+        let supervising = base::spawn(async move {
             let program = tokio::select! {
                 program = installed() => program,
                 _ = &mut stopped => return,

@@ -48,7 +48,7 @@ pub(super) async fn answer(
     Command::Restore.take_turn(shown, turns, internal_client.is_super())?;
     let file = read(shown, body).await?;
     let ensemble = shown.sources.ensemble.clone();
-    tokio::spawn(carry_out(ensemble, internal_client, file)).await.map_err(failed)?
+    base::spawn(carry_out(ensemble, internal_client, file)).await.map_err(failed)?
 }
 
 /// Whether the client could make these changes itself. The restore ignores ACLs, because it sets them on its way.

@@ -54,7 +54,7 @@ async fn execute(asker: &Asker<'_>, operation: Operation, apply: bool, selection
     let (client, waiting) = (asker.tree()?.clone(), Arc::new(()));
     let watched = Arc::downgrade(&waiting);
     let task =
-        tokio::spawn(
+        base::spawn(
             async move { client.history(request, move || !apply && watched.strong_count() == 0).await },
         );
     let response = task.await.map_err(|error| Problem::unavailable(format!("Request failed: {error}.")))?;

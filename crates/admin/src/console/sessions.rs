@@ -6,6 +6,7 @@
 use super::Asker;
 use super::paging::{Paging, ROWS};
 use super::problem::{Answer, Problem};
+use base::CollectBTree as _;
 use hyper::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -41,7 +42,9 @@ fn all(
     let known: Vec<_> = internal_client.read(|sight| sight.sessions().collect());
     let connected =
         clients.into_iter().flat_map(HashMap::values).map(|client| (client.session, (client.timeout_ms, 0)));
-    connected.chain(known.into_iter().map(|(id, timeout_ms, count)| (id, (timeout_ms, count)))).collect()
+    connected
+        .chain(known.into_iter().map(|(id, timeout_ms, count)| (id, (timeout_ms, count))))
+        .collect_btree()
 }
 
 fn summary(asker: &Asker<'_>, id: SessionId, timeout_ms: i32, client: Option<&Client>) -> Value {

@@ -103,7 +103,7 @@ async fn begin(
     let (child, socket) = start(program)
         .map_err(|error| Problem::unavailable(format!("zoolog-sql cannot be started: {error}.")))?;
     let (sender, pieces) = mpsc::channel(1);
-    tokio::spawn(async move {
+    base::spawn(async move {
         let mut passing = Passing { child, to: &sender, head: Vec::new(), is_within_line: false };
         let relaying = async {
             // The process reports its own outcome.

@@ -47,7 +47,7 @@ impl Connections {
     }
 
     pub(super) fn spawn(&mut self, address: IpAddr, connection: impl Future<Output = ()> + Send + 'static) {
-        self.open.push((address, self.tasks.spawn(connection)));
+        self.open.push((address, self.tasks.spawn(base::boxed(connection))));
     }
 
     fn oldest_of_busiest_address(&self) -> Option<usize> {

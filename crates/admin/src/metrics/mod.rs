@@ -48,7 +48,7 @@ pub(crate) async fn text(shown: &AdminState, collectors: &Collectors, with_names
         out
     });
     // In a task, so that its timeout does not add to the others.
-    let (space, mut is_complete) = (tokio::spawn(space), true);
+    let (space, mut is_complete) = (base::spawn(space), true);
     let kafka = shown.kafka.lock().clone();
     if shown.sources.internal_connector.is_some() {
         cluster::put_state(&mut out, kafka.is_some());

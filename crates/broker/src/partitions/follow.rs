@@ -3,7 +3,7 @@ use super::log_dirs::{LogDirectory, LogSpec};
 use super::{Absence, Hosted, Partitions, Replica, Topic, log_config};
 use crate::partition::{Partition, ReplicaSettings, Role};
 use crate::znodes::ZNODES_TOPIC;
-use base::Workers;
+use base::{CollectBTree as _, Workers};
 use controller::view::{ClusterView, PartitionView, TopicView};
 use hashbrown::HashMap;
 use log::TopicPartition;
@@ -90,7 +90,7 @@ impl Partitions {
     fn drop_topics(&self, view: &ClusterView, before: &ClusterView, changes: &mut Vec<Change>) -> bool {
         let earlier = before.topics.unshared(&view.topics);
         let names: BTreeSet<&Arc<str>> =
-            earlier.iter().map(|topic| &topic.name).chain(&before.unreadable).collect();
+            earlier.iter().map(|topic| &topic.name).chain(&before.unreadable).collect_btree();
         let mut dropped = Vec::new();
         let mut topics = self.topics.write();
         for name in names.into_iter().filter(|name| !view.unreadable.contains(*name)) {
@@ -454,7 +454,7 @@ pub(super) fn remove_later(workers: Workers, folder: Arc<LogDirectory>, path: Pa
     };
     // Without a runtime there is no timer, so the next start removes the directory.
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-        drop(runtime.spawn(async move {
+        drop(runtime.spawn(base::boxed(async move {
             match folder.dir.reserve() {
                 // A full disk ends the delay.
                 Some(reserve) => drop(tokio::time::timeout(delay, reserve.until_full()).await),
@@ -462,7 +462,7 @@ pub(super) fn remove_later(workers: Workers, folder: Arc<LogDirectory>, path: Pa
             }
             let _alone = folder.removing.lock().await;
             drop(workers.blocking(remove).await);
-        }));
+        })));
     }
 }
 

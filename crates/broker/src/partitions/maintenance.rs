@@ -4,7 +4,7 @@
 //! log whose disk fails reports that once and is skipped afterwards.
 use super::follow::share_out;
 use super::{Partitions, Replica};
-use base::Mutex;
+use base::{CollectBTree as _, Mutex};
 use controller::config::BrokerConfig;
 use log::{Checkpoint, LogDir, LogError};
 use std::collections::BTreeMap;
@@ -221,7 +221,7 @@ impl Partitions {
             let named = |(replica, offset): (&Arc<Replica>, &Option<i64>)| {
                 offset.map(|offset| (replica.partition.log().partition().clone(), offset))
             };
-            if let Err(error) = folder.checkpoint(kind, || here.filter_map(named).collect()) {
+            if let Err(error) = folder.checkpoint(kind, || here.filter_map(named).collect_btree()) {
                 tracing::warn!(%error, "a checkpoint cannot be written");
                 is_written = false;
             }

@@ -32,7 +32,7 @@ use crate::source::Source;
 use crate::tiering::Tiering;
 use crate::traffic::PartitionMetrics;
 use crate::znodes::{ZNODES_TOPIC, Znodes};
-use base::{Mutex, RwLock, World};
+use base::{CollectBTree as _, Mutex, RwLock, World};
 use controller::layout::OfflineReplicas;
 use controller::view::{ClusterView, PartitionView};
 use controller::{IsrChange, ReplicaLog};
@@ -325,7 +325,7 @@ impl Partitions {
                 Hosted::Online(replica) => replica.partition.log().offline_reason().is_some(),
                 Hosted::Offline(_) => true,
             });
-            let failed: BTreeSet<i32> = failed.map(|(index, _)| *index).collect();
+            let failed: BTreeSet<i32> = failed.map(|(index, _)| *index).collect_btree();
             if !failed.is_empty() {
                 offline.insert(name.to_string(), failed);
             }

@@ -28,7 +28,7 @@ impl Marks {
         let lot = lot.map(|partition| Arc::downgrade(&partition)).collect();
         // Without a runtime there is no background work.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            drop(runtime.spawn(mark_all(workers, self.0.clone(), lot)));
+            drop(runtime.spawn(base::boxed(mark_all(workers, self.0.clone(), lot))));
         }
     }
 }

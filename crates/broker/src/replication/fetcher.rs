@@ -207,7 +207,7 @@ impl Fetcher {
                 time_limit: FetchTimeout::default(),
                 write_behind: WriteBehind::new(),
             };
-            tokio::spawn(fetch_loop.run())
+            base::spawn(fetch_loop.run())
         });
         Fetcher { loops, tasks }
     }

@@ -95,7 +95,7 @@ impl LeaderEndpoint for PeerEndpoint {
         let request =
             FetchRequest { max_wait_ms: 0, session_id, session_epoch: 0, ..FetchRequest::default() };
         let (lane, request) = (Lane::ReplicaFetch(self.first_lane + 1), self.as_replica(request, view));
-        drop(tokio::spawn(self.peers.call(address, lane, FETCH_VERSION, request, CLOSE_TIMEOUT)));
+        drop(base::spawn(self.peers.call(address, lane, FETCH_VERSION, request, CLOSE_TIMEOUT)));
     }
 
     fn has_other_address(&self) -> bool {

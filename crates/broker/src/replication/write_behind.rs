@@ -24,7 +24,7 @@ impl WriteBehind {
         let Ok(permit) = self.0.clone().try_acquire_owned() else { return };
         *unflushed_bytes = 0;
         let partition = partition.clone();
-        tokio::spawn(async move {
+        base::spawn(async move {
             let _permit = permit;
             if let Err(error) = crate::partition::blocking(|| partition.log().flush()) {
                 partition.note_failure(&error);

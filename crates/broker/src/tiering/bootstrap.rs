@@ -15,7 +15,7 @@ impl Tier {
     pub(crate) fn bootstrap_follower(self: &Arc<Tier>, restart: Restart) {
         let (tier, Some(partition)) = (self.clone(), self.partition.upgrade()) else { return };
         if !self.is_bootstrapping.swap(true, Ordering::AcqRel) {
-            tokio::spawn(async move {
+            base::spawn(async move {
                 tier.bootstrap(&partition, restart).await;
                 tier.is_bootstrapping.store(false, Ordering::Release);
             });
@@ -25,7 +25,7 @@ impl Tier {
     /// Retries in the background until it succeeds or the leader epoch ends.
     pub(crate) fn bootstrap_leader(self: &Arc<Tier>, restart: Restart) {
         let (tier, Some(partition)) = (self.clone(), self.partition.upgrade()) else { return };
-        tokio::spawn(async move {
+        base::spawn(async move {
             while partition.awaits_restart(restart.leader_epoch) {
                 tier.bootstrap(&partition, restart).await;
             }

@@ -30,7 +30,7 @@ impl Tier {
         let cached = cache.get(key, self.service.now_ms());
         if cached.is_none() && self.service.admit(cache, key, 0, need) {
             let tier = self.clone();
-            tokio::spawn(async move {
+            base::spawn(async move {
                 let size =
                     |index: &SegmentIndex| size_of_val(&index.chunks[..]) + size_of_val(&index.aborted[..]);
                 let loaded =
@@ -102,7 +102,7 @@ impl Tier {
             return;
         }
         let tier = self.clone();
-        tokio::spawn(async move {
+        base::spawn(async move {
             let request = tier.service.store.chunks(id, segment, &run, |chunk, result| {
                 let result = result.inspect(|_| tier.fetches.bytes.add(chunk.bytes.into()));
                 let loaded = result.and_then(|bytes| {
@@ -133,7 +133,7 @@ impl Tier {
             return partition.waiters().changed();
         }
         partition.waiters().changed();
-        tokio::spawn(async move {
+        base::spawn(async move {
             tokio::time::sleep(RETRY_BACKOFF).await;
             cache(&service).remove(key);
             partition.waiters().changed();

@@ -15,7 +15,7 @@ impl Tier {
     /// Lets a new leader serve once its producers are complete. It retries until then, or until the leader epoch ends.
     pub(crate) fn restore_leader_producers(self: &Arc<Tier>, leader_epoch: i32) {
         let (tier, Some(partition)) = (self.clone(), self.partition.upgrade()) else { return };
-        tokio::spawn(async move {
+        base::spawn(async move {
             while partition.awaits_restart(leader_epoch) {
                 let result = tier.service.restore_producers(&partition, &tier).await;
                 match tier.service.record(&tier.bootstraps, "load the producer state of", &partition, result)

@@ -8,6 +8,7 @@ use crate::controller::Controller;
 use crate::layout::{self, ConfigEntity, TopicAssignment};
 use crate::reconcile::{assignment_data, create};
 use crate::view::{ClusterView, is_internal_topic};
+use base::CollectBTree as _;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use log::id::random_id;
 use std::collections::BTreeMap;
@@ -357,7 +358,7 @@ fn check_new(view: &ClusterView, topic: &NewTopic) -> Result<ConfigMap, AdminErr
         return Err(AdminError::NullConfig(nulls.join(",")));
     }
     let given = topic.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
-    let overrides: ConfigMap = given.collect();
+    let overrides: ConfigMap = given.collect_btree();
     validate_topic_config(&view.broker_config, &overrides)?;
     crate::tiering::check_topic(view, &topic.name, &overrides)?;
     Ok(overrides)

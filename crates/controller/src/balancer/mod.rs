@@ -18,7 +18,7 @@ use crate::placement::{
     self, BrokerUsage, DiskUsage, Goal, NodeState, PlacementView, Plan, PlanInput, Usage,
 };
 use crate::view::ClusterView;
-use base::Mutex;
+use base::{CollectBTree as _, Mutex};
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -259,16 +259,18 @@ impl Balancer {
         // Older brokers do not authorize the request by ClusterAction.
         for &id in view.brokers.keys().filter(|_| view.level >= ClusterLevel::BALANCER) {
             let probe = (self.probe)(id, with_sizes);
-            probes.spawn(async move { Some((id, probe.await?)) });
+            probes.spawn(base::boxed(async move { Some((id, probe.await?)) }));
         }
         let mut reports = BTreeMap::new();
         while let Some(report) = probes.join_next().await {
             reports.extend(report.ok().flatten());
         }
         *self.controller.shared.balancer.disks.lock() =
-            reports.iter().map(|(id, report)| (*id, report.disk)).collect();
-        *self.controller.shared.balancer.bucket_errors.lock() =
-            reports.iter().filter_map(|(id, report)| Some((*id, report.bucket_error.clone()?))).collect();
+            reports.iter().map(|(id, report)| (*id, report.disk)).collect_btree();
+        *self.controller.shared.balancer.bucket_errors.lock() = reports
+            .iter()
+            .filter_map(|(id, report)| Some((*id, report.bucket_error.clone()?)))
+            .collect_btree();
         reports
     }
 }

@@ -3,6 +3,7 @@
 //! Invariants: there are at most `group.share.max.share.sessions`. A session has at most the cluster's
 //! partitions plus a few unknown ones, and belongs to the connection that opened it.
 use crate::share::PartitionId;
+use base::CollectBTree as _;
 use controller::ClusterView;
 use kafka_wire::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,7 +76,8 @@ impl Sessions {
         view: &ClusterView,
     ) -> Result<Vec<(PartitionId, bool)>, ErrorCode> {
         let Some(Session { partitions, .. }) = self.0.get_mut(key) else { return Ok(Vec::new()) };
-        let added: BTreeSet<PartitionId> = named.filter(|partition| partitions.insert(*partition)).collect();
+        let added: BTreeSet<PartitionId> =
+            named.filter(|partition| partitions.insert(*partition)).collect_btree();
         for partition in forgotten {
             partitions.remove(partition);
         }

@@ -11,7 +11,7 @@ use crate::share::calls::{Outcomes, StateOperations, StateRequest};
 use crate::share::persister::Persister;
 use crate::share::records::ShareKey;
 use crate::share::spans::Span;
-use base::Mutex;
+use base::{CollectBTree as _, Mutex};
 use broker::Partition;
 use broker::Source;
 use broker::TopicKey;
@@ -154,7 +154,7 @@ impl Shares {
         self.sessions.lock().advance(&key, request.epoch)?;
         let begun = self.begin_acknowledging(&request, &may_read);
         let named = request.partitions.keys().map(|partition| (*partition, SharedRecords::default()));
-        Ok(settle(begun, named.collect()).await)
+        Ok(settle(begun, named.collect_btree()).await)
     }
 
     /// ShareFetch: applies the acknowledgements and acquires records of the session's partitions, waiting if necessary.
@@ -267,7 +267,7 @@ impl Shares {
             former.end(ErrorCode::NOT_LEADER_OR_FOLLOWER);
         }
         let (shares, running) = (self.clone(), live.clone());
-        tokio::spawn(async move {
+        base::spawn(async move {
             running.run().await;
             if let Some(lives) = &mut *shares.lives.lock()
                 && lives.get(&running.key).is_some_and(|live| Arc::ptr_eq(live, &running))

@@ -52,7 +52,7 @@ impl Groups {
 
     /// This node leads a partition of `__consumer_offsets`: its groups are loaded in the background.
     pub(crate) fn lead(&self, partition: Arc<Partition>) {
-        tokio::spawn(self.install(partition).run());
+        base::spawn(self.install(partition).run());
     }
 
     /// Replaces the partition's shard with a new one that is not yet loaded.

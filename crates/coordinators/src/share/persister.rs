@@ -12,7 +12,7 @@ use crate::Brokers;
 use crate::internal_topics::InternalTopics;
 use crate::shard::{Sweep, TaskRunner};
 use crate::shards::Shards;
-use base::{Counter, Mutex, World};
+use base::{CollectBTree as _, Counter, Mutex, World};
 use broker::Isolation;
 use broker::Partition;
 use broker::Partitions;
@@ -90,7 +90,7 @@ impl Persister {
 
     /// This node leads a partition of the topic: its states are loaded in the background.
     pub(crate) fn lead(&self, partition: Arc<Partition>) {
-        tokio::spawn(self.shards.install(partition).run());
+        base::spawn(self.shards.install(partition).run());
     }
 
     /// This node does not lead the partition any more.
@@ -188,7 +188,7 @@ impl Persister {
         let waiting = (orders.remove(0), sender);
         let address = (node, group.clone());
         let start_sending = || {
-            tokio::spawn(self.clone().send_writes(address.clone()));
+            base::spawn(self.clone().send_writes(address.clone()));
             Vec::new()
         };
         self.outbox.lock().entry(address.clone()).or_insert_with(start_sending).push(waiting);
@@ -244,7 +244,7 @@ impl Persister {
                 self.carry(group, partitions.map(|it| (it, StateOperation::Summarize)).collect()).await
             }
             // A read-only query does not create the topic.
-            None => partitions.map(|partition| (partition, Ok(StateResult::default()))).collect(),
+            None => partitions.map(|partition| (partition, Ok(StateResult::default()))).collect_btree(),
         };
         let begun =
             found.iter().filter(|(_, found)| found.as_ref().is_ok_and(|it| it.progress.start != NO_START));
@@ -257,7 +257,7 @@ impl Persister {
             });
             (partition, offset)
         });
-        offsets.collect()
+        offsets.collect_btree()
     }
 
     /// The high watermarks of the partitions whose leaders respond.

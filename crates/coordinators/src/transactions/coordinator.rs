@@ -65,7 +65,7 @@ impl Transactions {
 
     /// This node leads a partition of `__transaction_state`: its ids are loaded in the background.
     pub(crate) fn lead(&self, partition: Arc<Partition>) {
-        tokio::spawn(self.shards.install(partition).run());
+        base::spawn(self.shards.install(partition).run());
     }
 
     /// This node does not lead the partition any more.

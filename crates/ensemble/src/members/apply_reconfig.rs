@@ -9,6 +9,7 @@ use crate::members::votes::{Step, Votes};
 use crate::members::{Member, Members, Role};
 use crate::replica::LISTENER;
 use crate::serve::ask_quorum;
+use base::CollectBTree as _;
 use jute::{ErrorCode, ReconfigRequest};
 use quorum::message::{self, AddVoterRequest, NameVoterRequest, RemoveVoterRequest};
 use quorum::{Endpoint, Millis};
@@ -100,7 +101,8 @@ pub(crate) async fn change(
     // A client always has its address as an identity.
     let is_internal = auth == [AuthId::superuser()];
     let (votes, voters) = (confirmed_votes(core, started).await?, wanted.voters());
-    let observers = actual.iter().filter(|(_, it)| it.role == Role::Observer).map(|(id, _)| id).collect();
+    let observers =
+        actual.iter().filter(|(_, it)| it.role == Role::Observer).map(|(id, _)| id).collect_btree();
     if !if is_internal { votes.have_majority(&voters) } else { votes.permit(&voters, &observers) } {
         return refuse(ErrorCode::NewConfigNoQuorum);
     }

@@ -53,25 +53,25 @@ pub(crate) fn start(core: &Arc<Core>) -> io::Result<(Vec<Worker>, Vec<JoinHandle
         spawn("znodes-snapshots", Box::pin(snapshots::run(core.clone())))?,
     ];
     let mut tasks = vec![
-        tokio::spawn(timer::run(core.clone())),
-        tokio::spawn(expiry::run(core.clone())),
-        tokio::spawn(reaper::run(core.clone())),
-        tokio::spawn(housekeeping::note_flushed(core.clone())),
-        tokio::spawn(housekeeping::settle(core.clone())),
-        tokio::spawn(housekeeping::limit_page_cache(core.clone())),
-        tokio::spawn(retention::run(core.clone())),
-        tokio::spawn(members::run(core.clone())),
+        base::spawn(timer::run(core.clone())),
+        base::spawn(expiry::run(core.clone())),
+        base::spawn(reaper::run(core.clone())),
+        base::spawn(housekeeping::note_flushed(core.clone())),
+        base::spawn(housekeeping::settle(core.clone())),
+        base::spawn(housekeeping::limit_page_cache(core.clone())),
+        base::spawn(retention::run(core.clone())),
+        base::spawn(members::run(core.clone())),
     ];
     if !core.replica.is_alone() {
-        tasks.push(tokio::spawn(forwarder::run(core.clone())));
-        tasks.push(tokio::spawn(lease::run(core.clone())));
-        tasks.push(tokio::spawn(probes::run(core.clone())));
-        tasks.push(tokio::spawn(housekeeping::note_committed(core.clone())));
+        tasks.push(base::spawn(forwarder::run(core.clone())));
+        tasks.push(base::spawn(lease::run(core.clone())));
+        tasks.push(base::spawn(probes::run(core.clone())));
+        tasks.push(base::spawn(housekeeping::note_committed(core.clone())));
         if core.config.supported_level >= crate::ClusterLevel::KEEPER_EXTENSIONS {
-            tasks.push(tokio::spawn(crate::member_levels::record_levels(core.clone())));
+            tasks.push(base::spawn(crate::member_levels::record_levels(core.clone())));
         }
         let last_epoch = quorum::LogView::end(&core.log).epoch;
-        tasks.push(tokio::spawn(crate::members::rejoin_after_recovery(core.clone(), last_epoch)));
+        tasks.push(base::spawn(crate::members::rejoin_after_recovery(core.clone(), last_epoch)));
     }
     Ok((workers, tasks))
 }

@@ -55,7 +55,7 @@ fn probe(core: &Arc<Core>, known: &Arc<Mutex<Known>>, node: i32, epoch: i32) {
     let Some(calling) = core.replica.probe(node) else { return };
     known.lock().asked.insert(node);
     let (core, known) = (core.clone(), known.clone());
-    tokio::spawn(async move {
+    base::spawn(async move {
         let answer = calling.await;
         known.lock().asked.remove(&node);
         let at = match answer {

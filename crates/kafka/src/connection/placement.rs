@@ -99,7 +99,7 @@ impl Connection {
         };
         self.side = Some(side);
         match self.stream.move_to(&runtime) {
-            Ok(stream) => drop(runtime.spawn(drive(Some(Connection { stream, ..self })))),
+            Ok(stream) => drop(runtime.spawn(base::boxed(drive(Some(Connection { stream, ..self }))))),
             Err(error) => {
                 tracing::warn!(remote = %self.peer.remote, %error, "cannot move a connection to another thread; closing it");
             }

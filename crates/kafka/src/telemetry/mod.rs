@@ -9,7 +9,7 @@ mod series;
 #[cfg(test)]
 mod tests;
 
-use base::{Mutex, World};
+use base::{CollectBTree as _, Mutex, World};
 use controller::ClusterView;
 use controller::config::{ConfigMap, MetricsSubscription};
 use kafka_wire::ErrorCode;
@@ -227,7 +227,7 @@ impl Telemetry {
         let interval_ms = meant.iter().map(|one| one.interval_ms).min();
         let interval_ms = interval_ms.unwrap_or(MetricsSubscription::DEFAULT_INTERVAL_MS);
         let mut prefixes: BTreeSet<&str> =
-            meant.iter().flat_map(|one| &one.prefixes).map(String::as_str).collect();
+            meant.iter().flat_map(|one| &one.prefixes).map(String::as_str).collect_btree();
         if prefixes.contains("*") {
             prefixes = BTreeSet::from(["*"]);
         }

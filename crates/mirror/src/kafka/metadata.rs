@@ -4,6 +4,7 @@
 //! retention than it had.
 use super::resources::ResourceImport;
 use crate::error::{MirrorError, Result, check};
+use base::CollectBTree as _;
 use client::Error;
 use client::kafka::{Kafka, Resource, Setting, Source};
 use controller::config::{BrokerConfig, ConfigMap, validate_topic_config};
@@ -62,7 +63,8 @@ pub(super) async fn ask(
         }
     }
     ResourceImport { kafka, broker, cluster, left }.run().await?;
-    let users: BTreeSet<String> = cluster.acls.iter().map(|acl| acl.entry.principal.to_string()).collect();
+    let users: BTreeSet<String> =
+        cluster.acls.iter().map(|acl| acl.entry.principal.to_string()).collect_btree();
     left.extend(
         (!users.is_empty()).then(|| {
             format!("passwords, which clients cannot read; set them again for {}", examples(&users))

@@ -125,7 +125,7 @@ impl Lanes {
         let (lanes, tls, login) = (Arc::downgrade(self), self.tls.clone(), self.login.clone());
         let (calls, rejections) = (Calls::default(), Rejections::new(to.clone()));
         let task = LaneTask { to, lane, lanes, tls, login, rejections, calls, queue };
-        self.runtime.spawn(task.run(self.idle_max));
+        self.runtime.spawn(base::boxed(task.run(self.idle_max)));
         Entrance { queue: sender, load: Arc::default() }
     }
 }

@@ -81,7 +81,7 @@ impl Watchdog {
                 }
             }
         };
-        Watchdog(tokio::spawn(watch), calls)
+        Watchdog(base::spawn(watch), calls)
     }
 
     /// Where the broker learns of hanging calls.

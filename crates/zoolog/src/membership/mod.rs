@@ -61,7 +61,7 @@ impl LocalMembership {
         let watch = ensemble.watch_membership();
         // As in ZooKeeper, no client sees the old membership once a reconfig is pending.
         watch.set_pending(self.files.pending.is_some());
-        task.spawn(self.run(ensemble.clone(), watch, port, quorum_port));
+        task.spawn(base::boxed(self.run(ensemble.clone(), watch, port, quorum_port)));
         task
     }
 

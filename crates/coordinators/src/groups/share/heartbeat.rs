@@ -11,6 +11,7 @@ use crate::effects::Effects;
 use crate::groups::entry::Entry;
 use crate::machine::{Context, Event};
 use crate::share::NO_START;
+use base::CollectBTree as _;
 use controller::view::TopicView;
 use kafka_wire::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -117,9 +118,9 @@ impl ShareGroup {
         if known != Some(&profile) {
             self.record(ShareRecord::Profile(member_id.clone(), Some(profile.clone())), effects);
         }
-        let mut members: BTreeMap<&Arc<str>, &Profile> = self.lasting.profiles.iter().collect();
+        let mut members: BTreeMap<&Arc<str>, &Profile> = self.lasting.profiles.iter().collect_btree();
         members.insert(&member_id, &profile);
-        let names: BTreeSet<&Arc<str>> = members.values().flat_map(|member| &member.topics).collect();
+        let names: BTreeSet<&Arc<str>> = members.values().flat_map(|member| &member.topics).collect_btree();
         let wanted = names.into_iter().filter_map(|name| context.view.topic(name)).map(|topic| &**topic);
         let wanted: Vec<&TopicView> = wanted.filter(|topic| !topic.id.is_nil()).collect();
 
@@ -186,12 +187,12 @@ impl ShareGroup {
                 .iter()
                 .filter_map(|name| context.view.topic(name))
                 .map(|topic| topic.id)
-                .collect(),
+                .collect_btree(),
             had: self.lasting.targets.get(*id).unwrap_or(&nothing),
         };
         let subscribers: Vec<_> = members.iter().map(subscriber).collect();
         let assigned = assignor::assign(&subscribers, &self.lasting.topics.assignable(wanted));
-        let targets: BTreeMap<_, _> = members.keys().map(|id| Arc::clone(id)).zip(assigned).collect();
+        let targets: BTreeMap<_, _> = members.keys().map(|id| Arc::clone(id)).zip(assigned).collect_btree();
         for (id, target) in
             targets.iter().filter(|(id, target)| self.lasting.targets.get(*id) != Some(target))
         {
@@ -263,7 +264,8 @@ impl ShareGroup {
         match event {
             Event::Loaded => {
                 let until = context.now.plus(context.view.group_config(&self.id).share_session_timeout_ms);
-                self.sessions = self.lasting.profiles.keys().map(|member| (member.clone(), until)).collect();
+                self.sessions =
+                    self.lasting.profiles.keys().map(|member| (member.clone(), until)).collect_btree();
             }
             Event::Due => {
                 self.sessions.retain(|member, _| self.lasting.profiles.contains_key(member));

@@ -6,6 +6,7 @@ use super::topology::{inputs, topics};
 use super::{Duty, Role};
 use crate::groups::modern::{Assignments, FIRST_EPOCH, Recorded, Timers, put, topics_hash};
 use crate::machine::Context;
+use base::CollectBTree as _;
 use controller::ClusterView;
 use kafka_wire::ErrorCode;
 use kafka_wire::Str;
@@ -55,7 +56,7 @@ impl Recorded for StreamsGroup {
                 let read = self.subtopologies().iter().flat_map(|reader| {
                     inputs(reader).map(|topic| (topic.clone(), reader.subtopology_id.clone()))
                 });
-                self.readers = read.collect();
+                self.readers = read.collect_btree();
                 self.plan = None;
                 StreamsRecord::Topology(before)
             }

@@ -5,6 +5,7 @@
 use super::plan::Tasks;
 use super::{Duty, Role};
 use crate::groups::modern::{Target, Unit};
+use base::CollectBTree as _;
 use kafka_wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -69,7 +70,7 @@ impl<'a> Crew<'a> {
             ranks.push(*size);
             *size += 1;
         }
-        let by_load = ranks.iter().enumerate().map(|(member, rank)| (0, *rank, member)).collect();
+        let by_load = ranks.iter().enumerate().map(|(member, rank)| (0, *rank, member)).collect_btree();
         Crew {
             workers,
             before,
