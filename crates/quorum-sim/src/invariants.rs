@@ -82,6 +82,12 @@ pub struct History {
 }
 
 impl History {
+    /// A history in which these entries were committed, each in its own epoch.
+    pub(crate) fn with_committed(entries: &[Entry]) -> History {
+        let committed = entries.iter().map(|entry| (entry.clone(), entry.epoch));
+        History { committed: committed.collect(), ..History::default() }
+    }
+
     /// What was committed, each entry with the epoch of the leader that did it.
     pub fn committed(&self) -> &[(Entry, i32)] {
         &self.committed

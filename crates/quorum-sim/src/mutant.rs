@@ -4,7 +4,7 @@
 use quorum::message::{
     ErrorCode, FetchRequest, FetchSnapshotRequest, MembershipResponse, Request, Response, VoteRequest,
 };
-use quorum::{Action, ControlRecord, Event, LogOffset, LogView, Millis, RoleName, Start, Voter};
+use quorum::{Action, ControlRecord, Conversion, Event, LogOffset, LogView, Millis, RoleName, Start, Voter};
 
 use crate::log::VirtualLog;
 use crate::node::Node;
@@ -49,11 +49,15 @@ pub enum Mutant {
     CommitToldLate,
     /// A leader goes on appending with its epoch after it has lost the leadership.
     StaleLeaderAppends,
+    /// A vote counts toward a converted majority although the voter converted no directory.
+    UnconvertedVoteCounts,
+    /// A converted replica ignores the epoch that its old server had accepted.
+    AcceptedEpochIgnored,
 }
 
 impl Mutant {
     /// Every planted bug.
-    pub const ALL: [Mutant; 16] = [
+    pub const ALL: [Mutant; 18] = [
         Mutant::CommitOlderEpoch,
         Mutant::AcknowledgeBeforeFlush,
         Mutant::VoteNotDurable,
@@ -70,7 +74,14 @@ impl Mutant {
         Mutant::NoCheckQuorum,
         Mutant::CommitToldLate,
         Mutant::StaleLeaderAppends,
+        Mutant::UnconvertedVoteCounts,
+        Mutant::AcceptedEpochIgnored,
     ];
+
+    /// Whether it only affects converted replicas, which only the model checker has.
+    pub fn needs_conversion(self) -> bool {
+        matches!(self, Mutant::UnconvertedVoteCounts | Mutant::AcceptedEpochIgnored)
+    }
 
     /// Its name on command lines and in reports.
     pub const fn name(self) -> &'static str {
@@ -91,6 +102,8 @@ impl Mutant {
             Mutant::NoCheckQuorum => "no-check-quorum",
             Mutant::CommitToldLate => "commit-told-late",
             Mutant::StaleLeaderAppends => "stale-leader-appends",
+            Mutant::UnconvertedVoteCounts => "unconverted-vote-counts",
+            Mutant::AcceptedEpochIgnored => "accepted-epoch-ignored",
         }
     }
 
@@ -140,6 +153,14 @@ impl Mutant {
                 let last_fetched_epoch = if known { epoch } else { fetch.last_fetched_epoch };
                 let fetch = FetchRequest { last_fetched_epoch, ..fetch };
                 Event::Request { correlation, request: Request::Fetch(fetch) }
+            }
+            (
+                Mutant::UnconvertedVoteCounts,
+                Event::Response { from, correlation, response: Response::Vote(mut vote) },
+            ) => {
+                let voters = node.quorum.voters().iter().map(|voter| voter.replica.id);
+                vote.converted_ensemble = Some(Conversion::new(voters, 0).ensemble);
+                Event::Response { from, correlation, response: Response::Vote(vote) }
             }
             (_, event) => event,
         }

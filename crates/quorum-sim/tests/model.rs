@@ -35,6 +35,25 @@ fn three_voters() {
 }
 
 #[test]
+fn converted_majorities() {
+    exhaust("a converted majority");
+    exhaust("a converted majority and an empty disk");
+}
+
+#[test]
+fn a_converted_majority_that_counts_an_empty_disk_is_caught() {
+    is_caught(Mutant::UnconvertedVoteCounts, Invariant::LeaderCompleteness);
+}
+
+#[test]
+fn a_converted_majority_that_reuses_an_old_epoch_is_caught() {
+    breaks(
+        Mutant::AcceptedEpochIgnored,
+        &[Invariant::LogMatching, Invariant::StateMachineSafety, Invariant::NoLostFlush],
+    );
+}
+
+#[test]
 fn changes_of_the_voters() {
     exhaust("a second voter");
     exhaust("the leader leaves");
@@ -62,9 +81,14 @@ fn plant(mutant: Mutant) -> Outcome {
 /// Plants a bug and demands that `law` catches it; and that the same configuration is sound without it as far as the
 /// search for the bug went.
 fn is_caught(mutant: Mutant, law: Invariant) {
+    breaks(mutant, &[law]);
+}
+
+/// The same for a bug that breaks exactly these invariants.
+fn breaks(mutant: Mutant, expected: &[Invariant]) {
     let outcome = plant(mutant);
     let laws: Vec<Invariant> = outcome.broken.keys().copied().collect();
-    assert_eq!(laws, [law], "{}: {:#?}", mutant.name(), outcome.broken);
+    assert_eq!(laws, expected, "{}: {:#?}", mutant.name(), outcome.broken);
     let sound = Bounds { mutant: None, ..shows(mutant) };
     let outcome = search(sound, Search::Breadth, 1, outcome.transitions);
     assert!(outcome.broken.is_empty(), "without {}: {:#?}", mutant.name(), outcome.broken);

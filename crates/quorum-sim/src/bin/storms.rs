@@ -77,7 +77,8 @@ fn main() -> ExitCode {
     let is_good = if arguments.loud {
         replay(first, arguments.mutant)
     } else if plants {
-        let all = arguments.mutant.map_or(Mutant::ALL.to_vec(), |mutant| vec![mutant]);
+        let visible = Mutant::ALL.into_iter().filter(|mutant| !mutant.needs_conversion()).collect();
+        let all = arguments.mutant.map_or(visible, |mutant| vec![mutant]);
         let seeds = arguments.seeds.unwrap_or(MUTANT_SEEDS);
         all.into_iter().filter(|mutant| !hunt(first, seeds, threads, *mutant)).count() == 0
     } else {

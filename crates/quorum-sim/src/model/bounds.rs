@@ -25,6 +25,10 @@ pub enum Begin {
     /// nobody fetched, and node 3 was elected in epoch 2 and has flushed the first entry of that epoch, that nobody
     /// fetched either.
     TwoTails,
+    /// All three nodes have converted an Apache ZooKeeper directory. Node 1 lags, and node 3 has an uncommitted entry of a later epoch.
+    Converted,
+    /// Nodes 1 and 2 have converted such a directory, node 1 lags, and node 3 starts with an empty disk.
+    ConvertedAndEmpty,
 }
 
 /// What happens to pre-votes.

@@ -7,6 +7,7 @@
 mod audit;
 mod bounds;
 mod clock;
+mod converted;
 mod network;
 mod node_step;
 mod plan;

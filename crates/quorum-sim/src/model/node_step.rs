@@ -7,6 +7,7 @@ use quorum::message::{CurrentLeader, ErrorCode, Request, Response, VoteRequest, 
 use quorum::{Action, Event, Failure, Millis, Peer, Quorum, ReplicaId, RoleName};
 
 use super::clock::{self, NOW};
+use super::converted;
 use super::network::{GIVEN_UP, Packet, Requester, new_number};
 use super::shared::Shared;
 use super::state::{State, Waiting};
@@ -115,7 +116,7 @@ fn grant_withheld(shell: &mut Shell<'_, NodeStep<'_>>) -> Result<(), Stop> {
             leader,
             vote_granted: true,
             allows_majority_bootstrap: false,
-            converted_ensemble: None,
+            converted_ensemble: shell.around.world.config(shell.node.id()).conversion.map(|it| it.ensemble),
         };
         shell.step_and_go_on(Event::Response { from, correlation, response: Response::Vote(answer) })?;
     }
@@ -156,7 +157,7 @@ fn begin(world: &World, state: &mut State, mut node: Node, actions: Vec<Action>)
 
 /// The first start of node `id`.
 pub(crate) fn boot(world: &World, state: &mut State, id: i32) {
-    let (node, actions) = start(world, id, Disk::default());
+    let (node, actions) = start(world, id, converted::disk(world.bounds().begin, id));
     state.nodes.push(Shared::new(node.clone()));
     begin(world, state, node, actions);
 }
@@ -191,7 +192,7 @@ impl Environment for NodeStep<'_> {
     }
 
     fn lossy(&self) -> Vec<ReplicaId> {
-        Vec::new()
+        converted::lossy(self.world.bounds().begin)
     }
 
     fn note(&mut self, _: &Node, sight: CoveragePoint) {

@@ -19,6 +19,8 @@ const TRUNCATIONS: &[CoveragePoint] = &[
     CoveragePoint::Divergence,
     CoveragePoint::Truncation,
 ];
+const TRUNCATED_TAIL: &[CoveragePoint] =
+    &[CoveragePoint::Leader, CoveragePoint::CommittedEpoch, CoveragePoint::Truncation];
 const CHANGES: &[CoveragePoint] =
     &[CoveragePoint::Leader, CoveragePoint::CommittedVoters, CoveragePoint::ChangeDone];
 
@@ -59,6 +61,18 @@ pub fn slice() -> Vec<Bounds> {
             timeouts: Some(1),
             expects: TRUNCATIONS,
             ..three("two tails")
+        },
+        Bounds {
+            begin: Begin::Converted,
+            epochs: 3,
+            timeouts: Some(2),
+            expects: TRUNCATED_TAIL,
+            ..three("a converted majority")
+        },
+        Bounds {
+            begin: Begin::ConvertedAndEmpty,
+            expects: ELECTIONS,
+            ..three("a converted majority and an empty disk")
         },
         Bounds {
             observers: 1,
@@ -179,6 +193,19 @@ fn three_voters() -> Vec<Bounds> {
             ..three("three voters, three epochs, a crash")
         },
         Bounds { begin: Begin::TwoTails, epochs: 4, expects: TRUNCATIONS, ..three("two tails") },
+        Bounds {
+            begin: Begin::Converted,
+            epochs: 4,
+            timeouts: Some(3),
+            expects: TRUNCATED_TAIL,
+            ..three("a converted majority, two epochs")
+        },
+        Bounds {
+            begin: Begin::ConvertedAndEmpty,
+            crashes: 1,
+            expects: ELECTIONS,
+            ..three("a converted majority, an empty disk, a crash")
+        },
     ]
 }
 
@@ -246,6 +273,8 @@ pub fn caught_by(mutant: Mutant) -> Option<Bounds> {
         Mutant::TwoChanges => {
             Bounds { changes: &[Change::Remove(2), Change::Remove(3)], ..three(mutant.name()) }
         }
+        Mutant::UnconvertedVoteCounts => Bounds { begin: Begin::ConvertedAndEmpty, ..three(mutant.name()) },
+        Mutant::AcceptedEpochIgnored => Bounds { begin: Begin::Converted, ..three(mutant.name()) },
         Mutant::ChangeBeforeOwnEpoch
         | Mutant::PreVoteIgnored
         | Mutant::DamagedVotes

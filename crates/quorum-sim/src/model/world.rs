@@ -9,12 +9,13 @@ use stateright::{Expectation, Model, Property};
 
 use super::bounds::{Begin, Bounds, Change, PreVotes};
 use super::clock::{self, NOW, Span};
+use super::converted;
 use super::network::{GIVEN_UP, Packet};
 use super::node_step::{self, Ended, Input};
 use super::shared::Shared;
 use super::state::{FaultBudget, State, Step, Transition};
 use crate::coverage::{Coverage, CoveragePoint};
-use crate::invariants::{History, Invariant, logs_match};
+use crate::invariants::{Invariant, logs_match};
 use crate::log::Payload;
 use crate::node::{self, Node};
 
@@ -37,6 +38,7 @@ impl World {
         let configs = (1..=bounds.nodes()).map(|id| {
             let mut config = node::config(id, bounds.voters);
             clock::set_timeouts(&mut config);
+            config.conversion = converted::conversion(&bounds, id);
             config
         });
         let configs = configs.collect();
@@ -63,7 +65,10 @@ impl World {
 
     /// The state that the search begins with. No bug is planted yet on the way there, and nothing is counted.
     pub fn begin(&self) -> State {
-        let script = World::new(Bounds { mutant: None, ..self.bounds.clone() });
+        let script = World {
+            configs: self.configs.clone(),
+            ..World::new(Bounds { mutant: None, ..self.bounds.clone() })
+        };
         let mut state = script.run_script();
         let all_changes = (1_u16 << self.bounds.changes.len()) - 1;
         state.left = FaultBudget {
@@ -92,7 +97,7 @@ impl World {
             nodes: Vec::new(),
             network: super::network::Network::default(),
             waiting: Vec::new(),
-            history: Shared::new(History::default()),
+            history: Shared::new(converted::history(self.bounds.begin)),
             left,
             violation: None,
         };
@@ -100,7 +105,7 @@ impl World {
             node_step::boot(self, &mut state, id);
         }
         match self.bounds.begin {
-            Begin::Empty => {}
+            Begin::Empty | Begin::Converted | Begin::ConvertedAndEmpty => {}
             Begin::Settled => self.elect(&mut state, 1, |_| true),
             Begin::TwoTails => {
                 self.elect(&mut state, 1, |_| true);
@@ -451,6 +456,6 @@ impl World {
         }
         let voters = &self.configs[0].voters;
         let nodes: Vec<&Node> = state.nodes().collect();
-        state.history.flushed_by_majority(voters, &nodes, &[]).is_ok()
+        state.history.flushed_by_majority(voters, &nodes, &converted::lossy(self.bounds.begin)).is_ok()
     }
 }
