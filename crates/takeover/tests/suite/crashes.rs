@@ -33,6 +33,12 @@ impl Faults for Life {
     }
 }
 
+/// A world whose disk fails after this many changes, as if the process had died.
+pub(crate) fn dying_after(steps: usize) -> World {
+    let life = Arc::new(Life(Mutex::new((Vec::new(), steps))));
+    World { disk: Arc::new(TestDisk(life)), ..World::system() }
+}
+
 #[test]
 fn a_death_at_any_step_begins_anew_with_what_apache_has_by_then() {
     for steps in 0.. {

@@ -2,4 +2,5 @@
 mod apache;
 mod crashes;
 mod home;
+mod rolling;
 mod zookeeper;
