@@ -105,7 +105,7 @@ class Feed:
 
 
 # Zoolog's own children of /zookeeper are readable by their paths, but not listed.
-UNLISTED = ["/zookeeper/kafka", "/zookeeper/levels", "/zookeeper/timeline"]
+UNLISTED = ["/zookeeper/kafka", "/zookeeper/levels", "/zookeeper/migration", "/zookeeper/timeline"]
 
 
 def tree_of(zk, path="/"):

@@ -144,7 +144,13 @@ impl Core {
 
     /// The node can't keep its promises any more: nobody is answered from now on, and the process is told to end.
     pub(crate) fn fail(&self, reason: String) {
-        tracing::error!(%reason, "fatal error; stopping the node");
+        match self.config.conversion.is_some()
+            && self.log.is_abandoned()
+            && self.log.has_only_committed_a_conversion()
+        {
+            true => tracing::info!("{reason}"),
+            false => tracing::error!(%reason, "fatal error; stopping the node"),
+        }
         self.failure.send_modify(|failure| {
             failure.get_or_insert(reason);
         });

@@ -13,7 +13,7 @@ pub const CONFIG: &str = "/zookeeper/config";
 
 /// The children that Zoolog adds to `/zookeeper`. They are readable by path, but neither listed nor counted,
 /// because ZooKeeper's tools expect only `config` and `quota`.
-pub(crate) const UNLISTED: [&str; 3] = ["kafka", "levels", "timeline"];
+pub(crate) const UNLISTED: [&str; 4] = ["kafka", "levels", "migration", "timeline"];
 
 /// The unlisted child of `/zookeeper` that is or contains `path`.
 pub fn unlisted_root(path: &str) -> Option<&str> {
