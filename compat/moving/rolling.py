@@ -102,7 +102,8 @@ class Ensemble:
     def revert(self, number: int, how: str = "stop") -> str:
         """Replaces a node with an Apache server, without waiting for it. Returns the output of `zoolog revert`."""
         self.stop(number, how)
-        output = succeeded("revert", self.places[number].file)
+        overrides = [f"--override={key}={value}" for key, value in self.overrides.items() if value is not None]
+        output = succeeded("revert", self.places[number].file, *overrides)
         self.launch_apache(number)
         return output
 

@@ -4,13 +4,14 @@ import itertools
 import shutil
 import signal
 import socket
+import threading
 
 import pytest
 from kazoo.exceptions import NoAuthError, ReconfigInProcessError
 from kazoo.security import make_acl, make_digest_acl
 
 from harness.waiting import wait_until
-from moving.rolling import WAIT_SECONDS, Ensemble, Workload, connect, srvr
+from moving.rolling import LONG_SESSION_SECONDS, WAIT_SECONDS, CuratorLock, Ensemble, Workload, connect, srvr
 from moving.servers import START_SECONDS, succeeded, zoolog
 from security.authority import PASSWORD, Authority
 
@@ -199,26 +200,32 @@ def test_a_lagging_server_gets_the_writes_in_both_directions(owned):
     assert_same_trees(ensemble)
 
 
-def depose_with_a_tail(ensemble, directory):
+def depose_with_a_tail(ensemble, workload, directory):
     """Kills all servers after the leader has logged writes that no follower has. Returns the IDs, the leader last."""
     *followers, leader = by_role(ensemble)
     place = ensemble.places[leader]
-    client = connect(place.address)
+    client, lock = connect(place.address), CuratorLock(workload.open_session(LONG_SESSION_SECONDS), "/rolling/lock")
+    # A Zoolog leader appends no more while an earlier write waits for the followers, so the workload must be idle.
+    assert lock.acquire(timeout=WAIT_SECONDS)
+    wait_until(lambda: len(client.get_children("/rolling/lock")) == 3, WAIT_SECONDS, "the workload to wait for the lock")
+    tail = client.transaction()
+    for number in range(1000):
+        tail.create(f"/uncommitted-{number}")
     for number in followers:
         follower = ensemble.places[number]
         (follower.node.process if follower.node and follower.node.process else follower.process).send_signal(signal.SIGSTOP)
-    for number in range(300):
-        client.create_async(f"/uncommitted-{number}")
+    tail.commit_async()
 
     def has_tail():
         files = [file for file in (place.data / directory).iterdir() if file.name.startswith("log.") or file.suffix == ".log"]
-        return any(b"/uncommitted-299" in file.read_bytes() for file in files)
+        return any(b"/uncommitted-999" in file.read_bytes() for file in files)
 
     wait_until(has_tail, WAIT_SECONDS, "the leader to log the writes")
     for number in (leader, *followers):
         ensemble.stop(number, "kill")
     client.stop()
     client.close()
+    threading.Thread(target=lock.release, daemon=True).start()
     return [*followers, leader]
 
 
@@ -226,7 +233,7 @@ def depose_with_a_tail(ensemble, directory):
 def test_the_uncommitted_tail_of_a_deposed_leader_loses_in_both_directions(owned, kazoo):
     ensemble = owned(Ensemble(3)).start()
     workload = owned(Workload(ensemble.hosts))
-    first, second, deposed = depose_with_a_tail(ensemble, "version-2")
+    first, second, deposed = depose_with_a_tail(ensemble, workload, "version-2")
     # It has no majority, but it makes this a rolling migration.
     ensemble.launch_apache(second)
     wait_until(lambda: listens(ensemble.places[second].port + 2), START_SECONDS, "its election port", every=0.2)
@@ -239,7 +246,7 @@ def test_the_uncommitted_tail_of_a_deposed_leader_loses_in_both_directions(owned
     assert "Apache ZooKeeper never committed" in log_of(ensemble, deposed)
     assert not kazoo(ensemble.places[deposed].address).exists("/uncommitted-0")
 
-    first, second, deposed = depose_with_a_tail(ensemble, "__znodes-0")
+    first, second, deposed = depose_with_a_tail(ensemble, workload, "__znodes-0")
     for number in (first, second):
         ensemble.replace(number)
     workload.progress(2)
@@ -251,6 +258,26 @@ def test_the_uncommitted_tail_of_a_deposed_leader_loses_in_both_directions(owned
     ensemble.wait_serving(second)
     workload.verify()
     assert not any(name.startswith("uncommitted") for name in assert_same_trees(ensemble))
+
+
+@long
+def test_exports_of_stopped_nodes_are_ranked_by_epoch(owned):
+    ensemble = owned(Ensemble(3)).start()
+    workload = owned(Workload(ensemble.hosts))
+    there(ensemble, workload, by_role(ensemble))
+    first, second, deposed = depose_with_a_tail(ensemble, workload, "__znodes-0")
+    for number in (first, second):
+        ensemble.replace(number)
+    workload.progress(2)
+    for number in (first, second):
+        ensemble.stop(number, "kill")
+    for number in (deposed, first):
+        place = ensemble.places[number]
+        succeeded("export", place.file, "--to-zookeeper", place.folder / "back")
+        place.configure({"dataDir": place.folder / "back"})
+        ensemble.launch_apache(number)
+    workload.verify()
+    assert not workload.client.exists("/uncommitted-0")
 
 
 @long

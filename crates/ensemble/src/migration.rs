@@ -12,7 +12,7 @@ use crate::{EnsembleConfig, offline};
 use base::World;
 use quorum::{LogOffset, LogView};
 use std::collections::BTreeSet;
-use tree::{Acl, AclList, AuthId, Create, CreateMode, Id, Op, Perms, Request, SessionId, Tree};
+use tree::{Acl, AclList, AuthId, Create, CreateMode, Id, Op, Perms, Request, SessionId, Tree, Zxid};
 
 /// Records a rolling migration. Its data lists the IDs of the old ensemble's voters.
 pub const MIGRATION_ZNODE: &str = "/zookeeper/migration";
@@ -142,19 +142,19 @@ pub struct StoppedReplica {
     pub epoch_start: Option<i64>,
     /// The node's current epoch, if it has ever voted or followed a leader.
     pub promised_epoch: Option<i32>,
+    /// False if the log may lack entries that the node has acknowledged.
+    pub is_complete: bool,
 }
 
 impl StoppedReplica {
-    /// Reads the log. `None` if it may lack entries that the node has acknowledged.
+    /// Reads the log and the vote.
     ///
     /// # Errors
     /// The log or the vote cannot be read.
-    pub fn read(world: &World, config: &EnsembleConfig) -> Result<Option<StoppedReplica>, StartError> {
+    pub fn read(world: &World, config: &EnsembleConfig) -> Result<StoppedReplica, StartError> {
         let (disk, dir) = (&*world.disk, config.dir.join(DIR));
         let failed = |source| StartError::Log { dir: config.dir.display().to_string(), source };
-        if Diverged::read(disk, &dir).map_err(failed)?.is_some() {
-            return Ok(None);
-        }
+        let has_diverged = Diverged::read(disk, &dir).map_err(failed)?.is_some();
         let vote = Replica::recall_vote(disk, &dir).map_err(failed)?.unwrap_or_default();
         let (log, tree) = offline::open_with_tree(world.clone(), config)?;
         let voters: BTreeSet<i32> =
@@ -164,8 +164,16 @@ impl StoppedReplica {
         log.close().map_err(|error| failed(std::io::Error::other(error)))?;
         let has_promised = !voters.is_empty() || disk.exists(&dir.join(VOTED_MARK));
         let promised_epoch = has_promised.then_some(vote.epoch.max(end.epoch));
-        let replica = StoppedReplica { tree, voters, end, epoch_start, promised_epoch };
-        Ok(Some(replica).filter(|_| !is_damaged && end.offset > 0))
+        let is_complete = !has_diverged && !is_damaged && end.offset > 0;
+        Ok(StoppedReplica { tree, voters, end, epoch_start, promised_epoch, is_complete })
+    }
+
+    /// A zxid by which Apache ZooKeeper ranks logs as the quorum does: the last epoch, then the position within it. It exceeds the offsets of
+    /// the log, so clients that have seen those accept the server. `None` if no such zxid exists.
+    pub fn apache_zxid(&self) -> Option<Zxid> {
+        let count = u32::try_from(self.end.offset.checked_sub(self.epoch_start?)?).ok()?;
+        let zxid = (i64::from(self.end.epoch) << 32) | i64::from(count);
+        (zxid >= self.end.offset).then_some(Zxid(zxid))
     }
 }
 

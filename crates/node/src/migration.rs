@@ -8,10 +8,10 @@ use crate::data_dirs::DataDirectories;
 use crate::node::StartError;
 use crate::settings::{Network, Settings};
 use base::World;
-use ensemble::{Chroot, ForcedQuorum, MemberList};
+use ensemble::{Chroot, ForcedQuorum, MemberList, StoppedReplica};
 use std::path::Path;
 use takeover::{Directories, Report};
-use tree::Tree;
+use tree::{Tree, Zxid};
 
 /// The folders of a node, as a takeover or an import needs them.
 pub fn folders_of(settings: &Settings) -> Directories {
@@ -58,6 +58,8 @@ pub struct Export {
     node_id: i32,
     folders: DataDirectories,
     tree: Tree,
+    /// The zxid for Apache ZooKeeper; `None` if no zxid ranks this log correctly.
+    zxid: Option<Zxid>,
     members: Option<MemberList>,
     /// Where the tree has Kafka's metadata, if it has any.
     place: Option<Chroot>,
@@ -72,14 +74,17 @@ impl Export {
         DataDirectories::refuse_without_znodes(&*world.disk, &settings.ensemble.dir)?;
         let folders = DataDirectories::open(&world, settings)?;
         let voters = ForcedQuorum::open(world.clone(), settings.ensemble.clone())?.into_voters();
-        let tree = ensemble::stored_tree(world.clone(), &settings.ensemble)?;
+        let replica = StoppedReplica::read(&world, &settings.ensemble)?;
+        // Only an ensemble elects by zxid.
+        let zxid = if voters.len() > 1 { replica.apache_zxid() } else { Some(replica.tree.last_zxid()) };
+        let tree = replica.tree;
         if tree.node_count() == 0 {
             return Err(crate::DirectoryError::NoZnodes { path: settings.ensemble.dir.clone() }.into());
         }
         let place = takeover::kafka_place(&tree).map_err(StartError::Failed)?;
         let membership = settings.ensemble.membership.as_ref().filter(|_| !voters.is_empty());
         let members = membership.map(|membership| MemberList::stored(membership, &tree, &voters));
-        Ok(Export { world, node_id: settings.ensemble.node_id, folders, tree, members, place })
+        Ok(Export { world, node_id: settings.ensemble.node_id, folders, tree, zxid, members, place })
     }
 
     /// The members according to the log; `None` if the node has never had a leader.
@@ -92,13 +97,14 @@ impl Export {
     /// # Errors
     /// A folder that isn't empty, or a disk that fails.
     pub fn to_zookeeper(&self, target: &Path) -> Result<Report, StartError> {
-        Ok(takeover::export_zookeeper(
-            &*self.world.disk,
-            &self.tree,
-            self.place.as_ref(),
-            self.node_id,
-            target,
-        )?)
+        let Export { world, node_id, tree, zxid, place, .. } = self;
+        let last = zxid.unwrap_or(tree.last_zxid());
+        let mut report =
+            takeover::export_zookeeper(&*world.disk, tree, last, place.as_ref(), *node_id, target)?;
+        report.left.extend(zxid.is_none().then(|| {
+            "this node's rank in Apache ZooKeeper's election: start all servers on the version-2 that the last leader exports".to_owned()
+        }));
+        Ok(report)
     }
 
     /// Writes a log dir for Apache Kafka; `None` if this cluster has never had a broker.

@@ -10,9 +10,10 @@ use ensemble::{Chroot, ZNODES_TOPIC, apache_password};
 use history::Znodes;
 use sha2::{Digest, Sha256};
 use std::path::Path;
-use tree::{SessionId, Tree};
+use tree::{SessionId, Tree, Zxid};
 
-/// Writes a tree into a new `dataDir` of server `node_id`. `kafka` is where the tree has this cluster's metadata: it stays, for a Kafka up to 3.9,
+/// Writes a tree into a new `dataDir` of server `node_id`, as a snapshot at zxid `last`.
+/// `kafka` is where the tree has this cluster's metadata: it stays, for a Kafka up to 3.9,
 /// but for what only Zoolog has a use for.
 ///
 /// # Errors
@@ -20,6 +21,7 @@ use tree::{SessionId, Tree};
 pub fn export_zookeeper(
     disk: &dyn Disk,
     tree: &Tree,
+    last: Zxid,
     kafka: Option<&Chroot>,
     node_id: i32,
     target: &Path,
@@ -31,7 +33,6 @@ pub fn export_zookeeper(
         znodes.remove_all(&place.full(&layout::topic_path(ZNODES_TOPIC)));
         znodes.remove_all(&place.full(&layout::config_path(&format!("topics/{ZNODES_TOPIC}"))));
     }
-    let last = tree.last_zxid();
     files::make_folder(disk, &target.join(DIR), |folder| {
         files::write(disk, &folder.join(format!("snapshot.{:x}", last.0)), |out| {
             write_snapshot(out, &znodes, last)

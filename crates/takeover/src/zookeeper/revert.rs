@@ -54,11 +54,15 @@ impl Directories {
             (None, false) if has_source && !server.is_fenced() => {}
             (_, false) => return Err(refused(&self.znodes, "it contains no znode log", CATCH_UP)),
             (_, true) => {
-                let replica = StoppedReplica::read(world, config)
-                    .map_err(|error| refused(&own, error, CATCH_UP))?
-                    .ok_or_else(|| {
-                        refused(&own, "the log may lack entries that the node acknowledged", CATCH_UP)
-                    })?;
+                let replica =
+                    StoppedReplica::read(world, config).map_err(|error| refused(&own, error, CATCH_UP))?;
+                if !replica.is_complete {
+                    return Err(refused(
+                        &own,
+                        "the log may lack entries that the node acknowledged",
+                        CATCH_UP,
+                    ));
+                }
                 if !replica.voters.is_empty() {
                     return self.export_in_place(&server, config.node_id, &replica);
                 }
@@ -89,7 +93,7 @@ impl Directories {
     ) -> Result<Report> {
         let (disk, own) = (server.disk, self.znodes.join(ZNODES_DIR));
         let enrollment = self.reversible_enrollment(disk, node_id, replica)?;
-        let zxid = apache_zxid(replica).ok_or_else(|| {
+        let zxid = replica.apache_zxid().ok_or_else(|| {
             let advice =
                 "Start the node and restart the leader, which begins a new epoch. Then repeat this command.";
             refused(
@@ -144,13 +148,6 @@ impl Directories {
         }
         Ok(enrollment)
     }
-}
-
-/// The zxid of an export. It exceeds the offsets of the log, so clients that have seen those accept the server.
-fn apache_zxid(replica: &StoppedReplica) -> Option<Zxid> {
-    let count = u32::try_from(replica.end.offset.checked_sub(replica.epoch_start?)?).ok()?;
-    let zxid = (i64::from(replica.end.epoch) << 32) | i64::from(count);
-    (zxid >= replica.end.offset).then_some(Zxid(zxid))
 }
 
 /// Makes one snapshot the only data of a fenced server. The old logs must go, or a leader would synchronize followers from them.

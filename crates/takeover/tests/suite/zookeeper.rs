@@ -242,7 +242,16 @@ fn an_export_is_taken_over_again_and_never_overwrites() {
     let server = Server::used();
     let home = Home::with(&server.files());
     home.take_over().expect("it is whole");
-    let export = || takeover::export_zookeeper(&SystemDisk, &home.tree(), None, 3, &home.path("back"));
+    let export = || {
+        takeover::export_zookeeper(
+            &SystemDisk,
+            &home.tree(),
+            home.tree().last_zxid(),
+            None,
+            3,
+            &home.path("back"),
+        )
+    };
     assert_eq!(export().expect("a new folder").left, [""; 0], "sessions of Apache's keep their passwords");
     assert!(export().expect_err("it is in use").to_string().contains("Specify a new or empty directory"));
     assert_eq!(std::fs::read(home.path("back/myid")).expect("a file"), b"3\n");
