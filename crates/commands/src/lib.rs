@@ -32,6 +32,7 @@ mod partition;
 mod position;
 mod profile;
 mod progress;
+mod promote;
 mod quota;
 mod read;
 mod record_json;

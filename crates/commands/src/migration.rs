@@ -1,4 +1,4 @@
-//! `migration`: finalizes a rolling migration from Apache ZooKeeper. Also reads the guidance that nodes add to `srvr`.
+//! `migration`: promotes new nodes, and finalizes a rolling migration from Apache ZooKeeper. Also reads the guidance that nodes add to `srvr`.
 use crate::failure::Failure;
 use crate::output::Output;
 use crate::status::TIMEOUT;
@@ -22,6 +22,8 @@ pub(crate) struct Migration {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 enum Action {
+    /// Makes the nodes that run with --follow take over from the old ensemble
+    Promote(crate::promote::Promote),
     /// Closes the rolling way back to Apache ZooKeeper; new sessions get random passwords
     Finalize {
         /// Finalizes although a server is down or still runs Apache ZooKeeper
@@ -35,6 +37,7 @@ enum Action {
 impl Migration {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         match self.action {
+            Action::Promote(promote) => promote.run(context, out).await,
             Action::Finalize { force, consent } => finalize(context, out, force, consent).await,
         }
     }

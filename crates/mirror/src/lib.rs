@@ -12,3 +12,4 @@ pub use error::MirrorError;
 pub use kafka::{Mirror, Progress};
 pub use zookeeper::client_import::import_tree;
 pub use zookeeper::observer::Observer;
+pub use zookeeper::observer::follower::{Attempt, Follower, SourceStatus};

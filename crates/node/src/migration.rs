@@ -10,6 +10,7 @@ use crate::settings::{Network, Settings};
 use base::World;
 use ensemble::{Chroot, ForcedQuorum, MemberList, StoppedReplica};
 use std::path::Path;
+use takeover::zookeeper::Prepared;
 use takeover::{Directories, Report};
 use tree::{Tree, Zxid};
 
@@ -25,7 +26,12 @@ pub fn folders_of(settings: &Settings) -> Directories {
 }
 
 /// Takes over what Apache's servers have left in the node's folders, unless the node has znodes of its own.
-pub(crate) async fn move_in(world: &World, network: &Network, settings: &Settings) -> Result<(), StartError> {
+pub(crate) async fn move_in(
+    world: &World,
+    network: &Network,
+    settings: &Settings,
+    prepared: Option<Prepared>,
+) -> Result<(), StartError> {
     let folders = folders_of(settings);
     let needs_preparation = folders.needs_preparation(&*world.disk)?;
     if !needs_preparation && !folders.is_takeover_due(&*world.disk)? {
@@ -41,15 +47,19 @@ pub(crate) async fn move_in(world: &World, network: &Network, settings: &Setting
             return Ok(());
         }
     }
-    let Report { taken, left } = folders.take_over(world)?;
+    log_report(folders.take_over_prepared(world, prepared)?);
     world.workers.give_memory_back();
+    Ok(())
+}
+
+/// Logs what was migrated, and what was not.
+pub(crate) fn log_report(Report { taken, left }: Report) {
     for (index, line) in taken.iter().enumerate() {
         tracing::info!("{}{line}", if index == 0 { "migrated " } else { "" });
     }
     for line in left {
         tracing::warn!("not migrated: {line}");
     }
-    Ok(())
 }
 
 /// The data of a stopped node, to be written for Apache's servers. Nobody else uses its folders meanwhile.

@@ -213,7 +213,7 @@ impl Node {
         let store = settings.store()?;
         let clock = ClusterClock::install(&mut world, !settings.is_alone());
         let failed_dirs = crate::failed_dirs::exclude(&world, &mut settings);
-        migration::move_in(&world, &network, &settings).await?;
+        migration::move_in(&world, &network, &settings, None).await?;
         disk_space::unify_paths(&mut settings);
         let reserves = disk_space::reserves(&world, &settings);
         // At least two, because a hanging disk call keeps its thread.

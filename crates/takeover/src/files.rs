@@ -36,8 +36,13 @@ impl Write for Cursor {
 
 /// Opens a file to read it from its beginning.
 pub fn reader(disk: &dyn Disk, path: &Path) -> io::Result<BufReader<Cursor>> {
+    reader_at(disk, path, 0)
+}
+
+/// Opens a file to read it from a byte position.
+pub(crate) fn reader_at(disk: &dyn Disk, path: &Path, position: u64) -> io::Result<BufReader<Cursor>> {
     let file = disk.open(path, OpenMode::Read)?;
-    Ok(BufReader::with_capacity(BUFFER_BYTES, Cursor { file, position: 0 }))
+    Ok(BufReader::with_capacity(BUFFER_BYTES, Cursor { file, position }))
 }
 
 /// Makes a file of what `fill` writes, and flushes it; its name is durable once its folder is flushed.

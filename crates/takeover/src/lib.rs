@@ -29,7 +29,7 @@ pub mod zookeeper;
 pub use error::{Result, TakeoverError, absolute, failed, refused};
 pub use kafka::export::export_kafka;
 pub use kafka_chroot::{KAFKA_CHROOT_ZNODE, is_kafka_at_root, kafka_place};
-pub use report::{Report, counted, examples};
+pub use report::{DryRun, Report, counted, examples};
 pub use source::{Directories, ZNODES_DIR, foreign_folders, rehearse};
 pub use timeline::timeline_changes;
 pub use znodes::{Incomplete, settle, write_log};

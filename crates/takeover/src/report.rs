@@ -12,6 +12,17 @@ pub struct Report {
     pub left: Vec<String>,
 }
 
+/// The result of a dry run.
+#[derive(Clone, Debug)]
+pub struct DryRun {
+    /// What would be migrated.
+    pub report: Report,
+    /// Whether the data is Apache ZooKeeper's.
+    pub is_zookeeper: bool,
+    /// The shortest timeout of its sessions, if it has any.
+    pub shortest_session_ms: Option<u32>,
+}
+
 /// `1 znode`, `2 znodes`.
 pub fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })

@@ -7,8 +7,9 @@ use crate::files;
 use crate::kafka::metadata_log::{self, MetadataLog};
 use crate::kafka::partitions::Partitions;
 use crate::marker_file::MigrationMarker;
-use crate::report::Report;
+use crate::report::{DryRun, Report};
 use crate::timeline;
+use crate::zookeeper::data_dir::prepared::Prepared;
 use crate::zookeeper::data_dir::{self as zookeeper, Directory};
 use base::{Disk, World};
 use ensemble::Chroot;
@@ -81,8 +82,17 @@ impl Source {
     }
 
     /// Converts, and holds the partitions against the result. `told` is where Kafka's metadata is to lie, if a node asks.
-    fn survey(&self, disk: &dyn Disk, partitions: &Partitions, told: Option<&Chroot>) -> Result<Converted> {
-        let mut converted = self.convert(disk)?;
+    fn survey(
+        &self,
+        disk: &dyn Disk,
+        partitions: &Partitions,
+        told: Option<&Chroot>,
+        prepared: Option<Prepared>,
+    ) -> Result<Converted> {
+        let mut converted = match (self, prepared) {
+            (Source::ZooKeeper(directory), Some(prepared)) => prepared.finish(disk, directory)?,
+            _ => self.convert(disk)?,
+        };
         partitions.judge(&converted.znodes, told, &mut converted.report)?;
         Ok(converted)
     }
@@ -121,6 +131,14 @@ impl Directories {
     /// # Errors
     /// Data that is in use, damaged or incomplete, or a disk that fails. Then there is no such log.
     pub fn take_over(&self, world: &World) -> Result<Report> {
+        self.take_over_prepared(world, None)
+    }
+
+    /// Like [`Directories::take_over`], but continues a tree that was loaded while the server was running.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn take_over_prepared(&self, world: &World, prepared: Option<Prepared>) -> Result<Report> {
         let disk = &*world.disk;
         let lock = |dir: &PathBuf| LogDir::open(world.clone(), dir);
         let locked = distinct([&self.znodes].into_iter().chain(&self.log_dirs));
@@ -136,7 +154,7 @@ impl Directories {
             folder.require_stopped(disk)?;
         }
         let changed_ms = source.changed_ms(disk)?;
-        let surveyed = source.survey(disk, &partitions, Some(&self.chroot));
+        let surveyed = source.survey(disk, &partitions, Some(&self.chroot), prepared);
         if source.changed_ms(disk)? != changed_ms {
             return Err(refused(
                 source.path(),
@@ -163,7 +181,7 @@ impl Directories {
     ///
     /// # Errors
     /// What would stop the start, or directories without any data.
-    pub fn dry_run(&self, disk: &dyn Disk, more: &[PathBuf]) -> Result<Report> {
+    pub fn dry_run(&self, disk: &dyn Disk, more: &[PathBuf]) -> Result<DryRun> {
         // A start creates missing directories.
         let mut dirs: Vec<PathBuf> = self.all().into_iter().filter(|dir| disk.exists(dir)).collect();
         dirs.extend_from_slice(more);
@@ -234,11 +252,11 @@ impl Directories {
 ///
 /// # Errors
 /// What would refuse the start.
-pub fn rehearse(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<Report> {
+pub fn rehearse(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<DryRun> {
     dry_run(disk, dirs, None)
 }
 
-fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result<Report> {
+fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result<DryRun> {
     let above = |dir: &PathBuf| match absolute(dir) {
         inner if inner.ends_with(zookeeper::DIR) => inner.with_file_name(""),
         dir => dir,
@@ -252,8 +270,14 @@ fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result
         ));
     }
     let partitions = Partitions::read(disk, &dirs)?;
+    let (mut is_zookeeper, mut shortest_session_ms) = (false, None);
     let mut report = match Source::find(disk, &dirs)? {
-        Some(source) => source.survey(disk, &partitions, chroot)?.report,
+        Some(source) => {
+            let converted = source.survey(disk, &partitions, chroot, None)?;
+            is_zookeeper = matches!(source, Source::ZooKeeper(_));
+            shortest_session_ms = converted.znodes.sessions.values().min().map(|ms| ms.unsigned_abs());
+            converted.report
+        }
         None if partitions.is_empty() => {
             let first = dirs.first().map_or(Path::new("."), PathBuf::as_path);
             let what = "it contains no Apache ZooKeeper or Apache Kafka data";
@@ -267,7 +291,7 @@ fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result
     if let Some(own) = dirs.iter().map(|dir| dir.join(ZNODES_DIR)).find(|own| disk.exists(own)) {
         report.left.push(format!("anything while {} exists: the node uses that data instead", own.display()));
     }
-    Ok(report)
+    Ok(DryRun { report, is_zookeeper, shortest_session_ms })
 }
 
 /// The folders in a data folder that are Apache's, and no partitions although they have such names.

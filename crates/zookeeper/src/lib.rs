@@ -30,6 +30,7 @@ mod ports;
 mod readonly;
 mod reads;
 mod reconfig;
+mod relay;
 mod reply;
 mod request;
 mod serving;
@@ -47,6 +48,7 @@ pub use internal_client::{
     AuthorizedView, Client, Credentials, InternalClient, InternalConnector, WriteError,
 };
 pub use ports::{BindError, BoundPort, bind};
+pub use relay::{Relay, RelayTargets};
 pub use request::served_requests;
 pub use startup_listener::{StartupListener, listen};
 pub use throttle::{ConnectionThrottle, Weights};

@@ -160,6 +160,9 @@ pub(crate) struct Serve {
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',', value_parser = parse_node)]
     pub(crate) join: Vec<Address>,
 
+    #[command(flatten)]
+    pub(crate) migration: crate::before_start::MigrationOptions,
+
     /// Also reads KAFKA_*, ZOO_* and ZOOKEEPER_* variables, and uses the directories of the corresponding images
     #[arg(long)]
     pub(crate) env: bool,

@@ -2,6 +2,7 @@
 //!
 //! Invariants: `--check` writes nothing and locks nothing, and ends with 1 if a start would refuse the data or the configuration. Nothing is ever written to a source.
 use crate::cli::parse_override;
+use crate::pause_estimate::PauseEstimate;
 use crate::signals::Signals;
 use crate::{configured, fail};
 use base::World;
@@ -25,7 +26,7 @@ Imports a running Kafka, ZooKeeper or ClickHouse Keeper cluster into a new node,
 
 If you have the Apache servers' data directories, no import is needed: stop the servers and run `zoolog \
 serve` with their configuration files. --check reports what would be migrated, what would be skipped, \
-and how long it would take. It writes nothing, so the Apache server can keep running.
+how long it would take, and whether ZooKeeper sessions would survive the pause. It writes nothing, so the Apache server can keep running.
 
 --from-kafka and --from-zookeeper write to the directories of a node that has never run. Pass the \
 configuration files and overrides that it will run with. Both replicate continuously and report when \
@@ -143,14 +144,20 @@ fn rehearse(world: &World, import: &Import) -> Outcome {
         return Ok(ExitCode::from(crate::USAGE));
     }
     let begun_ms = world.clock.monotonic_ms();
-    let report = match folders {
+    let dry_run = match folders {
         Some(folders) => folders.dry_run(&*world.disk, &dirs)?,
         None => takeover::rehearse(&*world.disk, &dirs)?,
     };
-    print(&report, "would migrate", "would skip");
+    let read_ms = world.clock.monotonic_ms() - begun_ms;
+    print(&dry_run.report, "would migrate", "would skip");
     // A takeover reads as this did, and writes and loads the result.
-    let seconds = (2 * (world.clock.monotonic_ms() - begun_ms)).div_ceil(1_000).max(1);
+    let seconds = (2 * read_ms).div_ceil(1_000).max(1);
     println!("the migration would take about {seconds} s");
+    if dry_run.is_zookeeper {
+        let estimate = PauseEstimate { read_ms, shortest_session_ms: dry_run.shortest_session_ms };
+        println!("{estimate}");
+        estimate.warning().iter().for_each(|warning| eprintln!("zoolog: warning: {warning}"));
+    }
     Ok(code)
 }
 

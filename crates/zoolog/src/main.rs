@@ -5,6 +5,7 @@
 //!
 //! Invariants: exit code 0 means a clean stop; every failure is one line on the standard error that says what to do.
 mod banner;
+mod before_start;
 mod check;
 mod cli;
 mod dev;
@@ -16,6 +17,7 @@ mod import_keeper;
 mod machine;
 mod membership;
 mod no_arguments;
+mod pause_estimate;
 mod recover;
 mod restart;
 mod revert;
@@ -169,9 +171,10 @@ async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
     systemd::starting();
     let begun_ms = world.clock.monotonic_ms();
     let membership = membership::LocalMembership::of(&config);
-    let settings = wiring::settings(config);
+    let mut settings = wiring::settings(config);
     let is_open = sql::is_open(&settings);
     let starting = async {
+        serve.migration.run(&world, &mut settings).await?;
         // A node that is not stopped in order ends with the process, as in a crash. Dropping it would shut down runtimes that are in use.
         let mut node = ManuallyDrop::new(Node::open(world.clone(), Network::Sockets, settings).await?);
         let membership = membership.map(|membership| membership.start(&node));

@@ -6,6 +6,7 @@ mod bulk_reads;
 mod digest_md5;
 mod history;
 pub mod kafka_layout;
+pub mod promotion;
 mod znodes;
 
 pub use znodes::{Kind, NewZnode, child_of};
@@ -70,6 +71,7 @@ pub struct ZooKeeper {
     id: i64,
     password: Option<Bytes>,
     last_zxid: i64,
+    requested_timeout_ms: i32,
     chroot: String,
     time_limit: Duration,
     ping_interval: Duration,
@@ -85,8 +87,20 @@ impl ZooKeeper {
     /// # Errors
     /// None does, or the login is refused.
     pub async fn connect(ensemble: &Ensemble, access: &Access<ZooKeeperLogin>) -> Result<ZooKeeper, Error> {
+        ZooKeeper::connect_with_timeout(ensemble, access, SESSION_TIMEOUT_MS).await
+    }
+
+    /// Like [`ZooKeeper::connect`], but requests this session timeout.
+    ///
+    /// # Errors
+    /// No server responds, or authentication fails.
+    pub async fn connect_with_timeout(
+        ensemble: &Ensemble,
+        access: &Access<ZooKeeperLogin>,
+        timeout_ms: i32,
+    ) -> Result<ZooKeeper, Error> {
         let request = ConnectRequest {
-            timeout_ms: SESSION_TIMEOUT_MS,
+            timeout_ms,
             password: Some(Bytes::from_static(&[0; PASSWORD_LENGTH])),
             read_only: Some(false),
             ..ConnectRequest::default()
@@ -105,7 +119,7 @@ impl ZooKeeper {
         access: &Access<ZooKeeperLogin>,
     ) -> Result<(), Error> {
         let request = ConnectRequest {
-            timeout_ms: SESSION_TIMEOUT_MS,
+            timeout_ms: self.requested_timeout_ms,
             session_id: self.id,
             password: self.password.clone(),
             last_zxid_seen: self.last_zxid,
@@ -143,6 +157,7 @@ impl ZooKeeper {
             id: granted.session_id,
             password: granted.password,
             last_zxid: request.last_zxid_seen,
+            requested_timeout_ms: request.timeout_ms,
             chroot: chroot.to_owned(),
             time_limit: access.timeout,
             ping_interval: Duration::from_millis(granted.timeout_ms.unsigned_abs().div_ceil(3).into()),

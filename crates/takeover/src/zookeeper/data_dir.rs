@@ -2,6 +2,8 @@
 //!
 //! Invariants: nothing is written. A tree is returned only if no transaction is missing between its snapshot
 //! and the end of the logs, no file refers to a later one, and its digest matches where the files have one.
+pub(crate) mod prepared;
+
 use super::digest;
 use super::input::FormatError;
 use super::replay::Replay;
@@ -79,6 +81,8 @@ struct History {
     unproven: Option<Zxid>,
     /// Damage in a log, until the next transaction proves that it hides nothing.
     log_damage: Option<TakeoverError>,
+    /// The log and the byte position of the transaction `last`, unless a snapshot ends with it.
+    last_entry: Option<(PathBuf, u64)>,
 }
 
 impl Directory {
@@ -171,18 +175,17 @@ impl Directory {
         converted.map_err(|error| damage.unwrap_or(error))
     }
 
+    /// The logs that can contain later transactions.
+    fn logs_after(&self, last: Zxid) -> &[(Zxid, PathBuf)] {
+        &self.logs[self.logs.iter().rposition(|(zxid, _)| zxid.0 - 1 <= last.0).unwrap_or(0)..]
+    }
+
     fn replay(&self, disk: &dyn Disk, mut history: History) -> Result<Converted> {
-        let begun = history.last;
-        let first = self.logs.iter().rposition(|(zxid, _)| zxid.0 - 1 <= begun.0).unwrap_or(0);
-        let mut count = 0;
-        for (_, path) in &self.logs[first..] {
-            count += history.follow(disk, path)?;
+        let (logs, mut count) = (self.logs_after(history.last), 0);
+        for (_, path) in logs {
+            count += history.follow(disk, path, false)?;
         }
-        history.read.push(format!(
-            "{} of {}",
-            counted(count, "transaction"),
-            counted(self.logs.len() - first, "log")
-        ));
+        history.read.push(format!("{} of {}", counted(count, "transaction"), counted(logs.len(), "log")));
         let last = history.last;
         let (mut znodes, proof) = history.prove(&self.path)?;
         let left = crate::znodes::settle(&mut znodes)
@@ -233,6 +236,7 @@ impl Directory {
                 read,
                 unproven,
                 log_damage: None,
+                last_entry: None,
             });
         }
         // A server of 3.4 that is alone writes no snapshot at first; the very first transaction shows that none is needed.
@@ -259,6 +263,7 @@ impl Directory {
             read,
             unproven,
             log_damage: None,
+            last_entry: None,
         })
     }
 
@@ -281,15 +286,18 @@ impl Directory {
 }
 
 impl History {
-    /// Applies what a log has beyond the last transaction, and says how many that were.
-    fn follow(&mut self, disk: &dyn Disk, path: &Path) -> Result<usize> {
-        let stream = files::reader(disk, path).map_err(failed("reading", path))?;
-        let Some(mut log) = TxnLog::open(stream).map_err(|error| unreadable(path, error))? else {
-            return Ok(0);
+    /// Applies a log's transactions after `last`, and returns their number. If a running server is appending to the log, reading
+    /// stops at the first incomplete entry.
+    fn follow(&mut self, disk: &dyn Disk, path: &Path, is_growing: bool) -> Result<usize> {
+        let log = match self.last_entry.as_ref().filter(|(file, _)| file == path) {
+            Some((_, position)) => TxnLog::resume(disk, path, *position).map(Some),
+            None => TxnLog::open(files::reader(disk, path).map_err(failed("reading", path))?),
         };
-        let mut count = 0;
+        let Some(mut log) = log.map_err(|error| unreadable(path, error))? else { return Ok(0) };
+        let (mut count, mut last_position) = (0, None);
         loop {
-            let txn = match log.next() {
+            let position = log.position();
+            let txn = match if is_growing { log.next_complete() } else { log.next() } {
                 Ok(Some(txn)) => txn,
                 Ok(None) => break,
                 Err(error @ FormatError::Damaged(_)) => {
@@ -319,14 +327,17 @@ impl History {
             };
             self.last = txn.zxid;
             self.replay.apply(txn);
-            count += 1;
+            (count, last_position) = (count + 1, Some(position));
+        }
+        if let Some(position) = last_position {
+            self.last_entry = Some((path.to_owned(), position));
         }
         Ok(count)
     }
 
     /// The tree, unless something shows that it isn't Apache's; and how it is known.
     fn prove(self, folder: &Path) -> Result<(Znodes, String)> {
-        let History { replay, last, digest, known: (known, witness), read, unproven, log_damage } = self;
+        let History { replay, last, digest, known: (known, witness), read, unproven, log_damage, .. } = self;
         if let Some(damage) = log_damage {
             return Err(damage);
         }

@@ -9,6 +9,7 @@ pub mod digest;
 pub(crate) mod export;
 mod fence;
 mod input;
+mod new_host;
 mod replay;
 mod revert;
 pub(crate) mod rolling;
@@ -17,6 +18,7 @@ pub(crate) mod snapshot;
 mod txn;
 mod txn_log;
 
+pub use data_dir::prepared::Prepared;
 pub use data_dir::{CURRENT_EPOCH, DIR};
 pub use input::{FormatError, Input, Parsed, damaged};
 pub use replay::Replay;

@@ -29,7 +29,8 @@ impl Replay {
         &self.znodes
     }
 
-    pub(super) fn finish(self) -> Znodes {
+    /// The final state.
+    pub fn finish(self) -> Znodes {
         self.znodes
     }
 

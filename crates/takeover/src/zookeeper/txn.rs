@@ -83,6 +83,11 @@ impl Txn {
         self.changes.is_empty()
     }
 
+    /// Whether it is a change that only a connected client causes. The leader itself closes sessions and deletes containers.
+    pub fn is_client_write(&self) -> bool {
+        self.session != 0 && self.changes.iter().any(|change| !matches!(change, Change::CloseSession { .. }))
+    }
+
     /// Whether it is the next one in the epoch of another, or the first in a later epoch.
     pub fn follows(&self, last: Zxid) -> bool {
         self.zxid.0.wrapping_sub(1) == last.0

@@ -4,8 +4,11 @@
 //! whole is damage: Apache's server would take it for the end, and lose what lies behind.
 use super::input::{FormatError, Input, Parsed, VALUE_BYTES_MAX, damaged};
 use super::txn::Txn;
+use crate::files::{self, Cursor};
 use adler2::{Adler32, adler32_slice};
-use std::io::{BufRead, Read};
+use base::Disk;
+use std::io::{BufRead, BufReader, Read};
+use std::path::Path;
 
 const MAGIC: &[u8; 4] = b"ZKLG";
 const HEADER_BYTES: u64 = 16;
@@ -19,6 +22,13 @@ pub(super) struct TxnLog<R> {
     stream: R,
     position: u64,
     bytes: Vec<u8>,
+}
+
+impl TxnLog<BufReader<Cursor>> {
+    /// Opens a log at the position of an entry.
+    pub(super) fn resume(disk: &dyn Disk, path: &Path, position: u64) -> Parsed<Self> {
+        Ok(TxnLog { stream: files::reader_at(disk, path, position)?, position, bytes: Vec::new() })
+    }
 }
 
 impl<R: BufRead> TxnLog<R> {
@@ -37,13 +47,26 @@ impl<R: BufRead> TxnLog<R> {
     /// The next transaction; none at the end, torn or not.
     pub(super) fn next(&mut self) -> Parsed<Option<Txn>> {
         let position = self.position;
-        self.entry().map_err(|error| match error {
+        self.entry(false).map_err(|error| match error {
             FormatError::Damaged(what) => damaged(format!("at byte {position}: {what}")),
             other => other,
         })
     }
 
-    fn entry(&mut self) -> Parsed<Option<Txn>> {
+    /// Like [`TxnLog::next`] for a log that is being written: any entry that is not complete ends it, and the padding is not read.
+    pub(super) fn next_complete(&mut self) -> Parsed<Option<Txn>> {
+        match self.entry(true) {
+            Err(FormatError::Damaged(_)) => Ok(None),
+            other => other,
+        }
+    }
+
+    /// The byte position of the next entry.
+    pub(super) fn position(&self) -> u64 {
+        self.position
+    }
+
+    fn entry(&mut self, is_growing: bool) -> Parsed<Option<Txn>> {
         if !self.take(FRAME_BYTES)? {
             return Ok(None);
         }
@@ -59,6 +82,9 @@ impl<R: BufRead> TxnLog<R> {
             }
             self.position += FRAME_BYTES + length as u64 + 1;
             return Txn::decode(&self.bytes[..length]).map(Some);
+        }
+        if is_growing {
+            return Ok(None);
         }
         let ends_here = !is_all_there || (self.bytes[length] == 0 && self.only_zeros_follow()?);
         match ends_here && !begins_with_entry(&self.bytes, sum) {

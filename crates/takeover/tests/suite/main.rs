@@ -2,5 +2,6 @@
 mod apache;
 mod crashes;
 mod home;
+mod prepared;
 mod rolling;
 mod zookeeper;

@@ -232,7 +232,7 @@ fn what_apache_writes_after_a_takeover_stops_the_next_start() {
 #[test]
 fn a_rehearsal_writes_nothing() {
     let home = Home::with(&Server::used().files());
-    let report = takeover::rehearse(&SystemDisk, &[home.path("version-2")]).expect("it is whole");
+    let report = takeover::rehearse(&SystemDisk, &[home.path("version-2")]).expect("it is whole").report;
     assert!(report.taken[1].ends_with("the tree's digest equals Apache's"), "{report:?}");
     assert_eq!(std::fs::read_dir(home.path("")).expect("a folder").count(), 1);
 }

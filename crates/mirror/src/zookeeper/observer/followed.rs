@@ -4,7 +4,7 @@
 use base::Disk;
 use history::znodes::Znodes;
 use std::path::Path;
-use takeover::zookeeper::{Parsed, Replay, Txn, damaged};
+use takeover::zookeeper::{Parsed, Replay, Txn, damaged, digest};
 use takeover::{Result, failed, files, read_snapshot, write_snapshot};
 use tree::Zxid;
 
@@ -16,11 +16,13 @@ pub(super) struct Followed {
     pub(super) last: Zxid,
     /// What the leader has said of its tree behind `last`.
     pub(super) digest: Option<u64>,
+    /// No client has written after this transaction.
+    pub(super) last_client_write: Zxid,
 }
 
 impl Followed {
     pub(super) fn new(znodes: Znodes, last: Zxid) -> Followed {
-        Followed { replay: Replay::new(znodes), epoch: 0, last, digest: None }
+        Followed { replay: Replay::new(znodes), epoch: 0, last, digest: None, last_client_write: last }
     }
 
     /// What an earlier run has saved, or the tree of a server that has nothing.
@@ -42,6 +44,16 @@ impl Followed {
         self.replay.znodes()
     }
 
+    pub(super) fn into_znodes(self) -> Znodes {
+        self.replay.finish()
+    }
+
+    /// Whether the tree agrees with the leader's last zxid and, if there is one, its digest.
+    pub(super) fn matches_leader(&self) -> bool {
+        let znodes = self.znodes();
+        znodes.highest_zxid() <= self.last && self.digest.is_none_or(|digest| digest::matches(znodes, digest))
+    }
+
     pub(super) fn apply(&mut self, txn: Txn) -> Parsed<()> {
         if txn.zxid <= self.last {
             return Ok(());
@@ -54,6 +66,9 @@ impl Followed {
         }
         self.digest = txn.digest.or(self.digest.filter(|_| txn.is_empty()));
         self.last = txn.zxid;
+        if txn.is_client_write() {
+            self.last_client_write = txn.zxid;
+        }
         self.replay.apply(txn);
         Ok(())
     }

@@ -30,7 +30,9 @@ const INFORM_AND_ACTIVATE: i32 = 19;
 const PROTOCOL_VERSION: i32 = 0x10000;
 /// How many proposals may wait for their commits; an observer gets those only while it catches up.
 const PROPOSALS_MAX: usize = 100_000;
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How many sessions fit into a packet of the default `jute.maxbuffer`.
+const ACTIVE_SESSIONS_MAX: usize = 80_000;
+pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A leader speaks twice in each tick.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// How much of an answer to `srvr` is read.
@@ -40,6 +42,8 @@ const COMMAND_BYTES_MAX: u64 = 4 << 10;
 pub(super) struct Link {
     input: Input<BufReader<TcpStream>>,
     proposed: VecDeque<Txn>,
+    /// The data of each response to a ping: IDs and timeouts of sessions that the leader must keep.
+    active_sessions: Vec<u8>,
 }
 
 /// What a leader has sent to bring an observer up to date.
@@ -50,10 +54,15 @@ pub(super) enum Sent {
     Transactions(Zxid),
 }
 
-fn connect(server: &Address, time_limit: Duration) -> io::Result<TcpStream> {
+/// Opens the connection for [`Link::join`].
+pub(super) fn connect_to_leader(server: &Address, connect_timeout: Duration) -> io::Result<TcpStream> {
+    connect(server, connect_timeout, LEADER_TIMEOUT)
+}
+
+fn connect(server: &Address, connect_timeout: Duration, time_limit: Duration) -> io::Result<TcpStream> {
     let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
     for address in (&*server.host, server.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, CONNECT_TIMEOUT) {
+        match TcpStream::connect_timeout(&address, connect_timeout) {
             Ok(stream) => {
                 stream.set_read_timeout(Some(time_limit))?;
                 stream.set_write_timeout(Some(time_limit))?;
@@ -67,7 +76,8 @@ fn connect(server: &Address, time_limit: Duration) -> io::Result<TcpStream> {
 
 /// How many znodes a server tells its clients that it has. Among themselves servers don't say it.
 pub(super) fn node_count(client_port: &Address) -> Option<usize> {
-    let (mut stream, mut answer) = (connect(client_port, CONNECT_TIMEOUT).ok()?, String::new());
+    let (mut stream, mut answer) =
+        (connect(client_port, CONNECT_TIMEOUT, CONNECT_TIMEOUT).ok()?, String::new());
     stream.write_all(b"srvr").ok()?;
     stream.take(COMMAND_BYTES_MAX).read_to_string(&mut answer).ok()?;
     answer.lines().find_map(|line| line.strip_prefix("Node count: ")?.parse().ok())
@@ -76,14 +86,15 @@ pub(super) fn node_count(client_port: &Address) -> Option<usize> {
 impl Link {
     /// Joins as the observer `id`, and reads until the leader says that `followed` has all. `count` hears how many znodes of a whole tree have come.
     pub(super) fn join(
-        server: &Address,
+        stream: TcpStream,
         id: i64,
         followed: &mut Followed,
         count: &mut dyn FnMut(usize),
     ) -> Parsed<(Link, Sent)> {
         let mut link = Link {
-            input: Input(BufReader::new(connect(server, LEADER_TIMEOUT)?)),
+            input: Input(BufReader::new(stream)),
             proposed: VecDeque::new(),
+            active_sessions: Vec::new(),
         };
         link.send(
             OBSERVER_INFO,
@@ -122,6 +133,19 @@ impl Link {
     pub(super) fn until_ping(&mut self, followed: &mut Followed) -> Parsed<()> {
         while self.step(followed)? != PING {}
         Ok(())
+    }
+
+    /// Processes one packet, and returns whether it was a ping.
+    pub(super) fn next_packet(&mut self, followed: &mut Followed) -> Parsed<bool> {
+        Ok(self.step(followed)? == PING)
+    }
+
+    /// Reports these sessions, with their timeouts, as active in each response to a ping.
+    pub(super) fn keep_alive(&mut self, sessions: impl Iterator<Item = (i64, i32)>) {
+        self.active_sessions.clear();
+        for (id, timeout_ms) in sessions.take(ACTIVE_SESSIONS_MAX) {
+            self.active_sessions.extend(id.to_be_bytes().into_iter().chain(timeout_ms.to_be_bytes()));
+        }
     }
 
     /// A packet is a type, a zxid, data, and a list of identities.
@@ -164,7 +188,7 @@ impl Link {
             NEW_LEADER => self.send(ACK, zxid.0, None)?,
             UP_TO_DATE => self.send(ACK, followed.epoch << 32, None)?,
             // If the leader has gone, what it sent before is still to be read.
-            PING => drop(self.send(PING, zxid.0, Some(&[]))),
+            PING => drop(self.send(PING, zxid.0, Some(&self.active_sessions.clone()))),
             _ => return Err(unexpected(kind)),
         }
         Ok(kind)

@@ -3,6 +3,7 @@
 //! `link` speaks to the leader, `followed` is what it has sent. The result is a `version-2` like any other, which a node takes over. Invariant: it
 //! is written only at the end.
 mod followed;
+pub(crate) mod follower;
 mod link;
 
 use base::World;
@@ -13,7 +14,7 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use takeover::zookeeper::{CURRENT_EPOCH, DIR, Parsed, digest};
+use takeover::zookeeper::{CURRENT_EPOCH, DIR, Parsed};
 use takeover::{Directories, Report, Result, absolute, counted, failed, files, refused, write_snapshot};
 
 /// The file in `dataDir` from which the next run goes on.
@@ -101,17 +102,22 @@ impl Observer<'_> {
         let clock = &self.world.clock;
         let (begun_ms, mut total) = (clock.monotonic_ms(), None);
         let mut told_ms = begun_ms;
-        let (link, sent) = Link::join(server, id, followed, &mut |count| {
-            if count.is_multiple_of(ZNODES_PER_CHECK)
-                && clock.monotonic_ms() - told_ms >= PROGRESS_INTERVAL_MS
-            {
-                let ask =
-                    || link::node_count(&Address { host: server.host.clone(), port: self.client_port? });
-                let total = *total.get_or_insert_with(ask);
-                told_ms = clock.monotonic_ms();
-                (self.tell)(&progress(count, total, told_ms - begun_ms));
-            }
-        })?;
+        let (link, sent) = Link::join(
+            link::connect_to_leader(server, link::CONNECT_TIMEOUT)?,
+            id,
+            followed,
+            &mut |count| {
+                if count.is_multiple_of(ZNODES_PER_CHECK)
+                    && clock.monotonic_ms() - told_ms >= PROGRESS_INTERVAL_MS
+                {
+                    let ask =
+                        || link::node_count(&Address { host: server.host.clone(), port: self.client_port? });
+                    let total = *total.get_or_insert_with(ask);
+                    told_ms = clock.monotonic_ms();
+                    (self.tell)(&progress(count, total, told_ms - begun_ms));
+                }
+            },
+        )?;
         match sent {
             Sent::Transactions(from) if from.0 > 0 => (self.tell)(&format!("resumed from zxid {from}")),
             _ => {
@@ -159,7 +165,7 @@ impl Observer<'_> {
     fn write(&self, followed: &Followed, target: &Path) -> Result<Vec<String>> {
         let (disk, znodes, &Followed { epoch, last, digest, .. }) =
             (&*self.world.disk, followed.znodes(), followed);
-        if znodes.highest_zxid() > last || digest.is_some_and(|digest| !digest::matches(znodes, digest)) {
+        if !followed.matches_leader() {
             let advice = "Run this again, or copy a stopped server's data directories.";
             return Err(refused(
                 target,

@@ -1,0 +1,65 @@
+"""Nodes that start while Apache ZooKeeper still runs: beside a server with `--prepare`, or on new hosts with `--follow`."""
+
+import subprocess
+from collections.abc import Mapping
+
+from harness.node import Node
+from harness.waiting import wait_until
+from moving.rolling import WAIT_SECONDS, Ensemble, srvr
+from moving.servers import node_on, zoolog
+
+
+def launch(ensemble: Ensemble, number: int, *flags: str) -> Node:
+    """Starts a node with more options for `serve`, without waiting."""
+    place = ensemble.places[number]
+    place.node = node_on(place.folder, place.file, settings=ensemble.overrides)
+    place.node.files += flags
+    return place.node.launch()
+
+
+def log_of(node: Node) -> str:
+    """Everything that the nodes in this directory have logged."""
+    return (node.folder / "stderr.txt").read_text(errors="replace")
+
+
+def prepare(ensemble: Ensemble, number: int) -> Node:
+    """Starts a node beside a running server, and waits until it has loaded the tree."""
+    (ensemble.places[number].folder / "stderr.txt").unlink(missing_ok=True)
+    node = launch(ensemble, number, "--prepare")
+    wait_until(lambda: "stage prepared" in log_of(node) or not node.alive(), WAIT_SECONDS, "the prepared tree", every=0.1)
+    assert node.alive(), node.said()
+    return node
+
+
+class NewHosts(Ensemble):
+    """An ensemble of empty nodes that follow `old`."""
+
+    def __init__(self, old: Ensemble, count: int = 3, settings: Mapping[str, object] | None = None):
+        super().__init__(count, settings=settings)
+        self.old = old
+
+    def follow(self, *numbers: int) -> "NewHosts":
+        """Starts these nodes, or all of them, without waiting."""
+        entries = [str(place.settings[f"server.{number}"]) for number, place in self.old.places.items()]
+        quorum_ports = ",".join(":".join(entry.split(":")[:2]) for entry in entries)
+        for number in numbers or self.places:
+            launch(self, number, "--follow", quorum_ports, "--relay-to", self.old.hosts)
+        return self
+
+    def wait_state(self, state: str, *numbers: int) -> None:
+        """Waits until these nodes, or all of them, report a relay state."""
+        for number in numbers or self.places:
+            place = self.places[number]
+            try:
+                wait_until(lambda port=place.port: f" state={state} " in srvr(port), WAIT_SECONDS, state, every=0.1)
+            except AssertionError as error:
+                raise AssertionError(f"{error}\n{place.node.said() if place.node else ''}") from None
+
+    def stop_command(self, *numbers: int) -> str:
+        """A shell command that kills these old servers, or all of them."""
+        processes = [self.old.places[number].process for number in numbers or self.old.places]
+        return " ".join(["kill", "-9", *(str(process.pid) for process in processes if process)])
+
+    def promote(self, *options: object) -> subprocess.CompletedProcess[str]:
+        """Runs `zoolog migration promote`."""
+        return zoolog("migration", "promote", "--zk", self.hosts, *options)

@@ -1,0 +1,204 @@
+"""An Apache ZooKeeper ensemble moves to new hosts while its clients keep their sessions."""
+
+import socket
+import subprocess
+
+import pytest
+from kazoo.exceptions import NoAuthError
+from kazoo.security import make_digest_acl
+
+from harness.command import Zoolog
+from harness.paths import server_binary
+from harness.waiting import wait_until
+from moving.clients import Creator
+from moving.new_hosts import NewHosts, log_of
+from moving.rolling import WAIT_SECONDS, Ensemble, Workload, connect, srvr
+
+pytestmark = pytest.mark.timeout(900)
+long = pytest.mark.long
+# The limit must not depend on the speed of the machine.
+LONG_PAUSE = ("--max-pause", 30)
+
+
+def following(owned, old_count=3, new_count=3):
+    old = owned(Ensemble(old_count, settings={"standaloneEnabled": "false"}).start())
+    new = owned(NewHosts(old, new_count)).follow()
+    new.wait_state("relaying")
+    return old, new
+
+
+def start_promotion(new, *options):
+    """Returns the running command once every node is ready."""
+    line = [server_binary(), "migration", "promote", "--zk", new.hosts, *map(str, options)]
+    command = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+    prompt = next((line for line in command.stderr if "stop the old servers now" in line), None)
+    assert prompt, f"the command exited with {command.wait()}"
+    return command
+
+
+def move(client, new):
+    """Changes the connect string. Kazoo tries the rest of its old list first, so it is disconnected repeatedly."""
+    client.set_hosts(",".join([new.hosts] * 4))
+    while True:
+        wait_until(lambda: client.connected, WAIT_SECONDS, "a connection")
+        connection = client._connection._socket
+        if connection.getpeername()[1] in {place.port for place in new.places.values()}:
+            return
+        connection.shutdown(socket.SHUT_RDWR)
+        wait_until(lambda it=connection: client._connection._socket is not it, WAIT_SECONDS, "a new connection")
+
+
+def test_clients_move_one_at_a_time_and_one_command_promotes(owned, kazoo):
+    old = owned(Ensemble(1, settings={"standaloneEnabled": "false"}).start())
+    client = kazoo(old.hosts)
+    client.create("/alive", ephemeral=True)
+    session, creator = client.client_id, Creator(client)
+    new = owned(NewHosts(old)).follow()
+    new.wait_state("relaying")
+    assert "zoolog migration promote" in new.wait_stage("relaying")["next_step"]
+    refused = new.promote("--stop-command", new.stop_command())
+    assert refused.returncode == 1 and "1 direct connection" in refused.stderr and old.hosts in refused.stderr
+
+    move(client, new)
+    creator.progress(20)
+    failed = new.promote("--stop-command", "false", *LONG_PAUSE)
+    assert failed.returncode == 1 and "aborted: the stop command has failed" in failed.stderr
+    creator.progress(20)
+    new.wait_state("relaying")
+
+    promoted = new.promote("--stop-command", new.stop_command(), *LONG_PAUSE)
+    assert promoted.returncode == 0, promoted.stderr
+    creator.progress(20)
+    creator.end()
+    creator.assert_nothing_is_lost(client)
+    assert (client.client_id, client.exists("/alive").ephemeralOwner) == (session, session[0])
+    new.wait_stage("replaced")
+    assert new.promote().returncode == 0, "the command can be repeated"
+
+
+@long
+def test_locks_and_watches_survive_the_move_and_the_way_back(owned):
+    old, new = following(owned)
+    workload = owned(Workload(new.hosts))
+    workload.open_session()
+    leader = old.leader()
+    old.stop(leader, "kill")
+    workload.progress()
+    old.launch_apache(leader)
+    old.wait_serving(leader)
+    new.wait_state("relaying")
+
+    timed_out = new.promote("--max-pause", 8)
+    assert timed_out.returncode == 1 and "did not stop within --max-pause" in timed_out.stderr
+    workload.progress()
+    new.wait_state("relaying")
+
+    survivor = old.leader()
+    promoted = new.promote("--stop-command", new.stop_command(*(set(old.places) - {survivor})), *LONG_PAUSE)
+    assert promoted.returncode == 0, promoted.stderr
+    workload.progress()
+    wait_until(lambda: "not currently serving" in srvr(old.places[survivor].port), WAIT_SECONDS, "the old leader to step down")
+    old.stop(survivor)
+    new.wait_stage("replaced")
+    workload.open_session(timeout=30)
+    new.stop(1, "kill")
+    new.follow(1).wait_serving(1)
+    workload.progress()
+
+    for number in new.places:
+        new.revert(number)
+    new.wait_serving(*new.places)
+    workload.verify()
+
+
+@long
+def test_the_command_and_a_node_can_be_killed_during_the_pause(owned, kazoo):
+    old, new = following(owned)
+    client = kazoo(new.hosts)
+    session, creator = client.client_id, Creator(client)
+    creator.progress(20)
+    with start_promotion(new, "--max-pause", 5) as command:
+        command.kill()
+    new.wait_state("relaying")
+    creator.progress(20)
+
+    with start_promotion(new, *LONG_PAUSE) as command:
+        command.kill()
+    new.stop(3, "kill")
+    new.follow(3).wait_state("blocked", 3)
+    for number in old.places:
+        old.stop(number, "kill")
+    new.wait_serving(*new.places)
+    assert "the other nodes were promoted" in log_of(new.places[3].node)
+    creator.progress(20)
+    creator.end()
+    creator.assert_nothing_is_lost(client)
+    assert client.client_id == session
+
+
+@long
+def test_a_direct_write_during_the_pause_aborts_the_promotion(owned, kazoo):
+    old, new = following(owned, old_count=1)
+    with start_promotion(new, *LONG_PAUSE) as command:
+        direct = connect(old.hosts)
+        direct.create("/direct")
+        direct.stop()
+        direct.close()
+        assert "has written directly" in command.stderr.read() and command.wait() == 1
+    new.wait_state("relaying")
+    assert kazoo(new.hosts).exists("/direct")
+
+
+@long
+def test_nothing_is_lost_if_all_nodes_are_killed_before_they_convert(owned, kazoo):
+    old, new = following(owned, old_count=1)
+    client = kazoo(new.hosts)
+    creator = Creator(client)
+    creator.progress(20)
+    with start_promotion(new, "--max-pause", 10) as command:
+        command.kill()
+    for number in new.places:
+        new.stop(number, "kill")
+    old.stop(1, "kill")
+    new.follow()
+    wait_until(lambda: "no leader accepts an observer" in srvr(new.places[1].port), WAIT_SECONDS, "the reason")
+    old.launch_apache(1)
+    new.wait_state("relaying")
+    creator.progress(20)
+    assert new.promote("--stop-command", new.stop_command(), *LONG_PAUSE).returncode == 0
+    creator.progress(20)
+    creator.end()
+    creator.assert_nothing_is_lost(client)
+
+
+@long
+def test_a_restarted_old_ensemble_gets_no_clients_and_is_reported(owned, kazoo):
+    old, new = following(owned, old_count=1)
+    with start_promotion(new, *LONG_PAUSE) as command:
+        new.stop(3, "kill")
+        old.stop(1, "kill")
+        assert command.wait() == 0
+    kazoo(new.hosts).create("/promoted")
+    old.start()
+    new.follow(3)
+    wait_until(lambda: "the old ensemble has a leader" in srvr(new.places[3].port), WAIT_SECONDS, "the stage", every=0.1)
+    assert "not currently serving" in srvr(new.places[3].port)
+    wait_until(lambda: "the old ensemble has a leader again" in log_of(new.places[1].node), WAIT_SECONDS, "the error", every=0.5)
+    old.stop(1, "kill")
+    new.wait_serving(3)
+    assert kazoo(new.places[3].address).exists("/promoted")
+
+
+@long
+def test_promotion_needs_the_create_permission_on_the_root(owned, kazoo):
+    _, new = following(owned, old_count=1, new_count=1)
+    client = kazoo(new.hosts)
+    client.add_auth("digest", "admin:secret")
+    client.set_acls("/", [make_digest_acl("admin", "secret", all=True)])
+    refused = new.promote()
+    assert refused.returncode == 1 and "permission denied" in refused.stderr
+    Zoolog(ZOOLOG_PASSWORD="secret")(
+        "migration", "promote", "--zk", new.hosts, "--user", "admin", "--stop-command", new.stop_command(), *LONG_PAUSE)
+    assert "Mode: relay" not in srvr(new.places[1].port)
+    with pytest.raises(NoAuthError):
+        kazoo(new.hosts).create("/denied")

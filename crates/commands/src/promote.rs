@@ -1,0 +1,420 @@
+//! `migration promote`: makes the nodes that follow an Apache ZooKeeper ensemble take it over.
+//!
+//! The command drives the nodes through a znode in the old ensemble, and reads their state with `srvr`
+//! (`client::zookeeper::promotion`). If it is killed, the znode expires with its session and the nodes relay again.
+//!
+//! Invariants: `Ready` is written only while no client is connected anywhere. After that, the znode is deleted only when every
+//! node has confirmed that it will not convert; otherwise it outlives the nodes' leases.
+use crate::acl;
+use crate::failure::Failure;
+use crate::output::{Output, counted, listed, note, warn};
+use crate::target::{Context, SECONDS_MAX};
+use client::zookeeper::promotion::{RelayReport, RelayState, Request, ZNODE};
+use client::zookeeper::{Ensemble, Kind, NewZnode, ZooKeeper, four_letters};
+use client::{Access, Error, ZooKeeperLogin};
+use futures_util::future::join_all;
+use net::Address;
+use serde_json::json;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+const SRVR_TIMEOUT: Duration = Duration::from_secs(2);
+/// The default of `--max-pause` if there are no sessions, and its upper limit otherwise.
+const MAX_PAUSE_DEFAULT: Duration = Duration::from_secs(15);
+/// How much longer than the pause the command's session lasts.
+const SESSION_MARGIN: Duration = Duration::from_secs(2);
+/// How long a connection to an old server may be counted before it is taken for a direct client.
+const DIRECT_CLIENT_GRACE: Duration = Duration::from_secs(1);
+/// How long the nodes may take to convert the tree and elect a leader.
+const START_TIMEOUT: Duration = Duration::from_secs(300);
+const RESTART_ADVICE: &str = "If the old servers are stopped and `zoolog status` shows no leader among the new nodes, \
+    stop every node that has a __znodes-0 directory and empty its dataDir except for myid; then start the old servers again";
+
+/// The arguments of `migration promote`.
+#[derive(Clone, Debug, clap::Args)]
+#[command(
+    after_help = "--zk must list the plaintext client port of every new voter. The TLS and authentication options apply to the old servers."
+)]
+pub(crate) struct Promote {
+    /// A shell command that stops the old servers; without it, stop them when prompted
+    #[arg(long, value_name = "COMMAND")]
+    stop_command: Option<String>,
+    /// Aborts if a majority of the old voters still runs after this time [default: half of the shortest session timeout, at most 15]
+    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
+    max_pause: Option<u64>,
+}
+
+/// What a new node responds to `srvr`.
+enum NodeState {
+    Following(RelayReport, String),
+    /// It has started with a znode log.
+    Started {
+        is_serving: bool,
+    },
+    Unknown(String),
+}
+
+/// The new nodes and the old servers.
+struct Servers {
+    nodes: Vec<Address>,
+    old: Ensemble,
+    /// For the old servers.
+    access: Access<ZooKeeperLogin>,
+}
+
+/// A promotion while its znode exists.
+struct Attempt<'a> {
+    servers: &'a Servers,
+    session: ZooKeeper,
+    id: i64,
+    deadline: Instant,
+    /// The earliest time at which the session can expire.
+    expiry: Instant,
+    /// Whether the nodes may have received `Ready`.
+    may_be_ready: bool,
+}
+
+impl Promote {
+    pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+        let (nodes, mut access) = context.entry()?;
+        access.timeout = access.timeout.min(SRVR_TIMEOUT);
+        let old = Ensemble { servers: Vec::new(), chroot: String::new() };
+        let mut servers = Servers { nodes: nodes.servers, old, access };
+        let states = servers.node_states().await;
+        if states.iter().all(|state| matches!(state, NodeState::Started { is_serving: true })) {
+            return out.done("The nodes already serve their clients themselves", &json!({"promoted": true}));
+        }
+        let reports = require_relaying(&servers.nodes, states)?;
+        let old = reports
+            .iter()
+            .flat_map(|it| if servers.access.tls.is_some() { &it.secure_servers } else { &it.servers });
+        servers.old.servers = old.cloned().collect::<std::collections::BTreeSet<_>>().into_iter().collect();
+        if servers.old.servers.is_empty() {
+            return Err(Failure::Usage("the nodes relay no TLS port; omit the TLS options".to_owned()));
+        }
+        servers
+            .require_no_direct_clients(0)
+            .await
+            .map_err(|reason| Failure::Failed(format!("{reason}. Nothing was changed")))?;
+
+        let shortest = reports.iter().map(|it| it.shortest_session_ms).filter(|ms| *ms > 0).min();
+        let shortest = shortest.map(|ms| Duration::from_millis(ms.into()));
+        let default = shortest.map_or(MAX_PAUSE_DEFAULT, |shortest| MAX_PAUSE_DEFAULT.min(shortest / 2));
+        let max_pause = self.max_pause.map_or(default, Duration::from_secs);
+        if let Some(shortest) = shortest.filter(|shortest| max_pause >= *shortest) {
+            warn(format!(
+                "clients may abandon their sessions after {shortest:?}, which is within --max-pause"
+            ));
+        }
+        let started = Instant::now();
+        let mut attempt = Attempt::begin(&servers, max_pause).await?;
+        let mut stopping = None;
+        let outcome = attempt.drive(self.stop_command.as_deref(), &mut stopping).await;
+        if let Err(reason) = outcome {
+            // The command must not stop the old servers after the relays have opened again.
+            if let Some(mut child) = stopping.take() {
+                let _may_have_exited = child.kill().and_then(|()| child.wait());
+            }
+            attempt.abort(&reason).await?;
+        }
+        note("a majority of the old voters has stopped; waiting for the new nodes");
+        servers.until_serving(reports[0].voters.len()).await?;
+        let pause_ms = started.elapsed().as_millis() as u64;
+        if let Some(status) =
+            stopping.and_then(|mut child| child.wait().ok()).filter(|status| !status.success())
+        {
+            warn(format!("the stop command has failed ({status})"));
+        }
+        note(
+            "stop the remaining old servers and disable their services: they must never form a quorum again",
+        );
+        out.done(
+            &format!("Promoted the new nodes after a pause of {pause_ms} ms"),
+            &json!({"promoted": true, "pause_ms": pause_ms}),
+        )
+    }
+}
+
+/// The reports of the nodes, if all voters are among them and can be promoted.
+fn require_relaying(nodes: &[Address], states: Vec<NodeState>) -> Result<Vec<RelayReport>, Failure> {
+    let mut reports = Vec::new();
+    for (node, state) in nodes.iter().zip(states) {
+        let problem = match state {
+            NodeState::Following(report, _) if report.state == RelayState::Relaying => {
+                reports.push(report);
+                continue;
+            }
+            NodeState::Following(_, stage) => format!("its stage is {stage}"),
+            NodeState::Started { .. } => {
+                "it does not follow an ensemble; see `zoolog serve --follow`".to_owned()
+            }
+            NodeState::Unknown(reason) => reason,
+        };
+        return Err(Failure::Failed(format!("{node} cannot be promoted: {problem}")));
+    }
+    let voters = reports.first().map(|it| it.voters.clone()).unwrap_or_default();
+    if let Some(other) = reports.iter().find(|it| it.voters != voters) {
+        return Err(Failure::Failed(format!(
+            "node {} is configured with different voters than the others",
+            other.node_id
+        )));
+    }
+    match voters.iter().find(|id| reports.iter().filter(|it| it.node_id == **id).count() != 1) {
+        None if !reports.is_empty() => Ok(reports),
+        _ => Err(Failure::Usage(format!("--zk must list each new voter once: nodes {}", listed(&voters)))),
+    }
+}
+
+impl Servers {
+    async fn node_states(&self) -> Vec<NodeState> {
+        let plaintext = Access { tls: None, login: None, timeout: SRVR_TIMEOUT };
+        let responses = join_all(self.nodes.iter().map(|node| four_letters(node, &plaintext, "srvr"))).await;
+        let state = |response: Result<String, Error>| match response {
+            Err(error) => NodeState::Unknown(error.to_string()),
+            Ok(text) => match (RelayReport::find(&text), field(&text, "Zookeeper version")) {
+                (Some(report), _) => NodeState::Following(
+                    report,
+                    field(&text, "Migration stage").unwrap_or_default().to_owned(),
+                ),
+                (None, Some(version)) if version.contains("zoolog") => {
+                    NodeState::Started { is_serving: true }
+                }
+                (None, None) if text.contains("not currently serving") => {
+                    NodeState::Started { is_serving: false }
+                }
+                _ => NodeState::Unknown("it is not the plaintext client port of a Zoolog node".to_owned()),
+            },
+        };
+        responses.into_iter().map(state).collect()
+    }
+
+    /// Fails unless the old servers have only relayed connections and `own` connections of this command.
+    async fn require_no_direct_clients(&self, own: usize) -> Result<(), String> {
+        let deadline = Instant::now() + DIRECT_CLIENT_GRACE;
+        loop {
+            let relayed = |state: &NodeState| match state {
+                NodeState::Following(report, _) => report.connections,
+                _ => 0,
+            };
+            let expected = own + self.node_states().await.iter().map(relayed).sum::<usize>();
+            let counts = join_all(self.old.servers.iter().map(|server| self.connections(server))).await;
+            let counts = counts.into_iter().collect::<Result<Vec<_>, _>>()?;
+            let direct = counts.iter().sum::<usize>().saturating_sub(expected);
+            if direct == 0 {
+                return Ok(());
+            }
+            if Instant::now() >= deadline {
+                let used = self.old.servers.iter().zip(counts).filter(|(_, count)| *count > 0);
+                return Err(format!(
+                    "the old servers have {}; find the clients with the `cons` command on {}, and point them to the new nodes only",
+                    counted(direct, "direct connection"),
+                    listed(used.map(|(server, _)| server))
+                ));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// The client connections of an old server, without the one that requests them.
+    async fn connections(&self, server: &Address) -> Result<usize, String> {
+        let unknown = |reason: &str| {
+            format!(
+                "cannot count the clients of {server}: {reason}. If it is permanently down, remove it from --relay-to"
+            )
+        };
+        match four_letters(server, &self.access, "srvr").await {
+            Ok(text) if text.contains("not currently serving") => Ok(0),
+            Ok(text) => {
+                let count = field(&text, "Connections").and_then(|count| count.parse::<usize>().ok());
+                count
+                    .map(|count| count.saturating_sub(1))
+                    .ok_or_else(|| unknown("unexpected response to srvr"))
+            }
+            Err(Error::Unreachable { reason, .. }) if reason.contains("refused") => Ok(0),
+            Err(error) => Err(unknown(&error.to_string())),
+        }
+    }
+
+    async fn until_serving(&self, voters: usize) -> Result<(), Failure> {
+        let deadline = Instant::now() + START_TIMEOUT;
+        loop {
+            let states = self.node_states().await;
+            if states.iter().filter(|state| matches!(state, NodeState::Started { is_serving: true })).count()
+                > voters / 2
+            {
+                return Ok(());
+            }
+            let is_blocked = |state: &&NodeState| matches!(state, NodeState::Following(it, _) if it.state == RelayState::Blocked);
+            if Instant::now() >= deadline
+                || states.len() - states.iter().filter(is_blocked).count() <= voters / 2
+            {
+                return Err(Failure::Failed(format!(
+                    "no majority of the new nodes serves; see their logs. {RESTART_ADVICE}"
+                )));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl<'a> Attempt<'a> {
+    /// Creates the znode, which closes the relays.
+    async fn begin(servers: &'a Servers, max_pause: Duration) -> Result<Attempt<'a>, Failure> {
+        let (opened, requested) = (Instant::now(), max_pause + SESSION_MARGIN);
+        let mut session =
+            ZooKeeper::connect_with_timeout(&servers.old, &servers.access, requested.as_millis() as i32)
+                .await?;
+        // The client rounds the timeout up.
+        let granted = session.session_timeout().saturating_sub(Duration::from_millis(3));
+        let limit = granted.saturating_sub(SESSION_MARGIN).max(granted / 2);
+        if limit + POLL_INTERVAL < max_pause {
+            warn(format!(
+                "maxSessionTimeout of the old servers limits the pause to {} s",
+                limit.as_secs_f64().round()
+            ));
+        }
+        let acl = if servers.access.login.is_some() { "auth::cdrwa" } else { acl::OPEN };
+        let znode = NewZnode {
+            data: Some(Request::Pause.encode().into()),
+            acl: vec![acl::parse(acl).map_err(Failure::Usage)?],
+            kind: Kind::Ephemeral,
+            is_sequential: false,
+        };
+        let created = match session.create(ZNODE, znode).await {
+            Ok(_) => session.get(ZNODE).await,
+            Err(error) => Err(error),
+        };
+        match created {
+            Ok((_, stat)) => Ok(Attempt {
+                servers,
+                session,
+                id: stat.czxid,
+                deadline: opened + max_pause.min(limit),
+                expiry: opened + granted,
+                may_be_ready: false,
+            }),
+            Err(error) => {
+                session.close().await;
+                Err(Failure::Failed(format!("cannot start the promotion in the old ensemble: {error}")))
+            }
+        }
+    }
+
+    /// Returns once a node converts. An error is the reason to abort.
+    async fn drive(
+        &mut self,
+        stop_command: Option<&str>,
+        stopping: &mut Option<Child>,
+    ) -> Result<(), String> {
+        self.until_all(RelayState::Paused, self.deadline).await?;
+        // Every node saw the znode before now, so its lease ends before the session can expire.
+        let lease_ms = self.expiry.saturating_duration_since(Instant::now()).as_millis() as u64;
+        self.servers.require_no_direct_clients(1).await?;
+        self.may_be_ready = true;
+        let ready = Request::Ready { lease_ms }.encode();
+        self.session.set(ZNODE, ready.into(), None).await.map_err(|error| error.to_string())?;
+        self.until_all(RelayState::Ready, self.deadline).await?;
+        let seconds = self.deadline.saturating_duration_since(Instant::now()).as_secs_f64();
+        match stop_command {
+            Some(line) => {
+                note("the new nodes have every write; stopping the old servers");
+                // Standard output is reserved for the result.
+                let spawned =
+                    Command::new("sh").args(["-c", line]).stdout(Stdio::from(std::io::stderr())).spawn();
+                *stopping = Some(spawned.map_err(|error| format!("cannot run the stop command: {error}"))?);
+            }
+            None => note(&format!(
+                "the new nodes have every write; stop the old servers now, within {seconds:.1} s"
+            )),
+        }
+        loop {
+            let states = self.servers.node_states().await;
+            if states.iter().any(has_converted) {
+                return Ok(());
+            }
+            for (node, state) in self.servers.nodes.iter().zip(&states) {
+                if let NodeState::Following(RelayReport { state: RelayState::Blocked, .. }, stage) = state {
+                    return Err(format!("{node} is {stage}"));
+                }
+            }
+            if let Some(status) =
+                stopping.as_mut().and_then(|child| child.try_wait().ok()?).filter(|it| !it.success())
+            {
+                return Err(format!("the stop command has failed ({status})"));
+            }
+            if Instant::now() >= self.deadline {
+                return Err("a majority of the old voters did not stop within --max-pause".to_owned());
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Opens the relays again and returns the error. Succeeds if the nodes convert after all.
+    async fn abort(mut self, reason: &str) -> Result<(), Failure> {
+        let (servers, session) = (self.servers, &mut self.session);
+        let converted = async {
+            while !servers.node_states().await.iter().any(has_converted) {
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        let written = async {
+            let data = Request::Abort.encode();
+            while session.set(ZNODE, data.clone().into(), None).await.is_err() {
+                sleep(POLL_INTERVAL).await;
+                let _retried = session.resume(&servers.old, &servers.access).await;
+            }
+        };
+        let remaining = self.expiry.saturating_duration_since(Instant::now());
+        tokio::select! {
+            () = converted => return Ok(()),
+            result = timeout(remaining + SRVR_TIMEOUT, written) => if result.is_err() {
+                return Err(Failure::Failed(format!("{reason}, and the old ensemble does not accept the abort. {RESTART_ADVICE}")));
+            },
+        }
+        if self.may_be_ready {
+            // After the expiry no node has a lease, whether it has confirmed or not.
+            let _unconfirmed = self.until_all(RelayState::Blocked, self.expiry).await;
+        }
+        if self.servers.node_states().await.iter().any(has_converted) {
+            return Ok(());
+        }
+        self.session.close().await;
+        Err(Failure::Failed(format!(
+            "the promotion was aborted: {reason}. The old ensemble serves the clients again; keep it running"
+        )))
+    }
+
+    /// Waits until every node has this state in this attempt. An error comes only at the deadline.
+    async fn until_all(&self, expected: RelayState, deadline: Instant) -> Result<(), String> {
+        loop {
+            let states = self.servers.node_states().await;
+            let problem = self.servers.nodes.iter().zip(states).find_map(|(node, state)| match state {
+                NodeState::Following(report, _) if (report.attempt, report.state) == (self.id, expected) => {
+                    None
+                }
+                NodeState::Following(_, stage) => Some(format!("the stage of {node} is {stage}")),
+                NodeState::Started { .. } => Some(format!("{node} has stopped following")),
+                NodeState::Unknown(reason) => Some(reason),
+            });
+            match problem {
+                None => return Ok(()),
+                Some(problem) if Instant::now() >= deadline => return Err(problem),
+                Some(_) => sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+}
+
+fn has_converted(state: &NodeState) -> bool {
+    match state {
+        NodeState::Following(report, _) => report.state == RelayState::Converting,
+        NodeState::Started { .. } => true,
+        NodeState::Unknown(_) => false,
+    }
+}
+
+fn field<'a>(response: &'a str, name: &str) -> Option<&'a str> {
+    response.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+}

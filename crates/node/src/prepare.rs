@@ -1,0 +1,107 @@
+//! `serve --prepare`: loads the tree of a running Apache ZooKeeper server, and converts it as soon as that server stops.
+//!
+//! Invariant: no port is held and no file is written while the server runs, so the process can be stopped at any time.
+use crate::migration;
+use crate::node::{StartError, Step};
+use crate::settings::{Network, Settings};
+use base::World;
+use std::io::ErrorKind;
+use std::net::TcpListener;
+use std::time::Duration;
+use takeover::zookeeper::Prepared;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long to wait before loading again, and between two log lines about that.
+const RELOAD_DELAY_MS: u64 = 1_000;
+/// A process closes its sockets one after another when it exits.
+const EXIT_DELAY: Duration = Duration::from_millis(5);
+
+/// Waits until the server on this node's directories and ports has stopped, and converts its data. Returns at once if no
+/// server is running.
+///
+/// # Errors
+/// The data cannot be converted.
+pub fn prepare_beside_server<'a>(
+    world: &'a World,
+    settings: &'a Settings,
+) -> Step<'a, Result<(), StartError>> {
+    Box::pin(async move {
+        if settings.zookeeper.is_none() {
+            return Err(StartError::Failed(
+                "--prepare requires the server's clientPort or secureClientPort".to_owned(),
+            ));
+        }
+        if !is_server_running(settings).await {
+            return Ok(());
+        }
+        // These errors must not appear only after the server has stopped.
+        if let Some(error) = crate::check_authentication(&*world.disk, settings).into_iter().next() {
+            return Err(error);
+        }
+        let prepared = follow_files(world, settings).await?;
+        tracing::info!("the Apache ZooKeeper server has stopped; replacing it");
+        tokio::time::sleep(EXIT_DELAY).await;
+        migration::move_in(world, &Network::Sockets, settings, prepared).await
+    })
+}
+
+/// Returns when the server has stopped.
+async fn follow_files(world: &World, settings: &Settings) -> Result<Option<Prepared>, StartError> {
+    tracing::info!(
+        safe_to_continue = false,
+        next_step = "keep the Apache server running",
+        "migration stage preparing: loading the tree of the running server"
+    );
+    let (mut prepared, mut load_at_ms) = (None::<Prepared>, 0);
+    let mut has_loaded = false;
+    while is_server_running(settings).await {
+        let is_loading = prepared.is_none();
+        if !is_loading || world.clock.monotonic_ms() >= load_at_ms {
+            let (disk, directories, previous) =
+                (world.disk.clone(), crate::folders_of(settings), prepared.take());
+            let step = move || match previous {
+                Some(previous) => previous.update(&*disk, &directories),
+                None => Prepared::load(&*disk, &directories),
+            };
+            match world.workers.blocking(step).await? {
+                Ok(current) => prepared = Some(current),
+                // Wrong directories or corrupt files would not improve by waiting.
+                Err(error) if !has_loaded => return Err(error.into()),
+                Err(error) => {
+                    tracing::warn!(
+                        %error,
+                        safe_to_continue = false,
+                        next_step = "keep the Apache server running",
+                        "migration stage preparing: loading the tree again"
+                    );
+                    load_at_ms = world.clock.monotonic_ms() + RELOAD_DELAY_MS;
+                }
+            }
+        }
+        if let Some(prepared) = prepared.as_ref().filter(|_| is_loading) {
+            has_loaded = true;
+            tracing::info!(
+                znodes = prepared.node_count(),
+                zxid = %prepared.last_zxid(),
+                safe_to_continue = true,
+                next_step = "stop the Apache server on this host, once all other servers and nodes are healthy",
+                "migration stage prepared: following the transaction log of the running server"
+            );
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(prepared)
+}
+
+/// Whether a client port or the election port is in use. A follower does not listen on its quorum port, and `reconfig` can
+/// move the client port.
+async fn is_server_running(settings: &Settings) -> bool {
+    let Some(config) = &settings.zookeeper else { return false };
+    if zookeeper::bind(config).await.is_err_and(|failed| failed.error.kind() == ErrorKind::AddrInUse) {
+        return true;
+    }
+    settings.own_line.as_ref().zip(config.quorum.as_ref()).is_some_and(|(own, quorum)| {
+        TcpListener::bind((&*own.host, quorum.election_port))
+            .is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
+    })
+}
