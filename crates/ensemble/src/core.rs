@@ -144,7 +144,13 @@ impl Core {
 
     /// Handles a fatal error: the node stops responding to requests and signals the process to exit.
     pub(crate) fn fail(&self, reason: String) {
-        tracing::error!(%reason, "fatal error; stopping the node");
+        match self.config.conversion.is_some()
+            && self.log.is_abandoned()
+            && self.log.has_only_committed_a_conversion()
+        {
+            true => tracing::info!("{reason}"),
+            false => tracing::error!(%reason, "fatal error; stopping the node"),
+        }
         self.failure.send_modify(|failure| {
             failure.get_or_insert(reason);
         });

@@ -8,10 +8,11 @@ use crate::data_dirs::DataDirectories;
 use crate::node::StartError;
 use crate::settings::{Network, Settings};
 use base::World;
-use ensemble::{Chroot, ForcedQuorum, MemberList};
+use ensemble::{Chroot, ForcedQuorum, MemberList, StoppedReplica};
 use std::path::Path;
+use takeover::zookeeper::Prepared;
 use takeover::{Directories, Report};
-use tree::Tree;
+use tree::{Tree, Zxid};
 
 /// A node's directories, as a migration or an import needs them.
 pub fn folders_of(settings: &Settings) -> Directories {
@@ -25,7 +26,12 @@ pub fn folders_of(settings: &Settings) -> Directories {
 }
 
 /// Migrates the data that Apache's servers left in the node's directories, unless the node has its own znodes.
-pub(crate) async fn move_in(world: &World, network: &Network, settings: &Settings) -> Result<(), StartError> {
+pub(crate) async fn move_in(
+    world: &World,
+    network: &Network,
+    settings: &Settings,
+    prepared: Option<Prepared>,
+) -> Result<(), StartError> {
     let folders = folders_of(settings);
     let needs_preparation = folders.needs_preparation(&*world.disk)?;
     if !needs_preparation && !folders.is_takeover_due(&*world.disk)? {
@@ -41,15 +47,19 @@ pub(crate) async fn move_in(world: &World, network: &Network, settings: &Setting
             return Ok(());
         }
     }
-    let Report { taken, left } = folders.take_over(world)?;
+    log_report(folders.take_over_prepared(world, prepared)?);
     world.workers.give_memory_back();
+    Ok(())
+}
+
+/// Logs what was migrated, and what was not.
+pub(crate) fn log_report(Report { taken, left }: Report) {
     for (index, line) in taken.iter().enumerate() {
         tracing::info!("{}{line}", if index == 0 { "migrated " } else { "" });
     }
     for line in left {
         tracing::warn!("not migrated: {line}");
     }
-    Ok(())
 }
 
 /// The data of a stopped node, for export to Apache's servers. Its directories are locked meanwhile.
@@ -58,6 +68,8 @@ pub struct Export {
     node_id: i32,
     folders: DataDirectories,
     tree: Tree,
+    /// The zxid for Apache ZooKeeper; `None` if no zxid ranks this log correctly.
+    zxid: Option<Zxid>,
     members: Option<MemberList>,
     /// The chroot of Kafka's metadata, if the tree has any.
     place: Option<Chroot>,
@@ -72,14 +84,17 @@ impl Export {
         DataDirectories::refuse_without_znodes(&*world.disk, &settings.ensemble.dir)?;
         let folders = DataDirectories::open(&world, settings)?;
         let voters = ForcedQuorum::open(world.clone(), settings.ensemble.clone())?.into_voters();
-        let tree = ensemble::stored_tree(world.clone(), &settings.ensemble)?;
+        let replica = StoppedReplica::read(&world, &settings.ensemble)?;
+        // Only an ensemble elects by zxid.
+        let zxid = if voters.len() > 1 { replica.apache_zxid() } else { Some(replica.tree.last_zxid()) };
+        let tree = replica.tree;
         if tree.node_count() == 0 {
             return Err(crate::DirectoryError::NoZnodes { path: settings.ensemble.dir.clone() }.into());
         }
         let place = takeover::kafka_place(&tree).map_err(StartError::Failed)?;
         let membership = settings.ensemble.membership.as_ref().filter(|_| !voters.is_empty());
         let members = membership.map(|membership| MemberList::stored(membership, &tree, &voters));
-        Ok(Export { world, node_id: settings.ensemble.node_id, folders, tree, members, place })
+        Ok(Export { world, node_id: settings.ensemble.node_id, folders, tree, zxid, members, place })
     }
 
     /// The members according to the log; `None` if the node has never had a leader.
@@ -92,13 +107,14 @@ impl Export {
     /// # Errors
     /// The target directory is not empty, or the disk fails.
     pub fn to_zookeeper(&self, target: &Path) -> Result<Report, StartError> {
-        Ok(takeover::export_zookeeper(
-            &*self.world.disk,
-            &self.tree,
-            self.place.as_ref(),
-            self.node_id,
-            target,
-        )?)
+        let Export { world, node_id, tree, zxid, place, .. } = self;
+        let last = zxid.unwrap_or(tree.last_zxid());
+        let mut report =
+            takeover::export_zookeeper(&*world.disk, tree, last, place.as_ref(), *node_id, target)?;
+        report.left.extend(zxid.is_none().then(|| {
+            "this node's rank in Apache ZooKeeper's election: start all servers on the version-2 that the last leader exports".to_owned()
+        }));
+        Ok(report)
     }
 
     /// Writes a log directory for Apache Kafka. Returns `None` if this cluster has never had a broker.

@@ -6,7 +6,7 @@
 use quorum::message::{
     ErrorCode, FetchRequest, FetchSnapshotRequest, MembershipResponse, Request, Response, VoteRequest,
 };
-use quorum::{Action, ControlRecord, Event, LogOffset, LogView, Millis, RoleName, Start, Voter};
+use quorum::{Action, ControlRecord, Conversion, Event, LogOffset, LogView, Millis, RoleName, Start, Voter};
 
 use crate::log::VirtualLog;
 use crate::node::Node;
@@ -51,11 +51,15 @@ pub enum Mutant {
     CommitToldLate,
     /// A leader keeps appending in its epoch after it has lost leadership.
     StaleLeaderAppends,
+    /// A vote counts toward a converted majority although the voter converted no directory.
+    UnconvertedVoteCounts,
+    /// A converted replica ignores the epoch that its old server had accepted.
+    AcceptedEpochIgnored,
 }
 
 impl Mutant {
     /// Every planted bug.
-    pub const ALL: [Mutant; 16] = [
+    pub const ALL: [Mutant; 18] = [
         Mutant::CommitOlderEpoch,
         Mutant::AcknowledgeBeforeFlush,
         Mutant::VoteNotDurable,
@@ -72,7 +76,14 @@ impl Mutant {
         Mutant::NoCheckQuorum,
         Mutant::CommitToldLate,
         Mutant::StaleLeaderAppends,
+        Mutant::UnconvertedVoteCounts,
+        Mutant::AcceptedEpochIgnored,
     ];
+
+    /// Whether it only affects converted replicas, which only the model checker has.
+    pub fn needs_conversion(self) -> bool {
+        matches!(self, Mutant::UnconvertedVoteCounts | Mutant::AcceptedEpochIgnored)
+    }
 
     /// Its name on command lines and in reports.
     pub const fn name(self) -> &'static str {
@@ -93,6 +104,8 @@ impl Mutant {
             Mutant::NoCheckQuorum => "no-check-quorum",
             Mutant::CommitToldLate => "commit-told-late",
             Mutant::StaleLeaderAppends => "stale-leader-appends",
+            Mutant::UnconvertedVoteCounts => "unconverted-vote-counts",
+            Mutant::AcceptedEpochIgnored => "accepted-epoch-ignored",
         }
     }
 
@@ -142,6 +155,14 @@ impl Mutant {
                 let last_fetched_epoch = if known { epoch } else { fetch.last_fetched_epoch };
                 let fetch = FetchRequest { last_fetched_epoch, ..fetch };
                 Event::Request { correlation, request: Request::Fetch(fetch) }
+            }
+            (
+                Mutant::UnconvertedVoteCounts,
+                Event::Response { from, correlation, response: Response::Vote(mut vote) },
+            ) => {
+                let voters = node.quorum.voters().iter().map(|voter| voter.replica.id);
+                vote.converted_ensemble = Some(Conversion::new(voters, 0).ensemble);
+                Event::Response { from, correlation, response: Response::Vote(vote) }
             }
             (_, event) => event,
         }

@@ -25,6 +25,10 @@ pub enum Begin {
     /// The start of figure 8 of the Raft paper, reached from [`Begin::Settled`]. Node 1 has appended a client entry that no node
     /// fetched. Node 3 was elected in epoch 2 and has flushed that epoch's first entry, which no node fetched either.
     TwoTails,
+    /// All three nodes have converted an Apache ZooKeeper directory. Node 1 lags, and node 3 has an uncommitted entry of a later epoch.
+    Converted,
+    /// Nodes 1 and 2 have converted such a directory, node 1 lags, and node 3 starts with an empty disk.
+    ConvertedAndEmpty,
 }
 
 /// How pre-votes are modelled.

@@ -10,16 +10,18 @@ use ensemble::{Chroot, ZNODES_TOPIC, apache_password};
 use history::Znodes;
 use sha2::{Digest, Sha256};
 use std::path::Path;
-use tree::{SessionId, Tree};
+use tree::{SessionId, Tree, Zxid};
 
-/// Writes a tree into a new `dataDir` of server `node_id`. `kafka` is the chroot of this cluster's metadata, which is kept for
-/// Kafka up to 3.9, except for the parts that only Zoolog uses.
+/// Writes a tree into a new `dataDir` of server `node_id`, as a snapshot at zxid `last`.
+/// `kafka` is where the tree has this cluster's metadata: it stays, for a Kafka up to 3.9,
+/// but for what only Zoolog has a use for.
 ///
 /// # Errors
 /// The directory is not empty, or the disk fails. No `version-2` is created then.
 pub fn export_zookeeper(
     disk: &dyn Disk,
     tree: &Tree,
+    last: Zxid,
     kafka: Option<&Chroot>,
     node_id: i32,
     target: &Path,
@@ -31,7 +33,6 @@ pub fn export_zookeeper(
         znodes.remove_all(&place.full(&layout::topic_path(ZNODES_TOPIC)));
         znodes.remove_all(&place.full(&layout::config_path(&format!("topics/{ZNODES_TOPIC}"))));
     }
-    let last = tree.last_zxid();
     files::make_folder(disk, &target.join(DIR), |folder| {
         files::write(disk, &folder.join(format!("snapshot.{:x}", last.0)), |out| {
             write_snapshot(out, &znodes, last)

@@ -232,7 +232,7 @@ fn what_apache_writes_after_a_takeover_stops_the_next_start() {
 #[test]
 fn a_dry_run_writes_nothing() {
     let home = Home::with(&Server::used().files());
-    let report = takeover::rehearse(&SystemDisk, &[home.path("version-2")]).expect("it is whole");
+    let report = takeover::rehearse(&SystemDisk, &[home.path("version-2")]).expect("it is whole").report;
     assert!(report.taken[1].ends_with("the tree's digest equals Apache's"), "{report:?}");
     assert_eq!(std::fs::read_dir(home.path("")).expect("a directory").count(), 1);
 }
@@ -242,8 +242,17 @@ fn an_export_is_taken_over_again_and_never_overwrites() {
     let server = Server::used();
     let home = Home::with(&server.files());
     home.take_over().expect("it is whole");
-    let export = || takeover::export_zookeeper(&SystemDisk, &home.tree(), None, 3, &home.path("back"));
-    assert_eq!(export().expect("a new directory").left, [""; 0], "sessions of Apache's keep their passwords");
+    let export = || {
+        takeover::export_zookeeper(
+            &SystemDisk,
+            &home.tree(),
+            home.tree().last_zxid(),
+            None,
+            3,
+            &home.path("back"),
+        )
+    };
+    assert_eq!(export().expect("a new folder").left, [""; 0], "sessions of Apache's keep their passwords");
     assert!(export().expect_err("it is in use").to_string().contains("Specify a new or empty directory"));
     assert_eq!(std::fs::read(home.path("back/myid")).expect("a file"), b"3\n");
     let again = Home::with(&files_in(&home.path("back/version-2")));
