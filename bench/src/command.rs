@@ -209,7 +209,7 @@ pub(crate) fn published() -> Vec<Workload> {
 }
 
 fn is_published(workload: &Workload) -> bool {
-    !workload.goals.is_empty() || summary::shows(workload)
+    !workload.goals.is_empty() || summary::has_row(workload)
 }
 
 fn workloads(quick: bool) -> Vec<Workload> {

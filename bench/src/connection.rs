@@ -39,7 +39,7 @@ impl Connection {
         Ok(M::decode(&mut decoder, version)?)
     }
 
-    pub(crate) fn ask<Q: Message, A: Message>(
+    pub(crate) fn call<Q: Message, A: Message>(
         &mut self,
         api: ApiKey,
         version: i16,

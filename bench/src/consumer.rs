@@ -26,7 +26,7 @@ impl Consumer {
         let mut consumer =
             Consumer { connection: Connection::open(address)?, topic: topic.to_owned(), offset: 0 };
         consumer.send()?;
-        let (_, high_watermark) = consumer.answer()?;
+        let (_, high_watermark) = consumer.read_response()?;
         consumer.offset = high_watermark;
         Ok(consumer)
     }
@@ -56,7 +56,7 @@ impl Consumer {
 
     /// Reads the response to [`Consumer::send`] and returns its records.
     pub(crate) fn receive(&mut self) -> Result<Bytes> {
-        let (records, _) = self.answer()?;
+        let (records, _) = self.read_response()?;
         for batch in CheckedBatches::without_crc(records.clone()) {
             self.offset = batch?.header().next_offset();
         }
@@ -64,7 +64,7 @@ impl Consumer {
     }
 
     /// The records of a response, and the high watermark.
-    fn answer(&mut self) -> Result<(Bytes, i64)> {
+    fn read_response(&mut self) -> Result<(Bytes, i64)> {
         let mut response: FetchResponse = self.connection.receive(ApiKey::Fetch, FETCH_VERSION)?;
         let topic = response.responses.first_mut().context("the response lacks the topic")?;
         let partition = topic.partitions.first_mut().context("the response lacks the partition")?;

@@ -1,7 +1,7 @@
 //! CPU profiles of Zoolog: `perf` samples its stacks during one run of a workload, and they are drawn as a flame graph.
 //!
 //! Invariant: the results of a profiled run are discarded, because sampling has overhead.
-use super::plots::{FONT, GAP, GRID, INK, OURS, TITLE_FONT, write};
+use super::plots::{FONT, GAP, GRID, OURS, TEXT_COLOR, TITLE_FONT, write};
 use super::process::Process;
 use super::runner::{FULL, rate};
 use super::server::{Cluster, Context, Kind};
@@ -138,7 +138,7 @@ impl Frame {
             area.fill(&WHITE)?;
             let title =
                 format!("{title}: {} samples of the server; the kernel's part is orange", self.samples);
-            write(&area, &title, (GAP, GAP), TITLE_FONT, INK)?;
+            write(&area, &title, (GAP, GAP), TITLE_FONT, TEXT_COLOR)?;
             let mut rows = vec![(0.0, TOP, self)];
             while let Some((mut left, top, frame)) = rows.pop() {
                 for (name, called) in &frame.called {
@@ -150,7 +150,7 @@ impl Frame {
                         area.draw(&Rectangle::new(corners, GRID))?;
                         let letters = (width as i32 / LETTER) as usize;
                         let label: String = name.chars().take(letters).collect();
-                        write(&area, &label, (left as i32 + 2, top + 1), FONT - 2, INK)?;
+                        write(&area, &label, (left as i32 + 2, top + 1), FONT - 2, TEXT_COLOR)?;
                         rows.push((left, top + LINE, called));
                     }
                     left += width;

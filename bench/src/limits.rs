@@ -44,7 +44,7 @@ fn round(directory: &Path, clock: &SystemClock) -> Result<Vec<(&'static str, f64
     let alone = flush(&file, clock)?;
     let stop = AtomicBool::new(false);
     let (beside, pauses) = thread::scope(|scope| {
-        let busy = scope.spawn(|| watch_the_clock(clock, &stop));
+        let busy = scope.spawn(|| measure_pauses(clock, &stop));
         let beside = flush(&file, clock);
         stop.store(true, Ordering::Relaxed);
         (beside, busy.join())
@@ -101,7 +101,7 @@ struct Pauses {
     longest_us: u64,
 }
 
-fn watch_the_clock(clock: &SystemClock, stop: &AtomicBool) -> Pauses {
+fn measure_pauses(clock: &SystemClock, stop: &AtomicBool) -> Pauses {
     let begun = crate::now_us(clock);
     let (mut last, mut lost_us, mut longest_us) = (begun, 0, 0);
     while !stop.load(Ordering::Relaxed) {

@@ -25,7 +25,7 @@ pub(crate) const OTHERS: [(&str, &str); 2] = [
 pub(crate) const OURS: RGBColor = RGBColor(15, 118, 110);
 const THEIRS: RGBColor = RGBColor(160, 160, 160);
 const GOAL: RGBColor = RGBColor(200, 50, 50);
-pub(crate) const INK: RGBColor = RGBColor(40, 40, 40);
+pub(crate) const TEXT_COLOR: RGBColor = RGBColor(40, 40, 40);
 pub(crate) const GRID: RGBColor = RGBColor(225, 225, 225);
 const WIDTH: i32 = 960;
 /// The margins for the labels, and for the numbers after the bars.
@@ -141,13 +141,13 @@ fn bars(path: &Path, title: &str, rows: &[Row], form: Form) -> Result<()> {
         area.fill(&WHITE)?;
         let scale = Scale::of(rows);
         grid(&area, &scale, height)?;
-        write(&area, title, (GAP, GAP), TITLE_FONT, INK)?;
+        write(&area, title, (GAP, GAP), TITLE_FONT, TEXT_COLOR)?;
         if form == Form::Pairs {
             legend(&area)?;
         }
         for (index, row) in rows.iter().enumerate() {
             let top = TOP + step * index as i32;
-            write(&area, &row.label, (GAP, top), FONT, INK)?;
+            write(&area, &row.label, (GAP, top), FONT, TEXT_COLOR)?;
             match form {
                 Form::Pairs => pair(&area, &scale, row, top)?,
                 Form::Advantages => advantage(&area, &scale, row, top)?,
@@ -158,7 +158,7 @@ fn bars(path: &Path, title: &str, rows: &[Row], form: Form) -> Result<()> {
     drawn.map_err(|error| anyhow!("drawing {}: {error}", path.display()))
 }
 
-pub(crate) type Drawn<'a> = std::result::Result<
+pub(crate) type DrawResult<'a> = std::result::Result<
     (),
     plotters::drawing::DrawingAreaErrorKind<<SVGBackend<'a> as plotters::backend::DrawingBackend>::ErrorType>,
 >;
@@ -169,27 +169,27 @@ pub(crate) fn write<'a>(
     at: (i32, i32),
     size: i32,
     color: RGBColor,
-) -> Drawn<'a> {
+) -> DrawResult<'a> {
     let style = TextStyle::from(("sans-serif", size).into_font()).color(&color);
     area.draw(&Text::new(text.to_owned(), at, style))
 }
 
-fn bar<'a>(area: &Area<'a>, ends: (i32, i32), top: i32, color: RGBColor) -> Drawn<'a> {
+fn bar<'a>(area: &Area<'a>, ends: (i32, i32), top: i32, color: RGBColor) -> DrawResult<'a> {
     area.draw(&Rectangle::new([(ends.0, top), (ends.1, top + BAR - 1)], color.filled()))
 }
 
-fn pair<'a>(area: &Area<'a>, scale: &Scale, row: &Row, top: i32) -> Drawn<'a> {
+fn pair<'a>(area: &Area<'a>, scale: &Scale, row: &Row, top: i32) -> DrawResult<'a> {
     let values = [(Some(row.ours), top, OURS), (row.theirs, top + BAR, THEIRS)];
     for (value, top, color) in values {
         let Some(value) = value else { continue };
         let end = scale.x(value);
         bar(area, (LEFT, end), top, color)?;
-        write(area, &number(value), (end + 4, top - 1), FONT, INK)?;
+        write(area, &number(value), (end + 4, top - 1), FONT, TEXT_COLOR)?;
     }
     Ok(())
 }
 
-fn advantage<'a>(area: &Area<'a>, scale: &Scale, row: &Row, top: i32) -> Drawn<'a> {
+fn advantage<'a>(area: &Area<'a>, scale: &Scale, row: &Row, top: i32) -> DrawResult<'a> {
     let (even, end) = (scale.x(1.0), scale.x(row.ours));
     bar(area, (even.min(end), even.max(end)), top, OURS)?;
     let mut right = even.max(end);
@@ -199,25 +199,25 @@ fn advantage<'a>(area: &Area<'a>, scale: &Scale, row: &Row, top: i32) -> Drawn<'
         area.draw(&PathElement::new([(x, top - 2), (x, top + BAR + 1)], style))?;
         right = right.max(x);
     }
-    write(area, &number(row.ours), (right + 6, top - 1), FONT, INK)
+    write(area, &number(row.ours), (right + 6, top - 1), FONT, TEXT_COLOR)
 }
 
-fn grid<'a>(area: &Area<'a>, scale: &Scale, height: i32) -> Drawn<'a> {
+fn grid<'a>(area: &Area<'a>, scale: &Scale, height: i32) -> DrawResult<'a> {
     for power in scale.low as i32..=scale.high as i32 {
         let value = 10_f64.powi(power);
         let x = scale.x(value);
         area.draw(&PathElement::new([(x, TOP - 8), (x, height - BOTTOM)], GRID))?;
         let label = if power < 0 { value.to_string() } else { format!("{value:.0}") };
-        write(area, &label, (x + 2, TOP - 22), FONT, INK)?;
+        write(area, &label, (x + 2, TOP - 22), FONT, TEXT_COLOR)?;
     }
     Ok(())
 }
 
-fn legend<'a>(area: &Area<'a>) -> Drawn<'a> {
+fn legend<'a>(area: &Area<'a>) -> DrawResult<'a> {
     for (index, (name, color)) in [("Zoolog", OURS), ("peer", THEIRS)].into_iter().enumerate() {
         let left = WIDTH - 180 + 90 * index as i32;
         area.draw(&Rectangle::new([(left, GAP + 2), (left + BAR, GAP + 2 + BAR)], color.filled()))?;
-        write(area, name, (left + BAR + 4, GAP + 2), FONT, INK)?;
+        write(area, name, (left + BAR + 4, GAP + 2), FONT, TEXT_COLOR)?;
     }
     Ok(())
 }

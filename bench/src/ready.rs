@@ -43,7 +43,7 @@ fn zookeeper_serves(address: SocketAddr) -> Result<()> {
 fn kafka_serves(address: SocketAddr, brokers: usize) -> Result<()> {
     let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
     let mut connection = Connection::open(address)?;
-    let response: MetadataResponse = connection.ask(ApiKey::Metadata, METADATA_VERSION, &request)?;
+    let response: MetadataResponse = connection.call(ApiKey::Metadata, METADATA_VERSION, &request)?;
     ensure!(
         response.brokers.len() == brokers,
         "{} of {brokers} brokers are registered",

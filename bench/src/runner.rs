@@ -139,7 +139,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Whether a workload that has had `turns` runs gets another one.
-    fn goes_on(&self, workload: &Workload, turns: usize) -> bool {
+    fn needs_another_turn(&self, workload: &Workload, turns: usize) -> bool {
         let now = crate::now_us(&self.context.clock);
         let is_behind = self.schedule.as_ref().is_some_and(|schedule| schedule.is_behind(now));
         turns == 0 || turns < workload.rounds && !is_behind
@@ -181,7 +181,7 @@ impl<'a> Runner<'a> {
             self.warm_peer(workload, theirs, length, rate).context("warming up the peer")?;
         }
         pair.warmed = true;
-        while self.goes_on(workload, turns.ours.len()) {
+        while self.needs_another_turn(workload, turns.ours.len()) {
             turns.ours.push(self.shown_turn(workload, &mut pair.ours, rate)?);
             if let Some(theirs) = &mut pair.theirs {
                 turns.theirs.push(self.shown_turn(workload, theirs, rate)?);
@@ -220,7 +220,7 @@ impl<'a> Runner<'a> {
     fn fresh(&mut self, workload: &Workload, rate: Option<f64>, turns: &mut Turns) -> Result<()> {
         // Other clusters would compete for memory and CPU with those being measured.
         self.pair = None;
-        while self.goes_on(workload, turns.ours.len()) {
+        while self.needs_another_turn(workload, turns.ours.len()) {
             turns.ours.push(self.fresh_turn(workload, (self.context, Kind::Zoolog), rate)?);
             if let Some(peer) = self.peer(workload) {
                 turns.theirs.push(self.fresh_turn(workload, peer, rate)?);

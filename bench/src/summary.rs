@@ -111,7 +111,7 @@ impl Section {
 }
 
 /// Whether a workload has a row.
-pub(crate) fn shows(workload: &Workload) -> bool {
+pub(crate) fn has_row(workload: &Workload) -> bool {
     HEADLINE.iter().chain(&DETAILS).any(|(_, name, _)| *name == workload.name)
 }
 

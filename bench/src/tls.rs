@@ -43,7 +43,7 @@ impl Certificate {
     }
 
     /// Performs the handshake while the socket is still blocking.
-    pub(crate) fn greet(&self, socket: &mut TcpStream) -> Result<Session> {
+    pub(crate) fn handshake(&self, socket: &mut TcpStream) -> Result<Session> {
         let mut connection = ClientConnection::new(self.client.clone(), Ipv4Addr::LOCALHOST.into())?;
         while connection.is_handshaking() || connection.wants_write() {
             connection.complete_io(socket).context("the TLS handshake")?;

@@ -27,17 +27,17 @@ pub(crate) struct Catalog {
 }
 
 /// Opens a ZooKeeper session.
-pub(crate) async fn session(entrances: &ClusterConnections) -> Result<Box<ZooKeeper>> {
-    let (ensemble, access) = entrances.zookeeper.as_ref().map_err(|reason| anyhow!("{reason}"))?;
+pub(crate) async fn session(connections: &ClusterConnections) -> Result<Box<ZooKeeper>> {
+    let (ensemble, access) = connections.zookeeper.as_ref().map_err(|reason| anyhow!("{reason}"))?;
     Ok(ZooKeeper::connect(ensemble, access).await?.into())
 }
 
 impl Catalog {
-    pub(crate) async fn open(entrances: ClusterConnections, registry: Registry) -> Result<Catalog> {
-        let tree = match (entrances.names_zookeeper, entrances.names_kafka) {
-            (true, _) => Tree::Session(session(&entrances).await?),
+    pub(crate) async fn open(connections: ClusterConnections, registry: Registry) -> Result<Catalog> {
+        let tree = match (connections.names_zookeeper, connections.names_kafka) {
+            (true, _) => Tree::Session(session(&connections).await?),
             (false, true) => Tree::Absent("--kafka is given without --zk; specify both".to_owned()),
-            (false, false) => session(&entrances).await.map_or_else(
+            (false, false) => session(&connections).await.map_or_else(
                 |error| {
                     crate::output::note(&format!("cannot load declarations: {error}"));
                     Tree::Absent(error.to_string())
@@ -45,7 +45,7 @@ impl Catalog {
                 Tree::Session,
             ),
         };
-        Ok(Catalog { kafka: entrances.kafka.apart(CLIENT_ID), tree, registry })
+        Ok(Catalog { kafka: connections.kafka.with_own_connections(CLIENT_ID), tree, registry })
     }
 
     pub(crate) fn relayed(relay: Relay, registry: Registry) -> Catalog {

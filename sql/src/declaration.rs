@@ -73,7 +73,7 @@ pub(crate) async fn table(creation: Creation, catalog: &Catalog) -> Result<Table
     let (sample, records) = catalog.sample(&topic).await?;
     let mut layout = infer(&topic, &sample, &catalog.registry).await?;
     set_key_format(&mut layout, &mut options, &sample)?;
-    options.refuse_rest("topic, format, key_format, delimiter and avro_schema")?;
+    options.reject_unknown("topic, format, key_format, delimiter and avro_schema")?;
     let has_schema = matches!(layout.format, Format::Framed { .. });
     layout.format =
         format.unwrap_or(if fields.is_some() && !has_schema { Format::Json } else { layout.format });

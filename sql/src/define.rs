@@ -14,8 +14,8 @@ use client::zookeeper::{Kind, child_of};
 pub(crate) async fn create(creation: Creation, text: &str, catalog: &mut Catalog) -> Result<String> {
     catalog.tree.demand()?;
     let (name, noun, is_job) = (creation.name.clone(), creation.keeps.noun(), creation.query.is_some());
-    let (folder, other) = if is_job { (JOBS, TABLES) } else { (TABLES, JOBS) };
-    let path = child_of(folder, &name);
+    let (dir, other) = if is_job { (JOBS, TABLES) } else { (TABLES, JOBS) };
+    let path = child_of(dir, &name);
     let taken = || anyhow!("{name} already exists; DROP it first, or use CREATE OR REPLACE");
     ensure!(
         catalog.tree.get(&child_of(other, &name)).await?.is_none(),
@@ -35,7 +35,7 @@ pub(crate) async fn create(creation: Creation, text: &str, catalog: &mut Catalog
         }
         false => serde_json::to_string(&declaration::table(creation, catalog).await?)?,
     };
-    catalog.tree.ensure(folder).await?;
+    catalog.tree.ensure(dir).await?;
     if let Some(plan) = &plan {
         if former.is_none() {
             resources::remove(&catalog.kafka, &name).await?;

@@ -22,12 +22,12 @@ const GRACE: Duration = Duration::from_secs(2);
 
 /// The output of a query, and its limits.
 #[derive(Clone)]
-pub(crate) struct Answer {
+pub(crate) struct OutputOptions {
     pub(crate) output: Arc<Mutex<Output>>,
     pub(crate) meter: Arc<Meter>,
 }
 
-impl Answer {
+impl OutputOptions {
     /// Prints rows up to the row limit. Returns false if the limit is exceeded.
     pub(crate) fn show(&self, rows: &RecordBatch) -> Result<bool> {
         let granted = self.meter.grant_rows(rows.num_rows());
@@ -53,53 +53,54 @@ impl Answer {
 }
 
 /// Executes a statement.
-pub(crate) async fn answer(text: &str, cli: &Cli, mut catalog: Catalog) -> Result<ExitCode> {
+pub(crate) async fn execute(text: &str, cli: &Cli, mut catalog: Catalog) -> Result<ExitCode> {
     let parsed = statement::parse(text);
     let follows = matches!(&parsed, Ok(Statement::Select(query)) if cli.follow || query.emit != Emit::Once);
-    let answer = Answer {
+    let output_options = OutputOptions {
         output: Arc::new(Mutex::new(Output::new(cli.output))),
         meter: Arc::new(Meter::new(&cli.limits, follows)),
     };
     let done = async {
-        let watched = answer.clone();
+        let watched = output_options.clone();
         std::thread::Builder::new().spawn(move || watched.watch(follows))?;
-        carry_out(parsed?, text, follows, &mut catalog, &answer).await
+        execute_statement(parsed?, text, follows, &mut catalog, &output_options).await
     };
     let done = done.await;
-    let told = match &done {
-        Ok(()) => answer.output.lock().end(&serde_json::json!({})),
-        Err(error) => answer.output.lock().fail(&crate::sentence(error)),
+    let summary = match &done {
+        Ok(()) => output_options.output.lock().end(&serde_json::json!({})),
+        Err(error) => output_options.output.lock().fail(&crate::sentence(error)),
     };
     catalog.tree.close().await;
-    done.and(told).map(|()| if answer.meter.is_cut() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+    done.and(summary)
+        .map(|()| if output_options.meter.is_cut() { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 
-async fn carry_out(
+async fn execute_statement(
     statement: Statement,
     text: &str,
     follows: bool,
     catalog: &mut Catalog,
-    answer: &Answer,
+    output_options: &OutputOptions,
 ) -> Result<()> {
     let sentence = match statement {
         Statement::Select(query) => {
             match follows {
                 true => tokio::select! {
-                    ended = follow::run(query, catalog, answer) => ended?,
+                    ended = follow::run(query, catalog, output_options) => ended?,
                     _ = tokio::signal::ctrl_c() => {}
                 },
-                false => select::run(&query, catalog, answer).await?,
+                false => select::run(&query, catalog, output_options).await?,
             }
-            return answer.output.lock().end(&answer.meter.end());
+            return output_options.output.lock().end(&output_options.meter.end());
         }
-        Statement::Explain(query) => return select::explain(&query, catalog, answer).await,
-        Statement::Show(what) => return show::list(what, catalog, answer).await,
-        Statement::Describe(name) => return show::describe(&name, catalog, answer).await,
+        Statement::Explain(query) => return select::explain(&query, catalog, output_options).await,
+        Statement::Show(what) => return show::list(what, catalog, output_options).await,
+        Statement::Describe(name) => return show::describe(&name, catalog, output_options).await,
         Statement::Create(creation) => define::create(creation, text, catalog).await?,
         Statement::Drop { name, may_be_missing, deletes_topic } => {
             define::remove(&name, may_be_missing, deletes_topic, catalog).await?
         }
         Statement::Want(name, wanted) => define::want(&name, wanted, catalog).await?,
     };
-    answer.output.lock().done(&sentence)
+    output_options.output.lock().done(&sentence)
 }

@@ -1,7 +1,7 @@
 //! A continuous SELECT: it emits rows for the records that arrive after it starts, and persists no state. A table that it
 //! aggregates is read from its beginning.
 use crate::catalog::Catalog;
-use crate::execution::Answer;
+use crate::execution::OutputOptions;
 use crate::flow::feed::Feed;
 use crate::flow::{Blueprint, Flow, Settings};
 use crate::query::Query;
@@ -14,9 +14,13 @@ use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 /// Prints rows until LIMIT or a limit is reached.
-pub(crate) async fn run(mut query: Query, catalog: &mut Catalog, answer: &Answer) -> Result<()> {
+pub(crate) async fn run(
+    mut query: Query,
+    catalog: &mut Catalog,
+    output_options: &OutputOptions,
+) -> Result<()> {
     let mut left = take_limit(&mut query)?;
-    let shape = |plan| planner::for_people(plan, &query);
+    let shape = |plan| planner::human_readable(plan, &query);
     let blueprint = Blueprint::new(&query, shape, &mut BTreeMap::new(), false, false, catalog).await?;
     catalog.tree.close().await;
     let (mut flow, mut feed) =
@@ -24,26 +28,26 @@ pub(crate) async fn run(mut query: Query, catalog: &mut Catalog, answer: &Answer
     for input in &flow.inputs {
         let extent = topic::extent(&catalog.kafka, &input.topic).await?;
         let spans = if input.keeps == Keeps::Table { extent } else { topic::tails(&extent, 0) };
-        answer.meter.plan(&input.topic, &spans);
+        output_options.meter.plan(&input.topic, &spans);
         feed.add(
             &input.topic,
             &spans.iter().map(|(partition, span)| (*partition, span.start)).collect(),
             spans.len(),
         );
     }
-    answer.output.lock().columns(&blueprint.schema)?;
+    output_options.output.lock().columns(&blueprint.schema)?;
     while left > 0 {
-        answer.output.lock().flush()?;
-        if answer.meter.deadline().is_some_and(|deadline| Instant::now() >= deadline) {
-            answer.meter.run_out_of_time();
+        output_options.output.lock().flush()?;
+        if output_options.meter.deadline().is_some_and(|deadline| Instant::now() >= deadline) {
+            output_options.meter.run_out_of_time();
             break;
         }
-        let rows = round(&mut flow, &mut feed, catalog, answer).await?;
+        let rows = round(&mut flow, &mut feed, catalog, output_options).await?;
         for rows in rows {
             let wanted = left.min(rows.num_rows());
-            left = if answer.show(&rows.slice(0, wanted))? { left - wanted } else { 0 };
+            left = if output_options.show(&rows.slice(0, wanted))? { left - wanted } else { 0 };
         }
-        left = if answer.meter.is_cut() { 0 } else { left };
+        left = if output_options.meter.is_cut() { 0 } else { left };
     }
     Ok(())
 }
@@ -52,14 +56,14 @@ async fn round(
     flow: &mut Flow,
     feed: &mut Feed,
     catalog: &Catalog,
-    answer: &Answer,
+    output_options: &OutputOptions,
 ) -> Result<Vec<RecordBatch>> {
     let (arrived, mut outputs) = (flow.gather(feed).await?, Vec::new());
     feed.look(flow.has_watermark()).await?;
     flow.refresh_tables(&catalog.kafka, !arrived.is_empty()).await?;
     for (input, fetched) in &arrived {
         let name = flow.inputs[*input].topic.clone();
-        if !answer.meter.admits(&name, fetched) {
+        if !output_options.meter.admits(&name, fetched) {
             break;
         }
         let output = flow.take(*input, fetched, feed).await?;
@@ -69,7 +73,7 @@ async fn round(
         let first = |all: &BTreeMap<i64, String>| {
             all.iter().next().map(|(offset, it)| topic::fault(&name, fetched.partition, *offset, it))
         };
-        answer.meter.count_records(output.records, output.bad.count(), first(&output.bad.records));
+        output_options.meter.count_records(output.records, output.bad.count(), first(&output.bad.records));
         if let Some(record) = first(&output.late.records) {
             rows::warnings::warn("late", "", || format!("late records were dropped, such as {record}"));
         }

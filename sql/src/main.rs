@@ -90,7 +90,7 @@ fn main() -> ExitCode {
     let ended = std::thread::Builder::new().stack_size(process_limits::STACK_BYTES).spawn(move || run(cli));
     match ended.context("cannot start a thread").map(|thread| thread.join()) {
         Ok(Ok(Ok(code))) => code,
-        Ok(Ok(Err(error))) | Err(error) => tell(&error),
+        Ok(Ok(Err(error))) | Err(error) => report(&error),
         // The panic has been printed.
         Ok(Err(_)) => ExitCode::FAILURE,
     }
@@ -102,34 +102,34 @@ fn run(cli: Cli) -> Result<ExitCode> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let runtime =
         builder.worker_threads(1).thread_stack_size(process_limits::STACK_BYTES).enable_all().build()?;
-    let code = runtime.block_on(carry_out(cli));
+    let code = runtime.block_on(run_command(cli));
     runtime.shutdown_background();
     code
 }
 
-async fn carry_out(cli: Cli) -> Result<ExitCode> {
+async fn run_command(cli: Cli) -> Result<ExitCode> {
     if cli.relayed {
         let (relay, text, of_node) = relay::Relay::open().await?;
         let urls = std::env::var("ZOOLOG_SCHEMA_REGISTRY").ok().filter(|it| !it.is_empty());
         let named = urls.map(|it| client::registry::Registry::new(&it, &Default::default())).transpose()?;
         let registry = registry::Registry::new(named.or(of_node));
-        return execution::answer(&text, &cli, catalog::Catalog::relayed(relay, registry)).await;
+        return execution::execute(&text, &cli, catalog::Catalog::relayed(relay, registry)).await;
     }
-    let entrances = match cli.target.clone().entrances() {
-        Ok(entrances) => entrances,
+    let connections = match cli.target.clone().connections() {
+        Ok(connections) => connections,
         Err(reason) => {
             output::note(&reason);
             return Ok(ExitCode::from(2));
         }
     };
-    let registry = registry::Registry::new(Some(entrances.registry.clone()));
+    let registry = registry::Registry::new(Some(connections.registry.clone()));
     match (&cli.worker, &cli.job, &cli.statement) {
-        (Some(worker), Some(job), _) => jobs::runner::run(worker, job, entrances, registry).await,
-        (Some(name), None, _) => jobs::worker::run(name, entrances, cli.attached).await,
+        (Some(worker), Some(job), _) => jobs::runner::run(worker, job, connections, registry).await,
+        (Some(name), None, _) => jobs::worker::run(name, connections, cli.attached).await,
         (None, _, Some(text)) => {
-            execution::answer(text, &cli, catalog::Catalog::open(entrances, registry).await?).await
+            execution::execute(text, &cli, catalog::Catalog::open(connections, registry).await?).await
         }
-        (None, _, None) => prompt::run(entrances.password.as_deref()).await,
+        (None, _, None) => prompt::run(connections.password.as_deref()).await,
     }
 }
 
@@ -156,7 +156,7 @@ fn sentence(error: &anyhow::Error) -> String {
 }
 
 /// Prints the error, and returns the exit code.
-fn tell(error: &anyhow::Error) -> ExitCode {
+fn report(error: &anyhow::Error) -> ExitCode {
     // The reader of the output has closed it, as `head` does.
     if error.downcast_ref::<io::Error>().is_some_and(|it| it.kind() == io::ErrorKind::BrokenPipe) {
         return ExitCode::SUCCESS;

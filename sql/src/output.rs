@@ -59,9 +59,11 @@ impl Output {
 
     /// Begins a result. Columns with the same name are qualified with their tables.
     pub(crate) fn columns(&mut self, schema: &DFSchema) -> Result<()> {
-        let is_alone = |name: &str| schema.fields().iter().filter(|it| it.name() == name).count() == 1;
-        let names =
-            schema.columns().into_iter().map(|it| if is_alone(&it.name) { it.name } else { it.flat_name() });
+        let is_standalone = |name: &str| schema.fields().iter().filter(|it| it.name() == name).count() == 1;
+        let names = schema
+            .columns()
+            .into_iter()
+            .map(|it| if is_standalone(&it.name) { it.name } else { it.flat_name() });
         let kinds = schema.fields().iter().map(|field| Kind::of(field.data_type()));
         self.begin(names.zip(kinds).collect())
     }
@@ -145,8 +147,8 @@ impl Output {
     }
 
     /// Reports progress: always in the event form, otherwise on one line of the terminal.
-    pub(crate) fn progress(&mut self, progress: &Value, is_for_people: bool) -> Result<()> {
-        if is_for_people && self.form != Form::Events && !self.has_ended && io::stderr().is_terminal() {
+    pub(crate) fn progress(&mut self, progress: &Value, is_human_readable: bool) -> Result<()> {
+        if is_human_readable && self.form != Form::Events && !self.has_ended && io::stderr().is_terminal() {
             self.shows_progress = true;
             write!(io::stderr(), "\r{}\x1b[K", progress["text"].as_str().unwrap_or_default())?;
         }

@@ -115,7 +115,7 @@ pub(crate) fn without(plan: LogicalPlan, is_left_out: impl Fn(&str) -> bool) -> 
 }
 
 /// Adapts a plan for display: `*` omits the headers, and the whole value if that has fields.
-pub(crate) fn for_people(plan: LogicalPlan, query: &Query) -> Result<LogicalPlan> {
+pub(crate) fn human_readable(plan: LogicalPlan, query: &Query) -> Result<LogicalPlan> {
     let has_fields = plan
         .schema()
         .fields()

@@ -13,7 +13,7 @@ pub(crate) const STACK_BYTES: usize = 64 << 20;
 /// The part of the data limit that is not the query's: two such stacks, smaller stacks, and static variables.
 const OWN_BYTES: u64 = 2 * STACK_BYTES as u64 + (32 << 20);
 
-static LAST_WORDS: OnceLock<String> = OnceLock::new();
+static OUT_OF_MEMORY_MESSAGE: OnceLock<String> = OnceLock::new();
 
 #[global_allocator]
 static ALLOCATOR: ReportingAllocator = ReportingAllocator;
@@ -28,7 +28,7 @@ pub(crate) fn enter(limits: &Limits) -> Result<()> {
         return Ok(());
     }
     let mib = limits.max_memory;
-    LAST_WORDS.get_or_init(|| {
+    OUT_OF_MEMORY_MESSAGE.get_or_init(|| {
         format!(
             "zoolog: the query needs more than {mib} MiB of memory; reduce its state or raise --max-memory\n"
         )
@@ -51,7 +51,7 @@ struct ReportingAllocator;
 #[inline(always)]
 fn given(memory: *mut u8) -> *mut u8 {
     if memory.is_null()
-        && let Some(words) = LAST_WORDS.get()
+        && let Some(words) = OUT_OF_MEMORY_MESSAGE.get()
     {
         let _unread = io::stderr().write_all(words.as_bytes());
         // SAFETY: it ends the process, and runs nothing that could allocate.

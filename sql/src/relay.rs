@@ -24,7 +24,7 @@ const ZNODE: u8 = 1;
 /// The path of a GET request to the schema registry. The statement has this kind if the node has a registry.
 const REGISTRY: u8 = 2;
 /// Response types: the result, or the message of a transient failure. Any other type is a rejection.
-const ANSWERED: u8 = 0;
+const STATUS_OK: u8 = 0;
 const UNREACHABLE: u8 = 1;
 
 type Message = (u8, Bytes);
@@ -42,9 +42,9 @@ impl Relay {
         let (kind, statement) = receive(&mut socket).await.context("the node has sent no statement")?;
         let (relay, mut questions) = mpsc::channel::<(Message, oneshot::Sender<Message>)>(1);
         tokio::spawn(async move {
-            while let Some((question, asker)) = questions.recv().await {
-                let Ok(answer) = exchange(&mut socket, question).await else { return };
-                let _given_up = asker.send(answer);
+            while let Some((request, reply)) = questions.recv().await {
+                let Ok(response) = exchange(&mut socket, request).await else { return };
+                let _given_up = reply.send(response);
             }
         });
         let copy = Relay(relay.clone());
@@ -53,10 +53,10 @@ impl Relay {
     }
 
     async fn query_registry(self, path: String) -> Result<Vec<u8>, RegistryError> {
-        let (kind, response) = self.ask((REGISTRY, path.into())).await;
+        let (kind, response) = self.call((REGISTRY, path.into())).await;
         match (kind, serde_json::from_slice::<(u16, Value)>(&response)) {
-            (ANSWERED, Ok((200, body))) => Ok(body.to_string().into_bytes()),
-            (ANSWERED, Ok((status, body))) => Err(RegistryError::from_response(status, &body)),
+            (STATUS_OK, Ok((200, body))) => Ok(body.to_string().into_bytes()),
+            (STATUS_OK, Ok((status, body))) => Err(RegistryError::from_response(status, &body)),
             _ => Err(RegistryError::Unavailable(String::from_utf8_lossy(&response).into_owned())),
         }
     }
@@ -66,15 +66,15 @@ impl Relay {
         Address { host: "this node".to_owned(), port: 0 }
     }
 
-    async fn ask(&self, question: Message) -> Message {
-        let (asker, answer) = oneshot::channel();
-        let _gone = self.0.send((question, asker)).await;
-        answer.await.unwrap_or((u8::MAX, Bytes::from_static(b"the node cancelled the query")))
+    async fn call(&self, request: Message) -> Message {
+        let (reply, response) = oneshot::channel();
+        let _gone = self.0.send((request, reply)).await;
+        response.await.unwrap_or((u8::MAX, Bytes::from_static(b"the node cancelled the query")))
     }
 
-    pub(crate) async fn znode(&self, question: &Value) -> Result<Value> {
-        match self.ask((ZNODE, question.to_string().into())).await {
-            (ANSWERED, answer) => Ok(serde_json::from_slice(&answer)?),
+    pub(crate) async fn znode(&self, request: &Value) -> Result<Value> {
+        match self.call((ZNODE, request.to_string().into())).await {
+            (STATUS_OK, response) => Ok(serde_json::from_slice(&response)?),
             (_, reason) => bail!("{}", String::from_utf8_lossy(&reason)),
         }
     }
@@ -84,11 +84,11 @@ impl Transport for Relay {
     fn carry<'a>(&'a self, to: &'a Address, request: Bytes) -> BoxFuture<'a, Result<Bytes, Error>> {
         Box::pin(async move {
             let broker: i32 = to.host.parse().unwrap_or(-1);
-            let (kind, answer) =
-                self.ask((KAFKA, [&broker.to_be_bytes(), &request[..]].concat().into())).await;
-            let reason = || String::from_utf8_lossy(&answer).into_owned();
+            let (kind, response) =
+                self.call((KAFKA, [&broker.to_be_bytes(), &request[..]].concat().into())).await;
+            let reason = || String::from_utf8_lossy(&response).into_owned();
             match kind {
-                ANSWERED => Ok(answer),
+                STATUS_OK => Ok(response),
                 UNREACHABLE => Err(Error::Kafka {
                     subject: "the cluster".to_owned(),
                     code: kafka_wire::ErrorCode::NETWORK_EXCEPTION,

@@ -1,6 +1,6 @@
 //! A one-time SELECT over the data that the topics contain when it starts.
 use crate::catalog::Catalog;
-use crate::execution::Answer;
+use crate::execution::OutputOptions;
 use crate::inference::{self, Tables};
 use crate::planner::{self, Planner};
 use crate::query::Query;
@@ -19,22 +19,22 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Prints the rows of a query.
-pub(crate) async fn run(query: &Query, catalog: &mut Catalog, answer: &Answer) -> Result<()> {
+pub(crate) async fn run(query: &Query, catalog: &mut Catalog, output_options: &OutputOptions) -> Result<()> {
     let mut inputs = Inputs::open(query, catalog).await?;
     let mut tree =
         std::mem::replace(&mut catalog.tree, crate::tree::Tree::Absent("the session is closed".to_owned()));
     let printing = async {
         loop {
-            let (state, logical, physical) = inputs.plan(query, catalog, answer).await?;
+            let (state, logical, physical) = inputs.plan(query, catalog, output_options).await?;
             let mut stream = execute_stream(physical, state.task_ctx())?;
             let mut next = stream.try_next().await?;
-            if inputs.widen(answer, &catalog.registry).await {
-                answer.meter.restart();
+            if inputs.widen(output_options, &catalog.registry).await {
+                output_options.meter.restart();
                 continue;
             }
-            answer.output.lock().columns(logical.schema())?;
+            output_options.output.lock().columns(logical.schema())?;
             while let Some(rows) = next
-                && answer.show(&rows)?
+                && output_options.show(&rows)?
             {
                 next = stream.try_next().await?;
             }
@@ -45,12 +45,20 @@ pub(crate) async fn run(query: &Query, catalog: &mut Catalog, answer: &Answer) -
 }
 
 /// Prints what a query would do and read.
-pub(crate) async fn explain(query: &Query, catalog: &mut Catalog, answer: &Answer) -> Result<()> {
-    let (_, logical, _) = Inputs::open(query, catalog).await?.plan(query, catalog, answer).await?;
+pub(crate) async fn explain(
+    query: &Query,
+    catalog: &mut Catalog,
+    output_options: &OutputOptions,
+) -> Result<()> {
+    let (_, logical, _) = Inputs::open(query, catalog).await?.plan(query, catalog, output_options).await?;
     let steps = logical.display_indent().to_string();
-    let lines: Vec<_> =
-        steps.lines().map(str::to_owned).chain(answer.meter.planned()).map(|line| json!([line])).collect();
-    answer.output.lock().list(&[("plan", Kind::Text)], &lines)
+    let lines: Vec<_> = steps
+        .lines()
+        .map(str::to_owned)
+        .chain(output_options.meter.planned())
+        .map(|line| json!([line]))
+        .collect();
+    output_options.output.lock().list(&[("plan", Kind::Text)], &lines)
 }
 
 /// The tables of a query, and their offsets at its start.
@@ -79,7 +87,7 @@ impl Inputs {
         &mut self,
         query: &Query,
         catalog: &Catalog,
-        answer: &Answer,
+        output_options: &OutputOptions,
     ) -> Result<(SessionState, LogicalPlan, Arc<dyn ExecutionPlan>)> {
         let mut last = None;
         let planning = inference::plan(&self.planner, query, &mut self.tables, |name, table| {
@@ -87,26 +95,28 @@ impl Inputs {
                 table,
                 self.extents[name].clone(),
                 catalog,
-                answer.meter.clone(),
+                output_options.meter.clone(),
             )))
             .clone()
         });
-        let plan = planner::for_people(planning.await?, query)?;
+        let plan = planner::human_readable(planning.await?, query)?;
         let state = self.planner.context.state();
         let logical = state.optimize(&plan)?;
         if let Some(source) = last.filter(|_| self.tables.len() == 1) {
-            newest::narrow(&state, &logical, &source, &answer.meter).await?;
+            newest::narrow(&state, &logical, &source, &output_options.meter).await?;
         }
         let physical = state.query_planner().create_physical_plan(&logical, &state).await?;
         Ok((state, logical, physical))
     }
 
     /// Gives the inferred columns that the scan has contradicted wider decimals, or else the type JSON. Returns whether there were any.
-    async fn widen(&mut self, answer: &Answer, registry: &Registry) -> bool {
+    async fn widen(&mut self, output_options: &OutputOptions, registry: &Registry) -> bool {
         let mut has_changed = false;
-        for table in self.tables.values_mut().filter(|it| it.layout.inferred && !answer.meter.is_cut()) {
+        for table in
+            self.tables.values_mut().filter(|it| it.layout.inferred && !output_options.meter.is_cut())
+        {
             for field in &mut table.layout.fields {
-                if field.kind == Kind::Json || !answer.meter.has_mismatch(&table.topic, &field.name) {
+                if field.kind == Kind::Json || !output_options.meter.has_mismatch(&table.topic, &field.name) {
                     continue;
                 }
                 let former = field.kind.clone();

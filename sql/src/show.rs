@@ -1,6 +1,6 @@
 //! Metadata statements: SHOW, DESCRIBE, and the table of group offsets.
 use crate::catalog::Catalog;
-use crate::execution::Answer;
+use crate::execution::OutputOptions;
 use crate::jobs::overview;
 use crate::statement::Listing;
 use crate::table::Keeps;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// The name of the table that has a row for each offset that a group has committed.
 pub(crate) const GROUPS: &str = "__groups";
 
-pub(crate) async fn list(what: Listing, catalog: &mut Catalog, answer: &Answer) -> Result<()> {
+pub(crate) async fn list(what: Listing, catalog: &mut Catalog, output_options: &OutputOptions) -> Result<()> {
     let (columns, rows) = match what {
         Listing::Topics => {
             let topics = catalog.kafka.cluster().await?.topics;
@@ -33,7 +33,7 @@ pub(crate) async fn list(what: Listing, catalog: &mut Catalog, answer: &Answer) 
         ),
         Listing::Jobs => (overview::COLUMNS.to_vec(), overview::rows(catalog).await?),
     };
-    answer.output.lock().list(&columns, &rows)
+    output_options.output.lock().list(&columns, &rows)
 }
 
 async fn declared(keeps: Keeps, catalog: &mut Catalog) -> Result<Vec<Value>> {
@@ -59,7 +59,11 @@ async fn declared(keeps: Keeps, catalog: &mut Catalog) -> Result<Vec<Value>> {
     Ok(rows)
 }
 
-pub(crate) async fn describe(name: &str, catalog: &mut Catalog, answer: &Answer) -> Result<()> {
+pub(crate) async fn describe(
+    name: &str,
+    catalog: &mut Catalog,
+    output_options: &OutputOptions,
+) -> Result<()> {
     let schema = match name {
         GROUPS => groups(&catalog.kafka).await?.schema(),
         name => catalog.table(name).await?.layout.schema().into(),
@@ -68,7 +72,10 @@ pub(crate) async fn describe(name: &str, catalog: &mut Catalog, answer: &Answer)
         datafusion::arrow::datatypes::DataType::Binary => json!([field.name(), "BYTEA"]),
         other => json!([field.name(), Kind::of(other).to_string()]),
     });
-    answer.output.lock().list(&[("column", Kind::Text), ("type", Kind::Text)], &rows.collect::<Vec<_>>())
+    output_options
+        .output
+        .lock()
+        .list(&[("column", Kind::Text), ("type", Kind::Text)], &rows.collect::<Vec<_>>())
 }
 
 /// The offsets of all groups that the user may see.

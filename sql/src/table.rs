@@ -63,7 +63,7 @@ impl Options {
         }
     }
 
-    pub(crate) fn refuse_rest(&self, known: &str) -> Result<()> {
+    pub(crate) fn reject_unknown(&self, known: &str) -> Result<()> {
         self.0
             .keys()
             .next()

@@ -43,7 +43,7 @@ pub(crate) enum Tree {
 }
 
 /// `None` for a znode that isn't there.
-fn if_there<T>(outcome: Result<T, Error>) -> Result<Option<T>> {
+fn if_exists<T>(outcome: Result<T, Error>) -> Result<Option<T>> {
     match outcome {
         Err(error) if error.is_missing() => Ok(None),
         outcome => Ok(Some(outcome?)),
@@ -61,7 +61,7 @@ impl Tree {
 
     pub(crate) async fn get(&mut self, path: &str) -> Result<Option<Znode>> {
         Ok(match self {
-            Tree::Session(session) => if_there(session.get(path).await)?.map(|(data, stat)| Znode {
+            Tree::Session(session) => if_exists(session.get(path).await)?.map(|(data, stat)| Znode {
                 text: String::from_utf8_lossy(&data.unwrap_or_default()).into(),
                 version: stat.version,
             }),
@@ -77,7 +77,7 @@ impl Tree {
     pub(crate) async fn children(&mut self, path: &str) -> Result<Vec<String>> {
         Ok(match self {
             Tree::Session(session) => {
-                let listed = session.children(&[path.to_owned()]).await?.pop().map(if_there).transpose()?;
+                let listed = session.children(&[path.to_owned()]).await?.pop().map(if_exists).transpose()?;
                 listed.flatten().map(|(names, _)| names).unwrap_or_default()
             }
             Tree::Relayed(relay) => serde_json::from_value(relay.znode(&json!({ "children": path })).await?)?,
@@ -86,8 +86,8 @@ impl Tree {
     }
 
     /// Creates a parent znode under the root, unless it exists.
-    pub(crate) async fn ensure(&mut self, folder: &str) -> Result<()> {
-        for path in [ROOT, folder] {
+    pub(crate) async fn ensure(&mut self, dir: &str) -> Result<()> {
+        for path in [ROOT, dir] {
             if self.get(path).await?.is_none() {
                 self.create(path, "", Kind::Persistent).await?;
             }
@@ -135,7 +135,7 @@ impl Tree {
                 .delete(&[path.to_owned()], None)
                 .await?
                 .pop()
-                .map(if_there)
+                .map(if_exists)
                 .transpose()?
                 .flatten()
                 .is_some()),

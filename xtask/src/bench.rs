@@ -52,18 +52,18 @@ fn build_etcd(root: &Path, arguments: &[String]) -> Result<Option<PathBuf>> {
 /// Builds Nisshi with its default store and returns the binary. The build is slow, so a run that doesn't select Nisshi only uses
 /// an existing binary.
 fn build_nisshi(root: &Path, arguments: &[String]) -> Result<Option<PathBuf>> {
-    let folder = root.join("target").join("bench").join(NISSHI);
-    let program = folder.join("bin").join("nisshi");
-    if !program.exists() && asks_for_nisshi(arguments) {
+    let dir = root.join("target").join("bench").join(NISSHI);
+    let program = dir.join("bin").join("nisshi");
+    if !program.exists() && needs_nisshi(arguments) {
         let mut cargo = Command::new("cargo");
         // One of its dependencies declares a newer Rust version than ours, but builds without it.
-        cargo.args(["install", NISSHI, "--locked", "--ignore-rust-version", "--root"]).arg(folder);
+        cargo.args(["install", NISSHI, "--locked", "--ignore-rust-version", "--root"]).arg(dir);
         process::run(cargo.args(["--no-default-features", "--features", "dynostore"]))?;
     }
     Ok(program.exists().then_some(program))
 }
 
-fn asks_for_nisshi(arguments: &[String]) -> bool {
+fn needs_nisshi(arguments: &[String]) -> bool {
     let has = |part: &str| arguments.iter().any(|argument| argument.contains(part));
     !["--quick", "--list", "--flames", "--help"].into_iter().any(has) && has("nisshi")
 }
@@ -92,8 +92,8 @@ mod tests {
 
     #[test]
     fn nisshi_is_built_only_for_its_own_workloads() {
-        let asks = |line: &str| asks_for_nisshi(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
-        assert!(!asks("") && !asks("--resume") && asks("--only zk/ --only=nisshi/start"));
-        assert!(!asks("--quick") && !asks("--only zk/") && !asks("--list --only nisshi/"));
+        let needs = |line: &str| needs_nisshi(&line.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        assert!(!needs("") && !needs("--resume") && needs("--only zk/ --only=nisshi/start"));
+        assert!(!needs("--quick") && !needs("--only zk/") && !needs("--list --only nisshi/"));
     }
 }

@@ -18,7 +18,7 @@ pub(crate) fn scale(root: &Path, arguments: &[String]) -> Result<()> {
 
 /// Builds the server unless `ZOOLOG_BIN` is set, and runs a Python module of compat/.
 fn program(root: &Path, module: &str, arguments: &[String]) -> Result<()> {
-    compat::build_faced(root)?;
+    compat::build_server_under_test(root)?;
     let mut command = compat::python(root, &toolbox::python(root)?);
     command.args(["-m", module]).args(arguments);
     process::run(&mut command)

@@ -17,7 +17,7 @@ const CLUSTERED: [&str; 3] = ["kafka-python", "kazoo", "librdkafka"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Suite {
     /// Its directory under compat/.
-    pub(crate) folder: String,
+    pub(crate) dir: String,
     /// Whether it runs against a cluster instead of one node.
     pub(crate) is_clustered: bool,
 }
@@ -41,19 +41,19 @@ pub(crate) enum Ending {
 impl Suite {
     /// Every suite, by name. Cluster suites come first, because long suites should start early in a parallel run.
     pub(crate) fn all(root: &Path) -> Result<Vec<Suite>> {
-        let one = folders(root)?.into_iter().map(|folder| Suite { folder, is_clustered: false });
-        let clustered = CLUSTERED.map(|folder| Suite { folder: folder.to_owned(), is_clustered: true });
+        let one = dirs(root)?.into_iter().map(|dir| Suite { dir, is_clustered: false });
+        let clustered = CLUSTERED.map(|dir| Suite { dir: dir.to_owned(), is_clustered: true });
         Ok(clustered.into_iter().chain(one).collect())
     }
 
     /// The name of its step.
     pub(crate) fn name(&self) -> String {
         let kind = if self.is_clustered { "cluster" } else { "compat" };
-        format!("{kind}-{}", self.folder)
+        format!("{kind}-{}", self.dir)
     }
 
     /// Runs the suite in parallel with others, with its output in `log`; see [`Suite::run_again`].
-    pub(crate) fn run_beside_others(&self, root: &Path, extent: Extent, log: &Path) -> Result<Ending> {
+    pub(crate) fn run_concurrently(&self, root: &Path, extent: Extent, log: &Path) -> Result<Ending> {
         let notes = notes(log);
         for old in [log, &notes] {
             if old.exists() {
@@ -61,7 +61,7 @@ impl Suite {
             }
         }
         let mut command = self.command(root, extent)?;
-        command.arg(&self.folder).env("ZOOLOG_FAILURES", &notes);
+        command.arg(&self.dir).env("ZOOLOG_FAILURES", &notes);
         Ok(match process::run_into(&mut command, log) {
             Ok(()) => Ending::Passed,
             Err(error) => Ending::Failed(error),
@@ -80,7 +80,7 @@ impl Suite {
         let notes = notes(log);
         let failed = fs::read_to_string(&notes).unwrap_or_default();
         let (listed, own): (Vec<&str>, Vec<&str>) =
-            failed.lines().partition(|line| line.starts_with(OF_A_LEDGER));
+            failed.lines().partition(|line| line.starts_with(LEDGER_PREFIX));
         if own.is_empty() {
             return Err(error);
         }
@@ -106,11 +106,11 @@ impl Suite {
 }
 
 /// In the list of failures, the prefix of a third-party suite's test that one of our tests ran.
-const OF_A_LEDGER: &str = "ledger ";
+const LEDGER_PREFIX: &str = "ledger ";
 
 /// Whether a test belongs to another project's suite.
 pub(crate) fn is_upstream(test: &str) -> bool {
-    test.starts_with(OF_A_LEDGER) || test.contains("_upstream.py")
+    test.starts_with(LEDGER_PREFIX) || test.contains("_upstream.py")
 }
 
 /// The file in which a suite lists its failed tests.
@@ -119,7 +119,7 @@ fn notes(log: &Path) -> PathBuf {
 }
 
 /// The directories that contain tests, by name.
-fn folders(root: &Path) -> Result<Vec<String>> {
+fn dirs(root: &Path) -> Result<Vec<String>> {
     let mut names = Vec::new();
     for entry in fs::read_dir(root.join("compat")).context("cannot list compat/")? {
         let path = entry.context("cannot list compat/")?.path();
@@ -153,23 +153,23 @@ pub(crate) fn server(root: &Path) -> PathBuf {
 }
 
 /// Builds the server, unless the environment specifies the suites' target.
-pub(crate) fn build_faced(root: &Path) -> Result<()> {
+pub(crate) fn build_server_under_test(root: &Path) -> Result<()> {
     let is_named = |name: &&str| std::env::var_os(name).is_some();
     if ["ZOOLOG_BIN", "ZOOLOG_ZK", "ZOOLOG_KAFKA"].iter().any(is_named) {
         return Ok(());
     }
     // Build the guard too: it may enable features of dependencies, so building only the server would compile them again.
     release::build(root)?;
-    let faced = faced(root);
-    let unfinished = faced.with_extension(std::process::id().to_string());
-    faced.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let server_copy_path = server_copy(root);
+    let unfinished = server_copy_path.with_extension(std::process::id().to_string());
+    server_copy_path.parent().map_or(Ok(()), fs::create_dir_all)?;
     // Renamed, because an earlier copy may be running.
-    let copied = fs::copy(server(root), &unfinished).and_then(|_| fs::rename(&unfinished, &faced));
-    copied.with_context(|| format!("cannot copy the server to {}", faced.display()))
+    let copied = fs::copy(server(root), &unfinished).and_then(|_| fs::rename(&unfinished, &server_copy_path));
+    copied.with_context(|| format!("cannot copy the server to {}", server_copy_path.display()))
 }
 
 /// The copy of the server that the suites test. Some tests run other builds, which overwrite [`server`].
-fn faced(root: &Path) -> PathBuf {
+fn server_copy(root: &Path) -> PathBuf {
     toolbox::target(root).join("faced").join("zoolog")
 }
 
@@ -178,7 +178,7 @@ pub(crate) fn python(root: &Path, venv: &Path) -> Command {
     let mut command = Command::new(venv.join("bin").join("python"));
     command.current_dir(root.join("compat"));
     if std::env::var_os("ZOOLOG_BIN").is_none() {
-        command.env("ZOOLOG_BIN", faced(root));
+        command.env("ZOOLOG_BIN", server_copy(root));
     }
     command
 }
@@ -194,13 +194,13 @@ fn pytest(root: &Path) -> Result<Command> {
 
 /// `cargo xtask compat`: runs one whole suite. `ZOOLOG_BIN` specifies another binary, `ZOOLOG_ZK` and `ZOOLOG_KAFKA` a running
 /// server, and `ZOOLOG_NODES` how many nodes to start.
-pub(crate) fn run(root: &Path, folder: &str, arguments: &[String]) -> Result<()> {
-    if !root.join("compat").join(folder).is_dir() {
-        bail!("compat/ has no suite `{folder}`; it has: {}", folders(root)?.join(", "));
+pub(crate) fn run(root: &Path, dir: &str, arguments: &[String]) -> Result<()> {
+    if !root.join("compat").join(dir).is_dir() {
+        bail!("compat/ has no suite `{dir}`; it has: {}", dirs(root)?.join(", "));
     }
-    build_faced(root)?;
-    programs::for_suite(root, folder)?;
-    process::run(pytest(root)?.arg(folder).args(arguments))
+    build_server_under_test(root)?;
+    programs::for_suite(root, dir)?;
+    process::run(pytest(root)?.arg(dir).args(arguments))
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use serde_json::Value;
 pub(crate) struct Build {
     pub(crate) tests: Vec<TestProgram>,
     /// Warnings and errors. A file that is compiled with and without its tests gets each of them twice.
-    remarks: BTreeSet<String>,
+    warnings: BTreeSet<String>,
 }
 
 /// The compiled tests of one target.
@@ -24,7 +24,7 @@ pub(crate) struct Build {
 pub(crate) struct TestProgram {
     pub(crate) executable: PathBuf,
     /// The directory of its crate.
-    pub(crate) folder: PathBuf,
+    pub(crate) dir: PathBuf,
     /// Its root source file.
     pub(crate) source: PathBuf,
 }
@@ -41,7 +41,7 @@ pub(crate) fn build(root: &Path) -> Result<Build> {
         .context("cannot start cargo")?;
     let build = Build::read(&String::from_utf8_lossy(&output.stdout));
     if !output.status.success() {
-        bail!("the debug build failed:\n{}{}", build.said(), String::from_utf8_lossy(&output.stderr));
+        bail!("the debug build failed:\n{}{}", build.summary(), String::from_utf8_lossy(&output.stderr));
     }
     Ok(build)
 }
@@ -49,8 +49,8 @@ pub(crate) fn build(root: &Path) -> Result<Build> {
 /// Builds, and fails on any warning of rustc or clippy.
 pub(crate) fn lint(root: &Path) -> Result<()> {
     let build = build(root)?;
-    if !build.remarks.is_empty() {
-        bail!("warnings count as errors:\n{}", build.said());
+    if !build.warnings.is_empty() {
+        bail!("warnings count as errors:\n{}", build.summary());
     }
     Ok(())
 }
@@ -60,14 +60,14 @@ impl Build {
     fn read(messages: &str) -> Build {
         let mut build = Build::default();
         for message in messages.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok()) {
-            build.remarks.extend(message["message"]["rendered"].as_str().map(str::to_owned));
+            build.warnings.extend(message["message"]["rendered"].as_str().map(str::to_owned));
             build.tests.extend(TestProgram::of(&message));
         }
         build
     }
 
-    fn said(&self) -> String {
-        self.remarks.iter().map(String::as_str).collect()
+    fn summary(&self) -> String {
+        self.warnings.iter().map(String::as_str).collect()
     }
 }
 
@@ -77,7 +77,7 @@ impl TestProgram {
         let path = |value: &Value| value.as_str().map(PathBuf::from);
         let program = TestProgram {
             executable: path(&message["executable"])?,
-            folder: path(&message["manifest_path"])?.parent()?.to_owned(),
+            dir: path(&message["manifest_path"])?.parent()?.to_owned(),
             source: path(&message["target"]["src_path"])?,
         };
         (message["profile"]["test"] == true).then_some(program)
@@ -100,8 +100,8 @@ mod tests {
 "#;
         let build = Build::read(messages);
         let program =
-            TestProgram { executable: "log-1".into(), folder: "log".into(), source: "log/src/lib.rs".into() };
+            TestProgram { executable: "log-1".into(), dir: "log".into(), source: "log/src/lib.rs".into() };
         assert_eq!(build.tests, [program]);
-        assert_eq!(build.said(), "warning: unused variable\n");
+        assert_eq!(build.summary(), "warning: unused variable\n");
     }
 }

@@ -80,18 +80,18 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
         println!("these are the counts to compare with from now on; commit crates/guard/baseline.txt");
         return Ok(());
     }
-    judge(&baseline, &names, &counts, &counted_with)
+    check_counts(&baseline, &names, &counts, &counted_with)
 }
 
 /// Runs one path under callgrind and returns its instructions per operation. The profile is kept for `callgrind_annotate`.
 fn count(root: &Path, program: &Path, name: &str) -> Result<u64> {
-    let folder = target(root).join("guard");
-    let data = folder.join(name);
+    let dir = target(root).join("guard");
+    let data = dir.join(name);
     if data.exists() {
         fs::remove_dir_all(&data).context("cannot remove the data of an earlier run")?;
     }
     fs::create_dir_all(&data).context("cannot create a directory for the data")?;
-    let profile = folder.join(format!("{name}.callgrind"));
+    let profile = dir.join(format!("{name}.callgrind"));
     let mut command = Command::new("valgrind");
     // The size of the environment affects stack addresses, and its variables affect the C library.
     command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
@@ -214,7 +214,12 @@ fn ratio(before: u64, now: u64) -> String {
 }
 
 /// Fails if the counts need an explicit `--accept`, and reports an outdated baseline.
-fn judge(baseline: &Baseline, names: &[&str], counts: &[(String, u64)], counted_with: &str) -> Result<()> {
+fn check_counts(
+    baseline: &Baseline,
+    names: &[&str],
+    counts: &[(String, u64)],
+    counted_with: &str,
+) -> Result<()> {
     let of = |wanted: Comparison| -> Vec<&str> {
         let is_wanted =
             |(name, count): &&(String, u64)| Comparison::of(baseline.count(name), *count) == wanted;
@@ -298,24 +303,24 @@ mod tests {
     fn only_regressions_and_unknown_paths_fail() {
         let before = baseline(&[("create", 1_000), ("get", 1_000)]);
         let names = ["create", "get"];
-        let judged =
-            |now: &[(&str, u64)], names: &[&str]| judge(&before, names, &counts(now), "rustc 1, here");
-        assert!(judged(&[("create", 1_099), ("get", 500)], &names).is_ok());
+        let checked =
+            |now: &[(&str, u64)], names: &[&str]| check_counts(&before, names, &counts(now), "rustc 1, here");
+        assert!(checked(&[("create", 1_099), ("get", 500)], &names).is_ok());
         let worse =
-            judged(&[("create", 1_101), ("get", 500)], &names).expect_err("create got worse").to_string();
+            checked(&[("create", 1_101), ("get", 500)], &names).expect_err("create got worse").to_string();
         assert!(worse.contains("more instructions: create;") && worse.contains("--accept"), "{worse}");
         assert!(!worse.contains("counted with"), "{worse}");
-        let new = judged(&[("watch", 1)], &["create", "get", "watch"]).expect_err("no baseline").to_string();
+        let new = checked(&[("watch", 1)], &["create", "get", "watch"]).expect_err("no baseline").to_string();
         assert!(new.contains("without a baseline: watch"), "{new}");
-        let gone = judged(&[("get", 1_000)], &["get"]).expect_err("a stale line").to_string();
+        let gone = checked(&[("get", 1_000)], &["get"]).expect_err("a stale line").to_string();
         assert!(gone.contains("but no path: create"), "{gone}");
     }
 
     #[test]
     fn another_compiler_is_named_as_a_possible_cause() {
         let now = counts(&[("create", 2_000)]);
-        let error =
-            judge(&baseline(&[("create", 1_000)]), &["create"], &now, "rustc 2, here").expect_err("worse");
+        let error = check_counts(&baseline(&[("create", 1_000)]), &["create"], &now, "rustc 2, here")
+            .expect_err("worse");
         assert!(error.to_string().contains("counted with rustc 1, here, this is rustc 2, here"), "{error}");
     }
 

@@ -141,7 +141,7 @@ impl Plan {
             tools.extend([CXX, JDK, MAVEN, NPM, OPENSSL, PYTHON]);
         }
         programs::require(&tools)?;
-        self.suites.iter().try_for_each(|suite| programs::for_suite(root, &suite.folder))
+        self.suites.iter().try_for_each(|suite| programs::for_suite(root, &suite.dir))
     }
 
     fn names(&self) -> Vec<String> {
@@ -209,7 +209,7 @@ pub(crate) fn run(root: &Path, only: &[String]) -> Result<()> {
         pool::map(&lanes, lanes.len(), run).into_iter().flatten().collect()
     });
     if !plan.suites.is_empty() {
-        account.extend(side_by_side(root, &plan.suites, Extent::Slice)?);
+        account.extend(run_in_parallel(root, &plan.suites, Extent::Slice)?);
     }
     remember(root, &account)?;
     conclude(&account)
@@ -219,12 +219,12 @@ pub(crate) fn run(root: &Path, only: &[String]) -> Result<()> {
 pub(crate) fn run_suites(root: &Path) -> Result<()> {
     let plan = Plan { checks: Vec::new(), suites: Suite::all(root)? };
     plan.install_tools(root)?;
-    conclude(&side_by_side(root, &plan.suites, Extent::Whole)?)
+    conclude(&run_in_parallel(root, &plan.suites, Extent::Whole)?)
 }
 
 /// Runs suites in parallel, and then reruns the failed tests in isolation.
-fn side_by_side(root: &Path, suites: &[Suite], extent: Extent) -> Result<Vec<Entry>> {
-    compat::build_faced(root)?;
+fn run_in_parallel(root: &Path, suites: &[Suite], extent: Extent) -> Result<Vec<Entry>> {
+    compat::build_server_under_test(root)?;
     toolbox::python(root)?;
     toolbox::jars(root)?;
     let logs = toolbox::target(root).join("suites");
@@ -232,7 +232,7 @@ fn side_by_side(root: &Path, suites: &[Suite], extent: Extent) -> Result<Vec<Ent
     let log = |suite: &Suite| logs.join(format!("{}.txt", suite.name()));
     let ended = pool::map(suites, SUITES_AT_A_TIME, |suite| {
         let begun = now();
-        let ending = suite.run_beside_others(root, extent, &log(suite));
+        let ending = suite.run_concurrently(root, extent, &log(suite));
         println!("\n==> {}\n{}", suite.name(), fs::read_to_string(log(suite)).unwrap_or_default());
         (ending, begun.elapsed())
     });

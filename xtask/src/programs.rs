@@ -64,8 +64,8 @@ pub(crate) fn require(tools: &[Tool]) -> Result<()> {
 }
 
 /// Installs the missing programs that a suite needs.
-pub(crate) fn for_suite(root: &Path, folder: &str) -> Result<()> {
-    match folder {
+pub(crate) fn for_suite(root: &Path, dir: &str) -> Result<()> {
+    match dir {
         "console" => require(&[CHROMIUM]),
         "disks" => require(&[STRACE]),
         "packages" => helm(root),
@@ -81,20 +81,20 @@ fn runs(program: impl AsRef<Path>) -> bool {
 
 /// Its package is only unpacked: installing it would start a server.
 fn prometheus(root: &Path) -> Result<()> {
-    let folder = toolbox::folder(root).join("prometheus");
-    if runs("prometheus") || runs(folder.join("usr/bin/prometheus")) {
+    let dir = toolbox::directory(root).join("prometheus");
+    if runs("prometheus") || runs(dir.join("usr/bin/prometheus")) {
         return Ok(());
     }
     println!("unpacking Prometheus");
-    fs::create_dir_all(&folder).context("cannot create the directory for Prometheus")?;
-    let download = || process::run(apt().current_dir(&folder).args(["download", "prometheus"]));
+    fs::create_dir_all(&dir).context("cannot create the directory for Prometheus")?;
+    let download = || process::run(apt().current_dir(&dir).args(["download", "prometheus"]));
     download()
         .or_else(|_| process::run(apt().arg("update")).and_then(|()| download()))
         .context("the suite `service` needs Prometheus; put it on the PATH")?;
-    for entry in fs::read_dir(&folder).context("cannot list the Prometheus directory")? {
+    for entry in fs::read_dir(&dir).context("cannot list the Prometheus directory")? {
         let package = entry.context("cannot list the Prometheus directory")?.path();
         if package.extension().is_some_and(|extension| extension == "deb") {
-            process::run(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(&folder))?;
+            process::run(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(&dir))?;
         }
     }
     Ok(())
@@ -102,7 +102,7 @@ fn prometheus(root: &Path) -> Result<()> {
 
 /// Debian has no Helm package. Without Helm and micromamba, the chart's tests are skipped.
 fn helm(root: &Path) -> Result<()> {
-    let prefix = toolbox::folder(root).join("helm");
+    let prefix = toolbox::directory(root).join("helm");
     let is_installed =
         prefix.join("bin/helm").exists() || process::succeeds(Command::new("helm").arg("version"));
     if is_installed || !runs("micromamba") {
@@ -113,7 +113,7 @@ fn helm(root: &Path) -> Result<()> {
 
 /// The S3 server, which the tests start themselves.
 pub(crate) fn seaweedfs(root: &Path) -> Result<()> {
-    let prefix = toolbox::folder(root).join("seaweedfs");
+    let prefix = toolbox::directory(root).join("seaweedfs");
     if prefix.join("bin/weed").exists() || process::succeeds(Command::new("weed").arg("version")) {
         return Ok(());
     }

@@ -71,7 +71,7 @@ pub(crate) fn slice(root: &Path) -> Result<()> {
 
 /// Simulates the consensus core, with or without injected bugs.
 fn core(root: &Path, arguments: &Arguments) -> Result<()> {
-    let mut command = checker("quorum-sim", "storms", "sim", root);
+    let mut command = checker("quorum-sim", "simulate", "sim", root);
     let numbers = [
         ("--seeds", arguments.seeds),
         ("--seed", arguments.seed),

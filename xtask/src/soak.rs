@@ -28,7 +28,8 @@ pub(crate) struct Arguments {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Part {
     /// Randomized fault simulation of the consensus core
-    Storms,
+    #[value(name = "storms")]
+    FaultSimulation,
     /// Deterministic simulation of whole nodes
     Nodes,
     /// Property tests
@@ -59,7 +60,7 @@ impl Part {
     /// In the order of a round: parts that find the most bugs per minute come first.
     const ALL: [Part; 13] = [
         Part::Builds,
-        Part::Storms,
+        Part::FaultSimulation,
         Part::Nodes,
         Part::Properties,
         Part::Chaos,
@@ -75,14 +76,14 @@ impl Part {
 
     /// Whether the part is randomized, so that another round can find more.
     const fn has_seeds(self) -> bool {
-        matches!(self, Part::Storms | Part::Nodes | Part::Properties | Part::Chaos | Part::Sql)
+        matches!(self, Part::FaultSimulation | Part::Nodes | Part::Properties | Part::Chaos | Part::Sql)
     }
 
     /// The command lines of one round.
     fn commands(self, seed: u64) -> Vec<String> {
         let one = |command: String| vec![command];
         match self {
-            Part::Storms => one(format!("cargo xtask sim --seeds 20000 --seed {seed}")),
+            Part::FaultSimulation => one(format!("cargo xtask sim --seeds 20000 --seed {seed}")),
             Part::Nodes => vec![
                 format!("cargo xtask sim --nodes --seeds 200 --seed {seed}"),
                 format!("cargo xtask sim --nodes --scenario bucket-history --seeds 10 --seed {seed}"),

@@ -24,25 +24,25 @@ pub(crate) struct Arguments {
 
 /// Formatting, lints, dependency checks and unit tests; then the suite, against the server and the program.
 pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
-    let folder = root.join("sql");
+    let dir = root.join("sql");
     // Clippy compiles our crates, so that DataFusion is not checked in a pass of its own.
     let compile = |arguments: &[&str]| {
-        let mut command = cargo(&folder);
+        let mut command = cargo(&dir);
         command.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver").env("CLIPPY_ARGS", "-Dwarnings");
         process::run(command.args(arguments).args(["--release", "--locked"]))
     };
     if !arguments.measure && arguments.pytest.is_empty() {
-        process::run(cargo(&folder).args(["fmt", "--check"]))?;
-        plan::deny(root, &folder)?;
+        process::run(cargo(&dir).args(["fmt", "--check"]))?;
+        plan::deny(root, &dir)?;
         compile(&["test", "--lib"])?;
     }
     compile(&["build"])?;
-    compat::build_faced(root)?;
+    compat::build_server_under_test(root)?;
     toolbox::jars(root)?;
-    let venv = environment(&folder)?;
+    let venv = environment(&dir)?;
     let mut python = compat::python(root, &venv);
     python
-        .current_dir(folder.join("tests"))
+        .current_dir(dir.join("tests"))
         .env("PYTHONPATH", root.join("compat"))
         .env("ZOOLOG_SEED", arguments.seed.to_string());
     if arguments.measure {
@@ -90,13 +90,13 @@ pub(crate) fn release_program(root: &Path) -> PathBuf {
 }
 
 /// Creates a Python environment with the suite's packages, separate from that of `cargo xtask test`, and returns its directory.
-fn environment(folder: &Path) -> Result<PathBuf> {
-    let venv = folder.join("target").join("venv");
+fn environment(dir: &Path) -> Result<PathBuf> {
+    let venv = dir.join("target").join("venv");
     if !venv.exists() {
         process::run(Command::new("python3").args(["-m", "venv"]).arg(&venv))?;
     }
     let install =
         ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "-r", "tests/requirements.txt"];
-    process::run(Command::new(venv.join("bin").join("python")).current_dir(folder).args(install))?;
+    process::run(Command::new(venv.join("bin").join("python")).current_dir(dir).args(install))?;
     Ok(venv)
 }

@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 use crate::process;
 
 /// The directory of the third-party tools.
-pub(crate) fn folder(root: &Path) -> PathBuf {
+pub(crate) fn directory(root: &Path) -> PathBuf {
     root.join("target").join("compat")
 }
 
@@ -29,7 +29,7 @@ pub(crate) const JAR_SETS: [&str; 5] =
 pub(crate) fn python(root: &Path) -> Result<PathBuf> {
     let requirements = root.join("compat").join("requirements.txt");
     let wanted = fs::read_to_string(&requirements).context("cannot read compat/requirements.txt")?;
-    let venv = folder(root).join("venv");
+    let venv = directory(root).join("venv");
     let stamp = venv.join("installed.txt");
     if fs::read_to_string(&stamp).is_ok_and(|installed| installed == wanted) {
         return Ok(venv);
@@ -48,7 +48,7 @@ pub(crate) fn python(root: &Path) -> Result<PathBuf> {
 /// Copies the jars of every set of the suites with Maven.
 pub(crate) fn jars(root: &Path) -> Result<()> {
     let pom = root.join("compat").join("apache").join("pom.xml");
-    copy_jars(&pom, &JAR_SETS, &folder(root).join("jars"))
+    copy_jars(&pom, &JAR_SETS, &directory(root).join("jars"))
 }
 
 /// Copies the jars of each of a pom's profiles `sets` into its own directory under `into`.
@@ -88,7 +88,7 @@ pub(crate) fn cargo_deny(root: &Path) -> Result<PathBuf> {
             return Ok(wheel);
         }
     }
-    let built = folder(root).join("cargo-deny");
+    let built = directory(root).join("cargo-deny");
     let program = built.join("bin").join("cargo-deny");
     if !process::succeeds(Command::new(&program).arg("--version")) {
         println!("building cargo-deny from source");

@@ -23,8 +23,8 @@ pub(crate) fn run(root: &Path) -> Result<Vec<String>> {
         let begun = plan::now();
         let ended = process::listen(&mut command(program));
         let (seconds, printed) = (begun.elapsed().as_secs_f64(), ended.printed.trim());
-        let said = if ended.result.is_ok() { printed.lines().last().unwrap_or_default() } else { printed };
-        println!("{} ({seconds:.1} s): {said}", name(program).display());
+        let output = if ended.result.is_ok() { printed.lines().last().unwrap_or_default() } else { printed };
+        println!("{} ({seconds:.1} s): {output}", name(program).display());
         ended
     });
     let mut unsteady = Vec::new();
@@ -45,7 +45,7 @@ pub(crate) fn run(root: &Path) -> Result<Vec<String>> {
 /// The command for a test binary, with the working directory that `cargo test` would use.
 fn command(program: &TestProgram) -> Command {
     let mut command = Command::new(&program.executable);
-    command.current_dir(&program.folder).env("CARGO_MANIFEST_DIR", &program.folder).arg("--quiet");
+    command.current_dir(&program.dir).env("CARGO_MANIFEST_DIR", &program.dir).arg("--quiet");
     command
 }
 

@@ -18,7 +18,7 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
     for commit in RELEASES {
         build(root, &releases, commit).with_context(|| format!("cannot build the release {commit}"))?;
     }
-    compat::build_faced(root)?;
+    compat::build_server_under_test(root)?;
     let mut pytest = compat::python(root, &toolbox::python(root)?);
     pytest.env("ZOOLOG_RELEASES", &releases).args([
         "-m",

@@ -15,7 +15,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Writes one key.
 pub(crate) fn put(address: SocketAddr) -> Result<()> {
     let (key, value) = (BASE64_STANDARD.encode("/written"), BASE64_STANDARD.encode("x"));
-    ask(address, "kv/put", &json!({ "key": key, "value": value }), WRITE_TIMEOUT).map(drop)
+    call(address, "kv/put", &json!({ "key": key, "value": value }), WRITE_TIMEOUT).map(drop)
 }
 
 /// How many keys a node has below a root.
@@ -23,25 +23,25 @@ pub(super) fn count(address: SocketAddr, root: &str) -> Result<usize> {
     // The digit 0 is the character after the slash.
     let [key, end] = ['/', '0'].map(|behind| BASE64_STANDARD.encode(format!("{root}{behind}")));
     let request = json!({ "key": key, "range_end": end, "count_only": true });
-    Ok(ask(address, "kv/range", &request, TIMEOUT)?["count"].as_str().unwrap_or("0").parse()?)
+    Ok(call(address, "kv/range", &request, TIMEOUT)?["count"].as_str().unwrap_or("0").parse()?)
 }
 
 /// Whether a node reports itself as the leader.
 pub(super) fn leads(address: SocketAddr) -> Result<bool> {
-    let status = ask(address, "maintenance/status", &json!({}), TIMEOUT)?;
+    let status = call(address, "maintenance/status", &json!({}), TIMEOUT)?;
     Ok(status["leader"] == status["header"]["member_id"])
 }
 
-fn ask(address: SocketAddr, call: &str, request: &Value, timeout: Duration) -> Result<Value> {
+fn call(address: SocketAddr, call: &str, request: &Value, timeout: Duration) -> Result<Value> {
     let mut stream = TcpStream::connect_timeout(&address, timeout)?;
     stream.set_read_timeout(Some(timeout))?;
     let body = request.to_string();
     stream.write_all(
         format!("POST /v3/{call} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len()).as_bytes(),
     )?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").context("invalid HTTP response")?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    let (head, body) = response.split_once("\r\n\r\n").context("invalid HTTP response")?;
     ensure!(head.split(' ').nth(1) == Some("200"), "{call} failed: {body}");
     Ok(serde_json::from_str(body)?)
 }

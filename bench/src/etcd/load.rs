@@ -44,7 +44,7 @@ impl Load {
     }
 
     /// Synchronous clients, with one request in flight each.
-    pub(super) fn patient(operation: &'static str, connections: usize) -> Load {
+    pub(super) fn unpipelined(operation: &'static str, connections: usize) -> Load {
         Load { operation, connections, window: 1 }
     }
 
@@ -66,7 +66,8 @@ impl Load {
         let mut child =
             command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("starting etcd's client")?;
         let pipes = child.stdin.take().zip(child.stdout.take()).context("the pipes of etcd's client");
-        let outcome = pipes.and_then(|(told, said)| converse(cluster, end, told, BufReader::new(said)));
+        let outcome = pipes
+            .and_then(|(stdin, stdout)| drive_load_generator(cluster, end, stdin, BufReader::new(stdout)));
         // It exits when its standard input is closed.
         let status = child.wait()?;
         ensure!(status.success(), "etcd's client ended with {status}");
@@ -89,16 +90,21 @@ impl Load {
 }
 
 /// Waits until the client is ready, lets it work, and then lets it clean up.
-fn converse(cluster: &Cluster, end: &End<'_>, mut told: impl Write, said: impl BufRead) -> Result<Outcome> {
-    let mut lines = said.lines();
+fn drive_load_generator(
+    cluster: &Cluster,
+    end: &End<'_>,
+    mut stdin: impl Write,
+    stdout: impl BufRead,
+) -> Result<Outcome> {
+    let mut lines = stdout.lines();
     let mut next = || lines.next().context("etcd's client closed its output")?.map_err(anyhow::Error::from);
     ensure!(next()? == "ready", "etcd's client is not ready");
     let before = cluster.usage()?.cpu;
-    writeln!(told, "work")?;
+    writeln!(stdin, "work")?;
     let outcome: Outcome = serde_json::from_str(&next()?)?;
     let cpu_seconds = (cluster.usage()?.cpu - before).as_secs_f64();
     if let End::Turn(_) = end {
-        writeln!(told, "clean up")?;
+        writeln!(stdin, "clean up")?;
     }
     Ok(Outcome { cpu_seconds, ..outcome })
 }

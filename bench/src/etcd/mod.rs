@@ -21,9 +21,9 @@ const COUNTERPARTS: [(&str, Run); 9] = [
     ("set/100B/32x32/", |cluster, plan| Load::busy("set").turn(cluster, plan)),
     ("get/100B/32x32/", |cluster, plan| Load::busy("get").turn(cluster, plan)),
     ("multi10/100B/32x32/", |cluster, plan| Load::busy("multi10").turn(cluster, plan)),
-    ("create/100B/1x1/", |cluster, plan| Load::patient("create", 1).turn(cluster, plan)),
+    ("create/100B/1x1/", |cluster, plan| Load::unpipelined("create", 1).turn(cluster, plan)),
     ("watch/1000watchers/1node", |cluster, plan| {
-        Load::patient("watch", zk::WATCHERS + 1).turn(cluster, plan)
+        Load::unpipelined("watch", zk::WATCHERS + 1).turn(cluster, plan)
     }),
     ("znodes-1000000/100B/1node", recovery::million),
     ("start/1node", recovery::start),

@@ -4,7 +4,7 @@ use super::load::{End, Load};
 use crate::figures::{Figure, PER_SECOND, TOOK_MS};
 use crate::server::Cluster;
 use crate::workload::Plan;
-use crate::zk::{MULTI_OPS, REST, RESTART_MS, ZNODES, memory};
+use crate::zk::{IDLE_TIME, MULTI_OPS, RESTART_MS, ZNODES, memory};
 use anyhow::{Context as _, Result, ensure};
 
 const ROOT: &str = "/million";
@@ -20,7 +20,7 @@ pub(super) fn start(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> 
 /// Memory use with many keys, and the restart time after a kill.
 pub(super) fn million(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     let outcome = Load::busy("create10").run(cluster, &End::Filled(ROOT, ZNODES / MULTI_OPS))?;
-    std::thread::sleep(REST);
+    std::thread::sleep(IDLE_TIME);
     let mut figures = memory(cluster)?;
     figures.push(Figure::higher(PER_SECOND, ZNODES as f64 * 1e6 / outcome.elapsed_us));
     cluster.kill(0)?;

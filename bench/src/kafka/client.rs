@@ -18,13 +18,13 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const API_VERSIONS: i16 = 3;
 const CLIENT_ID: &str = "bench";
 /// The maximum size of any response except a fetch.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// A connection and the API versions that the server supports.
 pub(super) struct Client {
     reader: BufReader<TcpStream>,
     theirs: HashMap<i16, Versions>,
-    asked: i32,
+    correlation_id: i32,
 }
 
 impl Client {
@@ -38,7 +38,7 @@ impl Client {
         let stream = TcpStream::connect_timeout(&address, timeout)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(timeout))?;
-        let mut client = Client { reader: BufReader::new(stream), theirs: HashMap::new(), asked: 0 };
+        let mut client = Client { reader: BufReader::new(stream), theirs: HashMap::new(), correlation_id: 0 };
         let request = ApiVersionsRequest {
             client_software_name: CLIENT_ID.into(),
             client_software_version: "1".into(),
@@ -78,14 +78,14 @@ impl Client {
     }
 
     /// Sends a request and waits for its response.
-    pub(super) fn ask<Q: Message, A: Message>(&mut self, api: ApiKey, request: &Q) -> Result<A> {
+    pub(super) fn call<Q: Message, A: Message>(&mut self, api: ApiKey, request: &Q) -> Result<A> {
         self.send(api, request)?;
         self.receive::<Q, A>(api)
     }
 
     fn send_as<Q: Message>(&mut self, api: ApiKey, version: i16, request: &Q) -> Result<()> {
-        self.asked = self.asked.wrapping_add(1);
-        let frame = frame(api, version, self.asked, request)?;
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let frame = frame(api, version, self.correlation_id, request)?;
         Ok(self.reader.get_mut().write_all(&frame)?)
     }
 
@@ -95,15 +95,15 @@ impl Client {
             .read_exact(&mut length)
             .with_context(|| format!("waiting for the response to {api:?}"))?;
         let length = usize::try_from(i32::from_be_bytes(length)).context("invalid response size")?;
-        ensure!(length <= ANSWER_BYTES_MAX, "a response of {length} bytes");
-        let mut answer = vec![0; length];
-        self.reader.read_exact(&mut answer)?;
-        let mut answer = Bytes::from(answer);
-        let mut header = answer.split_to(4 + usize::from(api.response_header_version(version) >= 1));
-        let answered = header.split_to(4);
-        ensure!(answered[..] == self.asked.to_be_bytes(), "the response to another request");
+        ensure!(length <= RESPONSE_BYTES_MAX, "a response of {length} bytes");
+        let mut reply = vec![0; length];
+        self.reader.read_exact(&mut reply)?;
+        let mut reply = Bytes::from(reply);
+        let mut header = reply.split_to(4 + usize::from(api.response_header_version(version) >= 1));
+        let correlation_id = header.split_to(4);
+        ensure!(correlation_id[..] == self.correlation_id.to_be_bytes(), "the response to another request");
         ensure!(header.iter().all(|tags| *tags == 0), "the header of a response has tagged fields");
-        let mut decoder = Decoder::new(answer);
+        let mut decoder = Decoder::new(reply);
         let response = A::decode(&mut decoder, version)?;
         decoder.finish()?;
         Ok(response)
@@ -116,7 +116,7 @@ impl Client {
             AlterConfigsResource { resource_type, resource_name: name.into(), configs: vec![config] };
         let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
         let response: IncrementalAlterConfigsResponse =
-            self.ask(ApiKey::IncrementalAlterConfigs, &request)?;
+            self.call(ApiKey::IncrementalAlterConfigs, &request)?;
         ensure!(
             response.responses.iter().all(|it| !it.error_code.is_error()),
             "the setting was rejected: {response:?}"

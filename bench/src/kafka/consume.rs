@@ -59,7 +59,7 @@ impl Consume {
         let mut consumers = Vec::new();
         for (node, consumer) in self.consumers(cluster, &topic, &template)? {
             let records = topic.records(&mut Client::open(cluster.kafka()[node])?, node)?;
-            consumers.push(consumer.again_after(records.context("a node has lost its partitions")?));
+            consumers.push(consumer.rewinding_after(records.context("a node has lost its partitions")?));
         }
         let mut traffic = Traffic::new(Vec::new(), consumers);
         if cluster.kind() != Kind::Nisshi {

@@ -48,7 +48,7 @@ pub(super) struct Consumer {
     positions: Vec<Position>,
     session: i32,
     epoch: i32,
-    asked: i32,
+    correlation_id: i32,
     outbox: Vec<u8>,
     written: usize,
     batch_bytes: usize,
@@ -84,7 +84,7 @@ impl Consumer {
             positions: positions.collect(),
             session: 0,
             epoch: 0,
-            asked: 0,
+            correlation_id: 0,
             outbox: Vec::new(),
             written: 0,
             batch_bytes: template.batch.size(),
@@ -96,7 +96,7 @@ impl Consumer {
     }
 
     /// Makes it restart whenever it has read `records` records, which is all of them.
-    pub(super) fn again_after(mut self, records: u64) -> Consumer {
+    pub(super) fn rewinding_after(mut self, records: u64) -> Consumer {
         self.pass = Some((records, records));
         self
     }
@@ -125,8 +125,8 @@ impl Consumer {
             topics: if topic.partitions.is_empty() { Vec::new() } else { vec![topic] },
             ..FetchRequest::default()
         };
-        self.asked = self.asked.wrapping_add(1);
-        self.outbox = frame(ApiKey::Fetch, self.version, self.asked, &request)?;
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        self.outbox = frame(ApiKey::Fetch, self.version, self.correlation_id, &request)?;
         self.written = 0;
         self.flush()
     }
@@ -141,9 +141,9 @@ impl Consumer {
     /// partition and base offset of each batch.
     pub(super) fn receive(&mut self, mut seen: impl FnMut(usize, i64)) -> Result<bool> {
         self.link.fill()?;
-        let Some(at) = self.link.next_answer()? else { return Ok(false) };
-        let mut cursor = Cursor::new(self.link.answer(at));
-        ensure!(cursor.i32()? == self.asked, "the response to another fetch");
+        let Some(at) = self.link.next_response()? else { return Ok(false) };
+        let mut cursor = Cursor::new(self.link.response(at));
+        ensure!(cursor.i32()? == self.correlation_id, "the response to another fetch");
         cursor.tags()?;
         let _throttle = cursor.i32()?;
         let error = cursor.i16()?;

@@ -2,7 +2,7 @@
 //!
 //! The members are driven at full speed: each sends its next heartbeat as soon as all have the response to the previous one.
 use super::client::Client;
-use super::coordinator::{self, OF_GROUP, patiently};
+use super::coordinator::{self, OF_GROUP, with_retries};
 use super::group::{MEMBERS, REBALANCE_MS, REBALANCES_PER_CPU};
 use super::meter::Meter;
 use super::topic::Topic;
@@ -90,9 +90,9 @@ impl Member {
             topic_partitions: Some(Vec::new()),
             ..self.heartbeat.clone()
         };
-        let response = patiently("joining", || {
+        let response = with_retries("joining", || {
             let response: ConsumerGroupHeartbeatResponse =
-                self.client.ask(ApiKey::ConsumerGroupHeartbeat, &request)?;
+                self.client.call(ApiKey::ConsumerGroupHeartbeat, &request)?;
             Ok((response.error_code, response))
         })?;
         self.take(response)
@@ -100,7 +100,7 @@ impl Member {
 
     fn leave(&mut self) -> Result<()> {
         (self.heartbeat.member_epoch, self.owned) = (LEAVE, 0);
-        let response = self.client.ask(ApiKey::ConsumerGroupHeartbeat, &self.heartbeat)?;
+        let response = self.client.call(ApiKey::ConsumerGroupHeartbeat, &self.heartbeat)?;
         self.take(response)
     }
 

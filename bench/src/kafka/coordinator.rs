@@ -21,8 +21,8 @@ pub(super) fn find(cluster: &Cluster, key_type: i8, key: &Str) -> Result<SocketA
     let mut client = Client::open(first(cluster)?)?;
     let request =
         FindCoordinatorRequest { key_type, coordinator_keys: vec![key.clone()], ..Default::default() };
-    let port = patiently("finding a coordinator", || {
-        let response: FindCoordinatorResponse = client.ask(ApiKey::FindCoordinator, &request)?;
+    let port = with_retries("finding a coordinator", || {
+        let response: FindCoordinatorResponse = client.call(ApiKey::FindCoordinator, &request)?;
         let found = response.coordinators.first().context("the response lacks the key")?;
         Ok((found.error_code, found.port))
     })?;
@@ -30,10 +30,10 @@ pub(super) fn find(cluster: &Cluster, key_type: i8, key: &Str) -> Result<SocketA
 }
 
 /// Repeats a request while it fails with a retriable error.
-pub(super) fn patiently<T>(what: &str, mut ask: impl FnMut() -> Result<(ErrorCode, T)>) -> Result<T> {
+pub(super) fn with_retries<T>(what: &str, mut attempt: impl FnMut() -> Result<(ErrorCode, T)>) -> Result<T> {
     for _ in 0..TRIES {
-        match ask()? {
-            (ErrorCode::NONE, answer) => return Ok(answer),
+        match attempt()? {
+            (ErrorCode::NONE, value) => return Ok(value),
             (error, _) => ensure!(error.is_retriable(), "{what}: {error:?}"),
         }
         std::thread::sleep(PAUSE);

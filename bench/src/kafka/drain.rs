@@ -94,7 +94,7 @@ fn drain(cluster: &Cluster, client: &mut Client, topics: &[String]) -> Result<()
         ..Default::default()
     };
     let response: AlterPartitionReassignmentsResponse =
-        client.ask(ApiKey::AlterPartitionReassignments, &request)?;
+        client.call(ApiKey::AlterPartitionReassignments, &request)?;
     ensure!(response.is_action_applied, "the drain was rejected: {response:?}");
     let deadline_us = crate::now_us(cluster.clock()) + TIMEOUT_US;
     for topic in topics {

@@ -85,7 +85,7 @@ impl Group {
     fn add(&mut self, coordinator: SocketAddr) -> Result<()> {
         let mut client = Client::open(coordinator)?;
         for _ in 0..COORDINATOR_TRIES {
-            if let Some(id) = self.introduce(&mut client)? {
+            if let Some(id) = self.request_member_id(&mut client)? {
                 self.members.push(Member { client, id });
                 return Ok(());
             }
@@ -96,8 +96,8 @@ impl Group {
     }
 
     /// Requests a member ID (KIP-394); `None` if the coordinator is not ready.
-    fn introduce(&self, client: &mut Client) -> Result<Option<Str>> {
-        let response: JoinGroupResponse = client.ask(ApiKey::JoinGroup, &self.join(&Str::default()))?;
+    fn request_member_id(&self, client: &mut Client) -> Result<Option<Str>> {
+        let response: JoinGroupResponse = client.call(ApiKey::JoinGroup, &self.join(&Str::default()))?;
         match response.error_code {
             ErrorCode::MEMBER_ID_REQUIRED => Ok(Some(response.member_id.detached())),
             error if error.is_retriable() => Ok(None),
@@ -198,7 +198,7 @@ impl Group {
             ..LeaveGroupRequest::default()
         };
         let any = self.members.first_mut().context("a group has members")?;
-        let response: LeaveGroupResponse = any.client.ask(ApiKey::LeaveGroup, &request)?;
+        let response: LeaveGroupResponse = any.client.call(ApiKey::LeaveGroup, &request)?;
         ensure!(response.error_code == ErrorCode::NONE, "leaving: {:?}", response.error_code);
         Ok(())
     }

@@ -89,7 +89,7 @@ fn cold_consumers(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
         let records = topic
             .records(&mut Client::open(cluster.kafka()[node])?, node)?
             .context("the leader has changed")?;
-        consumers.push(Consumer::new(cluster, node, &topic, &[0], &template)?.again_after(records));
+        consumers.push(Consumer::new(cluster, node, &topic, &[0], &template)?.rewinding_after(records));
         let files = segments::of_leaders(cluster, &topic)?;
         segments::fsync(&files)?;
         evict(&files)?;
@@ -120,7 +120,7 @@ fn cold_consumers(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
 /// On a new cluster, creates the znode and warms up the ZooKeeper side: the measured requests are too few for a JIT compiler.
 fn prepare_znode(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
     let mut session = Session::open(cluster.zookeeper()[0])?;
-    if session.ask(&get(ZNODE)).is_ok() {
+    if session.call(&get(ZNODE)).is_ok() {
         return session.close();
     }
     session.create(ZNODE, &DATA)?;
@@ -163,7 +163,7 @@ fn probe(
     let mut latencies = histogram()?;
     while !done.load(Ordering::Relaxed) {
         let sent_us = crate::now_us(clock);
-        session.ask(request)?;
+        session.call(request)?;
         latencies.saturating_record(crate::now_us(clock) - sent_us);
         std::thread::sleep(THINK_TIME);
     }

@@ -76,7 +76,7 @@ impl Latency {
             acks: self.acks,
             batches: 1,
             idempotent: false,
-            alone: true,
+            is_only_producer: true,
             in_flight: IN_FLIGHT,
         };
         let producer = |(partition, leader): (i32, &usize)| {

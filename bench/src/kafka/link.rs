@@ -11,7 +11,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 const READ_BYTES: usize = 256 << 10;
 const PREFIX_BYTES: usize = 4;
 /// More than the largest fetch response, which by default is 50 MiB plus one batch.
-const ANSWER_BYTES_MAX: usize = 128 << 20;
+const RESPONSE_BYTES_MAX: usize = 128 << 20;
 
 /// One connection.
 pub(super) struct Link {
@@ -30,7 +30,7 @@ impl Link {
         let secured = cluster.secured(node);
         let mut stream = TcpStream::connect(secured.map_or(cluster.kafka()[node], |(address, _)| address))?;
         stream.set_nodelay(true)?;
-        let tls = secured.map(|(_, certificate)| certificate.greet(&mut stream)).transpose()?;
+        let tls = secured.map(|(_, certificate)| certificate.handshake(&mut stream)).transpose()?;
         stream.set_nonblocking(true)?;
         Ok(Link { stream, tls, inbox: vec![0; READ_BYTES], filled: 0..0, full: false })
     }
@@ -94,22 +94,22 @@ impl Link {
             return Ok(None);
         };
         let size = usize::try_from(i32::from_be_bytes(*prefix)).context("invalid response size")?;
-        ensure!(size <= ANSWER_BYTES_MAX, "a response of {size} bytes");
+        ensure!(size <= RESPONSE_BYTES_MAX, "a response of {size} bytes");
         Ok(Some(PREFIX_BYTES + size))
     }
 
     /// The range of the next complete response, without its length prefix.
-    pub(super) fn next_answer(&mut self) -> Result<Option<Range<usize>>> {
+    pub(super) fn next_response(&mut self) -> Result<Option<Range<usize>>> {
         let Some(whole) = self.announced()?.filter(|whole| *whole <= self.filled.len()) else {
             return Ok(None);
         };
-        let answer = self.filled.start + PREFIX_BYTES..self.filled.start + whole;
-        self.filled.start = answer.end;
-        Ok(Some(answer))
+        let response = self.filled.start + PREFIX_BYTES..self.filled.start + whole;
+        self.filled.start = response.end;
+        Ok(Some(response))
     }
 
     /// The bytes of a response, which are valid until the next [`Link::fill`].
-    pub(super) fn answer(&self, at: Range<usize>) -> &[u8] {
+    pub(super) fn response(&self, at: Range<usize>) -> &[u8] {
         &self.inbox[at]
     }
 }

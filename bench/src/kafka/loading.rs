@@ -1,7 +1,7 @@
 //! Coordinator load time: how long a killed node needs, including startup, until it coordinates many groups and transactional IDs
 //! again.
 use super::client::Client;
-use super::coordinator::{self, OF_GROUP, OF_TRANSACTION, patiently};
+use super::coordinator::{self, OF_GROUP, OF_TRANSACTION, with_retries};
 use super::topic::{Topic, first};
 use super::transactions;
 use crate::figures::{Figure, TOOK_MS};
@@ -33,13 +33,13 @@ pub(super) fn run(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     cluster.restart(0)?;
     cluster.wait()?;
     let mut client = Client::open(first(cluster)?)?;
-    patiently("listing groups", || {
-        let listed: ListGroupsResponse = client.ask(ApiKey::ListGroups, &ListGroupsRequest::default())?;
+    with_retries("listing groups", || {
+        let listed: ListGroupsResponse = client.call(ApiKey::ListGroups, &ListGroupsRequest::default())?;
         Ok((whole(listed.groups.len()), ()))
     })?;
-    patiently("listing transactions", || {
+    with_retries("listing transactions", || {
         let listed: ListTransactionsResponse =
-            client.ask(ApiKey::ListTransactions, &ListTransactionsRequest::default())?;
+            client.call(ApiKey::ListTransactions, &ListTransactionsRequest::default())?;
         Ok((whole(listed.transaction_states.len()), ()))
     })?;
     Ok(vec![Figure::lower(TOOK_MS, (crate::now_us(cluster.clock()) - begun) as f64 / 1e3)])
@@ -54,8 +54,8 @@ fn commit(client: &mut Client, group_id: Str, topic: &Topic) -> Result<()> {
     let partitions = vec![OffsetCommitRequestPartition::default()];
     let topics = vec![OffsetCommitRequestTopic { name: topic.name.clone(), topic_id: topic.id, partitions }];
     let request = OffsetCommitRequest { group_id, topics, ..Default::default() };
-    patiently("committing an offset", || {
-        let response: OffsetCommitResponse = client.ask(ApiKey::OffsetCommit, &request)?;
+    with_retries("committing an offset", || {
+        let response: OffsetCommitResponse = client.call(ApiKey::OffsetCommit, &request)?;
         let partition = response.topics.first().and_then(|topic| topic.partitions.first());
         Ok((partition.context("the response lacks the partition")?.error_code, ()))
     })

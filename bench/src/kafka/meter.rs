@@ -9,11 +9,11 @@ use std::time::Duration;
 const DIGITS: u8 = 3;
 const LATENCY_MAX_US: u64 = 120_000_000;
 /// The interval between checks of whether the servers are idle.
-const LOOK: Duration = Duration::from_millis(100);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Servers that use more than this fraction of a CPU without load are still doing background work.
-const RESTING: f64 = 0.25;
+const IDLE_LOAD: f64 = 0.25;
 /// Servers that don't become idle within a minute are measured anyway.
-const LOOKS: usize = 300;
+const IDLE_POLLS_MAX: usize = 300;
 
 /// The moment at which a measurement began.
 pub(super) struct Meter {
@@ -25,11 +25,11 @@ impl Meter {
     /// Starts once the servers are idle. Followers create and fill their files after the responses, and that must not count
     /// towards the next measurement.
     pub(super) fn start(cluster: &Cluster) -> Result<Meter> {
-        for _ in 0..LOOKS {
+        for _ in 0..IDLE_POLLS_MAX {
             let before = cluster.usage()?.cpu;
-            std::thread::sleep(LOOK);
+            std::thread::sleep(IDLE_POLL_INTERVAL);
             let used = cluster.usage()?.cpu - before;
-            if used.as_secs_f64() < RESTING * LOOK.as_secs_f64() {
+            if used.as_secs_f64() < IDLE_LOAD * IDLE_POLL_INTERVAL.as_secs_f64() {
                 break;
             }
         }

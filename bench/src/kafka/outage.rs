@@ -63,7 +63,7 @@ fn measure(clients: &mut Child, stop: impl FnOnce() -> Result<()>) -> Result<Vec
 /// Succeeds if `node` is the controller; otherwise starts a controller election.
 fn require_controller(cluster: &Cluster, node: usize) -> Result<()> {
     let mut session = Session::open(cluster.zookeeper()[node])?;
-    let Response::GetData(found) = session.ask(&get("/controller"))? else {
+    let Response::GetData(found) = session.call(&get("/controller"))? else {
         bail!("unexpected response type")
     };
     let controller: serde_json::Value = serde_json::from_slice(&found.data.unwrap_or_default())?;

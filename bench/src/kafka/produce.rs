@@ -85,7 +85,7 @@ impl Produce {
             acks: self.acks,
             batches: self.batches,
             idempotent: self.idempotent,
-            alone: self.producers == 1,
+            is_only_producer: self.producers == 1,
             in_flight: IN_FLIGHT,
         };
         let mut producers = Vec::new();

@@ -40,7 +40,7 @@ pub(super) struct ProducerOptions {
     /// Whether it has a producer id, so that its batches have sequence numbers.
     pub(super) idempotent: bool,
     /// Whether it is the only writer of its partitions.
-    pub(super) alone: bool,
+    pub(super) is_only_producer: bool,
     /// The maximum number of in-flight requests.
     pub(super) in_flight: usize,
 }
@@ -81,7 +81,7 @@ pub(super) struct Producer {
     queue: VecDeque<usize>,
     written: usize,
     /// The in-flight requests, each with the time from which its latency counts.
-    unanswered: VecDeque<(usize, u64)>,
+    in_flight: VecDeque<(usize, u64)>,
     partitions: Vec<Progress>,
     /// Records that the server has acknowledged.
     pub(super) acknowledged: u64,
@@ -122,7 +122,7 @@ impl Producer {
             next: 0,
             queue: VecDeque::new(),
             written: 0,
-            unanswered: VecDeque::new(),
+            in_flight: VecDeque::new(),
             partitions: vec![Progress::default(); topic.leaders.len()],
             acknowledged: 0,
             bytes: 0,
@@ -131,12 +131,12 @@ impl Producer {
 
     /// Whether another request may be sent.
     pub(super) fn is_free(&self) -> bool {
-        self.unanswered.len() < self.options.in_flight
+        self.in_flight.len() < self.options.in_flight
     }
 
     /// Whether every request has its response.
     pub(super) fn is_done(&self) -> bool {
-        self.unanswered.is_empty()
+        self.in_flight.is_empty()
     }
 
     /// Whether each of its partitions has acknowledged one of its batches.
@@ -147,7 +147,7 @@ impl Producer {
 
     /// Sends the next request, whose latency counts from `at`. Returns its number of records.
     pub(super) fn send(&mut self, at: u64) -> Result<usize> {
-        ensure!(self.is_free(), "{} requests are on their way already", self.unanswered.len());
+        ensure!(self.is_free(), "{} requests are on their way already", self.in_flight.len());
         let number = self.next;
         self.next = (self.next + 1) % self.requests.len();
         let request = &mut self.requests[number];
@@ -156,7 +156,7 @@ impl Producer {
             request.sequence(&mut self.partitions, self.records_per_batch)?;
         }
         self.queue.push_back(number);
-        self.unanswered.push_back((number, at));
+        self.in_flight.push_back((number, at));
         if !self.link.full {
             self.flush()?;
         }
@@ -180,15 +180,15 @@ impl Producer {
     }
 
     /// Reads the available data. The callback gets the start time of each completed request.
-    pub(super) fn receive(&mut self, mut answered: impl FnMut(u64)) -> Result<()> {
+    pub(super) fn receive(&mut self, mut on_response: impl FnMut(u64)) -> Result<()> {
         self.link.fill()?;
-        while let Some(at) = self.link.next_answer()? {
-            let (number, sent) = self.unanswered.pop_front().context("unexpected response")?;
+        while let Some(at) = self.link.next_response()? {
+            let (number, sent) = self.in_flight.pop_front().context("unexpected response")?;
             let request = &self.requests[number];
             let records = self.records_per_batch as u64;
-            let (partitions, alone) = (&mut self.partitions, self.options.alone);
+            let (partitions, alone) = (&mut self.partitions, self.options.is_only_producer);
             let mut count = 0;
-            walk(self.link.answer(at), self.version, number, |partition, error, base_offset| {
+            walk(self.link.response(at), self.version, number, |partition, error, base_offset| {
                 ensure!(error == 0, "producing: {:?}", ErrorCode(error));
                 let progress = usize::try_from(partition).ok().and_then(|index| partitions.get_mut(index));
                 let progress = progress.context("a response for a partition that does not exist")?;
@@ -205,7 +205,7 @@ impl Producer {
             ensure!(count == request.batches.len(), "a response for {count} batches");
             self.acknowledged += request.batches.len() as u64 * records;
             self.bytes += request.batches.iter().map(|batch| batch.size as u64).sum::<u64>();
-            answered(sent);
+            on_response(sent);
         }
         Ok(())
     }
@@ -269,7 +269,7 @@ fn places(version: i16, frame: &[u8]) -> Result<Vec<Place>> {
 fn identified(client: &mut Client, batch: &Bytes) -> Result<Bytes> {
     let request = InitProducerIdRequest { transaction_timeout_ms: TIMEOUT_MS, ..Default::default() };
     let response = loop {
-        let response: InitProducerIdResponse = client.ask(ApiKey::InitProducerId, &request)?;
+        let response: InitProducerIdResponse = client.call(ApiKey::InitProducerId, &request)?;
         if !response.error_code.is_retriable() {
             break response;
         }
@@ -295,17 +295,17 @@ fn seal(batch: &mut [u8]) {
 
 /// Iterates over a produce response of version 9 or later: the partition, error and base offset of each entry.
 fn walk(
-    answer: &[u8],
+    response: &[u8],
     version: i16,
     number: usize,
     mut each: impl FnMut(i32, i16, i64) -> Result<()>,
 ) -> Result<()> {
     const UUID_BYTES: usize = 16;
-    let mut cursor = Cursor::new(answer);
-    let answered = cursor.i32()?;
+    let mut cursor = Cursor::new(response);
+    let correlation_id = cursor.i32()?;
     ensure!(
-        usize::try_from(answered) == Ok(number),
-        "the response to request {answered} instead of {number}"
+        usize::try_from(correlation_id) == Ok(number),
+        "the response to request {correlation_id} instead of {number}"
     );
     cursor.tags()?;
     for _ in 0..cursor.length()? {
@@ -365,13 +365,13 @@ mod tests {
         for version in [PRODUCE_COMPACT, PRODUCE_WITH_IDS] {
             let frame =
                 kafka_wire::encode_response(ApiKey::Produce, version, 6, &response).expect("fits").concat();
-            let (answer, mut seen) = (&frame[PREFIX_BYTES..], Vec::new());
+            let (reply, mut seen) = (&frame[PREFIX_BYTES..], Vec::new());
             let mut note = |partition, error, base_offset| {
                 seen.push((partition, error, base_offset));
                 Ok(())
             };
-            walk(answer, version, 6, &mut note).expect("a complete response");
-            assert!(walk(answer, version, 7, &mut note).is_err(), "the response to another request");
+            walk(reply, version, 6, &mut note).expect("a complete response");
+            assert!(walk(reply, version, 7, &mut note).is_err(), "the response to another request");
             assert_eq!(seen, [(4, 0, 70), (2, 0, 9)]);
         }
     }

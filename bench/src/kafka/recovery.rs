@@ -40,13 +40,13 @@ pub(super) fn run(victim: KilledNode, cluster: &mut Cluster, _plan: &Plan) -> Re
     ensure!(last == WRITES_BEFORE - 1, "the last of {WRITES_BEFORE} writes got offset {last}");
     let begun = crate::now_us(cluster.clock());
     cluster.kill(killed)?;
-    let mut ask = killed;
+    let mut node = killed;
     let offset = loop {
-        ask = (ask + 1) % cluster.kafka().len();
-        if ask == killed {
+        node = (node + 1) % cluster.kafka().len();
+        if node == killed {
             continue;
         }
-        let found = write.find_leader(cluster, ask);
+        let found = write.find_leader(cluster, node);
         match found.and_then(|mut leader| write.send(&mut leader)) {
             Ok(offset) => break offset,
             Err(error) => {
@@ -85,7 +85,7 @@ fn quorum_leader(cluster: &Cluster) -> Result<usize> {
         let partitions = vec![DescribeQuorumRequestPartitionData { partition_index: 0 }];
         let topic = DescribeQuorumRequestTopicData { topic_name: name.into(), partitions };
         let request = DescribeQuorumRequest { topics: vec![topic] };
-        let response: DescribeQuorumResponse = client.ask(ApiKey::DescribeQuorum, &request)?;
+        let response: DescribeQuorumResponse = client.call(ApiKey::DescribeQuorum, &request)?;
         let partition = response.topics.first().and_then(|topic| topic.partitions.first());
         match partition {
             Some(partition) if partition.error_code == ErrorCode::NONE => {

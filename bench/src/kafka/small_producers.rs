@@ -25,7 +25,8 @@ fn run(cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
     let (topic, _) = Topic::replacing_others(cluster, "small", FEW)?;
     let template =
         Template::with_records(cluster.clock(), Payload { record_bytes: SMALL, codec: Codec::None }, 1)?;
-    let options = ProducerOptions { acks: ALL, batches: 1, idempotent: true, alone: false, in_flight: 1 };
+    let options =
+        ProducerOptions { acks: ALL, batches: 1, idempotent: true, is_only_producer: false, in_flight: 1 };
     let partitions = topic.leaders.iter().zip(0..).cycle().take(PRODUCERS);
     let producers =
         partitions.map(|(node, index)| Producer::new(cluster, *node, &topic, &[index], &template, options));

@@ -60,7 +60,7 @@ impl Topic {
         const PREFIX: &str = "temporary-";
         let name = format!("{PREFIX}{name}");
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
-        let response: MetadataResponse = Client::open(first(cluster)?)?.ask(ApiKey::Metadata, &request)?;
+        let response: MetadataResponse = Client::open(first(cluster)?)?.call(ApiKey::Metadata, &request)?;
         for topic in response.topics {
             if let Some(other) = topic.name.filter(|it| it.starts_with(PREFIX) && it.as_str() != name) {
                 Topic { name: other, id: topic.topic_id, leaders: Vec::new() }.delete(cluster)?;
@@ -149,10 +149,10 @@ impl Topic {
         }
         let topic = ListOffsetsTopic { name: self.name.clone(), partitions };
         let request = ListOffsetsRequest { replica_id: -1, topics: vec![topic], ..Default::default() };
-        let response: ListOffsetsResponse = client.ask(ApiKey::ListOffsets, &request)?;
-        let answered = response.topics.iter().flat_map(|topic| &topic.partitions);
+        let response: ListOffsetsResponse = client.call(ApiKey::ListOffsets, &request)?;
+        let returned = response.topics.iter().flat_map(|topic| &topic.partitions);
         let ends =
-            answered.map(|partition| (partition.error_code == ErrorCode::NONE).then_some(partition.offset));
+            returned.map(|partition| (partition.error_code == ErrorCode::NONE).then_some(partition.offset));
         Ok(ends.map(|end| u64::try_from(end?).ok()).sum())
     }
 
@@ -168,7 +168,7 @@ impl Topic {
         let state = DeleteTopicState { name: Some(self.name.clone()), ..DeleteTopicState::default() };
         let request =
             DeleteTopicsRequest { topics: vec![state], topic_names: Vec::new(), timeout_ms: TIMEOUT_MS };
-        let response: DeleteTopicsResponse = client.ask(ApiKey::DeleteTopics, &request)?;
+        let response: DeleteTopicsResponse = client.call(ApiKey::DeleteTopics, &request)?;
         let error = response.responses.first().context("the response lacks the topic")?.error_code;
         ensure!(error == ErrorCode::NONE, "deleting {}: {error:?}", self.name.as_str());
         let begun = crate::now_us(cluster.clock());
@@ -220,7 +220,7 @@ pub(super) fn request_creation(
         ..CreatableTopic::default()
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() };
-    let response: CreateTopicsResponse = client.ask(ApiKey::CreateTopics, &request)?;
+    let response: CreateTopicsResponse = client.call(ApiKey::CreateTopics, &request)?;
     let topic = response.topics.first().context("the response lacks the topic")?;
     ensure!(
         topic.error_code == ErrorCode::NONE,
@@ -258,7 +258,7 @@ pub(super) fn describe(client: &mut Client, name: &str) -> Result<Description> {
         allow_auto_topic_creation: false,
         ..MetadataRequest::default()
     };
-    let response: MetadataResponse = client.ask(ApiKey::Metadata, &request)?;
+    let response: MetadataResponse = client.call(ApiKey::Metadata, &request)?;
     let ports = response.brokers.iter().map(|broker| (broker.node_id, broker.port)).collect();
     let topic = response.topics.into_iter().next().context("the response lacks the topic")?;
     Ok(Description { topic, ports })

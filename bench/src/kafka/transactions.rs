@@ -2,7 +2,7 @@
 //!
 //! An open loop: a transaction's time counts from the moment at which it was due until its commit is acknowledged.
 use super::client::Client;
-use super::coordinator::{self, OF_TRANSACTION, patiently};
+use super::coordinator::{self, OF_TRANSACTION, with_retries};
 use super::meter::{self, Meter};
 use super::payload::{LARGE, Payload, Template};
 use super::topic::Topic;
@@ -63,8 +63,8 @@ pub(super) fn init(coordinator: &mut Client, name: &Str) -> Result<(i64, i16)> {
         transaction_timeout_ms: TIMEOUT_MS,
         ..Default::default()
     };
-    patiently("taking a transactional id", || {
-        let response: InitProducerIdResponse = coordinator.ask(ApiKey::InitProducerId, &request)?;
+    with_retries("taking a transactional id", || {
+        let response: InitProducerIdResponse = coordinator.call(ApiKey::InitProducerId, &request)?;
         Ok((response.error_code, (response.producer_id, response.producer_epoch)))
     })
 }
@@ -90,8 +90,8 @@ impl Producer {
                 partition_data,
             }],
         };
-        patiently("writing", || {
-            let response: ProduceResponse = self.leader.ask(ApiKey::Produce, &request)?;
+        with_retries("writing", || {
+            let response: ProduceResponse = self.leader.call(ApiKey::Produce, &request)?;
             let partition = response.responses.first().and_then(|topic| topic.partition_responses.first());
             Ok((partition.context("the response lacks the partition")?.error_code, ()))
         })?;
@@ -102,8 +102,8 @@ impl Producer {
             producer_epoch,
             committed: true,
         };
-        self.identity = patiently("committing", || {
-            let response: EndTxnResponse = self.coordinator.ask(ApiKey::EndTxn, &request)?;
+        self.identity = with_retries("committing", || {
+            let response: EndTxnResponse = self.coordinator.call(ApiKey::EndTxn, &request)?;
             Ok((response.error_code, (response.producer_id, response.producer_epoch)))
         })?;
         Ok(())

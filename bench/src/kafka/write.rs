@@ -42,9 +42,9 @@ impl Write {
     }
 
     /// Looks up the leader on one node, and connects to it.
-    pub(super) fn find_leader(&self, cluster: &Cluster, ask: usize) -> Result<Leader> {
+    pub(super) fn find_leader(&self, cluster: &Cluster, first_node: usize) -> Result<Leader> {
         let addresses = cluster.kafka();
-        let mut client = Client::open_within(addresses[ask], TIMEOUT)?;
+        let mut client = Client::open_within(addresses[first_node], TIMEOUT)?;
         let description = describe(&mut client, self.name.as_str())?;
         let partition = description.topic.partitions.first().context("the topic has a partition")?;
         let node = description.node(cluster, partition.leader_id).context("the partition has no leader")?;
@@ -66,7 +66,7 @@ impl Write {
             topic_data: vec![topic],
             ..ProduceRequest::default()
         };
-        let response: ProduceResponse = leader.client.ask(ApiKey::Produce, &request)?;
+        let response: ProduceResponse = leader.client.call(ApiKey::Produce, &request)?;
         let topic = response.responses.first().context("the response lacks the topic")?;
         let partition = topic.partition_responses.first().context("the response lacks the partition")?;
         ensure!(partition.error_code == ErrorCode::NONE, "writing: {:?}", partition.error_code);

@@ -1,6 +1,6 @@
 //! Memory: of an idle server, with many idle sessions, and with a million znodes; and how long the latter takes to start again.
 use super::load::{End, Load, Outcome, Pace};
-use super::script::{MULTI_OPS, Script, own_folder};
+use super::script::{MULTI_OPS, Script, own_parent};
 use super::session::Session;
 use super::throughput::nodes_name;
 use crate::figures::{Figure, PER_SECOND, RSS_MIB, RSS_PEAK_MIB};
@@ -17,7 +17,7 @@ const ZNODE_BYTES: usize = 100;
 const CONNECTIONS: usize = 32;
 const WINDOW: usize = 32;
 /// How long a server is left alone before its memory is read.
-pub(crate) const REST: Duration = Duration::from_secs(3);
+pub(crate) const IDLE_TIME: Duration = Duration::from_secs(3);
 /// How long idle CPU time is measured.
 const IDLE: Duration = Duration::from_secs(5);
 const IDLE_CPU: &str = "idle CPU ms per second";
@@ -43,7 +43,7 @@ pub(super) fn workloads(quick: bool) -> Vec<Workload> {
 
 /// A new server without clients.
 fn idle(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
-    std::thread::sleep(REST);
+    std::thread::sleep(IDLE_TIME);
     memory_and_idle_cpu(cluster)
 }
 
@@ -52,11 +52,11 @@ fn sessions(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     let begun = crate::now_us(cluster.clock());
     let mut sessions = Session::open_many(cluster.zookeeper(), SESSIONS)?;
     let took_us = crate::now_us(cluster.clock()) - begun;
-    std::thread::sleep(REST);
+    std::thread::sleep(IDLE_TIME);
     let mut figures = memory_and_idle_cpu(cluster)?;
     // Check that a sample of them is still alive.
     for session in sessions.iter_mut().step_by(SESSIONS / 10) {
-        session.ask(&Request::Sync(PathRequest { path: "/".into() }))?;
+        session.call(&Request::Sync(PathRequest { path: "/".into() }))?;
     }
     figures.push(Figure::higher(PER_SECOND, SESSIONS as f64 * 1e6 / took_us as f64));
     Ok(figures)
@@ -86,7 +86,7 @@ pub(super) fn fill(cluster: &Cluster, nodes: &[SocketAddr]) -> Result<Outcome> {
     let mut session = Session::open(nodes[0])?;
     session.create(ROOT, b"")?;
     for connection in 0..CONNECTIONS {
-        session.create(&own_folder(ROOT, connection), b"")?;
+        session.create(&own_parent(ROOT, connection), b"")?;
     }
     let script = Script::create_many(ROOT, CONNECTIONS, ZNODE_BYTES);
     let end = End::Counts(vec![(ZNODES / CONNECTIONS / MULTI_OPS) as u64; CONNECTIONS]);
@@ -104,7 +104,7 @@ pub(super) fn require_filled(address: SocketAddr) -> Result<()> {
 fn znodes(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
     let address = cluster.zookeeper()[0];
     let outcome = fill(cluster, cluster.zookeeper())?;
-    std::thread::sleep(REST);
+    std::thread::sleep(IDLE_TIME);
     let mut figures = memory(cluster)?;
     let created = outcome.operations as f64 * MULTI_OPS as f64;
     figures.push(Figure::higher(PER_SECOND, created * 1e6 / outcome.elapsed_us as f64));
@@ -119,7 +119,9 @@ fn znodes(cluster: &mut Cluster, _plan: &Plan) -> Result<Vec<Figure>> {
 
 /// The number of znodes under a path.
 fn below(session: &mut Session, path: &str) -> Result<usize> {
-    let answer = session.ask(&Request::GetAllChildrenNumber(PathRequest { path: path.into() }))?;
-    let Response::GetAllChildrenNumber(answer) = answer else { anyhow::bail!("unexpected response type") };
-    Ok(usize::try_from(answer.total_number)?)
+    let response = session.call(&Request::GetAllChildrenNumber(PathRequest { path: path.into() }))?;
+    let Response::GetAllChildrenNumber(response) = response else {
+        anyhow::bail!("unexpected response type")
+    };
+    Ok(usize::try_from(response.total_number)?)
 }

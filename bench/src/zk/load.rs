@@ -55,7 +55,7 @@ struct Pipeline {
     link: Link,
     /// The requests since the session began, which determine the xids.
     xids_sent: u64,
-    xids_answered: u64,
+    xids_completed: u64,
     /// The requests of this load.
     sent: u64,
     /// For each in-flight request: the time from which its latency counts, and the expected response length.
@@ -65,23 +65,23 @@ struct Pipeline {
 impl Pipeline {
     fn send(&mut self, script: &Script, connection: usize, time_us: u64) {
         self.xids_sent += 1;
-        let answer = script.put(connection, self.sent, xid(self.xids_sent), self.link.output());
+        let response_bytes = script.put(connection, self.sent, xid(self.xids_sent), self.link.output());
         self.sent += 1;
-        self.waiting.push_back((time_us, answer));
+        self.waiting.push_back((time_us, response_bytes));
     }
 
     /// Reads the available data, and returns the number of responses.
     fn receive(&mut self, now_us: u64, latency_us: &mut Histogram<u64>) -> Result<u64> {
-        let before = self.xids_answered;
-        let (answered, waiting) = (&mut self.xids_answered, &mut self.waiting);
+        let before = self.xids_completed;
+        let (on_response, waiting) = (&mut self.xids_completed, &mut self.waiting);
         self.link.receive(|frame| {
             let (time_us, length) = waiting.pop_front().context("unexpected response")?;
-            *answered += 1;
-            check(frame, xid(*answered), length)?;
+            *on_response += 1;
+            check(frame, xid(*on_response), length)?;
             latency_us.saturating_record(now_us.saturating_sub(time_us).max(1));
             Ok(())
         })?;
-        Ok(self.xids_answered - before)
+        Ok(self.xids_completed - before)
     }
 }
 
@@ -121,7 +121,7 @@ impl<'a> Load<'a> {
             let link = Link::new(Session::open(*address)?.into_stream())?;
             readiness.add(number, &link)?;
             let waiting = VecDeque::new();
-            pipelines.push(Pipeline { link, xids_sent: 0, xids_answered: 0, sent: 0, waiting });
+            pipelines.push(Pipeline { link, xids_sent: 0, xids_completed: 0, sent: 0, waiting });
         }
         Ok(Load { clock, readiness, pipelines, latency_us: histogram()? })
     }
@@ -234,17 +234,17 @@ mod tests {
 
     #[test]
     fn a_response_must_have_the_expected_xid_and_length_and_no_error() {
-        let answer = |xid: i32, error: i32, more: usize| {
+        let response = |xid: i32, error: i32, more: usize| {
             let mut frame = xid.to_be_bytes().to_vec();
             frame.extend(9_i64.to_be_bytes());
             frame.extend(error.to_be_bytes());
             frame.resize(frame.len() + more, 0);
             frame
         };
-        assert!(check(&answer(3, 0, 4), 3, 20).is_ok());
-        assert!(check(&answer(4, 0, 4), 3, 20).is_err(), "another request's");
-        assert!(check(&answer(3, -101, 0), 3, 20).is_err(), "an error");
-        assert!(check(&answer(3, 0, 5), 3, 20).is_err(), "longer");
+        assert!(check(&response(3, 0, 4), 3, 20).is_ok());
+        assert!(check(&response(4, 0, 4), 3, 20).is_err(), "another request's");
+        assert!(check(&response(3, -101, 0), 3, 20).is_err(), "an error");
+        assert!(check(&response(3, 0, 5), 3, 20).is_err(), "longer");
         assert!(check(&[0; 15], 0, 15).is_err(), "no header");
     }
 

@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// of the same length.
 pub(super) fn run(
     clock: &SystemClock,
-    folder: &Path,
+    dir: &Path,
     script: &Script,
     connections: usize,
     pace: Pace,
@@ -38,10 +38,10 @@ pub(super) fn run(
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
     set_socket_timeout(&listener, Timeout::Recv, Some(TIMEOUT))?;
     let address = listener.local_addr()?;
-    let file = full_file(folder)?;
-    let answer = script.put(0, 0, 0, &mut Vec::new());
+    let file = full_file(dir)?;
+    let response_bytes = script.put(0, 0, 0, &mut Vec::new());
     thread::scope(|scope| {
-        let server = scope.spawn(|| serve(&listener, &file, connections, answer));
+        let server = scope.spawn(|| serve(&listener, &file, connections, response_bytes));
         // The server ends with the load's connections.
         let outcome =
             Load::open(clock, &[address], connections).and_then(|mut load| load.run(script, pace, end));
@@ -50,8 +50,8 @@ pub(super) fn run(
     })
 }
 
-fn full_file(folder: &Path) -> Result<File> {
-    let file = tempfile::tempfile_in(folder).context("a file to flush")?;
+fn full_file(dir: &Path) -> Result<File> {
+    let file = tempfile::tempfile_in(dir).context("a file to flush")?;
     let piece = vec![0; PIECE_BYTES];
     for position in (0..FILE_BYTES).step_by(PIECE_BYTES) {
         file.write_all_at(&piece, position)?;
@@ -64,31 +64,31 @@ fn full_file(folder: &Path) -> Result<File> {
 }
 
 /// Serves until a connection ends.
-fn serve(listener: &TcpListener, file: &File, connections: usize, answer: usize) -> Result<()> {
+fn serve(listener: &TcpListener, file: &File, connections: usize, response_bytes: usize) -> Result<()> {
     let mut readiness = Readiness::new()?;
     let mut links = Vec::with_capacity(connections);
     for number in 0..connections {
-        let link = Link::new(greet(listener.accept()?.0)?)?;
+        let link = Link::new(handshake(listener.accept()?.0)?)?;
         readiness.add(number, &link)?;
         links.push(link);
     }
-    let (mut position, mut arrived, mut answers) = (0, Vec::new(), Vec::new());
+    let (mut position, mut arrived, mut responses) = (0, Vec::new(), Vec::new());
     loop {
         let ready: Vec<usize> = readiness.wait(TIMEOUT.as_micros() as u64)?.collect();
         arrived.clear();
         for number in &ready {
             let taken = links[*number].receive(|frame| {
                 arrived.extend_from_slice(frame);
-                answers.extend_from_slice(&(answer as i32).to_be_bytes());
-                answers.extend_from_slice(frame.get(..XID_BYTES).context("an xid")?);
+                responses.extend_from_slice(&(response_bytes as i32).to_be_bytes());
+                responses.extend_from_slice(frame.get(..XID_BYTES).context("an xid")?);
                 // No error, and a body that the client ignores.
-                answers.resize(answers.len() + answer - XID_BYTES, 0);
+                responses.resize(responses.len() + response_bytes - XID_BYTES, 0);
                 Ok(())
             });
             if taken.is_err() {
                 return Ok(());
             }
-            links[*number].output().append(&mut answers);
+            links[*number].output().append(&mut responses);
         }
         if !arrived.is_empty() {
             if position + arrived.len() as u64 > FILE_BYTES {
@@ -105,7 +105,7 @@ fn serve(listener: &TcpListener, file: &File, connections: usize, answer: usize)
 }
 
 /// Responds to a client's connect request.
-fn greet(mut stream: TcpStream) -> Result<TcpStream> {
+fn handshake(mut stream: TcpStream) -> Result<TcpStream> {
     ConnectRequest::decode(&mut read_frame(&mut stream)?)?;
     let session = ConnectResponse {
         timeout_ms: TIMEOUT_MS,
@@ -126,13 +126,13 @@ mod tests {
     #[test]
     fn the_minimal_server_responds_to_every_write() {
         const CONNECTIONS: usize = 3;
-        let folder = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a directory");
         let clock = SystemClock::new();
         for script in
             [Script::create("/t", CONNECTIONS, 100, 0), Script::set("/t", 1_024), Script::multi("/t", 10)]
         {
             let end = End::Counts(vec![50; CONNECTIONS]);
-            let outcome = run(&clock, folder.path(), &script, CONNECTIONS, Pace::Window(4), &end);
+            let outcome = run(&clock, dir.path(), &script, CONNECTIONS, Pace::Window(4), &end);
             assert_eq!(outcome.expect("answers").counts, [50; CONNECTIONS]);
         }
     }

@@ -12,7 +12,7 @@ mod sessions;
 mod throughput;
 mod watches;
 
-pub(crate) use footprint::{REST, RESTART_MS, ZNODES, memory};
+pub(crate) use footprint::{IDLE_TIME, RESTART_MS, ZNODES, memory};
 pub(crate) use recovery::leader;
 pub(crate) use script::MULTI_OPS;
 pub(crate) use throughput::warm_up;

@@ -25,15 +25,15 @@ pub(super) struct Template {
     bytes: Vec<u8>,
     places: Vec<usize>,
     /// The length of its response, without the length prefix.
-    answer: usize,
+    response_bytes: usize,
 }
 
 impl Template {
-    fn new(request: &Request, answer: usize) -> Template {
+    fn new(request: &Request, response_bytes: usize) -> Template {
         let bytes = frame(0, request).to_vec();
         let windows = bytes.windows(PLACE.len()).enumerate();
         let places = windows.filter(|(_, window)| *window == PLACE.as_bytes()).map(|(at, _)| at).collect();
-        Template { bytes, places, answer: REPLY_HEADER_BYTES + answer }
+        Template { bytes, places, response_bytes: REPLY_HEADER_BYTES + response_bytes }
     }
 
     /// Appends the frame, with the placeholders filled in order.
@@ -49,7 +49,7 @@ impl Template {
                 rest /= 10;
             }
         }
-        self.answer
+        self.response_bytes
     }
 }
 
@@ -73,8 +73,8 @@ impl Script {
     pub(super) fn create(root: &str, connections: usize, bytes: usize, flags: i32) -> Script {
         let template = |connection| {
             let path = own_path(root, connection);
-            let answer = LENGTH_BYTES + path.len();
-            Template::new(&create(&path, &payload(bytes), flags), answer)
+            let response_bytes = LENGTH_BYTES + path.len();
+            Template::new(&create(&path, &payload(bytes), flags), response_bytes)
         };
         Script::Own((0..connections).map(template).collect())
     }
@@ -83,10 +83,11 @@ impl Script {
     pub(super) fn create_many(root: &str, connections: usize, bytes: usize) -> Script {
         let template = |connection| {
             let path = own_path(root, connection);
-            let answer = MULTI_OPS * (MULTI_HEADER_BYTES + LENGTH_BYTES + path.len()) + MULTI_HEADER_BYTES;
+            let response_bytes =
+                MULTI_OPS * (MULTI_HEADER_BYTES + LENGTH_BYTES + path.len()) + MULTI_HEADER_BYTES;
             let op = || MultiOp::Create(creation(&path, &payload(bytes), 0));
             let ops = (0..MULTI_OPS).map(|_| op()).collect();
-            Template::new(&Request::Multi(MultiRequest { ops }), answer)
+            Template::new(&Request::Multi(MultiRequest { ops }), response_bytes)
         };
         Script::Own((0..connections).map(template).collect())
     }
@@ -100,8 +101,8 @@ impl Script {
     /// Creates the keys below `root`, on one connection.
     pub(super) fn create_keys(root: &str, bytes: usize) -> Script {
         let path = key_path(root);
-        let answer = LENGTH_BYTES + path.len();
-        Script::Own(vec![Template::new(&create(&path, &payload(bytes), 0), answer)])
+        let response_bytes = LENGTH_BYTES + path.len();
+        Script::Own(vec![Template::new(&create(&path, &payload(bytes), 0), response_bytes)])
     }
 
     /// Deletes the keys below `root`, on one connection.
@@ -128,8 +129,8 @@ impl Script {
     pub(super) fn multi(root: &str, bytes: usize) -> Script {
         let op = || MultiOp::SetData(set_request(root, bytes));
         let request = Request::Multi(MultiRequest { ops: (0..MULTI_OPS).map(|_| op()).collect() });
-        let answer = MULTI_OPS * (MULTI_HEADER_BYTES + STAT_BYTES) + MULTI_HEADER_BYTES;
-        Script::Keys(Template::new(&request, answer))
+        let response_bytes = MULTI_OPS * (MULTI_HEADER_BYTES + STAT_BYTES) + MULTI_HEADER_BYTES;
+        Script::Keys(Template::new(&request, response_bytes))
     }
 
     /// Appends request `number` of `connection`, and returns the length of its response.
@@ -148,12 +149,12 @@ impl Script {
 }
 
 /// The parent of a connection's own znodes.
-pub(super) fn own_folder(root: &str, connection: usize) -> String {
+pub(super) fn own_parent(root: &str, connection: usize) -> String {
     format!("{root}/c{connection:02}")
 }
 
 fn own_path(root: &str, connection: usize) -> String {
-    format!("{}/n{PLACE}", own_folder(root, connection))
+    format!("{}/n{PLACE}", own_parent(root, connection))
 }
 
 fn key_path(root: &str) -> String {
@@ -192,14 +193,14 @@ mod tests {
     /// The request that a script generates, and the response length that it expects.
     fn request(script: &Script, connection: usize, number: u64) -> (Request, usize) {
         let mut out = Vec::new();
-        let answer = script.put(connection, number, XID, &mut out);
+        let response_bytes = script.put(connection, number, XID, &mut out);
         let mut frame = Bytes::from(out);
         assert_eq!(i32::decode(&mut frame).expect("a length"), frame.len() as i32);
         let header = RequestHeader::decode(&mut frame).expect("a header");
         assert_eq!(header.xid, XID);
         let request = Request::decode(header.op, &mut frame).expect("a request");
         assert!(frame.is_empty(), "the frame has more than the request");
-        (request, answer)
+        (request, response_bytes)
     }
 
     /// The length of the response as jute encodes it.
@@ -212,20 +213,20 @@ mod tests {
 
     #[test]
     fn creates_are_numbered_under_the_parent_of_the_connection() {
-        let (created, answer) = request(&Script::create("/t", 3, 100, 0), 2, 12_345);
+        let (created, response_bytes) = request(&Script::create("/t", 3, 100, 0), 2, 12_345);
         let Request::Create(create) = created else { panic!("a create") };
         assert_eq!(create.path, "/t/c02/n0000012345");
         assert_eq!(create.data.map(|data| data.len()), Some(100));
-        assert_eq!(answer, length(&Response::Create(PathResponse { path: create.path })));
-        let (deleted, answer) = request(&Script::delete("/t", 3), 2, 12_345);
+        assert_eq!(response_bytes, length(&Response::Create(PathResponse { path: create.path })));
+        let (deleted, response_bytes) = request(&Script::delete("/t", 3), 2, 12_345);
         let Request::Delete(delete) = deleted else { panic!("a delete") };
         assert_eq!(delete.path, "/t/c02/n0000012345");
-        assert_eq!(answer, length(&Response::Delete));
+        assert_eq!(response_bytes, length(&Response::Delete));
     }
 
     #[test]
     fn a_multi_creates_the_next_ten() {
-        let (multi, answer) = request(&Script::create_many("/t", 3, 100), 2, 3);
+        let (multi, response_bytes) = request(&Script::create_many("/t", 3, 100), 2, 3);
         let Request::Multi(multi) = multi else { panic!("a multi") };
         let paths = multi.ops.into_iter().map(|op| match op {
             MultiOp::Create(create) => create.path,
@@ -234,28 +235,28 @@ mod tests {
         let paths: Vec<_> = paths.collect();
         assert_eq!((&*paths[0], &*paths[9]), ("/t/c02/n0000000030", "/t/c02/n0000000039"));
         let results = paths.into_iter().map(|path| MultiResult::Create(PathResponse { path })).collect();
-        assert_eq!(answer, length(&Response::Multi(MultiResponse { results })));
+        assert_eq!(response_bytes, length(&Response::Multi(MultiResponse { results })));
     }
 
     #[test]
     fn gets_and_sets_stay_within_the_keys() {
-        let (got, answer) = request(&Script::get("/t", 1_024), 1, KEYS - 1);
+        let (got, response_bytes) = request(&Script::get("/t", 1_024), 1, KEYS - 1);
         let Request::GetData(get) = got else { panic!("a get") };
         assert_eq!(get.path, "/t/k0000000030");
         let data = Some(Bytes::from(payload(1_024)));
-        assert_eq!(answer, length(&Response::GetData(DataResponse { data, stat: Stat::default() })));
-        let (_, answer) = request(&Script::set("/t", 1_024), 0, 0);
-        assert_eq!(answer, length(&Response::SetData(StatResponse { stat: Stat::default() })));
+        assert_eq!(response_bytes, length(&Response::GetData(DataResponse { data, stat: Stat::default() })));
+        let (_, response_bytes) = request(&Script::set("/t", 1_024), 0, 0);
+        assert_eq!(response_bytes, length(&Response::SetData(StatResponse { stat: Stat::default() })));
     }
 
     #[test]
     fn a_multi_sets_ten_keys() {
-        let (multi, answer) = request(&Script::multi("/t", 100), 0, 5);
+        let (multi, response_bytes) = request(&Script::multi("/t", 100), 0, 5);
         let Request::Multi(multi) = multi else { panic!("a multi") };
         let last = multi.ops.last().expect("operations");
         assert!(matches!(last, MultiOp::SetData(set) if set.path == "/t/k0000000014"));
         let results = vec![MultiResult::SetData(Stat::default()); MULTI_OPS];
-        assert_eq!(answer, length(&Response::Multi(MultiResponse { results })));
+        assert_eq!(response_bytes, length(&Response::Multi(MultiResponse { results })));
     }
 
     #[test]

@@ -54,23 +54,23 @@ impl Session {
                 })
                 .collect::<Result<Vec<_>>>()?;
             for stream in dialled {
-                sessions.push(Session::greet(stream)?);
+                sessions.push(Session::handshake(stream)?);
             }
         }
         Ok(sessions)
     }
 
     fn connect(address: SocketAddr, id: i64, password: Bytes, timeout: Duration) -> Result<Session> {
-        Session::greet(dial(address, id, password, timeout)?)
+        Session::handshake(dial(address, id, password, timeout)?)
     }
 
     /// Reads the connect response.
-    fn greet(mut stream: TcpStream) -> Result<Session> {
-        let mut answer = read_frame(&mut stream).context("the response to a new session")?;
-        let answer = ConnectResponse::decode(&mut answer)?;
-        ensure!(answer.session_id != 0, "the session failed");
-        let password = answer.password.context("a session has a password")?;
-        Ok(Session { stream, id: answer.session_id, password, xid: 0 })
+    fn handshake(mut stream: TcpStream) -> Result<Session> {
+        let mut response = read_frame(&mut stream).context("the response to a new session")?;
+        let response = ConnectResponse::decode(&mut response)?;
+        ensure!(response.session_id != 0, "the session failed");
+        let password = response.password.context("a session has a password")?;
+        Ok(Session { stream, id: response.session_id, password, xid: 0 })
     }
 
     /// Sets the response timeout.
@@ -79,7 +79,7 @@ impl Session {
     }
 
     /// Sends a request and reads its response.
-    pub(crate) fn ask(&mut self, request: &Request) -> Result<Response> {
+    pub(crate) fn call(&mut self, request: &Request) -> Result<Response> {
         self.send(request)?;
         self.receive(request.op_code())
     }
@@ -92,31 +92,31 @@ impl Session {
 
     /// Reads the response to the last request.
     pub(crate) fn receive(&mut self, op: OpCode) -> Result<Response> {
-        let mut answer = read_frame(&mut self.stream).with_context(|| format!("the response to {op:?}"))?;
-        let header = ReplyHeader::decode(&mut answer)?;
+        let mut response = read_frame(&mut self.stream).with_context(|| format!("the response to {op:?}"))?;
+        let header = ReplyHeader::decode(&mut response)?;
         ensure!(header.xid == self.xid, "response {} to request {}", header.xid, self.xid);
         ensure!(header.err == 0, "{op:?} failed with {}", header.err);
-        Ok(Response::decode(op as i32, &mut answer)?)
+        Ok(Response::decode(op as i32, &mut response)?)
     }
 
     /// Sets a znode, whatever its version is.
     pub(crate) fn set(&mut self, path: &str, data: &[u8]) -> Result<()> {
-        self.ask(&set(path, data)).map(drop)
+        self.call(&set(path, data)).map(drop)
     }
 
     /// Creates a persistent znode.
     pub(crate) fn create(&mut self, path: &str, data: &[u8]) -> Result<()> {
-        self.ask(&create(path, data, 0)).map(drop)
+        self.call(&create(path, data, 0)).map(drop)
     }
 
     /// Deletes a znode.
     pub(crate) fn delete(&mut self, path: &str) -> Result<()> {
-        self.ask(&delete(path)).map(drop)
+        self.call(&delete(path)).map(drop)
     }
 
     /// Ends the session.
     pub(crate) fn close(mut self) -> Result<()> {
-        self.ask(&Request::CloseSession).map(drop)
+        self.call(&Request::CloseSession).map(drop)
     }
 
     /// The connection, for load of another form. Its next xid may be anything.

@@ -47,12 +47,12 @@ impl Client {
     /// Reads the available data. Returns whether the session is closed.
     fn advance(&mut self, number: usize, readiness: &Readiness) -> Result<bool> {
         let (mut over, opened) = (false, &mut self.opened);
-        self.link.receive(|answer| {
+        self.link.receive(|response| {
             if *opened {
-                ensure!(header(answer)? == (CLOSE_XID, 0), "a session can't be closed");
+                ensure!(header(response)? == (CLOSE_XID, 0), "a session can't be closed");
                 over = true;
             } else {
-                let id = answer.get(SESSION_ID).context("a response to a new session")?;
+                let id = response.get(SESSION_ID).context("a response to a new session")?;
                 ensure!(id.iter().any(|byte| *byte != 0), "a session failed");
                 *opened = true;
             }

@@ -1,7 +1,7 @@
 //! Requests per second and per CPU-second, and their latency, for every operation in closed and open loops.
 use super::load::{End, Load, Outcome, Pace};
 use super::minimal_server;
-use super::script::{KEYS, Script, own_folder};
+use super::script::{KEYS, Script, own_parent};
 use super::session::{Session, command};
 use crate::figures::{Figure, MINIMAL_P99_US, P50_US, P99_US, P999_US, PER_CPU_SECOND, PER_SECOND};
 use crate::process::own_cpu;
@@ -168,7 +168,11 @@ impl Case {
             return workload;
         }
         let workload = workload.goal(SINGLE_WRITE_ROW, P50_US, 0.8);
-        if self.writes_alone() { workload.goal_by(MINIMAL, SINGLE_WRITE_ROW, P50_US, 1.2) } else { workload }
+        if self.is_standalone_write() {
+            workload.goal_by(MINIMAL, SINGLE_WRITE_ROW, P50_US, 1.2)
+        } else {
+            workload
+        }
     }
 
     /// Whether this case has the latency goal.
@@ -187,7 +191,7 @@ impl Case {
     }
 
     /// Whether the case has only writes to a single node, whose minimum latency the minimal server can show.
-    fn writes_alone(self) -> bool {
+    fn is_standalone_write(self) -> bool {
         self.nodes == 1 && !matches!(self.op, Op::Get | Op::Mixed)
     }
 
@@ -196,7 +200,7 @@ impl Case {
         let root = format!("/t{:05}", plan.turn);
         let mut setup = Setup::new(cluster, &root)?;
         if self.op.creates() {
-            setup.own_folders(self.connections)?;
+            setup.create_own_parents(self.connections)?;
         } else {
             setup.keys(cluster, self.bytes)?;
         }
@@ -210,7 +214,7 @@ impl Case {
             }
         };
         let mut load = Load::open(cluster.clock(), addresses, self.connections)?;
-        let count_fsyncs = || self.writes_alone().then(|| fsyncs(cluster)).transpose();
+        let count_fsyncs = || self.is_standalone_write().then(|| fsyncs(cluster)).transpose();
         let fsyncs_before = count_fsyncs()?;
         let before = (cluster.usage()?.cpu, own_cpu()?);
         let end = End::After(plan.seconds);
@@ -230,15 +234,15 @@ impl Case {
             fsyncs.map(|fsyncs| Figure::higher(WRITES_PER_FSYNC, outcome.operations as f64 / fsyncs)),
         );
         if (matches!(pace, Pace::Rate(_)) || self.is_single_write())
-            && self.writes_alone()
+            && self.is_standalone_write()
             && !plan.is_warm_up
             && cluster.kind() == Kind::Zoolog
         {
             drop(load);
             // As before every run: the dirty pages left by the deletes would otherwise be written during the measurement.
             rustix::fs::sync();
-            let folder = cluster.data().next().context("a node's folder")?;
-            let floor = minimal_server::run(cluster.clock(), &folder, &script, self.connections, pace, &end)?;
+            let dir = cluster.data().next().context("a node's folder")?;
+            let floor = minimal_server::run(cluster.clock(), &dir, &script, self.connections, pace, &end)?;
             figures.push(Figure::lower(MINIMAL.figure, floor.latency_us.value_at_quantile(0.5) as f64));
             figures.push(Figure::lower(MINIMAL_P99_US, floor.latency_us.value_at_quantile(0.99) as f64));
         }
@@ -280,9 +284,9 @@ impl<'a> Setup<'a> {
         Ok(Setup { session, root })
     }
 
-    fn own_folders(&mut self, connections: usize) -> Result<()> {
+    fn create_own_parents(&mut self, connections: usize) -> Result<()> {
         (0..connections)
-            .try_for_each(|connection| self.session.create(&own_folder(self.root, connection), b""))
+            .try_for_each(|connection| self.session.create(&own_parent(self.root, connection), b""))
     }
 
     fn keys(&mut self, cluster: &Cluster, bytes: usize) -> Result<()> {
@@ -298,7 +302,7 @@ impl<'a> Setup<'a> {
     fn remove(mut self, cluster: &Cluster, connections: Option<usize>) -> Result<()> {
         match connections {
             Some(connections) => (0..connections)
-                .try_for_each(|connection| self.session.delete(&own_folder(self.root, connection)))?,
+                .try_for_each(|connection| self.session.delete(&own_parent(self.root, connection)))?,
             None => self.once_per_key(cluster, &Script::delete_keys(self.root))?,
         }
         self.session.delete(self.root)?;
@@ -309,7 +313,7 @@ impl<'a> Setup<'a> {
     fn everywhere(&mut self, cluster: &Cluster) -> Result<()> {
         for address in cluster.zookeeper() {
             let mut session = Session::open(*address)?;
-            session.ask(&Request::Sync(PathRequest { path: self.root.into() }))?;
+            session.call(&Request::Sync(PathRequest { path: self.root.into() }))?;
             session.close()?;
         }
         Ok(())

@@ -48,9 +48,12 @@ pub(crate) struct InternalClients {
 }
 
 /// Whether either front end requires authentication.
-pub(crate) fn demands_proof(sources: &Sources) -> bool {
-    sources.internal_connector.as_ref().is_some_and(kafka::InternalConnector::demands_proof)
-        || sources.zookeeper.as_ref().is_some_and(|frontend| frontend.internal_connector().demands_proof())
+pub(crate) fn requires_authentication(sources: &Sources) -> bool {
+    sources.internal_connector.as_ref().is_some_and(kafka::InternalConnector::requires_authentication)
+        || sources
+            .zookeeper
+            .as_ref()
+            .is_some_and(|frontend| frontend.internal_connector().requires_authentication())
 }
 
 impl Caller {
@@ -97,10 +100,10 @@ impl Caller {
 
     /// Authenticates with both front ends. If neither knows the user, the result is at most a digest identity, and the response
     /// is delayed.
-    pub(crate) async fn log_in(self, shown: &AdminState, name: String, password: Secret) -> Option<Login> {
-        let turn = shown.passwords.acquire().await.ok()?;
-        let kafka = shown.sources.internal_connector.clone();
-        let zookeeper = shown.sources.zookeeper.as_ref().map(zookeeper::Commands::internal_connector);
+    pub(crate) async fn log_in(self, state: &AdminState, name: String, password: Secret) -> Option<Login> {
+        let turn = state.passwords.acquire().await.ok()?;
+        let kafka = state.sources.internal_connector.clone();
+        let zookeeper = state.sources.zookeeper.as_ref().map(zookeeper::Commands::internal_connector);
         let proving = tokio::task::spawn_blocking(move || {
             let kafka =
                 kafka.and_then(|frontend| frontend.log_in(&name, &password, |address| self.reaches(address)));
@@ -118,25 +121,25 @@ impl Caller {
     }
 
     /// Whether `/metrics` may include the names of topics, groups and znodes.
-    pub(crate) async fn may_see_metric_names(self, shown: &AdminState, headers: &HeaderMap) -> bool {
-        let is_public = shown.config.is_for_metrics || !demands_proof(&shown.sources);
-        self.may_monitor(shown, headers, is_public).await
+    pub(crate) async fn may_see_metric_names(self, state: &AdminState, headers: &HeaderMap) -> bool {
+        let is_public = state.config.is_for_metrics || !requires_authentication(&state.sources);
+        self.may_monitor(state, headers, is_public).await
     }
 
     /// Whether the client may run the commands that show znode paths or client addresses, or reset statistics.
-    pub(crate) async fn may_run_private_commands(self, shown: &AdminState, headers: &HeaderMap) -> bool {
-        self.may_monitor(shown, headers, self.admit(&shown.sources, None).zookeeper.is_some()).await
+    pub(crate) async fn may_run_private_commands(self, state: &AdminState, headers: &HeaderMap) -> bool {
+        self.may_monitor(state, headers, self.admit(&state.sources, None).zookeeper.is_some()).await
     }
 
     /// Remote clients need Basic authentication unless the data `is_public`. Monitoring systems use any DNS name, so
     /// another site counts against a request only on the loopback interface.
-    async fn may_monitor(self, shown: &AdminState, headers: &HeaderMap, is_public: bool) -> bool {
+    async fn may_monitor(self, state: &AdminState, headers: &HeaderMap, is_public: bool) -> bool {
         let is_rebound = self.site.is_err() && self.connection.remote.ip().is_loopback();
         if self.is_local || (is_public && !is_rebound) {
             return true;
         }
         let Some((name, password)) = basic(headers) else { return false };
-        self.log_in(shown, name, password).await.is_some_and(|login| login.is_known())
+        self.log_in(state, name, password).await.is_some_and(|login| login.is_known())
     }
 
     /// Creates internal clients for the front ends that the caller may access.
@@ -146,8 +149,9 @@ impl Caller {
             sources.internal_connector.as_ref(),
             sources.zookeeper.as_ref().map(|it| it.internal_connector()),
         );
-        let kafka_demands = kafka.is_some_and(kafka::InternalConnector::demands_proof);
-        let zookeeper_demands = zookeeper.as_ref().is_some_and(zookeeper::InternalConnector::demands_proof);
+        let kafka_demands = kafka.is_some_and(kafka::InternalConnector::requires_authentication);
+        let zookeeper_demands =
+            zookeeper.as_ref().is_some_and(zookeeper::InternalConnector::requires_authentication);
         let is_trusted = self.is_local || login.is_some_and(Login::is_known);
         let pass = login.map(|login| login.zookeeper.clone()).unwrap_or_default();
         let zookeeper = zookeeper.filter(|_| is_trusted || !kafka_demands).and_then(|frontend| {
@@ -158,10 +162,10 @@ impl Caller {
         let identities = ensemble::with_transport(identities, self.connection.is_encrypted);
         // An unauthenticated listener beside an authenticated one is meant for nodes or administrators, and often has full
         // permissions.
-        let may_be_nobody = self.is_local || (!kafka_demands && (is_trusted || !zookeeper_demands));
+        let allows_anonymous = self.is_local || (!kafka_demands && (is_trusted || !zookeeper_demands));
         let kafka = kafka.and_then(|frontend| {
             let own = login.and_then(|login| login.kafka.clone());
-            let pass = own.or_else(|| frontend.without_login(reaches).filter(|_| may_be_nobody))?;
+            let pass = own.or_else(|| frontend.without_login(reaches).filter(|_| allows_anonymous))?;
             Some(frontend.admit(&pass, self.address()).with_znode_identities(identities))
         });
         InternalClients { kafka: kafka.map(Arc::new), zookeeper }
@@ -184,7 +188,7 @@ pub(crate) fn basic(headers: &HeaderMap) -> Option<(String, Secret)> {
 mod tests {
     use super::*;
 
-    fn visitor(remote: &str, local: &str, header: Option<&'static str>) -> Caller {
+    fn new_caller(remote: &str, local: &str, header: Option<&'static str>) -> Caller {
         let mut headers = HeaderMap::new();
         if let Some(name) = header {
             headers.insert(name, "10.0.0.9".parse().expect("a value"));
@@ -200,11 +204,11 @@ mod tests {
     #[test]
     fn console_respects_listener_reachability() {
         let ports = ["0.0.0.0", "::", "10.0.0.1", "192.168.0.1", "127.0.0.1"];
-        let reached = |visitor: Caller| ports.map(|port| visitor.reaches(port.parse().expect("an address")));
-        assert_eq!(reached(visitor("127.0.0.1", "127.0.0.1", None)), [true; 5]);
-        assert_eq!(reached(visitor("10.0.0.9", "10.0.0.1", None)), [true, true, true, false, false]);
+        let reached = |caller: Caller| ports.map(|port| caller.reaches(port.parse().expect("an address")));
+        assert_eq!(reached(new_caller("127.0.0.1", "127.0.0.1", None)), [true; 5]);
+        assert_eq!(reached(new_caller("10.0.0.9", "10.0.0.1", None)), [true, true, true, false, false]);
         for header in ["forwarded", "x-forwarded-for", "x-real-ip"] {
-            let passed_on = visitor("127.0.0.1", "127.0.0.1", Some(header));
+            let passed_on = new_caller("127.0.0.1", "127.0.0.1", Some(header));
             assert_eq!(reached(passed_on), [true, true, false, false, false]);
             assert!(!passed_on.address().ip().is_loopback());
         }

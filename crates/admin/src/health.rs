@@ -7,15 +7,15 @@ pub(crate) fn has_leader(ensemble: &ensemble::Ensemble) -> bool {
 }
 
 /// What keeps the node from serving, a line each; nothing if it serves.
-pub(crate) fn missing(shown: &AdminState) -> Vec<String> {
+pub(crate) fn missing(state: &AdminState) -> Vec<String> {
     let mut reasons = Vec::new();
-    if shown.sources.ensemble.leader().is_none() {
+    if state.sources.ensemble.leader().is_none() {
         reasons.push("no leader: this node cannot reach a majority of the voters".to_owned());
     }
-    if shown.sources.zookeeper.as_ref().is_some_and(|frontend| !frontend.is_serving()) {
+    if state.sources.zookeeper.as_ref().is_some_and(|frontend| !frontend.is_serving()) {
         reasons.push("ZooKeeper clients are not served yet".to_owned());
     }
-    if shown.sources.internal_connector.is_some() && shown.kafka.lock().is_none() {
+    if state.sources.internal_connector.is_some() && state.kafka.lock().is_none() {
         reasons.push("Kafka clients are not served yet".to_owned());
     }
     reasons

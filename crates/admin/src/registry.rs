@@ -195,7 +195,7 @@ impl RegistryRouter {
     }
 
     async fn log_in(&self, caller: Caller, headers: &HeaderMap) -> Result<Access, Error> {
-        let needs_login = caller::demands_proof(&self.state.sources);
+        let needs_login = caller::requires_authentication(&self.state.sources);
         let denied = || match needs_login {
             true => Code::UNAUTHENTICATED.with("Authenticate with the name and password of a Kafka user."),
             false => Code::FORBIDDEN.with("No Kafka listener accepts clients from your address."),

@@ -62,7 +62,7 @@ fn command_names() -> impl Iterator<Item = &'static str> {
 
 /// The handlers of one port, with their state.
 pub(crate) struct Router {
-    shown: Arc<AdminState>,
+    state: Arc<AdminState>,
     console: Console,
     backups: LastStarted,
     /// Limits the concurrent responses whose cost grows with the cluster.
@@ -76,9 +76,9 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    pub(crate) fn new(shown: Arc<AdminState>) -> Router {
+    pub(crate) fn new(state: Arc<AdminState>) -> Router {
         Router {
-            shown,
+            state,
             console: Console::default(),
             backups: LastStarted::default(),
             workers: Semaphore::new(WORKERS),
@@ -91,11 +91,11 @@ impl Router {
 
     /// Records the history of the console's charts until the task is aborted.
     pub(crate) async fn sample(self: Arc<Self>) {
-        console::sample(&self.shown, &self.console).await;
+        console::sample(&self.state, &self.console).await;
     }
 
     fn route<'a>(&self, path: &'a str) -> Option<Route<'a>> {
-        let config = &self.shown.config;
+        let config = &self.state.config;
         if let Some(name) = path.strip_prefix("/console/").filter(|_| config.has_console) {
             return Some(name.strip_prefix("api/").map_or(Route::ConsoleFile(name), Route::ConsoleCall));
         }
@@ -126,7 +126,7 @@ impl Router {
             return self.respond(connection, request).await;
         }
         // Dropping the set cancels the task with its connection.
-        let (mut task, runtime) = (JoinSet::new(), self.shown.sources.broker_runtime.clone());
+        let (mut task, runtime) = (JoinSet::new(), self.state.sources.broker_runtime.clone());
         task.spawn_on(async move { self.respond(connection, request).await }, &runtime);
         let stopping =
             || page(StatusCode::SERVICE_UNAVAILABLE, TEXT, "the node is shutting down\n").map(Either::Left);
@@ -134,51 +134,51 @@ impl Router {
     }
 
     async fn respond(&self, connection: ConnectionInfo, request: Request<Incoming>) -> Response {
-        let (shown, (head, body)) = (&*self.shown, request.into_parts());
-        let names = shown.sources.hosts.iter().chain(&shown.config.console_hosts).chain(&shown.config.host);
-        let visitor = Caller::new(connection, &head.headers, names);
+        let (state, (head, body)) = (&*self.state, request.into_parts());
+        let names = state.sources.hosts.iter().chain(&state.config.console_hosts).chain(&state.config.host);
+        let caller = Caller::new(connection, &head.headers, names);
         let page = match self.route(head.uri.path()) {
             Some(Route::Sql) => {
-                return console::sql::answer(shown, &self.console, visitor, &head, body).await;
+                return console::sql::handle(state, &self.console, caller, &head, body).await;
             }
             Some(Route::ConsoleCall(name)) => {
-                console::answer(shown, &self.console, visitor, name, &head, body).await
+                console::handle(state, &self.console, caller, name, &head, body).await
             }
-            Some(Route::Backup(command)) => command.answer(shown, &self.backups, visitor, &head, body).await,
+            Some(Route::Backup(command)) => command.handle(state, &self.backups, caller, &head, body).await,
             _ if !matches!(head.method, Method::GET | Method::HEAD) => {
                 let refused = page(StatusCode::METHOD_NOT_ALLOWED, TEXT, "only GET and HEAD are allowed\n");
                 with(refused, ALLOW, "GET, HEAD")
             }
             Some(Route::Liveness) => page(StatusCode::OK, TEXT, "ok\n"),
-            Some(Route::Readiness) => readiness(&health::missing(shown)),
-            Some(Route::IsrReadiness) => readiness(&self.rejoin.lock().missing(shown)),
+            Some(Route::Readiness) => readiness(&health::missing(state)),
+            Some(Route::IsrReadiness) => readiness(&self.rejoin.lock().missing(state)),
             Some(Route::Metrics) => {
-                let with_names = visitor.may_see_metric_names(shown, &head.headers).await;
+                let with_names = caller.may_see_metric_names(state, &head.headers).await;
                 let _turn = self.scrapes.acquire().await;
-                page(StatusCode::OK, METRICS, metrics::text(shown, &self.collectors, with_names).await)
+                page(StatusCode::OK, METRICS, metrics::text(state, &self.collectors, with_names).await)
             }
             Some(Route::SafeToStop) => {
                 let _turn = self.stop_checks.acquire().await;
-                safe_to_stop::respond(shown).await
+                safe_to_stop::respond(state).await
             }
             Some(Route::ConsoleRedirect) => with(page(StatusCode::FOUND, TEXT, ""), LOCATION, "console/"),
             Some(Route::ConsoleFile(name)) => console::file(name).unwrap_or_else(nothing),
-            Some(Route::CommandList) => page(StatusCode::OK, HTML, links(&shown.config.commands_path)),
-            Some(Route::Command(name)) => self.command(visitor, name, &head).await,
+            Some(Route::CommandList) => page(StatusCode::OK, HTML, links(&state.config.commands_path)),
+            Some(Route::Command(name)) => self.command(caller, name, &head).await,
             None => nothing(),
         };
         page.map(Either::Left)
     }
 
     /// Runs an AdminServer command. Errors are reported in the response body, with status 200.
-    async fn command(&self, visitor: Caller, name: &str, head: &Parts) -> Page {
-        let shown = &*self.shown;
-        let Some(commands) = &shown.sources.zookeeper else { return nothing() };
+    async fn command(&self, caller: Caller, name: &str, head: &Parts) -> Page {
+        let state = &*self.state;
+        let Some(commands) = &state.sources.zookeeper else { return nothing() };
         if zookeeper::Commands::is_private(name)
-            && !visitor.may_run_private_commands(shown, &head.headers).await
+            && !caller.may_run_private_commands(state, &head.headers).await
         {
             let advice = "this node requires authentication; send a username and password with this command";
-            let refusal = format!("{}\n", visitor.check_site().err().unwrap_or(advice));
+            let refusal = format!("{}\n", caller.check_site().err().unwrap_or(advice));
             return with(
                 page(StatusCode::UNAUTHORIZED, TEXT, refusal),
                 WWW_AUTHENTICATE,
@@ -186,18 +186,18 @@ impl Router {
             );
         }
         let turn = self.workers.acquire().await;
-        let Some(mut answer) = commands.answer(name, head.uri.query().unwrap_or_default()).await else {
+        let Some(mut response) = commands.respond(name, head.uri.query().unwrap_or_default()).await else {
             return nothing();
         };
         drop(turn);
         // These keys of `monitor` contain znode names.
         let has_name = |key: &String| key.ends_with("_per_namespace");
-        if let Some(fields) = answer.as_object_mut().filter(|fields| fields.keys().any(has_name))
-            && !visitor.may_see_metric_names(shown, &head.headers).await
+        if let Some(fields) = response.as_object_mut().filter(|fields| fields.keys().any(has_name))
+            && !caller.may_see_metric_names(state, &head.headers).await
         {
             fields.retain(|key, _| !has_name(key));
         }
-        page(StatusCode::OK, JSON, pretty(&answer))
+        page(StatusCode::OK, JSON, pretty(&response))
     }
 }
 

@@ -25,7 +25,7 @@ pub struct Port {
 /// A port that is being served. Dropping it does not close it; [`RunningAdmin::stop`] does.
 pub struct RunningAdmin {
     address: SocketAddr,
-    shown: Arc<AdminState>,
+    state: Arc<AdminState>,
     accepting: JoinHandle<()>,
     sampling: Option<JoinHandle<()>>,
 }
@@ -47,31 +47,31 @@ pub async fn bind(config: &AdminConfig) -> io::Result<Port> {
 pub fn open(Port { mut config, listener }: Port, sources: Sources) -> io::Result<RunningAdmin> {
     let address = listener.local_addr()?;
     config.commands_path = format!("/{}", config.commands_path.trim_matches('/'));
-    let shown = Arc::new(AdminState {
+    let state = Arc::new(AdminState {
         begun_ms: sources.world.clock.monotonic_ms(),
         sources,
         config,
         kafka: Mutex::default(),
         passwords: Semaphore::new(1),
     });
-    if shown.config.is_schema_registry {
-        let router = Arc::new(RegistryRouter::new(shown.clone()));
-        let accepting = shown.sources.broker_runtime.spawn(base::boxed(listener.serve(
-            shown.config.time_limit,
+    if state.config.is_schema_registry {
+        let router = Arc::new(RegistryRouter::new(state.clone()));
+        let accepting = state.sources.broker_runtime.spawn(base::boxed(listener.serve(
+            state.config.time_limit,
             Arc::new(move |connection, request| Box::pin(router.clone().dispatch(connection, request))),
         )));
-        return Ok(RunningAdmin { address, shown, accepting, sampling: None });
+        return Ok(RunningAdmin { address, state, accepting, sampling: None });
     }
-    let router = Arc::new(Router::new(shown.clone()));
-    let sampling = shown
+    let router = Arc::new(Router::new(state.clone()));
+    let sampling = state
         .config
         .has_console
-        .then(|| shown.sources.broker_runtime.spawn(base::boxed(router.clone().sample())));
+        .then(|| state.sources.broker_runtime.spawn(base::boxed(router.clone().sample())));
     let accepting = base::spawn(listener.serve(
-        shown.config.time_limit,
+        state.config.time_limit,
         Arc::new(move |connection, request| Box::pin(router.clone().dispatch(connection, request))),
     ));
-    Ok(RunningAdmin { address, shown, accepting, sampling })
+    Ok(RunningAdmin { address, state, accepting, sampling })
 }
 
 impl RunningAdmin {
@@ -82,19 +82,19 @@ impl RunningAdmin {
 
     /// The URL, if this is a listener of the schema registry.
     pub fn schema_registry_url(&self) -> Option<String> {
-        let scheme = if self.shown.config.https.is_some() { "https" } else { "http" };
-        self.shown.config.is_schema_registry.then(|| format!("{scheme}://{}", self.address))
+        let scheme = if self.state.config.https.is_some() { "https" } else { "http" };
+        self.state.config.is_schema_registry.then(|| format!("{scheme}://{}", self.address))
     }
 
     /// Adds the broker as a data source.
     pub fn show_broker(&self, node: kafka::Node) {
-        *self.shown.kafka.lock() = Some(node);
+        *self.state.kafka.lock() = Some(node);
     }
 
     /// Closes the port and its connections, and releases the data sources.
     pub fn stop(&self) {
         self.accepting.abort();
         self.sampling.iter().for_each(JoinHandle::abort);
-        *self.shown.kafka.lock() = None;
+        *self.state.kafka.lock() = None;
     }
 }

@@ -8,13 +8,13 @@ export const me = {};
 /** Makes a call; an error has the node's message and the HTTP status. */
 export async function call(name, body = {}) {
   // The node asks for a confirmation only if the request has this field.
-  return answerOf(await post(`api/${name}`, { ...body, confirm: body.confirm ?? "" }));
+  return parseResponse(await post(`api/${name}`, { ...body, confirm: body.confirm ?? "" }));
 }
 
 /** Makes a call whose response is JSON lines, and yields them in batches as they arrive. Large integers keep their digits. */
 export async function* lines(path, body, signal) {
   const response = await post(path, body, signal);
-  if (!response.ok) await answerOf(response);
+  if (!response.ok) await parseResponse(response);
   const exact = (_, value, context) => (Number.isInteger(value) && !Number.isSafeInteger(value) && context ? JSON.rawJSON(context.source) : value);
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   for (let rest = "", piece; !(piece = await reader.read()).done; ) {
@@ -32,11 +32,11 @@ function post(path, body, signal) {
   });
 }
 
-async function answerOf(response) {
-  const answer = await response.json().catch(() => ({ error: `Invalid response (status ${response.status}).` }));
-  if (response.ok && !answer.error) return answer;
+async function parseResponse(response) {
+  const result = await response.json().catch(() => ({ error: `Invalid response (status ${response.status}).` }));
+  if (response.ok && !result.error) return result;
   if (response.status === 401 && sessionStorage.getItem(TOKEN)) setToken(null);
-  throw Object.assign(new Error(answer.error), { status: response.status });
+  throw Object.assign(new Error(result.error), { status: response.status });
 }
 
 /** Switches to another user, or logs out. The token lives as long as the tab. */
@@ -60,8 +60,8 @@ export function poll(signal, pauseMs, load, draw, fail) {
     const begun = performance.now();
     if (signal.aborted) return;
     try {
-      const answer = await load();
-      if (isCurrent()) draw(answer);
+      const result = await load();
+      if (isCurrent()) draw(result);
     } catch (error) {
       if (isCurrent()) fail(error);
     }

@@ -47,12 +47,12 @@ function route() {
   shown = new AbortController();
   const [, name, query] = location.hash.match(/^#\/(\w+)\??(.*)/s) ?? [];
   const page = offered().find((page) => page.name === name) ?? PAGES[0];
-  const asked = Object.fromEntries(new URLSearchParams(query));
+  const queryParameters = Object.fromEntries(new URLSearchParams(query));
   const isLetIn = page.protocol ? me[`sees_${page.protocol}`] : me.sees_kafka || me.sees_zookeeper;
-  document.title = [asked.name, page.title, "Zoolog"].filter(Boolean).join(" · ");
+  document.title = [queryParameters.name, page.title, "Zoolog"].filter(Boolean).join(" · ");
   document.querySelector("dialog")?.close();
   show(side, menu(page));
-  main.replaceChildren(h("div.stack", isLetIn || me.name || !me.demands_login ? page.make(shown.signal, asked) : gate()));
+  main.replaceChildren(h("div.stack", isLetIn || me.name || !me.demands_login ? page.make(shown.signal, queryParameters) : gate()));
   main.focus({ preventScroll: true });
   scrollTo(0, 0);
 }

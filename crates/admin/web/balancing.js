@@ -1,6 +1,6 @@
 // Node states, and the progress of drains and balancing.
 import { call } from "./api.js";
-import { ask, details, toast } from "./dialogs.js";
+import { formDialog, details, toast } from "./dialogs.js";
 import { h, link } from "./dom.js";
 import { bytes, count, number, span } from "./format.js";
 import { action, badge, button, card, empty, facts, header, live, notice, table } from "./widgets.js";
@@ -20,7 +20,7 @@ const PARTITION = ["Partition", (row) => h("a", { href: link("topics", row.topic
 export function balancingPage(signal) {
   const change = (name, node) => {
     const [label, explanation] = ACTIONS[name];
-    return action(label, () => ask(node === undefined ? label : `${label} node ${node}`, label, h("p", explanation), async () => {
+    return action(label, () => formDialog(node === undefined ? label : `${label} node ${node}`, label, h("p", explanation), async () => {
       await call("balancer/alter", { balancer_action: name, node });
       page.refresh();
     }));

@@ -43,10 +43,10 @@ export const confirmation = (message) => h("div.stack", problem({ message }), fi
 
 /** A form whose values go to `submit`. What that throws is shown, and the form stays. */
 export function form(content, buttons, submit) {
-  const said = h("div");
-  const element = h("form", content, said, h("footer", buttons));
+  const feedback = h("div");
+  const element = h("form", content, feedback, h("footer", buttons));
   // A warning applies only to the values that caused it.
-  element.oninput = (event) => said.contains(event.target) || said.replaceChildren();
+  element.oninput = (event) => feedback.contains(event.target) || feedback.replaceChildren();
   element.onsubmit = async (event) => {
     event.preventDefault();
     if (element.ariaBusy) return;
@@ -54,7 +54,7 @@ export function form(content, buttons, submit) {
     try {
       await submit(Object.fromEntries(new FormData(element)));
     } catch (error) {
-      said.replaceChildren(error.status === CONFIRMATION_REQUIRED ? confirmation(error.message) : problem(error));
+      feedback.replaceChildren(error.status === CONFIRMATION_REQUIRED ? confirmation(error.message) : problem(error));
     }
     element.ariaBusy = null;
   };
@@ -62,7 +62,7 @@ export function form(content, buttons, submit) {
 }
 
 /** Prompts for values and passes them to `submit`. The message that it returns is shown as a notification. */
-export function ask(title, verb, content, submit, kind = "primary") {
+export function formDialog(title, verb, content, submit, kind = "primary") {
   const buttons = [button("Cancel", () => element.close()), h(`button.${kind}`, verb)];
   const element = dialog(title, "", form(content, buttons, async (values) => {
     const done = await submit(values);
@@ -72,4 +72,4 @@ export function ask(title, verb, content, submit, kind = "primary") {
 }
 
 /** Asks before something is permanently deleted. */
-export const confirm = (title, text, submit, ...fields) => ask(title, "Delete", [h("p", text), fields], submit, "danger");
+export const confirm = (title, text, submit, ...fields) => formDialog(title, "Delete", [h("p", text), fields], submit, "danger");

@@ -1,7 +1,7 @@
 // Consumer groups: lag and offset resets.
 import { call } from "./api.js";
 import { chart } from "./charts.js";
-import { ask, confirm, field } from "./dialogs.js";
+import { formDialog, confirm, field } from "./dialogs.js";
 import { h, link } from "./dom.js";
 import { count, number } from "./format.js";
 import { partitionsLink } from "./partitions.js";
@@ -68,7 +68,7 @@ function seek(name, topics, refresh) {
   const reveal = (to) => Object.entries(at).forEach(([kind, label]) => (label.querySelector("input").required = !(label.hidden = kind !== to)));
   const options = [["oldest", "the oldest record"], ["newest", "the end"], ["time", "a time"], ["offset", "an offset"]];
   reveal(null);
-  ask(`Reset offsets of ${name}`, "Reset", [
+  formDialog(`Reset offsets of ${name}`, "Reset", [
     h("p.note", "Stop the group's consumers first. The committed offsets will be overwritten: moving forward skips records, and moving back delivers them again."),
     field("Topic", "topic", topics.length ? { options: topics.map((topic) => [topic, topic]) } : { required: true }),
     field("Partition", "partition", { type: "number", min: 0, placeholder: "all" }),

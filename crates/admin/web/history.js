@@ -1,6 +1,6 @@
 // Compares a subtree with an earlier state, and restores it.
 import { call } from "./api.js";
-import { ask, details, field, form } from "./dialogs.js";
+import { formDialog, details, field, form } from "./dialogs.js";
 import { h, link } from "./dom.js";
 import { bytes, count, number, span, time } from "./format.js";
 import { action, badge, card, empty, header, notice, problem, table } from "./widgets.js";
@@ -104,7 +104,7 @@ async function confirmRestore(signal, path, zxid, refresh) {
   const summary = h("p", `This changes ${count(preview.changes, "znode")}. Watching clients are notified immediately.`);
   const { point } = preview;
   const written = h("p", "This state was written at ", time(point.time), ` (${span(point.age_ms)} ago), at zxid ${number(zxid)}`, point.session ? `, by session ${point.session}.` : ".");
-  ask(title, "Restore", [written, summary, plan(preview)], async () => {
+  formDialog(title, "Restore", [written, summary, plan(preview)], async () => {
     const result = await call("history/restore", { path, zxid, current_zxid: preview.current_zxid });
     refresh();
     if (result.failures + result.skipped) details(`${count(result.failures + result.skipped, "znode")} could not be restored`, plan(result));

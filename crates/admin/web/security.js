@@ -1,6 +1,6 @@
 // Kafka ACLs, SCRAM users and client quotas.
 import { call } from "./api.js";
-import { ask, confirm, field } from "./dialogs.js";
+import { formDialog, confirm, field } from "./dialogs.js";
 import { h, link } from "./dom.js";
 import { bytes, count, number } from "./format.js";
 import { action, badge, creation, empty, header, paged, table, tabs } from "./widgets.js";
@@ -56,7 +56,7 @@ function createAcls(list, operations) {
     Object.assign(input, { value: type === "Cluster" ? "kafka-cluster" : input.readOnly ? "" : input.value, readOnly: type === "Cluster" });
   };
   selectType(Object.keys(operations)[0]);
-  ask("New ACL", "Create", [
+  formDialog("New ACL", "Create", [
     h("div.pairs",
       field("Principal", "principal", { required: true, placeholder: "User:NAME" }), field("Host", "host", { required: true, value: "*" }),
       choice("Resource type", "resource_type", Object.keys(operations), { onchange: (event) => selectType(event.target.value) }), resource,
@@ -93,7 +93,7 @@ function users(signal) {
 
 function setPassword(list, user) {
   const secret = { type: "password", required: true, autocomplete: "new-password" };
-  ask(user ? `Password of ${user.name}` : "New user", user ? "Save" : "Create", [
+  formDialog(user ? `Password of ${user.name}` : "New user", user ? "Save" : "Create", [
     user ? h("p", "New connections with the old password will fail.") : field("Name", "name", { required: true }),
     field("Password", "password", { ...secret, hint: !isSecureContext && "This connection does not use TLS, so the password is sent unencrypted." }),
     field("Repeat the password", "repeated", secret),
@@ -118,7 +118,7 @@ function quotas(signal) {
 
 function setQuota(list, row) {
   const keys = row ? [row.key] : Object.keys(QUOTA_UNITS);
-  ask(row ? `Quota of ${row.name}` : "Set a quota", "Save", [
+  formDialog(row ? `Quota of ${row.name}` : "Set a quota", "Save", [
     !row && [
       h("p.note", `Enter a user, a client ID, both, or an IP address. ${DEFAULT_ENTITY} applies to all that have no quota of their own.`),
       h("div.pairs", field("User", "user"), field("Client ID", "client-id"), field("IP address", "ip")),

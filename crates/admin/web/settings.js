@@ -1,6 +1,6 @@
 // Settings of a topic or a broker, with where each value comes from.
 import { call, me } from "./api.js";
-import { ask, field } from "./dialogs.js";
+import { formDialog, field } from "./dialogs.js";
 import { h, link } from "./dom.js";
 import { action, badge, empty, header, live, notice, ordering, search, table } from "./widgets.js";
 
@@ -20,8 +20,8 @@ export function settingsTab(signal, of, own) {
   // An override without effect can still be removed.
   const isEditable = (row) => !row.fixed && (!row.no_effect || isOverride(row, own));
   const value = (row) => (row.secret ? h("span.faint", "hidden") : row.value ? h("code", row.value) : h("span.faint", row.value == null ? "not set" : "empty"));
-  const draw = (answer) => {
-    const rows = [...answer.rows, ...(answer.zookeeper ?? [])].filter((row) => row.name.toLowerCase().includes(wanted));
+  const draw = (response) => {
+    const rows = [...response.rows, ...(response.zookeeper ?? [])].filter((row) => row.name.toLowerCase().includes(wanted));
     rows.sort((one, other) => (one.source === "default") - (other.source === "default"));
     return rows.length ? table([
       ["Key", (row) => [h("code.name", row.name), row.no_effect && [" ", badge("no effect", "warn")], h("small.about", row.no_effect ?? row.about)], "half", "name"],
@@ -38,7 +38,7 @@ const isOverride = (row, own) => row.source === own || (own === "broker" && row.
 
 function change(of, own, row, refresh) {
   const options = [["broker", `node ${of.broker}`], ["cluster", "all nodes"]];
-  ask(row.name, "Save", [
+  formDialog(row.name, "Save", [
     h("p.note", row.about),
     RETENTION_KEY.test(row.name) && notice("Existing records that the new value does not retain will be permanently deleted."),
     field("Value", "value", { value: row.value, type: row.secret ? "password" : "text" }),

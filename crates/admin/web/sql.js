@@ -14,12 +14,12 @@ const newest = (topic) => `SELECT * FROM "${topic}" ORDER BY _timestamp DESC LIM
 const text = (value, indent) => (typeof value === "string" ? value : JSON.stringify(value, null, indent));
 
 /** A button that leads to the newest records of a topic in the editor. */
-export const askAbout = (topic) => button("Query with SQL", () => (location.hash = link("sql", topic)));
+export const queryButton = (topic) => button("Query with SQL", () => (location.hash = link("sql", topic)));
 
 /** A link only ever fills the editor: nothing runs until the user starts it. */
 export function sqlPage(signal, { name }) {
   const editor = h("textarea", { rows: 5, spellcheck: "false", "aria-label": "Statement", placeholder: newest("orders") });
-  const [tools, answer] = [h("div.tools"), h("div.stack")];
+  const [tools, output] = [h("div.tools"), h("div.stack")];
   let running;
   editor.value = name ? newest(name) : (sessionStorage.getItem(DRAFT) ?? "");
   editor.oninput = () => sessionStorage.setItem(DRAFT, editor.value);
@@ -34,7 +34,7 @@ export function sqlPage(signal, { name }) {
     running?.abort();
     const own = (running = new AbortController());
     const state = { rows: [], count: 0, progress: { text: "Running…" } };
-    const draw = () => own === running && show(answer, drawn(state));
+    const draw = () => own === running && show(output, drawn(state));
     drawTools();
     draw();
     try {
@@ -52,7 +52,7 @@ export function sqlPage(signal, { name }) {
   }
 
   drawTools();
-  return [header("SQL", "Ctrl-Enter runs the statement. End a SELECT with EMIT CHANGES to see records as they come."), editor, tools, answer];
+  return [header("SQL", "Ctrl-Enter runs the statement. End a SELECT with EMIT CHANGES to see records as they come."), editor, tools, output];
 }
 
 function drawn({ columns, rows, count, progress, end, error }) {

@@ -1,13 +1,13 @@
 // Topics: all of them, and one with its records, partitions and settings.
 import { call, me } from "./api.js";
-import { ask, confirm, field } from "./dialogs.js";
+import { formDialog, confirm, field } from "./dialogs.js";
 import { h, link } from "./dom.js";
 import { count, number } from "./format.js";
 import { groupList } from "./groups.js";
 import { STATES, STATE_FILTER, allPartitions, partitionsLink, partitionsTab, sizeColumns } from "./partitions.js";
 import { recordsTab } from "./records.js";
 import { settingsTab } from "./settings.js";
-import { askAbout } from "./sql.js";
+import { queryButton } from "./sql.js";
 import { action, badge, creation, crumb, empty, facts, header, live, notice, opening, paged, table, tabs } from "./widgets.js";
 
 export const topicsPage = (signal, { name, tab = "records" }) => (name ? one(signal, name, tab) : all(signal, tab));
@@ -42,7 +42,7 @@ function all(signal, tab) {
 function create() {
   const amount = { type: "number", min: 1, placeholder: "broker default" };
   const fields = [field("Name", "name", { required: true }), field("Partitions", "partitions", amount), field("Replication factor", "copies", amount)];
-  ask("New topic", "Create", fields, async ({ name, partitions, copies }) => {
+  formDialog("New topic", "Create", fields, async ({ name, partitions, copies }) => {
     await call("topic/create", { name, partitions: Number(partitions) || null, copies: Number(copies) || null });
     location.hash = link("topics", name);
     return `Created ${name}.`;
@@ -55,7 +55,7 @@ function one(signal, name, tab) {
   ]);
   const content = { partitions: partitionsTab, groups: groupList, settings: (signal) => settingsTab(signal, { topic: name }, "topic") };
   return [
-    header(crumb("Topics", link("topics"), name), null, me.has_sql && askAbout(name), tab === "partitions" && action("Add partitions", () => grow(name)),
+    header(crumb("Topics", link("topics"), name), null, me.has_sql && queryButton(name), tab === "partitions" && action("Add partitions", () => grow(name)),
       action("Delete", () => remove(name), "risky"), creation("Write a record", () => write(name))),
     live(signal, 2000, () => call("topic", { name }), summary),
     tabs(tab, [["records", "Records"], ["partitions", "Partitions"], ["groups", "Consumer groups"], ["settings", "Settings"]].map(([tab, label]) => [tab, label, link("topics", name, { tab })])),
@@ -64,7 +64,7 @@ function one(signal, name, tab) {
 }
 
 function grow(name) {
-  ask(`Add partitions to ${name}`, "Add", [
+  formDialog(`Add partitions to ${name}`, "Add", [
     notice("Partitions cannot be removed. Keys will map to different partitions, so their old and new records are no longer ordered or compacted together."),
     field("New total", "total", { type: "number", min: 2, required: true }),
   ], async ({ total }) => {
@@ -80,7 +80,7 @@ function parseHeader(line) {
 }
 
 function write(topic) {
-  ask(`Write to ${topic}`, "Write", [
+  formDialog(`Write to ${topic}`, "Write", [
     field("Key", "key", { placeholder: "null" }),
     field("Value", "value", { lines: 7 }),
     field("Headers", "headers", { lines: 2, placeholder: "name=value, one per line" }),

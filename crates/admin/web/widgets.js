@@ -92,7 +92,7 @@ export function meter(value, most, label = number(value), tone = "") {
 /** An element that shows the result of `load` and keeps it up to date. */
 export function live(signal, pauseMs, load, draw) {
   const element = h("div.stack", h("p.empty", "Loading…"));
-  element.refresh = poll(signal, pauseMs, load, (answer) => show(element, draw(answer)), (error) => show(element, problem(error)));
+  element.refresh = poll(signal, pauseMs, load, (response) => show(element, draw(response)), (error) => show(element, problem(error)));
   return element;
 }
 

@@ -1,7 +1,7 @@
 // The tree beside one znode: its data, stat, ACL and history, and changing it.
 import { call, me } from "./api.js";
 import { history as changesOf } from "./changes.js";
-import { ask, confirm, confirmation, field, toast } from "./dialogs.js";
+import { formDialog, confirm, confirmation, field, toast } from "./dialogs.js";
 import { h, link } from "./dom.js";
 import { bytes, count, editable, number, time, whole } from "./format.js";
 import { download, readJson, taskButton } from "./transfer.js";
@@ -11,7 +11,7 @@ import { action, badge, button, card, creation, facts, header, live, search } fr
 
 const OPEN = "world:anyone:cdrwa";
 /** How long the selection must stay unchanged before the log is searched for its history. */
-const RESTING_MS = 250;
+const IDLE_MS = 250;
 
 export function znodesPage(signal, { name = "/", tab, search: text }) {
   if (tab === "search") return treeSearchPage(signal, name, text);
@@ -53,7 +53,7 @@ function znode(signal, path, go) {
     ]));
   const view = live(signal, 1000, () => call("znode", { path }), draw);
   const past = card("History");
-  setTimeout(() => past.append(changesOf(signal, path)), RESTING_MS);
+  setTimeout(() => past.append(changesOf(signal, path)), IDLE_MS);
   return me.sees_kafka ? [view, past] : [view];
 }
 
@@ -61,7 +61,7 @@ const lines = (text) => text.split("\n").map((line) => line.trim()).filter(Boole
 const aclField = (entries) => field("ACL", "acl", { lines: 3, value: entries.join("\n"), required: true, hint: "One scheme:id:perms entry per line." });
 
 function create(parent, go) {
-  ask(`New znode in ${parent}`, "Create", [
+  formDialog(`New znode in ${parent}`, "Create", [
     field("Name", "name", { required: true }), field("Data", "text", { lines: 6 }), aclField([OPEN]),
     field("Append a sequence number", "sequential", { type: "checkbox" }),
   ], async ({ name, text, acl, sequential, confirm }) => {
@@ -76,7 +76,7 @@ function edit(path, { data, version }, refresh) {
   const asDigits = Boolean(data?.hex) || Boolean(data?.text.includes("\r"));
   const digits = () => [...new TextEncoder().encode(data.text)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
   const value = editable(asDigits && !data.hex ? { hex: digits() } : data);
-  ask(path, "Save", field(asDigits ? "Data, as hexadecimal digits" : "Data", "text", { lines: 14, value }), async ({ text, confirm }) => {
+  formDialog(path, "Save", field(asDigits ? "Data, as hexadecimal digits" : "Data", "text", { lines: 14, value }), async ({ text, confirm }) => {
     await call("znode/set", { path, version, confirm, data: asDigits ? { hex: text } : { text } });
     refresh();
     return `Saved ${path}.`;
@@ -84,7 +84,7 @@ function edit(path, { data, version }, refresh) {
 }
 
 function protect(path, { acl, aversion }, refresh) {
-  ask(`ACL of ${path}`, "Save", aclField(acl), async (values) => {
+  formDialog(`ACL of ${path}`, "Save", aclField(acl), async (values) => {
     await call("znode/acl", { path, version: aversion, acl: lines(values.acl) });
     refresh();
     return `Saved the ACL of ${path}.`;
@@ -106,7 +106,7 @@ const save = async (path) => download(`${path.split("/").at(-1) || "root"}.json`
 
 function restore(path, go) {
   const file = field("File", "file", { type: "file", required: true, hint: "Select a file saved by Export. Its znodes are created atomically." });
-  ask(`Import into ${path}`, "Import", file, async ({ file, confirm }) => {
+  formDialog(`Import into ${path}`, "Import", file, async ({ file, confirm }) => {
     const znodes = (await readJson(file))?.znodes;
     if (!Array.isArray(znodes)) throw new Error(`${file.name} has no "znodes" array. Select a file saved by Export.`);
     const { created } = await call("znode/import", { path, znodes, confirm });

@@ -18,17 +18,17 @@ const PAUSE: Duration = Duration::from_micros(20);
 const PAUSES: usize = 25;
 
 thread_local! {
-    static SLEEPERS: OnceCell<Sleepers> = const { OnceCell::new() };
+    static SLEEPERS: OnceCell<BlockingBudget> = const { OnceCell::new() };
 }
 
 /// How many more threads of one runtime may sleep on a lock. Clones share the count.
 #[derive(Clone, Debug)]
-pub struct Sleepers(Arc<AtomicUsize>);
+pub struct BlockingBudget(Arc<AtomicUsize>);
 
-impl Sleepers {
+impl BlockingBudget {
     /// The allowance of a runtime with this many workers. One more worker may be in the disk call itself.
-    pub fn among(workers: usize) -> Sleepers {
-        Sleepers(Arc::new(AtomicUsize::new(workers.saturating_sub(1) / 2)))
+    pub fn among(workers: usize) -> BlockingBudget {
+        BlockingBudget(Arc::new(AtomicUsize::new(workers.saturating_sub(1) / 2)))
     }
 
     /// Makes the calling thread count against the allowance.
@@ -40,7 +40,7 @@ impl Sleepers {
 /// Waits for a contended lock. `acquire(may_sleep)` returns whether it has the lock, which it must if it may sleep.
 #[cold]
 pub(crate) fn wait(acquire: &mut dyn FnMut(bool) -> bool) {
-    let Ok(Some(Sleepers(left))) = SLEEPERS.try_with(|sleepers| sleepers.get().cloned()) else {
+    let Ok(Some(BlockingBudget(left))) = SLEEPERS.try_with(|sleepers| sleepers.get().cloned()) else {
         acquire(true);
         return;
     };
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn tasks_that_wait_for_held_locks_leave_a_worker_for_other_tasks() {
         for workers in [2, 5] {
-            let sleepers = Sleepers::among(workers);
+            let sleepers = BlockingBudget::among(workers);
             let mut builder = tokio::runtime::Builder::new_multi_thread();
             let runtime =
                 builder.worker_threads(workers).on_thread_start(move || sleepers.enroll()).build().unwrap();

@@ -231,7 +231,7 @@ impl SystemFile {
     }
 
     /// Whether a handle from [`File::system_file`] is still held.
-    pub(crate) fn is_lent(&self) -> bool {
+    pub(crate) fn has_zero_copy_handles(&self) -> bool {
         Arc::strong_count(&self.file) > 1
     }
 

@@ -30,7 +30,7 @@ use std::sync::Arc;
 
 pub use btree::{BTree, CollectBTree};
 pub use clock::{Clock, SystemClock};
-pub use contention::Sleepers;
+pub use contention::BlockingBudget;
 pub use descriptors::Descriptors;
 pub use disk::{Disk, File, OpenMode, Space, SystemDisk};
 pub use fd_cache::FdCacheDisk;

@@ -78,7 +78,7 @@ impl Workers {
     /// Returns freed memory to the operating system. After a load peak, the allocator would otherwise keep the free pages between
     /// live allocations indefinitely. This takes locks that every allocation needs and may block, so call it when the node is
     /// idle. It does nothing in a simulation, where a node has no process of its own.
-    pub fn give_memory_back(self) {
+    pub fn trim_memory(self) {
         #[cfg(all(target_os = "linux", target_env = "gnu"))]
         if self == Workers::Threads {
             // SAFETY: the call takes no pointer and touches only pages that the allocator owns exclusively.

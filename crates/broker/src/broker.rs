@@ -6,7 +6,7 @@ use crate::listener::PartitionListener;
 use crate::partition::{Partition, Reader};
 use crate::partitions::{Change, Partitions, Step, log_config};
 use crate::produce::PendingProduce;
-use crate::replication::{Fetchers, InSyncReplicas, PeerBrokers, carry_proposals, watch_lag};
+use crate::replication::{Fetchers, InSyncReplicas, PeerBrokers, send_proposals, watch_lag};
 use crate::requests::{
     DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, FetchReply, FetchRequest, FetchedPartition,
     Isolation, ListOffset, ListedOffset, LogDirDescription, ProduceRequest, ProducedPartition, TopicKey,
@@ -132,16 +132,16 @@ impl Broker {
             following: tokio::sync::Mutex::default(),
         });
         broker.follow(view, true).await;
-        broker.partitions.remove_doomed();
+        broker.partitions.remove_deleted();
         let mut tasks = vec![
             base::spawn(broker.clone().follow_views(views)),
-            base::spawn(broker.partitions.clone().keep_up()),
+            base::spawn(broker.partitions.clone().run_maintenance()),
             base::spawn(broker.clone().move_replicas()),
         ];
         if let Some(keeper) = in_sync_replicas {
             tasks.push(base::spawn(broker.partitions.clone().report_logs(keeper.clone())));
             tasks.push(base::spawn(broker.partitions.clone().watch_directories(keeper.clone())));
-            tasks.push(base::spawn(carry_proposals(broker.partitions.clone(), keeper)));
+            tasks.push(base::spawn(send_proposals(broker.partitions.clone(), keeper)));
             tasks.push(base::spawn(watch_lag(broker.partitions.clone())));
         }
         tasks.extend(tiering.map(|tiering| base::spawn(tiering.run(broker.partitions.clone()))));
@@ -182,19 +182,19 @@ impl Broker {
                 let (partitions, name) = (self.partitions.clone(), name.clone());
                 self.world.workers.blocking(move || work(&partitions, &name))
             };
-            let step = match work(Partitions::copy_on).await {
+            let step = match work(Partitions::continue_copy).await {
                 Ok(Step::Copied) => {
                     let _following = self.following.lock().await;
                     let step = work(Partitions::complete_move).await;
                     if let Ok(Step::Done(changes)) = &step {
-                        self.tell(changes.clone());
+                        self.notify_listeners(changes.clone());
                     }
                     step
                 }
                 step => step,
             };
             match step {
-                Ok(Step::Rest(rest)) => tokio::time::sleep(rest).await,
+                Ok(Step::Sleep(rest)) => tokio::time::sleep(rest).await,
                 Ok(Step::Copied | Step::Done(_)) => {}
                 Err(error) => {
                     tracing::error!(%error, "moving a replica to another log directory failed; further moves are disabled until restart");
@@ -221,7 +221,7 @@ impl Broker {
             _ => None,
         };
         let gone: Vec<Arc<str>> = changes.iter().filter_map(is_gone).collect();
-        self.tell(changes);
+        self.notify_listeners(changes);
         self.partitions.publish(view);
         drop(following);
         if !gone.is_empty()
@@ -235,7 +235,7 @@ impl Broker {
     }
 
     /// Notifies the fetchers and the listener of partition changes.
-    pub(crate) fn tell(&self, changes: Vec<Change>) {
+    pub(crate) fn notify_listeners(&self, changes: Vec<Change>) {
         for change in changes {
             match (change, self.listener.get()) {
                 (Change::Moved(partition), _) => {
@@ -369,13 +369,13 @@ impl Broker {
     }
 
     /// The addresses of another broker, most likely first. Empty if it is not registered.
-    pub fn places_of(&self, broker: i32) -> Vec<Address> {
-        self.partitions.peer_brokers().places_of(broker)
+    pub fn addresses_of(&self, broker: i32) -> Vec<Address> {
+        self.partitions.peer_brokers().addresses_of(broker)
     }
 
     /// Whether another broker's process has just exited, although the cluster view may still list it.
-    pub fn has_just_gone(&self, broker: i32) -> bool {
-        self.partitions.peer_brokers().has_just_gone(broker)
+    pub fn has_recently_departed(&self, broker: i32) -> bool {
+        self.partitions.peer_brokers().has_recently_departed(broker)
     }
 
     /// The brokers that were registered until a moment ago. If metadata omits such a broker, a client may forget the new leaders
@@ -385,8 +385,8 @@ impl Broker {
     }
 
     /// Whether any broker's process has just exited.
-    pub fn misses_another(&self) -> bool {
-        self.partitions.peer_brokers().misses_another()
+    pub fn has_recent_departure(&self) -> bool {
+        self.partitions.peer_brokers().has_recent_departure()
     }
 
     /// Reads from many partitions, in a fetch session if the client requests one, and waits for enough bytes. `may_read`
@@ -621,7 +621,7 @@ impl Broker {
 
     /// The directories of `log.dirs`, with the sizes of the replicas that `wanted` selects (DescribeLogDirs).
     pub fn describe_log_dirs(&self, wanted: &dyn Fn(&str, i32) -> bool) -> Vec<LogDirDescription> {
-        self.partitions.describe_folders(wanted)
+        self.partitions.describe_log_dirs(wanted)
     }
 }
 

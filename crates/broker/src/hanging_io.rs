@@ -49,7 +49,7 @@ impl Broker {
             for name in returned {
                 let (_following, partitions) = (self.following.lock().await, self.partitions().clone());
                 match self.world().workers.blocking(move || partitions.resume(&name)).await {
-                    Ok(changes) => self.tell(changes),
+                    Ok(changes) => self.notify_listeners(changes),
                     Err(error) => {
                         tracing::error!(%error, "resuming a replica failed; it is offline until a restart")
                     }

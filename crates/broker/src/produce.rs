@@ -162,7 +162,7 @@ impl<'a> PendingProduce<'a> {
                 return;
             }
         };
-        partition.traffic().took(&appended, self.request.partitions[place].records.len());
+        partition.traffic().record_produced(&appended, self.request.partitions[place].records.len());
         let Appended { base_offset, last_offset, leader_epoch, log_append_time_ms, log_start_offset } =
             appended;
         let committed = match self.request.acks {

@@ -20,7 +20,7 @@ pub struct Traffic {
 
 impl Traffic {
     /// Counts an appended batch.
-    pub(crate) fn took(&self, appended: &Appended, bytes: usize) {
+    pub(crate) fn record_produced(&self, appended: &Appended, bytes: usize) {
         self.batches_in.add(1);
         self.messages_in.add((appended.last_offset - appended.base_offset + 1).unsigned_abs());
         self.bytes_in.add(bytes as u64);
@@ -32,7 +32,7 @@ impl Traffic {
     }
 
     /// Counts a consumer fetch that returned this many bytes.
-    pub fn gave(&self, bytes: usize) {
+    pub fn record_fetched(&self, bytes: usize) {
         self.fetches.add(1);
         if bytes > 0 {
             self.bytes_out.add(bytes as u64);

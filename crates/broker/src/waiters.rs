@@ -87,7 +87,7 @@ impl Waiter {
     }
 
     /// The sources that changed or left a hint since the last call, without waiting.
-    pub(crate) fn woken_by_now(&self) -> Vec<Woken> {
+    pub(crate) fn take_woken(&self) -> Vec<Woken> {
         std::mem::take(&mut *self.woken.lock())
     }
 
@@ -150,12 +150,12 @@ impl Waiters {
 
     /// Notifies all waiters that `bytes` more can be read.
     pub(crate) fn grown(&self, bytes: u64) {
-        self.news(bytes, false);
+        self.notify_data(bytes, false);
     }
 
     /// Makes all waiters recheck immediately.
     pub fn changed(&self) {
-        self.news(0, true);
+        self.notify_data(0, true);
     }
 
     /// Leaves a hint without waking the waiters. They recheck this source when they next wake or register.
@@ -171,7 +171,7 @@ impl Waiters {
         }
     }
 
-    fn news(&self, bytes: u64, urgent: bool) {
+    fn notify_data(&self, bytes: u64, urgent: bool) {
         let mut inner = self.inner.lock();
         inner.version += 1;
         inner.bytes += bytes;
@@ -230,7 +230,7 @@ mod tests {
         };
         let (waited, ()) = tokio::join!(waiting, hint);
         assert!(waited.is_err(), "no waiter is woken");
-        assert_eq!(waiter.woken_by_now().len(), 1, "hints don't pile up");
+        assert_eq!(waiter.take_woken().len(), 1, "hints don't pile up");
         source.grown(3);
         let woken = waiter.woken().await;
         assert_eq!((woken.len(), woken[0].bytes), (1, 3), "the registration still holds");

@@ -110,7 +110,9 @@ impl AdminServer {
                 .await
                 .map_err(timed_out)?
             {
-                Ok(0) => return Response::parse(received.into()).map_err(|why| Error::unfit(address, why)),
+                Ok(0) => {
+                    return Response::parse(received.into()).map_err(|why| Error::incompatible(address, why));
+                }
                 Ok(_) => {}
                 Err(error) => {
                     let complete = Response::parse(received.into())
@@ -120,7 +122,7 @@ impl AdminServer {
                 }
             }
         }
-        Err(Error::unfit(address, format!("the response exceeds {BODY_BYTES_MAX} bytes")))
+        Err(Error::incompatible(address, format!("the response exceeds {BODY_BYTES_MAX} bytes")))
     }
 }
 

@@ -25,7 +25,7 @@ pub enum Error {
     },
     /// Authentication failed, or client and server are incompatible. A retry would fail in the same way.
     #[error("{to}: {reason}")]
-    Unfit {
+    Incompatible {
         /// The server.
         to: Address,
         /// What happened.
@@ -56,7 +56,7 @@ pub enum Error {
 
 impl Error {
     /// Whether the client lacks a right on the Kafka cluster.
-    pub fn lacks_cluster_right(&self) -> bool {
+    pub fn is_cluster_authorization_error(&self) -> bool {
         matches!(self, Error::Kafka { code: kafka_wire::ErrorCode::CLUSTER_AUTHORIZATION_FAILED, .. })
     }
 
@@ -80,7 +80,7 @@ impl Error {
     }
 
     /// Whether the error is retriable.
-    pub fn may_pass(&self) -> bool {
+    pub fn is_retriable(&self) -> bool {
         match self {
             Error::Unreachable { .. } | Error::Lost { .. } => true,
             Error::Kafka { code, .. } => code.is_retriable(),
@@ -88,8 +88,8 @@ impl Error {
         }
     }
 
-    pub(crate) fn unfit(to: &Address, reason: impl ToString) -> Error {
-        Error::Unfit { to: to.clone(), reason: reason.to_string() }
+    pub(crate) fn incompatible(to: &Address, reason: impl ToString) -> Error {
+        Error::Incompatible { to: to.clone(), reason: reason.to_string() }
     }
 }
 

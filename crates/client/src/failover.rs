@@ -23,7 +23,7 @@ pub(crate) async fn connect<'a, S, T, F: Future<Output = Result<T, Error>>>(
         match tokio::time::timeout(ATTEMPT_DELAY, attempts.next()).await {
             Ok(None) => return Err(failure),
             Ok(Some((index, Ok(connection)))) => return Ok((index, connection)),
-            Ok(Some((_, Err(error)))) if !error.may_pass() => return Err(error),
+            Ok(Some((_, Err(error)))) if !error.is_retriable() => return Err(error),
             // A server that accepts and closes connections, as one without a quorum does, explains more than one that is down.
             Ok(Some(_)) if matches!(failure, Error::Lost { .. }) => {}
             Ok(Some((_, Err(error @ Error::Lost { .. })))) => failure = error,

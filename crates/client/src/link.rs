@@ -42,7 +42,7 @@ impl Link {
     pub(crate) async fn receive(&mut self, time_limit: Duration) -> Result<Bytes, Error> {
         loop {
             let frame = self.frames.next_frame().map_err(|_| {
-                Error::unfit(
+                Error::incompatible(
                     &self.to,
                     "the response is not in the expected protocol; check the port and whether it uses TLS",
                 )
@@ -65,17 +65,17 @@ impl Link {
         bytes_max: usize,
         time_limit: Duration,
     ) -> Result<Vec<u8>, Error> {
-        let mut said = Vec::new();
-        while said.len() < bytes_max {
+        let mut output = Vec::new();
+        while output.len() < bytes_max {
             self.ready(time_limit).await?;
-            match self.stream.try_read_buf(&mut said) {
+            match self.stream.try_read_buf(&mut output) {
                 Ok(0) => break,
-                Err(error) if error.kind() == io::ErrorKind::ConnectionReset && !said.is_empty() => break,
+                Err(error) if error.kind() == io::ErrorKind::ConnectionReset && !output.is_empty() => break,
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(self.lost(error)),
                 _ => {}
             }
         }
-        Ok(said)
+        Ok(output)
     }
 
     /// Sends as much as possible, until the socket may be readable.
@@ -120,7 +120,7 @@ pub(crate) async fn connect<L>(to: &Address, access: &Access<L>) -> Result<Strea
         Some(tls) => Stream::from(tls.connect(socket, &to.host).await.map_err(|error| {
             let reason = format!("the TLS handshake failed: {error}");
             match error.kind() {
-                io::ErrorKind::InvalidData => Error::unfit(to, reason),
+                io::ErrorKind::InvalidData => Error::incompatible(to, reason),
                 _ => Error::Unreachable { to: to.clone(), reason },
             }
         })?),

@@ -24,15 +24,17 @@ enum Action {
         #[arg(long)]
         allow_missing: bool,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
 }
 
 impl Bucket {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
-        let (Action::TakeOver { dry_run, allow_missing, consent }, kafka) = (self.action, context.kafka()?);
+        let (Action::TakeOver { dry_run, allow_missing, confirmation }, kafka) =
+            (self.action, context.kafka()?);
         if !dry_run {
-            consent.to("make this cluster the only one that can write to its bucket and delete from it")?;
+            confirmation
+                .to("make this cluster the only one that can write to its bucket and delete from it")?;
         }
         let report =
             serde_json::from_slice(&kafka.take_over_bucket(dry_run, allow_missing).await?).map(Value::Object);

@@ -11,11 +11,11 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Configs {
     #[command(subcommand)]
-    deed: Deed,
+    action: Action,
 }
 
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Deed {
+enum Action {
     /// Shows a node's settings and their sources
     #[command(aliases = ["get", "list", "describe"])]
     Show {
@@ -118,9 +118,9 @@ impl Changes {
 
 impl Configs {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
-        match self.deed {
-            Deed::Show { part, scope, all } => out.show(&shown(context, part, &scope, all).await?),
-            Deed::Set { changes, scope } => {
+        match self.action {
+            Action::Show { part, scope, all } => out.show(&shown(context, part, &scope, all).await?),
+            Action::Set { changes, scope } => {
                 let (is_forced, changes, of) = (changes.force, changes.list(), scope.resource());
                 if changes.is_empty() {
                     return Err(Failure::Usage("specify a change: KEY=VALUE or --unset".to_owned()));
@@ -133,7 +133,7 @@ impl Configs {
                 };
                 out.done(&sentence, &json!({"node": scope.node, "changed": is_changed}))
             }
-            Deed::Check(check) => {
+            Action::Check(check) => {
                 let ConfigReport { errors, warnings } = (context.program.check)(&check);
                 if out.is_json {
                     out.json(&json!({"errors": errors, "warnings": warnings}))?;
@@ -144,7 +144,7 @@ impl Configs {
                         out.line(&[b"The configuration is valid."])?;
                     }
                 }
-                if errors.is_empty() { Ok(()) } else { Err(Failure::Told(1)) }
+                if errors.is_empty() { Ok(()) } else { Err(Failure::Reported(1)) }
             }
         }
     }

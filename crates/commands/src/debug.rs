@@ -9,7 +9,7 @@ use crate::target::Context;
 use crate::{config, group, kafka_acl, partition, quota, snapshot, status, time, topic};
 use base::{Clock as _, SystemClock};
 use client::kafka::{Kafka, Resource, Setting, Source};
-use client::zookeeper::four_letters;
+use client::zookeeper::four_letter_command;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -60,7 +60,7 @@ impl Bundle {
         for broker in &cluster.brokers {
             let client = kafka.at(broker.address.clone());
             let settings = client.settings(Resource::Broker(broker.id), false).await;
-            if !settings.as_ref().is_err_and(client::Error::may_pass) {
+            if !settings.as_ref().is_err_and(client::Error::is_retriable) {
                 responsive = Some(client);
             }
             self.add(&format!("settings/node/{}", broker.id), settings.map(redacted));
@@ -100,7 +100,7 @@ impl Diagnostics {
             return Err(Failure::Failed(format!("{name} exists; choose another name")));
         }
         let destination = NewFile::create(&file)?;
-        let status::Findings { mut facts, problems } = status::look(context).await?;
+        let status::Findings { mut facts, problems } = status::collect_findings(context).await?;
         facts["status"] = if problems.is_empty() { "healthy" } else { "unhealthy" }.into();
         let mut bundle = Bundle(
             json!({"time": now, "client_version": env!("CARGO_PKG_VERSION"), "errors": {}, "problems": problems, "status": facts}),
@@ -117,9 +117,10 @@ impl Diagnostics {
                 .iter()
                 .flat_map(|it| ["srvr", "mntr", "conf"].map(|command| (it, command)))
                 .collect();
-            let responses =
-                join_all(requests.iter().map(|(server, command)| four_letters(server, &access, command)))
-                    .await;
+            let responses = join_all(
+                requests.iter().map(|(server, command)| four_letter_command(server, &access, command)),
+            )
+            .await;
             for ((server, command), response) in requests.iter().zip(responses) {
                 bundle.add(&format!("{command}/{server}"), response.map(lines));
             }

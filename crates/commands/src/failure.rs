@@ -14,7 +14,7 @@ pub(crate) enum Failure {
     /// The reader closed the output, as `head` does: 0.
     Unread,
     /// The reason has already been printed. Contains the exit code.
-    Told(u8),
+    Reported(u8),
 }
 
 impl Failure {
@@ -22,18 +22,18 @@ impl Failure {
     pub(crate) fn reason(self) -> String {
         match self {
             Failure::Failed(reason) | Failure::Usage(reason) | Failure::Missing(reason) => reason,
-            Failure::Unread | Failure::Told(_) => String::new(),
+            Failure::Unread | Failure::Reported(_) => String::new(),
         }
     }
 
     /// Prints the reason and returns the exit code.
-    pub(crate) fn tell(self) -> u8 {
+    pub(crate) fn report(self) -> u8 {
         let (reason, code) = match self {
             Failure::Failed(reason) => (reason, 1),
             Failure::Usage(reason) => (reason, 2),
             Failure::Missing(reason) => (reason, 3),
             Failure::Unread => return 0,
-            Failure::Told(code) => return code,
+            Failure::Reported(code) => return code,
         };
         note(&reason);
         code
@@ -66,7 +66,7 @@ impl From<io::Error> for Failure {
 /// An error message with advice.
 pub fn explained(error: &client::Error) -> String {
     match error {
-        client::Error::Unfit { reason, .. } if reason.contains("trusted CA") => {
+        client::Error::Incompatible { reason, .. } if reason.contains("trusted CA") => {
             format!("{error}; pass the CA certificate with --ca")
         }
         client::Error::Unreachable { reason, .. } if reason.starts_with("no response") => error.to_string(),

@@ -15,11 +15,11 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Groups {
     #[command(subcommand)]
-    deed: Deed,
+    action: Action,
 }
 
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Deed {
+enum Action {
     /// Lists the groups with their consumer lag
     #[command(alias = "ls")]
     List,
@@ -38,7 +38,7 @@ enum Deed {
         #[arg(required = true, value_name = "GROUP")]
         groups: Vec<String>,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
 }
 
@@ -63,12 +63,12 @@ struct Seek {
 impl Groups {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         let kafka = context.kafka()?;
-        match self.deed {
-            Deed::List => out.show(&list(&kafka).await?),
-            Deed::Show { group } => out.show(&details(&kafka, &group).await?),
-            Deed::Seek(seek) => out.show(&seek.run(&kafka).await?),
-            Deed::Delete { groups, consent } => {
-                if !consent.yes {
+        match self.action {
+            Action::List => out.show(&list(&kafka).await?),
+            Action::Show { group } => out.show(&details(&kafka, &group).await?),
+            Action::Seek(seek) => out.show(&seek.run(&kafka).await?),
+            Action::Delete { groups, confirmation } => {
+                if !confirmation.yes {
                     let mut topics = Vec::new();
                     for group in &groups {
                         topics.extend(
@@ -88,7 +88,7 @@ impl Groups {
                             listed(BTreeSet::from_iter(topics))
                         ),
                     };
-                    consent.to(&format!("delete {} with {loss}", groups.join(", ")))?;
+                    confirmation.to(&format!("delete {} with {loss}", groups.join(", ")))?;
                 }
                 for group in groups {
                     kafka.delete_group(&group).await?;

@@ -41,7 +41,7 @@ enum Action {
         #[command(flatten)]
         selection: Selection,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
 }
 
@@ -125,7 +125,7 @@ impl Acls {
                 kafka.on_controller(async |broker| broker.create_acls(&acls).await).await?;
                 acls
             }
-            Action::Delete { selection, consent } => {
+            Action::Delete { selection, confirmation } => {
                 if selection == Selection::default() {
                     return Err(Failure::Usage(
                         "specify a principal or a resource, or --pattern any for all ACLs".to_owned(),
@@ -147,7 +147,7 @@ impl Acls {
                         pattern.name
                     )
                 });
-                consent.to(&format!("delete {} ({})", counted(acls.len(), "ACL"), listed(summaries)))?;
+                confirmation.to(&format!("delete {} ({})", counted(acls.len(), "ACL"), listed(summaries)))?;
                 let count = kafka.on_controller(async |broker| broker.delete_acls(&acls).await).await?;
                 note(&format!("deleted {}", counted(count, "ACL")));
                 acls

@@ -63,7 +63,7 @@ pub use failure::explained;
 pub use output::printable;
 pub use subcommand::ClientCommand;
 pub use target::{ClusterConnections, Target};
-pub use terminal::{agrees, wants_colour};
+pub use terminal::{confirms, wants_colour};
 pub use time::parse_past as parse_past_time;
 
 use failure::Failure;
@@ -86,11 +86,11 @@ pub fn run(verb: ClientCommand, program: Program) -> ExitCode {
     let done = runtime.and_then(|runtime| {
         let target = verb.target().cloned().map(Target::resolve).transpose()?;
         let mut context = Context::new(target.unwrap_or_default(), program);
-        let done = runtime.block_on(verb.carry_out(&mut context));
+        let done = runtime.block_on(verb.execute(&mut context));
         runtime.block_on(context.close());
         // A thread may still be blocked on a key press or a DNS lookup.
         runtime.shutdown_background();
         done
     });
-    done.map_or_else(|failure| ExitCode::from(failure.tell()), |()| ExitCode::SUCCESS)
+    done.map_or_else(|failure| ExitCode::from(failure.report()), |()| ExitCode::SUCCESS)
 }

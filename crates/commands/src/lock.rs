@@ -64,14 +64,14 @@ impl Session {
                 let sent = Instant::now();
                 match timeout(limit / 3, request(&mut self.client)).await {
                     Ok(Ok(value)) => return Ok((sent, value)),
-                    Ok(Err(error)) if !error.may_pass() => return Err(error),
+                    Ok(Err(error)) if !error.is_retriable() => return Err(error),
                     _ => {}
                 }
                 loop {
                     sleep(RETRY_PAUSE).await;
                     match timeout(limit / 3, self.client.resume(&self.ensemble, &self.access)).await {
                         Ok(Ok(())) => break,
-                        Ok(Err(error)) if !error.may_pass() => return Err(error),
+                        Ok(Err(error)) if !error.is_retriable() => return Err(error),
                         _ => {}
                     }
                 }
@@ -111,7 +111,7 @@ impl Lock {
         let mut signals = Signals::listen().map_err(failed)?;
         let acquired = tokio::select! {
             acquired = self.acquire(&mut session) => acquired,
-            signal = signals.next() => Err(Failure::Told(128 + signal.as_raw() as u8)),
+            signal = signals.next() => Err(Failure::Reported(128 + signal.as_raw() as u8)),
         };
         let result = match acquired {
             Ok((znode, token)) => self.execute(&mut session, &mut signals, &znode, token).await,
@@ -188,7 +188,7 @@ impl Lock {
         let mut exits = unix::signal(SignalKind::child()).map_err(failed)?;
         let mut child = command.spawn().map_err(|error| {
             note(&format!("{} cannot be started: {error}", self.command[0].display()));
-            Failure::Told(if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 })
+            Failure::Reported(if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 })
         })?;
         let pid = Pid::from_child(&child);
         let send = |signal| {
@@ -205,7 +205,7 @@ impl Lock {
                 status = exit_of(&mut child, &mut exits) => {
                     let status = status?;
                     let code = status.code().or(status.signal().map(|signal| 128 + signal)).unwrap_or(1);
-                    return if code == 0 { Ok(()) } else { Err(Failure::Told(code as u8)) };
+                    return if code == 0 { Ok(()) } else { Err(Failure::Reported(code as u8)) };
                 }
             }
         };

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 const CAUGHT_UP_WITHIN_MS: i64 = 3_000;
 
 /// Adds the fields `cluster_level` and `nodes` to `facts`, and returns the problems.
-pub(crate) async fn look_at_members(kafka: &Kafka, cluster: &Cluster, facts: &mut Value) -> Vec<String> {
+pub(crate) async fn check_members(kafka: &Kafka, cluster: &Cluster, facts: &mut Value) -> Vec<String> {
     let levels = kafka.levels(cluster).await;
     let (quorum, problems) = match kafka.quorum().await {
         Ok(Some(quorum)) => {
@@ -19,7 +19,7 @@ pub(crate) async fn look_at_members(kafka: &Kafka, cluster: &Cluster, facts: &mu
         }
         Ok(None) => (None, Vec::new()),
         // `status` needs no right on the cluster; without one it shows less.
-        Err(error) if error.lacks_cluster_right() => (None, Vec::new()),
+        Err(error) if error.is_cluster_authorization_error() => (None, Vec::new()),
         Err(error) => (None, vec![explained(&error)]),
     };
     facts["cluster_level"] = json!(levels.as_ref().map(|levels| levels.level));

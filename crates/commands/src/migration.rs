@@ -4,7 +4,7 @@ use crate::output::Output;
 use crate::status::TIMEOUT;
 use crate::target::Context;
 use crate::terminal::Confirmation;
-use client::zookeeper::four_letters;
+use client::zookeeper::four_letter_command;
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
@@ -30,7 +30,7 @@ enum Action {
         #[arg(long)]
         force: bool,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
 }
 
@@ -38,7 +38,7 @@ impl Migration {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         match self.action {
             Action::Promote(promote) => promote.run(context, out).await,
-            Action::Finalize { force, consent } => finalize(context, out, force, consent).await,
+            Action::Finalize { force, confirmation } => finalize(context, out, force, confirmation).await,
         }
     }
 }
@@ -47,7 +47,7 @@ async fn finalize(
     context: &mut Context,
     out: &mut Output,
     force: bool,
-    consent: Confirmation,
+    confirmation: Confirmation,
 ) -> Result<(), Failure> {
     let paths = [MIGRATION_ZNODE.to_owned(), OPEN_ZNODE.to_owned()];
     let session = context.zookeeper().await?;
@@ -64,11 +64,11 @@ async fn finalize(
     if !force {
         require_replaced(context).await?;
     }
-    if !consent.yes {
+    if !confirmation.yes {
         // The session would expire during the prompt.
         context.close().await;
     }
-    consent.to("close the rolling way back to Apache ZooKeeper")?;
+    confirmation.to("close the rolling way back to Apache ZooKeeper")?;
     for deleted in context.zookeeper().await?.delete(&paths[1..], None).await? {
         deleted?;
     }
@@ -78,7 +78,7 @@ async fn finalize(
 async fn require_replaced(context: &Context) -> Result<(), Failure> {
     let (ensemble, access) = context.ensemble(TIMEOUT)?;
     let responses =
-        join_all(ensemble.servers.iter().map(|server| four_letters(server, &access, "srvr"))).await;
+        join_all(ensemble.servers.iter().map(|server| four_letter_command(server, &access, "srvr"))).await;
     let reason = match Guidance::of(responses.iter().flatten()) {
         Some(guidance) if guidance.is_safe && guidance.stage.starts_with("replaced:") => return Ok(()),
         Some(Guidance { stage, next_step, .. }) => format!("the stage is {stage}. Next step: {next_step}"),

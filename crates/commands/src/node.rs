@@ -23,11 +23,11 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Nodes {
     #[command(subcommand)]
-    deed: Deed,
+    action: Action,
 }
 
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Deed {
+enum Action {
     /// Lists the nodes, with their roles
     List,
     /// Promotes a node that joined with `zoolog serve --join` to a voter
@@ -43,7 +43,7 @@ enum Deed {
         /// The node ID
         id: i32,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
     #[command(flatten)]
     State(NodeStateCommand),
@@ -52,15 +52,15 @@ enum Deed {
 impl Nodes {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         let kafka = context.kafka()?;
-        match self.deed {
-            Deed::List => out.show(&list(&kafka).await?),
-            Deed::State(command) => command.run(&kafka, out).await,
-            Deed::Add { id, address } => {
+        match self.action {
+            Action::List => out.show(&list(&kafka).await?),
+            Action::State(command) => command.run(&kafka, out).await,
+            Action::Add { id, address } => {
                 add(&kafka, id, address).await?;
                 out.done(&format!("Node {id} is a voter."), &json!({"node": id, "votes": true}))
             }
-            Deed::Remove { id, consent } => {
-                let is_gone = remove(&kafka, id, consent).await?;
+            Action::Remove { id, confirmation } => {
+                let is_gone = remove(&kafka, id, confirmation).await?;
                 let sentence = match is_gone {
                     true => format!("Removed node {id}."),
                     false => {
@@ -127,7 +127,7 @@ async fn add(kafka: &Kafka, id: i32, address: Option<Address>) -> Result<(), Fai
 /// Waits until a node is unregistered or has shown that it is a running voter. A node stays registered for a while after
 /// it has stopped, and a running observer cannot be removed.
 async fn until_removable(kafka: &Kafka, id: i32) -> Result<(Quorum, Cluster), Failure> {
-    let (started, mut has_told) = (Instant::now(), false);
+    let (started, mut has_reported) = (Instant::now(), false);
     loop {
         let (quorum, cluster) = (quorum(kafka).await?, kafka.cluster_with(&[]).await?);
         if cluster.address_of(id).is_none() {
@@ -150,14 +150,14 @@ async fn until_removable(kafka: &Kafka, id: i32) -> Result<(Quorum, Cluster), Fa
                 "node {id} is still {state}; stop it and run this command again"
             )));
         }
-        if !std::mem::replace(&mut has_told, true) {
+        if !std::mem::replace(&mut has_reported, true) {
             note(&format!("waiting for node {id} to stop and for its session to end"));
         }
     }
 }
 
 /// True if the node is gone for good, false if a running voter has become an observer.
-async fn remove(kafka: &Kafka, id: i32, consent: Confirmation) -> Result<bool, Failure> {
+async fn remove(kafka: &Kafka, id: i32, confirmation: Confirmation) -> Result<bool, Failure> {
     let (quorum, cluster) = until_removable(kafka, id).await?;
     let voter = quorum.replicas.iter().find(|replica| replica.id == id && replica.is_voter);
     let is_stopped = cluster.address_of(id).is_none();
@@ -165,9 +165,9 @@ async fn remove(kafka: &Kafka, id: i32, consent: Confirmation) -> Result<bool, F
         voters::check_removal(kafka, &cluster, voter).await?;
     }
     if is_stopped {
-        consent.to(&voters::removal(kafka, id).await?)?;
+        confirmation.to(&voters::removal(kafka, id).await?)?;
     } else if voter.is_some() {
-        consent.to(&format!("demote node {id} to an observer"))?;
+        confirmation.to(&format!("demote node {id} to an observer"))?;
     }
     if let Some(voter) = voter {
         kafka.remove_voter(voter).await?;

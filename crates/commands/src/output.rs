@@ -47,7 +47,7 @@ impl Output {
         if self.is_json {
             return self.json(value);
         }
-        Ok(self.out.write_all(for_people(value, wants_colour(self.is_terminal)).as_bytes())?)
+        Ok(self.out.write_all(human_readable(value, wants_colour(self.is_terminal)).as_bytes())?)
     }
 
     /// Reports a completed action: the sentence in text mode, the value in JSON mode.
@@ -152,7 +152,7 @@ pub fn printable<'a>(bytes: &'a [u8], kept: &[char]) -> Cow<'a, str> {
     Cow::Owned(text)
 }
 
-fn for_people(value: &Value, has_colour: bool) -> String {
+fn human_readable(value: &Value, has_colour: bool) -> String {
     match value {
         Value::Array(rows) => table(rows, has_colour),
         Value::Object(fields) => report(fields, has_colour),
@@ -165,7 +165,7 @@ fn report(fields: &Map<String, Value>, has_colour: bool) -> String {
     let plain = fields.iter().filter(|(_, value)| !is_table(value));
     let lines: Vec<Vec<String>> =
         plain.map(|(name, value)| vec![name.replace('_', " "), cell(value)]).collect();
-    let tables = fields.values().filter(|value| is_table(value)).map(|rows| for_people(rows, has_colour));
+    let tables = fields.values().filter(|value| is_table(value)).map(|rows| human_readable(rows, has_colour));
     let parts: Vec<String> =
         [aligned(&lines)].into_iter().chain(tables).filter(|part| !part.is_empty()).collect();
     parts.join("\n")
@@ -217,8 +217,8 @@ mod tests {
             json!([{"id": 0, "in_sync": [1, 2], "rack": null}, {"id": 1000, "in_sync": [], "rack": "ä"}]);
         let value = json!({"topic": "a\nb", "is_new": false, "rows": rows, "none": []});
         let text = "topic   a\\nb\nis new  no\n\nID    IN-SYNC  RACK\n0     1,2      -\n1000  -        ä\n";
-        assert_eq!(for_people(&value, false), text);
-        assert!(for_people(&rows, true).starts_with("\x1b[1mID    IN-SYNC  RACK\x1b[0m\n0 "));
+        assert_eq!(human_readable(&value, false), text);
+        assert!(human_readable(&rows, true).starts_with("\x1b[1mID    IN-SYNC  RACK\x1b[0m\n0 "));
     }
 
     #[test]

@@ -35,7 +35,7 @@ enum Action {
         #[command(flatten)]
         options: ReassignOptions,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
     /// Cancels reassignments and restores the previous replicas
     #[command(mut_arg("topic", |topic| topic.required(true).help("The topic")))]
@@ -48,7 +48,7 @@ enum Action {
         #[arg(long)]
         unclean: bool,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
 }
 
@@ -168,14 +168,14 @@ impl Partitions {
         let kafka = context.kafka()?;
         match self.action {
             Action::List(list) => out.show(&list.rows(&kafka).await?),
-            Action::Move { topic, partitions, to, options, consent } => {
+            Action::Move { topic, partitions, to, options, confirmation } => {
                 let found = Scope { topic: Some(topic.clone()), partitions }.find(&kafka).await?;
                 let targets: Targets = found.values().map(|it| (it.index, to.clone())).collect_btree();
                 let cluster = kafka.cluster_with(&[]).await?;
                 for id in to.iter().filter(|id| cluster.address_of(**id).is_none()) {
                     warn(format!("node {id} is not running; a move to it cannot complete"));
                 }
-                replication::confirm(&kafka, &topic, &targets, consent).await?;
+                replication::confirm(&kafka, &topic, &targets, confirmation).await?;
                 replication::apply(&kafka, &topic, &targets, options).await?;
                 out.show(&found.values().map(|it| json!({"topic": topic, "partition": it.index, "from": it.replicas, "to": to})).collect())
             }
@@ -192,7 +192,9 @@ impl Partitions {
                     ),
                 }
             }
-            Action::Elect { scope, unclean, consent } => elect(&kafka, &scope, unclean, consent, out).await,
+            Action::Elect { scope, unclean, confirmation } => {
+                elect(&kafka, &scope, unclean, confirmation, out).await
+            }
         }
     }
 }
@@ -201,7 +203,7 @@ async fn elect(
     kafka: &Kafka,
     scope: &Scope,
     is_unclean: bool,
-    consent: Confirmation,
+    confirmation: Confirmation,
     out: &mut Output,
 ) -> Result<(), Failure> {
     let mut found = scope.find(kafka).await?;
@@ -213,7 +215,7 @@ async fn elect(
     let keys: Vec<_> = found.into_keys().collect();
     if is_unclean && !keys.is_empty() {
         let names = listed(keys.iter().map(|(topic, index)| format!("{topic}-{index}")));
-        consent.to(&format!(
+        confirmation.to(&format!(
             "elect replicas outside the ISR for {names}, and permanently lose the records that they lack"
         ))?;
     }
@@ -232,5 +234,5 @@ async fn elect(
         &format!("Elected {}.", counted(count, "leader")),
         &json!({"elected": count, "failed": errors.len()}),
     )?;
-    if errors.is_empty() { Ok(()) } else { Err(Failure::Told(1)) }
+    if errors.is_empty() { Ok(()) } else { Err(Failure::Reported(1)) }
 }

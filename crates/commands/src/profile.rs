@@ -52,7 +52,7 @@ enum Action {
         /// The profile
         name: String,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
 }
 
@@ -104,9 +104,9 @@ impl Profiles {
                 let sentence = format!("The default profile is {}.", name.as_deref().unwrap_or("not set"));
                 out.done(&sentence, &json!({"default": name}))
             }
-            Action::Delete { name, consent } => {
+            Action::Delete { name, confirmation } => {
                 let path = existing_path(&name)?;
-                consent.to(&format!("delete the profile {name}"))?;
+                confirmation.to(&format!("delete the profile {name}"))?;
                 if default_name()?.as_ref() == Some(&name) {
                     set_default(None)?;
                 }

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::output::{Output, counted, listed, note, warn};
 use crate::target::{Context, SECONDS_MAX};
 use client::zookeeper::promotion::{RelayReport, RelayState, Request, ZNODE};
-use client::zookeeper::{Ensemble, Kind, NewZnode, ZooKeeper, four_letters};
+use client::zookeeper::{Ensemble, Kind, NewZnode, ZooKeeper, four_letter_command};
 use client::{Access, Error, ZooKeeperLogin};
 use futures_util::future::join_all;
 use net::Address;
@@ -170,7 +170,8 @@ fn require_relaying(nodes: &[Address], states: Vec<NodeState>) -> Result<Vec<Rel
 impl Servers {
     async fn node_states(&self) -> Vec<NodeState> {
         let plaintext = Access { tls: None, login: None, timeout: SRVR_TIMEOUT };
-        let responses = join_all(self.nodes.iter().map(|node| four_letters(node, &plaintext, "srvr"))).await;
+        let responses =
+            join_all(self.nodes.iter().map(|node| four_letter_command(node, &plaintext, "srvr"))).await;
         let state = |response: Result<String, Error>| match response {
             Err(error) => NodeState::Unknown(error.to_string()),
             Ok(text) => match (RelayReport::find(&text), field(&text, "Zookeeper version")) {
@@ -224,7 +225,7 @@ impl Servers {
                 "cannot count the clients of {server}: {reason}. If it is permanently down, remove it from --relay-to"
             )
         };
-        match four_letters(server, &self.access, "srvr").await {
+        match four_letter_command(server, &self.access, "srvr").await {
             Ok(text) if text.contains("not currently serving") => Ok(0),
             Ok(text) => {
                 let count = field(&text, "Connections").and_then(|count| count.parse::<usize>().ok());

@@ -40,7 +40,7 @@ enum Action {
         #[command(flatten)]
         entity: Entity,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
 }
 
@@ -124,7 +124,7 @@ impl Quotas {
                 }
                 (entity, quotas)
             }
-            Action::Delete { keys, entity, consent } => {
+            Action::Delete { keys, entity, confirmation } => {
                 let entity = entity.required()?;
                 let mut found = kafka
                     .on_controller(async |broker| broker.quotas().await)
@@ -137,7 +137,7 @@ impl Quotas {
                 }
                 found.retain(|key, _| keys.is_empty() || keys.contains(key));
                 let values = listed(found.iter().map(|(key, value)| format!("{key}={value}")));
-                consent.to(&format!("delete {values} for {}", describe(&entity)))?;
+                confirmation.to(&format!("delete {values} for {}", describe(&entity)))?;
                 (entity, found.into_keys().map(|key| (key, None)).collect())
             }
         };

@@ -110,7 +110,7 @@ pub(crate) async fn confirm(
     kafka: &Kafka,
     name: &str,
     targets: &Targets,
-    consent: Confirmation,
+    confirmation: Confirmation,
 ) -> Result<(), Failure> {
     let cluster = kafka.cluster_with(&[name]).await?;
     let ongoing = kafka.on_controller(async |broker| broker.reassignments().await).await?;
@@ -138,7 +138,7 @@ pub(crate) async fn confirm(
         .find(|it| it.key == "min.insync.replicas")
         .and_then(|it| it.value?.parse::<usize>().ok());
     let below = minimum.filter(|it| it > factor).map(|it| format!(", below min.insync.replicas={it}"));
-    consent.to(&format!(
+    confirmation.to(&format!(
         "delete replicas of {} of {name} and lower the replication factor to {factor}{}",
         counted(lowered.len(), "partition"),
         below.unwrap_or_default()

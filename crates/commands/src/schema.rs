@@ -61,7 +61,7 @@ enum Action {
         #[arg(long)]
         permanent: bool,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
 }
 
@@ -174,7 +174,7 @@ impl Submission {
         for message in response["messages"].as_array().filter(|_| !out.is_json).into_iter().flatten() {
             out.done(message.as_str().unwrap_or_default(), message)?;
         }
-        if is_compatible { Ok(()) } else { Err(Failure::Told(1)) }
+        if is_compatible { Ok(()) } else { Err(Failure::Reported(1)) }
     }
 }
 
@@ -215,8 +215,8 @@ impl Schemas {
                     &json!({"subject": subject, "compatibility": level}),
                 )
             }
-            Action::Delete { subject, permanent, consent } => {
-                delete(registry, subject, permanent, consent, out).await
+            Action::Delete { subject, permanent, confirmation } => {
+                delete(registry, subject, permanent, confirmation, out).await
             }
         }
     }
@@ -254,7 +254,7 @@ async fn delete(
     registry: &Registry,
     Selector { subject, version }: Selector,
     permanent: bool,
-    consent: Confirmation,
+    confirmation: Confirmation,
     out: &mut Output,
 ) -> Result<(), Failure> {
     let (what, path) = match version {
@@ -265,7 +265,7 @@ async fn delete(
         None => (format!("the subject {subject}"), format!("/subjects/{}", escape(&subject))),
     };
     let what = what + if permanent { " permanently" } else { "" };
-    consent.to(&format!("delete {what}"))?;
+    confirmation.to(&format!("delete {what}"))?;
     let mut deleted = registry.request::<Value>("DELETE", &path, None).await;
     if permanent && deleted.as_ref().err().is_none_or(RegistryError::is_missing) {
         deleted = registry.request("DELETE", &format!("{path}?permanent=true"), None).await;

@@ -121,7 +121,7 @@ fn problem(of: Resource<'_>, others: &ConfigMap, key: &str, value: &str) -> Opti
     };
     let mut new = others.clone();
     new.insert(key.to_owned(), value.to_owned());
-    let warning = settings::idle_overrides(resource, others, &new).pop();
+    let warning = settings::ineffective_overrides(resource, others, &new).pop();
     let for_default = || ConfigWarning::idle(def, key, value).filter(|_| resource == AlteredResource::Broker);
     warning.or_else(for_default).map(|it| it.to_string())
 }

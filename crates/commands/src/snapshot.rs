@@ -33,14 +33,14 @@ enum Action {
         /// The file to write
         file: PathBuf,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
     /// Replaces the znodes with those of a snapshot, except for ephemeral znodes and Kafka's metadata
     Restore {
         /// A snapshot of Zoolog or Apache ZooKeeper
         file: PathBuf,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
 }
 
@@ -48,10 +48,10 @@ impl Snapshots {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         let servers = context.admin_servers(TIMEOUT)?;
         match self.action {
-            Action::Save { file, consent } => {
+            Action::Save { file, confirmation } => {
                 let name = file.display().to_string();
                 if file.is_file() {
-                    consent.to(&format!("overwrite {name}"))?;
+                    confirmation.to(&format!("overwrite {name}"))?;
                 }
                 let server = AdminServer::first_available(&servers).await.map_err(http_failure)?;
                 let destination = NewFile::create(&file)?;
@@ -62,14 +62,14 @@ impl Snapshots {
                 let sentence = format!("Saved {name}: {bytes} bytes, zxid {}.", zxid.unwrap_or("unknown"));
                 out.done(&sentence, &json!({"file": name, "bytes": bytes, "zxid": zxid}))
             }
-            Action::Restore { file, consent } => {
+            Action::Restore { file, confirmation } => {
                 let name = file.display().to_string();
                 let content = SystemDisk.read_file(&file, BODY_BYTES_MAX as u64);
                 let content =
                     content.map_err(|error| Failure::Failed(format!("{name} cannot be read: {error}")))?;
                 check_complete(&content, &name)?;
                 let server = AdminServer::first_available(&servers).await.map_err(http_failure)?;
-                consent.to(&format!("restore the whole tree of {server} from {name}, which deletes newer znodes and reverts data and ACLs"))?;
+                confirmation.to(&format!("restore the whole tree of {server} from {name}, which deletes newer znodes and reverts data and ACLs"))?;
                 let response = send(context, server, "/commands/restore", Some(&content)).await?;
                 let result: Value = serde_json::from_slice(&response.body).unwrap_or_default();
                 if result["command"] != "restore" || !result["error"].is_null() {
@@ -147,7 +147,7 @@ fn rejection(server: &AdminServer, response: &Response) -> Failure {
 }
 
 fn http_failure(error: client::Error) -> Failure {
-    match error.may_pass() {
+    match error.is_retriable() {
         true => Failure::Failed(format!(
             "{error}; check --admin, and whether the port requires http:// or https://"
         )),

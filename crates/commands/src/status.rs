@@ -1,6 +1,6 @@
 //! `status`: whether both protocols are served, every voter is present, and every partition has a leader and a full ISR.
 use crate::failure::{Failure, explained};
-use crate::members::look_at_members;
+use crate::members::check_members;
 use crate::migration::Guidance;
 use crate::node_problems::NodeProblems;
 use crate::output::{Output, counted, listed, note};
@@ -8,7 +8,7 @@ use crate::partition::{self, Health};
 use crate::progress::Progress;
 use crate::target::{Context, SECONDS_MAX};
 use client::kafka::{Cluster, Kafka, Partition};
-use client::zookeeper::four_letters;
+use client::zookeeper::four_letter_command;
 use client::{Access, ZooKeeperLogin};
 use futures_util::future::join_all;
 use net::Address;
@@ -45,7 +45,7 @@ impl Status {
         let begun = Instant::now();
         let mut progress = Progress::new(true);
         let Findings { mut facts, problems } = loop {
-            let findings = look(context).await?;
+            let findings = collect_findings(context).await?;
             if findings.problems.is_empty() || begun.elapsed().as_secs() >= self.wait.unwrap_or(0) {
                 break findings;
             }
@@ -72,11 +72,11 @@ impl Status {
         }
         let shown = out.show(&facts).and_then(|()| out.flush());
         problems.iter().for_each(|problem| note(problem));
-        if problems.is_empty() { shown } else { Err(Failure::Told(1)) }
+        if problems.is_empty() { shown } else { Err(Failure::Reported(1)) }
     }
 }
 
-pub(crate) async fn look(context: &mut Context) -> Result<Findings, Failure> {
+pub(crate) async fn collect_findings(context: &mut Context) -> Result<Findings, Failure> {
     let mut findings = Findings { facts: json!({"status": null}), problems: Vec::new() };
     let (names_kafka, names_zookeeper) = (context.target.kafka.is_some(), context.target.zk.is_some());
     if !names_kafka && !names_zookeeper && context.target.has_address() {
@@ -84,14 +84,14 @@ pub(crate) async fn look(context: &mut Context) -> Result<Findings, Failure> {
     }
     let mut reported = NodeProblems::default();
     if (names_kafka || !names_zookeeper)
-        && let Err(error) = look_at_kafka(&context.new_kafka(TIMEOUT)?, &mut findings, &mut reported).await
+        && let Err(error) = check_kafka(&context.new_kafka(TIMEOUT)?, &mut findings, &mut reported).await
     {
         findings.problems.push(explained(&error));
     }
     if names_zookeeper || !names_kafka {
         let (ensemble, access) = context.ensemble(TIMEOUT)?;
         let mut servers = Vec::new();
-        let responses = join_all(ensemble.servers.iter().map(|server| look_at_server(server, &access))).await;
+        let responses = join_all(ensemble.servers.iter().map(|server| check_server(server, &access))).await;
         if let Some(guidance) = Guidance::of(responses.iter().map(|(_, response)| response)) {
             guidance.add_to(&mut findings.facts);
         }
@@ -115,7 +115,7 @@ pub(crate) async fn look(context: &mut Context) -> Result<Findings, Failure> {
     Ok(findings)
 }
 
-async fn look_at_kafka(
+async fn check_kafka(
     kafka: &Kafka,
     findings: &mut Findings,
     reported: &mut NodeProblems,
@@ -141,7 +141,7 @@ async fn look_at_kafka(
     unhealthy.sort_by_key(|(topic, it)| (it.leader >= 0, topic.starts_with("__")));
     problems.extend(replica_problems(&cluster, &unhealthy));
     let (members, (disks, of_disks, backup_ages)) =
-        tokio::join!(look_at_members(kafka, &cluster, facts), look_at_disks(kafka, &cluster, reported));
+        tokio::join!(check_members(kafka, &cluster, facts), check_disks(kafka, &cluster, reported));
     problems.extend(members.into_iter().chain(of_disks));
     if !backup_ages.is_empty() {
         // Each broker backs up a part of the cluster, so the oldest part counts.
@@ -182,7 +182,7 @@ fn replica_problems(cluster: &Cluster, unhealthy: &[(&str, &Partition)]) -> Vec<
 
 /// Returns a row for each disk, and a problem for each full disk and each broker that does not respond. Adds the brokers'
 /// own problems to `reported`. Also returns the age in seconds of each broker's last backup, if it has had one since its start.
-async fn look_at_disks(
+async fn check_disks(
     kafka: &Kafka,
     cluster: &Cluster,
     reported: &mut NodeProblems,
@@ -191,7 +191,7 @@ async fn look_at_disks(
     let responses =
         join_all(cluster.brokers.iter().map(|broker| kafka.storage_health(&broker.address))).await;
     for (broker, response) in cluster.brokers.iter().zip(responses) {
-        if let Some(error) = response.as_ref().err().filter(|error| error.may_pass()) {
+        if let Some(error) = response.as_ref().err().filter(|error| error.is_retriable()) {
             problems.push(format!("node {} does not respond: {error}", broker.id));
         }
         let response = response.unwrap_or_default();
@@ -220,27 +220,28 @@ async fn look_at_disks(
 
 /// The problem that a leader's `mntr` shows if voters are missing. Without `mntr` in `4lw.commands.whitelist` it shows nothing.
 async fn missing_followers(leader: &Address, access: &Access<ZooKeeperLogin>) -> Option<String> {
-    let said = four_letters(leader, access, "mntr").await.ok()?;
+    let output = four_letter_command(leader, access, "mntr").await.ok()?;
     let number =
-        |name: &str| said.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
+        |name: &str| output.lines().find_map(|line| line.strip_prefix(name)?.trim().parse::<u64>().ok());
     let (voters, present) = (number("zk_quorum_size")?, number("zk_synced_followers")?.saturating_add(1));
     (present < voters)
         .then(|| format!("voters are missing: only {present} of {voters} are in sync with {leader}"))
 }
 
 /// A ZooKeeper server's row or why it is unhealthy, and its response to `srvr`.
-async fn look_at_server(
-    server: &Address,
-    access: &Access<ZooKeeperLogin>,
-) -> (Result<Value, String>, String) {
-    match four_letters(server, access, "srvr").await {
+async fn check_server(server: &Address, access: &Access<ZooKeeperLogin>) -> (Result<Value, String>, String) {
+    match four_letter_command(server, access, "srvr").await {
         Ok(response) => (server_row(server, access, &response).await, response),
         Err(error) => (Err(explained(&error)), String::new()),
     }
 }
 
-async fn server_row(server: &Address, access: &Access<ZooKeeperLogin>, said: &str) -> Result<Value, String> {
-    let fact = |name: &str| said.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
+async fn server_row(
+    server: &Address,
+    access: &Access<ZooKeeperLogin>,
+    output: &str,
+) -> Result<Value, String> {
+    let fact = |name: &str| output.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     let number = |name| fact(name).and_then(|text| text.trim().parse::<u64>().ok());
     match fact("Mode") {
         Some("read-only") => Err(format!("{server} has lost contact with the quorum and is read-only")),
@@ -253,7 +254,7 @@ async fn server_row(server: &Address, access: &Access<ZooKeeperLogin>, said: &st
             "version": fact("Zookeeper version").and_then(|text| text.split([',', ' ']).next()),
             "history_since": crate::history::oldest_time(server, access, fact("Zookeeper version")).await,
         })),
-        None if said.contains("not currently serving") => {
+        None if output.contains("not currently serving") => {
             Err(format!("{server} is not serving requests: it has no leader"))
         }
         None => Err(format!(

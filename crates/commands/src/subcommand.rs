@@ -179,7 +179,7 @@ impl ClientCommand {
         )
     }
 
-    pub(crate) async fn carry_out(self, context: &mut Context) -> Result<(), Failure> {
+    pub(crate) async fn execute(self, context: &mut Context) -> Result<(), Failure> {
         let (_, format, template) = self.common();
         let mut output = Output::new(format, template.cloned());
         let (ClientCommand::Any(known), out) = (self, &mut output);

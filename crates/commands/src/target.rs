@@ -167,7 +167,7 @@ impl Target {
     ///
     /// # Errors
     /// They are invalid.
-    pub fn entrances(self) -> Result<ClusterConnections, String> {
+    pub fn connections(self) -> Result<ClusterConnections, String> {
         let mut context = Context::new(self.resolve().map_err(Failure::reason)?, ());
         Ok(ClusterConnections {
             kafka: context.kafka().map_err(Failure::reason)?,
@@ -354,8 +354,8 @@ impl<P> Context<P> {
 
     fn login(&mut self) -> Result<Option<(String, String)>, Failure> {
         let Some(user) = self.target.user.clone() else { return Ok(None) };
-        if self.password.is_none() && terminal::is_there() {
-            self.password = terminal::ask_password(&format!("Password for {user}"));
+        if self.password.is_none() && terminal::is_interactive() {
+            self.password = terminal::prompt_password(&format!("Password for {user}"));
         }
         let missing = || Failure::Usage(format!("no password for {user}; set ZOOLOG_PASSWORD"));
         let password = self.password.clone().ok_or_else(missing)?;

@@ -13,20 +13,20 @@ pub(crate) struct Confirmation {
 }
 
 impl Confirmation {
-    /// Succeeds only if the user confirms. `deed` is a phrase such as `delete the topic orders`.
-    pub(crate) fn to(self, deed: &str) -> Result<(), Failure> {
+    /// Succeeds only if the user confirms. `action` is a phrase such as `delete the topic orders`.
+    pub(crate) fn to(self, action: &str) -> Result<(), Failure> {
         if self.yes {
             return Ok(());
         }
-        if !is_there() {
-            return Err(Failure::Usage(format!("to {deed} non-interactively, add --yes")));
+        if !is_interactive() {
+            return Err(Failure::Usage(format!("to {action} non-interactively, add --yes")));
         }
-        if agrees(deed) { Ok(()) } else { Err(Failure::Failed("nothing was changed".to_owned())) }
+        if confirms(action) { Ok(()) } else { Err(Failure::Failed("nothing was changed".to_owned())) }
     }
 
     /// For commands that scripts can run without `--yes`: prompts at a terminal, and otherwise prints a warning.
     pub(crate) fn or_warn(self, action: &str) -> Result<(), Failure> {
-        if self.yes || !is_there() {
+        if self.yes || !is_interactive() {
             warn(format!("this will {action}"));
             return Ok(());
         }
@@ -35,10 +35,10 @@ impl Confirmation {
 }
 
 /// Prompts the user to confirm an action.
-pub fn agrees(deed: &str) -> bool {
-    prompt(&format!("Do you want to {}? [y/N] ", printable(deed.as_bytes(), &[])));
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer).is_ok() && matches!(&*answer.trim().to_lowercase(), "y" | "yes")
+pub fn confirms(action: &str) -> bool {
+    prompt(&format!("Do you want to {}? [y/N] ", printable(action.as_bytes(), &[])));
+    let mut input = String::new();
+    io::stdin().read_line(&mut input).is_ok() && matches!(&*input.trim().to_lowercase(), "y" | "yes")
 }
 
 /// Whether to use colour on a stream: yes for a terminal, unless `NO_COLOR` or `TERM` disable it.
@@ -49,7 +49,7 @@ pub fn wants_colour(is_terminal: bool) -> bool {
 }
 
 /// Whether a terminal is available for prompts.
-pub(crate) fn is_there() -> bool {
+pub(crate) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
@@ -59,8 +59,8 @@ pub(crate) fn prompt(text: &str) {
 }
 
 /// Prompts for a password without echo. `None` if the user cancels.
-pub(crate) fn ask_password(label: &str) -> Option<String> {
-    let _keys = RawMode::one_by_one().ok()?;
+pub(crate) fn prompt_password(label: &str) -> Option<String> {
+    let _keys = RawMode::enable_raw_mode().ok()?;
     prompt(&format!("{label}: "));
     let mut typed = Vec::new();
     let is_whole = loop {
@@ -93,7 +93,7 @@ pub(crate) fn columns() -> usize {
 pub(crate) struct RawMode(Termios);
 
 impl RawMode {
-    pub(crate) fn one_by_one() -> io::Result<RawMode> {
+    pub(crate) fn enable_raw_mode() -> io::Result<RawMode> {
         let before = termios::tcgetattr(io::stdin())?;
         let mut raw = before.clone();
         raw.local_modes -= LocalModes::ICANON | LocalModes::ECHO | LocalModes::ISIG;

@@ -79,7 +79,7 @@ impl<'a> Throttle<'a> {
         for part in &self.parts {
             if let Err(error) = part.change(self.kafka, None).await {
                 note(&format!("{error}; {}", part.advice()));
-                result = Err(Failure::Told(1));
+                result = Err(Failure::Reported(1));
             }
         }
         result

@@ -20,11 +20,11 @@ const SIZE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Topics {
     #[command(subcommand)]
-    deed: Deed,
+    action: Action,
 }
 
 #[derive(Clone, Debug, clap::Subcommand)]
-enum Deed {
+enum Action {
     /// Lists the topics with their health and size
     #[command(alias = "ls")]
     List {
@@ -58,7 +58,7 @@ enum Deed {
         #[arg(required = true, value_name = "TOPIC")]
         topics: Vec<String>,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
 }
 
@@ -100,14 +100,14 @@ struct Set {
     #[command(flatten)]
     options: ReassignOptions,
     #[command(flatten)]
-    consent: Confirmation,
+    confirmation: Confirmation,
 }
 
 impl Topics {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         let kafka = context.kafka()?;
-        match self.deed {
-            Deed::List { pattern, health, all } => {
+        match self.action {
+            Action::List { pattern, health, all } => {
                 let mut cluster = kafka.cluster().await?;
                 cluster.topics.retain(|topic| {
                     let is_selected = if health.is_set() {
@@ -119,13 +119,13 @@ impl Topics {
                 });
                 out.show(&summaries(&kafka, &cluster).await)
             }
-            Deed::Show { topic, all } => out.show(&details(&kafka, &topic, all).await?),
-            Deed::Create(create) => create.run(&kafka, out).await,
-            Deed::Set(set) => set.run(&kafka, out).await,
-            Deed::Delete { topics, consent } => {
+            Action::Show { topic, all } => out.show(&details(&kafka, &topic, all).await?),
+            Action::Create(create) => create.run(&kafka, out).await,
+            Action::Set(set) => set.run(&kafka, out).await,
+            Action::Delete { topics, confirmation } => {
                 let cluster =
                     kafka.cluster_with(&topics.iter().map(String::as_str).collect::<Vec<_>>()).await?;
-                if !consent.yes {
+                if !confirmation.yes {
                     let mut losses = Vec::new();
                     for topic in &cluster.topics {
                         let count = count_records(&kafka, topic, OffsetSpec::End).await;
@@ -138,7 +138,7 @@ impl Topics {
                             ))
                         ));
                     }
-                    consent.to(&format!("delete {}", losses.join(", ")))?;
+                    confirmation.to(&format!("delete {}", losses.join(", ")))?;
                 }
                 for topic in topics {
                     kafka.delete_topic(&topic).await?;
@@ -170,7 +170,7 @@ impl Create {
 
 impl Set {
     async fn run(self, kafka: &Kafka, out: &mut Output) -> Result<(), Failure> {
-        let Set { topic, changes, partitions, replicas, options, consent } = self;
+        let Set { topic, changes, partitions, replicas, options, confirmation } = self;
         let (is_forced, changes, mut is_changed) = (changes.force, changes.list(), partitions.is_some());
         if changes.is_empty() && partitions.is_none() && replicas.is_none() {
             return Err(Failure::Usage(
@@ -179,7 +179,7 @@ impl Set {
         }
         if !changes.is_empty() {
             if let Some(loss) = retention_loss(kafka, &topic, &changes).await {
-                consent.or_warn(&format!("let {topic} delete {loss}"))?;
+                confirmation.or_warn(&format!("let {topic} delete {loss}"))?;
             }
             is_changed |= setting_effects::apply(kafka, Resource::Topic(&topic), &changes, is_forced).await?;
         }
@@ -190,7 +190,7 @@ impl Set {
             let targets = replication::plan(kafka, &topic, factor.into()).await?;
             is_changed = !targets.is_empty();
             if is_changed {
-                replication::confirm(kafka, &topic, &targets, consent).await?;
+                replication::confirm(kafka, &topic, &targets, confirmation).await?;
                 replication::apply(kafka, &topic, &targets, options).await?;
             }
         }

@@ -38,7 +38,7 @@ enum Action {
         #[arg(long, value_name = "HASH", value_parser = parse_mechanism)]
         scram: Option<ScramMechanism>,
         #[command(flatten)]
-        consent: Confirmation,
+        confirmation: Confirmation,
     },
 }
 
@@ -108,13 +108,13 @@ impl Users {
                 store(&kafka, new.collect(), &password(&name, context)?).await?;
                 out.done(&format!("Changed the password of {name}."), &json!({"user": name, "changed": true}))
             }
-            Action::Delete { name, scram, consent } => {
+            Action::Delete { name, scram, confirmation } => {
                 let found = find(&name, scram)?;
                 let subject = format!(
                     "the credentials of {name} ({})",
                     listed(found.iter().map(|it| it.mechanism.name()))
                 );
-                consent.to(&format!("delete {subject}"))?;
+                confirmation.to(&format!("delete {subject}"))?;
                 for user in found {
                     kafka
                         .on_controller(async |broker| broker.delete_scram_user(&name, user.mechanism).await)
@@ -135,9 +135,10 @@ async fn store(kafka: &Kafka, credentials: Vec<ScramUser>, password: &str) -> Re
 }
 
 fn password(name: &str, context: &Context) -> Result<String, Failure> {
-    if terminal::is_there() {
-        let typed = terminal::ask_password(&format!("New password for {name}"));
-        let confirmed = typed.filter(|it| terminal::ask_password("Repeat the password").as_ref() == Some(it));
+    if terminal::is_interactive() {
+        let typed = terminal::prompt_password(&format!("New password for {name}"));
+        let confirmed =
+            typed.filter(|it| terminal::prompt_password("Repeat the password").as_ref() == Some(it));
         return confirmed.ok_or_else(|| {
             Failure::Failed("the password was not confirmed; nothing was changed".to_owned())
         });

@@ -35,7 +35,7 @@ enum Stop {
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Stop {
-        if error.may_pass() { Stop::Lost(error) } else { Stop::Failed(error.into()) }
+        if error.is_retriable() { Stop::Lost(error) } else { Stop::Failed(error.into()) }
     }
 }
 
@@ -109,7 +109,7 @@ async fn connect_again(ensemble: &Ensemble, access: &Access<ZooKeeperLogin>) -> 
     loop {
         tokio::time::sleep(PAUSE).await;
         match ZooKeeper::connect(ensemble, access).await {
-            Err(error) if error.may_pass() && Instant::now() < deadline => {}
+            Err(error) if error.is_retriable() && Instant::now() < deadline => {}
             ended => return ended,
         }
     }

@@ -76,7 +76,7 @@ impl Ls {
         }
         out.flush()?;
         closed.iter().for_each(|error| note(&error.to_string()));
-        if closed.is_empty() { Ok(()) } else { Err(Failure::Told(1)) }
+        if closed.is_empty() { Ok(()) } else { Err(Failure::Reported(1)) }
     }
 }
 
@@ -89,8 +89,8 @@ async fn below(
     let (mut paths, mut closed, mut seen) = (vec![root.to_owned()], Vec::new(), 0);
     let mut progress = Progress::new(true);
     while seen < paths.len() && (is_deep || seen == 0) {
-        let lot = paths[seen..paths.len().min(seen + CHUNK_ZNODES)].to_vec();
-        for (parent, listed) in lot.iter().zip(session.children(&lot).await?) {
+        let chunk = paths[seen..paths.len().min(seen + CHUNK_ZNODES)].to_vec();
+        for (parent, listed) in chunk.iter().zip(session.children(&chunk).await?) {
             match listed {
                 Ok((names, _)) => paths.extend(names.iter().map(|name| child_of(parent, name))),
                 Err(error) if seen == 0 => return Err(error.into()),
@@ -98,7 +98,7 @@ async fn below(
                 Err(error) => closed.push(error),
             }
         }
-        seen += lot.len();
+        seen += chunk.len();
         progress.show(|| format!("found {} znodes", paths.len()));
     }
     paths.swap_remove(0);
@@ -195,7 +195,7 @@ fn data_of(argument: Option<OsString>, context: &Context) -> Result<Option<Bytes
 }
 
 /// Adds a hint to a write error: a server closes the connection if a request is too large.
-fn of_writing(error: client::Error, bytes: usize) -> Failure {
+fn write_failure(error: client::Error, bytes: usize) -> Failure {
     match error {
         client::Error::Lost { .. } if bytes + 1024 > jute::MAX_BUFFER_DEFAULT => {
             Failure::Failed(format!("{error}; {bytes} bytes may be more than its jute.maxbuffer allows"))
@@ -228,8 +228,10 @@ impl Set {
         let mut stat = Stat::default();
         if let Some(data) = data {
             let bytes = data.len();
-            stat =
-                session.set(&path, data, self.if_version).await.map_err(|error| of_writing(error, bytes))?;
+            stat = session
+                .set(&path, data, self.if_version)
+                .await
+                .map_err(|error| write_failure(error, bytes))?;
         }
         if !self.acl.is_empty() {
             stat = session.set_acl(&path, self.acl).await?;
@@ -289,15 +291,15 @@ impl Create {
         let new = NewZnode { data, acl: self.acl, kind, is_sequential: self.sequential };
         let path = session.create(&at, new).await.map_err(|error| match error.is_missing() {
             true => Failure::Missing(format!("{at}: its parent is missing; --parents creates it")),
-            false => of_writing(error, bytes),
+            false => write_failure(error, bytes),
         })?;
-        let mut tell =
+        let mut report =
             || out.done(&format!("Created {path}"), &json!({"path": path})).and_then(|()| out.flush());
         if !self.ephemeral || is_shell {
-            return tell();
+            return report();
         }
         let holding = async {
-            tell()?;
+            report()?;
             note("the znode exists until you press Ctrl-C");
             Err(keep_alive(session).await.into())
         };
@@ -350,7 +352,7 @@ pub(crate) struct Rm {
     #[arg(short = 'v', long, value_name = "NUMBER", conflicts_with = "recursive")]
     if_version: Option<i32>,
     #[command(flatten)]
-    consent: Confirmation,
+    confirmation: Confirmation,
 }
 
 impl Rm {
@@ -380,11 +382,11 @@ impl Rm {
         } else {
             String::new()
         };
-        if !self.consent.yes && !context.is_shell {
+        if !self.confirmation.yes && !context.is_shell {
             // The session would expire while the user decides.
             context.close().await;
         }
-        self.consent.to(&format!("delete {}{more}", self.paths.join(", ")))?;
+        self.confirmation.to(&format!("delete {}{more}", self.paths.join(", ")))?;
         let session = context.zookeeper().await?;
         descendants.resize(self.paths.len(), Vec::new());
         for (path, descendants) in self.paths.into_iter().zip(descendants) {
@@ -403,10 +405,10 @@ impl Rm {
 async fn delete_all(session: &mut ZooKeeper, mut paths: Vec<String>) -> Result<usize, Failure> {
     paths.reverse();
     let (mut progress, mut count) = (Progress::new(true), 0);
-    for lot in paths.chunks(CHUNK_ZNODES) {
-        let answers = session.delete(lot, None).await?;
-        count += answers.iter().filter(|answer| answer.is_ok()).count();
-        if let Some(error) = answers.into_iter().filter_map(Result::err).find(|error| !error.is_missing()) {
+    for chunk in paths.chunks(CHUNK_ZNODES) {
+        let results = session.delete(chunk, None).await?;
+        count += results.iter().filter(|result| result.is_ok()).count();
+        if let Some(error) = results.into_iter().filter_map(Result::err).find(|error| !error.is_missing()) {
             return Err(Failure::Failed(format!("{error}; deleted znodes: {count}")));
         }
         progress.show(|| format!("deleted {count} of {}", paths.len()));

@@ -3,7 +3,7 @@ use crate::snapshot;
 use crate::status::TIMEOUT;
 use crate::target::Context;
 use base::CollectBTree as _;
-use client::zookeeper::four_letters;
+use client::zookeeper::four_letter_command;
 use futures_util::future::join_all;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -25,7 +25,8 @@ pub(crate) async fn rows(context: &mut Context, node: Option<i32>, part: &str) -
         && let Ok((ensemble, access)) = context.ensemble(TIMEOUT)
     {
         let responses =
-            join_all(ensemble.servers.iter().map(|server| four_letters(server, &access, "conf"))).await;
+            join_all(ensemble.servers.iter().map(|server| four_letter_command(server, &access, "conf")))
+                .await;
         let parse = |text: String| {
             text.lines()
                 .filter_map(|line| line.split_once('='))

@@ -49,8 +49,8 @@ impl<'a, F: Fn() -> std::io::Result<String>> Naming<'a, F> {
         }
         let controllers = &broker.controller_listener_names;
         let apart = broker.listeners.iter().find(|listener| controllers.contains(&listener.name));
-        if let Some(told) = apart.and_then(|listener| self.advertised_apart(&listener.name)) {
-            return plaintext("", told.host, told.port);
+        if let Some(advertised) = apart.and_then(|listener| self.advertised_peer_address(&listener.name)) {
+            return plaintext("", advertised.host, advertised.port);
         }
         let inter_broker = &broker.inter_broker_listener_name;
         let shared = for_clients.iter().find(|listener| listener.name == *inter_broker);
@@ -66,20 +66,21 @@ impl<'a, F: Fn() -> std::io::Result<String>> Naming<'a, F> {
 
     /// The entry of `advertised.listeners` for a peer-only listener. A loopback address, as in Kafka's sample file, is useless to
     /// remote nodes.
-    fn advertised_apart(&self, name: &str) -> Option<Address> {
+    fn advertised_peer_address(&self, name: &str) -> Option<Address> {
         let mut all = self.config.broker.file_value("advertised.listeners")?.split(',');
         let address = all.find_map(|one| {
             let (given, address) = one.trim().split_once("://")?;
             given.eq_ignore_ascii_case(name).then_some(address)
         })?;
-        parse_address(address).filter(|told| !is_unspecified(&told.host) && !is_loopback(&told.host))
+        parse_address(address)
+            .filter(|advertised| !is_unspecified(&advertised.host) && !is_loopback(&advertised.host))
     }
 
     /// The default host for other nodes. Nodes that later join a standalone node can be on any machine.
     fn host_for_peers(&self) -> String {
         let cluster = &self.config.cluster;
         match cluster.host() {
-            _ if cluster.is_alone() => (self.host_name)().unwrap_or_else(|_| LOCAL_HOST.to_owned()),
+            _ if cluster.is_standalone() => (self.host_name)().unwrap_or_else(|_| LOCAL_HOST.to_owned()),
             Some(host) => host.to_owned(),
             None => self.machine(),
         }
@@ -91,7 +92,7 @@ impl<'a, F: Fn() -> std::io::Result<String>> Naming<'a, F> {
         let NodeConfig { broker, cluster, has_files, .. } = self.config;
         match cluster.host().filter(|host| !(*has_files && is_loopback(host))) {
             Some(host) => host.to_owned(),
-            None if *has_files || broker.file_value("listeners").is_some() || !cluster.is_alone() => {
+            None if *has_files || broker.file_value("listeners").is_some() || !cluster.is_standalone() => {
                 self.machine()
             }
             None => LOCAL_HOST.to_owned(),
@@ -116,7 +117,7 @@ mod tests {
     use std::io;
 
     /// The addresses advertised to clients, and the one advertised to other nodes.
-    fn all_told(pairs: &[(&str, &str)], host_name: io::Result<&str>) -> (Vec<String>, String) {
+    fn all_advertised(pairs: &[(&str, &str)], host_name: io::Result<&str>) -> (Vec<String>, String) {
         let pairs: Vec<_> =
             pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
         of(&load(&base::SystemDisk, &[], &pairs, &[]).expect("a configuration"), host_name)
@@ -134,19 +135,22 @@ mod tests {
         (clients.iter().map(ToString::to_string).collect(), peers.to_string())
     }
 
-    fn told(pairs: &[(&str, &str)], host_name: io::Result<&str>) -> Vec<String> {
-        all_told(pairs, host_name).0
+    fn advertised_addresses(pairs: &[(&str, &str)], host_name: io::Result<&str>) -> Vec<String> {
+        all_advertised(pairs, host_name).0
     }
 
     #[test]
     fn a_cluster_node_advertises_the_host_of_its_server_entry() {
         let pairs = [("server.1", "zk1:2888:3888"), ("server.2", "zk2:2888:3888"), ("node.id", "2")];
         assert_eq!(
-            all_told(&pairs, Ok("n")),
+            all_advertised(&pairs, Ok("n")),
             (vec!["PLAINTEXT://zk2:9092".to_owned()], "zk2:2888".to_owned())
         );
         let pairs = [("server.1", "zk1:2888:3888"), ("server.2", "0.0.0.0:2888:3888"), ("node.id", "2")];
-        assert_eq!(all_told(&pairs, Ok("n")), (vec!["PLAINTEXT://n:9092".to_owned()], "n:2888".to_owned()));
+        assert_eq!(
+            all_advertised(&pairs, Ok("n")),
+            (vec!["PLAINTEXT://n:9092".to_owned()], "n:2888".to_owned())
+        );
     }
 
     #[test]
@@ -157,7 +161,10 @@ mod tests {
             ("listeners", "PLAINTEXT://:9092,OTHER://:0"),
             ("controller.listener.names", "OTHER"),
         ];
-        assert_eq!(all_told(&pairs, Ok("n")), (vec!["PLAINTEXT://n:9092".to_owned()], "n:0".to_owned()));
+        assert_eq!(
+            all_advertised(&pairs, Ok("n")),
+            (vec!["PLAINTEXT://n:9092".to_owned()], "n:0".to_owned())
+        );
         let apart = [
             ("node.id", "1"),
             ("controller.quorum.bootstrap.servers", "kafka1.example:9093"),
@@ -165,34 +172,37 @@ mod tests {
             ("advertised.listeners", "PLAINTEXT://kafka1.example:9092,CONTROLLER://kafka1.example:9093"),
             ("controller.listener.names", "CONTROLLER"),
         ];
-        assert_eq!(all_told(&apart, Ok("3f2a1b")).1, "kafka1.example:9093");
+        assert_eq!(all_advertised(&apart, Ok("3f2a1b")).1, "kafka1.example:9093");
         let pairs = &pairs[..2];
-        assert_eq!(all_told(pairs, Ok("n")), (vec!["PLAINTEXT://n:9092".to_owned()], "n:9092".to_owned()));
+        assert_eq!(
+            all_advertised(pairs, Ok("n")),
+            (vec!["PLAINTEXT://n:9092".to_owned()], "n:9092".to_owned())
+        );
         let alone = [("num.partitions", "3")];
-        assert_eq!(all_told(&alone, Ok("n")).1, "n:9092");
+        assert_eq!(all_advertised(&alone, Ok("n")).1, "n:9092");
         let nameless = Err(io::Error::from(io::ErrorKind::NotFound));
-        assert_eq!(all_told(&alone, nameless).1, "localhost:9092");
+        assert_eq!(all_advertised(&alone, nameless).1, "localhost:9092");
         let named =
             [("listeners", "PLAINTEXT://:9092"), ("advertised.listeners", "PLAINTEXT://outside:19092")];
-        assert_eq!(all_told(&named, Ok("n")).1, "outside:19092");
-        assert_eq!(all_told(&[("listeners", "PLAINTEXT://127.0.0.1:0")], Ok("n")).1, "127.0.0.1:0");
+        assert_eq!(all_advertised(&named, Ok("n")).1, "outside:19092");
+        assert_eq!(all_advertised(&[("listeners", "PLAINTEXT://127.0.0.1:0")], Ok("n")).1, "127.0.0.1:0");
     }
 
     #[test]
     fn a_node_without_configuration_advertises_localhost() {
         let here = ["PLAINTEXT://localhost:9092"];
         assert_eq!(
-            all_told(&[], Ok("node.example")),
+            all_advertised(&[], Ok("node.example")),
             (here.map(str::to_owned).into(), "localhost:9092".into())
         );
-        assert_eq!(told(&[("num.partitions", "3")], Ok("node.example")), here);
+        assert_eq!(advertised_addresses(&[("num.partitions", "3")], Ok("node.example")), here);
     }
 
     #[test]
     fn a_file_without_an_address_advertises_the_host_name() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let told_by = |content: &str| {
-            let file = folder.path().join("file");
+        let dir = tempfile::tempdir().expect("a directory");
+        let advertised_by = |content: &str| {
+            let file = dir.path().join("file");
             std::fs::write(&file, content).expect("a file");
             let config = load(&base::SystemDisk, &[file], &[], &[]).expect("a configuration");
             of(&config, Ok("kafka1.shop.example"))
@@ -209,20 +219,26 @@ mod tests {
             (&format!("{three}node.id=2\n"), "localhost:2889"),
             ("node.id=4\ncontroller.quorum.bootstrap.servers=localhost:9093\n", "localhost:9092"),
         ] {
-            let (clients, peers) = told_by(content);
+            let (clients, peers) = advertised_by(content);
             assert_eq!(clients, ["PLAINTEXT://kafka1.shop.example:9092"], "{content}");
             assert_eq!(peers, for_peers, "{content}");
         }
-        assert_eq!(told_by("listeners=PLAINTEXT://localhost:9092\n").0, ["PLAINTEXT://localhost:9092"]);
+        assert_eq!(advertised_by("listeners=PLAINTEXT://localhost:9092\n").0, ["PLAINTEXT://localhost:9092"]);
     }
 
     #[test]
     fn a_configured_wildcard_listener_advertises_the_host_name() {
         for every in ["PLAINTEXT://:9092", "PLAINTEXT://0.0.0.0:9092", "PLAINTEXT://[::]:9092"] {
-            assert_eq!(told(&[("listeners", every)], Ok("node.example")), ["PLAINTEXT://node.example:9092"]);
+            assert_eq!(
+                advertised_addresses(&[("listeners", every)], Ok("node.example")),
+                ["PLAINTEXT://node.example:9092"]
+            );
         }
         let nameless = Err(io::Error::from(io::ErrorKind::NotFound));
-        assert_eq!(told(&[("listeners", "PLAINTEXT://:9092")], nameless), ["PLAINTEXT://localhost:9092"]);
+        assert_eq!(
+            advertised_addresses(&[("listeners", "PLAINTEXT://:9092")], nameless),
+            ["PLAINTEXT://localhost:9092"]
+        );
     }
 
     #[test]
@@ -230,13 +246,13 @@ mod tests {
         let listeners = "PLAINTEXT://127.0.0.1:0,OTHER://127.0.0.1:0";
         let map = "PLAINTEXT:PLAINTEXT,OTHER:PLAINTEXT";
         let pairs = [("listeners", listeners), ("listener.security.protocol.map", map)];
-        assert_eq!(told(&pairs, Ok("n")), ["PLAINTEXT://127.0.0.1:0", "OTHER://127.0.0.1:0"]);
+        assert_eq!(advertised_addresses(&pairs, Ok("n")), ["PLAINTEXT://127.0.0.1:0", "OTHER://127.0.0.1:0"]);
     }
 
     #[test]
     fn a_configured_address_is_advertised_unchanged() {
         let pairs =
             [("listeners", "PLAINTEXT://:9092"), ("advertised.listeners", "PLAINTEXT://outside:19092")];
-        assert_eq!(told(&pairs, Ok("n")), ["PLAINTEXT://outside:19092"]);
+        assert_eq!(advertised_addresses(&pairs, Ok("n")), ["PLAINTEXT://outside:19092"]);
     }
 }

@@ -60,7 +60,7 @@ impl NodeConfig {
                 false => findings.check_zookeeper(&https.options, "ssl.quorum"),
             }
         }
-        let quorum = self.zoo.quorum.tls_options().filter(|_| !self.cluster.is_alone());
+        let quorum = self.zoo.quorum.tls_options().filter(|_| !self.cluster.is_standalone());
         if let Some(options) = &quorum {
             findings.check_zookeeper(options, "ssl.quorum");
             add(&mut findings.warnings, options.own_chain_error());
@@ -78,7 +78,7 @@ impl NodeConfig {
             findings.check(&options, |key| {
                 Some(format!("{prefix}.{key}")).filter(|key| broker.file_value(key).is_some())
             });
-            if self.cluster.is_alone()
+            if self.cluster.is_standalone()
                 || !(is_for_quorum || listener.name == broker.inter_broker_listener_name)
             {
                 continue;

@@ -2,7 +2,7 @@
 //!
 //! An empty value disables a protocol: `listeners=` leaves only ZooKeeper, and `clientPort=` only Kafka.
 use super::diagnostic::Entry;
-use super::sources::LONE_PEER_PORT;
+use super::sources::STANDALONE_PEER_PORT;
 use settings::SecurityProtocol;
 
 /// How one client port is configured.
@@ -65,7 +65,10 @@ impl ClientPorts {
         let has_roles = pairs.iter().any(|(key, _)| key == "process.roles");
         if self.kafka == PortSetting::Default && is_lone && !has_roles {
             // Kafka's settings require a client listener. It is never opened.
-            pairs.push(("listeners".to_owned(), format!("PLAINTEXT://:9092,CONTROLLER://:{LONE_PEER_PORT}")));
+            pairs.push((
+                "listeners".to_owned(),
+                format!("PLAINTEXT://:9092,CONTROLLER://:{STANDALONE_PEER_PORT}"),
+            ));
             pairs.push(("controller.listener.names".to_owned(), "CONTROLLER".to_owned()));
         }
         if has_roles {

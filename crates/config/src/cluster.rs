@@ -36,13 +36,13 @@ pub struct Cluster {
     pub members: Members,
     /// The number of nodes in the configuration, including this one.
     pub size: usize,
-    is_alone: bool,
+    is_standalone: bool,
 }
 
 impl Cluster {
     /// Whether the node has no peers.
-    pub fn is_alone(&self) -> bool {
-        self.is_alone
+    pub fn is_standalone(&self) -> bool {
+        self.is_standalone
     }
 
     /// The default host to advertise to clients: that of this node's server entry, or the loopback address if the peers use it
@@ -52,7 +52,7 @@ impl Cluster {
             return Some(own.host.as_str()).filter(|host| !is_unspecified(host));
         }
         let others = || self.bootstrap.iter().chain(self.voters.iter().map(|voter| &voter.address));
-        (!self.is_alone && others().all(|address| is_loopback(&address.host))).then_some(LOCAL_HOST)
+        (!self.is_standalone && others().all(|address| is_loopback(&address.host))).then_some(LOCAL_HOST)
     }
 }
 
@@ -98,7 +98,7 @@ impl ClusterSettings<'_> {
         if !self.is_reconfigured {
             self.check_addresses(&named, &mut errors);
         }
-        self.check_number(&named, &mut errors);
+        self.check_node_id(&named, &mut errors);
         if !errors.is_empty() {
             return Err(errors);
         }
@@ -116,12 +116,12 @@ impl ClusterSettings<'_> {
         }
         // With `standaloneEnabled=false`, a single server with its own entry is an ensemble that others can join.
         let leads_alone = !self.zoo.may_be_standalone && self.zoo.members.len() == 1 && is_named_voter;
-        let is_alone = !has_others && bootstrap.is_empty() && !leads_alone;
-        let voters = if is_alone || !self.join.is_empty() { Vec::new() } else { all_voters };
+        let is_standalone = !has_others && bootstrap.is_empty() && !leads_alone;
+        let voters = if is_standalone || !self.join.is_empty() { Vec::new() } else { all_voters };
         let is_other = |id: &i32| Some(*id) != self.id && voters.iter().all(|voter| voter.id != *id);
         let others =
             named.iter().filter(|(id, _)| is_other(id)).map(|(id, node)| configured(id, node)).collect();
-        let own = own.map(|own| own.address).filter(|_| !is_alone);
+        let own = own.map(|own| own.address).filter(|_| !is_standalone);
         let mut resolved = Resolved {
             cluster: Cluster {
                 voters,
@@ -133,15 +133,15 @@ impl ClusterSettings<'_> {
                     && self.join.is_empty()
                     && !self.zoo.by_reconfig
                     && self.broker.file_value(AUTO_JOIN).is_none(),
-                members: if is_alone { Members::default() } else { self.members(&named) },
+                members: if is_standalone { Members::default() } else { self.members(&named) },
                 size: named.keys().filter(|id| Some(**id) != self.id).count() + 1,
-                is_alone,
+                is_standalone,
             },
             listener: Vec::new(),
             warnings: [
                 self.peer_type_warning(is_named_voter),
                 self.role_warning(),
-                self.standalone_warning(is_alone),
+                self.standalone_warning(is_standalone),
             ]
             .concat(),
         };
@@ -199,7 +199,7 @@ impl ClusterSettings<'_> {
     }
 
     /// Checks that this node has an ID, and a server entry if the entries must list all nodes.
-    fn check_number(&self, named: &BTreeMap<i32, Named>, errors: &mut Vec<String>) {
+    fn check_node_id(&self, named: &BTreeMap<i32, Named>, errors: &mut Vec<String>) {
         let Some(id) = self.id else {
             if named.len() > 1 {
                 let file = match &self.zoo.data_dir {
@@ -304,8 +304,8 @@ impl ClusterSettings<'_> {
         contradicts.then(|| warning.to_owned()).into_iter().collect()
     }
 
-    fn standalone_warning(&self, is_alone: bool) -> Vec<String> {
-        let is_idle = is_alone && !self.zoo.may_be_standalone;
+    fn standalone_warning(&self, is_standalone: bool) -> Vec<String> {
+        let is_idle = is_standalone && !self.zoo.may_be_standalone;
         let warning = "standaloneEnabled=false has no effect without a server.N entry for this server; running standalone";
         is_idle.then(|| warning.to_owned()).into_iter().collect()
     }
@@ -330,7 +330,7 @@ impl ClusterSettings<'_> {
     /// connections.
     fn add_listener(&self, resolved: &mut Resolved) -> Result<(), String> {
         let Some(own) = resolved.cluster.own.clone() else {
-            match (self.secured, resolved.cluster.is_alone) {
+            match (self.secured, resolved.cluster.is_standalone) {
                 (None, _) => {}
                 (Some(secured), true) if secured.protocol == SecurityProtocol::SaslPlaintext => resolved
                     .warnings
@@ -378,9 +378,9 @@ impl ClusterSettings<'_> {
         let Some(name) = given.into_iter().chain(PEER_LISTENERS).find(is_free) else { return Vec::new() };
         // Unless zoo.cfg requires more, it is encrypted if the inter-broker listener is.
         let of_brokers = broker.listener_protocol(&broker.inter_broker_listener_name);
-        let asked = self.secured.map_or(SecurityProtocol::Plaintext, |secured| secured.protocol);
+        let requested = self.secured.map_or(SecurityProtocol::Plaintext, |secured| secured.protocol);
         let mut settings = Vec::new();
-        let protocol = match (asked, of_brokers.is_some_and(SecurityProtocol::is_encrypted)) {
+        let protocol = match (requested, of_brokers.is_some_and(SecurityProtocol::is_encrypted)) {
             (SecurityProtocol::Plaintext, true) => SecurityProtocol::Ssl,
             (SecurityProtocol::SaslPlaintext, true) => {
                 // A SASL_SSL listener ignores the key without its prefix.
@@ -390,7 +390,7 @@ impl ClusterSettings<'_> {
                 );
                 SecurityProtocol::SaslSsl
             }
-            _ => asked,
+            _ => requested,
         };
         settings.extend(self.secured.iter().flat_map(|secured| secured.settings(name)));
         let mut set = |key: &str, value: String| settings.push((key.to_owned(), value));
@@ -408,8 +408,8 @@ impl ClusterSettings<'_> {
             set("controller.listener.names", names.collect::<Vec<_>>().join(","));
         }
         const MAP: &str = "listener.security.protocol.map";
-        let is_said = protocol.is_encrypted() || broker.file_value(MAP).is_some();
-        let is_missing = is_said && broker.listener_protocol(name).is_none();
+        let is_explicit = protocol.is_encrypted() || broker.file_value(MAP).is_some();
+        let is_missing = is_explicit && broker.listener_protocol(name).is_none();
         if let Some(map) = broker.value(MAP).filter(|_| is_missing || self.secured.is_some()) {
             set(MAP, format!("{map},{name}:{protocol}"));
         }

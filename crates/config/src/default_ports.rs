@@ -90,7 +90,7 @@ impl NodeConfig {
     /// The client listener that also carries the quorum's requests, if the nodes have no dedicated one.
     fn shared_listener(&self) -> Option<&Listener> {
         let is_shared =
-            !self.cluster.is_alone() && self.client_listeners().count() == self.broker.listeners.len();
+            !self.cluster.is_standalone() && self.client_listeners().count() == self.broker.listeners.len();
         self.client_listeners().find(|it| is_shared && it.name == self.broker.inter_broker_listener_name)
     }
 
@@ -100,7 +100,7 @@ impl NodeConfig {
             return;
         }
         // Brokers on different hosts cannot replicate over loopback.
-        let is_one_host = self.cluster.is_alone() || self.cluster.host().is_some_and(is_loopback);
+        let is_one_host = self.cluster.is_standalone() || self.cluster.host().is_some_and(is_loopback);
         if zookeeper == Restriction::Loopback && is_one_host {
             let broker = &mut self.broker;
             for listener in broker.listeners.iter_mut().chain(&mut broker.advertised_listeners) {
@@ -141,7 +141,7 @@ impl NodeConfig {
     }
 
     fn warn_about_bypasses(&mut self, zookeeper: Restriction) {
-        if self.zoo.tree.skip_acl && self.broker.access.closes_znodes {
+        if self.zoo.tree.skip_acl && self.broker.access.protects_znodes {
             self.warn(
                 "skipACL=yes lets every ZooKeeper client read and change Kafka's ACLs and credentials; \
                  remove it to protect them",

@@ -38,7 +38,7 @@ impl Loading {
             let paths = entry.value.split(|c| *is_list && c == ',').map(str::trim_ascii);
             for path in paths.filter(|path| !path.is_empty()) {
                 configured.extend(path.split(',').chain([path]).map(|it| Path::new(it.trim())));
-                if let Some(reason) = suspicion(path) {
+                if let Some(reason) = path_warning(path) {
                     warn(format!("{key} stores data in {:?}: {reason}", absolute(Path::new(path))));
                 }
             }
@@ -56,7 +56,7 @@ impl Loading {
     }
 }
 
-fn suspicion(path: &str) -> Option<&'static str> {
+fn path_warning(path: &str) -> Option<&'static str> {
     let is_below = |parent: &&str| Path::new(path).starts_with(parent);
     Some(
         if path.contains('#')

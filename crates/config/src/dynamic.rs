@@ -6,7 +6,7 @@ use super::directories::{HOLD_DATA, INITIALIZE_FILE, absolute};
 use super::loading::Loading;
 use super::member_files::PendingReconfig;
 use super::node_config::NodeConfig;
-use super::zoo::{ZooSettings, member_number};
+use super::zoo::{ZooSettings, member_id};
 use base::Disk;
 use ensemble::{Members, Role};
 use std::collections::BTreeSet;
@@ -31,7 +31,7 @@ impl Loading {
     pub(super) fn read_dynamic_file(&mut self, disk: &dyn Disk) {
         let is_pointer = |entry: &&Entry| entry.key == "dynamicConfigFile" && !entry.value.trim().is_empty();
         let Some(pointer) = self.entries.iter().find(is_pointer) else {
-            let members = self.entries.iter().filter(|entry| member_number(&entry.key).is_some());
+            let members = self.entries.iter().filter(|entry| member_id(&entry.key).is_some());
             let mut files: BTreeSet<Option<PathBuf>> = members.map(file_of).collect();
             self.member_files.static_file = files.pop_first().flatten().filter(|_| files.is_empty());
             return;

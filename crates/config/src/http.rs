@@ -9,60 +9,60 @@ use settings::ServerSettings;
 use std::time::Duration;
 
 /// The HTTP listeners. `has_port` is whether `admin.serverPort` is set.
-pub(super) fn ports(said: &ServerSettings, has_port: bool) -> Vec<AdminConfig> {
+pub(super) fn ports(settings: &ServerSettings, has_port: bool) -> Vec<AdminConfig> {
     let usual = AdminConfig::default();
     // Without an idle timeout, idle connections could lock out all other clients.
-    let time_limit = u64::try_from(said.admin_idle_ms).ok().filter(|ms| *ms > 0);
+    let time_limit = u64::try_from(settings.admin_idle_ms).ok().filter(|ms| *ms > 0);
     let at = |host: &str, number: i32| AdminConfig {
         host: Some(host.trim().to_owned()).filter(|host| !host.is_empty() && !is_unspecified(host)),
         port: u16::try_from(number).unwrap_or_default(),
-        console_hosts: said.console_hosts.clone().unwrap_or_default(),
-        commands_path: said.admin_commands.clone(),
+        console_hosts: settings.console_hosts.clone().unwrap_or_default(),
+        commands_path: settings.admin_commands.clone(),
         time_limit: time_limit.map_or(usual.time_limit, Duration::from_millis),
         ..usual.clone()
     };
-    let own = said.admin_enabled.then(|| AdminConfig {
+    let own = settings.admin_enabled.then(|| AdminConfig {
         is_default: !has_port,
-        https: https(said),
-        has_snapshot: said.admin_snapshots,
-        has_restore: said.admin_restores,
-        backup_interval_ms: u64::try_from(said.admin_interval_ms).unwrap_or(0),
-        has_console: said.console_enabled,
-        ..at(&said.admin_address, said.admin_port)
+        https: https(settings),
+        has_snapshot: settings.admin_snapshots,
+        has_restore: settings.admin_restores,
+        backup_interval_ms: u64::try_from(settings.admin_interval_ms).unwrap_or(0),
+        has_console: settings.console_enabled,
+        ..at(&settings.admin_address, settings.admin_port)
     });
-    let for_metrics = said.metrics_provider.ends_with("PrometheusMetricsProvider").then(|| AdminConfig {
+    let for_metrics = settings.metrics_provider.ends_with("PrometheusMetricsProvider").then(|| AdminConfig {
         is_default: false,
         has_console: false,
         has_snapshot: false,
         has_restore: false,
         is_for_metrics: true,
-        ..at(&said.metrics_address, said.metrics_port)
+        ..at(&settings.metrics_address, settings.metrics_port)
     });
     own.into_iter().chain(for_metrics).collect()
 }
 
 /// The AdminServer uses the quorum's TLS settings (`JettyAdminServer`).
-fn https(said: &ServerSettings) -> Option<Https> {
+fn https(settings: &ServerSettings) -> Option<Https> {
     let options = TlsOptions {
         key_store: store(
             "ssl.quorum.keyStore.location",
-            said.quorum_key_store.as_ref(),
-            said.quorum_key_store_password.as_ref(),
-            said.quorum_key_store_password_file.as_ref(),
+            settings.quorum_key_store.as_ref(),
+            settings.quorum_key_store_password.as_ref(),
+            settings.quorum_key_store_password_file.as_ref(),
         ),
         trust_store: store(
             "ssl.quorum.trustStore.location",
-            said.quorum_trust_store.as_ref(),
-            said.quorum_trust_store_password.as_ref(),
-            said.quorum_trust_store_password_file.as_ref(),
+            settings.quorum_trust_store.as_ref(),
+            settings.quorum_trust_store_password.as_ref(),
+            settings.quorum_trust_store_password_file.as_ref(),
         ),
-        client_auth: if said.admin_needs_certificates { ClientAuth::Required } else { ClientAuth::None },
-        protocols: said.quorum_protocols.clone().unwrap_or_default(),
-        cipher_suites: said.quorum_cipher_suites.clone().unwrap_or_default(),
+        client_auth: if settings.admin_needs_certificates { ClientAuth::Required } else { ClientAuth::None },
+        protocols: settings.quorum_protocols.clone().unwrap_or_default(),
+        cipher_suites: settings.quorum_cipher_suites.clone().unwrap_or_default(),
         ..TlsOptions::default()
     };
-    let is_forced = said.admin_forces_https;
-    (is_forced || said.admin_unifies_ports).then_some(Https { options, is_forced })
+    let is_forced = settings.admin_forces_https;
+    (is_forced || settings.admin_unifies_ports).then_some(Https { options, is_forced })
 }
 
 impl Loading {

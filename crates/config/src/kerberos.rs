@@ -41,7 +41,7 @@ pub(crate) fn open(module: &LoginModule) -> Result<Arc<dyn Service>, String> {
             format!(
                 "{} has no key for {principal}: {}",
                 option("keyTab").unwrap_or("the default keytab"),
-                told(error)
+                error_message(error)
             )
         })?;
     // Without a default realm in krb5.conf, use the service's realm.
@@ -98,7 +98,7 @@ fn acquire(principal: Option<&str>, keytab: Option<&CStr>) -> Result<Cred, Error
 }
 
 /// The library's error as a single line. It may quote what a client sent.
-fn told(error: Error) -> String {
+fn error_message(error: Error) -> String {
     error.to_string().trim().replace(char::is_control, " ")
 }
 
@@ -115,21 +115,22 @@ impl Service for Keytab {
 impl Context for Client {
     fn accept(&mut self, token: &[u8]) -> Result<(Vec<u8>, Option<String>), String> {
         let mut context = self.0.lock();
-        let answer = context.step(token, None).map_err(told)?.map(|it| it.to_vec()).unwrap_or_default();
+        let response =
+            context.step(token, None).map_err(error_message)?.map(|it| it.to_vec()).unwrap_or_default();
         if !context.is_complete() {
-            return Ok((answer, None));
+            return Ok((response, None));
         }
-        let name = context.source_name().and_then(|name| name.display_name()).map_err(told)?;
+        let name = context.source_name().and_then(|name| name.display_name()).map_err(error_message)?;
         let principal =
             String::from_utf8(name.to_vec()).map_err(|_| "the client's principal is not valid UTF-8")?;
-        Ok((answer, Some(principal)))
+        Ok((response, Some(principal)))
     }
 
     fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
-        self.0.lock().wrap(false, message).map(|it| it.to_vec()).map_err(told)
+        self.0.lock().wrap(false, message).map(|it| it.to_vec()).map_err(error_message)
     }
 
     fn open(&mut self, message: &[u8]) -> Result<Vec<u8>, String> {
-        SecurityContext::unwrap(&mut *self.0.lock(), message).map(|it| it.to_vec()).map_err(told)
+        SecurityContext::unwrap(&mut *self.0.lock(), message).map(|it| it.to_vec()).map_err(error_message)
     }
 }

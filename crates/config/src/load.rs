@@ -102,8 +102,8 @@ impl Loading {
         if self.is_no_broker {
             frontends.keep_kafka_for_nodes(zoo.members.len() <= 1 && zoo.may_be_standalone, &mut pairs);
         }
-        let sets_folders = pairs.iter().any(|(key, _)| key == "log.dirs" || key == "log.dir");
-        if let Some(dir) = zoo.data_dir.as_ref().filter(|_| !sets_folders) {
+        let sets_log_dirs = pairs.iter().any(|(key, _)| key == "log.dirs" || key == "log.dir");
+        if let Some(dir) = zoo.data_dir.as_ref().filter(|_| !sets_log_dirs) {
             pairs.push(("log.dirs".to_owned(), dir.display().to_string()));
         }
         let id = self.node_id(disk, &zoo).or_else(|| node_id::of_data(disk, &zoo, &pairs));
@@ -155,8 +155,8 @@ impl Loading {
         let directory_warnings = self.directory_warnings(used.iter().chain([&znodes_dir]));
         let warnings = self.warnings;
         let node_id = broker.node_id;
-        let folders = zoo.data_dir.iter().chain([&znodes_dir]).map(|dir| dir.join(INITIALIZE_FILE));
-        let mut permissions: Vec<PathBuf> = folders.filter(|file| disk.exists(file)).collect();
+        let dirs = zoo.data_dir.iter().chain([&znodes_dir]).map(|dir| dir.join(INITIALIZE_FILE));
+        let mut permissions: Vec<PathBuf> = dirs.filter(|file| disk.exists(file)).collect();
         permissions.dedup();
         Ok(NodeConfig {
             node_id,
@@ -181,23 +181,23 @@ impl Loading {
     }
 
     fn zookeeper(&mut self) -> ZooSettings {
-        let (mut reading, mut told, mut refusals) = (zoo::Reading::default(), Vec::new(), Vec::new());
+        let (mut reading, mut reported, mut refusals) = (zoo::Reading::default(), Vec::new(), Vec::new());
         // Keys that both ZooKeeper and Kafka know are validated with Kafka's.
         for entry in self.entries.clone().iter().filter(|entry| !knows_kafka(&entry.key)) {
             match reading.set(&entry.key, &entry.value) {
-                Ok(warnings) => told.extend(warnings),
+                Ok(warnings) => reported.extend(warnings),
                 Err(refused) => refusals.push((entry.clone(), refused)),
             }
         }
         let zoo = reading.finish();
         for (entry, refused) in refusals {
             if matches!(refused, ConfigError::NotSupported { .. }) && !zoo.has_port_for(&entry.key) {
-                told.push(ConfigWarning::unused(&entry.key));
+                reported.push(ConfigWarning::unused(&entry.key));
             } else {
                 self.refuse_at(&entry.origin, refused.to_string());
             }
         }
-        self.warn(&told);
+        self.warn(&reported);
         zoo
     }
 
@@ -274,7 +274,7 @@ impl Loading {
     ) -> (BrokerConfig, Cluster) {
         let secured = zoo.quorum.resolve(disk, zoo.proofs.jaas_file.as_ref());
         let secured = secured.map_err(|error| self.refuse(error)).unwrap_or_default();
-        let said = ClusterSettings {
+        let settings = ClusterSettings {
             zoo,
             broker: &broker,
             id,
@@ -284,7 +284,7 @@ impl Loading {
             is_no_broker: self.is_no_broker,
             is_reconfigured: self.member_files.is_maintained(zoo.by_reconfig),
         };
-        let resolved = match said.resolve() {
+        let resolved = match settings.resolve() {
             Ok(resolved) => resolved,
             Err(errors) => {
                 errors.into_iter().for_each(|error| self.refuse(error));
@@ -355,7 +355,7 @@ impl Loading {
     /// Rejects directories without data if `datadir.autocreate` is off. The directory's existence is not enough, because the
     /// mount point of an unmounted volume exists too.
     fn check_mounted(&mut self, disk: &dyn Disk, zoo: &ZooSettings, znodes_dir: &Path, log_dirs: &[PathBuf]) {
-        if zoo.makes_folders {
+        if zoo.creates_dirs {
             return;
         }
         let holds = |dir: &Path, names: &[&str]| names.iter().any(|name| disk.exists(&dir.join(name)));

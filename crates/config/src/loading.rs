@@ -68,7 +68,7 @@ impl Loading {
         for warning in warnings {
             let origin = self.origin_of(&warning.key);
             let alike = groups.iter_mut().find(|(place, group)| {
-                group[0].is_like(warning) && Origin::same_file(place.as_ref(), origin.as_ref())
+                group[0].has_same_reason(warning) && Origin::same_file(place.as_ref(), origin.as_ref())
             });
             match alike {
                 Some((place, group)) => {
@@ -80,10 +80,10 @@ impl Loading {
                 None => groups.push((origin, vec![warning.clone()])),
             }
         }
-        let remarks = groups
+        let notes = groups
             .into_iter()
             .map(|(origin, group)| Diagnostic { origin, text: ConfigWarning::join(&group) });
-        self.warnings.extend(remarks);
+        self.warnings.extend(notes);
     }
 
     pub(crate) fn origin_of(&self, key: &str) -> Option<Origin> {

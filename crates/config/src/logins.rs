@@ -146,8 +146,8 @@ mod tests {
     const MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule required";
 
     fn configured(jaas: &str, pairs: &[(&str, &str)]) -> Result<NodeConfig, Vec<Diagnostic>> {
-        let folder = tempfile::tempdir().expect("a directory");
-        let path = folder.path().join("jaas.conf");
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("jaas.conf");
         std::fs::write(&path, jaas).expect("a file");
         let path = path.display().to_string();
         let pairs = pairs.iter().copied().chain([("java.security.auth.login.config", path.as_str())]);

@@ -56,7 +56,7 @@ impl NodeConfig {
     }
 
     /// Whether peers may connect both with and without TLS.
-    pub(crate) fn unifies_own_line(&self) -> bool {
+    pub(crate) fn unifies_peer_port(&self) -> bool {
         self.zoo.quorum.unifies_port()
     }
 
@@ -70,7 +70,7 @@ impl NodeConfig {
     }
 
     /// The directories that the node writes to.
-    pub fn folders(&self) -> impl Iterator<Item = &PathBuf> {
+    pub fn dirs(&self) -> impl Iterator<Item = &PathBuf> {
         [&self.znodes_dir].into_iter().chain(&self.zoo.data_dir).chain(&self.log_dirs)
     }
 

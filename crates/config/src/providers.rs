@@ -29,7 +29,7 @@ enum Source {
     /// An environment variable: `${NAME:VARIABLE}`.
     Environment,
     /// A whole file: `${NAME:/directory:file}`.
-    Folder,
+    Directory,
 }
 
 impl Source {
@@ -37,7 +37,7 @@ impl Source {
         match class.strip_prefix(PACKAGE)? {
             "FileConfigProvider" => Some(Source::File),
             "EnvVarConfigProvider" => Some(Source::Environment),
-            "DirectoryConfigProvider" => Some(Source::Folder),
+            "DirectoryConfigProvider" => Some(Source::Directory),
             _ => None,
         }
     }
@@ -143,17 +143,16 @@ impl Provider {
         }
         let (path, key) = place.rsplit_once(':').ok_or("must have the form ${NAME:PATH:KEY}")?;
         let path = match source {
-            Source::Folder => Path::new(path).join(key),
+            Source::Directory => Path::new(path).join(key),
             _ => PathBuf::from(path),
         };
         let leaves = path.components().any(|part| part == std::path::Component::ParentDir);
-        if leaves || !(self.allowed.is_empty() || self.allowed.iter().any(|folder| path.starts_with(folder)))
-        {
+        if leaves || !(self.allowed.is_empty() || self.allowed.iter().any(|dir| path.starts_with(dir))) {
             return Err(format!("is outside of {ALLOWED_PATHS}"));
         }
         let content =
             disk.read_file(&path, FILE_BYTES_MAX).map_err(|error| format!("cannot be read: {error}"))?;
-        if source == Source::Folder {
+        if source == Source::Directory {
             let text = String::from_utf8(content).map_err(|_| "is not valid UTF-8")?;
             // Editors add a trailing newline.
             return Ok(text.trim_end_matches(['\r', '\n']).to_owned());
@@ -195,9 +194,9 @@ mod tests {
 
     #[test]
     fn references_are_resolved_from_their_sources() {
-        let folder = tempfile::tempdir().expect("a directory");
-        std::fs::write(folder.path().join("secrets"), "password=secret-1\nother=x\n").expect("a file");
-        let shown = folder.path().display().to_string();
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::write(dir.path().join("secrets"), "password=secret-1\nother=x\n").expect("a file");
+        let shown = dir.path().display().to_string();
         let path = std::env::var("PATH").expect("every process has it");
         for (value, wanted) in [
             (format!("${{file:{shown}/secrets:password}}"), "secret-1"),

@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 pub(crate) struct QuorumSecurity {
     has_tls: bool,
     /// `portUnification`
-    takes_both: bool,
+    unifies_port: bool,
     /// The key store and the trust store.
     stores: [Option<Store>; 2],
     client_auth: String,
@@ -63,41 +63,41 @@ impl Secured {
 impl QuorumSecurity {
     /// Whether the quorum port accepts or makes TLS connections.
     pub(super) fn uses_tls(&self) -> bool {
-        self.has_tls || self.takes_both
+        self.has_tls || self.unifies_port
     }
 
-    pub(super) fn of(said: &ServerSettings) -> QuorumSecurity {
+    pub(super) fn of(settings: &ServerSettings) -> QuorumSecurity {
         let key_store = store(
             "ssl.quorum.keyStore.location",
-            said.quorum_key_store.as_ref(),
-            said.quorum_key_store_password.as_ref(),
-            said.quorum_key_store_password_file.as_ref(),
+            settings.quorum_key_store.as_ref(),
+            settings.quorum_key_store_password.as_ref(),
+            settings.quorum_key_store_password_file.as_ref(),
         );
         let trust_store = store(
             "ssl.quorum.trustStore.location",
-            said.quorum_trust_store.as_ref(),
-            said.quorum_trust_store_password.as_ref(),
-            said.quorum_trust_store_password_file.as_ref(),
+            settings.quorum_trust_store.as_ref(),
+            settings.quorum_trust_store_password.as_ref(),
+            settings.quorum_trust_store_password_file.as_ref(),
         );
         QuorumSecurity {
-            has_tls: said.quorum_tls,
-            takes_both: said.quorum_unifies_port,
+            has_tls: settings.quorum_tls,
+            unifies_port: settings.quorum_unifies_port,
             stores: [key_store, trust_store],
-            client_auth: said.quorum_client_auth.clone(),
-            checks_names: said.quorum_checks_names,
-            fips_mode: said.fips_mode,
-            protocols: said.quorum_protocols.clone(),
-            cipher_suites: said.quorum_cipher_suites.clone(),
-            has_logins: said.quorum_logins,
-            requires_login: said.quorum_requires_login,
-            sends_login: said.quorum_requires_login || said.quorum_learner_requires_login,
-            sections: [said.quorum_server_section.clone(), said.quorum_learner_section.clone()],
+            client_auth: settings.quorum_client_auth.clone(),
+            checks_names: settings.quorum_checks_names,
+            fips_mode: settings.fips_mode,
+            protocols: settings.quorum_protocols.clone(),
+            cipher_suites: settings.quorum_cipher_suites.clone(),
+            has_logins: settings.quorum_logins,
+            requires_login: settings.quorum_requires_login,
+            sends_login: settings.quorum_requires_login || settings.quorum_learner_requires_login,
+            sections: [settings.quorum_server_section.clone(), settings.quorum_learner_section.clone()],
         }
     }
 
     /// Whether the port of this node's server entry accepts both TLS and plaintext.
     pub(super) fn unifies_port(&self) -> bool {
-        self.takes_both && self.stores.iter().all(Option::is_some)
+        self.unifies_port && self.stores.iter().all(Option::is_some)
     }
 
     /// The TLS options of the quorum port under ZooKeeper's keys, if it accepts TLS.
@@ -121,7 +121,7 @@ impl QuorumSecurity {
         let open = "portUnification allows plaintext connections to the quorum port; remove it once all servers have sslQuorum=true";
         let all = [
             (self.has_logins && !self.requires_login, idle_logins),
-            (self.takes_both && !self.unifies_port(), keyless),
+            (self.unifies_port && !self.unifies_port(), keyless),
             (self.has_tls && self.unifies_port(), open),
         ];
         all.into_iter().filter(|(holds, _)| *holds).map(|(_, text)| text.to_owned())
@@ -316,8 +316,8 @@ mod tests {
 
     #[test]
     fn the_peer_port_gets_only_the_quorums_tls_settings() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let file = folder.path().join("password").display().to_string();
+        let dir = tempfile::tempdir().expect("a directory");
+        let file = dir.path().join("password").display().to_string();
         std::fs::write(&file, "of-file\n").expect("a file");
         let more = [
             ("ssl.quorum.keyStore.passwordPath", file.as_str()),
@@ -374,8 +374,8 @@ mod tests {
 
     #[test]
     fn servers_authenticate_with_the_accounts_of_the_jaas_file() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let path = folder.path().join("jaas.conf").display().to_string();
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("jaas.conf").display().to_string();
         let with = |users: &str| {
             let class = "org.apache.zookeeper.server.auth.DigestLoginModule required";
             let jaas = format!(

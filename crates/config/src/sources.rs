@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// The peer port of a standalone node without a broker that others may join. It is ZooKeeper's usual quorum port.
-pub(crate) const LONE_PEER_PORT: u16 = 2888;
+pub(crate) const STANDALONE_PEER_PORT: u16 = 2888;
 
 /// The sources of a node's configuration.
 #[derive(Clone, Debug, Default)]

@@ -21,30 +21,30 @@ pub(crate) struct Tls {
 }
 
 impl Tls {
-    pub(super) fn of(said: &ServerSettings) -> Tls {
-        let port = said.secure_client_port.and_then(|port| u16::try_from(port).ok());
-        let address = said.secure_client_port_address.clone().filter(|host| host != "0.0.0.0");
+    pub(super) fn of(settings: &ServerSettings) -> Tls {
+        let port = settings.secure_client_port.and_then(|port| u16::try_from(port).ok());
+        let address = settings.secure_client_port_address.clone().filter(|host| host != "0.0.0.0");
         let key_store = store(
             "ssl.keyStore.location",
-            said.key_store.as_ref(),
-            said.key_store_password.as_ref(),
-            said.key_store_password_file.as_ref(),
+            settings.key_store.as_ref(),
+            settings.key_store_password.as_ref(),
+            settings.key_store_password_file.as_ref(),
         );
         let trust_store = store(
             "ssl.trustStore.location",
-            said.trust_store.as_ref(),
-            said.trust_store_password.as_ref(),
-            said.trust_store_password_file.as_ref(),
+            settings.trust_store.as_ref(),
+            settings.trust_store_password.as_ref(),
+            settings.trust_store_password_file.as_ref(),
         );
         Tls {
             secure_port: port.map(|port| SecurePort { address, port }),
-            unifies_ports: said.unifies_ports,
-            client_auth: said.tls_client_auth.clone(),
+            unifies_ports: settings.unifies_ports,
+            client_auth: settings.tls_client_auth.clone(),
             options: TlsOptions {
                 key_store,
                 trust_store,
-                protocols: said.tls_protocols.clone().unwrap_or_default(),
-                cipher_suites: said.tls_cipher_suites.clone().unwrap_or_default(),
+                protocols: settings.tls_protocols.clone().unwrap_or_default(),
+                cipher_suites: settings.tls_cipher_suites.clone().unwrap_or_default(),
                 ..TlsOptions::default()
             },
         }
@@ -160,8 +160,8 @@ mod tests {
 
     #[test]
     fn tls_needs_a_key() {
-        for asks in [("secureClientPort", "2281"), ("client.portUnification", "true")] {
-            let errors = configured(&[asks]).expect_err("there is no key");
+        for setting in [("secureClientPort", "2281"), ("client.portUnification", "true")] {
+            let errors = configured(&[setting]).expect_err("there is no key");
             assert!(errors[0].to_string().contains("ssl.keyStore.location"), "{errors:?}");
         }
         let unified = [("client.portUnification", "true"), ("ssl.keyStore.location", "/k")];

@@ -22,8 +22,8 @@ pub fn settings(mut config: NodeConfig) -> Settings {
         && own_port != config.broker.listeners.first().map(|it| it.port);
     if kafka_port_is_default {
         // The advertised port follows the port that the listener is bound to.
-        for told in &mut config.broker.advertised_listeners {
-            told.port = 0;
+        for advertised in &mut config.broker.advertised_listeners {
+            advertised.port = 0;
         }
     }
     let naming = Naming::new(&config, host::canonical_host_name);
@@ -35,7 +35,7 @@ pub fn settings(mut config: NodeConfig) -> Settings {
     Settings {
         ensemble,
         data_dir: config.data_dir(),
-        unifies_own_line: config.unifies_own_line(),
+        unifies_peer_port: config.unifies_peer_port(),
         rolling_obstacle: config.rolling_obstacle(),
         bind_attempts: config.bind_attempts(),
         permissions: config.permissions,
@@ -48,7 +48,7 @@ pub fn settings(mut config: NodeConfig) -> Settings {
         log_dirs: if is_broker { config.log_dirs } else { Vec::new() },
         for_clients,
         for_peers: Some(for_peers),
-        own_line: config.cluster.own,
+        own_server_entry: config.cluster.own,
         jaas: config.jaas,
         kerberos: KERBEROS,
         cluster_size: config.cluster.size,

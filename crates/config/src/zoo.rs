@@ -26,7 +26,7 @@ pub(crate) struct ZooSettings {
     /// `dataLogDir`
     pub(crate) data_log_dir: Option<PathBuf>,
     /// `datadir.autocreate`
-    pub(crate) makes_folders: bool,
+    pub(crate) creates_dirs: bool,
     /// `db.autocreate`
     pub(crate) makes_trees: bool,
     /// `fsync.warningthresholdms`
@@ -110,26 +110,26 @@ pub(crate) struct AuthenticationSettings {
 
 impl AuthenticationSettings {
     fn of(
-        said: &ServerSettings,
+        settings: &ServerSettings,
         sasl_super_users: HashSet<String>,
         wants_sasl: bool,
     ) -> AuthenticationSettings {
-        let required = match (said.requires_sasl, said.enforces_schemes) {
+        let required = match (settings.requires_sasl, settings.enforces_schemes) {
             (true, _) => Some(vec!["sasl".to_owned()]),
-            (false, true) => Some(said.enforced_schemes.clone().unwrap_or_default()),
+            (false, true) => Some(settings.enforced_schemes.clone().unwrap_or_default()),
             (false, false) => None,
         };
         AuthenticationSettings {
             jaas_file: None,
-            super_password: said.sasl_super_password.clone(),
-            jaas_section: said.jaas_section.clone(),
+            super_password: settings.sasl_super_password.clone(),
+            jaas_section: settings.jaas_section.clone(),
             wants_sasl,
             required,
             sasl_super_users,
-            x509_super_user: said.x509_super_user.clone(),
-            kerberos_rules: said.kerberos_rules.clone(),
-            keeps_host: !said.kerberos_removes_host,
-            keeps_realm: !said.kerberos_removes_realm,
+            x509_super_user: settings.x509_super_user.clone(),
+            kerberos_rules: settings.kerberos_rules.clone(),
+            keeps_host: !settings.kerberos_removes_host,
+            keeps_realm: !settings.kerberos_removes_realm,
         }
     }
 }
@@ -162,7 +162,7 @@ impl Reading {
         self.providers.extend(value_of("authProvider"));
         self.has_custom_quorums |=
             value_of("group").or(value_of("oraclePath")).is_some_and(|(_, value)| !value.is_empty());
-        if let Some(id) = member_number(key).filter(|_| !value.trim().is_empty()) {
+        if let Some(id) = member_id(key).filter(|_| !value.trim().is_empty()) {
             let invalid = |allowed| ConfigError::InvalidValue {
                 key: key.to_owned(),
                 value: value.trim().to_owned(),
@@ -181,104 +181,104 @@ impl Reading {
 
     /// Returns the settings, with defaults filled in.
     pub(crate) fn finish(self) -> ZooSettings {
-        let said = self.cfg.settings();
+        let settings = self.cfg.settings();
         let timeout = |ms: i32| Some(ms).filter(|ms| *ms > 0);
         let has_provider = |name: &str| self.providers.values().any(|class| class.ends_with(name));
         let wants_sasl = has_provider(".SASLAuthenticationProvider");
-        let ensemble_names = said
+        let ensemble_names = settings
             .ensemble_names
             .clone()
             .or_else(|| has_provider(".EnsembleAuthenticationProvider").then(Vec::new));
         let super_users = self.super_users.into_values().filter(|user| !user.is_empty()).collect();
         ZooSettings {
-            admin: http::ports(&said, self.cfg.is_set("admin.serverPort")),
-            client_port: self.cfg.is_set("clientPort").then(|| port(said.client_port)),
-            data_dir: said.data_dir.as_ref().map(PathBuf::from),
-            data_log_dir: said.data_log_dir.as_ref().map(PathBuf::from),
-            makes_folders: said.makes_folders,
-            makes_trees: said.makes_trees,
-            fsync_warning_ms: u64::try_from(said.fsync_warning_ms).unwrap_or(0),
-            tick_ms: said.tick_ms.unsigned_abs(),
-            session_timeout_min_ms: timeout(said.session_timeout_min_ms),
-            session_timeout_max_ms: timeout(said.session_timeout_max_ms),
-            local_sessions: said.local_sessions,
-            upgrades_local_sessions: said.upgrades_local_sessions,
-            snapshot_every: u64::from(said.snapshot_every.unsigned_abs()),
-            snapshot_every_bytes: match said.snapshot_size_limit_kb {
+            admin: http::ports(&settings, self.cfg.is_set("admin.serverPort")),
+            client_port: self.cfg.is_set("clientPort").then(|| port(settings.client_port)),
+            data_dir: settings.data_dir.as_ref().map(PathBuf::from),
+            data_log_dir: settings.data_log_dir.as_ref().map(PathBuf::from),
+            creates_dirs: settings.creates_dirs,
+            makes_trees: settings.makes_trees,
+            fsync_warning_ms: u64::try_from(settings.fsync_warning_ms).unwrap_or(0),
+            tick_ms: settings.tick_ms.unsigned_abs(),
+            session_timeout_min_ms: timeout(settings.session_timeout_min_ms),
+            session_timeout_max_ms: timeout(settings.session_timeout_max_ms),
+            local_sessions: settings.local_sessions,
+            upgrades_local_sessions: settings.upgrades_local_sessions,
+            snapshot_every: u64::from(settings.snapshot_every.unsigned_abs()),
+            snapshot_every_bytes: match settings.snapshot_size_limit_kb {
                 ..=0 => u64::MAX,
                 kilobytes => kilobytes.unsigned_abs().saturating_mul(1024),
             },
-            snapshots_kept: said.snapshots_kept.unsigned_abs() as usize,
-            container_check_ms: u64::from(said.container_check_ms.unsigned_abs()),
-            containers_per_minute: said.containers_per_minute.unsigned_abs() as usize,
+            snapshots_kept: settings.snapshots_kept.unsigned_abs() as usize,
+            container_check_ms: u64::from(settings.container_check_ms.unsigned_abs()),
+            containers_per_minute: settings.containers_per_minute.unsigned_abs() as usize,
             tree: tree::Options {
                 protection: None,
-                extended_types: said.extended_types,
+                extended_types: settings.extended_types,
                 // Only this exact value counts, as in `ZooKeeperServer`. No other value may disable ACL checks.
-                skip_acl: said.skip_acl == "yes",
-                enforce_quota: said.enforce_quota,
-                unused_container_ms: said.unused_container_ms,
-                sasl: wants_sasl || said.jaas_file.is_some(),
+                skip_acl: settings.skip_acl == "yes",
+                enforce_quota: settings.enforce_quota,
+                unused_container_ms: settings.unused_container_ms,
+                sasl: wants_sasl || settings.jaas_file.is_some(),
                 x509: has_provider(".X509AuthenticationProvider")
-                    || said.unifies_ports
-                    || said.secure_client_port.is_some(),
+                    || settings.unifies_ports
+                    || settings.secure_client_port.is_some(),
             },
-            read_only_mode: said.read_only_mode,
+            read_only_mode: settings.read_only_mode,
             members: self.members,
             has_custom_quorums: self.has_custom_quorums,
-            may_be_standalone: said.standalone,
-            by_reconfig: said.by_reconfig,
-            bootstraps_with_majority: said.bootstraps_with_majority,
-            bind_attempts: said.peer_bind_attempts.unsigned_abs(),
-            is_observer: said.peer_type.eq_ignore_ascii_case("observer"),
-            listens_on_all: said.listens_on_all,
-            init_limit: said.init_limit.map(i32::unsigned_abs),
-            sync_limit: said.sync_limit.map(i32::unsigned_abs),
-            tls: Tls::of(&said),
-            quorum: QuorumSecurity::of(&said),
-            proofs: AuthenticationSettings::of(&said, super_users, wants_sasl),
-            frontend: ZooKeeperConfig { ensemble_names, ..frontend(&said) },
+            may_be_standalone: settings.standalone,
+            by_reconfig: settings.by_reconfig,
+            bootstraps_with_majority: settings.bootstraps_with_majority,
+            bind_attempts: settings.peer_bind_attempts.unsigned_abs(),
+            is_observer: settings.peer_type.eq_ignore_ascii_case("observer"),
+            listens_on_all: settings.listens_on_all,
+            init_limit: settings.init_limit.map(i32::unsigned_abs),
+            sync_limit: settings.sync_limit.map(i32::unsigned_abs),
+            tls: Tls::of(&settings),
+            quorum: QuorumSecurity::of(&settings),
+            proofs: AuthenticationSettings::of(&settings, super_users, wants_sasl),
+            frontend: ZooKeeperConfig { ensemble_names, ..frontend(&settings) },
         }
     }
 }
 
 /// The front end's own settings. The ports may still come from this server's entry.
-fn frontend(said: &ServerSettings) -> ZooKeeperConfig {
+fn frontend(settings: &ServerSettings) -> ZooKeeperConfig {
     // A negative number counts as 0.
     let count = |number: i32| u32::try_from(number).unwrap_or(0);
     let weights = Weights {
-        new: count(said.new_session_weight),
-        local: count(said.local_session_weight),
-        renewed: count(said.renewed_session_weight),
+        new: count(settings.new_session_weight),
+        local: count(settings.local_session_weight),
+        renewed: count(settings.renewed_session_weight),
     };
     ZooKeeperConfig {
-        read_only_mode: said.read_only_mode,
+        read_only_mode: settings.read_only_mode,
         connection_throttle: ConnectionThrottle {
-            tokens: count(said.connection_tokens),
-            fill_ms: count(said.connection_fill_ms),
-            fill_count: count(said.connection_fill_count),
-            freeze_ms: u32::try_from(said.connection_freeze_ms).ok(),
-            drop_increase: said.connection_drop_increase,
-            drop_decrease: said.connection_drop_decrease,
-            decrease_ratio: said.connection_decrease_ratio,
-            weights: said.connection_weights.then_some(weights),
+            tokens: count(settings.connection_tokens),
+            fill_ms: count(settings.connection_fill_ms),
+            fill_count: count(settings.connection_fill_count),
+            freeze_ms: u32::try_from(settings.connection_freeze_ms).ok(),
+            drop_increase: settings.connection_drop_increase,
+            drop_decrease: settings.connection_drop_decrease,
+            decrease_ratio: settings.connection_decrease_ratio,
+            weights: settings.connection_weights.then_some(weights),
         },
-        request_throttle_max: count(said.request_throttle_max),
-        request_throttle_stall_ms: count(said.request_throttle_stall_ms),
-        throttled_op_wait_ms: count(said.throttled_op_wait_ms),
-        client_port_address: said.client_port_address.clone(),
-        client_port_listen_backlog: u32::try_from(said.client_port_listen_backlog).ok(),
-        max_client_cnxns: said.max_client_cnxns.unsigned_abs(),
-        max_cnxns: said.max_cnxns.unsigned_abs(),
-        jute_max_buffer: said.jute_max_buffer.unsigned_abs(),
-        global_outstanding_limit: said.global_outstanding_limit.unsigned_abs(),
-        sessionless_timeout_ms: said.sessionless_timeout_ms.unsigned_abs(),
-        four_letter_words: Whitelist::parse(&said.four_letter_words),
-        super_digest: said.super_digest.clone(),
-        digest_enabled: said.digest_enabled,
-        keeps_failed_logins: said.keeps_failed_logins,
-        audits: said.audits,
-        namespace_metrics: said.namespace_metrics,
+        request_throttle_max: count(settings.request_throttle_max),
+        request_throttle_stall_ms: count(settings.request_throttle_stall_ms),
+        throttled_op_wait_ms: count(settings.throttled_op_wait_ms),
+        client_port_address: settings.client_port_address.clone(),
+        client_port_listen_backlog: u32::try_from(settings.client_port_listen_backlog).ok(),
+        max_client_cnxns: settings.max_client_cnxns.unsigned_abs(),
+        max_cnxns: settings.max_cnxns.unsigned_abs(),
+        jute_max_buffer: settings.jute_max_buffer.unsigned_abs(),
+        global_outstanding_limit: settings.global_outstanding_limit.unsigned_abs(),
+        sessionless_timeout_ms: settings.sessionless_timeout_ms.unsigned_abs(),
+        four_letter_commands: Whitelist::parse(&settings.four_letter_commands),
+        super_digest: settings.super_digest.clone(),
+        digest_enabled: settings.digest_enabled,
+        keeps_failed_logins: settings.keeps_failed_logins,
+        audits: settings.audits,
+        namespace_metrics: settings.namespace_metrics,
         ..ZooKeeperConfig::default()
     }
 }
@@ -289,7 +289,7 @@ fn port(number: i32) -> u16 {
 }
 
 /// The ID in a `server.N` key.
-pub(super) fn member_number(key: &str) -> Option<i64> {
+pub(super) fn member_id(key: &str) -> Option<i64> {
     key.strip_prefix("zookeeper.").unwrap_or(key).strip_prefix("server.")?.parse().ok()
 }
 
@@ -366,7 +366,7 @@ impl ZooSettings {
             .or_else(|| own?.client_host.clone())
             .filter(|host| host != "0.0.0.0");
         if self.read_only_mode {
-            frontend.four_letter_words.allow("isro");
+            frontend.four_letter_commands.allow("isro");
         }
         frontend
     }
@@ -392,7 +392,7 @@ mod tests {
         Reading::default().set(key, value).expect_err("it is refused").to_string()
     }
 
-    fn told(key: &str, value: &str) -> String {
+    fn messages(key: &str, value: &str) -> String {
         let warnings = Reading::default().set(key, value).unwrap_or_else(|refused| panic!("{refused}"));
         warnings.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
     }
@@ -443,21 +443,21 @@ mod tests {
     #[test]
     fn what_zookeeper_accepts_or_corrects_never_prevents_startup() {
         assert!(!read(&[("skipACL", "true")]).tree.skip_acl && !read(&[("skipACL", "YES")]).tree.skip_acl);
-        assert!(told("forceSync", "no").contains("every write is flushed"));
-        assert_eq!(told("forceSync", "yes"), "");
+        assert!(messages("forceSync", "no").contains("every write is flushed"));
+        assert_eq!(messages("forceSync", "yes"), "");
         assert_eq!(read(&[("maxClientCnxns", "-1")]).frontend.max_client_cnxns, 0);
         assert_eq!(read(&[("maxCnxns", "-1")]).frontend.max_cnxns, 0);
         assert_eq!(read(&[("snapCount", "1")]).snapshot_every, 2);
-        assert!(told("snapCount", "1").contains("snapCount=1 is treated as 2"));
+        assert!(messages("snapCount", "1").contains("snapCount=1 is treated as 2"));
         for few in ["0", "1", "2"] {
             assert_eq!(read(&[("autopurge.snapRetainCount", few)]).snapshots_kept, 3);
         }
         assert!(!read(&[("enforceQuota", "1")]).tree.enforce_quota);
-        assert!(told("enforceQuota", "1").contains("is treated as false"));
+        assert!(messages("enforceQuota", "1").contains("is treated as false"));
         assert_eq!(read(&[("globalOutstandingLimit", "many")]).frontend.global_outstanding_limit, 1_000);
-        assert!(told("group.1", "1:2").contains("one vote"));
-        assert!(told("superDigest", "nocolon").contains("base64"));
-        assert!(told("server.1", "a:1:2|b:1:2").contains("only the first"));
+        assert!(messages("group.1", "1:2").contains("one vote"));
+        assert!(messages("superDigest", "nocolon").contains("base64"));
+        assert!(messages("server.1", "a:1:2|b:1:2").contains("only the first"));
     }
 
     #[test]
@@ -477,25 +477,25 @@ mod tests {
             ("IPAuthenticationProvider.usexforwardedfor", "true", "false"),
         ] {
             assert!(refusal(key, refused).contains(key));
-            assert_eq!(told(key, accepted), "");
+            assert_eq!(messages(key, accepted), "");
         }
     }
 
     #[test]
     fn an_empty_value_counts_as_unset() {
-        assert_eq!(told("secureClientPort", ""), "");
+        assert_eq!(messages("secureClientPort", ""), "");
         assert_eq!(read(&[("tickTime", "5"), ("tickTime", " ")]).tick_ms, 3_000);
     }
 
     #[test]
     fn settings_without_effect_are_reported() {
-        assert!(told("jvm.pause.monitor", "true").starts_with("jvm.pause.monitor has no effect: "));
-        assert!(told("preAllocSize", "64").contains("__znodes"));
+        assert!(messages("jvm.pause.monitor", "true").starts_with("jvm.pause.monitor has no effect: "));
+        assert!(messages("preAllocSize", "64").contains("__znodes"));
         let provider =
-            |name: &str| told("authProvider.1", &format!("org.apache.zookeeper.server.auth.{name}"));
+            |name: &str| messages("authProvider.1", &format!("org.apache.zookeeper.server.auth.{name}"));
         assert_eq!(provider("SASLAuthenticationProvider"), "");
         assert_eq!(
-            (told("admin.enableServer", "false"), told("initLimit", "10")),
+            (messages("admin.enableServer", "false"), messages("initLimit", "10")),
             (String::new(), String::new())
         );
     }
@@ -522,9 +522,12 @@ mod tests {
         let other =
             read(&[("server.1", "h:1:2;h:2191"), ("clientPort", "5"), ("clientPortAddress", "127.0.0.1")]);
         assert_eq!(other.frontend(Some(1)).client_port, 5);
-        let told = other.contradictions(Some(1)).join("; ");
-        assert!(told.contains("clientPort is 5, but server.1") && told.contains("2191"), "{told}");
-        assert!(told.contains("clientPortAddress is 127.0.0.1"), "{told}");
+        let reported = other.contradictions(Some(1)).join("; ");
+        assert!(
+            reported.contains("clientPort is 5, but server.1") && reported.contains("2191"),
+            "{reported}"
+        );
+        assert!(reported.contains("clientPortAddress is 127.0.0.1"), "{reported}");
         assert!(other.contradictions(Some(2)).is_empty() && other.contradictions(None).is_empty());
         let same = read(&[("server.1", "h:1:2;h:5"), ("clientPort", "5"), ("clientPortAddress", "0.0.0.0")]);
         assert!(same.contradictions(Some(1)).is_empty());
@@ -554,7 +557,7 @@ mod tests {
 
     #[test]
     fn read_only_mode_allows_isro() {
-        let with = read(&[("readonlymode.enabled", "true")]).frontend(None).four_letter_words;
-        assert_ne!(with, read(&[]).frontend(None).four_letter_words);
+        let with = read(&[("readonlymode.enabled", "true")]).frontend(None).four_letter_commands;
+        assert_ne!(with, read(&[]).frontend(None).four_letter_commands);
     }
 }

@@ -30,7 +30,7 @@ pub(crate) struct NextState {
 }
 
 /// Whether the partition already has this state.
-fn says(state: &PartitionState, partition: &PartitionView) -> bool {
+fn matches_state(state: &PartitionState, partition: &PartitionView) -> bool {
     state.leader == partition.leader
         && state.leader_epoch == partition.leader_epoch
         && state.isr == partition.isr
@@ -213,7 +213,7 @@ impl ElectionContext<'_> {
             return self.next_state_of_znodes(partition);
         }
         if let Some(state) = self.state_among_members(topic, partition) {
-            return (!says(&state, partition)).then_some(state);
+            return (!matches_state(&state, partition)).then_some(state);
         }
         if !partition.evidence.awaits_reports() {
             return (partition.leader != -1 || !has_one_log(partition)).then(|| self.leaderless(partition));

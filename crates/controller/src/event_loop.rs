@@ -4,15 +4,15 @@
 //! Invariants: a disconnected session is kept and retried, because it owns ephemeral znodes. An expired
 //! session is abandoned at once, with every decision made in it. Actions and requests run sequentially in one
 //! task, each on the newest view.
-use crate::admin::{AdminError, close_users, remove_expired};
+use crate::admin::{AdminError, protect_user_znodes, remove_expired};
 use crate::config::ConfigValue;
 use crate::controller::Shared;
 use crate::election::ElectionContext;
 use crate::executor::{Executor, delete};
 use crate::fenced_writes::{Done, FencedSession};
 use crate::layout::{self, OfflineReplicas};
-use crate::reconcile::{Action, Scope, duties};
-use crate::registration::{create_persistent_paths, create_quietly, register_znodes_topic};
+use crate::reconcile::{Action, Scope, actions};
+use crate::registration::{create_if_absent, create_persistent_paths, register_znodes_topic};
 use crate::view::ClusterView;
 use crate::view_builder::ViewBuilder;
 use crate::warnings::Warnings;
@@ -128,11 +128,11 @@ impl<'a> EventLoop<'a> {
         coordinator.sync().await?;
         create_persistent_paths(&*coordinator).await?;
         if config.has_logins() {
-            close_users(&*coordinator, &*shared.options.world.random).await?;
+            protect_user_znodes(&*coordinator, &*shared.options.world.random).await?;
         }
-        if config.access.closes_znodes {
-            for path in layout::closed_parents() {
-                create_quietly(&*coordinator, &path, None).await?;
+        if config.access.protects_znodes {
+            for path in layout::protected_parents() {
+                create_if_absent(&*coordinator, &path, None).await?;
             }
         }
         shared.agree_on_cluster_id(&*coordinator).await?;
@@ -140,7 +140,7 @@ impl<'a> EventLoop<'a> {
         register_znodes_topic(&*coordinator, config.node_id, random_id(&*shared.options.world.random))
             .await?;
         shared.register_broker(&*coordinator).await?;
-        let elected = shared.stand_for_election(&*coordinator).await?;
+        let elected = shared.try_become_controller(&*coordinator).await?;
         if elected.is_some() {
             shared.purge_config_changes(&*coordinator).await?;
         }
@@ -161,7 +161,7 @@ impl<'a> EventLoop<'a> {
             offline: shared.offline.subscribe(),
             full: shared.full.subscribe(),
         };
-        live.be_elected(elected);
+        live.set_elected(elected);
         Ok(live)
     }
 
@@ -182,16 +182,17 @@ impl<'a> EventLoop<'a> {
 
     /// Performs pending work and waits for the next event. Returns false if the session has ended.
     async fn turn(&mut self, commands: &mut mpsc::Receiver<Command>) -> Result<bool, CoordinatorError> {
-        self.keep_places().await?;
-        if self.work_off().await? == Done::Deposed {
+        self.maintain_registration().await?;
+        if self.process_pending().await? == Done::Deposed {
             return Ok(true);
         }
-        let is_vacant = self.follower.picture().controller.is_none();
+        let is_vacant = self.follower.current_view().controller.is_none();
         let is_misplaced = if self.should_yield() { self.elected.is_some() } else { is_vacant };
         self.note_resumed_nodes();
         let balances = self.elected.is_some()
-            && self.follower.picture().broker_config.replication.auto_leader_rebalance_enable;
-        let has_tokens = self.elected.is_some() && self.follower.picture().access.tokens().next().is_some();
+            && self.follower.current_view().broker_config.replication.auto_leader_rebalance_enable;
+        let has_tokens =
+            self.elected.is_some() && self.follower.current_view().access.tokens().next().is_some();
         tokio::select! {
             followed = self.follower.follow() => return followed,
             // The sender lives in `shared`, so waiting can't fail. The next iteration publishes the change.
@@ -199,24 +200,24 @@ impl<'a> EventLoop<'a> {
             _ = self.full.changed() => {}
             // The event that requires an election or a resignation may have been consumed during this turn.
             () = tokio::time::sleep(Duration::from_millis(ELECTION_CHECK_MS)), if is_misplaced => {}
-            Some(command) = commands.recv() => self.obey(command).await?,
+            Some(command) = commands.recv() => self.handle_command(command).await?,
             () = tokio::time::sleep_until(self.next_balance_check), if balances => self.balance().await?,
             () = tokio::time::sleep_until(self.next_token_check), if has_tokens => self.check_tokens().await?,
             () = tokio::time::sleep_until(self.warnings.next_check), if self.elected.is_some() => {
-                self.warnings.check(self.follower.picture());
+                self.warnings.check(self.follower.current_view());
             }
         }
         Ok(true)
     }
 
     /// Registers again if the registration was deleted, and runs for controller if there is none.
-    async fn keep_places(&mut self) -> Result<(), CoordinatorError> {
+    async fn maintain_registration(&mut self) -> Result<(), CoordinatorError> {
         let node_id = self.shared.options.config.node_id;
-        if !self.follower.picture().brokers.contains_key(&node_id) {
+        if !self.follower.current_view().brokers.contains_key(&node_id) {
             self.shared.register_broker(&*self.coordinator).await?;
             self.follower.catch_up().await?;
         }
-        let is_outdated = self.follower.picture().brokers.get(&node_id).is_some_and(|registered| {
+        let is_outdated = self.follower.current_view().brokers.get(&node_id).is_some_and(|registered| {
             registered.offline != *self.offline.borrow_and_update()
                 || registered.full != *self.full.borrow_and_update()
         });
@@ -224,23 +225,23 @@ impl<'a> EventLoop<'a> {
             self.shared.renew_registration(&*self.coordinator).await?;
             self.follower.catch_up().await?;
         }
-        match self.follower.picture().controller {
+        match self.follower.current_view().controller {
             Some(id) if id != node_id => {
                 if self.elected.is_some() {
-                    self.be_elected(None);
+                    self.set_elected(None);
                 }
             }
             Some(_) if self.elected.is_some() => {}
             None if self.should_yield() => {
                 if self.elected.is_some() {
-                    self.be_elected(None);
+                    self.set_elected(None);
                 }
             }
             // There is no controller, or this node was elected but the response was lost.
             _ => {
-                let elected = self.shared.stand_for_election(&*self.coordinator).await?;
+                let elected = self.shared.try_become_controller(&*self.coordinator).await?;
                 if elected != self.elected {
-                    self.be_elected(elected);
+                    self.set_elected(elected);
                 }
                 self.follower.catch_up().await?;
             }
@@ -249,20 +250,20 @@ impl<'a> EventLoop<'a> {
             tracing::info!("resigning as controller: this node is draining or in maintenance");
             executor.guarded.together(vec![delete(layout::CONTROLLER.to_owned())]).await?;
             // The next turn sees the deletion, and stands for election if the other brokers have left by then.
-            self.be_elected(None);
+            self.set_elected(None);
         }
         Ok(())
     }
 
     /// Whether this node is draining or in maintenance, and another broker can be the controller.
     fn should_yield(&self) -> bool {
-        let view = self.follower.picture();
+        let view = self.follower.current_view();
         view.avoids_leadership(self.node_id()) && view.brokers.keys().any(|id| !view.avoids_leadership(*id))
     }
 
     /// Returns leaderships to a resumed node without waiting for the periodic check.
     fn note_resumed_nodes(&mut self) {
-        let view = self.follower.picture();
+        let view = self.follower.current_view();
         if self.inactive.iter().any(|id| !view.avoids_leadership(*id)) {
             self.next_balance_check = Instant::now();
         }
@@ -270,7 +271,7 @@ impl<'a> EventLoop<'a> {
             view.placement.states.keys().copied().filter(|id| view.avoids_leadership(*id)).collect();
     }
 
-    fn be_elected(&mut self, elected: Option<i32>) {
+    fn set_elected(&mut self, elected: Option<i32>) {
         let was = self.elected.is_some();
         self.elected = elected;
         self.scope = Scope::All;
@@ -285,33 +286,33 @@ impl<'a> EventLoop<'a> {
     }
 
     /// Publishes the view and, as the controller, performs its duties until none are left or this node is deposed.
-    async fn work_off(&mut self) -> Result<Done, CoordinatorError> {
+    async fn process_pending(&mut self) -> Result<Done, CoordinatorError> {
         let (mut last, mut attempts) = ((Vec::new(), -1), 0);
         loop {
             self.merge_scope();
             let view = self.follower.view();
             let leaving = self.leaving();
             let scope = std::mem::replace(&mut self.scope, Scope::nothing());
-            let todo = if self.elected.is_some() { duties(&view, &leaving, &scope) } else { Vec::new() };
+            let todo = if self.elected.is_some() { actions(&view, &leaving, &scope) } else { Vec::new() };
             // A duty that recurs unchanged was rejected. It may have conflicted with another write, so it is retried a limited
             // number of times.
-            let judged = (todo, view.registrations);
-            attempts = if judged == last { attempts + 1 } else { 1 };
-            let is_done = judged.0.is_empty() || attempts > ATTEMPTS_MAX;
+            let pending_work = (todo, view.registrations);
+            attempts = if pending_work == last { attempts + 1 } else { 1 };
+            let is_done = pending_work.0.is_empty() || attempts > ATTEMPTS_MAX;
             self.publish(&view, is_done);
             let Some(executor) = self.executor().filter(|_| !is_done) else { return Ok(Done::Settled) };
-            let done = executor.execute(&view, &judged.0).await?;
+            let done = executor.execute(&view, &pending_work.0).await?;
             self.follower.catch_up().await?;
-            let unclean = judged.0.iter().filter_map(|action| match action {
+            let unclean = pending_work.0.iter().filter_map(|action| match action {
                 Action::Write(next) if next.is_unclean_election(&view) => Some(next),
                 _ => None,
             });
-            self.shared.record_unclean_elections(unclean, self.follower.picture());
+            self.shared.record_unclean_elections(unclean, self.follower.current_view());
             if done == Done::Deposed {
-                self.be_elected(None);
+                self.set_elected(None);
                 return Ok(Done::Deposed);
             }
-            last = judged;
+            last = pending_work;
         }
     }
 
@@ -328,7 +329,7 @@ impl<'a> EventLoop<'a> {
     fn publish(&mut self, view: &Arc<ClusterView>, is_done: bool) {
         let is_controller = self.elected.is_some();
         if !self.publishes {
-            self.publishes = if is_controller { is_done } else { !leads_from_before(view, self.node_id()) };
+            self.publishes = if is_controller { is_done } else { !is_stale_leader(view, self.node_id()) };
         }
         if self.publishes {
             self.shared.view.send_replace(view.clone());
@@ -348,7 +349,7 @@ impl<'a> EventLoop<'a> {
 
     /// The brokers that are shutting down, except those that have registered again.
     fn leaving(&mut self) -> BTreeSet<i32> {
-        let brokers = &self.follower.picture().brokers;
+        let brokers = &self.follower.current_view().brokers;
         self.leaving.retain(|id, epoch| brokers.get(id).is_some_and(|broker| broker.epoch == *epoch));
         self.leaving.keys().copied().collect_btree()
     }
@@ -370,7 +371,7 @@ impl<'a> EventLoop<'a> {
         let Some(executor) = self.executor().filter(|_| !states.is_empty()) else { return Ok(()) };
         tracing::info!(partitions = states.len(), "electing preferred leaders");
         if executor.write_states(&view, states.iter()).await? == Done::Deposed {
-            self.be_elected(None);
+            self.set_elected(None);
         }
         self.follower.catch_up().await
     }
@@ -391,17 +392,17 @@ impl<'a> EventLoop<'a> {
         Ok(())
     }
 
-    async fn obey(&mut self, command: Command) -> Result<(), CoordinatorError> {
+    async fn handle_command(&mut self, command: Command) -> Result<(), CoordinatorError> {
         let Command::ControlledShutdown { broker, epoch, reply } = command;
-        let answer = match self.controlled_shutdown(broker, epoch).await {
-            Ok(answer) => answer,
+        let response = match self.controlled_shutdown(broker, epoch).await {
+            Ok(response) => response,
             Err(error) => {
                 // The send fails only if the caller has stopped waiting; the same holds below.
                 let _ = reply.send(Err(AdminError::from(error.clone())));
                 return Err(error);
             }
         };
-        let _ = reply.send(answer);
+        let _ = reply.send(response);
         Ok(())
     }
 
@@ -414,7 +415,8 @@ impl<'a> EventLoop<'a> {
         if self.elected.is_none() {
             return Ok(Err(AdminError::NotController));
         }
-        let Some(registered) = self.follower.picture().brokers.get(&broker).map(|broker| broker.epoch) else {
+        let Some(registered) = self.follower.current_view().brokers.get(&broker).map(|broker| broker.epoch)
+        else {
             return Ok(Err(AdminError::BrokerNotAvailable(broker)));
         };
         if given != -1 && given != registered {
@@ -441,7 +443,7 @@ impl<'a> EventLoop<'a> {
                     .map(|next| (next.topic.clone(), next.partition)),
             );
             if executor.write_states(&view, departure.states.iter()).await? == Done::Deposed {
-                self.be_elected(None);
+                self.set_elected(None);
                 return Ok(Err(AdminError::NotController));
             }
             let round = Duration::from_millis(SHUTDOWN_ROUND_MS);
@@ -458,7 +460,7 @@ impl<'a> EventLoop<'a> {
 }
 
 /// Whether a broker is shown as a leader that it was only in an earlier incarnation.
-fn leads_from_before(view: &ClusterView, node_id: i32) -> bool {
+fn is_stale_leader(view: &ClusterView, node_id: i32) -> bool {
     let Some(broker) = view.brokers.get(&node_id) else { return true };
     let partitions = view.topics.values().flat_map(|topic| &topic.partitions);
     partitions.into_iter().any(|partition| partition.leader == node_id && partition.state_zxid < broker.epoch)

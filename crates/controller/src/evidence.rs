@@ -152,13 +152,13 @@ impl Evidence {
         }
     }
 
-    /// Puts `heir` in the place of `former`, whose logs it has.
-    pub(crate) fn rename(&mut self, former: i32, heir: i32) {
+    /// Puts `successor` in the place of `former`, whose logs it has.
+    pub(crate) fn rename(&mut self, former: i32, successor: i32) {
         if let Some(zxid) = self.former_isr.get(&former).copied() {
-            self.former_isr.insert(heir, zxid);
+            self.former_isr.insert(successor, zxid);
         }
-        if self.elr.contains(&former) && !self.elr.contains(&heir) {
-            self.elr.push(heir);
+        if self.elr.contains(&former) && !self.elr.contains(&successor) {
+            self.elr.push(successor);
         }
         self.retain(|id| id != former);
     }

@@ -24,19 +24,19 @@ impl Executor<'_> {
     pub(crate) async fn execute(
         &self,
         view: &ClusterView,
-        duties: &[Action],
+        actions: &[Action],
     ) -> Result<Done, CoordinatorError> {
-        let states = duties.iter().filter_map(|duty| match duty {
+        let states = actions.iter().filter_map(|action| match action {
             Action::Write(state) => Some(state),
             _ => None,
         });
         if self.write_states(view, states).await? == Done::Deposed {
             return Ok(Done::Deposed);
         }
-        for duty in duties {
-            let done = match duty {
+        for action in actions {
+            let done = match action {
                 Action::Write(_) => continue,
-                Action::GiveId { topic } => self.give_id(view, topic).await?,
+                Action::AssignTopicId { topic } => self.assign_topic_id(view, topic).await?,
                 Action::Delete { topic } => self.delete(view, topic).await?,
                 Action::RefuseDeletion { topic } => {
                     tracing::warn!(%topic, "the topic cannot be deleted: delete.topic.enable is false, or it is the znode log");
@@ -80,9 +80,9 @@ impl Executor<'_> {
             return Ok(Done::Deposed);
         }
         // A rewritten state also asserts that its replicas are in sync, so it needs the same fencing.
-        let anew = Executor { guarded: self.guarded.as_of(view), random: self.random };
+        let executor = Executor { guarded: self.guarded.as_of(view), random: self.random };
         for (topic, states) in new {
-            if anew.create_states(topic, &states).await? == Done::Deposed {
+            if executor.create_states(topic, &states).await? == Done::Deposed {
                 return Ok(Done::Deposed);
             }
         }
@@ -121,7 +121,7 @@ impl Executor<'_> {
     }
 
     /// Writes a topic's id into its assignment: the one that it is known by, else a new one.
-    async fn give_id(&self, view: &ClusterView, topic: &str) -> Result<Done, CoordinatorError> {
+    async fn assign_topic_id(&self, view: &ClusterView, topic: &str) -> Result<Done, CoordinatorError> {
         let known = view.topic(topic).map(|topic| topic.id).filter(|id| !id.is_nil());
         let id = format_id(known.unwrap_or_else(|| random_id(self.random)));
         self.guarded

@@ -37,7 +37,7 @@ pub(crate) enum Done {
 
 impl FencedSession {
     /// The guard for a node that is not the controller itself; `None` if there never was one.
-    pub(crate) async fn by_present_controller(
+    pub(crate) async fn under_current_controller(
         coordinator: Arc<dyn Coordinator>,
     ) -> Result<Option<FencedSession>, CoordinatorError> {
         let found = coordinator.get(layout::CONTROLLER_EPOCH).await?;

@@ -6,7 +6,7 @@
 use crate::controller::{Controller, Shared};
 use crate::layout;
 use crate::reconcile::create;
-use crate::registration::create_quietly;
+use crate::registration::create_if_absent;
 use base::CollectBTree as _;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use serde::{Deserialize, Serialize};
@@ -67,7 +67,7 @@ impl Shared {
         &self,
         coordinator: &dyn Coordinator,
     ) -> Result<Write, CoordinatorError> {
-        create_quietly(coordinator, layout::INCARNATIONS, None).await?;
+        create_if_absent(coordinator, layout::INCARNATIONS, None).await?;
         let id = self.options.config.node_id;
         let intact_since = self.continued(coordinator, id).await?;
         let (path, data) = (layout::incarnation_path(id), Some(self.incarnation_data(intact_since)));

@@ -82,7 +82,7 @@ impl Controller {
         for (place, change) in changes.iter().enumerate() {
             match prepare(&*coordinator, &view, self.node_id(), place, change).await {
                 Ok(Prepared::Write(write)) => checked.push(write),
-                Ok(Prepared::IsSo(epoch)) => results[place] = Ok(epoch),
+                Ok(Prepared::AlreadyApplied(epoch)) => results[place] = Ok(epoch),
                 Err(error) => results[place] = Err(error),
             }
         }
@@ -112,7 +112,7 @@ impl Controller {
 enum Prepared {
     Write(Checked),
     /// The state already matches. Contains its partition epoch.
-    IsSo(i32),
+    AlreadyApplied(i32),
 }
 
 /// Validates a change against the local tree.
@@ -136,7 +136,7 @@ async fn prepare(
     // Writing the state declares the current incarnations in sync, so they must be the ones that the leader evaluated.
     let is_eligible = |id: &i32| match (view.brokers.get(id), change.broker_epochs.get(id)) {
         (None, _) => state.isr.contains(id),
-        (Some(broker), Some(judged)) => broker.epoch == *judged,
+        (Some(broker), Some(validated)) => broker.epoch == *validated,
         (Some(broker), None) => !state.isr.contains(id) || broker.epoch < stat.mzxid.0,
     };
     let resigns = !change.isr.contains(&node_id);
@@ -161,7 +161,7 @@ async fn prepare(
         ..state.clone()
     };
     if !resigns && !change.settles && next == state {
-        return Ok(Prepared::IsSo(stat.version));
+        return Ok(Prepared::AlreadyApplied(stat.version));
     }
     if resigns && !steps_out {
         next.leader = -1;

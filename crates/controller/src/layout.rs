@@ -42,7 +42,7 @@ pub const PERSISTENT_PATHS: [&str; 22] = [
 ];
 
 /// The subtrees that only nodes may write when Kafka's znodes are protected. `/consumers` stays writable for very old consumers.
-pub const CLOSED_ROOTS: [&str; 15] = [
+pub const PROTECTED_ROOTS: [&str; 15] = [
     "/admin",
     "/brokers",
     "/cluster",
@@ -74,7 +74,7 @@ pub const SHARED_ROOTS: [(&str, &[&str]); 5] = [
 ];
 
 /// The parents of ACLs and tokens, top first. Where Kafka's znodes are protected, they are created at startup.
-pub fn closed_parents() -> impl Iterator<Item = String> {
+pub fn protected_parents() -> impl Iterator<Item = String> {
     let above = ["/kafka-acl-extended", "/kafka-acl-extended/prefixed", "/delegation_token/tokens"];
     let of_types = PatternType::VALUES.iter().flat_map(|pattern_type| {
         ResourceType::VALUES
@@ -89,14 +89,14 @@ const SECRET_ROOTS: [&str; 3] = ["/config/users", "/config/brokers", "/delegatio
 
 /// The ACL of a znode that a node creates when Kafka's znodes are protected (`ZkData.defaultAcls`). Nodes need no entry, because
 /// they bypass ACLs.
-pub fn closed_acl(path: &str) -> AclList {
+pub fn protected_acl(path: &str) -> AclList {
     let is_below = |roots: &[&str]| {
         let rest = |root: &&str| path.strip_prefix(*root);
         roots.iter().filter_map(rest).any(|rest| rest.is_empty() || rest.starts_with('/'))
     };
     if is_below(&SECRET_ROOTS) {
         AclList::closed()
-    } else if is_below(&CLOSED_ROOTS) {
+    } else if is_below(&PROTECTED_ROOTS) {
         AclList::read_only()
     } else {
         AclList::open()
@@ -612,7 +612,7 @@ mod tests {
             ("/consumers/old/owners", "world:anyone:cdrwa"),
             ("/brokers2", "world:anyone:cdrwa"),
         ] {
-            let list = closed_acl(path);
+            let list = protected_acl(path);
             let entries: Vec<_> = list.entries().iter().map(|it| format!("{}:{}", it.id, it.perms)).collect();
             assert_eq!(entries, [acl], "{path}");
         }

@@ -147,7 +147,7 @@ pub(crate) fn values_in(entity: &QuotaEntity, config: &ConfigMap) -> Result<Quot
 }
 
 /// Applies a configuration znode to the view; no data if it was deleted. The view stays shared unless a quota has changed.
-pub(crate) fn take_in(quotas: &mut Arc<QuotaView>, path: &str, data: Option<&[u8]>) {
+pub(crate) fn apply_quota_znode(quotas: &mut Arc<QuotaView>, path: &str, data: Option<&[u8]>) {
     let at = layout::config_path(path);
     let Some(entity) = QuotaEntity::at(path) else {
         tracing::warn!("ignoring the quotas in {at}: the name does not use Kafka's URL encoding");
@@ -207,7 +207,7 @@ mod tests {
         let mut quotas = Arc::new(QuotaView::default());
         let mut take = |data: &str| {
             let before = quotas.clone();
-            take_in(&mut quotas, "clients/app", Some(data.as_bytes()));
+            apply_quota_znode(&mut quotas, "clients/app", Some(data.as_bytes()));
             (
                 quotas.values(&QuotaEntity::Client(Entity::Named("app".to_owned()))),
                 Arc::ptr_eq(&before, &quotas),

@@ -17,7 +17,7 @@ use uuid::Uuid;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     /// The topic was written without an id.
-    GiveId {
+    AssignTopicId {
         /// The topic.
         topic: Arc<str>,
     },
@@ -85,33 +85,33 @@ impl Scope {
 }
 
 /// All actions that this view requires for the topics in scope, and those that concern no single topic.
-pub(crate) fn duties(view: &ClusterView, leaving: &BTreeSet<i32>, scope: &Scope) -> Vec<Action> {
+pub(crate) fn actions(view: &ClusterView, leaving: &BTreeSet<i32>, scope: &Scope) -> Vec<Action> {
     let electorate = ElectionContext { view, leaving };
-    let mut duties = Vec::new();
+    let mut actions = Vec::new();
     for topic in &view.deleting {
         let may_go = &**topic != ensemble::ZNODES_TOPIC && view.broker_config.topics.delete_enable;
         let topic = topic.clone();
-        duties.push(if may_go { Action::Delete { topic } } else { Action::RefuseDeletion { topic } });
+        actions.push(if may_go { Action::Delete { topic } } else { Action::RefuseDeletion { topic } });
     }
-    assign_znodes(view, &mut duties);
+    assign_znodes(view, &mut actions);
     match scope {
-        Scope::All => view.topics.values().for_each(|topic| of_topic(&electorate, topic, &mut duties)),
+        Scope::All => view.topics.values().for_each(|topic| of_topic(&electorate, topic, &mut actions)),
         Scope::Topics(names) => names
             .iter()
             .filter_map(|name| view.topic(name))
-            .for_each(|topic| of_topic(&electorate, topic, &mut duties)),
+            .for_each(|topic| of_topic(&electorate, topic, &mut actions)),
     }
-    of_requests(&electorate, &mut duties);
-    duties
+    of_requests(&electorate, &mut actions);
+    actions
 }
 
-fn of_topic(electorate: &ElectionContext<'_>, topic: &TopicView, duties: &mut Vec<Action>) {
+fn of_topic(electorate: &ElectionContext<'_>, topic: &TopicView, actions: &mut Vec<Action>) {
     if electorate.view.deleting.contains(&topic.name) {
         return;
     }
     let is_new = topic.id == Uuid::nil();
     if is_new || electorate.view.without_id.contains(&topic.name) {
-        duties.push(Action::GiveId { topic: topic.name.clone() });
+        actions.push(Action::AssignTopicId { topic: topic.name.clone() });
     }
     if is_new {
         return;
@@ -122,16 +122,16 @@ fn of_topic(electorate: &ElectionContext<'_>, topic: &TopicView, duties: &mut Ve
             completions.push(completion);
         } else if let Some(state) = electorate.next_state(topic, partition) {
             let (topic, version) = (topic.name.clone(), partition.partition_epoch);
-            duties.push(Action::Write(NextState { topic, partition: index, version, state }));
+            actions.push(Action::Write(NextState { topic, partition: index, version, state }));
         }
     }
     if !completions.is_empty() {
-        duties.push(Action::CompleteReassignments { topic: topic.name.clone(), completions });
+        actions.push(Action::CompleteReassignments { topic: topic.name.clone(), completions });
     }
 }
 
 /// The znode log is assigned to every broker that ever registered, except drained ones, which tools must see as empty.
-fn assign_znodes(view: &ClusterView, duties: &mut Vec<Action>) {
+fn assign_znodes(view: &ClusterView, actions: &mut Vec<Action>) {
     let Some(partition) = view.partition(ensemble::ZNODES_TOPIC, 0) else { return };
     let new = view.brokers.keys().filter(|id| !partition.replicas.contains(id));
     let mut replicas: Vec<i32> = partition.replicas.iter().chain(new).copied().collect();
@@ -140,11 +140,11 @@ fn assign_znodes(view: &ClusterView, duties: &mut Vec<Action>) {
         replicas.retain(|id| !view.is_drained(*id));
     }
     if replicas != partition.replicas {
-        duties.push(Action::AssignZnodes { replicas });
+        actions.push(Action::AssignZnodes { replicas });
     }
 }
 
-fn of_requests(electorate: &ElectionContext<'_>, duties: &mut Vec<Action>) {
+fn of_requests(electorate: &ElectionContext<'_>, actions: &mut Vec<Action>) {
     let view = electorate.view;
     if let Some(request) = &view.preferred_election {
         let elections: Vec<Action> = request
@@ -159,17 +159,17 @@ fn of_requests(electorate: &ElectionContext<'_>, duties: &mut Vec<Action>) {
             })
             .collect();
         if elections.is_empty() {
-            duties.push(Action::FinishRequest { path: layout::PREFERRED_ELECTION });
+            actions.push(Action::FinishRequest { path: layout::PREFERRED_ELECTION });
         }
-        duties.extend(elections);
+        actions.extend(elections);
     }
     if let Some(request) = &view.reassignment_request {
         match request_step(view, request) {
-            RequestStep::Start(starts) => duties.extend(
+            RequestStep::Start(starts) => actions.extend(
                 starts.into_iter().map(|(topic, targets)| Action::StartReassignments { topic, targets }),
             ),
             RequestStep::Wait => {}
-            RequestStep::Finish => duties.push(Action::FinishRequest { path: layout::REASSIGN_PARTITIONS }),
+            RequestStep::Finish => actions.push(Action::FinishRequest { path: layout::REASSIGN_PARTITIONS }),
         }
     }
 }
@@ -185,7 +185,7 @@ pub(crate) fn create(path: String, data: Option<Bytes>) -> Write {
 }
 
 /// A persistent znode that only the server and super users can access.
-pub(crate) fn create_closed(path: String, data: Option<Bytes>) -> Write {
+pub(crate) fn create_protected(path: String, data: Option<Bytes>) -> Write {
     Write::Create { path, data, mode: CreateMode::Persistent, acl: Some(AclList::closed()) }
 }
 

@@ -52,7 +52,7 @@ impl<'a> Recovery<'a> {
         if let Some((leader, _)) = longest(complete()) {
             return Ok(Choice { leader, isr: complete().map(|(id, _)| id).collect(), is_compared: true });
         }
-        let pending: Vec<i32> = self.silent().filter(|id| self.can_report(*id)).collect();
+        let pending: Vec<i32> = self.unreported_replicas().filter(|id| self.can_report(*id)).collect();
         if !pending.is_empty() {
             return Err(Obstacle::Reports(pending));
         }
@@ -93,7 +93,7 @@ impl<'a> Recovery<'a> {
     /// During a rolling upgrade: an ISR member of an older version never reports, so the first live member leads, as in that version.
     fn without_reports(&self) -> Option<Choice> {
         let is_member = |id: &i32| self.partition.isr.contains(id);
-        self.silent().find(is_member)?;
+        self.unreported_replicas().find(is_member)?;
         let is_usable =
             |id: &i32| self.is_live(*id) && self.report(*id).is_none_or(|report| !report.is_damaged);
         let isr: Vec<i32> = holders(self.partition).filter(is_member).filter(is_usable).collect();
@@ -115,7 +115,7 @@ impl<'a> Recovery<'a> {
     }
 
     /// The live replicas that have not reported.
-    fn silent(&self) -> impl Iterator<Item = i32> {
+    fn unreported_replicas(&self) -> impl Iterator<Item = i32> {
         holders(self.partition).filter(|id| self.is_live(*id) && self.report(*id).is_none())
     }
 

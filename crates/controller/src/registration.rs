@@ -34,7 +34,7 @@ impl Shared {
             .clone()
             .unwrap_or_else(|| format_id(random_id(&*self.options.world.random)));
         let payload = ClusterId { version: "1".to_owned(), id };
-        create_quietly(coordinator, layout::CLUSTER_ID, Some(layout::encode(&payload))).await
+        create_if_absent(coordinator, layout::CLUSTER_ID, Some(layout::encode(&payload))).await
     }
 
     /// Registers the broker under its ID. If another session holds the ID, waits for that session to end. A session that outlasts
@@ -57,9 +57,9 @@ impl Shared {
             };
             let touch = Write::Set { path: path.clone(), data: data.clone(), version: 0 };
             // Fences writes that were computed before this incarnation registered: see `FencedSession::as_of`.
-            let tell = Write::Set { path: layout::BROKER_IDS.to_owned(), data: None, version: -1 };
+            let notification = Write::Set { path: layout::BROKER_IDS.to_owned(), data: None, version: -1 };
             let incarnation = self.incarnation_write(coordinator).await?;
-            match coordinator.multi(vec![take, touch, tell, incarnation]).await {
+            match coordinator.multi(vec![take, touch, notification, incarnation]).await {
                 Ok(_) => return self.note_incarnation(coordinator).await,
                 Err(error) if error.refused() == Some(TreeError::NodeExists) => {}
                 Err(error) => return Err(error),
@@ -149,7 +149,7 @@ impl Shared {
     }
 
     /// Takes /controller if it is free. Returns the version of /controller_epoch under which this node was elected.
-    pub(crate) async fn stand_for_election(
+    pub(crate) async fn try_become_controller(
         &self,
         coordinator: &dyn Coordinator,
     ) -> Result<Option<i32>, CoordinatorError> {
@@ -160,7 +160,7 @@ impl Shared {
                 (epoch.unwrap_or(0), stat.version)
             }
             None => {
-                create_quietly(coordinator, layout::CONTROLLER_EPOCH, Some("0".into())).await?;
+                create_if_absent(coordinator, layout::CONTROLLER_EPOCH, Some("0".into())).await?;
                 (0, 0)
             }
         };
@@ -194,14 +194,17 @@ impl Shared {
             },
             Err(CoordinatorError::Refused {
                 error: TreeError::NodeExists | TreeError::BadVersion, ..
-            }) => self.place_held(coordinator).await,
+            }) => self.held_controller_epoch(coordinator).await,
             Err(error) => Err(error),
         }
     }
 
     /// The version of `/controller_epoch` if this session already holds `/controller`, after an election whose response was lost.
     /// A `/controller` left by an earlier session of this node is deleted for the next attempt.
-    async fn place_held(&self, coordinator: &dyn Coordinator) -> Result<Option<i32>, CoordinatorError> {
+    async fn held_controller_epoch(
+        &self,
+        coordinator: &dyn Coordinator,
+    ) -> Result<Option<i32>, CoordinatorError> {
         let Some((_, stat)) = coordinator.get(layout::CONTROLLER).await? else { return Ok(None) };
         if stat.ephemeral_owner != coordinator.session().0 {
             if self.gave_up(stat.ephemeral_owner) {
@@ -290,13 +293,13 @@ pub(crate) async fn create_persistent_paths(coordinator: &dyn Coordinator) -> Re
         Err(error) => return Err(error),
     }
     for path in missing {
-        create_quietly(coordinator, path, None).await?;
+        create_if_absent(coordinator, path, None).await?;
     }
     Ok(())
 }
 
 /// Creates a znode unless it is there.
-pub(crate) async fn create_quietly(
+pub(crate) async fn create_if_absent(
     coordinator: &dyn Coordinator,
     path: &str,
     data: Option<bytes::Bytes>,
@@ -318,5 +321,5 @@ pub(crate) async fn register_znodes_topic(
 ) -> Result<(), CoordinatorError> {
     let partitions = BTreeMap::from([(0, vec![node_id])]);
     let data = Some(assignment_data(id, partitions));
-    create_quietly(coordinator, &layout::topic_path(ensemble::ZNODES_TOPIC), data).await
+    create_if_absent(coordinator, &layout::topic_path(ensemble::ZNODES_TOPIC), data).await
 }

@@ -46,10 +46,10 @@ pub fn advanced_state(
 pub fn advanced_producer_ids(data: &[u8], time_ms: i64) -> Bytes {
     let (recorded, by_clock) = (next_start(data).unwrap_or(0), clock_id(time_ms));
     let is_bounded = recorded.max(CLOCK_IDS_FROM) <= by_clock;
-    used_up_to(if is_bounded { by_clock } else { recorded.saturating_add(PRODUCER_ID_JUMP) })
+    block_ending_at(if is_bounded { by_clock } else { recorded.saturating_add(PRODUCER_ID_JUMP) })
 }
 
-fn used_up_to(last: i64) -> Bytes {
+fn block_ending_at(last: i64) -> Bytes {
     let last = last.to_string();
     layout::encode(&ProducerIdBlock { version: 1, broker: -1, block_start: last.clone(), block_end: last })
 }
@@ -98,8 +98,8 @@ impl Controller {
             return Ok(None);
         };
         let data = Some(match highest < by_clock {
-            true => used_up_to(by_clock),
-            false => used_up_to(highest.saturating_add(PRODUCER_ID_JUMP)),
+            true => block_ending_at(by_clock),
+            false => block_ending_at(highest.saturating_add(PRODUCER_ID_JUMP)),
         });
         coordinator
             .multi(vec![Write::Set { path: PRODUCER_ID_BLOCK.to_owned(), data, version: stat.version }])

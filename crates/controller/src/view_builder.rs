@@ -168,7 +168,7 @@ impl ViewBuilder {
     }
 
     /// A reference to the current view.
-    pub(crate) fn picture(&self) -> &ClusterView {
+    pub(crate) fn current_view(&self) -> &ClusterView {
         &self.view
     }
 
@@ -274,12 +274,12 @@ impl ViewBuilder {
                 let found = self.coordinator.get(&layout::config_path(&place)).await?;
                 let data = found.map(|(data, _)| data.unwrap_or_default());
                 Arc::make_mut(&mut self.view.access).set_user(name, data.as_deref());
-                quotas::take_in(&mut self.view.quotas, &place, data.as_deref());
+                quotas::apply_quota_znode(&mut self.view.quotas, &place, data.as_deref());
             }
             Dirty::Quota(place) => {
                 let found = self.coordinator.get(&layout::config_path(place)).await?;
                 let data = found.and_then(|(data, _)| data);
-                quotas::take_in(&mut self.view.quotas, place, data.as_deref());
+                quotas::apply_quota_znode(&mut self.view.quotas, place, data.as_deref());
             }
             Dirty::Token(id) => {
                 let found = self.coordinator.get(&layout::token_path(id)).await?;

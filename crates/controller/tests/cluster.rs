@@ -324,7 +324,7 @@ async fn isr_changes_are_independent_compare_and_sets() {
     };
     let mut absent = change("t", 0, 0, 1);
     absent.isr = vec![0, 7];
-    let asked = vec![
+    let requested = vec![
         change("t", 0, 0, 1),
         change("t", 1, 0, 0),
         change("t", 2, -1, 1),
@@ -332,7 +332,7 @@ async fn isr_changes_are_independent_compare_and_sets() {
         change("none", 0, 0, 0),
         absent,
     ];
-    let results = node.controller.alter_isr(asked).await;
+    let results = node.controller.alter_isr(requested).await;
     let (fenced, conflict) = (Err(IsrError::Fenced), Err(IsrError::Conflict));
     assert_eq!(results, [Ok(2), conflict, fenced, Ok(2), fenced, conflict]);
     let state: PartitionState = node.json("/brokers/topics/t/partitions/2/state").await;

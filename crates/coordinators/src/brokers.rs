@@ -47,7 +47,7 @@ impl Brokers {
         let peers = self.peers.as_ref().ok_or(ErrorCode::NETWORK_EXCEPTION)?;
         let (lane, version) = (kind(line.rem_euclid(LANES) as u8), request.api().versions().max);
         let registration = self.peer_brokers.epoch_of(broker);
-        for place in self.peer_brokers.places_of(broker) {
+        for place in self.peer_brokers.addresses_of(broker) {
             let mut call = peers.call(&place, lane, version, request.clone(), TIMEOUT);
             let result = loop {
                 match tokio::time::timeout(REGISTRATION_CHECK, &mut call).await {

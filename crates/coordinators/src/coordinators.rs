@@ -46,7 +46,7 @@ impl Coordinators {
         let shares = Shares::new(store.clone());
         let coordinators = Arc::new(Coordinators { groups, transactions, shares, producer_ids });
         broker.attach(coordinators.clone()).await;
-        broker.spawn(store.keep_short());
+        broker.spawn(store.run_pruning());
         broker.spawn(coordinators.groups.clone().expire_offsets());
         broker.spawn(coordinators.groups.clone().check_consistency());
         broker.spawn(coordinators.transactions.clone().keep_order());

@@ -12,10 +12,10 @@ pub(crate) struct Effects<M: Machine> {
     /// The producer's transaction that the batch is part of.
     pub(crate) within: Option<OpenTransaction>,
     /// Returned to the entity as [`Event::Written`](super::machine::Event::Written).
-    pub(crate) thens: Vec<M::Then>,
+    pub(crate) on_commit: Vec<M::OnCommit>,
     /// Background tasks. They start once all writes of the entity are committed, without a timeout, and are cancelled with the
     /// shard.
-    pub(crate) errands: Vec<M::Errand>,
+    pub(crate) tasks: Vec<M::Task>,
 }
 
 /// A producer's open transaction, as a partition knows it.
@@ -33,8 +33,8 @@ impl<M: Machine> Default for Effects<M> {
             records: Vec::new(),
             notes: Vec::new(),
             within: None,
-            thens: Vec::new(),
-            errands: Vec::new(),
+            on_commit: Vec::new(),
+            tasks: Vec::new(),
         }
     }
 }

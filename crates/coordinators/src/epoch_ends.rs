@@ -44,10 +44,11 @@ pub(super) async fn epoch_ends(
     let mut topics: HashMap<&str, _> =
         response.topics.iter().map(|topic| (topic.topic.as_str(), topic.partitions.iter())).collect();
     let end = |one: &EpochEndRequest| {
-        let told = topics.get_mut(&*one.topic).and_then(Iterator::next);
-        let told =
-            told.filter(|told| told.partition == one.partition).ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
-        if told.error_code.is_error() { Err(told.error_code) } else { Ok(told.end_offset) }
+        let results = topics.get_mut(&*one.topic).and_then(Iterator::next);
+        let results = results
+            .filter(|results| results.partition == one.partition)
+            .ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
+        if results.error_code.is_error() { Err(results.error_code) } else { Ok(results.end_offset) }
     };
     wanted.iter().map(end).collect()
 }

@@ -51,14 +51,14 @@ pub(crate) struct RecordPosition {
 
 /// An event that reaches an entity without a request.
 #[derive(Debug)]
-pub(crate) enum Event<Then> {
+pub(crate) enum Event<OnCommit> {
     /// All records have been applied; sessions begin now.
     Loaded,
     /// [`Machine::deadline`] has passed.
     Due,
     /// The batch that this action depends on was committed or has failed. After a failure, its records may still be committed
     /// later.
-    Written(Then, Result<(), ErrorCode>),
+    Written(OnCommit, Result<(), ErrorCode>),
     /// This node has stopped coordinating the entity. No further records are written.
     Unloaded,
 }
@@ -107,9 +107,9 @@ pub(crate) trait Machine: Sized + Send + 'static {
 
     type Record: Record;
     /// An action to run when a batch is committed; see [`Event::Written`].
-    type Then: Send;
+    type OnCommit: Send;
     /// Work outside of the shard, such as calls to other nodes.
-    type Errand: Send;
+    type Task: Send;
 
     /// How the topic is made, written and read.
     fn topic(config: &BrokerConfig) -> StateTopic;
@@ -118,7 +118,7 @@ pub(crate) trait Machine: Sized + Send + 'static {
     fn new(key: Arc<str>, now: Now) -> Self;
 
     /// Handles an event.
-    fn handle(&mut self, event: Event<Self::Then>, context: &Context<'_>, effects: &mut Effects<Self>);
+    fn handle(&mut self, event: Event<Self::OnCommit>, context: &Context<'_>, effects: &mut Effects<Self>);
 
     /// Applies a record. Compaction may have removed any earlier record that has a successor with the same key.
     fn apply(&mut self, record: Self::Record, origin: RecordPosition);

@@ -44,12 +44,8 @@ mod tests {
             ["pay-12", "x", "pay-12a", "ax"].map(|name| pattern.matches(name)),
             [true, true, false, false]
         );
-        for nonsense in ["(", "a)|(b", "(a{1000}){1000}"] {
-            assert_eq!(
-                Pattern::new(nonsense).err(),
-                Some(ErrorCode::INVALID_REGULAR_EXPRESSION),
-                "{nonsense}"
-            );
+        for invalid in ["(", "a)|(b", "(a{1000}){1000}"] {
+            assert_eq!(Pattern::new(invalid).err(), Some(ErrorCode::INVALID_REGULAR_EXPRESSION), "{invalid}");
         }
     }
 }

@@ -34,7 +34,7 @@ pub(crate) type Running = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Runs an entity's background task. Results return through [`Shard::step`].
 pub(crate) type TaskRunner<M> =
-    Arc<dyn Fn(Arc<Shard<M>>, Arc<str>, <M as Machine>::Errand) -> Running + Send + Sync>;
+    Arc<dyn Fn(Arc<Shard<M>>, Arc<str>, <M as Machine>::Task) -> Running + Send + Sync>;
 
 /// An operation applied to every entity, such as expiry.
 pub(crate) type Sweep<M> = Arc<dyn Fn(&mut M, &Context<'_>, &mut Effects<M>) + Send + Sync>;
@@ -46,13 +46,13 @@ pub(crate) struct Shard<M: Machine> {
     epoch: i32,
     world: World,
     topic: StateTopic,
-    errands: TaskRunner<M>,
+    task_runner: TaskRunner<M>,
     runtime: Handle,
     state: Mutex<State<M>>,
     /// Changes under the lock of `state`.
     phase: watch::Sender<Phase>,
     /// Wakes the shard's task to check timers and pending writes.
-    kick: Notify,
+    wakeup: Notify,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ struct Pending<M: Machine> {
     last_offset: i64,
     deadline: u64,
     key: Arc<str>,
-    thens: Vec<M::Then>,
+    on_commit: Vec<M::OnCommit>,
 }
 
 /// An entity's result, whose records may not be committed yet.
@@ -113,18 +113,18 @@ impl<T> PendingResponse<T> {
 
 impl<M: Machine> Shard<M> {
     /// A shard that is still to be loaded by [`Shard::run`].
-    pub(super) fn new(partition: Arc<Partition>, world: World, errands: TaskRunner<M>) -> Arc<Shard<M>> {
+    pub(super) fn new(partition: Arc<Partition>, world: World, task_runner: TaskRunner<M>) -> Arc<Shard<M>> {
         let state = State { entities: Entities::default(), pending: VecDeque::new(), deferred: Vec::new() };
         Arc::new(Shard {
             epoch: partition.leading_since(),
             topic: M::topic(&partition.view().broker_config),
             partition,
             world,
-            errands,
+            task_runner,
             runtime: Handle::current(),
             state: Mutex::new(state),
             phase: watch::channel(Phase::Loading).0,
-            kick: Notify::new(),
+            wakeup: Notify::new(),
         })
     }
 
@@ -151,8 +151,8 @@ impl<M: Machine> Shard<M> {
         let mut state = self.state.lock();
         self.check_active()?;
         let (value, effects) = self.decide(&mut state, key, decide);
-        let last_write = self.carry_out(&mut state, key, effects)?;
-        Ok(self.answer(value, last_write))
+        let last_write = self.execute_effects(&mut state, key, effects)?;
+        Ok(self.pending_response(value, last_write))
     }
 
     /// Ends a producer's transaction in this partition and notifies the entities that it has written to.
@@ -220,7 +220,7 @@ impl<M: Machine> Shard<M> {
             });
         }
         *state = State { entities: Entities::default(), pending: VecDeque::new(), deferred: Vec::new() };
-        self.kick.notify_one();
+        self.wakeup.notify_one();
     }
 
     /// Reads the partition's records and opens the shard, then runs its timers until it is closed.
@@ -235,7 +235,7 @@ impl<M: Machine> Shard<M> {
         while let Some(wait) = self.advance(&waiter) {
             tokio::select! {
                 biased;
-                () = self.kick.notified() => {}
+                () = self.wakeup.notified() => {}
                 _ = waiter.woken() => {}
                 () = tokio::time::sleep(wait) => {}
             }
@@ -265,7 +265,7 @@ impl<M: Machine> Shard<M> {
         drop(self.phase.subscribe().wait_for(|phase| is_reached(*phase)).await);
     }
 
-    fn answer<T>(&self, value: T, last_write: i64) -> PendingResponse<T> {
+    fn pending_response<T>(&self, value: T, last_write: i64) -> PendingResponse<T> {
         let (partition, timeout) = (self.partition.clone(), self.topic.commit_timeout);
         PendingResponse { value, partition, epoch: self.epoch, last_write, timeout }
     }
@@ -298,7 +298,7 @@ impl<M: Machine> Shard<M> {
         self.phase.send_replace(Phase::Active);
         let keys = state.entities.keys();
         for key in &keys {
-            self.tell(&mut state, key, Event::Loaded);
+            self.apply_event(&mut state, key, Event::Loaded);
         }
         for sweep in std::mem::take(&mut state.deferred) {
             self.sweep_now(&mut state, &sweep);
@@ -316,7 +316,7 @@ impl<M: Machine> Shard<M> {
         let now = self.now();
         self.finish_pending(&mut state, now);
         for key in state.entities.take_due(now) {
-            self.tell(&mut state, &key, Event::Due);
+            self.apply_event(&mut state, &key, Event::Due);
         }
         let pending = state.pending.front().map(|pending| pending.deadline);
         if pending.is_some() {
@@ -339,11 +339,11 @@ impl<M: Machine> Shard<M> {
         (value, effects)
     }
 
-    fn tell(self: &Arc<Self>, state: &mut State<M>, key: &Arc<str>, event: Event<M::Then>) {
+    fn apply_event(self: &Arc<Self>, state: &mut State<M>, key: &Arc<str>, event: Event<M::OnCommit>) {
         let ((), effects) =
             self.decide(state, key, |machine, context, effects| machine.handle(event, context, effects));
         // No request waits for the result, and a failure is logged.
-        let _last_write = self.carry_out(state, key, effects);
+        let _last_write = self.execute_effects(state, key, effects);
     }
 
     fn sweep_now(self: &Arc<Self>, state: &mut State<M>, sweep: &Sweep<M>) {
@@ -351,17 +351,17 @@ impl<M: Machine> Shard<M> {
             let ((), mut effects) = self.decide(state, &key, &**sweep);
             while effects.records.len() > SWEEP_BATCH_RECORDS {
                 let records = effects.records.drain(..SWEEP_BATCH_RECORDS).collect();
-                if self.carry_out(state, &key, Effects { records, ..Effects::default() }).is_err() {
+                if self.execute_effects(state, &key, Effects { records, ..Effects::default() }).is_err() {
                     return;
                 }
             }
             // After a failure, the next sweep produces the same records.
-            let _last_write = self.carry_out(state, &key, effects);
+            let _last_write = self.execute_effects(state, &key, effects);
         }
     }
 
     /// Appends and applies an entity's effects. Returns the offset that must be committed before responding.
-    fn carry_out(
+    fn execute_effects(
         self: &Arc<Self>,
         state: &mut State<M>,
         key: &Arc<str>,
@@ -373,27 +373,27 @@ impl<M: Machine> Shard<M> {
             false => Ok(state.entities.slot(key, now).last_write),
         };
         if state.entities.settle(key) {
-            self.kick.notify_one();
+            self.wakeup.notify_one();
         }
         match written {
             Ok(last_offset) => {
-                for errand in effects.errands {
-                    self.send_out(key.clone(), errand, last_offset);
+                for task in effects.tasks {
+                    self.spawn_task(key.clone(), task, last_offset);
                 }
-                if !effects.thens.is_empty() {
+                if !effects.on_commit.is_empty() {
                     let deadline = now.monotonic + self.topic.commit_timeout.as_millis() as u64;
-                    let (key, thens) = (key.clone(), effects.thens);
-                    state.pending.push_back(Pending { last_offset, deadline, key, thens });
+                    let (key, on_commit) = (key.clone(), effects.on_commit);
+                    state.pending.push_back(Pending { last_offset, deadline, key, on_commit });
                     self.finish_pending(state, now);
                     if !state.pending.is_empty() {
-                        self.kick.notify_one();
+                        self.wakeup.notify_one();
                     }
                 }
             }
             Err(error) => {
                 tracing::warn!(partition = %self.partition, key = &**key, %error, "a coordinator's record cannot be written");
-                for then in effects.thens {
-                    self.tell(state, key, Event::Written(then, Err(error)));
+                for then in effects.on_commit {
+                    self.apply_event(state, key, Event::Written(then, Err(error)));
                 }
             }
         }
@@ -440,21 +440,21 @@ impl<M: Machine> Shard<M> {
                 None if first.deadline <= now.monotonic => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
                 None => return,
             };
-            let Some(Pending { key, thens, .. }) = state.pending.pop_front() else { return };
-            for then in thens {
-                self.tell(state, &key, Event::Written(then, outcome));
+            let Some(Pending { key, on_commit, .. }) = state.pending.pop_front() else { return };
+            for then in on_commit {
+                self.apply_event(state, &key, Event::Written(then, outcome));
             }
         }
     }
 
     /// Starts a background task once `last_write` is committed.
-    fn send_out(self: &Arc<Self>, key: Arc<str>, errand: M::Errand, last_write: i64) {
+    fn spawn_task(self: &Arc<Self>, key: Arc<str>, task: M::Task, last_write: i64) {
         let shard = self.clone();
         self.runtime.spawn(base::boxed(async move {
             let work = async {
                 loop {
-                    match shard.answer((), last_write).committed().await {
-                        Ok(()) => return (shard.errands)(shard.clone(), key, errand).await,
+                    match shard.pending_response((), last_write).committed().await {
+                        Ok(()) => return (shard.task_runner)(shard.clone(), key, task).await,
                         Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) => {}
                         // The next coordinator finds the same work when it loads.
                         Err(_) => return,

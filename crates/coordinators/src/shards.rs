@@ -24,7 +24,7 @@ pub(crate) struct Shards<M: Machine> {
     world: World,
     partitions: Arc<Partitions>,
     topics: Arc<dyn InternalTopics>,
-    errands: TaskRunner<M>,
+    task_runner: TaskRunner<M>,
     led: RwLock<BTreeMap<i32, Arc<Shard<M>>>>,
     /// Only one request at a time creates the topic.
     creating: tokio::sync::Mutex<()>,
@@ -35,16 +35,16 @@ impl<M: Machine> Shards<M> {
         world: World,
         partitions: Arc<Partitions>,
         topics: Arc<dyn InternalTopics>,
-        errands: TaskRunner<M>,
+        task_runner: TaskRunner<M>,
     ) -> Shards<M> {
         let (led, creating) = (RwLock::new(BTreeMap::new()), tokio::sync::Mutex::new(()));
-        Shards { world, partitions, topics, errands, led, creating }
+        Shards { world, partitions, topics, task_runner, led, creating }
     }
 
     /// Installs a new shard for a partition that this node leads, replacing any previous one. [`Shard::run`] loads it.
     pub(crate) fn install(&self, partition: Arc<Partition>) -> Arc<Shard<M>> {
         let index = partition.index();
-        let shard = Shard::new(partition, self.world.clone(), self.errands.clone());
+        let shard = Shard::new(partition, self.world.clone(), self.task_runner.clone());
         let former = self.led.write().insert(index, shard.clone());
         if let Some(former) = former {
             former.close();
@@ -96,7 +96,7 @@ impl<M: Machine> Shards<M> {
 
     /// Runs an operation on an entity and returns once it is committed. An error also waits for the commit, and its effects are
     /// executed.
-    pub(crate) async fn ask<T>(
+    pub(crate) async fn execute<T>(
         &self,
         key: &Arc<str>,
         decide: impl FnOnce(&mut M, &Context<'_>, &mut Effects<M>) -> Result<T, ErrorCode>,

@@ -63,7 +63,7 @@ impl TreeStream {
             return Ok(None);
         }
         let mut bytes = BytesMut::new();
-        self.ensemble.retained_log(&|| Ok(()))?.read_on::<io::Error>(
+        self.ensemble.retained_log(&|| Ok(()))?.read_from_cursor::<io::Error>(
             &mut self.cursor,
             self.end,
             max_bytes,

@@ -123,7 +123,7 @@ impl EmbeddedClient {
 
     /// Restricts the permissions that everyone has on `roots` and their descendants to those that a new znode would grant.
     /// Entries for specific identities are kept, because an administrator may have added them; a warning reports them.
-    pub async fn close_znodes(&self, roots: &[&str]) -> Result<(), CoordinatorError> {
+    pub async fn restrict_acls(&self, roots: &[&str]) -> Result<(), CoordinatorError> {
         let mut waiting: Vec<String> = roots.iter().map(|root| (*root).to_owned()).collect();
         let mut closing = Vec::new();
         let (mut with_names, mut example) = (0_usize, None);
@@ -133,7 +133,7 @@ impl EmbeddedClient {
             let change = self.ensemble.read(|view| {
                 let node = view.tree().get(&full)?;
                 waiting.extend(node.children().map(|name| format!("{path}/{name}")));
-                if node.acl().entries().iter().any(|entry| !is_for_everybody(entry)) {
+                if node.acl().entries().iter().any(|entry| !is_for_anyone(entry)) {
                     with_names += 1;
                     example.get_or_insert_with(|| full.to_string());
                 }
@@ -215,12 +215,12 @@ impl EmbeddedClient {
         ops: Vec<Op>,
         paths: Vec<String>,
     ) -> Result<(Zxid, Vec<Written>), CoordinatorError> {
-        let (send, answer) = oneshot::channel::<Outcome>();
+        let (send, receiver) = oneshot::channel::<Outcome>();
         let done: Completion = Box::new(move |outcome, _| {
             let _ = send.send(outcome);
         });
         self.session.submit(&self.auth, Request::Multi(ops), done);
-        let outcome = answer.await.map_err(|_| CoordinatorError::ConnectionLost)?;
+        let outcome = receiver.await.map_err(|_| CoordinatorError::ConnectionLost)?;
         match outcome.result {
             Ok(results) => {
                 let written = results.into_iter().map(|result| written(result, &self.chroot));
@@ -335,12 +335,12 @@ impl Coordinator for EmbeddedClient {
     }
 
     fn sync(&self) -> CoordinatorFuture<'_, ()> {
-        let (send, answer) = oneshot::channel::<Outcome>();
+        let (send, receiver) = oneshot::channel::<Outcome>();
         self.session.sync(Box::new(move |outcome, _| {
             let _ = send.send(outcome);
         }));
         Box::pin(async move {
-            let outcome = answer.await.map_err(|_| CoordinatorError::ConnectionLost)?;
+            let outcome = receiver.await.map_err(|_| CoordinatorError::ConnectionLost)?;
             outcome.result.map(|_| ()).map_err(|_| CoordinatorError::ConnectionLost)
         })
     }
@@ -350,7 +350,7 @@ impl Coordinator for EmbeddedClient {
         let now_ms = core.world.clock.monotonic_ms();
         let contact_ms = match core.order.leading() {
             Some(_) => core.replica.last_contact(now_ms).unwrap_or(0),
-            None => now_ms.saturating_sub(core.order.silent_for()),
+            None => now_ms.saturating_sub(core.order.ms_since_leader_contact()),
         };
         contact_ms.saturating_add(self.valid_ms)
     }
@@ -364,17 +364,17 @@ impl Coordinator for EmbeddedClient {
     }
 }
 
-fn is_for_everybody(entry: &Acl) -> bool {
+fn is_for_anyone(entry: &Acl) -> bool {
     &*entry.id.scheme == "world"
 }
 
 /// Restricts the permissions that `acl` grants to everyone to those in `wanted`. Returns `None` if it already grants no more than
 /// that.
 fn narrowed(acl: &AclList, wanted: &AclList) -> Option<AclList> {
-    let of_everybody = |acl: &AclList| {
-        acl.entries().iter().filter(|entry| is_for_everybody(entry)).fold(0, |all, entry| all | entry.perms.0)
+    let of_anyone = |acl: &AclList| {
+        acl.entries().iter().filter(|entry| is_for_anyone(entry)).fold(0, |all, entry| all | entry.perms.0)
     };
-    let named = acl.entries().iter().filter(|entry| !is_for_everybody(entry));
-    let has_more = of_everybody(acl) & !of_everybody(wanted) != 0;
+    let named = acl.entries().iter().filter(|entry| !is_for_anyone(entry));
+    let has_more = of_anyone(acl) & !of_anyone(wanted) != 0;
     has_more.then(|| AclList::from(named.chain(wanted.entries()).cloned().collect::<Vec<_>>()))
 }

@@ -16,7 +16,7 @@ impl Ensemble {
     /// # Errors
     /// The node is stopping or is installing another node's snapshot.
     pub fn copy_tree(&self, take: impl FnMut(View<'_>)) -> Result<Zxid, String> {
-        self.core.write_alone(|| {
+        self.core.with_snapshot_lock(|| {
             let mut snapshot =
                 self.core.state.begin_snapshot().ok_or("a snapshot is already in progress")?.snapshot;
             let copied = self.hand_out(&mut snapshot, take);
@@ -28,7 +28,7 @@ impl Ensemble {
     fn hand_out(&self, snapshot: &mut Snapshot, mut take: impl FnMut(View<'_>)) -> Result<Zxid, String> {
         while !snapshot.collect(&self.core.state.read().tree, PIECES) {}
         snapshot.sort();
-        while !self.core.gives_up_snapshots() {
+        while !self.core.should_abort_snapshot() {
             let mut left = 0..PIECES;
             let Ok(is_done) = snapshot.hand_out(&self.core.state.read().tree, |view| {
                 Ok::<_, Infallible>(left.next().map(|_| take(view)).is_some())
@@ -53,7 +53,7 @@ impl Ensemble {
     /// The reason why the snapshot could not be written.
     pub fn write_snapshot(&self) -> Result<(Zxid, u64), String> {
         let core = &self.core;
-        core.write_alone(|| core.timed(&core.measures().snapshot_ms, || tasks::write_snapshot(core)))?;
+        core.with_snapshot_lock(|| core.timed(&core.measures().snapshot_ms, || tasks::write_snapshot(core)))?;
         let newest = core.log.newest_snapshot_file().ok_or("the snapshot no longer exists")?;
         Ok((newest.last_zxid, newest.size))
     }

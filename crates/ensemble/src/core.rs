@@ -137,9 +137,9 @@ impl Core {
     pub(crate) fn stop(&self) {
         self.stopping.send_replace(true);
         self.order.service().end();
-        self.wakes.stir();
-        self.replica.stir();
-        self.state.stir();
+        self.wakes.wake_all();
+        self.replica.wake_all();
+        self.state.wake_all();
     }
 
     /// Handles a fatal error: the node stops responding to requests and signals the process to exit.
@@ -175,7 +175,7 @@ impl Core {
         request: Request,
         done: Completion,
     ) {
-        self.go_on(self.order.submit(&self.state, session, auth, request, done));
+        self.handle_submission(self.order.submit(&self.state, session, auth, request, done));
     }
 
     /// Submits a write and waits for its result.
@@ -185,13 +185,13 @@ impl Core {
         auth: &[AuthId],
         request: Request,
     ) -> Result<(Zxid, Vec<OpResult>), Refusal> {
-        let (send, answer) = oneshot::channel::<Outcome>();
+        let (send, receiver) = oneshot::channel::<Outcome>();
         let done: Completion = Box::new(move |outcome, _| {
             // The caller may have been dropped.
             let _ = send.send(outcome);
         });
         self.submit(session, auth, request, done);
-        let outcome = answer.await.map_err(|_| Refusal::NotServing)?;
+        let outcome = receiver.await.map_err(|_| Refusal::NotServing)?;
         outcome.result.map(|results| (outcome.zxid, results))
     }
 
@@ -201,7 +201,7 @@ impl Core {
         let core = self.clone();
         let done: Completion = Box::new(move |outcome, _| {
             if outcome.result.is_err() {
-                core.state.keep_here(id);
+                core.state.cancel_upgrade(id);
             }
         });
         self.submit(None, &[], open, done);
@@ -209,32 +209,32 @@ impl Core {
 
     /// Submits a write that this node originates as the leader of `epoch`.
     pub(crate) fn submit_in_epoch(self: &Arc<Self>, epoch: i32, request: &Request) {
-        self.go_on(self.order.submit_in_epoch(&self.state, epoch, request, Box::new(|_, _| {})));
+        self.handle_submission(self.order.submit_in_epoch(&self.state, epoch, request, Box::new(|_, _| {})));
     }
 
     /// Like `submit_in_epoch`, but waits for the result.
     pub(crate) async fn decide(self: &Arc<Self>, epoch: i32, request: &Request) -> Result<Zxid, Refusal> {
-        let (send, answer) = oneshot::channel::<Outcome>();
+        let (send, receiver) = oneshot::channel::<Outcome>();
         let done: Completion = Box::new(move |outcome, _| {
             // The caller is dropped when the node stops.
             let _ = send.send(outcome);
         });
-        self.go_on(self.order.submit_in_epoch(&self.state, epoch, request, done));
-        let outcome = answer.await.map_err(|_| Refusal::NotServing)?;
+        self.handle_submission(self.order.submit_in_epoch(&self.state, epoch, request, done));
+        let outcome = receiver.await.map_err(|_| Refusal::NotServing)?;
         outcome.result.map(|_| outcome.zxid)
     }
 
     /// Handles the result of a submission: passes on a queued write, or fails the node on an error.
-    pub(crate) fn go_on(self: &Arc<Self>, queued: Result<bool, String>) {
+    pub(crate) fn handle_submission(self: &Arc<Self>, queued: Result<bool, String>) {
         match queued {
-            Ok(true) => self.hand_on(),
+            Ok(true) => self.dispatch_queued(),
             Ok(false) => {}
             Err(reason) => self.fail(reason),
         }
     }
 
     /// Appends the queued writes if a follower's fetch is waiting. Otherwise the writer thread or the next fetch appends them.
-    pub(crate) fn hand_on(self: &Arc<Self>) {
+    pub(crate) fn dispatch_queued(self: &Arc<Self>) {
         if !self.wakes.queued() {
             return;
         }
@@ -248,7 +248,7 @@ impl Core {
     pub(crate) fn append_queued(self: &Arc<Self>, turn: &mut QuorumDriver<'_>) -> Result<(), String> {
         let Some((epoch, batches)) = self.order.take_queue() else { return Ok(()) };
         turn.append(epoch, &batches)?;
-        self.see_to(turn)
+        self.handle_updates(turn)
     }
 }
 
@@ -256,25 +256,30 @@ impl Core {
 impl Core {
     /// Passes an event to the quorum and handles the resulting updates.
     pub(crate) fn step(self: &Arc<Self>, event: Event) -> Result<(), String> {
-        self.step_in(&mut self.replica.turn(&self.log), event)
+        self.step_locked(&mut self.replica.turn(&self.log), event)
     }
 
     /// Like `step`, for a caller that already holds the quorum lock.
-    pub(crate) fn step_in(self: &Arc<Self>, turn: &mut QuorumDriver<'_>, event: Event) -> Result<(), String> {
+    pub(crate) fn step_locked(
+        self: &Arc<Self>,
+        turn: &mut QuorumDriver<'_>,
+        event: Event,
+    ) -> Result<(), String> {
         turn.take(event);
-        self.see_to(turn)
+        self.handle_updates(turn)
     }
 
     /// Handles all pending quorum updates.
-    pub(crate) fn see_to(self: &Arc<Self>, turn: &mut QuorumDriver<'_>) -> Result<(), String> {
+    pub(crate) fn handle_updates(self: &Arc<Self>, turn: &mut QuorumDriver<'_>) -> Result<(), String> {
         while let Some(news) = turn.proceed()? {
             match news {
                 QuorumUpdate::Committed(offset) => self.wakes.committed(offset),
                 QuorumUpdate::Leads { epoch, start_offset } => self.order.elected(epoch, start_offset),
-                QuorumUpdate::LostLead => self.stop_leading(),
+                QuorumUpdate::LostLeadership => self.stop_leading(),
                 QuorumUpdate::Follows { leader, epoch } => self.follow(leader, epoch),
-                QuorumUpdate::Interjects { epoch, records } => {
-                    self.order.interject(|queued| turn.append_control(queued, epoch, records))?;
+                QuorumUpdate::AppendControl { epoch, records } => {
+                    self.order
+                        .append_control_records(|queued| turn.append_control(queued, epoch, records))?;
                 }
                 QuorumUpdate::Calls(call) => self.carry(call),
                 QuorumUpdate::StartsOver(receiver) => self.start_over(receiver)?,
@@ -315,12 +320,12 @@ impl Core {
             if core.stopped() {
                 return;
             }
-            let taken = core.wakes.seeing_to(|| {
+            let taken = core.wakes.with_inline_apply(|| {
                 let mut turn = core.replica.turn(&core.log);
-                let event = turn.heard(ended)?;
-                core.step_in(&mut turn, event)
+                let event = turn.on_call_ended(ended)?;
+                core.step_locked(&mut turn, event)
             });
-            if let Err(error) = taken.and_then(|()| core.apply_if_calm()) {
+            if let Err(error) = taken.and_then(|()| core.apply_if_lightly_loaded()) {
                 core.fail(error);
             }
         }));
@@ -330,8 +335,8 @@ impl Core {
 /// Applying the log to the tree and completing requests.
 impl Core {
     /// Applies committed entries on the caller's thread if that is cheaper than waking the applier.
-    pub(crate) fn apply_if_calm(self: &Arc<Self>) -> Result<(), String> {
-        match self.wakes.to_apply(self.state.announced(), || self.order.is_calm()) {
+    pub(crate) fn apply_if_lightly_loaded(self: &Arc<Self>) -> Result<(), String> {
+        match self.wakes.to_apply(self.state.announced(), || self.order.is_lightly_loaded()) {
             None => Ok(()),
             Some(target) => match self.apply(target) {
                 // The leader's result wakes the applier when it arrives.
@@ -346,7 +351,7 @@ impl Core {
         let recipients = Recipients::default();
         loop {
             let applied = self.order.apply_own(&self.state, target, &recipients);
-            recipients.tell();
+            recipients.notify();
             let (applied_end, next) = applied.map_err(Halt::Failed)?;
             if applied_end >= target {
                 self.after_apply(applied_end);
@@ -387,7 +392,7 @@ impl Core {
 /// Snapshots. Only one is written or installed at a time.
 impl Core {
     /// Runs `write` while no other snapshot is being written or installed.
-    pub(crate) fn write_alone<T>(&self, write: impl FnOnce() -> T) -> T {
+    pub(crate) fn with_snapshot_lock<T>(&self, write: impl FnOnce() -> T) -> T {
         let _alone = self.snapshotting.lock();
         write()
     }
@@ -398,7 +403,7 @@ impl Core {
     }
 
     /// Whether a snapshot in progress should be aborted.
-    pub(crate) fn gives_up_snapshots(&self) -> bool {
+    pub(crate) fn should_abort_snapshot(&self) -> bool {
         self.stopped() || self.is_installing()
     }
 
@@ -421,7 +426,7 @@ impl Core {
 
     /// Replaces the log, the tree and the sessions atomically under the tree lock.
     fn install(self: &Arc<Self>, receiver: &SnapshotReceiver) -> Result<Event, String> {
-        let Some((snapshot, restored)) = replica::judge(&self.world, receiver)? else {
+        let Some((snapshot, restored)) = replica::verify_snapshot(&self.world, receiver)? else {
             return Ok(Event::SnapshotRejected);
         };
         let (end, bytes, voters) = (snapshot.end.offset, snapshot.size, snapshot.voters.clone());

@@ -9,7 +9,7 @@ pub struct ElectionStatus {
     /// The voters besides this node.
     pub others: Vec<OtherVoter>,
     /// Whether the election must be unanimous, because the log has no voter set.
-    pub needs_everybody: bool,
+    pub needs_all_voters: bool,
     /// Whether this node has any data.
     pub has_data: bool,
     /// Whether this node withholds its vote until it has replicated the data: it lost entries, or it is new and `begins_empty` is
@@ -24,7 +24,7 @@ impl Ensemble {
         let has_data = core.log.end() > 0;
         ElectionStatus {
             others: core.replica.other_voters(),
-            needs_everybody: core.replica.needs_everybody(),
+            needs_all_voters: core.replica.needs_all_voters(),
             has_data,
             lacks_data: core.log.is_damaged() || (!has_data && !core.config.begins_empty),
         }

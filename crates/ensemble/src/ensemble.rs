@@ -3,7 +3,7 @@ use crate::config::EnsembleConfig;
 use crate::core::Core;
 use crate::metrics::Metrics;
 use crate::state::{
-    Completion, Identities, LeftBehind, OpResult, Outcome, ReadView, Refusal, SessionIds, Subscriber,
+    Completion, EphemeralListener, Identities, OpResult, Outcome, ReadView, Refusal, SessionIds, Subscriber,
     WatcherId, Watches,
 };
 use base::World;
@@ -134,13 +134,13 @@ impl Ensemble {
         }
         let seen = params.last_zxid_seen;
         let is_ahead = seen > self.core.state.read().last_zxid();
-        if is_ahead && !self.may_be_a_stranger(&params) {
+        if is_ahead && !self.may_be_from_other_ensemble(&params) {
             return Err(ConnectError::AheadOfServer);
         }
         if params.session.0 == 0 {
             return self.open(params.timeout_ms, subscriber).await;
         }
-        if let Some(connected) = self.attach_here(&params, subscriber.clone()) {
+        if let Some(connected) = self.attach_local(&params, subscriber.clone()) {
             return Ok(connected);
         }
         let attached = self.attach(params, subscriber).await;
@@ -153,7 +153,7 @@ impl Ensemble {
     /// Whether a client with a later zxid than this server's may have got it from another ensemble. No server of this ensemble
     /// would reach that zxid, so the client would be rejected forever. The leader knows whether the session exists; if it does,
     /// this node first catches up with the leader.
-    fn may_be_a_stranger(&self, params: &ConnectParams) -> bool {
+    fn may_be_from_other_ensemble(&self, params: &ConnectParams) -> bool {
         let digest: tree::PasswordDigest = Sha256::digest(&params.password).into();
         let reading = self.core.state.read();
         let known = reading.tree.session(params.session);
@@ -174,12 +174,12 @@ impl Ensemble {
         if params.last_zxid_seen > last_zxid {
             return Err(ConnectError::AheadOfServer);
         }
-        if let Some(connected) = self.attach_here(&params, subscriber.clone()) {
+        if let Some(connected) = self.attach_local(&params, subscriber.clone()) {
             return Ok(connected);
         }
         let (id, password) = match params.session {
-            SessionId(0) if self.keeps_sessions() => {
-                return self.open_here(self.negotiated(params.timeout_ms), subscriber);
+            SessionId(0) if self.uses_local_sessions() => {
+                return self.open_local(self.negotiated(params.timeout_ms), subscriber);
             }
             SessionId(0) => (self.next_id(), self.core.world.random.bytes16()),
             id if known == Some(Sha256::digest(&params.password).into()) => {
@@ -198,8 +198,8 @@ impl Ensemble {
         subscriber: Arc<dyn Subscriber>,
     ) -> Result<Connected, ConnectError> {
         let timeout_ms = self.negotiated(timeout_ms);
-        if self.keeps_sessions() {
-            return self.open_here(timeout_ms, subscriber);
+        if self.uses_local_sessions() {
+            return self.open_local(timeout_ms, subscriber);
         }
         for _ in 0..IDS_TRIED_MAX {
             match self.open_as(self.next_id(), timeout_ms, subscriber.clone()).await {
@@ -211,34 +211,38 @@ impl Ensemble {
     }
 
     /// Opens a local session.
-    fn open_here(&self, timeout_ms: i32, subscriber: Arc<dyn Subscriber>) -> Result<Connected, ConnectError> {
+    fn open_local(
+        &self,
+        timeout_ms: i32,
+        subscriber: Arc<dyn Subscriber>,
+    ) -> Result<Connected, ConnectError> {
         let mut id = self.next_id();
         while self.read(|view| view.tree().session(id).is_some()) {
             self.ids.skip();
             id = self.next_id();
         }
         let password = self.core.new_password(id);
-        let watcher = self.core.state.open_here(id, timeout_ms, Sha256::digest(password).into(), subscriber);
+        let watcher = self.core.state.open_local(id, timeout_ms, Sha256::digest(password).into(), subscriber);
         let session = Session { id, watcher: watcher.ok_or(ConnectError::Expired)?, core: self.core.clone() };
         Ok(Connected { session, password, timeout_ms })
     }
 
     /// Attaches to a local session. Returns `None` if the session is not local.
-    fn attach_here(&self, params: &ConnectParams, subscriber: Arc<dyn Subscriber>) -> Option<Connected> {
-        if !self.keeps_sessions() {
+    fn attach_local(&self, params: &ConnectParams, subscriber: Arc<dyn Subscriber>) -> Option<Connected> {
+        if !self.uses_local_sessions() {
             return None;
         }
         let password: [u8; 16] = params.password.as_slice().try_into().ok()?;
         let (id, timeout_ms) = (params.session, self.negotiated(params.timeout_ms));
         let digest = Sha256::digest(password).into();
-        let watcher = self.core.state.attach_here(id, timeout_ms, &digest, subscriber)?;
+        let watcher = self.core.state.attach_local(id, timeout_ms, &digest, subscriber)?;
         let session = Session { id, watcher, core: self.core.clone() };
         Some(Connected { session, password, timeout_ms })
     }
 
     /// Whether new sessions are local.
-    pub fn keeps_sessions(&self) -> bool {
-        self.core.state.keeps_sessions
+    pub fn uses_local_sessions(&self) -> bool {
+        self.core.state.uses_local_sessions
     }
 
     /// Clamps a requested session timeout to the configured range.
@@ -271,7 +275,7 @@ impl Ensemble {
     ) -> Result<Connected, ConnectError> {
         let digest: tree::PasswordDigest = Sha256::digest(&params.password).into();
         let password: [u8; 16] = params.password.as_slice().try_into().map_err(|_| ConnectError::Expired)?;
-        let (send, answer) = oneshot::channel::<Outcome>();
+        let (send, receiver) = oneshot::channel::<Outcome>();
         let done: Completion = Box::new(move |outcome, _| {
             // The client may have disconnected.
             let _gone = send.send(outcome);
@@ -279,7 +283,7 @@ impl Ensemble {
         // Close the previous connection first, so that none of its requests are ordered after this attach.
         self.core.state.let_go(params.session, &digest);
         self.core.order.attach(&self.core.state, params.session, digest, done);
-        match answer.await.map_err(|_| ConnectError::NotServing)?.result {
+        match receiver.await.map_err(|_| ConnectError::NotServing)?.result {
             Ok(_) => {}
             Err(Refusal::NotServing) => return Err(ConnectError::NotServing),
             Err(Refusal::Tree(_) | Refusal::SessionMoved) => return Err(ConnectError::Expired),
@@ -402,7 +406,7 @@ impl Ensemble {
     /// Maps a quorum role to ZooKeeper's mode. A voter that is not the leader is a follower, even while there is no leader.
     fn mode(&self, role: quorum::RoleName) -> Mode {
         match role {
-            _ if self.core.replica.is_alone() => Mode::Standalone,
+            _ if self.core.replica.is_standalone() => Mode::Standalone,
             quorum::RoleName::Leader => Mode::Leader,
             quorum::RoleName::Observer => Mode::Observer,
             _ => Mode::Follower,
@@ -415,14 +419,14 @@ impl Ensemble {
     }
 
     /// The watch table, for `wchs`, `wchc` and `wchp`.
-    pub fn with_watches<R>(&self, look: impl FnOnce(&Watches) -> R) -> R {
-        self.core.state.with_watches(look)
+    pub fn with_watches<R>(&self, inspect: impl FnOnce(&Watches) -> R) -> R {
+        self.core.state.with_watches(inspect)
     }
 
     /// Registers a callback that receives, while this node is the leader, the ephemeral znodes deleted with their sessions. Only
     /// the first registration takes effect.
-    pub fn tell_left_behind(&self, tell: LeftBehind) {
-        self.core.state.tell_left_behind(tell);
+    pub fn on_ephemeral_removed(&self, listener: EphemeralListener) {
+        self.core.state.on_ephemeral_removed(listener);
     }
 
     /// Client sessions grouped by the monotonic time of their next expiry check, for `dump`.
@@ -464,7 +468,7 @@ impl Session {
         self.watcher
     }
 
-    /// Records client activity, for subscribers that do not report it through [`Subscriber::heard_ms`].
+    /// Records client activity, for subscribers that do not report it through [`Subscriber::last_contact_ms`].
     pub fn touch(&self) {
         self.core.state.touch(self.id);
     }
@@ -481,7 +485,7 @@ impl Session {
         {
             core.upgrade(self.id, self.watcher);
         }
-        core.go_on(core.order.submit_from(&core.state, (self.id, self.watcher), auth, writes));
+        core.handle_submission(core.order.submit_from(&core.state, (self.id, self.watcher), auth, writes));
     }
 
     /// Submits several operations as one transaction.
@@ -496,7 +500,7 @@ impl Session {
 
     /// Submits a request to close the session, which deletes its ephemeral znodes.
     pub fn close(&self, done: Completion) {
-        if self.core.state.end_here(self.id) {
+        if self.core.state.end_local_session(self.id) {
             return self.core.order.sync(&self.core.state, done);
         }
         self.core.state.mark_closing(self.id);

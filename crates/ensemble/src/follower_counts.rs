@@ -18,7 +18,7 @@ pub struct FollowerCounts {
 
 impl Ensemble {
     /// Counts followers and observers. Returns `None` if this node is not the leader.
-    pub async fn census(&self) -> Option<FollowerCounts> {
+    pub async fn follower_counts(&self) -> Option<FollowerCounts> {
         let (replicas, own) = (self.replica_progress().await?, self.config().node_id);
         let others =
             |is_voter: bool| replicas.iter().filter(move |it| it.id != own && it.is_voter == is_voter);

@@ -28,7 +28,7 @@ pub struct DataSummary {
     /// When its last entry was written, in milliseconds since 1970; `None` if all that is left is a snapshot.
     pub written_ms: Option<i64>,
     /// Whether this node is the only voter already.
-    pub is_alone: bool,
+    pub is_only_voter: bool,
 }
 
 impl ForcedQuorum {
@@ -56,7 +56,7 @@ impl ForcedQuorum {
             end: end.offset,
             epoch: end.epoch,
             written_ms: self.log.last_written_ms().map_err(|source| failed(&self.config, source))?,
-            is_alone: self.voters.len() == 1 && self.voters.contains(self.local()),
+            is_only_voter: self.voters.len() == 1 && self.voters.contains(self.local()),
         })
     }
 
@@ -69,7 +69,7 @@ impl ForcedQuorum {
     ///
     /// # Errors
     /// A disk operation failed. Either the old or the new quorum is then in effect, and the call can be retried.
-    pub fn found_quorum(self, cause: TimelineCause) -> Result<Timeline, StartError> {
+    pub fn force_quorum(self, cause: TimelineCause) -> Result<Timeline, StartError> {
         let ForcedQuorum { world, config, log, .. } = self;
         drop(log);
         timeline::begin(&world, &config, cause)
@@ -83,8 +83,8 @@ impl ForcedQuorum {
 /// The log, and the newest voters in it.
 fn read(world: &World, config: &EnsembleConfig) -> io::Result<(ZnodeLog, VoterSet)> {
     let (segment_bytes, history) = (config.segment_bytes, config.snapshot_every);
-    let nobody_else = |_: Option<&VoterSet>| true;
-    let log = ZnodeLog::open(world.clone(), &config.dir, segment_bytes, history, &nobody_else, None)?;
+    let is_only_voter = |_: Option<&VoterSet>| true;
+    let log = ZnodeLog::open(world.clone(), &config.dir, segment_bytes, history, &is_only_voter, None)?;
     let voters = log.newest_voters()?;
     Ok((log, voters))
 }

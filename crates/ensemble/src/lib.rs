@@ -74,14 +74,14 @@ pub use migration::{
 };
 pub use offline::{Head, stored_tree};
 pub use quorum::Conversion;
-pub use replica::{OtherVoter, Presence};
+pub use replica::{OtherVoter, Reachability};
 pub use retained_log::{HistoryStatus, RetainedLog, TxnInfo};
 pub use serve::NodeQueryHandler;
 pub use start::{RunningEnsemble, StartError};
 pub use state::{
-    Closed, Completion, Identities, LeftBehind, OpResult, Outcome, ReadView, Recipient, Refusal, Subscriber,
-    WatchEvent, WatchKind, WatcherId, WatcherType, Watches, WatchesSummary, address_identity, identities_of,
-    is_of_a_node, proven_identities,
+    Closed, Completion, EphemeralListener, Identities, OpResult, Outcome, ReadView, Recipient, Refusal,
+    Subscriber, WatchEvent, WatchKind, WatcherId, WatcherType, Watches, WatchesSummary, address_identity,
+    identities_of, is_of_a_node, proven_identities,
 };
 pub use timeline::{
     NumbersExhausted, TIMELINE_ZNODE, Timeline, TimelineCause, TimelineChanges, Used, epoch_after_revert,

@@ -96,7 +96,7 @@ impl Ensemble {
     pub fn ensemble_level(&self) -> ClusterLevel {
         let (core, shared) = (&self.core, self.core.state.read());
         let level = match core.levels.recorded(&shared.tree) {
-            _ if core.replica.is_alone() => ClusterLevel::LATEST,
+            _ if core.replica.is_standalone() => ClusterLevel::LATEST,
             Some(recorded) => recorded,
             None if voters(&shared).eq([core.config.node_id]) => ClusterLevel::LATEST,
             None => UNREPORTED,

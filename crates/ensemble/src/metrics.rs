@@ -63,7 +63,7 @@ impl Metrics {
     }
 
     /// Records that this node became the leader.
-    pub(crate) fn begins_to_lead(&self, now_ms: u64) {
+    pub(crate) fn on_become_leader(&self, now_ms: u64) {
         self.leading_since_ms.store(now_ms, Relaxed);
         self.proposal_bytes.reset();
     }

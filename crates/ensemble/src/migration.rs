@@ -155,7 +155,7 @@ impl StoppedReplica {
         let (disk, dir) = (&*world.disk, config.dir.join(DIR));
         let failed = |source| StartError::Log { dir: config.dir.display().to_string(), source };
         let has_diverged = Diverged::read(disk, &dir).map_err(failed)?.is_some();
-        let vote = Replica::recall_vote(disk, &dir).map_err(failed)?.unwrap_or_default();
+        let vote = Replica::load_vote(disk, &dir).map_err(failed)?.unwrap_or_default();
         let (log, tree) = offline::open_with_tree(world.clone(), config)?;
         let voters: BTreeSet<i32> =
             log.newest_voters().map_err(failed)?.iter().map(|voter| voter.replica.id).collect();

@@ -35,7 +35,7 @@ impl Head {
     pub fn write<'a>(
         self,
         disk: &dyn Disk,
-        folder: &Path,
+        dir: &Path,
         records: impl ExactSizeIterator<Item = View<'a>>,
     ) -> io::Result<()> {
         let end = LogOffset::new(self.end, self.epoch);
@@ -47,7 +47,7 @@ impl Head {
             secrecy: AclHorizon::unknown(end),
             epochs: self.timeline.iter().map(EpochStart::from).collect(),
         };
-        let mut writer = SnapshotWriter::create(disk, folder, end, &summary)?;
+        let mut writer = SnapshotWriter::create(disk, dir, end, &summary)?;
         for record in records {
             while !writer.add(record).map_err(io::Error::other)? {
                 writer.write_batch()?;
@@ -55,7 +55,7 @@ impl Head {
         }
         writer.finish()?;
         // Without a segment that starts at its end, a snapshot would indicate lost entries.
-        disk.write_file_atomic(&folder.join(format!("{:020}.log", self.end)), b"")
+        disk.write_file_atomic(&dir.join(format!("{:020}.log", self.end)), b"")
     }
 }
 
@@ -75,9 +75,9 @@ pub fn stored_tree(world: World, config: &EnsembleConfig) -> Result<Tree, StartE
 pub(crate) fn open_with_tree(world: World, config: &EnsembleConfig) -> Result<(ZnodeLog, Tree), StartError> {
     let failed = |source| StartError::Log { dir: config.dir.display().to_string(), source };
     let mut builder = TreeBuilder::new();
-    let nobody_else = |_: Option<&VoterSet>| true;
+    let is_only_voter = |_: Option<&VoterSet>| true;
     let (segment_bytes, history) = (config.segment_bytes, config.snapshot_every);
-    let log = ZnodeLog::open(world, &config.dir, segment_bytes, history, &nobody_else, Some(&mut builder))
+    let log = ZnodeLog::open(world, &config.dir, segment_bytes, history, &is_only_voter, Some(&mut builder))
         .map_err(failed)?;
     let (mut tree, mut next) = match log.newest_snapshot_file() {
         Some(snapshot) => (builder.finish(snapshot.last_zxid)?, snapshot.end.offset),
@@ -90,7 +90,8 @@ pub(crate) fn open_with_tree(world: World, config: &EnsembleConfig) -> Result<(Z
         let logged = upcoming.at(next).ok_or_else(missing)?;
         if let Content::Entry(entry) = &logged.content {
             applied.clear();
-            tree.replay(&entry.txn, &mut applied).map_err(|misfit| StartError::Failed(misfit.to_string()))?;
+            tree.replay(&entry.txn, &mut applied)
+                .map_err(|mismatch| StartError::Failed(mismatch.to_string()))?;
         }
         next = logged.end;
         upcoming.advance();

@@ -14,8 +14,8 @@ impl Ensemble {
             return Some(0);
         }
         let now_ms = self.world().clock.monotonic_ms();
-        let heard_ms = self.core.replica.last_contact(now_ms)?;
-        Some(now_ms.saturating_sub(heard_ms))
+        let last_contact_ms = self.core.replica.last_contact(now_ms)?;
+        Some(now_ms.saturating_sub(last_contact_ms))
     }
 
     /// Applies the log as far as this node knows it to be committed without a leader, and waits for that. Returns whether there
@@ -25,7 +25,8 @@ impl Ensemble {
         let recalled = {
             let mut turn = core.replica.turn(&core.log);
             let committed = core.log.committed();
-            core.step_in(&mut turn, Event::Recalled { committed }).map(|()| turn.quorum().high_watermark())
+            core.step_locked(&mut turn, Event::Recalled { committed })
+                .map(|()| turn.quorum().high_watermark())
         };
         let committed = match recalled {
             Ok(committed) => committed,

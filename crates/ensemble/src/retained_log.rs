@@ -285,11 +285,11 @@ impl<'a> RetainedLog<'a> {
         offsets: Range<i64>,
         visit: impl FnMut(&Batch) -> Result<(), E>,
     ) -> Result<(), E> {
-        self.read_on(&mut Cursor::at(offsets.start), offsets.end, usize::MAX, visit)
+        self.read_from_cursor(&mut Cursor::at(offsets.start), offsets.end, usize::MAX, visit)
     }
 
     /// Visits the batches from the cursor up to `until`, and returns early after it has read about `max_bytes`.
-    pub(crate) fn read_on<E: From<io::Error>>(
+    pub(crate) fn read_from_cursor<E: From<io::Error>>(
         &self,
         cursor: &mut Cursor,
         until: i64,

@@ -2,8 +2,8 @@
 use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::members;
-use crate::order::{ForwardRejection, Forwarded, LeaderDecision, decode_asks, encode_verdict};
-use crate::replica::{Correction, QuorumRequest, Refuser};
+use crate::order::{ForwardRejection, Forwarded, LeaderDecision, decode_leader_requests, encode_verdict};
+use crate::replica::{Correction, ErrorResponder, QuorumRequest};
 use crate::state::Owner;
 use crate::timeline::Timeline;
 use kafka_wire::messages::forwarded::{ForwardedResults, ForwardedWrites};
@@ -48,19 +48,19 @@ impl Ensemble {
             }
             return Response::Envelope(serve_envelope(&self.core, envelope).await);
         }
-        let refuser = Refuser::of(&request);
+        let refuser = ErrorResponder::of(&request);
         serve_quorum(&self.core, request, version).await.unwrap_or_else(|error| refuser.with(error))
     }
 
     /// Rejects an inter-node request that arrived on a connection not trusted as a node's. A node that is discovering the cluster
     /// learns the leader and its address. Nothing else is revealed or changed.
-    pub fn turn_away(&self, request: Request, version: i16) -> Response {
-        self.core.replica.turn_away(request, version)
+    pub fn reject_non_peer(&self, request: Request, version: i16) -> Response {
+        self.core.replica.reject_non_peer(request, version)
     }
 
     /// Whether other nodes may connect to this one on one of these ports.
-    pub fn is_looked_for_at(&self, ports: &[u16]) -> bool {
-        self.core.replica.is_looked_for_at(ports)
+    pub fn is_advertised_at(&self, ports: &[u16]) -> bool {
+        self.core.replica.is_advertised_at(ports)
     }
 
     /// The quorum's leader, as far as this node knows.
@@ -89,12 +89,12 @@ impl Ensemble {
 }
 
 async fn serve_quorum(core: &Arc<Core>, request: Request, version: i16) -> Result<Response, ErrorCode> {
-    let asked = core.replica.parse(request)?;
-    let room = asked.room();
-    let (waiting, correction) = hand_over(core, asked)?;
+    let parsed = core.replica.parse(request)?;
+    let room = parsed.room();
+    let (waiting, correction) = hand_over(core, parsed)?;
     // The sender is dropped when the node stops or installs a snapshot.
-    let answer = waiting.await.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
-    let mut response = core.replica.complete(&core.log, version, answer, room)?;
+    let reply = waiting.await.map_err(|_| ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
+    let mut response = core.replica.complete(&core.log, version, reply, room)?;
     if let Some(correction) = correction {
         correction.apply(&mut response);
     }
@@ -102,7 +102,7 @@ async fn serve_quorum(core: &Arc<Core>, request: Request, version: i16) -> Resul
 }
 
 /// Sends a request to the local quorum. Returns `None` if the node stops before it responds.
-pub(crate) async fn ask_quorum(
+pub(crate) async fn call_quorum(
     core: &Arc<Core>,
     request: quorum::message::Request,
 ) -> Option<quorum::message::Response> {
@@ -112,18 +112,18 @@ pub(crate) async fn ask_quorum(
 /// Passes a request to the quorum and returns a receiver for the response.
 fn hand_over(
     core: &Arc<Core>,
-    mut asked: QuorumRequest,
+    mut request: QuorumRequest,
 ) -> Result<(oneshot::Receiver<quorum::message::Response>, Option<Correction>), ErrorCode> {
     if core.stopped() {
         return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
     }
     let mut turn = core.replica.turn(&core.log);
     // Append everything sequenced so far, so that the fetch includes it.
-    let appended = if asked.is_fetch() { core.append_queued(&mut turn) } else { Ok(()) };
+    let appended = if request.is_fetch() { core.append_queued(&mut turn) } else { Ok(()) };
     let has_timeline = || Timeline::of(&core.state.read().tree).is_some();
-    let correction = if appended.is_ok() { turn.examine(&mut asked, has_timeline)? } else { None };
-    let (event, answer) = turn.asked(asked);
-    let done = appended.and_then(|()| core.wakes.seeing_to(|| core.step_in(&mut turn, event)));
+    let correction = if appended.is_ok() { turn.examine(&mut request, has_timeline)? } else { None };
+    let (event, receiver) = turn.request_event(request);
+    let done = appended.and_then(|()| core.wakes.with_inline_apply(|| core.step_locked(&mut turn, event)));
     drop(turn);
     if let Err(error) = done {
         core.fail(error);
@@ -131,7 +131,7 @@ fn hand_over(
     }
     if core.wakes.is_behind(core.state.announced()) {
         let applying = core.clone();
-        let apply = move || applying.apply_if_calm().unwrap_or_else(|error| applying.fail(error));
+        let apply = move || applying.apply_if_lightly_loaded().unwrap_or_else(|error| applying.fail(error));
         if core.order.outstanding() <= 1 {
             // A single write costs less to apply than a task costs to wake.
             apply();
@@ -140,7 +140,7 @@ fn hand_over(
             core.runtime.spawn(async move { apply() });
         }
     }
-    Ok((answer, correction))
+    Ok((receiver, correction))
 }
 
 async fn serve_envelope(core: &Arc<Core>, envelope: EnvelopeRequest) -> EnvelopeResponse {
@@ -155,13 +155,13 @@ async fn serve_envelope(core: &Arc<Core>, envelope: EnvelopeRequest) -> Envelope
     if !until_leading(core, epoch).await {
         return refuse(ErrorCode::NOT_CONTROLLER);
     }
-    if forwarded.asks.is_empty() && forwarded.reconfigs.is_empty() && is_duplicate(core, &forwarded) {
+    if forwarded.requests.is_empty() && forwarded.reconfigs.is_empty() && is_duplicate(core, &forwarded) {
         return refuse(ErrorCode::DUPLICATE_VOTER);
     }
     core.levels.report(forwarded.node_id, forwarded.supported_level, epoch, core.world.clock.monotonic_ms());
     let message = match forwarded.reconfigs.pop() {
         Some(reconfig) => members::serve(core, epoch, reconfig).await,
-        None => match judge_surely(core, forwarded).await {
+        None => match decide_and_confirm(core, forwarded).await {
             Ok(verdicts) => ForwardedResults {
                 error_code: ErrorCode::NONE,
                 verdicts: verdicts.iter().map(encode_verdict).collect(),
@@ -199,29 +199,32 @@ async fn until_leading(core: &Core, epoch: i32) -> bool {
 }
 
 /// Sequences the requests in an envelope. Results that depend on the local tree are returned only once leadership is confirmed.
-async fn judge_surely(core: &Arc<Core>, message: ForwardedWrites) -> Result<Vec<LeaderDecision>, ErrorCode> {
+async fn decide_and_confirm(
+    core: &Arc<Core>,
+    message: ForwardedWrites,
+) -> Result<Vec<LeaderDecision>, ErrorCode> {
     let epoch = message.leader_epoch;
-    let verdicts = judge_all(core, message)?;
-    let rests_on_tree = verdicts.iter().any(|verdict| matches!(verdict, LeaderDecision::Answer { .. }));
-    match !rests_on_tree || core.order.until_sure(epoch).await {
+    let verdicts = decide_all(core, message)?;
+    let depends_on_tree = verdicts.iter().any(|verdict| matches!(verdict, LeaderDecision::Reply { .. }));
+    match !depends_on_tree || core.order.wait_for_leadership_confirmation(epoch).await {
         true => Ok(verdicts),
         false => Err(ErrorCode::NOT_CONTROLLER),
     }
 }
 
 /// Sequences the requests in an envelope, in order.
-fn judge_all(core: &Arc<Core>, message: ForwardedWrites) -> Result<Vec<LeaderDecision>, ErrorCode> {
+fn decide_all(core: &Arc<Core>, message: ForwardedWrites) -> Result<Vec<LeaderDecision>, ErrorCode> {
     let forwarded = Forwarded {
         owner: Owner { node: message.node_id, incarnation: message.incarnation },
         leader_epoch: message.leader_epoch,
         after: message.after_seq,
         first: message.first_seq,
-        heard_of: message.heard_of.into_iter().map(SessionId).collect(),
-        asks: decode_asks(message.asks).ok_or(ErrorCode::INVALID_REQUEST)?,
+        touched_sessions: message.touched_sessions.into_iter().map(SessionId).collect(),
+        requests: decode_leader_requests(message.requests).ok_or(ErrorCode::INVALID_REQUEST)?,
     };
-    match core.order.judge_forwarded(&core.state, forwarded) {
+    match core.order.decide_forwarded(&core.state, forwarded) {
         Ok(verdicts) => {
-            core.hand_on();
+            core.dispatch_queued();
             Ok(verdicts)
         }
         Err(ForwardRejection::NotLeading) => Err(ErrorCode::NOT_CONTROLLER),

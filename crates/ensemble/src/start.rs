@@ -4,7 +4,7 @@ use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::log::{AclHorizon, DIR, Diverged, ZnodeLog};
 use crate::metrics::Metrics;
-use crate::order::{Order, Place};
+use crate::order::{Order, OrderContext};
 use crate::replica::{LISTENER, Replica};
 use crate::state::{Owner, Restored, Rules, State};
 use crate::tasks;
@@ -79,7 +79,7 @@ impl RunningEnsemble {
         let leader = diverged.as_ref().and_then(|it| net::parse_address(it.leader.as_ref()?));
         config.cluster.bootstrap.extend(leader);
         // Read the vote before the log is modified: a node that cannot read it must not start.
-        let vote = Replica::recall_vote(&*world.disk, &config.dir.join(DIR)).map_err(failed)?;
+        let vote = Replica::load_vote(&*world.disk, &config.dir.join(DIR)).map_err(failed)?;
         // A vote copied with the data stays valid, so that no node votes twice in its epoch. Its leader belongs to the original
         // cluster and is dropped.
         let vote =
@@ -129,7 +129,7 @@ impl RunningEnsemble {
             },
         };
         let core = Arc::new(assemble(world, config, peers, vote, diverged, znode_log, restored)?);
-        core.see_to(&mut core.replica.turn(&core.log)).map_err(StartError::Failed)?;
+        core.handle_updates(&mut core.replica.turn(&core.log)).map_err(StartError::Failed)?;
         let (workers, tasks) = tasks::start(&core).map_err(failed_to_spawn)?;
         // The leader's first control batch is already appended and must be flushed.
         core.wakes.write();
@@ -158,12 +158,12 @@ impl RunningEnsemble {
     /// Resigns leadership with the best follower as the successor, and waits briefly until the other nodes are notified.
     async fn hand_over(&self) {
         let core = &self.ensemble.core;
-        if core.replica.is_alone() {
+        if core.replica.is_standalone() {
             return;
         }
         match resign(core) {
             // A node that does not respond in time detects the change by itself.
-            Ok(told) => drop(tokio::time::timeout(HAND_OVER_TIMEOUT, told).await),
+            Ok(stopped) => drop(tokio::time::timeout(HAND_OVER_TIMEOUT, stopped).await),
             Err(error) => core.fail(error),
         }
     }
@@ -172,7 +172,7 @@ impl RunningEnsemble {
     pub async fn stop(&self) -> Result<(), String> {
         let core = &self.ensemble.core;
         self.hand_over().await;
-        core.state.let_clients_go(|_| false);
+        core.state.disconnect_clients(|_| false);
         let healthy = core.failure().borrow().is_none();
         core.stop();
         for task in &self.tasks {
@@ -195,9 +195,9 @@ impl RunningEnsemble {
 /// Resigns leadership. The receiver completes when the other nodes have been notified.
 fn resign(core: &Arc<Core>) -> Result<oneshot::Receiver<()>, String> {
     let mut turn = core.replica.turn(&core.log);
-    let told = turn.shut_down();
-    core.see_to(&mut turn)?;
-    Ok(told)
+    let stopped = turn.shut_down();
+    core.handle_updates(&mut turn)?;
+    Ok(stopped)
 }
 
 fn failed_to_spawn(error: io::Error) -> StartError {
@@ -221,7 +221,7 @@ fn assemble(
         tick_ms: config.tick_ms,
         lease_ms: tasks::lease_ms(&config),
         options: config.tree.clone(),
-        keeps_sessions: config.local_sessions && peers.is_some(),
+        uses_local_sessions: config.local_sessions && peers.is_some(),
     };
     let in_log = log
         .voter_sets()
@@ -238,9 +238,9 @@ fn assemble(
     });
     measures.logs_set_aside.add(u64::from(log.was_set_aside));
     let quorum = quorum_config(&config, own.incarnation as u64);
-    let place = Place {
+    let place = OrderContext {
         own,
-        is_alone: peers.is_none(),
+        is_standalone: peers.is_none(),
         options: config.tree.clone(),
         kept_ms: quorum.fetch_timeout_ms / 2,
     };

@@ -215,9 +215,9 @@ impl ZnodeTopic {
                 None => Op::Remove { path: (*path).into() },
             })
             .collect();
-        let answer: Result<(Zxid, Vec<OpResult>), Refusal> =
+        let response: Result<(Zxid, Vec<OpResult>), Refusal> =
             self.ensemble.write(None, auth, Request::Multi(ops)).await;
-        match answer {
+        match response {
             Ok((zxid, _)) => Ok(ZnodeProduced { base_offset: zxid.0 }),
             Err(Refusal::Tree(Refused { error, index })) => Err(ZnodeProduceError::Refused { index, error }),
             Err(Refusal::SessionMoved | Refusal::NotServing) => Err(ZnodeProduceError::NotServing),

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::{Notify, watch};
 
 /// The maximum number of offsets that the thread which observes a commit applies inline.
-const APPLIED_HERE_MAX: i64 = 256;
+const APPLIED_INLINE_MAX: i64 = 256;
 
 /// The signals between the threads and tasks of a node.
 pub(crate) struct Wakeups {
@@ -29,7 +29,7 @@ pub(crate) struct Wakeups {
     /// Whether a fetch of another node waits for new entries.
     fetch_waits: AtomicBool,
     /// Whether a thread is about to apply the committed entries inline, so that the applier need not be woken.
-    is_seen_to: AtomicBool,
+    has_inline_applier: AtomicBool,
     /// The high watermark.
     committed: watch::Sender<i64>,
     /// There is something to write.
@@ -46,7 +46,7 @@ impl Wakeups {
             has_shortcuts,
             is_awaited: AtomicBool::new(true),
             fetch_waits: AtomicBool::new(false),
-            is_seen_to: AtomicBool::new(false),
+            has_inline_applier: AtomicBool::new(false),
             committed: watch::Sender::new(committed),
             write: Notify::new(),
             decided: Notify::new(),
@@ -111,29 +111,29 @@ impl Wakeups {
         // The flag is read under the watermark's lock, which the thread that set the flag takes after clearing it.
         self.committed.send_if_modified(|committed| {
             *committed = offset;
-            !self.is_seen_to.load(Ordering::Relaxed)
+            !self.has_inline_applier.load(Ordering::Relaxed)
         });
     }
 
     /// Runs work that may commit entries, without waking the applier. The caller applies them next, as determined by
     /// [`Wakeups::to_apply`].
-    pub(crate) fn seeing_to<T>(&self, work: impl FnOnce() -> T) -> T {
-        self.is_seen_to.store(self.has_shortcuts, Ordering::Relaxed);
+    pub(crate) fn with_inline_apply<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.has_inline_applier.store(self.has_shortcuts, Ordering::Relaxed);
         let done = work();
         // From here on, advancing the watermark wakes the applier. The caller sees any earlier advance.
-        self.is_seen_to.store(false, Ordering::Relaxed);
+        self.has_inline_applier.store(false, Ordering::Relaxed);
         done
     }
 
     /// Returns the offset up to which the caller should apply inline, if the backlog is small and few requests are in flight.
     /// Otherwise wakes the applier.
-    pub(crate) fn to_apply(&self, applied: i64, is_calm: impl FnOnce() -> bool) -> Option<i64> {
+    pub(crate) fn to_apply(&self, applied: i64, is_lightly_loaded: impl FnOnce() -> bool) -> Option<i64> {
         let target = *self.committed.borrow();
         // With other voters a flush alone commits nothing.
         if applied >= target || !self.has_shortcuts {
             return None;
         }
-        if target - applied <= APPLIED_HERE_MAX && is_calm() {
+        if target - applied <= APPLIED_INLINE_MAX && is_lightly_loaded() {
             return Some(target);
         }
         self.committed.send_modify(|_| {});
@@ -171,7 +171,7 @@ impl Wakeups {
     }
 
     /// Wakes the writer and the applier because the node is stopping.
-    pub(crate) fn stir(&self) {
+    pub(crate) fn wake_all(&self) {
         self.write.notify_one();
         self.committed.send_modify(|_| {});
     }

@@ -63,10 +63,10 @@ fn run(arguments: &[String]) -> Result<()> {
                 println!("{name}");
             }
         }
-        [name, folder] => {
+        [name, dir] => {
             let found = PATHS.iter().find(|(path, _)| path == name);
             let (_, run) = found.with_context(|| format!("there is no path {name}"))?;
-            println!("{}", run(Path::new(folder))?);
+            println!("{}", run(Path::new(dir))?);
         }
         _ => bail!("usage: guard [PATH DIRECTORY]"),
     }

@@ -29,8 +29,8 @@ struct Setting {
 }
 
 impl Setting {
-    fn new(folder: &Path) -> Result<Setting> {
-        let node = Running::start(running::brokerage(folder)?)?;
+    fn new(dir: &Path) -> Result<Setting> {
+        let node = Running::start(running::broker_settings(dir)?)?;
         let mut client = node.runtime.block_on(Client::connect(node.kafka()?))?;
         let topic = CreatableTopic {
             name: "guard".into(),
@@ -41,12 +41,12 @@ impl Setting {
         let request =
             CreateTopicsRequest { topics: vec![topic], timeout_ms: TIMEOUT_MS, ..Default::default() };
         let request = frame(ApiKey::CreateTopics, &request)?;
-        let mut answers = node.runtime.block_on(async {
+        let mut responses = node.runtime.block_on(async {
             client.send(&request).await?;
             client.receive(1).await
         })?;
-        let answer = answers.pop().context("a response")?;
-        let Response::CreateTopics(response) = read::<CreateTopicsRequest>(ApiKey::CreateTopics, answer)?
+        let reply = responses.pop().context("a response")?;
+        let Response::CreateTopics(response) = read::<CreateTopicsRequest>(ApiKey::CreateTopics, reply)?
         else {
             anyhow::bail!("no response to CreateTopics");
         };
@@ -104,34 +104,34 @@ impl Setting {
             &mut self.client,
             |client, _| runtime.block_on(client.send(requests)),
             |client, ()| runtime.block_on(client.receive(count)),
-            |_, answers| answers?.into_iter().try_for_each(&check),
+            |_, responses| responses?.into_iter().try_for_each(&check),
         )
     }
 }
 
 /// A batch from the request frame to the log, and the response.
-pub(crate) fn produce(folder: &Path) -> Result<u64> {
-    let mut setting = Setting::new(folder)?;
+pub(crate) fn produce(dir: &Path) -> Result<u64> {
+    let mut setting = Setting::new(dir)?;
     let requests = setting.produce_frame(0)?.repeat(IN_FLIGHT);
     setting.run(&PRODUCES, &requests, IN_FLIGHT, produced)?;
     Ok((PRODUCES.counted * IN_FLIGHT) as u64)
 }
 
 /// The newest batches of several partitions to a consumer.
-pub(crate) fn fetch(folder: &Path) -> Result<u64> {
-    let mut setting = Setting::new(folder)?;
+pub(crate) fn fetch(dir: &Path) -> Result<u64> {
+    let mut setting = Setting::new(dir)?;
     for partition in 0..PARTITIONS {
         let request = setting.produce_frame(partition)?;
         setting.run(&Rounds { warm: 1, counted: 0 }, &request, 1, produced)?;
     }
     let request = setting.fetch_frame()?;
     let bytes = batches::sample()?.len() * PARTITIONS.unsigned_abs() as usize;
-    setting.run(&FETCHES, &request, 1, |answer| fetched(answer, bytes))?;
+    setting.run(&FETCHES, &request, 1, |response| fetched(response, bytes))?;
     Ok(FETCHES.counted as u64)
 }
 
-fn produced(answer: Bytes) -> Result<()> {
-    let Response::Produce(response) = read::<ProduceRequest>(ApiKey::Produce, answer)? else {
+fn produced(reply: Bytes) -> Result<()> {
+    let Response::Produce(response) = read::<ProduceRequest>(ApiKey::Produce, reply)? else {
         anyhow::bail!("no response to Produce");
     };
     let partitions = response.responses.iter().flat_map(|topic| &topic.partition_responses);
@@ -141,8 +141,8 @@ fn produced(answer: Bytes) -> Result<()> {
     Ok(())
 }
 
-fn fetched(answer: Bytes, bytes: usize) -> Result<()> {
-    let Response::Fetch(response) = read::<FetchRequest>(ApiKey::Fetch, answer)? else {
+fn fetched(reply: Bytes, bytes: usize) -> Result<()> {
+    let Response::Fetch(response) = read::<FetchRequest>(ApiKey::Fetch, reply)? else {
         anyhow::bail!("no response to Fetch");
     };
     let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
@@ -159,6 +159,6 @@ fn frame<M: Message>(api: ApiKey, request: &M) -> Result<Vec<u8>> {
 }
 
 /// Decodes the response to a request that [`frame`] built.
-fn read<M: Message>(api: ApiKey, answer: Bytes) -> Result<Response> {
-    Ok(decode_response(api, M::VERSIONS.max, answer)?.1)
+fn read<M: Message>(api: ApiKey, response: Bytes) -> Result<Response> {
+    Ok(decode_response(api, M::VERSIONS.max, response)?.1)
 }

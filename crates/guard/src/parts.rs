@@ -55,12 +55,12 @@ fn decode_and_validate(frame: Bytes, rules: &Rules) -> Result<Batch> {
 }
 
 /// Appends a batch to a partition's log.
-pub(crate) fn append(folder: &Path) -> Result<u64> {
+pub(crate) fn append(dir: &Path) -> Result<u64> {
     let (world, clock) = world::world();
     clock.stop();
     let log = Log::open(LogOptions {
         world,
-        dir: folder.join("guard-0"),
+        dir: dir.join("guard-0"),
         partition: TopicPartition::new("guard", 0),
         config: LogConfig::default(),
         clean_shutdown: true,

@@ -56,25 +56,25 @@ impl Running {
 }
 
 /// A node for ZooKeeper clients.
-pub(crate) fn coordination(folder: &Path) -> Result<Settings> {
+pub(crate) fn coordination(dir: &Path) -> Result<Settings> {
     let frontend = ZooKeeperConfig {
         client_port_address: Some(Ipv4Addr::LOCALHOST.to_string()),
         client_port: 0,
         max_client_cnxns: 0,
         ..ZooKeeperConfig::default()
     };
-    Ok(Settings { zookeeper: Some(frontend), is_broker: false, ..brokerage(folder)? })
+    Ok(Settings { zookeeper: Some(frontend), is_broker: false, ..broker_settings(dir)? })
 }
 
 /// A node for Kafka clients.
-pub(crate) fn brokerage(folder: &Path) -> Result<Settings> {
+pub(crate) fn broker_settings(dir: &Path) -> Result<Settings> {
     let listener = format!("PLAINTEXT://{}:0", Ipv4Addr::LOCALHOST);
-    let folder = folder.display().to_string();
+    let dir = dir.display().to_string();
     let (node, timeout) = (NODE.to_string(), LONG_MS.to_string());
     let pairs = [
         ("node.id", node.as_str()),
         ("listeners", listener.as_str()),
-        ("log.dirs", folder.as_str()),
+        ("log.dirs", dir.as_str()),
         ("zookeeper.session.timeout.ms", timeout.as_str()),
     ];
     let read = BrokerConfig::from_file(pairs);

@@ -33,15 +33,15 @@ const PARENT: &str = "/guard";
 const PERMS_ALL: i32 = 31;
 
 /// Pipelined creates.
-pub(crate) fn create(folder: &Path) -> Result<u64> {
-    let mut setting = Setting::new(folder)?;
+pub(crate) fn create(dir: &Path) -> Result<u64> {
+    let mut setting = Setting::new(dir)?;
     setting.run(&CREATES, |round| creates(round * IN_FLIGHT, IN_FLIGHT))?;
     Ok((CREATES.counted * IN_FLIGHT) as u64)
 }
 
 /// Reads of znodes.
-pub(crate) fn get(folder: &Path) -> Result<u64> {
-    let mut setting = Setting::new(folder)?;
+pub(crate) fn get(dir: &Path) -> Result<u64> {
+    let mut setting = Setting::new(dir)?;
     setting.run(&Rounds { warm: 1, counted: 0 }, |_| creates(0, IN_FLIGHT))?;
     setting.run(&GETS, |_| {
         let paths = (0..IN_FLIGHT).map(path);
@@ -51,14 +51,14 @@ pub(crate) fn get(folder: &Path) -> Result<u64> {
 }
 
 /// A log that is read, decoded and applied to an empty tree.
-pub(crate) fn apply(folder: &Path) -> Result<u64> {
-    let mut setting = Setting::new(folder)?;
+pub(crate) fn apply(dir: &Path) -> Result<u64> {
+    let mut setting = Setting::new(dir)?;
     setting.run(&Rounds { warm: APPLIED / IN_FLIGHT, counted: 0 }, |round| {
         creates(round * IN_FLIGHT, IN_FLIGHT)
     })?;
     setting.node.stop()?;
     let (runtime, world, _) = Running::prepare()?;
-    let settings = running::coordination(folder)?;
+    let settings = running::coordination(dir)?;
     Rounds { warm: 0, counted: 1 }.run(
         &mut (),
         |(), _| Ok(()),
@@ -73,13 +73,13 @@ pub(crate) fn apply(folder: &Path) -> Result<u64> {
 }
 
 /// The cost per session of changing a znode that many sessions watch.
-pub(crate) fn watch(folder: &Path) -> Result<u64> {
+pub(crate) fn watch(dir: &Path) -> Result<u64> {
     let available = base::Descriptors::raise()?.for_files();
     anyhow::ensure!(
         available >= DESCRIPTORS,
         "{DESCRIPTORS} file descriptors are needed, but only {available} are available; raise ulimit -Hn"
     );
-    let mut setting = Setting::new(folder)?;
+    let mut setting = Setting::new(dir)?;
     let runtime = &setting.node.runtime;
     let mut watchers = runtime.block_on(connect_all(setting.address, WATCHERS))?;
     let rearm = requests([Request::GetData(PathWatchRequest { path: PARENT.into(), watch: true })]);
@@ -90,7 +90,7 @@ pub(crate) fn watch(folder: &Path) -> Result<u64> {
         &mut (&mut watchers, client),
         |(watchers, client), _| {
             runtime.block_on(async {
-                ask_all(watchers, &rearm, answered).await?;
+                call_all(watchers, &rearm, check_success).await?;
                 client.send(&set).await
             })
         },
@@ -102,10 +102,10 @@ pub(crate) fn watch(folder: &Path) -> Result<u64> {
                 anyhow::Ok(())
             })
         },
-        |(watchers, client), told| {
-            told?;
+        |(watchers, client), event| {
+            event?;
             runtime.block_on(async {
-                client.receive(1).await?.into_iter().try_for_each(answered)?;
+                client.receive(1).await?.into_iter().try_for_each(check_success)?;
                 for watcher in watchers.iter_mut() {
                     let mut frame = watcher.receive(1).await?.pop().context("an event")?;
                     let header = ReplyHeader::decode(&mut frame)?;
@@ -126,13 +126,13 @@ struct Setting {
 }
 
 impl Setting {
-    fn new(folder: &Path) -> Result<Setting> {
-        let node = Running::start(running::coordination(folder)?)?;
+    fn new(dir: &Path) -> Result<Setting> {
+        let node = Running::start(running::coordination(dir)?)?;
         let address = node.zookeeper()?;
         let client = node.runtime.block_on(connect_all(address, 1))?.pop().context("a client")?;
         let mut setting = Setting { node, address, client };
         let parent = requests([create_request(PARENT.into())]);
-        setting.ask(&parent, 1)?;
+        setting.call(&parent, 1)?;
         Ok(setting)
     }
 
@@ -143,17 +143,17 @@ impl Setting {
             &mut self.client,
             |client, round| runtime.block_on(client.send(&make(round))),
             |client, ()| runtime.block_on(client.receive(IN_FLIGHT)),
-            |_, answers| answers?.into_iter().try_for_each(answered),
+            |_, responses| responses?.into_iter().try_for_each(check_success),
         )
     }
 
-    fn ask(&mut self, requests: &[u8], count: usize) -> Result<()> {
+    fn call(&mut self, requests: &[u8], count: usize) -> Result<()> {
         let client = &mut self.client;
-        let answers = self.node.runtime.block_on(async {
+        let responses = self.node.runtime.block_on(async {
             client.send(requests).await?;
             client.receive(count).await
         })?;
-        answers.into_iter().try_for_each(answered)
+        responses.into_iter().try_for_each(check_success)
     }
 }
 
@@ -171,8 +171,8 @@ async fn connect_all(address: SocketAddr, count: usize) -> Result<Vec<Client>> {
     };
     let mut frame = BytesMut::new();
     put_frame(&mut frame, |out| request.encode(out));
-    ask_all(&mut clients, &frame, |mut answer| {
-        let response = ConnectResponse::decode(&mut answer)?;
+    call_all(&mut clients, &frame, |mut reply| {
+        let response = ConnectResponse::decode(&mut reply)?;
         ensure!(response.timeout_ms > 0, "a session was refused");
         Ok(())
     })
@@ -181,7 +181,7 @@ async fn connect_all(address: SocketAddr, count: usize) -> Result<Vec<Client>> {
 }
 
 /// Sends the same request from every client.
-async fn ask_all(clients: &mut [Client], request: &[u8], check: impl Fn(Bytes) -> Result<()>) -> Result<()> {
+async fn call_all(clients: &mut [Client], request: &[u8], check: impl Fn(Bytes) -> Result<()>) -> Result<()> {
     for client in clients.iter_mut() {
         client.send(request).await?;
     }
@@ -192,8 +192,8 @@ async fn ask_all(clients: &mut [Client], request: &[u8], check: impl Fn(Bytes) -
 }
 
 /// Checks that a response is a success.
-fn answered(mut answer: Bytes) -> Result<()> {
-    let header = ReplyHeader::decode(&mut answer)?;
+fn check_success(mut response: Bytes) -> Result<()> {
+    let header = ReplyHeader::decode(&mut response)?;
     ensure!(header.xid == XID && header.err == 0, "a request was refused: {header:?}");
     Ok(())
 }

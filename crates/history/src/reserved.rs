@@ -1,7 +1,7 @@
 //! The znodes that belong to Kafka or to the server, which no restore or undo changes.
 use crate::replay::is_within;
 use crate::znodes::{QUOTA, ZOOKEEPER};
-use controller::layout::{self, CLOSED_ROOTS, SHARED_ROOTS};
+use controller::layout::{self, PROTECTED_ROOTS, SHARED_ROOTS};
 use ensemble::{Chroot, ZNODES_TOPIC};
 use tree::Tree;
 
@@ -28,7 +28,7 @@ impl Reserved {
     pub(crate) fn below<'c>(chroots: impl IntoIterator<Item = &'c Chroot>) -> Reserved {
         let mut reserved = Reserved::default();
         for chroot in chroots {
-            for root in CLOSED_ROOTS {
+            for root in PROTECTED_ROOTS {
                 let path = chroot.full(root).into_owned();
                 match SHARED_ROOTS.iter().find(|(shared, _)| *shared == root) {
                     Some((_, names)) => {

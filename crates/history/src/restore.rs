@@ -20,7 +20,7 @@ pub struct Restore {
     live: Znodes,
     wanted: Znodes,
     /// The znodes that must be deleted, some to be recreated as another kind.
-    doomed: BTreeSet<Box<str>>,
+    to_delete: BTreeSet<Box<str>>,
     left_out: Vec<String>,
     conflicts: Vec<String>,
     counters: Counters,
@@ -76,22 +76,22 @@ impl Restore {
             live.remove_all(path);
             wanted.remove_all(path);
         }
-        let mut doomed = BTreeSet::<Box<str>>::new();
+        let mut to_delete = BTreeSet::<Box<str>>::new();
         for (path, node) in &live.nodes {
             let is_wanted = wanted.nodes.get(path).is_some_and(|wanted| wanted.owner == node.owner);
-            if is_wanted && !parent_of(path).is_some_and(|parent| doomed.contains(parent)) {
+            if is_wanted && !parent_of(path).is_some_and(|parent| to_delete.contains(parent)) {
                 continue;
             }
             match holding.contains(&**path) || &**path == ROOT {
                 true => left_out.push(path.to_string()),
-                false => drop(doomed.insert(path.clone())),
+                false => drop(to_delete.insert(path.clone())),
             }
         }
         let is_reserved =
             |path: &str| reserved.iter().any(|root| is_within(path, root) || is_within(root, path));
         let conflicts = left_out.iter().filter(|path| !is_reserved(path)).cloned().collect();
         let mut restore =
-            Restore { live, wanted, doomed, left_out, conflicts, counters: Counters::default() };
+            Restore { live, wanted, to_delete, left_out, conflicts, counters: Counters::default() };
         restore.observe_both_trees();
         restore
     }
@@ -144,7 +144,7 @@ impl Restore {
 
     /// The changes in their order. Children are deleted before their parents, and created after them.
     pub fn operations(&self) -> impl Iterator<Item = Op> + Send {
-        let deletions = self.doomed.iter().rev().map(|path| Op::Remove { path: (&**path).into() });
+        let deletions = self.to_delete.iter().rev().map(|path| Op::Remove { path: (&**path).into() });
         let contents = self.wanted.nodes.iter().flat_map(|(path, wanted)| {
             let [first, second] = match self.staying(path) {
                 None => [Some(creation(path, wanted)), None],
@@ -191,7 +191,7 @@ impl Restore {
     }
 
     fn staying(&self, path: &str) -> Option<&Znode> {
-        self.live.nodes.get(path).filter(|_| !self.doomed.contains(path)).map(|node| &**node)
+        self.live.nodes.get(path).filter(|_| !self.to_delete.contains(path)).map(|node| &**node)
     }
 
     fn raise(&self, path: &str) -> Option<Op> {

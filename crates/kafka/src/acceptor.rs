@@ -8,7 +8,7 @@ use crate::connection::Runtimes;
 use crate::dynamic_sasl::DynamicSasl;
 use crate::dynamic_tls::DynamicTls;
 use crate::exchange::Peer;
-use crate::frontend::{Frontend, PeerGate};
+use crate::frontend::{Frontend, PeerServices};
 use crate::inter_node::InterNode;
 use crate::limits::{ConnectionRate, Limits, Register};
 use crate::listeners::Listeners;
@@ -23,7 +23,7 @@ use controller::config::BrokerConfig;
 use ensemble::Ensemble;
 use kafka_wire::{ApiKey, RequestHeader};
 use net::{Peers, Stream};
-use security::{NoRuleFits, Subject, SubjectRules, TokenSecret};
+use security::{NoMatchingRule, Subject, SubjectRules, TokenSecret};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use tokio::sync::{Semaphore, watch};
@@ -76,7 +76,7 @@ pub(crate) struct Acceptor {
     pub(crate) meters: Arc<Meters>,
     pub(crate) register: Arc<Register>,
     /// Permits for rejected connections that are not closed yet.
-    pub(crate) turned_away: Arc<Semaphore>,
+    pub(crate) rejection_permits: Arc<Semaphore>,
     /// The listeners, and which of them other nodes use.
     pub(crate) listeners: Listeners,
     /// The SASL configuration of each listener.
@@ -100,8 +100,8 @@ pub(crate) struct Acceptor {
 }
 
 impl Acceptor {
-    pub(crate) async fn new(config: &BrokerConfig, bound: &[BoundListener], gate: PeerGate) -> Acceptor {
-        let PeerGate { world, ensemble, peers, logins, inter_node, broker_runtime } = gate;
+    pub(crate) async fn new(config: &BrokerConfig, bound: &[BoundListener], gate: PeerServices) -> Acceptor {
+        let PeerServices { world, ensemble, peers, logins, inter_node, broker_runtime } = gate;
         let network = &config.network;
         // Nodes are super users.
         let super_users =
@@ -122,7 +122,7 @@ impl Acceptor {
             counters: Counters::default(),
             meters: Arc::default(),
             register: Arc::default(),
-            turned_away: Arc::new(Semaphore::new(REJECTED_CONNECTIONS_MAX)),
+            rejection_permits: Arc::new(Semaphore::new(REJECTED_CONNECTIONS_MAX)),
             listeners: Listeners::new(config, bound),
             inter_node,
             token_secret: token_secret(config),
@@ -141,9 +141,9 @@ impl Acceptor {
         &self,
         stream: &Stream,
         listener: &str,
-    ) -> Result<(Arc<Subject>, bool), NoRuleFits> {
+    ) -> Result<(Arc<Subject>, bool), NoMatchingRule> {
         let Some((stream, tls)) = stream.tls().zip(self.tls.at(listener)) else {
-            return Ok((self.listeners.nobody(), true));
+            return Ok((self.listeners.anonymous(), true));
         };
         tls.identify(stream.subject()).map(|(subject, can_be_node)| (Arc::new(subject), can_be_node))
     }
@@ -152,11 +152,11 @@ impl Acceptor {
     /// before its configuration changed.
     pub(crate) fn carries_quorum(&self, listener: &str) -> bool {
         self.listeners.is_for_quorum(listener)
-            || self.ensemble.is_looked_for_at(self.listeners.ports(listener))
+            || self.ensemble.is_advertised_at(self.listeners.ports(listener))
     }
 
     /// Whether requests of the quorum are accepted from `peer`.
-    pub(crate) fn takes_for_node(&self, peer: &Peer) -> bool {
+    pub(crate) fn accepts_as_node(&self, peer: &Peer) -> bool {
         peer.can_be_node && (peer.is_on_quorum_listener || self.carries_quorum(&peer.listener))
     }
 
@@ -187,15 +187,15 @@ impl Acceptor {
     /// or because Kafka ACLs deny it. Until the ACLs are loaded, only super users are authorized.
     fn refuses(&self, peer: &Peer, api: ApiKey) -> bool {
         let is_node = || {
-            self.takes_for_node(peer) && !(self.is_standalone_client(peer) && self.fails_client_policy(peer))
+            self.accepts_as_node(peer) && !(self.is_standalone_client(peer) && self.fails_client_policy(peer))
         };
-        let Some(right) = quorum::right(api) else { return !is_node() };
+        let Some(right) = quorum::required_operation(api) else { return !is_node() };
         // Changing the voters is a reconfiguration of the ZooKeeper ensemble.
         if api != ApiKey::DescribeQuorum && !is_node() && self.fails_client_policy(peer) {
             return true;
         }
         match self.frontend() {
-            Some(frontend) => !frontend.rights(peer, api).on_cluster(right),
+            Some(frontend) => !frontend.permissions(peer, api).on_cluster(right),
             None => self.file_config.access.has_authorizer && !peer.subject.is_super(),
         }
     }
@@ -258,7 +258,7 @@ impl Acceptor {
     }
 
     /// Advances to `stage`. The stage never moves backwards.
-    pub(crate) fn go_on_to(&self, stage: Stage) {
+    pub(crate) fn advance_to(&self, stage: Stage) {
         self.stage.send_modify(|current| *current = stage.max(*current));
     }
 

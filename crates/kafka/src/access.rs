@@ -63,13 +63,13 @@ impl<'a> Permissions<'a> {
     }
 
     /// Whether both are based on the same ACLs.
-    pub(crate) fn are_as(&self, other: &Permissions<'_>) -> bool {
+    pub(crate) fn have_same_acls(&self, other: &Permissions<'_>) -> bool {
         self.access.as_ref().map(Arc::as_ptr) == other.access.as_ref().map(Arc::as_ptr)
     }
 
     /// A copy that does not log denials. Used when the client did not name the resource, or another ACL may still allow the
     /// operation.
-    pub(crate) fn quietly(&self) -> Permissions<'a> {
+    pub(crate) fn without_denial_log(&self) -> Permissions<'a> {
         Permissions { rejections: None, ..self.clone() }
     }
 
@@ -101,7 +101,7 @@ impl<'a> Permissions<'a> {
 
     /// Whether the operation is allowed on the cluster or on this topic.
     pub(crate) fn on_cluster_or_topic(&self, operation: AclOperation, name: &str) -> bool {
-        self.quietly().on_cluster(operation) || self.on_topic(operation, name)
+        self.without_denial_log().on_cluster(operation) || self.on_topic(operation, name)
     }
 
     /// Whether the operation is allowed on at least one topic, which need not exist yet.
@@ -138,7 +138,8 @@ impl<'a> Permissions<'a> {
     pub(crate) fn log_denial(&self, request: &str, operation: AclOperation, topic: Option<&str>) {
         let (resource_type, name) =
             topic.map_or((ResourceType::Cluster, CLUSTER_NAME), |it| (ResourceType::Topic, it));
-        let decision = Decision { rights: self, request, is_allowed: false, operation, resource_type, name };
+        let decision =
+            Decision { permissions: self, request, is_allowed: false, operation, resource_type, name };
         tracing::info!(target: "kafka.authorizer.logger", "{decision}");
     }
 
@@ -147,8 +148,14 @@ impl<'a> Permissions<'a> {
         let Peer { subject, remote, .. } = self.peer;
         let is_allowed = access.authorizer.is_allowed(subject, remote.ip(), operation, resource_type, name)
             || self.may_as_broker(operation, resource_type, name);
-        let decision =
-            Decision { rights: self, request: self.api.name(), is_allowed, operation, resource_type, name };
+        let decision = Decision {
+            permissions: self,
+            request: self.api.name(),
+            is_allowed,
+            operation,
+            resource_type,
+            name,
+        };
         if is_allowed {
             tracing::debug!(target: "kafka.authorizer.logger", "{decision}");
         } else if let Some(rejections) = self.rejections {
@@ -165,7 +172,7 @@ impl<'a> Permissions<'a> {
 
 /// An authorization decision in the log format of Kafka's authorizer, which operators search for and tools parse.
 struct Decision<'a> {
-    rights: &'a Permissions<'a>,
+    permissions: &'a Permissions<'a>,
     request: &'a str,
     is_allowed: bool,
     operation: AclOperation,
@@ -175,19 +182,19 @@ struct Decision<'a> {
 
 impl fmt::Display for Decision<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Decision { rights: Permissions { peer, .. }, request, resource_type, .. } = self;
+        let Decision { permissions: Permissions { peer, .. }, request, resource_type, .. } = self;
         f.write_str("Principal = ")?;
-        write_line_part(f, &peer.subject.principal().to_string())?;
+        write_escaped(f, &peer.subject.principal().to_string())?;
         f.write_str(if self.is_allowed { " is Allowed operation = " } else { " is Denied operation = " })?;
-        write_in_capitals(f, self.operation.name())?;
+        write_upper_snake_case(f, self.operation.name())?;
         write!(f, " from host = {} on resource = {resource_type}:LITERAL:", peer.remote.ip())?;
-        write_line_part(f, self.name)?;
+        write_escaped(f, self.name)?;
         write!(f, " for request = {request} with resourceRefCount = 1")
     }
 }
 
 /// Writes untrusted text with control characters escaped, so that it cannot end the log line.
-fn write_line_part(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
+fn write_escaped(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     text.chars().try_for_each(|c| match c.is_control() {
         true => write!(f, "{}", c.escape_default()),
         false => f.write_char(c),
@@ -195,7 +202,7 @@ fn write_line_part(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
 }
 
 /// Writes `ClusterAction` as `CLUSTER_ACTION`.
-fn write_in_capitals(f: &mut fmt::Formatter<'_>, name: &str) -> fmt::Result {
+fn write_upper_snake_case(f: &mut fmt::Formatter<'_>, name: &str) -> fmt::Result {
     name.char_indices().try_for_each(|(at, letter)| {
         if at > 0 && letter.is_ascii_uppercase() {
             f.write_char('_')?;
@@ -214,7 +221,7 @@ mod tests {
     fn a_decision_is_one_line_in_kafkas_format() {
         let listeners = Listeners::new(&BrokerConfig::default(), &[]);
         let peer = Peer::anonymous(([10, 0, 0, 7], 5).into(), "PLAINTEXT".into(), &listeners);
-        let rights = Permissions {
+        let permissions = Permissions {
             access: None,
             peer: &peer,
             api: ApiKey::Fetch,
@@ -223,8 +230,8 @@ mod tests {
         };
         let line = |is_allowed, operation, resource_type, name| {
             Decision {
-                rights: &rights,
-                request: rights.api.name(),
+                permissions: &permissions,
+                request: permissions.api.name(),
                 is_allowed,
                 operation,
                 resource_type,

@@ -57,8 +57,8 @@ impl Budget {
         let configured = usize::try_from(queued_max_request_bytes).ok().filter(|bytes| *bytes > 0);
         let total = configured.unwrap_or(REQUEST_BYTES_DEFAULT).max(socket_request_max_bytes);
         let request_bytes = u32::try_from(total.min(Semaphore::MAX_PERMITS)).unwrap_or(u32::MAX);
-        let purse = || Arc::new(Semaphore::new(request_bytes as usize));
-        Budget { clients: purse(), nodes: purse(), request_bytes, responses: AtomicUsize::new(0) }
+        let memory_pool = || Arc::new(Semaphore::new(request_bytes as usize));
+        Budget { clients: memory_pool(), nodes: memory_pool(), request_bytes, responses: AtomicUsize::new(0) }
     }
 
     /// Whether a request of this size needs a share.
@@ -67,25 +67,27 @@ impl Budget {
     }
 
     /// Waits for a request's share.
-    pub(crate) async fn request(&self, purse: MemoryPool, size: usize) -> RequestShare {
+    pub(crate) async fn request(&self, memory_pool: MemoryPool, size: usize) -> RequestShare {
         // The semaphore is never closed, so this always yields a permit.
-        RequestShare { _permit: self.purse(purse).clone().acquire_many_owned(self.charge(size)).await.ok() }
+        RequestShare {
+            _permit: self.memory_pool(memory_pool).clone().acquire_many_owned(self.charge(size)).await.ok(),
+        }
     }
 
     /// Acquires a request's share if it is available and no other request is waiting.
-    pub(crate) fn request_at_once(&self, purse: MemoryPool, size: usize) -> Option<RequestShare> {
-        let permit = self.purse(purse).clone().try_acquire_many_owned(self.charge(size)).ok()?;
+    pub(crate) fn request_at_once(&self, memory_pool: MemoryPool, size: usize) -> Option<RequestShare> {
+        let permit = self.memory_pool(memory_pool).clone().try_acquire_many_owned(self.charge(size)).ok()?;
         Some(RequestShare { _permit: Some(permit) })
     }
 
     /// Whether the pool is exhausted. This includes the case that a request is waiting, because a waiter takes all remaining
     /// permits.
-    pub(crate) fn is_short(&self, purse: MemoryPool) -> bool {
-        self.purse(purse).available_permits() == 0
+    pub(crate) fn is_short(&self, memory_pool: MemoryPool) -> bool {
+        self.memory_pool(memory_pool).available_permits() == 0
     }
 
-    fn purse(&self, purse: MemoryPool) -> &Arc<Semaphore> {
-        match purse {
+    fn memory_pool(&self, memory_pool: MemoryPool) -> &Arc<Semaphore> {
+        match memory_pool {
             MemoryPool::Clients => &self.clients,
             MemoryPool::Nodes => &self.nodes,
         }

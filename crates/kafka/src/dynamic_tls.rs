@@ -12,7 +12,7 @@ use base::Mutex;
 use controller::Controller;
 use controller::config::BrokerConfig;
 use net::{ClientAuth, TlsClient, TlsError, TlsServer};
-use security::{NoRuleFits, Proof, Subject, SubjectRules};
+use security::{NoMatchingRule, Proof, Subject, SubjectRules};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -70,7 +70,7 @@ impl Version {
         Version { subjects, client_auth: tls::client_auth(&config, listener), config }
     }
 
-    fn identify(&self, certificate: Option<String>) -> Result<(Subject, bool), NoRuleFits> {
+    fn identify(&self, certificate: Option<String>) -> Result<(Subject, bool), NoMatchingRule> {
         let subject = self
             .subjects
             .subject(&certificate.map_or(Proof::Nothing, |subject| Proof::Certificate { subject }))?;
@@ -154,9 +154,9 @@ impl DynamicTls {
     /// Reads the store files again. As in Kafka, setting a location to its current value activates a file that was replaced in place.
     pub(crate) async fn reload_files(&self) {
         for listener in &self.listeners {
-            listener.server.look_at_files().await;
+            listener.server.reload_if_changed().await;
             if let Some(client) = &listener.client {
-                client.look_at_files().await;
+                client.reload_if_changed().await;
             }
         }
     }
@@ -180,7 +180,7 @@ impl DynamicTls {
 
 impl ListenerTls {
     /// The client that presented a certificate with this subject, and whether it may be a node.
-    pub(crate) fn identify(&self, certificate: Option<String>) -> Result<(Subject, bool), NoRuleFits> {
+    pub(crate) fn identify(&self, certificate: Option<String>) -> Result<(Subject, bool), NoMatchingRule> {
         let current = self.current.lock().clone();
         current.identify(certificate)
     }

@@ -50,7 +50,7 @@ pub(crate) struct Peer {
 impl Peer {
     /// An unauthenticated peer that receives records from memory.
     pub(crate) fn anonymous(remote: SocketAddr, listener: Arc<str>, listeners: &Listeners) -> Peer {
-        Peer::proven(remote, listener, listeners, listeners.nobody())
+        Peer::proven(remote, listener, listeners, listeners.anonymous())
     }
 
     /// An authenticated peer that receives records from memory.
@@ -63,7 +63,7 @@ impl Peer {
         let host = Arc::from(format!("/{}", remote.ip()));
         let (is_on_quorum_listener, identities) =
             (listeners.is_for_quorum(&listener), identities_of(remote.ip(), &subject));
-        let can_be_node = !listeners.knows_everybody(&listener);
+        let can_be_node = !listeners.authenticates_clients(&listener);
         Peer {
             remote,
             host,
@@ -81,7 +81,7 @@ impl Peer {
 
     /// Records the authenticated subject. Nodes are super users by static configuration only, because they vote before the tree
     /// is loaded.
-    pub(crate) fn become_known(&mut self, subject: Subject) {
+    pub(crate) fn set_subject(&mut self, subject: Subject) {
         self.can_be_node = subject.is_super();
         let is_encrypted = ensemble::is_encrypted(&self.identities);
         self.identities = ensemble::with_transport(identities_of(self.remote.ip(), &subject), is_encrypted);
@@ -97,19 +97,19 @@ pub(crate) enum Outcome {
     /// Write these pieces.
     Respond(Vec<Piece>),
     /// Write nothing.
-    Silence,
+    NoResponse,
     /// Close the connection.
     End,
 }
 
 impl Outcome {
-    fn of(answer: HandlerResult, peer: &Peer, header: &RequestHeader) -> Result<Outcome, EncodeError> {
+    fn of(reply: HandlerResult, peer: &Peer, header: &RequestHeader) -> Result<Outcome, EncodeError> {
         let RequestHeader { api, version, correlation_id, .. } = *header;
-        Ok(match answer {
+        Ok(match reply {
             HandlerResult::Response(response) => {
                 Outcome::Respond(response.to_pieces(version, correlation_id)?)
             }
-            HandlerResult::Silence(_) => Outcome::Silence,
+            HandlerResult::NoResponse(_) => Outcome::NoResponse,
             HandlerResult::Close(reason) => {
                 tracing::debug!(remote = %peer.remote, %api, version, reason, "the connection was closed without a response");
                 Outcome::End
@@ -125,26 +125,28 @@ pub(crate) async fn with_client(
     Inbound { header, request }: Inbound,
 ) -> Result<(Outcome, Duration), EncodeError> {
     let (meter, begun_ms) = (Meter::of(&request), frontend.node.world.clock.monotonic_ms());
-    let is_timed = frontend.quotas.times(&request, || frontend.rights(peer, header.api));
+    let is_timed = frontend.quotas.times(&request, || frontend.permissions(peer, header.api));
     let mut handler = api::serve(Call::new(frontend, peer, &header), request);
     let (clock, mut suspended_ms) = (&*frontend.node.world.clock, None);
-    let answering = std::future::poll_fn(|context| {
+    let responding = std::future::poll_fn(|context| {
         let polled = handler.as_mut().poll(context);
         if polled.is_pending() {
             suspended_ms.get_or_insert_with(|| clock.monotonic_ms());
         }
         polled
     });
-    let (mut answer, spent_us) = match is_timed {
-        true => frontend.quotas.timed(Box::pin(answering)).await,
-        false => (answering.await, 0),
+    let (mut response, spent_us) = match is_timed {
+        true => frontend.quotas.timed(Box::pin(responding)).await,
+        false => (responding.await, 0),
     };
-    frontend.meters.answered(meter, begun_ms, suspended_ms, clock);
+    frontend.meters.record_completion(meter, begun_ms, suspended_ms, clock);
     let pause = match frontend.quotas.are_set() {
-        true => frontend.quotas.settle(Client::of(peer, &header), &mut answer, is_timed.then_some(spent_us)),
+        true => {
+            frontend.quotas.settle(Client::of(peer, &header), &mut response, is_timed.then_some(spent_us))
+        }
         false => Duration::ZERO,
     };
-    Ok((Outcome::of(answer, peer, &header)?, pause))
+    Ok((Outcome::of(response, peer, &header)?, pause))
 }
 
 /// Whether a request can be handled by [`with_producer`]. A client with a quota is excluded, because the quota is checked after
@@ -170,10 +172,10 @@ pub(crate) fn with_producer<'a>(
     let (headers, requests): (Vec<_>, Vec<_>) = run.into_iter().filter_map(produce).unzip();
     let appended = api::produce::handle_together(frontend, requests.into_iter());
     let appended_ms = clock.monotonic_ms();
-    appended.zip(headers).map(move |(answering, header)| async move {
-        let answer = answering.await;
-        frontend.meters.answered(Meter::Api(header.api), begun_ms, Some(appended_ms), clock);
-        Outcome::of(answer, peer, &header)
+    appended.zip(headers).map(move |(responding, header)| async move {
+        let response = responding.await;
+        frontend.meters.record_completion(Meter::Api(header.api), begun_ms, Some(appended_ms), clock);
+        Outcome::of(response, peer, &header)
     })
 }
 
@@ -186,7 +188,7 @@ pub(crate) async fn with_ensemble(
 ) -> Result<Vec<Bytes>, EncodeError> {
     let response = match request {
         request if refusal.is_some() => {
-            let mut response = acceptor.ensemble.turn_away(request, header.version);
+            let mut response = acceptor.ensemble.reject_non_peer(request, header.version);
             // Without this error a rejected node would only see that the leader is elsewhere.
             if refusal == Some(Refusal::Unauthorized) {
                 match &mut response {
@@ -198,9 +200,9 @@ pub(crate) async fn with_ensemble(
             response
         }
         Request::Envelope(envelope) if internal_client::is_of_internal_client(&envelope) => {
-            Box::pin(internal_client::answer(&acceptor, envelope)).await.into()
+            Box::pin(internal_client::respond(&acceptor, envelope)).await.into()
         }
-        request => quorum::answer(&acceptor.ensemble, acceptor.peers.as_ref(), &header, request).await,
+        request => quorum::respond(&acceptor.ensemble, acceptor.peers.as_ref(), &header, request).await,
     };
     drop(share);
     response.to_frame(header.version, header.correlation_id)

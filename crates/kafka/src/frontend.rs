@@ -40,7 +40,7 @@ const CUT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The components that serve other nodes before clients are served.
 #[derive(Clone)]
-pub struct PeerGate {
+pub struct PeerServices {
     /// Clock and randomness.
     pub world: World,
     /// Handles quorum requests.
@@ -148,7 +148,7 @@ impl Frontend {
     }
 
     /// A client's current permissions for a request of this API.
-    pub(crate) fn rights<'a>(&'a self, peer: &'a Peer, api: ApiKey) -> Permissions<'a> {
+    pub(crate) fn permissions<'a>(&'a self, peer: &'a Peer, api: ApiKey) -> Permissions<'a> {
         let access = self.has_authorizer.then(|| self.node.controller.view().access.clone());
         Permissions::new(access, peer, api, &self.rejections)
     }
@@ -180,7 +180,11 @@ pub struct RunningFrontend {
 }
 
 /// Starts serving other nodes on `listeners`, with the limits of `config`. Clients that connect have to wait.
-pub async fn open(listeners: Vec<BoundListener>, config: &BrokerConfig, gate: PeerGate) -> RunningFrontend {
+pub async fn open(
+    listeners: Vec<BoundListener>,
+    config: &BrokerConfig,
+    gate: PeerServices,
+) -> RunningFrontend {
     let acceptor = Arc::new(Acceptor::new(config, &listeners, gate).await);
     let (limits, quotas) = (acceptor.clone().follow_limits(), acceptor.clone().follow_quotas());
     let (keys, tls) = (acceptor.logins.clone().run(), acceptor.clone().follow_tls());
@@ -207,7 +211,7 @@ impl RunningFrontend {
     /// For a node without a broker: serves other nodes and the tools that administer the quorum, and disconnects other clients.
     pub fn serve_without_broker(&self) {
         self.acceptor.has_no_broker.store(true, Relaxed);
-        self.dismiss_clients();
+        self.disconnect_clients();
     }
 
     /// The handle that adds a port to a listener, as a reconfig requires.
@@ -244,14 +248,14 @@ impl RunningFrontend {
 
     /// Stops serving clients and returns immediately. Connections with a delayed request close at once, and the others after
     /// their current request. Other nodes are still served, so that the ensemble can transfer leadership.
-    pub fn dismiss_clients(&self) {
-        self.acceptor.go_on_to(Stage::PeersOnly);
+    pub fn disconnect_clients(&self) {
+        self.acceptor.advance_to(Stage::PeersOnly);
     }
 
     /// Closes the ports, gives in-flight requests a short grace period, and waits for the connections to close. Returns the
     /// number of connections that remain. Shut down the broker afterwards.
     pub async fn stop(self) -> usize {
-        self.acceptor.go_on_to(Stage::Closing);
+        self.acceptor.advance_to(Stage::Closing);
         self.following.abort();
         for accepting in self.accepting {
             // The runtime has already reported any panic of the accept loop. Wait for the connections regardless.
@@ -260,7 +264,7 @@ impl RunningFrontend {
         let register = &self.acceptor.register;
         if tokio::time::timeout(STOP_TIMEOUT, register.below(1)).await.is_err() {
             tracing::debug!(connections = register.count(), "closing the remaining connections");
-            self.acceptor.go_on_to(Stage::Cut);
+            self.acceptor.advance_to(Stage::Cut);
             // Connections that do not close in time are counted below.
             let _in_time = tokio::time::timeout(CUT_TIMEOUT, register.below(1)).await;
         }
@@ -274,7 +278,7 @@ impl RunningFrontend {
 
     /// Closes all ports and connections immediately, as a crash would. For simulators.
     pub fn abandon(self) {
-        self.acceptor.go_on_to(Stage::Cut);
+        self.acceptor.advance_to(Stage::Cut);
         self.following.abort();
         for accepting in self.accepting {
             accepting.abort();

@@ -66,27 +66,27 @@ impl InProcessConnection {
                 return None;
             }
         };
-        let is_for_ensemble = quorum::answers(&inbound.request, inbound.header.version);
+        let is_for_ensemble = quorum::handles(&inbound.request, inbound.header.version);
         let end = if is_for_ensemble { Stage::Closing } else { Stage::PeersOnly };
         let mut stages = self.acceptor.stages();
         let outcome = tokio::select! {
             biased;
             _ = stages.wait_for(|stage| *stage >= end) => return None,
-            outcome = self.answer(inbound, is_for_ensemble) => outcome,
+            outcome = self.respond(inbound, is_for_ensemble) => outcome,
         };
         self.acceptor.counters.requests.fetch_add(1, Relaxed);
         outcome
     }
 
     /// Like `pass`, but always treats the frame as a client request, never as one for the ensemble.
-    pub(crate) async fn pass_as_client(&self, frame: Bytes) -> Option<Vec<Bytes>> {
+    pub(crate) async fn pass_client_request(&self, frame: Bytes) -> Option<Vec<Bytes>> {
         let inbound = api::decode(frame).ok()?.ok()?;
         let frontend = self.acceptor.frontend()?;
-        self.answer_client(&frontend, inbound).await.ok()?
+        self.handle_client_request(&frontend, inbound).await.ok()?
     }
 
     /// Returns the pieces of the response. All are in memory, because this peer does not accept file ranges.
-    async fn answer_client(
+    async fn handle_client_request(
         &self,
         frontend: &Frontend,
         inbound: Inbound,
@@ -95,21 +95,21 @@ impl InProcessConnection {
             Outcome::Respond(pieces) => {
                 pieces.into_iter().map(Piece::into_memory).collect::<Result<_, _>>().map(Some)
             }
-            Outcome::Silence => Ok(Some(Vec::new())),
+            Outcome::NoResponse => Ok(Some(Vec::new())),
             Outcome::End => Ok(None),
         }
     }
 
-    async fn answer(&self, inbound: Inbound, is_for_ensemble: bool) -> Option<Vec<Bytes>> {
+    async fn respond(&self, inbound: Inbound, is_for_ensemble: bool) -> Option<Vec<Bytes>> {
         let api = inbound.header.api;
-        let answered = if is_for_ensemble {
+        let result = if is_for_ensemble {
             let refusal = self.acceptor.refusal_of(&self.peer, &inbound.header);
             exchange::with_ensemble(self.acceptor.clone(), inbound, refusal, None).await.map(Some)
         } else {
             let frontend = self.acceptor.served().await;
-            self.answer_client(&frontend, inbound).await
+            self.handle_client_request(&frontend, inbound).await
         };
-        answered.unwrap_or_else(|error| {
+        result.unwrap_or_else(|error| {
             tracing::error!(%api, %error, "a response cannot be written; the connection is closed");
             None
         })

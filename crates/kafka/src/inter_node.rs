@@ -53,7 +53,7 @@ pub(crate) struct Account {
 }
 
 impl InterNode {
-    /// Reads the configuration. A node that `is_alone` connects to no other, so it needs no account.
+    /// Reads the configuration. A node that `is_standalone` connects to no other, so it needs no account.
     ///
     /// # Errors
     /// This node could not connect to the others.
@@ -61,7 +61,7 @@ impl InterNode {
         config: &BrokerConfig,
         file: Option<&JaasFile>,
         quorum_listener: &str,
-        is_alone: bool,
+        is_standalone: bool,
         random: &dyn Random,
     ) -> Result<InterNode, LoginsError> {
         let outgoing = [quorum_listener, config.inter_broker_listener_name.as_str()];
@@ -74,9 +74,9 @@ impl InterNode {
                 listener.tls = tls::between_nodes(config, name)?;
             }
             let login = match node_login(config, file, name) {
-                Err(_) if is_alone || !is_outgoing => None,
+                Err(_) if is_standalone || !is_outgoing => None,
                 // The SCRAM entry of a single Kafka broker often holds a placeholder, which must not become a super user's password.
-                login => login?.filter(|login| !is_alone || login.mechanism == Mechanism::Plain),
+                login => login?.filter(|login| !is_standalone || login.mechanism == Mechanism::Plain),
             };
             if let Some(login) = login {
                 listener.add_account(login.mechanism, (&login.name, &login.password), true, random);
@@ -155,7 +155,7 @@ impl NodeListener {
             Mechanism::Scram(scram) => {
                 let mut seed = [0; RANDOM_BYTES];
                 random.fill(&mut seed);
-                let salt = ScramCredential::made_up_salt(scram, name, &seed);
+                let salt = ScramCredential::mock_salt(scram, name, &seed);
                 Some(ScramCredential::from_password(scram, password.expose(), &salt, ITERATIONS_MIN))
             }
         };

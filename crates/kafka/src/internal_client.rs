@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const SIZE_BYTES: usize = 4;
 /// The APIs that are forwarded to other nodes: those that only a partition leader, a group coordinator or a specific broker can
 /// serve.
-const CARRIED: [ApiKey; 13] = [
+const FORWARDED_APIS: [ApiKey; 13] = [
     ApiKey::Produce,
     ApiKey::Fetch,
     ApiKey::ListOffsets,
@@ -96,7 +96,7 @@ impl InternalConnector {
     }
 
     /// Whether any listener requires authentication.
-    pub fn demands_proof(&self) -> bool {
+    pub fn requires_authentication(&self) -> bool {
         self.listeners.iter().any(|(name, _)| !self.is_open(name))
     }
 
@@ -117,7 +117,7 @@ impl InternalConnector {
     pub fn without_login(&self, reaches: impl Fn(IpAddr) -> bool) -> Option<Credentials> {
         let listener = self.within(reaches).find(|name| self.is_open(name))?;
         Some(Credentials {
-            subject: self.acceptor.listeners.nobody(),
+            subject: self.acceptor.listeners.anonymous(),
             listener: listener.into(),
             lifetime_ms: None,
             account: None,
@@ -194,23 +194,29 @@ impl InternalClient {
     /// Whether the client may describe the cluster. A denial is not logged.
     pub fn may_describe_cluster(&self) -> bool {
         self.acceptor.frontend().is_some_and(|frontend| {
-            let rights = frontend.rights(&self.connection.peer, ApiKey::DescribeCluster);
-            rights.quietly().on_cluster(AclOperation::Describe)
+            let permissions = frontend.permissions(&self.connection.peer, ApiKey::DescribeCluster);
+            permissions.without_denial_log().on_cluster(AclOperation::Describe)
         })
     }
 
     /// Whether the ACLs allow an operation on a topic, or on the cluster if there is none. A denial is not logged.
     pub fn is_allowed(&self, operation: AclOperation, topic: Option<&str>) -> bool {
         self.acceptor.frontend().is_some_and(|frontend| {
-            let rights = frontend.rights(&self.connection.peer, ApiKey::Metadata).quietly();
-            topic.map_or_else(|| rights.on_cluster(operation), |topic| rights.on_topic(operation, topic))
+            let permissions =
+                frontend.permissions(&self.connection.peer, ApiKey::Metadata).without_denial_log();
+            topic.map_or_else(
+                || permissions.on_cluster(operation),
+                |topic| permissions.on_topic(operation, topic),
+            )
         })
     }
 
     /// Logs that a request of the named kind has failed because [`InternalClient::is_allowed`] denied this.
     pub fn log_denial(&self, request: &str, operation: AclOperation, topic: Option<&str>) {
         if let Some(frontend) = self.acceptor.frontend() {
-            frontend.rights(&self.connection.peer, ApiKey::Metadata).log_denial(request, operation, topic);
+            frontend
+                .permissions(&self.connection.peer, ApiKey::Metadata)
+                .log_denial(request, operation, topic);
         }
     }
 
@@ -224,7 +230,7 @@ impl InternalClient {
     ///
     /// # Errors
     /// Why there is no response. Errors that the node reports are in the response.
-    pub async fn ask(
+    pub async fn call(
         &self,
         node: i32,
         version: i16,
@@ -237,7 +243,7 @@ impl InternalClient {
         let header = RequestHeader { api, version, correlation_id: 0, client_id };
         let frame = without_size(&request.to_frame(&header).map_err(|error| unreadable(&error))?);
         let frontend = self.acceptor.frontend().ok_or(InternalClientError::NotServed)?;
-        let answer = if node == self.acceptor.ensemble.config().node_id {
+        let reply = if node == self.acceptor.ensemble.config().node_id {
             without_size(&self.connection.pass(frame).await.ok_or(InternalClientError::NotServed)?)
         } else {
             // A node of level 1 takes every Envelope for forwarded znode writes.
@@ -246,13 +252,13 @@ impl InternalClient {
             let allowed = level.require(ClusterLevel::TRANSACTIONS, "Console requests to other nodes");
             allowed.map_err(|reason| InternalClientError::Unreachable { node, reason })?;
             let mut places: Vec<_> = self.acceptor.ensemble.address_of(node).into_iter().collect();
-            places.extend(frontend.node.broker.places_of(node));
+            places.extend(frontend.node.broker.addresses_of(node));
             places.dedup();
             let carried = self.carry(&places, frame).await;
             carried.map_err(|reason| InternalClientError::Unreachable { node, reason })?
         };
         let (_, response) =
-            kafka_wire::decode_response(api, version, answer).map_err(|error| unreadable(&error))?;
+            kafka_wire::decode_response(api, version, reply).map_err(|error| unreadable(&error))?;
         Ok(response)
     }
 
@@ -271,10 +277,10 @@ impl InternalClient {
         let mut reason = "it is not registered".to_owned();
         for place in places {
             match peers.call(place, Lane::Broker, 0, envelope.clone().into(), TIMEOUT).await {
-                Ok(Response::Envelope(answer)) if answer.error_code.is_error() => {
-                    reason = format!("{place} returned {}", answer.error_code);
+                Ok(Response::Envelope(response)) if response.error_code.is_error() => {
+                    reason = format!("{place} returned {}", response.error_code);
                 }
-                Ok(Response::Envelope(answer)) => return Ok(answer.response_data.unwrap_or_default()),
+                Ok(Response::Envelope(response)) => return Ok(response.response_data.unwrap_or_default()),
                 Ok(_) => return Err(format!("{place} sent an unexpected response")),
                 Err(error @ CallError::Refused(_)) => reason = error.to_string(),
                 Err(error) => return Err(error.to_string()),
@@ -295,7 +301,7 @@ pub(crate) fn is_of_internal_client(envelope: &EnvelopeRequest) -> bool {
 }
 
 /// Handles a request that another node forwarded for its internal client.
-pub(crate) async fn answer(acceptor: &Arc<Acceptor>, envelope: EnvelopeRequest) -> EnvelopeResponse {
+pub(crate) async fn respond(acceptor: &Arc<Acceptor>, envelope: EnvelopeRequest) -> EnvelopeResponse {
     let refused = |error_code| EnvelopeResponse { error_code, ..Default::default() };
     if registry::is_for_registry(&envelope) {
         let Some(frontend) = acceptor.frontend() else { return refused(ErrorCode::BROKER_NOT_AVAILABLE) };
@@ -303,7 +309,7 @@ pub(crate) async fn answer(acceptor: &Arc<Acceptor>, envelope: EnvelopeRequest) 
     }
     let api = kafka_wire::read_request(envelope.request_data.clone()).map(|(header, _)| header.api);
     let Some(mut connection) =
-        sender(acceptor, &envelope).filter(|_| api.is_ok_and(|it| CARRIED.contains(&it)))
+        sender(acceptor, &envelope).filter(|_| api.is_ok_and(|it| FORWARDED_APIS.contains(&it)))
     else {
         return refused(ErrorCode::INVALID_REQUEST);
     };
@@ -312,7 +318,7 @@ pub(crate) async fn answer(acceptor: &Arc<Acceptor>, envelope: EnvelopeRequest) 
     if acceptor.frontend().is_none() {
         return refused(ErrorCode::BROKER_NOT_AVAILABLE);
     }
-    match connection.pass_as_client(envelope.request_data).await {
+    match connection.pass_client_request(envelope.request_data).await {
         Some(pieces) => {
             EnvelopeResponse { response_data: Some(without_size(&pieces)), error_code: ErrorCode::NONE }
         }
@@ -324,7 +330,7 @@ pub(crate) async fn answer(acceptor: &Arc<Acceptor>, envelope: EnvelopeRequest) 
 fn sender(acceptor: &Arc<Acceptor>, envelope: &EnvelopeRequest) -> Option<InProcessConnection> {
     let owner: Principal = std::str::from_utf8(envelope.request_principal.as_ref()?).ok()?.parse().ok()?;
     let subject = match owner == Principal::anonymous() {
-        true => acceptor.listeners.nobody(),
+        true => acceptor.listeners.anonymous(),
         false => Arc::new(acceptor.subjects.subject(&Proof::Token { owner }).ok()?),
     };
     let address = &envelope.client_host_address[..];

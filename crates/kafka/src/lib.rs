@@ -47,7 +47,7 @@ mod tokens;
 mod wrong_protocol;
 
 pub use api::served_apis;
-pub use frontend::{FrontendMetrics, FrontendStats, Node, PeerGate, RunningFrontend, open};
+pub use frontend::{FrontendMetrics, FrontendStats, Node, PeerServices, RunningFrontend, open};
 pub use in_process::{InProcess, InProcessConnection};
 pub use inter_node::{InterNode, NodeListener, node_login};
 pub use internal_client::{Credentials, InternalClient, InternalClientError, InternalConnector};

@@ -116,7 +116,7 @@ pub(crate) enum Full {
     /// The per-address limit is reached.
     Address,
     /// The broker-wide or per-listener limit is reached.
-    Door,
+    Listener,
 }
 
 /// Counts the open connections.
@@ -172,7 +172,7 @@ impl Register {
             return Err(Full::Address);
         }
         if !counts.has_room(listener, limits) {
-            return Err(Full::Door);
+            return Err(Full::Listener);
         }
         counts.total += 1;
         counts.per_address.insert(address, from_here + 1);
@@ -285,7 +285,7 @@ mod tests {
         let first = enter(&register, 1, "ALL", &limits(2, 1)).expect("room");
         assert_eq!(enter(&register, 1, "ALL", &limits(2, 1)).err(), Some(Full::Address));
         let _second = enter(&register, 2, "ALL", &limits(2, 1)).expect("room");
-        assert_eq!(enter(&register, 3, "ALL", &limits(2, 1)).err(), Some(Full::Door));
+        assert_eq!(enter(&register, 3, "ALL", &limits(2, 1)).err(), Some(Full::Listener));
         drop(first);
         assert!(enter(&register, 1, "ALL", &limits(2, 1)).is_ok());
         assert_eq!(register.counts.lock().per_address.len(), 1);
@@ -329,12 +329,12 @@ mod tests {
         limits.by_listener.insert("OUTSIDE".to_owned(), ListenerLimits::of(&config, "OUTSIDE"));
         let register = Arc::new(Register::default());
         let only = enter(&register, 1, "OUTSIDE", &limits).expect("room");
-        assert_eq!(enter(&register, 1, "OUTSIDE", &limits).err(), Some(Full::Door));
+        assert_eq!(enter(&register, 1, "OUTSIDE", &limits).err(), Some(Full::Listener));
         let _inside: Vec<Entry> =
             (0..2).map(|_| enter(&register, 1, "INSIDE", &limits).expect("room")).collect();
         assert_eq!(
             enter(&register, 1, "INSIDE", &limits).err(),
-            Some(Full::Door),
+            Some(Full::Listener),
             "the broker-wide limit is reached"
         );
         let _node = enter(&register, 1, "NODES", &limits).expect("nodes have room of their own");

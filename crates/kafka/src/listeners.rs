@@ -13,14 +13,14 @@ use std::sync::Arc;
 pub(crate) struct Listeners {
     by_name: HashMap<String, Listener>,
     /// The subject of unauthenticated clients.
-    nobody: Arc<Subject>,
+    anonymous: Arc<Subject>,
 }
 
 #[derive(Debug, Default)]
 struct Listener {
     is_for_quorum: bool,
     /// Whether the listener authenticates all clients, so that a node must authenticate as one.
-    knows_everybody: bool,
+    authenticates_clients: bool,
     /// The ports under which other nodes may know it: the bound port and the advertised port.
     ports: Vec<u16>,
 }
@@ -38,24 +38,31 @@ impl Listeners {
         let of = |name: &str| {
             let is_for_brokers = name == config.inter_broker_listener_name;
             let own = bound.iter().filter(|it| it.name() == name).filter_map(|it| it.local_addr().ok());
-            let told = config.advertised_listeners.iter().filter(|it| it.name == name).map(|it| it.port);
+            let advertised =
+                config.advertised_listeners.iter().filter(|it| it.name == name).map(|it| it.port);
             Listener {
                 is_for_quorum: for_controllers(name) || (is_for_brokers && !have_their_own),
-                knows_everybody: config.listener_protocol(name).is_some_and(SecurityProtocol::has_logins),
-                ports: own.map(|address| address.port()).chain(told).filter(|port| *port != 0).collect(),
+                authenticates_clients: config
+                    .listener_protocol(name)
+                    .is_some_and(SecurityProtocol::has_logins),
+                ports: own
+                    .map(|address| address.port())
+                    .chain(advertised)
+                    .filter(|port| *port != 0)
+                    .collect(),
             }
         };
         let by_name = config.listeners.iter().map(|listener| (listener.name.clone(), of(&listener.name)));
         // Only a certificate's name can fail to match a rule.
-        let nobody =
+        let anonymous =
             config.access.subject_rules().subject(&Proof::Nothing).unwrap_or_else(|_| Subject::anonymous());
-        Listeners { by_name: by_name.collect(), nobody: Arc::new(nobody) }
+        Listeners { by_name: by_name.collect(), anonymous: Arc::new(anonymous) }
     }
 
     /// The subject of unauthenticated clients. `super.users=User:ANONYMOUS` grants it all Kafka permissions, but no znode
     /// permissions.
-    pub(crate) fn nobody(&self) -> Arc<Subject> {
-        self.nobody.clone()
+    pub(crate) fn anonymous(&self) -> Arc<Subject> {
+        self.anonymous.clone()
     }
 
     /// Whether the configuration assigns the quorum to this listener.
@@ -64,8 +71,8 @@ impl Listeners {
     }
 
     /// Whether the listener authenticates all clients.
-    pub(crate) fn knows_everybody(&self, name: &str) -> bool {
-        self.by_name.get(name).is_some_and(|listener| listener.knows_everybody)
+    pub(crate) fn authenticates_clients(&self, name: &str) -> bool {
+        self.by_name.get(name).is_some_and(|listener| listener.authenticates_clients)
     }
 
     /// The ports under which other nodes may know the listener.

@@ -25,7 +25,7 @@ use security::sasl::scram::{ScramAccount, ScramCredential, ScramUser, TokenOwner
 use security::sasl::{
     self, Accounts, Mechanism, RANDOM_BYTES, SaslClient, SaslError, SaslServer, ScramMechanism, Step,
 };
-use security::{NoRuleFits, Principal, Secret, Subject, SubjectRules};
+use security::{NoMatchingRule, Principal, Secret, Subject, SubjectRules};
 use std::sync::Arc;
 
 /// The minimum interval between re-authentications, as in Kafka.
@@ -37,15 +37,15 @@ pub(crate) enum LoginFault {
     #[error("unexpected {0} request before authentication")]
     TooEarly(ApiKey),
     #[error("unexpected {0} request during SASL authentication")]
-    OutOfTurn(ApiKey),
+    IllegalState(ApiKey),
     #[error("the SASL mechanism {0:?} is not enabled at this listener (sasl.enabled.mechanisms)")]
     Mechanism(String),
     #[error("{0}")]
     Refused(#[from] SaslError),
     #[error(transparent)]
-    Nobody(#[from] NoRuleFits),
+    NoPrincipal(#[from] NoMatchingRule),
     #[error("cannot change from {before} to {now} during re-authentication")]
-    SomebodyElse { before: Principal, now: Principal },
+    PrincipalChanged { before: Principal, now: Principal },
     #[error(
         "the authentication expired (connections.max.reauth.ms, token expiry, or a changed listener configuration)"
     )]
@@ -88,9 +88,9 @@ pub(crate) struct Login {
 #[derive(Debug)]
 enum State {
     /// Waiting for the client to select a mechanism.
-    Greeting,
+    AwaitingHandshake,
     /// The token exchange is in progress.
-    Proving { mechanism: Method, server: Server, form: Form },
+    Authenticating { mechanism: Method, server: Server, form: Form },
     /// Authentication has succeeded, or the connection is closing.
     Over,
 }
@@ -183,7 +183,7 @@ pub(crate) enum SaslNext {
     /// The client's next frame continues the exchange.
     Continue,
     /// The client has authenticated as this subject.
-    Through(Subject),
+    Authenticated(Subject),
     /// The connection closes after the response.
     Failed(LoginFault),
 }
@@ -204,7 +204,7 @@ impl Login {
     pub(crate) fn new(at: Arc<ListenerLogins>) -> Login {
         Login {
             at,
-            state: State::Greeting,
+            state: State::AwaitingHandshake,
             known: None,
             software: Software::default(),
             is_provisional: false,
@@ -215,7 +215,7 @@ impl Login {
 
     /// Uses the listener's current SASL configuration for the next handshake. An exchange that has begun keeps its own.
     pub(crate) fn refresh(&mut self, acceptor: &Acceptor, listener: &str) {
-        if matches!(self.state, State::Proving { .. }) {
+        if matches!(self.state, State::Authenticating { .. }) {
             return;
         }
         self.is_provisional = acceptor.frontend().is_none();
@@ -231,14 +231,14 @@ impl Login {
     }
 
     /// Whether validating the next frame requires credentials from the tree.
-    pub(crate) fn looks_into_the_tree(&self) -> bool {
-        matches!(self.state, State::Proving { mechanism: Method::Password(Mechanism::Scram(_)), .. })
+    pub(crate) fn needs_stored_credentials(&self) -> bool {
+        matches!(self.state, State::Authenticating { mechanism: Method::Password(Mechanism::Scram(_)), .. })
     }
 
     /// The OAuth validator, if the next frame requires its keys.
     pub(crate) fn oauth(&self) -> Option<&OAuth> {
         match &self.state {
-            State::Proving { server: Server::OAuthBearer(_, oauth), .. } => Some(oauth),
+            State::Authenticating { server: Server::OAuthBearer(_, oauth), .. } => Some(oauth),
             _ => None,
         }
     }
@@ -265,15 +265,15 @@ impl Login {
         inbound: Inbound,
         registry: &Registry<'_>,
     ) -> Result<SaslStep, LoginFault> {
-        self.state = State::Greeting;
+        self.state = State::AwaitingHandshake;
         self.take_request(inbound, registry)
     }
 
     /// Handles the client's next frame.
     pub(crate) fn take(&mut self, frame: Bytes, registry: &Registry<'_>) -> Result<SaslStep, LoginFault> {
-        if let State::Proving { form: Form::Bare, .. } = self.state {
-            return Ok(match self.prove(&frame, registry) {
-                Ok(Proven { token, then, .. }) => SaslStep { response: bare(token), then },
+        if let State::Authenticating { form: Form::Bare, .. } = self.state {
+            return Ok(match self.handle_token(&frame, registry) {
+                Ok(TokenResult { token, then, .. }) => SaslStep { response: bare(token), then },
                 // A raw token cannot carry an error.
                 Err(fault) => SaslStep { response: Vec::new(), then: SaslNext::Failed(fault) },
             });
@@ -295,17 +295,17 @@ impl Login {
     ) -> Result<SaslStep, LoginFault> {
         let RequestHeader { api, version, correlation_id, .. } = header;
         self.has_client_id |= header.client_id.is_some();
-        let greets = matches!(self.state, State::Greeting);
+        let is_handshake = matches!(self.state, State::AwaitingHandshake);
         let (response, then) = match request {
-            Request::ApiVersions(request) if greets => {
+            Request::ApiVersions(request) if is_handshake => {
                 self.software.note(&request);
                 let features =
                     registry.acceptor.frontend().map(|frontend| frontend.node.controller.view().features);
                 (api::versions(version, &request, features).into(), SaslNext::Continue)
             }
-            Request::SaslHandshake(request) if greets => self.agree(version, &request, registry),
-            Request::SaslAuthenticate(request) if !greets => self.authenticate(&request, registry),
-            request => (out_of_turn(&request), SaslNext::Failed(LoginFault::OutOfTurn(api))),
+            Request::SaslHandshake(request) if is_handshake => self.negotiate(version, &request, registry),
+            Request::SaslAuthenticate(request) if !is_handshake => self.authenticate(&request, registry),
+            request => (illegal_state_response(&request), SaslNext::Failed(LoginFault::IllegalState(api))),
         };
         if let SaslNext::Failed(_) = then {
             self.state = State::Over;
@@ -314,7 +314,7 @@ impl Login {
     }
 
     /// Negotiates the mechanism.
-    fn agree(
+    fn negotiate(
         &mut self,
         version: i16,
         request: &SaslHandshakeRequest,
@@ -333,7 +333,7 @@ impl Login {
             return (SaslHandshakeResponse { error_code, mechanisms }.into(), SaslNext::Failed(fault));
         };
         let form = if version == 0 { Form::Bare } else { Form::Requests };
-        self.state = State::Proving { mechanism, server, form };
+        self.state = State::Authenticating { mechanism, server, form };
         (SaslHandshakeResponse { error_code: ErrorCode::NONE, mechanisms }.into(), SaslNext::Continue)
     }
 
@@ -355,8 +355,8 @@ impl Login {
         request: &SaslAuthenticateRequest,
         registry: &Registry<'_>,
     ) -> (Response, SaslNext) {
-        match self.prove(&request.auth_bytes, registry) {
-            Ok(Proven { token, lifetime_ms, then }) => {
+        match self.handle_token(&request.auth_bytes, registry) {
+            Ok(TokenResult { token, lifetime_ms, then }) => {
                 let session_lifetime_ms = i64::try_from(lifetime_ms.unwrap_or(0)).unwrap_or(i64::MAX);
                 let auth_bytes = Bytes::from(token);
                 let response =
@@ -373,8 +373,8 @@ impl Login {
     }
 
     /// Handles a token of the mechanism.
-    fn prove(&mut self, token: &[u8], registry: &Registry<'_>) -> Result<Proven, LoginFault> {
-        let State::Proving { mechanism, server, .. } = &mut self.state else {
+    fn handle_token(&mut self, token: &[u8], registry: &Registry<'_>) -> Result<TokenResult, LoginFault> {
+        let State::Authenticating { mechanism, server, .. } = &mut self.state else {
             return Err(SaslError::Over.into());
         };
         let mechanism = *mechanism;
@@ -402,13 +402,13 @@ impl Login {
         let step = match server {
             Server::Password(server) => server.step(token, &accounts),
             Server::OAuthBearer(server, oauth) => {
-                server.step(token, |bearer| oauth.judge(bearer, acceptor.world.clock.wall_ms()))
+                server.step(token, |bearer| oauth.validate(bearer, acceptor.world.clock.wall_ms()))
             }
             Server::Gssapi(server) => server.step(token),
         };
         let login = match step? {
             Step::Continue(token) => {
-                return Ok(Proven { token, lifetime_ms: None, then: SaslNext::Continue });
+                return Ok(TokenResult { token, lifetime_ms: None, then: SaslNext::Continue });
             }
             Step::Done(login) => login,
         };
@@ -426,7 +426,7 @@ impl Login {
             subject = SubjectRules { super_users, ..SubjectRules::default() }.subject(&login.proof)?;
         }
         let lifetime_ms = self.settle(mechanism, &subject, &login, registry.acceptor)?;
-        Ok(Proven { token: login.answer, lifetime_ms, then: SaslNext::Through(subject) })
+        Ok(TokenResult { token: login.response, lifetime_ms, then: SaslNext::Authenticated(subject) })
     }
 
     /// Records the authenticated identity and returns the session lifetime in milliseconds.
@@ -439,7 +439,7 @@ impl Login {
     ) -> Result<Option<u64>, LoginFault> {
         let principal = subject.principal().clone();
         if let Some(before) = self.known.take().map(|known| known.principal).filter(|it| *it != principal) {
-            return Err(LoginFault::SomebodyElse { before, now: principal });
+            return Err(LoginFault::PrincipalChanged { before, now: principal });
         }
         let clock = &acceptor.world.clock;
         let left_ms = |end: i64| u64::try_from(end.saturating_sub(clock.wall_ms())).unwrap_or(0);
@@ -469,15 +469,15 @@ pub(crate) fn by_password(
         let Method::Password(mechanism) = method else { return None };
         let mut login = Login::new(at.clone());
         let server = login.begin(method, registry.acceptor)?;
-        login.state = State::Proving { mechanism: method, server, form: Form::Bare };
+        login.state = State::Authenticating { mechanism: method, server, form: Form::Bare };
         let mut random = [0; RANDOM_BYTES];
         registry.acceptor.world.random.fill(&mut random);
         let (mut client, mut token) = SaslClient::new(mechanism, name, password, &random);
         loop {
-            let proven = login.prove(&token, registry).ok()?;
+            let proven = login.handle_token(&token, registry).ok()?;
             match proven.then {
                 SaslNext::Continue => token = client.step(&proven.token).ok()??,
-                SaslNext::Through(subject) => {
+                SaslNext::Authenticated(subject) => {
                     return Some((subject, proven.lifetime_ms, registry.credential(at, method, name)?));
                 }
                 SaslNext::Failed(_) => return None,
@@ -487,7 +487,7 @@ pub(crate) fn by_password(
 }
 
 /// The result of handling a token.
-struct Proven {
+struct TokenResult {
     token: Vec<u8>,
     lifetime_ms: Option<u64>,
     then: SaslNext,
@@ -500,7 +500,7 @@ fn bare(token: Vec<u8>) -> Vec<Bytes> {
 }
 
 /// The response to one of the three requests when it is illegal in the current state.
-fn out_of_turn(request: &Request) -> Response {
+fn illegal_state_response(request: &Request) -> Response {
     let error_code = ErrorCode::ILLEGAL_SASL_STATE;
     match request {
         Request::ApiVersions(_) => ApiVersionsResponse { error_code, ..Default::default() }.into(),

@@ -69,7 +69,13 @@ impl Meters {
     }
 
     /// Records a request whose handler started at `begun_ms`, first had to wait at `suspended_ms`, and has just finished.
-    pub(crate) fn answered(&self, meter: Meter, begun_ms: u64, suspended_ms: Option<u64>, clock: &dyn Clock) {
+    pub(crate) fn record_completion(
+        &self,
+        meter: Meter,
+        begun_ms: u64,
+        suspended_ms: Option<u64>,
+        clock: &dyn Clock,
+    ) {
         let Some(times) = self.times(meter) else { return };
         let now_ms = clock.monotonic_ms();
         times.total.add(now_ms.saturating_sub(begun_ms));
@@ -91,11 +97,11 @@ impl Meters {
 
     /// The metrics of the APIs that were used, by Kafka's names.
     pub(crate) fn numbers(&self) -> BTreeMap<String, RequestMetrics> {
-        let asked = self.by_key.iter().enumerate().filter_map(|(key, slot)| {
+        let requested = self.by_key.iter().enumerate().filter_map(|(key, slot)| {
             let api = i16::try_from(key).ok().and_then(ApiKey::from_key)?;
             Some((api.to_string(), RequestMetrics::of(slot.get()?)))
         });
-        let mut numbers: BTreeMap<String, RequestMetrics> = asked.collect_btree();
+        let mut numbers: BTreeMap<String, RequestMetrics> = requested.collect_btree();
         if let Some(consumers) = numbers.get("Fetch").copied() {
             numbers.insert("FetchConsumer".to_owned(), consumers);
         }
@@ -173,10 +179,10 @@ mod tests {
     #[test]
     fn phases_are_distributed_over_all_requests() {
         let (meters, meter) = (Meters::default(), Meter::Api(ApiKey::Produce));
-        (0..97).for_each(|_| meters.answered(meter, 5, None, &At(5)));
-        meters.answered(meter, 5, None, &At(8));
-        meters.answered(meter, 5, Some(6), &At(13));
-        meters.answered(meter, 5, Some(5), &At(17));
+        (0..97).for_each(|_| meters.record_completion(meter, 5, None, &At(5)));
+        meters.record_completion(meter, 5, None, &At(8));
+        meters.record_completion(meter, 5, Some(6), &At(13));
+        meters.record_completion(meter, 5, Some(5), &At(17));
         meters.spent(meter, Phase::Send, 17, 19);
         let metrics = meters.numbers()["Produce"];
         assert_eq!(metrics.total.quantiles_ms, [0, 0, 0, 3, 8, 12]);

@@ -151,8 +151,8 @@ fn send_file(
 /// Whether the socket is full. A short write can also mean that the file ended early.
 #[cfg(target_os = "linux")]
 fn is_full(stream: &TcpStream) -> io::Result<bool> {
-    let mut asked = [PollFd::new(stream, PollFlags::OUT)];
-    Ok(rustix::event::poll(&mut asked, Some(&Timespec::default()))? == 0)
+    let mut poll_fds = [PollFd::new(stream, PollFlags::OUT)];
+    Ok(rustix::event::poll(&mut poll_fds, Some(&Timespec::default()))? == 0)
 }
 
 #[cfg(not(target_os = "linux"))]

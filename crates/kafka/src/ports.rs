@@ -47,7 +47,7 @@ fn advice(error: &io::Error) -> &'static str {
 pub struct BoundListener {
     name: Arc<str>,
     sockets: Sockets<TcpListener>,
-    greeting: TlsMode,
+    tls_mode: TlsMode,
 }
 
 impl BoundListener {
@@ -58,7 +58,7 @@ impl BoundListener {
 
     /// None for a listener without TLS.
     pub(crate) fn tls(&self) -> Option<&Arc<TlsServer>> {
-        match &self.greeting {
+        match &self.tls_mode {
             TlsMode::Plain => None,
             TlsMode::Tls(server) | TlsMode::Either(server) => Some(server),
         }
@@ -77,7 +77,7 @@ impl BoundListener {
     /// # Errors
     /// Its configured keys and certificates are unusable.
     pub fn unify(&mut self, config: &BrokerConfig) -> Result<(), TlsError> {
-        self.greeting = TlsMode::Either(tls::server(config, &self.name)?);
+        self.tls_mode = TlsMode::Either(tls::server(config, &self.name)?);
         Ok(())
     }
 }
@@ -86,14 +86,14 @@ impl BoundListener {
 #[derive(Clone)]
 pub struct ExtraPorts {
     acceptor: Arc<Acceptor>,
-    greetings: Vec<(Arc<str>, TlsMode)>,
+    tls_modes: Vec<(Arc<str>, TlsMode)>,
 }
 
 impl ExtraPorts {
     pub(crate) fn new(acceptor: Arc<Acceptor>, listeners: &[BoundListener]) -> ExtraPorts {
         ExtraPorts {
             acceptor,
-            greetings: listeners.iter().map(|it| (it.name.clone(), it.greeting.clone())).collect(),
+            tls_modes: listeners.iter().map(|it| (it.name.clone(), it.tls_mode.clone())).collect(),
         }
     }
 
@@ -110,11 +110,11 @@ impl ExtraPorts {
         let config = &*self.acceptor.file_config;
         let listener =
             config.listeners.iter().find(|it| it.port == configured_port).ok_or(io::ErrorKind::NotFound)?;
-        let known = self.greetings.iter().find(|(name, _)| **name == *listener.name);
-        let (name, greeting) = known.cloned().ok_or(io::ErrorKind::NotFound)?;
+        let known = self.tls_modes.iter().find(|(name, _)| **name == *listener.name);
+        let (name, tls_mode) = known.cloned().ok_or(io::ErrorKind::NotFound)?;
         let open = |address| listen(address, config);
         let sockets = Sockets::open(listener.host.as_deref(), port, open, TcpListener::local_addr).await?;
-        Ok(self.acceptor.clone().accept_until_closed(BoundListener { name, sockets, greeting }))
+        Ok(self.acceptor.clone().accept_until_closed(BoundListener { name, sockets, tls_mode }))
     }
 }
 
@@ -126,13 +126,13 @@ pub async fn bind(config: &BrokerConfig) -> Result<Vec<BoundListener>, BindError
     let mut bound = Vec::with_capacity(config.listeners.len());
     for listener in &config.listeners {
         let refuse = |error: io::Error| BindError { listener: listener.to_string(), error };
-        let greeting =
-            tls::greeting(config, &listener.name).map_err(|error| refuse(io::Error::other(error)))?;
+        let tls_mode =
+            tls::tls_mode(config, &listener.name).map_err(|error| refuse(io::Error::other(error)))?;
         let host = listener.host.as_deref();
         let open = |address| listen(address, config);
         let sockets = Sockets::open(host, listener.port, open, TcpListener::local_addr).await;
         let sockets = sockets.map_err(refuse)?;
-        bound.push(BoundListener { name: Arc::from(listener.name.as_str()), sockets, greeting });
+        bound.push(BoundListener { name: Arc::from(listener.name.as_str()), sockets, tls_mode });
     }
     Ok(bound)
 }
@@ -156,7 +156,7 @@ impl Acceptor {
     /// Completes the TLS handshake. Also returns the listener's TLS state if the dynamic configuration may yet replace the one that was used.
     async fn greet(
         &self,
-        greeting: TlsMode,
+        tls_mode: TlsMode,
         socket: TcpStream,
         listener: &str,
     ) -> io::Result<(Stream, Option<Arc<ListenerTls>>)> {
@@ -171,7 +171,7 @@ impl Acceptor {
                 }
             }
             let provisional = tls.filter(|tls| tls.is_provisional()).cloned();
-            Ok((greeting.greet(socket).await?, provisional))
+            Ok((tls_mode.greet(socket).await?, provisional))
         };
         tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, handshake).await?
     }
@@ -201,7 +201,7 @@ impl Acceptor {
             if !self.limits().is_for_nodes(&listener.name)
                 && let Some(pause) = self.quotas.connected(remote.ip())
             {
-                self.turn_away(stream, remote, pause);
+                self.reject_non_peer(stream, remote, pause);
                 continue;
             }
             let Some(entry) = self.admit(remote, &listener.name).await else { continue };
@@ -215,11 +215,11 @@ impl Acceptor {
     }
 
     /// Closes a connection after a delay, so that a client over the rate limit does not reconnect immediately.
-    fn turn_away(self: &Arc<Self>, socket: TcpStream, remote: SocketAddr, pause: Duration) {
+    fn reject_non_peer(self: &Arc<Self>, socket: TcpStream, remote: SocketAddr, pause: Duration) {
         self.counters.refused.fetch_add(1, Relaxed);
         tracing::debug!(%remote, "too many new connections from this address (connection_creation_rate)");
         // If too many are already waiting, close it immediately.
-        let Ok(place) = self.turned_away.clone().try_acquire_owned() else { return };
+        let Ok(place) = self.rejection_permits.clone().try_acquire_owned() else { return };
         let mut stages = self.stages();
         base::spawn(async move {
             // Close it after either the delay or the start of shutdown.
@@ -239,7 +239,7 @@ impl Acceptor {
                     tracing::info!(%remote, "too many connections from this address (max.connections.per.ip)");
                     return None;
                 }
-                Err(Full::Door) => {
+                Err(Full::Listener) => {
                     // Wait only briefly, because the limit may be raised in the meantime.
                     let _room =
                         tokio::time::timeout(ACCEPT_PAUSE, self.register.room(listener, &limits)).await;
@@ -260,7 +260,7 @@ impl Acceptor {
         if let Err(error) = socket.set_nodelay(true) {
             tracing::debug!(%remote, %error, "cannot set TCP_NODELAY");
         }
-        let (acceptor, listener, greeting) = (self.clone(), listener.name.clone(), listener.greeting.clone());
+        let (acceptor, listener, tls_mode) = (self.clone(), listener.name.clone(), listener.tls_mode.clone());
         let side = self.first_side(&listener);
         let (socket, runtime) = match self.runtimes.as_ref().filter(|_| side == Some(Side::Broker)) {
             Some(runtimes) => match net::move_socket(socket, &runtimes.broker) {
@@ -270,9 +270,9 @@ impl Acceptor {
             None => (socket, Handle::current()),
         };
         runtime.spawn(base::boxed(async move {
-            let (stream, provisional_tls) = match greeting {
+            let (stream, provisional_tls) = match tls_mode {
                 TlsMode::Plain => (Stream::from(socket), None),
-                greeting => match Box::pin(acceptor.greet(greeting, socket, &listener)).await {
+                tls_mode => match Box::pin(acceptor.greet(tls_mode, socket, &listener)).await {
                     Ok(greeted) => greeted,
                     Err(error) => {
                         if error.kind() == io::ErrorKind::InvalidData

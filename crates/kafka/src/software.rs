@@ -21,8 +21,8 @@ impl Software {
 
     /// Adopts the values reported before authentication.
     pub(crate) fn adopt(&self, earlier: &mut Software) {
-        if let Some(said) = earlier.0.take() {
-            self.0.get_or_init(|| said);
+        if let Some(software) = earlier.0.take() {
+            self.0.get_or_init(|| software);
         }
     }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// The configured keys and certificates are unusable.
-pub(crate) fn greeting(config: &BrokerConfig, listener: &str) -> Result<TlsMode, TlsError> {
+pub(crate) fn tls_mode(config: &BrokerConfig, listener: &str) -> Result<TlsMode, TlsError> {
     match is_encrypted(config, listener) {
         true => server(config, listener).map(TlsMode::Tls),
         false => Ok(TlsMode::Plain),

@@ -2,7 +2,7 @@
 use kafka_wire::BadSize;
 
 pub(crate) fn explain(bad: &BadSize) -> String {
-    let meant = match &bad.size.to_be_bytes() {
+    let protocol = match &bad.size.to_be_bytes() {
         b"GET " | b"HEAD" | b"POST" | b"PUT " | b"DELE" | b"OPTI" | b"PATC" | b"CONN" | b"PRI " => {
             "received an HTTP request on a Kafka listener; HTTP uses admin.serverPort, 8080 by default"
         }
@@ -14,5 +14,5 @@ pub(crate) fn explain(bad: &BadSize) -> String {
         }
         _ => return format!("{bad} (socket.request.max.bytes)"),
     };
-    meant.to_owned()
+    protocol.to_owned()
 }

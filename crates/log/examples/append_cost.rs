@@ -42,10 +42,10 @@ fn measure(
     }
     let bytes: Bytes = builder.build()?.to_bytes();
     let rules = Rules::new(&LogConfig { max_message_bytes: 16 << 20, ..LogConfig::default() }, now);
-    let folder = dir.join("cost-0");
+    let directory = dir.join("cost-0");
     let log = Log::open(LogOptions {
         world: world.clone(),
-        dir: folder.clone(),
+        dir: directory.clone(),
         partition: TopicPartition::new("cost", 0),
         config: LogConfig::default(),
         clean_shutdown: false,
@@ -74,7 +74,7 @@ fn measure(
     let rate = rounds * bytes.len() as u64 / took.max(1);
     println!("{label:28} {validating:>14.1} {:>14.1} {rate:>12}", per_record(took, rounds, count));
     drop(log);
-    world.disk.remove_dir_all(&folder)?;
+    world.disk.remove_dir_all(&directory)?;
     Ok(())
 }
 

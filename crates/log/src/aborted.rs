@@ -158,7 +158,7 @@ impl AbortedIndex {
     }
 
     /// Takes over the checksum of the index whose file was renamed to this one's.
-    pub(crate) fn trust_like(&self, other: &AbortedIndex) {
+    pub(crate) fn copy_checksum_from(&self, other: &AbortedIndex) {
         let verified = other.verified.lock().clone();
         *self.verified.lock() = verified;
     }

@@ -77,7 +77,7 @@ pub struct Cleaned {
 }
 
 /// Decides which records to retain while segments are rewritten.
-struct Judge {
+struct RetentionFilter {
     map: OffsetMap,
     /// The time from which new delete horizons count.
     now_ms: i64,
@@ -148,7 +148,7 @@ impl Log {
         let first_uncleanable = dirty.first_uncleanable.min(self.last_stable_offset());
         let dirty = &Cleanable { first_uncleanable, ..*dirty };
         let transactions = Transactions::new(self.collect_aborted(0, first_uncleanable, true)?);
-        let mut judge = Judge {
+        let mut filter = RetentionFilter {
             map: self.build_map(dirty, &transactions, dedupe_bytes, truncations)?,
             transactions,
             now_ms: self.world.clock.wall_ms(),
@@ -157,7 +157,7 @@ impl Log {
             producers: self.active_producers(),
             removed: 0,
         };
-        let end = judge.map.latest() + 1;
+        let end = filter.map.latest() + 1;
         let mut cleaned =
             Cleaned { first_dirty: dirty.first_dirty, bytes_before: 0, bytes_after: 0, records_removed: 0 };
         if end <= dirty.first_dirty {
@@ -168,13 +168,13 @@ impl Log {
         self.flush_rolled()?;
         for group in groups {
             cleaned.bytes_before += group.iter().map(|segment| segment.size()).sum::<u64>();
-            let Some(size) = self.clean_group(&group, &mut judge, &config, truncations)? else {
+            let Some(size) = self.clean_group(&group, &mut filter, &config, truncations)? else {
                 return Ok(cleaned);
             };
             cleaned.bytes_after += size;
         }
         cleaned.first_dirty = end;
-        cleaned.records_removed = judge.removed;
+        cleaned.records_removed = filter.removed;
         let mut writer = self.writer.lock();
         if writer.truncations == truncations && writer.cut_to >= dirty.first_dirty {
             writer.cut_to = i64::MAX;
@@ -275,7 +275,7 @@ impl Log {
     fn rewrite(
         &self,
         group: &[Arc<Segment>],
-        judge: &mut Judge,
+        filter: &mut RetentionFilter,
         config: &LogConfig,
         truncations: u64,
     ) -> Result<Segment, LogError> {
@@ -288,7 +288,7 @@ impl Log {
             let aborted: HashMap<i64, &Aborted> = aborted.iter().map(|one| (one.last_offset, one)).collect();
             let mut scan = self.scan_from(segment, segment.base_offset)?;
             while let Some((position, batch)) = self.next_batch(segment, &mut scan, truncations)? {
-                let Some(kept) = judge.filter(segment, position, batch)? else { continue };
+                let Some(kept) = filter.filter(segment, position, batch)? else { continue };
                 // Without its marker, an entry would hide the producer's later transactions from readers.
                 if let Some(aborted) =
                     MarkerOutcome::of(&kept).and_then(|_| aborted.get(&kept.header().base_offset))
@@ -326,12 +326,12 @@ impl Log {
     fn clean_group(
         &self,
         group: &[Arc<Segment>],
-        judge: &mut Judge,
+        filter: &mut RetentionFilter,
         config: &LogConfig,
         truncations: u64,
     ) -> Result<Option<u64>, LogError> {
         let base = group[0].base_offset;
-        let result = match self.rewrite(group, judge, config, truncations) {
+        let result = match self.rewrite(group, filter, config, truncations) {
             Ok(result) => result,
             Err(error) => {
                 // Free the space if the disk is full, or the next write to every other log would fail.
@@ -360,7 +360,7 @@ impl Log {
 
     /// Whether the producer snapshot at `offset` remains valid when later markers are removed. A transaction that is open in the
     /// snapshot would never end.
-    fn outlasts_markers(&self, offset: i64) -> bool {
+    fn is_valid_without_markers(&self, offset: i64) -> bool {
         read_snapshot(&*self.world.disk, &self.dir, offset)
             .is_ok_and(|entries| entries.iter().all(|(_, entry)| entry.transaction_first_offset.is_none()))
     }
@@ -389,7 +389,7 @@ impl Log {
         sync_dir()?;
         kinds.iter().try_for_each(|kind| rename(*kind, CLEANED_SUFFIX, SWAP_SUFFIX))?;
         sync_dir()?;
-        let keep_producers = writer.snapshots.contains(&base) && self.outlasts_markers(base);
+        let keep_producers = writer.snapshots.contains(&base) && self.is_valid_without_markers(base);
         let snapshot = FileKind::Producers.path(&self.dir, base);
         let kept = with_suffix(&snapshot, SWAP_SUFFIX);
         if keep_producers {
@@ -399,7 +399,7 @@ impl Log {
                 .map_err(|error| LogError::io("renaming", &snapshot, error))?;
         }
         for segment in group {
-            self.doom_segment(writer, segment, config)?;
+            self.rename_segment_for_deletion(writer, segment, config)?;
         }
         if keep_producers {
             self.world
@@ -411,7 +411,7 @@ impl Log {
         kinds.iter().try_for_each(|kind| rename(*kind, SWAP_SUFFIX, ""))?;
         sync_dir()?;
         let fresh = Arc::new(Segment::open(&self.world, &self.dir, base, "")?);
-        fresh.aborted.trust_like(&result.aborted);
+        fresh.aborted.copy_checksum_from(&result.aborted);
         let mut segments = self.segments.write();
         for segment in group {
             segments.remove(&segment.base_offset);
@@ -446,7 +446,7 @@ fn map_batch(
     Ok(true)
 }
 
-impl Judge {
+impl RetentionFilter {
     /// Filters a batch. The result is the whole batch, a batch with fewer records, an empty batch, or nothing.
     fn filter(&mut self, segment: &Segment, position: u64, batch: Batch) -> Result<Option<Batch>, LogError> {
         let header = *batch.header();

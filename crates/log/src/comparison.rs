@@ -74,7 +74,7 @@ impl Log {
                 own.zip(sample.writer_id).is_some_and(|(own, other)| own.writer_id != other);
             let has_other_batch = || {
                 let own = |other: BatchHeader| Some((self.header_at(sample.offset)?, other));
-                sample.header.and_then(own).is_some_and(|(own, other)| !can_be_copies(&own, &other))
+                sample.header.and_then(own).is_some_and(|(own, other)| !may_be_same_batch(&own, &other))
             };
             if !has_other_writer {
                 if !has_other_batch() {
@@ -117,7 +117,7 @@ impl Log {
 
 /// Whether both batches can be copies of one. Compaction keeps a batch's offsets and producer, and changes its CRC only if it
 /// removes a record or sets a delete horizon.
-fn can_be_copies(one: &BatchHeader, other: &BatchHeader) -> bool {
+fn may_be_same_batch(one: &BatchHeader, other: &BatchHeader) -> bool {
     let identity = |it: &BatchHeader| {
         (it.base_offset, it.last_offset_delta, it.producer_id, it.producer_epoch, it.base_sequence)
     };

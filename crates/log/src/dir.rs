@@ -88,7 +88,7 @@ pub struct LogDir {
     path: PathBuf,
     was_clean: bool,
     /// Subdirectories that are not partitions, regardless of their names.
-    left_alone: Vec<PathBuf>,
+    ignored_dirs: Vec<PathBuf>,
     /// Serializes writers of the checkpoint files.
     writing: Mutex<()>,
     _lock: Box<dyn Send + Sync>,
@@ -120,13 +120,13 @@ impl LogDir {
                 .map_err(|error| LogError::io("flushing the parent of", path, error))?;
         }
         let was_clean = world.disk.exists(&path.join(CLEAN_SHUTDOWN_FILE));
-        let (path, left_alone) = (path.to_owned(), Vec::new());
-        Ok(LogDir { world, path, was_clean, left_alone, writing: Mutex::new(()), _lock: lock })
+        let (path, ignored_dirs) = (path.to_owned(), Vec::new());
+        Ok(LogDir { world, path, was_clean, ignored_dirs, writing: Mutex::new(()), _lock: lock })
     }
 
     /// Ignores these subdirectories: they belong to another application, although they are named like partitions.
-    pub fn leaving_alone(self, folders: Vec<PathBuf>) -> LogDir {
-        LogDir { left_alone: folders, ..self }
+    pub fn ignoring_dirs(self, dirs: Vec<PathBuf>) -> LogDir {
+        LogDir { ignored_dirs: dirs, ..self }
     }
 
     /// The path of the directory.
@@ -173,14 +173,14 @@ impl LogDir {
         meta.write(&*self.world.disk, &self.path)
     }
 
-    /// The partition directories, sorted by name. Excludes those that await deletion; see [`LogDir::doomed_folders`].
+    /// The partition directories, sorted by name. Excludes those that await deletion; see [`LogDir::dirs_pending_deletion`].
     pub fn logs(&self) -> Result<Vec<FoundLog>, LogError> {
-        self.logs_in_turn()?.collect()
+        self.lazy_logs()?.collect()
     }
 
     /// The lazy form of `logs`: each directory is read when the iterator reaches it.
-    pub fn logs_in_turn(&self) -> Result<impl Iterator<Item = Result<FoundLog, LogError>>, LogError> {
-        Ok(self.folders()?.into_iter().filter_map(|(dir, name)| {
+    pub fn lazy_logs(&self) -> Result<impl Iterator<Item = Result<FoundLog, LogError>>, LogError> {
+        Ok(self.partition_dirs()?.into_iter().filter_map(|(dir, name)| {
             let DirectoryName::Partition(partition) = name else { return None };
             let metadata = match PartitionMetadata::read(&*self.world.disk, &dir) {
                 Err(LogError::BadFile { .. }) => Ok(Some(PartitionMetadata { topic_id: uuid::Uuid::nil() })),
@@ -191,12 +191,12 @@ impl LogDir {
     }
 
     /// Directories that were marked for deletion, by this process or an earlier one.
-    pub fn doomed_folders(&self) -> Result<Vec<PathBuf>, LogError> {
-        let folders = self.folders()?.into_iter();
-        Ok(folders.filter(|(_, name)| *name == DirectoryName::Deleted).map(|(dir, _)| dir).collect())
+    pub fn dirs_pending_deletion(&self) -> Result<Vec<PathBuf>, LogError> {
+        let dirs = self.partition_dirs()?.into_iter();
+        Ok(dirs.filter(|(_, name)| *name == DirectoryName::Deleted).map(|(dir, _)| dir).collect())
     }
 
-    fn folders(&self) -> Result<Vec<(PathBuf, DirectoryName)>, LogError> {
+    fn partition_dirs(&self) -> Result<Vec<(PathBuf, DirectoryName)>, LogError> {
         let entries = self
             .world
             .disk
@@ -206,7 +206,8 @@ impl LogDir {
             let name = DirectoryName::parse(path.file_name()?.to_str()?)?;
             Some((path, name))
         };
-        let own = entries.into_iter().filter(|entry| entry.is_dir && !self.left_alone.contains(&entry.path));
+        let own =
+            entries.into_iter().filter(|entry| entry.is_dir && !self.ignored_dirs.contains(&entry.path));
         Ok(own.filter_map(|entry| named(entry.path)).collect())
     }
 
@@ -216,17 +217,17 @@ impl LogDir {
     }
 
     /// Renames the directory of a closed log so that it is not loaded again. The rename is durable once the data directory is
-    /// fsynced, so a caller that deletes thousands of logs needs one fsync. Returns the new path, which [`LogDir::remove_folder`]
-    /// removes after `file.delete.delay.ms`.
-    pub fn doom_folder(&self, dir: &Path, partition: &TopicPartition) -> Result<PathBuf, LogError> {
+    /// fsynced, so a caller that deletes thousands of logs needs one fsync. Returns the new path, which
+    /// [`LogDir::remove_partition_dir`] removes after `file.delete.delay.ms`.
+    pub fn rename_for_deletion(&self, dir: &Path, partition: &TopicPartition) -> Result<PathBuf, LogError> {
         let unique = uuid::Builder::from_random_bytes(self.world.random.bytes16()).into_uuid();
-        let doomed = self.path.join(DirectoryName::deleted(partition, unique));
-        self.world.disk.rename(dir, &doomed).map_err(|error| LogError::io("renaming", dir, error))?;
-        Ok(doomed)
+        let to_delete = self.path.join(DirectoryName::deleted(partition, unique));
+        self.world.disk.rename(dir, &to_delete).map_err(|error| LogError::io("renaming", dir, error))?;
+        Ok(to_delete)
     }
 
     /// Removes a directory recursively.
-    pub fn remove_folder(&self, dir: &Path) -> Result<(), LogError> {
+    pub fn remove_partition_dir(&self, dir: &Path) -> Result<(), LogError> {
         match self.world.disk.remove_dir_all(dir) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(LogError::io("removing", dir, error))

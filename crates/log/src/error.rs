@@ -161,7 +161,7 @@ impl LogError {
     }
 
     /// Whether the write failed because the disk is full.
-    pub fn is_about_room(&self) -> bool {
-        matches!(self, LogError::Io { source, .. } if crate::segment::is_about_room(source))
+    pub fn is_space_error(&self) -> bool {
+        matches!(self, LogError::Io { source, .. } if crate::segment::is_space_error(source))
     }
 }

@@ -225,7 +225,7 @@ impl Examined {
     }
 
     /// Reads the complete batches after the corruption, if there is any.
-    pub fn read_behind(&self, mut visit: impl FnMut(&Batch)) -> Result<ReadableRemainder, LogError> {
+    pub fn read_after_damage(&self, mut visit: impl FnMut(&Batch)) -> Result<ReadableRemainder, LogError> {
         let mut behind = ReadableRemainder::default();
         let Some(damage) = &self.damage else { return Ok(behind) };
         for segment in self.segments.values() {
@@ -239,10 +239,10 @@ impl Examined {
                 // Skip the corrupt batch itself, even if only its offset is wrong.
                 let here = match is_damaged && position == damage.position {
                     true => None,
-                    false => segment.whole_at(position, due, length)?.map(|batch| (position, batch)),
+                    false => segment.intact_batch_at(position, due, length)?.map(|batch| (position, batch)),
                 };
                 let Some((found_at, batch)) =
-                    here.map_or_else(|| segment.whole_behind(position, due), |found| Ok(Some(found)))?
+                    here.map_or_else(|| segment.next_intact_batch(position, due), |found| Ok(Some(found)))?
                 else {
                     break;
                 };
@@ -392,7 +392,7 @@ impl Examined {
                     self.damage = Some(damage);
                     return Ok(());
                 }
-                self.begin_behind(&damage, segment.base_offset);
+                self.start_after_damage(&damage, segment.base_offset);
             }
             let (position, end) = self.read_segment(segment, next_base, needed_from, gapless)?;
             self.checked.insert(segment.base_offset);
@@ -473,17 +473,17 @@ impl Examined {
             let damage = Damage { file, position: checked.position, offset: checked.next_offset, reason };
             // A torn tail isn't searched: a gigabyte of preallocated zeros may follow it.
             let behind = match checked.next_offset < needed_from {
-                true => segment.whole_behind(checked.position, checked.next_offset)?,
+                true => segment.next_intact_batch(checked.position, checked.next_offset)?,
                 false => None,
             };
             match behind.map(|(position, batch)| (position, batch.header().base_offset)) {
                 Some(behind) if behind.1 <= needed_from => {
-                    self.begin_behind(&damage, behind.1);
+                    self.start_after_damage(&damage, behind.1);
                     (position, offset) = behind;
                 }
                 None if next_base.is_some_and(|next| next <= needed_from) => {
                     let next = next_base.unwrap_or(needed_from);
-                    self.begin_behind(&damage, next);
+                    self.start_after_damage(&damage, next);
                     return Ok((segment.length()?, next));
                 }
                 _ => {
@@ -495,7 +495,7 @@ impl Examined {
     }
 
     /// Skips a corrupt region that the owner does not need, and everything before it.
-    fn begin_behind(&mut self, damage: &Damage, offset: i64) {
+    fn start_after_damage(&mut self, damage: &Damage, offset: i64) {
         tracing::error!(
             partition = %self.options.partition, %damage, begins = offset,
             "found corruption in an obsolete part of a log and advanced the log start offset past it; check the disk"
@@ -528,7 +528,7 @@ impl Examined {
     }
 
     /// Truncates the unreadable tail and removes the leftover files of an earlier process.
-    pub(crate) fn mend(&mut self) -> Result<(), LogError> {
+    pub(crate) fn repair(&mut self) -> Result<(), LogError> {
         self.remove_leftovers()?;
         if let Some(damage) = self.damage.clone() {
             self.cut(&damage)?;
@@ -560,8 +560,11 @@ impl Examined {
     fn cut(&mut self, damage: &Damage) -> Result<(), LogError> {
         let flushed = if self.options.clean_shutdown { i64::MAX } else { self.options.recovery_point };
         let is_loss = self.is_loss(damage);
-        let behind =
-            if is_loss || self.gapless { self.read_behind(|_| ())? } else { ReadableRemainder::default() };
+        let behind = if is_loss || self.gapless {
+            self.read_after_damage(|_| ())?
+        } else {
+            ReadableRemainder::default()
+        };
         // Corruption in data flushed after the last checkpoint also looks like a torn write, but a torn write has little data
         // after it.
         let is_kept = is_loss || behind.batches > 0;

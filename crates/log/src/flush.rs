@@ -56,7 +56,7 @@ impl Log {
             return;
         }
         for (_, segment) in self.segments.read().range(..flushed).rev() {
-            if !segment.forget_all_but(keep) && keep == 0 {
+            if !segment.evict_all_but(keep) && keep == 0 {
                 return;
             }
             keep = keep.saturating_sub(segment.size());

@@ -39,7 +39,7 @@ pub(crate) struct IssuedGuard {
     /// appended first: if another batch overtook one whose verification is retried, the retried batch would be permanently out of
     /// order.
     pub(crate) first: Candidate,
-    asked_ms: u64,
+    requested_ms: u64,
 }
 
 /// The guards of one log.
@@ -57,13 +57,13 @@ impl Guards {
         let mut given = self.remove(candidate.producer_id).unwrap_or_else(|| IssuedGuard {
             guard: Guard(NEXT.fetch_add(1, Ordering::Relaxed)),
             first: candidate,
-            asked_ms: now_ms,
+            requested_ms: now_ms,
         });
         let rank = |one: &Candidate| (one.producer_epoch, std::cmp::Reverse(one.first_sequence));
         if rank(&candidate) > rank(&given.first) {
             given.first = candidate;
         }
-        given.asked_ms = now_ms;
+        given.requested_ms = now_ms;
         self.expire(now_ms);
         if self.by_producer.len() >= GUARDS_MAX {
             self.remove_oldest();
@@ -90,7 +90,10 @@ impl Guards {
 
     /// Removes expired guards that were never used.
     pub(crate) fn expire(&mut self, now_ms: u64) {
-        while self.by_age.first().is_some_and(|(asked, _)| now_ms.saturating_sub(*asked) >= GUARD_AGE_MAX_MS)
+        while self
+            .by_age
+            .first()
+            .is_some_and(|(requested_ms, _)| now_ms.saturating_sub(*requested_ms) >= GUARD_AGE_MAX_MS)
         {
             self.remove_oldest();
         }
@@ -104,7 +107,7 @@ impl Guards {
 
     fn remove(&mut self, producer_id: i64) -> Option<IssuedGuard> {
         let given = self.by_producer.remove(&producer_id)?;
-        self.by_age.remove(&(given.asked_ms, producer_id));
+        self.by_age.remove(&(given.requested_ms, producer_id));
         Some(given)
     }
 }

@@ -41,10 +41,10 @@ impl Identity {
     pub fn establish(
         random: &dyn Random,
         node_id: i32,
-        folders: Vec<Arc<LogDir>>,
+        dirs: Vec<Arc<LogDir>>,
     ) -> Result<Identity, LogDirError> {
-        let mut found = Vec::with_capacity(folders.len());
-        for dir in folders {
+        let mut found = Vec::with_capacity(dirs.len());
+        for dir in dirs {
             let written = dir.meta()?;
             found.push((dir, written));
         }

@@ -93,7 +93,7 @@ struct State<E> {
     pending: Vec<u8>,
     last: Option<E>,
     /// The file's content is obsolete: the next write truncates it first.
-    is_anew: bool,
+    needs_rewrite: bool,
     /// The cached first entry of each block that a search has visited, by block number, so that later searches read only one
     /// block.
     fences: Vec<Option<E>>,
@@ -125,7 +125,7 @@ impl<E: IndexEntry> Index<E> {
             return Ok(file.clone());
         }
         let file = self.disk.open(&self.path, OpenMode::ReadWrite)?;
-        if !state.is_anew {
+        if !state.needs_rewrite {
             state.written = file.length()? / E::SIZE as u64;
             state.last = match state.written {
                 0 => None,
@@ -137,8 +137,8 @@ impl<E: IndexEntry> Index<E> {
     }
 
     /// Loads the entry count and the last entry, if they are not known yet.
-    fn know(&self, state: &mut State<E>) -> io::Result<()> {
-        if state.is_anew { Ok(()) } else { self.load(state).map(drop) }
+    fn ensure_loaded(&self, state: &mut State<E>) -> io::Result<()> {
+        if state.needs_rewrite { Ok(()) } else { self.load(state).map(drop) }
     }
 
     /// Opens the file now, because it is about to be renamed and could not be opened later.
@@ -155,25 +155,25 @@ impl<E: IndexEntry> Index<E> {
     /// Number of entries.
     pub(crate) fn count(&self) -> io::Result<u64> {
         let mut state = self.state.lock();
-        self.know(&mut state)?;
+        self.ensure_loaded(&mut state)?;
         Ok(state.count())
     }
 
     /// The last entry.
     pub(crate) fn last(&self) -> io::Result<Option<E>> {
         let mut state = self.state.lock();
-        self.know(&mut state)?;
+        self.ensure_loaded(&mut state)?;
         Ok(state.last)
     }
 
     /// Adds an entry, unless its key is not larger than the last one's.
     pub(crate) fn append(&self, entry: E) -> io::Result<()> {
         let mut state = self.state.lock();
-        self.know(&mut state)?;
+        self.ensure_loaded(&mut state)?;
         if state.last.is_some_and(|last| last.key() >= entry.key()) {
             return Ok(());
         }
-        if state.pending.len() + E::SIZE > PENDING_BYTES && !state.is_anew {
+        if state.pending.len() + E::SIZE > PENDING_BYTES && !state.needs_rewrite {
             self.write_pending_if_space(&mut state)?;
         }
         entry.encode(&mut state.pending);
@@ -182,12 +182,12 @@ impl<E: IndexEntry> Index<E> {
     }
 
     fn write_pending(&self, state: &mut State<E>) -> io::Result<()> {
-        if state.pending.is_empty() && !state.is_anew {
+        if state.pending.is_empty() && !state.needs_rewrite {
             return Ok(());
         }
         let file = self.load(state)?;
         // The files of idle partitions are empty, and truncating them would still be a file system change.
-        if std::mem::take(&mut state.is_anew) && file.length()? > 0 {
+        if std::mem::take(&mut state.needs_rewrite) && file.length()? > 0 {
             file.set_len(0)?;
         }
         file.write_all_at(&state.pending, state.written * E::SIZE as u64)?;
@@ -244,9 +244,9 @@ impl<E: IndexEntry> Index<E> {
     fn search(&self, belongs: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
         let (file, written, cuts) = {
             let mut state = self.state.lock();
-            self.know(&mut state)?;
+            self.ensure_loaded(&mut state)?;
             let found = last_in(&state.pending, &belongs);
-            if found.is_some() || state.is_anew {
+            if found.is_some() || state.needs_rewrite {
                 return Ok(found);
             }
             (self.load(&mut state)?, state.written, state.cuts)
@@ -334,7 +334,7 @@ impl<E: IndexEntry> Index<E> {
     /// Discards all entries. The file is unchanged until [`Index::write`]; entries added before that are buffered.
     pub(crate) fn restart(&self) {
         let mut state = self.state.lock();
-        *state = State { is_anew: true, cuts: state.cuts, ..State::new() };
+        *state = State { needs_rewrite: true, cuts: state.cuts, ..State::new() };
         state.note_cut();
     }
 
@@ -356,7 +356,7 @@ impl<E: IndexEntry> State<E> {
             written: 0,
             pending: Vec::new(),
             last: None,
-            is_anew: false,
+            needs_rewrite: false,
             fences: Vec::new(),
             cuts: 0,
         }

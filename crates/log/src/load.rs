@@ -163,7 +163,7 @@ impl Log {
 impl Examined {
     /// Opens the scanned log, without its unreadable part.
     pub fn open(mut self) -> Result<Log, LogError> {
-        self.mend()?;
+        self.repair()?;
         let (log_start, mut log_end) = (self.start_offset(), self.end_offset());
         let has_lost_records = self.damage().is_some_and(|damage| self.is_loss(damage));
         let Examined {
@@ -199,7 +199,7 @@ impl Examined {
                 producers: Producers::default(),
                 snapshots,
                 jitter_ms: 0,
-                doomed: VecDeque::new(),
+                to_delete: VecDeque::new(),
                 truncations: 0,
                 cut_to: i64::MAX,
                 unmarked: None,

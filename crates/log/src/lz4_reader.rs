@@ -81,9 +81,11 @@ mod tests {
     fn context_is_reusable_after_valid_and_corrupt_frames() {
         let content: Vec<u8> = (0..300_000_u32).map(|at| (at / 7) as u8).collect();
         for size in [BlockSize::Max64KB, BlockSize::Max4MB, BlockSize::Max256KB] {
-            for (mode, told) in [(BlockMode::Linked, content.len() as u64), (BlockMode::Independent, 0)] {
+            for (mode, content_size) in
+                [(BlockMode::Linked, content.len() as u64), (BlockMode::Independent, 0)]
+            {
                 let mut builder = EncoderBuilder::new();
-                builder.block_size(size.clone()).block_mode(mode).content_size(told);
+                builder.block_size(size.clone()).block_mode(mode).content_size(content_size);
                 let mut encoder = builder.build(Vec::new()).expect("an encoder");
                 encoder.write_all(&content).expect("compresses");
                 let (frame, _) = encoder.finish();

@@ -86,7 +86,7 @@ pub(crate) struct Writer {
     /// Subtracted from `segment.ms` for the active segment.
     pub(crate) jitter_ms: i64,
     /// Files under the suffix `.deleted`, with the monotonic time from which they may be removed.
-    pub(crate) doomed: VecDeque<(u64, PathBuf)>,
+    pub(crate) to_delete: VecDeque<(u64, PathBuf)>,
     /// The number of truncations. A compaction that began before a truncation must not be swapped in.
     pub(crate) truncations: u64,
     /// The lowest offset that the log was truncated to since it was last compacted from there. Later records are dirty,
@@ -292,15 +292,15 @@ impl Log {
         }
     }
 
-    /// Sets the log's topic ID. It is written to `partition.metadata` by [`Log::mark_folder`], at the latest before the first
-    /// batch. Creating thousands of partitions thus does not wait for one fsync each, and a directory without the file has no
-    /// data that could be attributed to another topic. Kafka's `PartitionMetadataFile` does the same.
+    /// Sets the log's topic ID. It is written to `partition.metadata` by [`Log::write_partition_metadata`], at the latest before
+    /// the first batch. Creating thousands of partitions thus does not wait for one fsync each, and a directory without the file
+    /// has no data that could be attributed to another topic. Kafka's `PartitionMetadataFile` does the same.
     pub fn belongs_to(&self, topic_id: Uuid) {
         self.writer.lock().unmarked = Some(topic_id);
     }
 
     /// Writes and fsyncs `partition.metadata`, unless that is already done.
-    pub fn mark_folder(&self) -> Result<(), LogError> {
+    pub fn write_partition_metadata(&self) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
         self.check_open()?;
         self.mark(&mut writer)
@@ -692,7 +692,7 @@ impl Log {
             segments.insert(base_offset, fresh.clone());
         }
         if old.size() == 0 {
-            self.doom_segment(writer, &old, config).map_err(|error| self.fail(error))?;
+            self.rename_segment_for_deletion(writer, &old, config).map_err(|error| self.fail(error))?;
         }
         writer.jitter_ms = self.draw_jitter(config);
         Ok(fresh)

@@ -34,7 +34,7 @@ pub(crate) enum Claim {
 
 /// The metadata of a recent batch, kept to detect duplicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BatchMemory {
+pub struct BatchMetadata {
     /// Sequence of the last record.
     pub last_sequence: i32,
     /// Offset of the last record.
@@ -45,7 +45,7 @@ pub struct BatchMemory {
     pub timestamp: i64,
 }
 
-impl BatchMemory {
+impl BatchMetadata {
     /// Sequence of the first record.
     pub fn first_sequence(&self) -> i32 {
         increment_sequence(self.last_sequence, -self.offset_delta)
@@ -69,7 +69,7 @@ pub struct ProducerEntry {
     /// First offset of the open transaction.
     pub transaction_first_offset: Option<i64>,
     /// The last batches of the epoch, oldest first, at most [`BATCHES_KEPT`].
-    pub batches: VecDeque<BatchMemory>,
+    pub batches: VecDeque<BatchMetadata>,
 }
 
 impl ProducerEntry {
@@ -100,11 +100,11 @@ impl ProducerEntry {
     }
 
     /// The retained batch of which `header` is a duplicate.
-    fn duplicate(&self, header: &BatchHeader) -> Option<BatchMemory> {
+    fn duplicate(&self, header: &BatchHeader) -> Option<BatchMetadata> {
         if header.producer_epoch != self.epoch {
             return None;
         }
-        let same = |batch: &&BatchMemory| {
+        let same = |batch: &&BatchMetadata| {
             batch.first_sequence() == header.base_sequence && batch.last_sequence == header.last_sequence()
         };
         self.batches.iter().find(same).copied()
@@ -164,7 +164,7 @@ impl Producers {
         header: &BatchHeader,
         offset: i64,
         claim: &Claim,
-    ) -> Result<Option<BatchMemory>, LogError> {
+    ) -> Result<Option<BatchMetadata>, LogError> {
         let producer_id = header.producer_id;
         if !header.has_producer_id() {
             return match header.is_transactional() {
@@ -246,7 +246,7 @@ impl Producers {
         if entry.batches.len() == BATCHES_KEPT {
             entry.batches.pop_front();
         }
-        entry.batches.push_back(BatchMemory {
+        entry.batches.push_back(BatchMetadata {
             last_sequence: header.last_sequence(),
             last_offset: header.last_offset(),
             offset_delta: header.last_offset_delta,

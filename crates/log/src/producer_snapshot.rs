@@ -3,7 +3,7 @@
 //! Layout: version (2 bytes), CRC-32C (4) of everything after it, count (4), then fixed entries of 46 bytes. Only the last batch
 //! of each producer is stored. A file with a wrong CRC is ignored, because the state can be rebuilt from the log.
 use crate::header::NO_SEQUENCE;
-use crate::producer::{BatchMemory, ProducerEntry};
+use crate::producer::{BatchMetadata, ProducerEntry};
 use std::collections::HashMap;
 
 const VERSION: i16 = 1;
@@ -65,7 +65,7 @@ fn decode_entry(fields: &mut Fields<'_>) -> Result<(i64, ProducerEntry), String>
     let timestamp = i64::from_be_bytes(fields.take()?);
     let coordinator_epoch = i32::from_be_bytes(fields.take()?);
     let first = i64::from_be_bytes(fields.take()?);
-    let batch = BatchMemory { last_sequence, last_offset, offset_delta, timestamp };
+    let batch = BatchMetadata { last_sequence, last_offset, offset_delta, timestamp };
     let entry = ProducerEntry {
         epoch,
         coordinator_epoch,

@@ -49,13 +49,13 @@ pub struct ZeroCopyFile {
     pub(crate) file: Arc<fs::File>,
     pub(crate) cuts: Arc<AtomicU64>,
     /// The file's truncation count when this handle was created.
-    pub(crate) cuts_then: u64,
+    pub(crate) truncations_at_start: u64,
 }
 
 impl ZeroCopyFile {
     /// Whether the file has not been truncated since this handle was created.
     pub fn is_intact(&self) -> bool {
-        self.cuts.load(Ordering::Acquire) == self.cuts_then
+        self.cuts.load(Ordering::Acquire) == self.truncations_at_start
     }
 }
 
@@ -221,20 +221,20 @@ impl Log {
             let file = segment.lend();
             let Some(first) = segment.locate(offset)? else {
                 self.verify_through(&segment, offset, u64::MAX)?;
-                next = self.segment_behind(&segment, offset);
+                next = self.segment_after(&segment, offset);
                 continue;
             };
             let mut run = run_from(&segment, &first, offset, until, (limits.max_bytes, limits.at_least_one))?;
             // A corrupt header before the trusted batches may have misled the search.
             let follows_gap = first.header.base_offset > offset;
-            let is_lent = file.is_some() && run.size > copies_max;
+            let has_zero_copy_handles = file.is_some() && run.size > copies_max;
             if run.size == 0 {
                 if limits.at_least_one {
                     // A corrupt header can claim an offset beyond `until`, for which a reader would wait forever.
                     self.verify_through(&segment, offset, run.position)?;
                 }
-            } else if verify && (!is_lent || follows_gap || !self.is_trusted(&run)) {
-                self.verify_run(&mut run, offset, is_lent)?;
+            } else if verify && (!has_zero_copy_handles || follows_gap || !self.is_trusted(&run)) {
+                self.verify_run(&mut run, offset, has_zero_copy_handles)?;
             }
             // Retention may have deleted the segment since the first check.
             return match self.log_start_offset() {
@@ -252,9 +252,10 @@ impl Log {
     }
 
     /// Shortens a run to its intact batches. Unless it is lent, it keeps the bytes that were verified.
-    fn verify_run(&self, run: &mut Run, offset: i64, is_lent: bool) -> Result<(), LogError> {
+    fn verify_run(&self, run: &mut Run, offset: i64, has_zero_copy_handles: bool) -> Result<(), LogError> {
         let segment = &*run.segment;
-        let bytes = if is_lent { Bytes::new() } else { segment.read(run.position, run.size)? };
+        let bytes =
+            if has_zero_copy_handles { Bytes::new() } else { segment.read(run.position, run.size)? };
         let positions = run.position..run.position + run.size as u64;
         let mut scan =
             VerifiedScan::new(segment, positions, self.end_offset_of(segment)).with_bytes(bytes.clone());
@@ -300,7 +301,7 @@ impl Log {
 
     /// The successor of a segment that has no records from `offset` on. If the segment was replaced in the meantime, the search
     /// restarts, because compaction may have merged it with its successors.
-    fn segment_behind(&self, segment: &Arc<Segment>, offset: i64) -> Option<Arc<Segment>> {
+    fn segment_after(&self, segment: &Arc<Segment>, offset: i64) -> Option<Arc<Segment>> {
         let segments = self.segments.read();
         let base = segment.base_offset;
         if segments.get(&base).is_some_and(|current| Arc::ptr_eq(current, segment)) {

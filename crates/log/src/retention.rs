@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 
 impl Log {
     /// Renames a segment's files for removal.
-    pub(crate) fn doom_segment(
+    pub(crate) fn rename_segment_for_deletion(
         &self,
         writer: &mut Writer,
         segment: &Segment,
@@ -27,9 +27,12 @@ impl Log {
             if keeps || !self.world.disk.exists(&path) {
                 continue;
             }
-            let doomed = with_suffix(&path, DELETED_SUFFIX);
-            self.world.disk.rename(&path, &doomed).map_err(|error| LogError::io("renaming", &path, error))?;
-            writer.doomed.push_back((due, doomed));
+            let to_delete = with_suffix(&path, DELETED_SUFFIX);
+            self.world
+                .disk
+                .rename(&path, &to_delete)
+                .map_err(|error| LogError::io("renaming", &path, error))?;
+            writer.to_delete.push_back((due, to_delete));
             if kind == FileKind::Producers {
                 writer.snapshots.remove(&segment.base_offset);
             }
@@ -40,10 +43,10 @@ impl Log {
 
     /// Removes files whose delay has passed. It does not block appends, because removing a gigabyte takes a large fraction of a
     /// second.
-    pub fn remove_doomed_files(&self) -> Result<(), LogError> {
+    pub fn remove_deleted_files(&self) -> Result<(), LogError> {
         self.check_open()?;
         let now = if self.is_disk_full() { u64::MAX } else { self.world.clock.monotonic_ms() };
-        let next = || self.writer.lock().doomed.pop_front_if(|(due, _)| *due <= now);
+        let next = || self.writer.lock().to_delete.pop_front_if(|(due, _)| *due <= now);
         while let Some((_, path)) = next() {
             self.remove_file(&path).map_err(|error| self.fail(error))?;
         }
@@ -206,7 +209,7 @@ impl Log {
             std::mem::replace(&mut *segments, kept)
         };
         for segment in removed.values() {
-            self.doom_segment(writer, segment, config).map_err(|error| self.fail(error))?;
+            self.rename_segment_for_deletion(writer, segment, config).map_err(|error| self.fail(error))?;
         }
         Ok(())
     }

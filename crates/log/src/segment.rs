@@ -125,7 +125,7 @@ const ENTRIES_TRIED: usize = 8;
 
 /// The unit of page cache eviction: small enough that new writes reuse recently freed pages, large enough that its cost is
 /// negligible.
-const FORGET_BYTES: u64 = 4 << 20;
+const EVICT_BYTES: u64 = 4 << 20;
 
 impl Segment {
     /// Opens a segment's files, or creates them. `suffix` is that of a compaction's result, else empty.
@@ -203,7 +203,7 @@ impl Segment {
         Some(ZeroCopyFile {
             file: self.file.system_file()?,
             cuts: self.cuts.clone(),
-            cuts_then: self.cuts.load(Ordering::Acquire),
+            truncations_at_start: self.cuts.load(Ordering::Acquire),
         })
     }
 
@@ -276,8 +276,8 @@ impl Segment {
     /// size, because zeros would then be half of all disk writes.
     pub(crate) fn zero_fill(&self, appended: u64, config: &LogConfig) -> Result<(), LogError> {
         let end = self.size();
-        let pays = appended <= config.zero_fill_bytes / ZERO_FILL_SHARE;
-        if config.zero_fill_bytes == 0 || !pays || end <= self.zeroed.load(Ordering::Relaxed) {
+        let is_worthwhile = appended <= config.zero_fill_bytes / ZERO_FILL_SHARE;
+        if config.zero_fill_bytes == 0 || !is_worthwhile || end <= self.zeroed.load(Ordering::Relaxed) {
             return Ok(());
         }
         let until = end.saturating_add(config.zero_fill_bytes).min(config.segment_bytes);
@@ -288,7 +288,7 @@ impl Segment {
             match self.file.write_all_at(zeros, at) {
                 Ok(()) => at += length,
                 // Leave the remaining space for batches. The first one that doesn't fit reports the error.
-                Err(error) if is_about_room(&error) => break,
+                Err(error) if is_space_error(&error) => break,
                 Err(error) => return Err(self.io("extending", error)),
             }
         }
@@ -389,10 +389,10 @@ impl Segment {
     }
 
     /// After a flush, evicts all but the last `keep` bytes from the page cache. Returns false if that was already done.
-    pub(crate) fn forget_all_but(&self, keep: u64) -> bool {
+    pub(crate) fn evict_all_but(&self, keep: u64) -> bool {
         let end = self.size().saturating_sub(keep);
         // The kernel caches pages in size-aligned folios, and evicts only whole ones.
-        let end = if keep == 0 { end } else { end - end % FORGET_BYTES };
+        let end = if keep == 0 { end } else { end - end % EVICT_BYTES };
         let from = self.forgotten.load(Ordering::Relaxed);
         if end > from {
             self.file.forget(from, end - from);
@@ -409,14 +409,14 @@ impl Segment {
         let last =
             self.time_index.last().map_err(|error| LogError::io("reading", self.time_index.path(), error))?;
         let known = match last {
-            Some(entry) => self.max_behind(Some(self.max_of(&entry)))?,
+            Some(entry) => self.max_timestamp_after(Some(self.max_of(&entry)))?,
             None => None,
         };
         let none = MaxTimestamp { timestamp: -1, offset: self.base_offset };
         let max = match known {
             Some(max) => max,
             None => {
-                let scanned = self.max_behind(None)?.unwrap_or(none);
+                let scanned = self.max_timestamp_after(None)?.unwrap_or(none);
                 match last.map(|entry| self.max_of(&entry)) {
                     // If the batches are corrupt, the index is right. Too low a value would hide records from searches, and expire them early.
                     Some(indexed) if indexed.timestamp > scanned.timestamp && !self.is_intact() => indexed,
@@ -441,7 +441,7 @@ impl Segment {
 
     /// The largest timestamp, given the largest one up to `known`'s offset. `None` if the batch there contradicts `known`, as
     /// after a bit flip.
-    fn max_behind(&self, known: Option<MaxTimestamp>) -> Result<Option<MaxTimestamp>, LogError> {
+    fn max_timestamp_after(&self, known: Option<MaxTimestamp>) -> Result<Option<MaxTimestamp>, LogError> {
         let mut max = None;
         let mut scan = self.headers_from(known.map_or(self.base_offset, |known| known.offset))?;
         while let Step::Found(found) = scan.step().map_err(|error| self.io("reading", error))? {
@@ -639,7 +639,7 @@ impl Segment {
     }
 }
 
-pub(crate) fn is_about_room(error: &io::Error) -> bool {
+pub(crate) fn is_space_error(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::FileTooLarge | io::ErrorKind::QuotaExceeded

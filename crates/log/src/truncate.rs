@@ -73,7 +73,7 @@ impl Log {
         // Remove segments in reverse order and fsync the directory before truncating, so that a crash leaves no gap.
         for segment in removed.values().rev() {
             self.rename_aside(segment, aside_ms)?;
-            self.doom_segment(writer, segment, &config)?;
+            self.rename_segment_for_deletion(writer, segment, &config)?;
         }
         if !removed.is_empty() {
             self.sync_dir()?;
@@ -84,7 +84,7 @@ impl Log {
             // The segment is replaced without being read, because it may be corrupt. The producer snapshot at the log end stays.
             self.log_end.store(offset, Ordering::Release);
             self.rename_aside(&active, aside_ms)?;
-            self.doom_segment(writer, &active, &config)?;
+            self.rename_segment_for_deletion(writer, &active, &config)?;
             active.note_cut();
             active = self.create_segment(&config, offset)?;
             self.sync_dir()?;
@@ -146,7 +146,7 @@ impl Log {
         }
         for segment in &old {
             self.rename_aside(segment, aside_ms)?;
-            self.doom_segment(writer, segment, &config)?;
+            self.rename_segment_for_deletion(writer, segment, &config)?;
         }
         if let Some(producers) = producers {
             self.sync_dir()?;

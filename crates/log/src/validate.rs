@@ -194,7 +194,7 @@ struct Faults {
     /// Relative offsets differ from the records' indexes and will be corrected.
     is_misnumbered: bool,
     invalid: Vec<RecordError>,
-    untimely: Vec<RecordError>,
+    invalid_timestamps: Vec<RecordError>,
     refused: usize,
 }
 
@@ -222,13 +222,13 @@ impl<'a> RecordCheck<'a> {
         self.max_timestamp = self.max_timestamp.max(timestamp);
         let ordered = record.offset_delta as usize == index;
         let keyed = !(self.rules.compacted && record.null_key);
-        let timely = !self.check_time || timestamp == NO_TIMESTAMP || self.is_timely(timestamp);
+        let timely = !self.check_time || timestamp == NO_TIMESTAMP || self.is_timestamp_in_range(timestamp);
         if !(ordered && keyed && timely) {
             self.note(index, record.offset_delta, timestamp, [ordered, keyed, timely]);
         }
     }
 
-    fn is_timely(&self, timestamp: i64) -> bool {
+    fn is_timestamp_in_range(&self, timestamp: i64) -> bool {
         let age = self.rules.now_ms.saturating_sub(timestamp);
         age <= self.rules.before_max_ms && age.saturating_neg() <= self.rules.after_max_ms
     }
@@ -260,7 +260,7 @@ impl<'a> RecordCheck<'a> {
             let earliest = self.rules.now_ms.saturating_sub(self.rules.before_max_ms);
             let latest = self.rules.now_ms.saturating_add(self.rules.after_max_ms);
             let message = format!("timestamp {timestamp} is outside of [{earliest}, {latest}]");
-            (&mut faults.untimely, message)
+            (&mut faults.invalid_timestamps, message)
         };
         if list.len() < RECORD_ERRORS_MAX {
             list.push(RecordError { index: index as i32, message });
@@ -272,16 +272,16 @@ impl<'a> RecordCheck<'a> {
     fn finish(self) -> Result<Found, BatchError> {
         let max_timestamp = self.max_timestamp;
         let Some(faults) = self.faults else { return Ok(Found { max_timestamp, is_misnumbered: false }) };
-        let Faults { is_misnumbered, invalid, untimely, refused } = *faults;
+        let Faults { is_misnumbered, invalid, invalid_timestamps, refused } = *faults;
         if refused == 0 {
             return Ok(Found { max_timestamp, is_misnumbered });
         }
         let message = format!("{refused} records of the batch were rejected");
         if invalid.is_empty() {
-            return Err(BatchError::InvalidTimestamp { message, records: untimely });
+            return Err(BatchError::InvalidTimestamp { message, records: invalid_timestamps });
         }
         let mut records = invalid;
-        records.extend(untimely);
+        records.extend(invalid_timestamps);
         records.sort_by_key(|record| record.index);
         Err(BatchError::InvalidRecords { message, records })
     }
@@ -295,7 +295,7 @@ fn finish(mut batch: Batch, found: Found, rules: &Rules) -> Result<Batch, BatchE
         _ => None,
     };
     if let Some(compression) = compression {
-        batch = encode_anew(&batch, compression)?;
+        batch = reencode(&batch, compression)?;
         if batch.size() as u64 > rules.max_bytes {
             return Err(BatchError::TooLarge { size: batch.size() as u64, limit: rules.max_bytes });
         }
@@ -308,7 +308,7 @@ fn finish(mut batch: Batch, found: Found, rules: &Rules) -> Result<Batch, BatchE
 }
 
 /// Re-encodes a batch with a codec and consecutive offsets, preserving everything else. This is the only path that copies a body.
-fn encode_anew(batch: &Batch, compression: Compression) -> Result<Batch, BatchError> {
+fn reencode(batch: &Batch, compression: Compression) -> Result<Batch, BatchError> {
     let header = batch.header();
     let mut scratch = Scratch::new();
     let undecodable = |fault: RecordFault| BatchError::Undecodable(fault.to_string());

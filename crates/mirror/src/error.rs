@@ -16,8 +16,8 @@ pub enum MirrorError {
 
 impl MirrorError {
     /// Whether a retry may succeed.
-    pub fn may_pass(&self) -> bool {
-        matches!(self, MirrorError::Source(error) if error.may_pass())
+    pub fn is_retriable(&self) -> bool {
+        matches!(self, MirrorError::Source(error) if error.is_retriable())
     }
 }
 

@@ -1,6 +1,6 @@
 //! An in-process connection for simulators: two ends, each of which reads what the other writes.
 //!
-//! Invariants: each direction buffers at most [`WAY_BYTES_MAX`]. Data written before an end was dropped can still be read.
+//! Invariants: each direction buffers at most [`PIPE_BYTES_MAX`]. Data written before an end was dropped can still be read.
 //! Nothing here depends on time or randomness.
 use base::Mutex;
 use bytes::{Buf, BufMut, BytesMut};
@@ -10,7 +10,7 @@ use tokio::io::{Interest, Ready};
 use tokio::sync::Notify;
 
 /// The buffer size of each direction, like a socket buffer.
-const WAY_BYTES_MAX: usize = 256 << 10;
+const PIPE_BYTES_MAX: usize = 256 << 10;
 
 /// One end. Dropping it closes the connection.
 #[derive(Debug)]
@@ -22,12 +22,12 @@ pub struct MemoryStream {
 
 #[derive(Debug, Default)]
 struct Shared {
-    ways: Mutex<[Way; 2]>,
+    pipes: Mutex<[Pipe; 2]>,
     changed: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Way {
+struct Pipe {
     bytes: BytesMut,
     /// Whether nothing more can be written.
     is_closed: bool,
@@ -53,13 +53,13 @@ impl MemoryStream {
     }
 
     fn possible(&self, interest: Interest) -> Ready {
-        let ways = self.shared.ways.lock();
+        let ways = self.shared.pipes.lock();
         let (out, back) = (&ways[self.side], &ways[1 - self.side]);
         let mut ready = Ready::EMPTY;
         if interest.is_readable() && (back.is_closed || !back.bytes.is_empty()) {
             ready |= Ready::READABLE;
         }
-        if interest.is_writable() && (out.is_closed || out.bytes.len() < WAY_BYTES_MAX) {
+        if interest.is_writable() && (out.is_closed || out.bytes.len() < PIPE_BYTES_MAX) {
             ready |= Ready::WRITABLE;
         }
         ready
@@ -67,7 +67,7 @@ impl MemoryStream {
 
     #[cold]
     pub(crate) fn try_read_buf(&self, room: &mut impl BufMut) -> io::Result<usize> {
-        let mut ways = self.shared.ways.lock();
+        let mut ways = self.shared.pipes.lock();
         let way = &mut ways[1 - self.side];
         if way.bytes.is_empty() && !way.is_closed {
             return Err(io::ErrorKind::WouldBlock.into());
@@ -82,17 +82,17 @@ impl MemoryStream {
 
     #[cold]
     pub(crate) fn try_write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        let mut ways = self.shared.ways.lock();
+        let mut ways = self.shared.pipes.lock();
         let way = &mut ways[self.side];
         let before = way.bytes.len();
         if way.is_closed {
             return Err(io::ErrorKind::BrokenPipe.into());
         }
-        if before == WAY_BYTES_MAX {
+        if before == PIPE_BYTES_MAX {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         for slice in slices {
-            let count = slice.len().min(WAY_BYTES_MAX - way.bytes.len());
+            let count = slice.len().min(PIPE_BYTES_MAX - way.bytes.len());
             way.bytes.extend_from_slice(&slice[..count]);
         }
         let written = way.bytes.len() - before;
@@ -103,14 +103,14 @@ impl MemoryStream {
 
     /// Shuts down the write direction.
     pub(crate) fn finish(&self) {
-        self.shared.ways.lock()[self.side].is_closed = true;
+        self.shared.pipes.lock()[self.side].is_closed = true;
         self.shared.changed.notify_waiters();
     }
 }
 
 impl Drop for MemoryStream {
     fn drop(&mut self) {
-        self.shared.ways.lock()[1 - self.side].is_closed = true;
+        self.shared.pipes.lock()[1 - self.side].is_closed = true;
         self.finish();
     }
 }
@@ -123,11 +123,11 @@ mod tests {
     #[tokio::test]
     async fn more_than_the_buffer_size_arrives_completely_before_eof() {
         let [writer, reader] = Stream::pair();
-        let sent: Vec<u8> = (0..3 * WAY_BYTES_MAX).map(|at| (at % 251) as u8).collect();
-        assert_eq!(writer.try_write(&sent).expect("room"), WAY_BYTES_MAX);
+        let sent: Vec<u8> = (0..3 * PIPE_BYTES_MAX).map(|at| (at % 251) as u8).collect();
+        assert_eq!(writer.try_write(&sent).expect("room"), PIPE_BYTES_MAX);
         assert_eq!(writer.try_write(&sent).expect_err("it is full").kind(), io::ErrorKind::WouldBlock);
         let writing = async {
-            writer.write_all(&sent[WAY_BYTES_MAX..]).await.expect("it is read");
+            writer.write_all(&sent[PIPE_BYTES_MAX..]).await.expect("it is read");
             drop(writer);
         };
         let mut got = Vec::new();

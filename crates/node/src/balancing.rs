@@ -57,7 +57,7 @@ async fn remote_usage(
     with_sizes: bool,
 ) -> Option<BrokerUsage> {
     let peers = peers?;
-    for address in broker.places_of(id) {
+    for address in broker.addresses_of(id) {
         let request = DescribeLogDirsRequest {
             topics: (!with_sizes).then(Vec::new),
             include_bucket: true,

@@ -31,7 +31,7 @@ pub(crate) async fn open_ports(world: &World, settings: &Settings) -> Result<Por
             );
         }
         if health_checks.is_none() {
-            health_checks = answer_health_checks(world, settings).await;
+            health_checks = serve_health_checks(world, settings).await;
         }
         tokio::time::sleep(RETRY).await;
     }
@@ -52,7 +52,7 @@ async fn attempt(
 }
 
 /// A failure is reported by a later attempt.
-async fn answer_health_checks(world: &World, settings: &Settings) -> Option<StartupListener> {
+async fn serve_health_checks(world: &World, settings: &Settings) -> Option<StartupListener> {
     let config = settings.zookeeper.as_ref()?;
     zookeeper::listen(zookeeper::bind(config).await.ok()?, config, world).ok()
 }

@@ -19,13 +19,13 @@ pub fn check_authentication(disk: &dyn Disk, settings: &Settings) -> Vec<StartEr
 /// # Errors
 /// A start would reject them.
 pub fn check_directories(disk: &dyn Disk, settings: &Settings) -> Result<(), StartError> {
-    let (directories, znodes) = (crate::folders_of(settings), &settings.ensemble.dir);
+    let (directories, znodes) = (crate::directories_of(settings), &settings.ensemble.dir);
     if directories.is_takeover_due(disk)? {
         return Ok(());
     }
     directories.require_one_history(disk)?;
     for path in settings.log_dirs.iter().filter(|_| !disk.exists(&znodes.join(ZNODES_DIR))) {
-        let foreign = takeover::foreign_folders(disk, path);
+        let foreign = takeover::foreign_dirs(disk, path);
         for entry in disk.read_dir(path).unwrap_or_default().iter().filter(|it| !foreign.contains(&it.path)) {
             if let Ok(Some((partition, _))) = log::partition_of(disk, &entry.path)
                 && partition.topic != ensemble::ZNODES_TOPIC

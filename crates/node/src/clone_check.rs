@@ -26,7 +26,7 @@ const PROOF: Duration = Duration::from_secs(2);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// What the leader knows about the process with this node's identity.
-struct Sighting {
+struct Observation {
     /// The time since its last fetch; zero if it is the leader.
     silence: Duration,
     /// Where the other nodes reach it, if it is a voter.
@@ -41,22 +41,22 @@ pub(crate) async fn check(settings: &Settings, peers: &Peers, directory_id: Uuid
     let fetch_timeout = Duration::from_millis(config.cluster.fetch_timeout_ms.min(session_half_ms));
     let mut last_alive = None;
     loop {
-        let asked = Instant::now();
-        let sighting = look(settings, peers, directory_id, fetch_timeout / 2).await;
-        if let Some(Sighting { silence, address }) = &sighting {
-            if *silence < asked - begun {
-                last_alive = Some(asked - *silence);
+        let started = Instant::now();
+        let observation = look(settings, peers, directory_id, fetch_timeout / 2).await;
+        if let Some(Observation { silence, address }) = &observation {
+            if *silence < started - begun {
+                last_alive = Some(started - *silence);
             }
             if last_alive.is_some_and(|at| at - begun >= PROOF) {
                 let place = address.as_ref().map_or(String::new(), |address| format!(" at {address}"));
                 return Err(StartError::Clone { node_id: config.node_id, place });
             }
         }
-        let has_ended = match (last_alive, sighting) {
+        let has_ended = match (last_alive, observation) {
             (Some(at), _) => at.elapsed() >= fetch_timeout,
             (None, None) => true,
             // After a quick restart this spares the wait for a missing fetch.
-            (None, Some(Sighting { silence, address })) => {
+            (None, Some(Observation { silence, address })) => {
                 silence >= fetch_timeout / 2 || is_refused(peers, address, fetch_timeout / 4).await
             }
         };
@@ -73,7 +73,12 @@ async fn is_refused(peers: &Peers, address: Option<Address>, timeout: Duration) 
 }
 
 /// Queries all peers, which forward the request to the leader, and uses the first description of the quorum.
-async fn look(settings: &Settings, peers: &Peers, directory_id: Uuid, timeout: Duration) -> Option<Sighting> {
+async fn look(
+    settings: &Settings,
+    peers: &Peers,
+    directory_id: Uuid,
+    timeout: Duration,
+) -> Option<Observation> {
     let mut calls = JoinSet::new();
     for (_, address) in settings.peer_addresses() {
         calls.spawn(base::boxed(peers.call(&address, Lane::Probe, VERSION, request(), timeout)));
@@ -83,7 +88,7 @@ async fn look(settings: &Settings, peers: &Peers, directory_id: Uuid, timeout: D
         // Version 0.2.0 only names the leader. Without a leader, a peer that is down must not delay the start.
         let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         if !partitions.any(|it| it.error_code != ErrorCode::NONE && it.leader_id >= 0) {
-            return sighting(&response, settings.ensemble.node_id, directory_id);
+            return observation(&response, settings.ensemble.node_id, directory_id);
         }
     }
     None
@@ -96,7 +101,7 @@ fn request() -> Request {
     DescribeQuorumRequest { topics: vec![topic] }.into()
 }
 
-fn sighting(response: &DescribeQuorumResponse, node_id: i32, directory_id: Uuid) -> Option<Sighting> {
+fn observation(response: &DescribeQuorumResponse, node_id: i32, directory_id: Uuid) -> Option<Observation> {
     let quorum = response.topics.first()?.partitions.first().filter(|it| it.error_code == ErrorCode::NONE)?;
     let replicas = || quorum.current_voters.iter().chain(&quorum.observers);
     let own = replicas().find(|it| (it.replica_id, it.replica_directory_id) == (node_id, directory_id))?;
@@ -105,7 +110,7 @@ fn sighting(response: &DescribeQuorumResponse, node_id: i32, directory_id: Uuid)
     let last_ms = if quorum.leader_id == node_id { now_ms } else { own.last_fetch_timestamp };
     let listener =
         response.nodes.iter().find(|node| node.node_id == node_id).and_then(|it| it.listeners.first());
-    (last_ms >= 0).then(|| Sighting {
+    (last_ms >= 0).then(|| Observation {
         silence: Duration::from_millis(now_ms.saturating_sub(last_ms).max(0).unsigned_abs()),
         address: listener.map(|it| Address { host: it.host.to_string(), port: it.port }),
     })

@@ -20,7 +20,7 @@ pub(crate) async fn other_cluster(ensemble: &Ensemble, peers: &Peers, own: Optio
     let voters = cluster.voters.iter().filter(|voter| voter.id != ensemble.config().node_id);
     let others: Vec<&Address> = voters.map(|voter| &voter.address).chain(&cluster.bootstrap).collect();
     let own = own.filter(|_| !others.is_empty())?;
-    if !matches!(ensemble.census().await, Some(FollowerCounts { voters: 1, .. })) {
+    if !matches!(ensemble.follower_counts().await, Some(FollowerCounts { voters: 1, .. })) {
         return None;
     }
     for other in others {

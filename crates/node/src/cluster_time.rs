@@ -94,7 +94,7 @@ impl ClusterClock {
         let others: Vec<i32> = voters.into_iter().filter(|id| *id != own_id).collect();
         let mut queries = JoinSet::new();
         for (id, address) in others.iter().filter_map(|id| Some((*id, ensemble.address_of(*id)?))) {
-            let (query, clock) = (node_query::ask(peers.clone(), address, Vec::new()), self.system.clone());
+            let (query, clock) = (node_query::query(peers.clone(), address, Vec::new()), self.system.clone());
             queries.spawn(base::boxed(async move {
                 let sent_ms = clock.monotonic_ms();
                 (id, query.await, sent_ms, clock.monotonic_ms())

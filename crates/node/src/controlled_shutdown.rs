@@ -31,7 +31,7 @@ async fn hand_over(controller: &Controller, broker: &Broker, peers: &Peers) {
         }
         Some(id) => {
             let request = ControlledShutdownRequest { broker_id: own, broker_epoch: epoch };
-            ask(peers, broker, id, request).await
+            call(peers, broker, id, request).await
         }
         None => Err("there is no controller".to_owned()),
     };
@@ -44,13 +44,13 @@ async fn hand_over(controller: &Controller, broker: &Broker, peers: &Peers) {
 }
 
 /// Sends the request to the controller on another node.
-async fn ask(
+async fn call(
     peers: &Peers,
     broker: &Broker,
     id: i32,
     request: ControlledShutdownRequest,
 ) -> Result<(), String> {
-    let places = broker.places_of(id);
+    let places = broker.addresses_of(id);
     let to = places.first().ok_or_else(|| format!("controller {id} has no inter-broker listener"))?;
     match peers.call(to, Lane::Broker, CONTROLLED_SHUTDOWN_VERSION, request.into(), TIMEOUT).await {
         Ok(kafka_wire::Response::ControlledShutdown(response)) => match response.error_code {

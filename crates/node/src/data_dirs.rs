@@ -70,7 +70,7 @@ impl DataDirectories {
     pub(crate) fn open(world: &World, settings: &Settings) -> Result<DataDirectories, DirectoryError> {
         let open = |path: &Path| {
             let dir = LogDir::open(world.clone(), path)?;
-            Ok::<_, LogDirError>(Arc::new(dir.leaving_alone(takeover::foreign_folders(&*world.disk, path))))
+            Ok::<_, LogDirError>(Arc::new(dir.ignoring_dirs(takeover::foreign_dirs(&*world.disk, path))))
         };
         let (znodes_dir, node_id) = (&settings.ensemble.dir, settings.ensemble.node_id);
         let logs = settings.log_dirs.iter().map(|path| open(path)).collect::<Result<Vec<_>, _>>()?;
@@ -126,8 +126,8 @@ impl DataDirectories {
 }
 
 /// The node ID in a data directory, if it has one. The directory may be in use. Read errors are reported at startup instead.
-pub fn number_in(disk: &dyn Disk, folder: &Path) -> Option<i32> {
-    MetaProperties::read(disk, folder).ok()??.node_id
+pub fn number_in(disk: &dyn Disk, dir: &Path) -> Option<i32> {
+    MetaProperties::read(disk, dir).ok()??.node_id
 }
 
 /// Makes a path absolute without accessing the disk. If that fails, the path is returned unchanged.
@@ -155,7 +155,7 @@ fn used_partition<'a>(
     logs: &'a [Arc<LogDir>],
 ) -> Result<Option<(&'a LogDir, FoundLog)>, DirectoryError> {
     for dir in logs {
-        for found in dir.logs_in_turn()? {
+        for found in dir.lazy_logs()? {
             let found = found?;
             let list = |source| LogError::Io { action: "listing", path: found.dir.clone(), source };
             if found.partition.topic != ensemble::ZNODES_TOPIC

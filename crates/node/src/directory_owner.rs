@@ -53,7 +53,7 @@ pub(crate) async fn check(
     let path = std::path::absolute(&settings.ensemble.dir).unwrap_or_else(|_| settings.ensemble.dir.clone());
     let (mut reported, mut responded) = (None::<Instant>, Instant::now());
     loop {
-        let replies = ask_all(peers, &addresses, claim).await;
+        let replies = call_all(peers, &addresses, claim).await;
         if !replies.iter().any(|(id, reply)| *id == Some(owner) && matches!(reply, Reply::Silent)) {
             responded = Instant::now();
         }
@@ -80,14 +80,14 @@ pub(crate) async fn check(
     }
 }
 
-async fn ask_all(
+async fn call_all(
     peers: &Peers,
     addresses: &[(Option<i32>, Address)],
     claim: Claim,
 ) -> Vec<(Option<i32>, Reply)> {
     let mut queries = JoinSet::new();
     for (id, address) in addresses.iter().cloned() {
-        let query = node_query::ask(peers.clone(), address, vec![claim.node_id, claim.owner]);
+        let query = node_query::query(peers.clone(), address, vec![claim.node_id, claim.owner]);
         queries.spawn(base::boxed(async move { (id, query.await) }));
     }
     let mut replies = Vec::new();

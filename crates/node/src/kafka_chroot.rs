@@ -6,7 +6,7 @@
 use controller::layout;
 use ensemble::{Chroot, Ensemble, Refusal};
 use std::time::Duration;
-use takeover::{is_kafka_at_root, kafka_place};
+use takeover::{is_kafka_at_root, recorded_kafka_chroot};
 use tree::{AclList, AuthId, Create, CreateMode, Op, Request, Tree};
 
 /// The znode that records the chroot. If the chroot is the root, the znode exists only until the metadata has been written.
@@ -19,7 +19,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// A broker's input to the choice of the chroot.
 pub(crate) struct ChrootClaim<'a> {
     /// The path that `zookeeper.connect` ends with.
-    pub(crate) told: &'a Chroot,
+    pub(crate) configured: &'a Chroot,
     /// Whether that key is set at all.
     pub(crate) is_named: bool,
     /// The cluster ID in its data directories.
@@ -31,9 +31,9 @@ pub(crate) struct ChrootClaim<'a> {
 impl ChrootClaim<'_> {
     /// Chooses the chroot for a tree that has none yet. An error explains why none is possible.
     fn choose(&self, tree: &Tree) -> Result<Chroot, String> {
-        let told = self.told;
-        let has = |path: &str| tree.get(&told.full(path)).is_some();
-        let data = tree.get(&told.full(layout::CLUSTER_ID)).and_then(|node| node.data());
+        let configured = self.configured;
+        let has = |path: &str| tree.get(&configured.full(path)).is_some();
+        let data = tree.get(&configured.full(layout::CLUSTER_ID)).and_then(|node| node.data());
         let there = data.and_then(|data| {
             layout::decode::<layout::ClusterId>("cluster id", layout::CLUSTER_ID, data).ok()
         });
@@ -42,26 +42,26 @@ impl ChrootClaim<'_> {
             _ => self.has_partitions,
         };
         if has(layout::TOPICS) && is_own {
-            return Ok(told.clone());
+            return Ok(configured.clone());
         }
         if self.has_partitions {
             return Err(format!(
-                "log.dirs contains partitions, but their metadata is not under the chroot {told}; set \
+                "log.dirs contains partitions, but their metadata is not under the chroot {configured}; set \
                  zookeeper.connect to the migrated ZooKeeper nodes, with the chroot that Kafka used"
             ));
         }
-        if self.is_named || !told.is_root() {
+        if self.is_named || !configured.is_root() {
             return match has(layout::TOPICS) {
-                false => Ok(told.clone()),
+                false => Ok(configured.clone()),
                 true => Err(format!(
-                    "the chroot {told} contains another Kafka cluster's metadata, but log.dirs contains \
+                    "the chroot {configured} contains another Kafka cluster's metadata, but log.dirs contains \
                      none of its data; set log.dirs to that cluster's directories to migrate it, or use \
                      another chroot in zookeeper.connect"
                 )),
             };
         }
-        let Some(taken) = layout::CLOSED_ROOTS.into_iter().find(|path| has(path)) else {
-            return Ok(told.clone());
+        let Some(taken) = layout::PROTECTED_ROOTS.into_iter().find(|path| has(path)) else {
+            return Ok(configured.clone());
         };
         let mut path = ASIDE.to_owned();
         while tree.get(&path).is_some() {
@@ -76,23 +76,23 @@ impl ChrootClaim<'_> {
 ///
 /// # Errors
 /// A message for the user if the chroot znode is invalid.
-pub(crate) fn shown(ensemble: &Ensemble) -> Result<Option<Chroot>, String> {
-    ensemble.read(|view| kafka_place(view.tree()))
+pub(crate) fn current_chroot(ensemble: &Ensemble) -> Result<Option<Chroot>, String> {
+    ensemble.read(|view| recorded_kafka_chroot(view.tree()))
 }
 
 /// Determines the chroot. This node's claim applies only if it is the first broker.
 pub(crate) async fn settle(ensemble: &Ensemble, claim: &ChrootClaim<'_>) -> Result<Chroot, String> {
-    let told = claim.told;
+    let configured = claim.configured;
     loop {
         // Read both from one view, so that what another node writes after choosing the chroot is not mistaken for foreign data.
-        let (place, is_settled) = ensemble.read(|view| match kafka_place(view.tree())? {
+        let (place, is_settled) = ensemble.read(|view| match recorded_kafka_chroot(view.tree())? {
             Some(place) => Ok((place, true)),
             None => claim.choose(view.tree()).map(|place| (place, false)),
         })?;
         if is_settled {
-            if !told.is_root() && place != *told {
+            if !configured.is_root() && place != *configured {
                 tracing::warn!(
-                    "ignoring the chroot {told} in zookeeper.connect: this cluster's Kafka metadata is already stored under {place}"
+                    "ignoring the chroot {configured} in zookeeper.connect: this cluster's Kafka metadata is already stored under {place}"
                 );
             }
             return Ok(place);

@@ -30,7 +30,7 @@ impl LevelTasks {
     /// A node without `peers` has no other brokers to probe.
     pub(crate) fn start(controller: &Controller, ensemble: &Ensemble, peers: Option<&Peers>) -> LevelTasks {
         let mut tasks = JoinSet::new();
-        tasks.spawn(base::boxed(pass_level_on(controller.clone(), ensemble.clone())));
+        tasks.spawn(base::boxed(propagate_level(controller.clone(), ensemble.clone())));
         if let Some(peers) = peers {
             let places = ensemble.config().cluster.places().map(|(id, place)| (id, place.clone()));
             tasks.spawn(base::boxed(keep_probing(controller.clone(), peers.clone(), places.collect_btree())));
@@ -39,7 +39,7 @@ impl LevelTasks {
     }
 }
 
-async fn pass_level_on(controller: Controller, ensemble: Ensemble) {
+async fn propagate_level(controller: Controller, ensemble: Ensemble) {
     let mut views = controller.subscribe();
     let mut known_legacy = Vec::new();
     loop {

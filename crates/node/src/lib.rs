@@ -42,7 +42,7 @@ pub use check::{check_authentication, check_directories};
 pub use controller::ClusterLevel;
 pub use data_dirs::{DirectoryError, number_in};
 pub use ensemble::{DataSummary, Timeline, TimelineCause};
-pub use migration::{Export, folders_of};
+pub use migration::{Export, directories_of};
 pub use new_hosts::{OldEnsemble, follow_until_promoted};
 pub use node::{Node, StartError, Step};
 pub use ports::{NodeEndpoints, Ports};

@@ -15,40 +15,40 @@ use takeover::{Directories, Report};
 use tree::{Tree, Zxid};
 
 /// A node's directories, as a migration or an import needs them.
-pub fn folders_of(settings: &Settings) -> Directories {
+pub fn directories_of(settings: &Settings) -> Directories {
     Directories {
         znodes: settings.ensemble.dir.clone(),
         data_dir: settings.data_dir.clone(),
         log_dirs: settings.log_dirs.clone(),
         chroot: settings.chroot.clone(),
-        is_alone: settings.is_alone(),
+        is_standalone: settings.is_standalone(),
     }
 }
 
 /// Migrates the data that Apache's servers left in the node's directories, unless the node has its own znodes.
-pub(crate) async fn move_in(
+pub(crate) async fn import_apache_data(
     world: &World,
     network: &Network,
     settings: &Settings,
     prepared: Option<Prepared>,
 ) -> Result<(), StartError> {
-    let folders = folders_of(settings);
-    let needs_preparation = folders.needs_preparation(&*world.disk)?;
-    if !needs_preparation && !folders.is_takeover_due(&*world.disk)? {
-        return Ok(folders.require_one_history(&*world.disk)?);
+    let dirs = directories_of(settings);
+    let needs_preparation = dirs.needs_preparation(&*world.disk)?;
+    if !needs_preparation && !dirs.is_takeover_due(&*world.disk)? {
+        return Ok(dirs.require_one_history(&*world.disk)?);
     }
     let _held = match network {
         Network::Sockets => Some(open_ports(world, settings).await?),
         Network::Opened(_) | Network::Carried(_) => None,
     };
     if needs_preparation {
-        folders.prepare_start(world)?;
-        if !folders.is_takeover_due(&*world.disk)? {
+        dirs.prepare_start(world)?;
+        if !dirs.is_takeover_due(&*world.disk)? {
             return Ok(());
         }
     }
-    log_report(folders.take_over_prepared(world, prepared)?);
-    world.workers.give_memory_back();
+    log_report(dirs.take_over_prepared(world, prepared)?);
+    world.workers.trim_memory();
     Ok(())
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn log_report(Report { taken, left }: Report) {
 pub struct Export {
     world: World,
     node_id: i32,
-    folders: DataDirectories,
+    dirs: DataDirectories,
     tree: Tree,
     /// The zxid for Apache ZooKeeper; `None` if no zxid ranks this log correctly.
     zxid: Option<Zxid>,
@@ -82,7 +82,7 @@ impl Export {
     /// The directories have no znodes, are in use, or are corrupt.
     pub fn open(world: World, settings: &Settings) -> Result<Export, StartError> {
         DataDirectories::refuse_without_znodes(&*world.disk, &settings.ensemble.dir)?;
-        let folders = DataDirectories::open(&world, settings)?;
+        let dirs = DataDirectories::open(&world, settings)?;
         let voters = ForcedQuorum::open(world.clone(), settings.ensemble.clone())?.into_voters();
         let replica = StoppedReplica::read(&world, &settings.ensemble)?;
         // Only an ensemble elects by zxid.
@@ -91,10 +91,10 @@ impl Export {
         if tree.node_count() == 0 {
             return Err(crate::DirectoryError::NoZnodes { path: settings.ensemble.dir.clone() }.into());
         }
-        let place = takeover::kafka_place(&tree).map_err(StartError::Failed)?;
+        let place = takeover::recorded_kafka_chroot(&tree).map_err(StartError::Failed)?;
         let membership = settings.ensemble.membership.as_ref().filter(|_| !voters.is_empty());
         let members = membership.map(|membership| MemberList::stored(membership, &tree, &voters));
-        Ok(Export { world, node_id: settings.ensemble.node_id, folders, tree, zxid, members, place })
+        Ok(Export { world, node_id: settings.ensemble.node_id, dirs, tree, zxid, members, place })
     }
 
     /// The members according to the log; `None` if the node has never had a leader.
@@ -122,8 +122,8 @@ impl Export {
     /// # Errors
     /// The target directory is not empty, the metadata is invalid, or the disk fails.
     pub fn to_kafka(&self, target: &Path) -> Result<Option<Report>, StartError> {
-        let Export { world, node_id, folders, tree, place, .. } = self;
-        let export = |place| takeover::export_kafka(world, tree, place, &folders.logs, *node_id, target);
+        let Export { world, node_id, dirs, tree, place, .. } = self;
+        let export = |place| takeover::export_kafka(world, tree, place, &dirs.logs, *node_id, target);
         Ok(place.as_ref().map(export).transpose()?)
     }
 }

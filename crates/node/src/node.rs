@@ -53,7 +53,7 @@ const WAITING_REPORT: Duration = Duration::from_secs(10);
 pub enum StartError {
     /// A data directory is unusable.
     #[error(transparent)]
-    Folder(#[from] DirectoryError),
+    Directory(#[from] DirectoryError),
     /// Migrating the data of Apache's servers failed.
     #[error(transparent)]
     Takeover(#[from] takeover::TakeoverError),
@@ -161,7 +161,7 @@ pub struct Node {
     /// The configured ID for a cluster that has none yet.
     new_cluster_id: Option<String>,
     /// Locked for as long as the node lives.
-    folders: DataDirectories,
+    dirs: DataDirectories,
     /// The directories of `log.dirs` that had failed at startup.
     failed_dirs: Vec<std::path::PathBuf>,
     /// Watch free space, the clocks and a rolling migration.
@@ -215,9 +215,9 @@ impl Node {
             kerberos: settings.kerberos,
         })?;
         let store = settings.store()?;
-        let clock = ClusterClock::install(&mut world, !settings.is_alone());
+        let clock = ClusterClock::install(&mut world, !settings.is_standalone());
         let failed_dirs = crate::failed_dirs::exclude(&world, &mut settings);
-        migration::move_in(&world, &network, &settings, None).await?;
+        migration::import_apache_data(&world, &network, &settings, None).await?;
         disk_space::unify_paths(&mut settings);
         let reserves = disk_space::reserves(&world, &settings);
         // At least two, because a hanging disk call keeps its thread.
@@ -233,11 +233,11 @@ impl Node {
         let fence = Arc::<Fence>::default();
         let watchdog = broker_runtime.separate().map(|_| {
             // No other broker can take over from a single node.
-            let fence = Some(fence.clone()).filter(|_| !settings.is_alone());
+            let fence = Some(fence.clone()).filter(|_| !settings.is_standalone());
             Watchdog::start(&mut world, settings.broker.zookeeper.session_timeout_ms, fence)
         });
         disk_space::install(&mut world, reserves);
-        let folders = DataDirectories::open(&world, &settings)?;
+        let dirs = DataDirectories::open(&world, &settings)?;
         let node_id = settings.ensemble.node_id;
         let is_carried = matches!(network, Network::Carried(_));
         let inter_node = settings.inter_node(&*world.random)?;
@@ -247,28 +247,29 @@ impl Node {
         };
         let peers = ways.as_ref().map(|ways| ways.to_quorum.clone());
         let has_run =
-            !folders.identity.is_taken_over() && world.disk.exists(&settings.ensemble.dir.join(ZNODES_DIR));
+            !dirs.identity.is_taken_over() && world.disk.exists(&settings.ensemble.dir.join(ZNODES_DIR));
         if let Some(peers) = peers.as_ref().filter(|_| has_run) {
-            clone_check::check(&settings, peers, folders.identity.directory_id()).await?;
+            clone_check::check(&settings, peers, dirs.identity.directory_id()).await?;
         }
         let ports = match network {
             Network::Sockets => open_ports(&world, &settings).await?,
             Network::Opened(ports) => ports,
             Network::Carried(_) => Ports::default(),
         };
-        if let Some((peers, (owner, directory_id))) = peers.as_ref().zip(folders.identity.other_owner()) {
+        if let Some((peers, (owner, directory_id))) = peers.as_ref().zip(dirs.identity.other_owner()) {
             directory_owner::check(&settings, peers, owner, directory_id).await?;
         }
         settings.ensemble.conversion =
             rolling::conversion(&world, &settings, peers.as_ref().filter(|_| !is_carried)).await?;
         let mut monitors = disk_space::monitor(&world);
         let listeners = ports.listeners()?;
-        settings.for_clients = settings.for_clients.iter().map(|told| fill_in(told, &listeners)).collect();
-        settings.for_peers = settings.for_peers.map(|told| fill_in(&told, &listeners));
-        settings.ensemble.directory_id = folders.identity.directory_id();
-        settings.ensemble.is_transplanted = folders.identity.is_taken_over();
+        settings.for_clients =
+            settings.for_clients.iter().map(|configured| fill_in(configured, &listeners)).collect();
+        settings.for_peers = settings.for_peers.map(|configured| fill_in(&configured, &listeners));
+        settings.ensemble.directory_id = dirs.identity.directory_id();
+        settings.ensemble.is_transplanted = dirs.identity.is_taken_over();
         let new_cluster_id = settings.ensemble.cluster.cluster_id.take();
-        settings.ensemble.cluster.cluster_id = folders.identity.cluster_id().map(str::to_owned);
+        settings.ensemble.cluster.cluster_id = dirs.identity.cluster_id().map(str::to_owned);
         advertise(&settings.for_peers, node_id, &mut settings.ensemble.cluster);
         settings.ensemble.supported_level = settings.supported_level;
         settings.ensemble.timeline_changes = Some(takeover::timeline_changes);
@@ -295,7 +296,7 @@ impl Node {
             // Until the controller has read the level.
             ensemble.ensemble().set_cluster_level(ClusterLevel::BASE);
         }
-        let gate = kafka::PeerGate {
+        let gate = kafka::PeerServices {
             world: world.clone(),
             ensemble: ensemble.ensemble().clone(),
             peers,
@@ -334,7 +335,7 @@ impl Node {
             world,
             settings,
             new_cluster_id,
-            folders,
+            dirs,
             failed_dirs,
             monitors,
             clock,
@@ -367,8 +368,8 @@ impl Node {
         self.until_serving().await?;
         self.clock.until_known().await;
         self.join_cluster(cluster_id(self.ensemble()).as_deref())?;
-        self.use_up_permissions();
-        let own = self.folders.identity.cluster_id().map(str::to_owned);
+        self.remove_initialize_files();
+        let own = self.dirs.identity.cluster_id().map(str::to_owned);
         if let Some(PeerTransports { to_quorum: peers, .. }) = &self.ways
             && let Some(theirs) =
                 cluster_id_check::other_cluster(self.ensemble(), peers, own.as_deref()).await
@@ -412,12 +413,12 @@ impl Node {
             world: self.world.clone(),
             config: self.settings.broker.clone(),
             advertised: self.settings.for_clients.clone(),
-            cluster_id: self.folders.identity.cluster_id().map(str::to_owned).or(self.new_cluster_id.take()),
-            clean_shutdown_epoch: self.folders.clean_shutdown_epoch(),
+            cluster_id: self.dirs.identity.cluster_id().map(str::to_owned).or(self.new_cluster_id.take()),
+            clean_shutdown_epoch: self.dirs.clean_shutdown_epoch(),
             supported_level: self.settings.supported_level,
         };
         let claim = kafka_chroot::ChrootClaim {
-            told: &self.settings.chroot,
+            configured: &self.settings.chroot,
             is_named: self
                 .settings
                 .broker
@@ -425,8 +426,8 @@ impl Node {
                 .connect
                 .as_deref()
                 .is_some_and(|it| !it.trim().is_empty()),
-            cluster_id: self.folders.identity.cluster_id(),
-            has_partitions: self.folders.has_partitions(&self.world)?,
+            cluster_id: self.dirs.identity.cluster_id(),
+            has_partitions: self.dirs.has_partitions(&self.world)?,
         };
         let place = self.until_failure(kafka_chroot::settle(self.ensemble(), &claim)).await?;
         let place = place.map_err(StartError::Failed)?;
@@ -447,7 +448,7 @@ impl Node {
         let starting = Broker::start(BrokerOptions {
             world: self.world.clone(),
             node_id: self.settings.ensemble.node_id,
-            log_dirs: self.folders.logs.clone(),
+            log_dirs: self.dirs.logs.clone(),
             failed_log_dirs: self.failed_dirs.clone(),
             tail: TailBudget::new(TAIL_BYTES, TAIL_BYTES_PER_PARTITION),
             views: controller.subscribe(),
@@ -459,7 +460,7 @@ impl Node {
         });
         let broker = self.until_failure(starting).await??;
         // The tree now lists all local partitions under this node's ID. Any others are strays.
-        self.folders.identity.forget_former_node_ids().map_err(DirectoryError::from)?;
+        self.dirs.identity.forget_former_node_ids().map_err(DirectoryError::from)?;
         broker.require_lease(controller.lease());
         if let Some(watchdog) = &self.watchdog {
             broker.contain_hanging_io(watchdog.calls());
@@ -495,9 +496,9 @@ impl Node {
 
     /// Takes over the local partitions that are assigned to a former ID of this node's data, unless another node has that ID.
     async fn inherit(&self, controller: &Controller) -> Result<(), StartError> {
-        let former = self.folders.identity.former_node_ids().iter().filter(|id| !self.settings.names(**id));
+        let former = self.dirs.identity.former_node_ids().iter().filter(|id| !self.settings.names(**id));
         for former in former {
-            let held = self.folders.held_logs()?;
+            let held = self.dirs.held_logs()?;
             let inherited = self.until_failure(controller.inherit(*former, &held)).await?;
             let partitions = inherited.map_err(|error| StartError::Failed(error.to_string()))?;
             tracing::info!(former, partitions, "reassigned partitions to this node's new ID");
@@ -563,14 +564,14 @@ impl Node {
                 .collect(),
             schema_registry: self.admin.iter().filter_map(RunningAdmin::schema_registry_url).collect(),
             with_logins: with_logins.map(|(_, address)| *address).chain(guarded).collect(),
-            data: self.folders.paths(),
+            data: self.dirs.paths(),
             topics: self.settings.is_broker.then(|| self.place().full(layout::TOPICS).into_owned()),
         }
     }
 
     /// The chroot of Kafka's metadata, as far as it is known.
     fn place(&self) -> Chroot {
-        kafka_chroot::shown(self.ensemble()).ok().flatten().unwrap_or_default()
+        kafka_chroot::current_chroot(self.ensemble()).ok().flatten().unwrap_or_default()
     }
 
     /// Waits until the node fails, and returns the reason.
@@ -608,7 +609,7 @@ impl Node {
         if let (Some(controller), Some(ways), Some(broker)) = (self.controller(), &self.ways, &self.broker) {
             controlled_shutdown::hand_over_partitions(controller, broker, &ways.to_brokers).await;
         }
-        self.kafka.dismiss_clients();
+        self.kafka.disconnect_clients();
         self.admin.iter().for_each(RunningAdmin::stop);
         let leave = async {
             let closed = match &self.broker {
@@ -642,10 +643,10 @@ impl Node {
 
     /// For tests: closes ports and connections immediately, as a process exit does. Returns the rest of the node, which peers may
     /// consider alive until it is dropped.
-    pub fn vanish(self) -> impl Sized {
+    pub fn close_abruptly(self) -> impl Sized {
         self.admin.iter().for_each(RunningAdmin::stop);
         self.kafka.abandon();
-        (self.ensemble, self.controller, self.broker, self.folders, self.broker_runtime)
+        (self.ensemble, self.controller, self.broker, self.dirs, self.broker_runtime)
     }
 
     /// Waits until the ensemble has a leader and this node serves, and periodically logs what it is waiting for.
@@ -666,7 +667,7 @@ impl Node {
                     (None, None) => {
                         tracing::warn!(
                             "{}",
-                            startup_warnings::for_whom(
+                            startup_warnings::waiting_message(
                                 &ensemble.config().cluster,
                                 &ensemble.election_status()
                             )
@@ -686,7 +687,7 @@ impl Node {
     }
 
     /// Removes the marker files that allowed this node to start without data, because it has data now.
-    fn use_up_permissions(&self) {
+    fn remove_initialize_files(&self) {
         for file in self.settings.permissions.iter().filter(|file| self.world.disk.exists(file)) {
             if let Err(error) = self.world.disk.remove_file(file) {
                 tracing::warn!(file = %file.display(), %error, "remove this file: it allows the node to start without its data");
@@ -697,11 +698,11 @@ impl Node {
     /// Records the node ID and cluster ID in the data directories, unless they belong to another cluster. A cluster without a
     /// broker may have no ID.
     fn join_cluster(&mut self, id: Option<&str>) -> Result<(), StartError> {
-        let own = self.folders.identity.cluster_id();
+        let own = self.dirs.identity.cluster_id();
         if let (Some(own), Some(id)) = (own, id.filter(|id| Some(*id) != own)) {
             return Err(StartError::OtherCluster { own: own.to_owned(), theirs: id.to_owned() });
         }
-        self.folders.identity.settle(id).map_err(DirectoryError::from)?;
+        self.dirs.identity.settle(id).map_err(DirectoryError::from)?;
         if let Some(id) = id {
             self.ensemble().belongs_to(id);
         }
@@ -723,7 +724,7 @@ fn advertise(reached: &Option<controller::config::Listener>, node_id: i32, clust
 /// The cluster ID, if this node's tree contains it.
 fn cluster_id(ensemble: &Ensemble) -> Option<String> {
     // An invalid chroot is reported when a broker needs it.
-    let path = kafka_chroot::shown(ensemble).ok()??.full(layout::CLUSTER_ID).into_owned();
+    let path = kafka_chroot::current_chroot(ensemble).ok()??.full(layout::CLUSTER_ID).into_owned();
     let data = ensemble.read(|view| view.tree().get(&path)?.data().map(<[u8]>::to_vec))?;
     let decoded = layout::decode::<layout::ClusterId>("cluster id", layout::CLUSTER_ID, &data);
     // Invalid data is reported when the cluster view is built.
@@ -737,7 +738,7 @@ fn start_controller(
     fence: Arc<Fence>,
 ) -> (Controller, JoinHandle<()>) {
     let (ensemble, timeout_ms) = (ensemble.clone(), options.config.zookeeper.session_timeout_ms);
-    let closes_znodes = options.config.access.closes_znodes;
+    let protects_znodes = options.config.access.protects_znodes;
     let connect = move || -> controller::Connecting {
         let (ensemble, place, fence) = (ensemble.clone(), place.clone(), fence.clone());
         Box::pin(async move {
@@ -745,9 +746,9 @@ fn start_controller(
                 return None;
             }
             let mut client = EmbeddedClient::connect_below(&ensemble, timeout_ms, place).await.ok()?;
-            if closes_znodes {
-                client = client.creating_with(layout::closed_acl);
-                client.close_znodes(&layout::CLOSED_ROOTS).await.ok()?;
+            if protects_znodes {
+                client = client.creating_with(layout::protected_acl);
+                client.restrict_acls(&layout::PROTECTED_ROOTS).await.ok()?;
             }
             let client = Arc::new(client);
             fence.guard(&client);

@@ -30,7 +30,7 @@ pub(crate) enum Reply {
 }
 
 /// Queries a node's status. With `node_ids`, the report includes its directory, and which of these nodes are members.
-pub(crate) async fn ask(peers: Peers, address: Address, node_ids: Vec<i32>) -> Reply {
+pub(crate) async fn query(peers: Peers, address: Address, node_ids: Vec<i32>) -> Reply {
     let Ok(request_data) = kafka_wire::encode_prefixed(&NodeQuery { node_ids }, VERSION) else {
         return Reply::Silent;
     };
@@ -68,7 +68,7 @@ fn with_membership(ensemble: &Ensemble, node_ids: &[i32], report: NodeReport) ->
     let World { disk, .. } = ensemble.world();
     // From the file, because a node that adopts a copy keeps the original's ID there until it has joined its cluster.
     let meta = MetaProperties::read(&**disk, &ensemble.config().dir).ok().flatten();
-    let chroot = crate::kafka_chroot::shown(ensemble).ok().flatten().unwrap_or_default();
+    let chroot = crate::kafka_chroot::current_chroot(ensemble).ok().flatten().unwrap_or_default();
     let is_broker = |id: &i32| {
         let path = layout::incarnation_path(*id);
         ensemble.read(|view| view.tree().get(&chroot.full(&path)).is_some())

@@ -46,12 +46,13 @@ impl PeerTransports {
         };
         let (of_quorum, of_brokers) = (quorum_listener(settings), &broker.inter_broker_listener_name);
         let to_quorum = way(of_quorum, &Handle::current());
-        let at_lines = way(of_quorum, broker_runtime);
+        let configured = way(of_quorum, broker_runtime);
         if of_quorum == of_brokers {
-            return PeerTransports { to_quorum, to_brokers: at_lines };
+            return PeerTransports { to_quorum, to_brokers: configured };
         }
         let lines = settings.ensemble.cluster.places().map(|(_, address)| address.clone()).collect();
-        let to_brokers = Arc::new(ByPlace { lines, at_lines, elsewhere: way(of_brokers, broker_runtime) });
+        let to_brokers =
+            Arc::new(ByAddress { lines, configured, elsewhere: way(of_brokers, broker_runtime) });
         PeerTransports { to_quorum, to_brokers }
     }
 }
@@ -60,7 +61,7 @@ impl PeerTransports {
 pub(crate) fn quorum_listener(settings: &Settings) -> &String {
     let broker = &settings.broker;
     let at_port = |port: u16| broker.listeners.iter().find(|it| it.port == port).map(|it| &it.name);
-    let at_own_line = settings.own_line.as_ref().and_then(|own| at_port(own.port));
+    let at_own_line = settings.own_server_entry.as_ref().and_then(|own| at_port(own.port));
     // A node without a line keeps using the voters' listener when the inter-broker listener changes.
     let at_other_line = || settings.ensemble.cluster.places().find_map(|(_, address)| at_port(address.port));
     at_own_line
@@ -83,13 +84,13 @@ pub(crate) fn broker_fallbacks(settings: &Settings) -> BTreeMap<i32, Address> {
 }
 
 /// Two transports, selected by address.
-struct ByPlace {
+struct ByAddress {
     lines: Vec<Address>,
-    at_lines: Peers,
+    configured: Peers,
     elsewhere: Peers,
 }
 
-impl Transport for ByPlace {
+impl Transport for ByAddress {
     fn call(
         &self,
         to: &Address,
@@ -98,7 +99,7 @@ impl Transport for ByPlace {
         request: Request,
         timeout: Duration,
     ) -> PendingCall {
-        let way = if self.lines.contains(to) { &self.at_lines } else { &self.elsewhere };
+        let way = if self.lines.contains(to) { &self.configured } else { &self.elsewhere };
         way.call(to, lane, version, request, timeout)
     }
 }

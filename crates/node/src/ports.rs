@@ -27,7 +27,7 @@ impl Ports {
             None => None,
         };
         let mut kafka = bind_kafka(settings).await.map_err(|error| of_port(settings, error))?;
-        if let Some(own) = settings.own_line.as_ref().filter(|_| settings.unifies_own_line) {
+        if let Some(own) = settings.own_server_entry.as_ref().filter(|_| settings.unifies_peer_port) {
             let is_at_line =
                 |port: &&mut BoundListener| port.local_addr().is_ok_and(|at| at.port() == own.port);
             let unified =
@@ -109,16 +109,23 @@ pub(crate) async fn bind_kafka(settings: &Settings) -> Result<Vec<BoundListener>
 /// Converts a bind error, distinguishing the port of this node's server entry from those in `listeners`.
 pub(crate) fn of_port(settings: &Settings, error: kafka::BindError) -> StartError {
     let for_peers = |name: &&String| error.listener.starts_with(&format!("{name}://"));
-    match settings.broker.controller_listener_names.iter().find(for_peers).and(settings.own_line.clone()) {
+    match settings
+        .broker
+        .controller_listener_names
+        .iter()
+        .find(for_peers)
+        .and(settings.own_server_entry.clone())
+    {
         Some(own) => StartError::PeerPort { own, error: error.error },
         None => error.into(),
     }
 }
 
 /// An advertised address, with port 0 replaced by the listener's bound port.
-pub(crate) fn fill_in(told: &Listener, bound: &[(String, SocketAddr)]) -> Listener {
-    let got = bound.iter().find(|(name, _)| *name == told.name).map_or(0, |(_, address)| address.port());
-    Listener { port: if told.port == 0 { got } else { told.port }, ..told.clone() }
+pub(crate) fn fill_in(configured: &Listener, bound: &[(String, SocketAddr)]) -> Listener {
+    let got =
+        bound.iter().find(|(name, _)| *name == configured.name).map_or(0, |(_, address)| address.port());
+    Listener { port: if configured.port == 0 { got } else { configured.port }, ..configured.clone() }
 }
 
 /// A node's addresses and directories.

@@ -41,7 +41,7 @@ pub fn prepare_beside_server<'a>(
         let prepared = follow_files(world, settings).await?;
         tracing::info!("the Apache ZooKeeper server has stopped; replacing it");
         tokio::time::sleep(EXIT_DELAY).await;
-        migration::move_in(world, &Network::Sockets, settings, prepared).await
+        migration::import_apache_data(world, &Network::Sockets, settings, prepared).await
     })
 }
 
@@ -58,7 +58,7 @@ async fn follow_files(world: &World, settings: &Settings) -> Result<Option<Prepa
         let is_loading = prepared.is_none();
         if !is_loading || world.clock.monotonic_ms() >= load_at_ms {
             let (disk, directories, previous) =
-                (world.disk.clone(), crate::folders_of(settings), prepared.take());
+                (world.disk.clone(), crate::directories_of(settings), prepared.take());
             let step = move || match previous {
                 Some(previous) => previous.update(&*disk, &directories),
                 None => Prepared::load(&*disk, &directories),
@@ -100,7 +100,7 @@ async fn is_server_running(settings: &Settings) -> bool {
     if zookeeper::bind(config).await.is_err_and(|failed| failed.error.kind() == ErrorKind::AddrInUse) {
         return true;
     }
-    settings.own_line.as_ref().zip(config.quorum.as_ref()).is_some_and(|(own, quorum)| {
+    settings.own_server_entry.as_ref().zip(config.quorum.as_ref()).is_some_and(|(own, quorum)| {
         TcpListener::bind((&*own.host, quorum.election_port))
             .is_err_and(|error| error.kind() == ErrorKind::AddrInUse)
     })

@@ -7,7 +7,7 @@
 //! or no authorizer, or is still starting.
 use controller::layout;
 use ensemble::ZNODES_TOPIC;
-use takeover::{KAFKA_CHROOT_ZNODE, kafka_place};
+use takeover::{KAFKA_CHROOT_ZNODE, recorded_kafka_chroot};
 use tree::{Options, Perms, Tree};
 
 const QUOTA_ROOT: &str = "/zookeeper/quota";
@@ -53,7 +53,7 @@ fn is_protected_path(tree: &Tree, path: &str) -> bool {
     if [ensemble::LEVELS_ZNODE, ensemble::TIMELINE_ZNODE, ensemble::MIGRATION_ZNODE].contains(&path) {
         return true;
     }
-    let Ok(Some(chroot)) = kafka_place(tree) else { return false };
+    let Ok(Some(chroot)) = recorded_kafka_chroot(tree) else { return false };
     let is_restricted = |path: &str| {
         let znode = tree.get(&chroot.full(path));
         znode.is_some_and(|it| !tree::permits(it.acl(), &[], Perms::CREATE, &Options::default()))
@@ -69,7 +69,7 @@ fn is_protected_path(tree: &Tree, path: &str) -> bool {
     // A hard quota above or inside the metadata would block the controller's writes.
     let limited = path.strip_prefix(QUOTA_ROOT).and_then(|rest| rest.strip_suffix(QUOTA_LIMITS));
     is_restricted("/brokers")
-        && layout::CLOSED_ROOTS.iter().map(|root| chroot.full(root)).any(|root| match limited {
+        && layout::PROTECTED_ROOTS.iter().map(|root| chroot.full(root)).any(|root| match limited {
             Some(subtree) => {
                 let root = format!("{root}/");
                 root.starts_with(subtree) || subtree.starts_with(&root)

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 /// The data of a stopped node. Its directories are locked meanwhile.
 pub struct Recovery {
-    folders: DataDirectories,
+    dirs: DataDirectories,
     survivor: ForcedQuorum,
 }
 
@@ -19,21 +19,21 @@ impl Recovery {
     /// The directories have no znodes, are in use, or are corrupt.
     pub fn open(world: World, settings: &Settings) -> Result<Recovery, StartError> {
         DataDirectories::refuse_without_znodes(&*world.disk, &settings.ensemble.dir)?;
-        let folders = DataDirectories::open(&world, settings)?;
+        let dirs = DataDirectories::open(&world, settings)?;
         let mut ensemble = settings.ensemble.clone();
-        ensemble.directory_id = folders.identity.directory_id();
+        ensemble.directory_id = dirs.identity.directory_id();
         ensemble.timeline_changes = Some(takeover::timeline_changes);
-        Ok(Recovery { folders, survivor: ForcedQuorum::open(world, ensemble)? })
+        Ok(Recovery { dirs, survivor: ForcedQuorum::open(world, ensemble)? })
     }
 
     /// The cluster ID, if there is one.
     pub fn cluster_id(&self) -> Option<&str> {
-        self.folders.identity.cluster_id()
+        self.dirs.identity.cluster_id()
     }
 
     /// The data directories.
     pub fn data(&self) -> Vec<PathBuf> {
-        self.folders.paths()
+        self.dirs.paths()
     }
 
     /// The voters and the extent of the log.
@@ -48,9 +48,9 @@ impl Recovery {
     ///
     /// # Errors
     /// The disk fails. The change is atomic for the node, and can be retried.
-    pub fn found_quorum(mut self, cause: TimelineCause) -> Result<Timeline, StartError> {
-        let timeline = self.survivor.found_quorum(cause)?;
-        self.folders.identity.settle(None).map_err(DirectoryError::from)?;
+    pub fn force_quorum(mut self, cause: TimelineCause) -> Result<Timeline, StartError> {
+        let timeline = self.survivor.force_quorum(cause)?;
+        self.dirs.identity.settle(None).map_err(DirectoryError::from)?;
         Ok(timeline)
     }
 }

@@ -30,7 +30,7 @@ impl DedicatedRuntime {
         if threads == 0 || current.runtime_flavor() != RuntimeFlavor::MultiThread {
             return Ok(DedicatedRuntime { handle: current, is_separate: false, own: None });
         }
-        let sleepers = base::Sleepers::among(threads);
+        let sleepers = base::BlockingBudget::among(threads);
         let own = Builder::new_multi_thread()
             .worker_threads(threads)
             .thread_name(name)

@@ -46,11 +46,11 @@ pub struct Settings {
     /// contact.
     pub for_peers: Option<Listener>,
     /// The address in this node's server entry (`server.N`, `controller.quorum.voters`), if it has one.
-    pub own_line: Option<Address>,
+    pub own_server_entry: Option<Address>,
     /// `electionPortBindRetry`: how often an address that is not available yet is tried; 0 is unlimited.
     pub bind_attempts: u32,
     /// `portUnification`: whether the port of that entry accepts both TLS and plaintext.
-    pub unifies_own_line: bool,
+    pub unifies_peer_port: bool,
     /// The contents of the JAAS file (`java.security.auth.login.config`), if there is one.
     pub jaas: Option<JaasFile>,
     /// The Kerberos library, if this build has it.
@@ -86,9 +86,9 @@ impl Settings {
             log_dirs,
             for_clients: broker.advertised_listeners.clone(),
             for_peers: None,
-            own_line: None,
+            own_server_entry: None,
             bind_attempts: 1,
-            unifies_own_line: false,
+            unifies_peer_port: false,
             jaas: None,
             kerberos: None,
             rolling_obstacle: None,
@@ -106,7 +106,7 @@ impl Settings {
     /// This node could not connect to the others.
     pub fn inter_node(&self, random: &dyn base::Random) -> Result<kafka::InterNode, kafka::LoginsError> {
         let quorum = crate::peer_transports::quorum_listener(self);
-        kafka::InterNode::new(&self.broker, self.jaas.as_ref(), quorum, self.is_alone(), random)
+        kafka::InterNode::new(&self.broker, self.jaas.as_ref(), quorum, self.is_standalone(), random)
     }
 
     /// The bucket, which is not contacted yet.
@@ -118,14 +118,14 @@ impl Settings {
     }
 
     /// Whether the configuration lists no other node.
-    pub(crate) fn is_alone(&self) -> bool {
+    pub(crate) fn is_standalone(&self) -> bool {
         self.cluster_size <= 1 && self.ensemble.cluster.bootstrap.is_empty()
     }
 
     /// The host names by which clients and other nodes reach this one.
     pub(crate) fn hosts(&self) -> Vec<String> {
         let listeners = self.for_clients.iter().chain(&self.for_peers).chain(&self.broker.listeners);
-        let own = self.own_line.iter().map(|address| address.host.clone());
+        let own = self.own_server_entry.iter().map(|address| address.host.clone());
         listeners.filter_map(|listener| listener.host.clone()).chain(own).collect()
     }
 

@@ -96,24 +96,22 @@ impl CoveragePoint {
     }
 
     /// The coverage points of a response. `is_vote` is set if it responds to a real vote rather than a pre-vote.
-    pub(crate) fn of_answer(response: &Response, is_vote: bool) -> &'static [CoveragePoint] {
-        let is_done = |answer: &MembershipResponse| answer.error == ErrorCode::None;
+    pub(crate) fn of_response(response: &Response, is_vote: bool) -> &'static [CoveragePoint] {
+        let is_done = |reply: &MembershipResponse| reply.error == ErrorCode::None;
         match response {
-            Response::Vote(answer) if is_vote && answer.vote_granted => &[CoveragePoint::VoteGranted],
+            Response::Vote(reply) if is_vote && reply.vote_granted => &[CoveragePoint::VoteGranted],
             Response::Vote(_) if is_vote => &[CoveragePoint::VoteRefused],
-            Response::Fetch(answer) if answer.diverging_epoch.is_some() => &[CoveragePoint::Divergence],
-            Response::AddVoter(answer) if is_done(answer) => {
+            Response::Fetch(reply) if reply.diverging_epoch.is_some() => &[CoveragePoint::Divergence],
+            Response::AddVoter(reply) if is_done(reply) => {
                 &[CoveragePoint::ChangeDone, CoveragePoint::VoterAdded]
             }
-            Response::RemoveVoter(answer) if is_done(answer) => {
+            Response::RemoveVoter(reply) if is_done(reply) => {
                 &[CoveragePoint::ChangeDone, CoveragePoint::VoterRemoved]
             }
-            Response::UpdateVoter(answer) if is_done(answer) => {
+            Response::UpdateVoter(reply) if is_done(reply) => {
                 &[CoveragePoint::ChangeDone, CoveragePoint::VoterUpdated]
             }
-            Response::EndQuorumEpoch(answer) if answer.error == ErrorCode::None => {
-                &[CoveragePoint::EpochEnded]
-            }
+            Response::EndQuorumEpoch(reply) if reply.error == ErrorCode::None => &[CoveragePoint::EpochEnded],
             _ => &[],
         }
     }
@@ -126,8 +124,8 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    pub(crate) fn note(&self, sight: CoveragePoint) {
-        self.counts[sight as usize].fetch_add(1, Ordering::Relaxed);
+    pub(crate) fn note(&self, point: CoveragePoint) {
+        self.counts[point as usize].fetch_add(1, Ordering::Relaxed);
     }
 
     /// Adds the counts of another run.
@@ -138,8 +136,8 @@ impl Coverage {
     }
 
     /// The number of transitions that hit it.
-    pub fn count(&self, sight: CoveragePoint) -> u64 {
-        self.counts[sight as usize].load(Ordering::Relaxed)
+    pub fn count(&self, point: CoveragePoint) -> u64 {
+        self.counts[point as usize].load(Ordering::Relaxed)
     }
 }
 

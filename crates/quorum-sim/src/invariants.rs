@@ -60,14 +60,14 @@ impl Invariant {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Violation {
     /// The invariant.
-    pub law: Invariant,
+    pub invariant: Invariant,
     /// How.
     pub how: String,
 }
 
 impl Violation {
-    pub(crate) fn new(law: Invariant, how: impl Into<String>) -> Self {
-        Self { law, how: how.into() }
+    pub(crate) fn new(invariant: Invariant, how: impl Into<String>) -> Self {
+        Self { invariant, how: how.into() }
     }
 }
 
@@ -186,7 +186,7 @@ impl History {
         self.votes.retain(|(replica, epoch, _)| *epoch >= durable(*replica));
         // A node that has left an epoch, or is not requesting votes in it, cannot still win it.
         self.leaders.retain(|(epoch, _)| {
-            nodes.clone().any(|node| node.durable_epoch() < *epoch || node.asks_for_votes_in(*epoch))
+            nodes.clone().any(|node| node.durable_epoch() < *epoch || node.requests_votes_in(*epoch))
         });
     }
 }

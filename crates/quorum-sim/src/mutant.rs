@@ -26,7 +26,7 @@ pub enum Mutant {
     /// The vote file is never written.
     VoteNotDurable,
     /// The vote file is written after the response is sent.
-    VoteAfterAnswer,
+    VoteAfterResponse,
     /// A leader counts what it has appended itself, flushed or not.
     CommitAppended,
     /// A follower truncates to its high watermark when there is a new leader (Kafka before KIP-101).
@@ -48,7 +48,7 @@ pub enum Mutant {
     /// A leader does not step down when no majority fetches.
     NoCheckQuorum,
     /// A parked fetch is completed half a second after the high watermark moves, instead of immediately.
-    CommitToldLate,
+    CommitReportedLate,
     /// A leader keeps appending in its epoch after it has lost leadership.
     StaleLeaderAppends,
     /// A vote counts toward a converted majority although the voter converted no directory.
@@ -63,7 +63,7 @@ impl Mutant {
         Mutant::CommitOlderEpoch,
         Mutant::AcknowledgeBeforeFlush,
         Mutant::VoteNotDurable,
-        Mutant::VoteAfterAnswer,
+        Mutant::VoteAfterResponse,
         Mutant::CommitAppended,
         Mutant::TruncateToHighWatermark,
         Mutant::TwoChanges,
@@ -74,7 +74,7 @@ impl Mutant {
         Mutant::DamagedVotes,
         Mutant::NoDivergenceCheck,
         Mutant::NoCheckQuorum,
-        Mutant::CommitToldLate,
+        Mutant::CommitReportedLate,
         Mutant::StaleLeaderAppends,
         Mutant::UnconvertedVoteCounts,
         Mutant::AcceptedEpochIgnored,
@@ -91,7 +91,7 @@ impl Mutant {
             Mutant::CommitOlderEpoch => "commit-older-epoch",
             Mutant::AcknowledgeBeforeFlush => "acknowledge-before-flush",
             Mutant::VoteNotDurable => "vote-not-durable",
-            Mutant::VoteAfterAnswer => "vote-after-answer",
+            Mutant::VoteAfterResponse => "vote-after-answer",
             Mutant::CommitAppended => "commit-appended",
             Mutant::TruncateToHighWatermark => "truncate-to-high-watermark",
             Mutant::TwoChanges => "two-changes-at-once",
@@ -102,7 +102,7 @@ impl Mutant {
             Mutant::DamagedVotes => "damaged-votes",
             Mutant::NoDivergenceCheck => "no-divergence-check",
             Mutant::NoCheckQuorum => "no-check-quorum",
-            Mutant::CommitToldLate => "commit-told-late",
+            Mutant::CommitReportedLate => "commit-told-late",
             Mutant::StaleLeaderAppends => "stale-leader-appends",
             Mutant::UnconvertedVoteCounts => "unconverted-vote-counts",
             Mutant::AcceptedEpochIgnored => "accepted-epoch-ignored",
@@ -192,7 +192,7 @@ impl Mutant {
             Mutant::VoteNotDurable => {
                 actions.into_iter().filter(|action| !matches!(action, Action::PersistVote(_))).collect()
             }
-            Mutant::VoteAfterAnswer => {
+            Mutant::VoteAfterResponse => {
                 let (votes, mut others): (Vec<_>, Vec<_>) =
                     actions.into_iter().partition(|action| matches!(action, Action::PersistVote(_)));
                 others.extend(votes);
@@ -213,12 +213,12 @@ impl Mutant {
     }
 
     /// The extra delay of a response, in milliseconds.
-    pub(crate) fn lateness(self, answer: &Response) -> u64 {
-        let brings_nothing = matches!(
-            answer,
+    pub(crate) fn lateness(self, response: &Response) -> u64 {
+        let is_epoch_only = matches!(
+            response,
             Response::Fetch(fetch) if fetch.error == ErrorCode::None && fetch.records.is_none()
         );
-        if self == Mutant::CommitToldLate && brings_nothing { 500 } else { 0 }
+        if self == Mutant::CommitReportedLate && is_epoch_only { 500 } else { 0 }
     }
 
     /// Turns a rejection into a grant for a candidate whose log is long enough.
@@ -232,9 +232,9 @@ impl Mutant {
         };
         let covers = vote.last.covers(node.disk.log.end());
         for action in &mut actions {
-            if let Action::Reply { response: Response::Vote(answer), .. } = action {
-                let fits = answer.error == ErrorCode::None && answer.leader.epoch == vote.epoch;
-                answer.vote_granted |= is_meant && fits && covers;
+            if let Action::Reply { response: Response::Vote(response), .. } = action {
+                let fits = response.error == ErrorCode::None && response.leader.epoch == vote.epoch;
+                response.vote_granted |= is_meant && fits && covers;
             }
         }
         actions
@@ -252,12 +252,13 @@ impl Mutant {
         };
         let is_refused = actions.iter().any(|action| {
             let Action::Reply {
-                response: Response::AddVoter(answer) | Response::RemoveVoter(answer), ..
+                response: Response::AddVoter(response) | Response::RemoveVoter(response),
+                ..
             } = action
             else {
                 return false;
             };
-            matches!(answer, MembershipResponse { error: ErrorCode::RequestTimedOut, .. })
+            matches!(response, MembershipResponse { error: ErrorCode::RequestTimedOut, .. })
         });
         let log = &node.disk.log;
         let is_own_epoch_committed = node.quorum.describe(log, now).high_watermark >= 0;

@@ -64,7 +64,7 @@ impl Node {
         self.disk.vote.map_or(0, |vote| vote.epoch)
     }
 
-    pub(crate) fn asks_for_votes_in(&self, epoch: i32) -> bool {
+    pub(crate) fn requests_votes_in(&self, epoch: i32) -> bool {
         self.quorum.role() == RoleName::Candidate && self.quorum.epoch() == epoch
     }
 }

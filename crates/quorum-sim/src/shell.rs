@@ -41,7 +41,7 @@ pub(crate) trait Environment {
     /// The replicas that may have lost what they had flushed.
     fn lossy(&self) -> Vec<ReplicaId>;
     /// Records a coverage point at a node.
-    fn note(&mut self, node: &Node, sight: CoveragePoint);
+    fn note(&mut self, node: &Node, point: CoveragePoint);
     /// Whether the process dies before it executes the first of these actions.
     fn dies(&mut self, actions: &[Action]) -> Option<Stop>;
     /// The log of `node` has new entries from an offset on.
@@ -70,18 +70,18 @@ impl<A: Environment> Shell<'_, A> {
     pub(crate) fn take(&mut self, event: Event) -> Result<(), Stop> {
         let mutant = self.around.mutant();
         for event in mutant.map_or_else(Vec::new, |mutant| mutant.events_before(self.node, self.now)) {
-            self.step_and_go_on(event)?;
+            self.step_and_execute(event)?;
         }
         let event = match mutant {
             Some(mutant) => mutant.event(self.node, event),
             None => event,
         };
-        self.step_and_go_on(event)
+        self.step_and_execute(event)
     }
 
-    pub(crate) fn step_and_go_on(&mut self, event: Event) -> Result<(), Stop> {
+    pub(crate) fn step_and_execute(&mut self, event: Event) -> Result<(), Stop> {
         let actions = self.step(event)?;
-        self.go_on(actions)
+        self.execute_actions(actions)
     }
 
     /// One step of the core. Its assertions count as invariants.
@@ -110,7 +110,7 @@ impl<A: Environment> Shell<'_, A> {
     }
 
     /// Executes actions, and handles the events that they cause.
-    pub(crate) fn go_on(&mut self, mut actions: Vec<Action>) -> Result<(), Stop> {
+    pub(crate) fn execute_actions(&mut self, mut actions: Vec<Action>) -> Result<(), Stop> {
         loop {
             let mut follow_up = None;
             let mut rest = actions.into_iter();

@@ -78,17 +78,17 @@ fn plant(mutant: Mutant) -> Outcome {
     search(shows(mutant), Search::Breadth, 1, LIMIT)
 }
 
-/// Plants a bug and asserts that `law` catches it, and that the same configuration is clean without the bug, as far as that
+/// Plants a bug and asserts that `invariant` catches it, and that the same configuration is clean without the bug, as far as that
 /// search went.
-fn is_caught(mutant: Mutant, law: Invariant) {
-    breaks(mutant, &[law]);
+fn is_caught(mutant: Mutant, invariant: Invariant) {
+    breaks(mutant, &[invariant]);
 }
 
 /// The same for a bug that breaks exactly these invariants.
 fn breaks(mutant: Mutant, expected: &[Invariant]) {
     let outcome = plant(mutant);
-    let laws: Vec<Invariant> = outcome.broken.keys().copied().collect();
-    assert_eq!(laws, expected, "{}: {:#?}", mutant.name(), outcome.broken);
+    let invariants: Vec<Invariant> = outcome.broken.keys().copied().collect();
+    assert_eq!(invariants, expected, "{}: {:#?}", mutant.name(), outcome.broken);
     let sound = Bounds { mutant: None, ..shows(mutant) };
     let outcome = search(sound, Search::Breadth, 1, outcome.transitions);
     assert!(outcome.broken.is_empty(), "without {}: {:#?}", mutant.name(), outcome.broken);
@@ -101,7 +101,7 @@ fn a_vote_that_is_not_durable_is_caught() {
 
 #[test]
 fn a_vote_that_is_durable_too_late_is_caught() {
-    is_caught(Mutant::VoteAfterAnswer, Invariant::OneVote);
+    is_caught(Mutant::VoteAfterResponse, Invariant::OneVote);
 }
 
 #[test]

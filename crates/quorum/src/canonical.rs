@@ -17,7 +17,7 @@ pub struct Renamed {
     /// This replica's in-flight requests. A response with any other ID would be ignored.
     pub requests: Vec<(u64, u64)>,
     /// The requests to this replica that it has not responded to yet.
-    pub unanswered: Vec<(u64, u64)>,
+    pub in_flight: Vec<(u64, u64)>,
 }
 
 impl Quorum {
@@ -64,17 +64,17 @@ impl Quorum {
                     progress.last_caught_up = None;
                     progress.leader_end = 0;
                 }
-                for moment in leader.told.values_mut() {
+                for moment in leader.announced.values_mut() {
                     *moment = time(*moment);
                 }
                 for (number, parked) in (1..).zip(leader.parked.values_mut()) {
-                    renamed.unanswered.push((parked.correlation, number));
+                    renamed.in_flight.push((parked.correlation, number));
                     parked.correlation = number;
                     parked.deadline = time(parked.deadline);
                 }
                 if let Some(change) = &mut leader.change {
-                    if let Some((correlation, _)) = &mut change.asked {
-                        renamed.unanswered.push((*correlation, 0));
+                    if let Some((correlation, _)) = &mut change.request {
+                        renamed.in_flight.push((*correlation, 0));
                         *correlation = 0;
                     }
                     change.deadline = time(change.deadline);

@@ -49,7 +49,7 @@ impl ConfiguredVoters {
     }
 
     /// The configuration that another replica reports.
-    fn told(request: &UpdateVoterRequest, now: Millis) -> Option<ConfiguredVoters> {
+    fn from_request(request: &UpdateVoterRequest, now: Millis) -> Option<ConfiguredVoters> {
         (!request.named.is_empty()).then(|| ConfiguredVoters {
             voters: request.named.iter().copied().collect(),
             since_ms: signed(now.0).saturating_sub(signed(request.uptime_ms)),
@@ -91,25 +91,25 @@ struct Review<'a> {
 
 impl Quorum {
     /// Records a replica's configured voters, but only if it has fetched, which bounds the number of entries.
-    pub(crate) fn note_said(&mut self, request: &UpdateVoterRequest, now: Millis) {
+    pub(crate) fn record_configured_voters(&mut self, request: &UpdateVoterRequest, now: Millis) {
         let Role::Leader(leader) = &mut self.role else { return };
-        if let Some(said) = ConfiguredVoters::told(request, now)
+        if let Some(configured) = ConfiguredVoters::from_request(request, now)
             && !self.config.by_request
             && leader.replicas.contains_key(&request.voter)
         {
-            leader.said.insert(request.voter, said);
+            leader.configured.insert(request.voter, configured);
         }
     }
 
     /// Whether a replica's own files list it as a non-voter.
     pub(crate) fn is_left_out(&self, replica: ReplicaId) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
-        leader.said.get(&replica).is_some_and(|said| !said.voters.contains(&replica.id))
+        leader.configured.get(&replica).is_some_and(|configured| !configured.voters.contains(&replica.id))
     }
 
     /// On the leader, whether a majority of these voters is alive.
-    pub(crate) fn can_do_with(&self, voters: &VoterSet, now: Millis) -> bool {
-        self.review(now).is_some_and(|review| review.can_do_with(voters))
+    pub(crate) fn has_live_majority_of(&self, voters: &VoterSet, now: Millis) -> bool {
+        self.review(now).is_some_and(|review| review.has_live_majority_of(voters))
     }
 
     fn review(&self, now: Millis) -> Option<Review<'_>> {
@@ -129,7 +129,7 @@ impl Quorum {
     pub(crate) fn follow_files(&mut self, step: &mut Step<'_>) {
         let pause = (self.config.fetch_timeout_ms / REVIEWS).max(1);
         let Role::Leader(leader) = &mut self.role else { return };
-        if leader.said.is_empty() || leader.reviewed.plus(pause) > step.now || step.log_changes {
+        if leader.configured.is_empty() || leader.reviewed.plus(pause) > step.now || step.log_changes {
             return;
         }
         leader.reviewed = step.now;
@@ -147,11 +147,11 @@ impl Quorum {
 
 impl Review<'_> {
     fn wanted(&self) -> Option<Wanted> {
-        let newest = self.present().filter(|(replica, said)| said.voters.contains(&replica.id));
-        let (_, newest) = newest.max_by_key(|(replica, said)| (said.since_ms, replica.id))?;
+        let newest = self.present().filter(|(replica, configured)| configured.voters.contains(&replica.id));
+        let (_, newest) = newest.max_by_key(|(replica, configured)| (configured.since_ms, replica.id))?;
         let named = &newest.voters;
         let leaves = self.gone(named).or_else(|| self.leaving(named));
-        let leaves = leaves.filter(|id| self.can_do_without(*id)).map(Wanted::Leave);
+        let leaves = leaves.filter(|id| self.can_tolerate_loss_of(*id)).map(Wanted::Leave);
         // Remove a dead voter first, because with one more voter the live ones might not be a majority.
         match self.joining(named) {
             Some(voter) if self.gone(named).is_none() => Some(Wanted::Join(voter)),
@@ -161,27 +161,27 @@ impl Review<'_> {
 
     /// The configurations of the live replicas.
     fn present(&self) -> impl Iterator<Item = (&ReplicaId, &ConfiguredVoters)> {
-        self.leader.said.iter().filter(|(replica, _)| self.is_heard(**replica))
+        self.leader.configured.iter().filter(|(replica, _)| self.is_in_contact(**replica))
     }
 
-    fn is_heard(&self, replica: ReplicaId) -> bool {
+    fn is_in_contact(&self, replica: ReplicaId) -> bool {
         let last = self.leader.progress(replica).last_fetch;
         replica.names(self.local) || last.is_some_and(|last| last.plus(self.fetch_timeout_ms) > self.now)
     }
 
     /// Whether a majority of these voters is alive.
-    fn can_do_with(&self, voters: &VoterSet) -> bool {
-        let heard = voters.iter().filter(|voter| self.is_heard(voter.replica)).count();
-        !voters.is_empty() && heard >= voters.majority()
+    fn has_live_majority_of(&self, voters: &VoterSet) -> bool {
+        let contacts = voters.iter().filter(|voter| self.is_in_contact(voter.replica)).count();
+        !voters.is_empty() && contacts >= voters.majority()
     }
 
     /// Whether a majority of the other voters is alive and has all committed entries. A voter that lacks some may be corrupt and
     /// would not vote, so if the leader left now, no successor could be elected to repair it.
-    fn can_do_without(&self, id: i32) -> bool {
+    fn can_tolerate_loss_of(&self, id: i32) -> bool {
         let is_fit = |replica: ReplicaId| {
             let end = self.leader.progress(replica).end_offset;
             replica.names(self.local)
-                || (self.is_heard(replica) && end.is_some_and(|end| end >= self.high_watermark))
+                || (self.is_in_contact(replica) && end.is_some_and(|end| end >= self.high_watermark))
         };
         let others = self.voters.without(id);
         !others.is_empty() && others.iter().filter(|voter| is_fit(voter.replica)).count() >= others.majority()
@@ -189,13 +189,13 @@ impl Review<'_> {
 
     /// A replica that should become a voter.
     fn joining(&self, named: &BTreeSet<i32>) -> Option<Voter> {
-        let mut wanting = self.present().filter(|(replica, said)| {
+        let mut wanting = self.present().filter(|(replica, configured)| {
             let is_new = self.voters.get(replica.id).is_none();
-            is_new && named.contains(&replica.id) && said.voters.contains(&replica.id)
+            is_new && named.contains(&replica.id) && configured.voters.contains(&replica.id)
         });
-        let (replica, said) = wanting.next()?;
-        let voter = Voter { replica: *replica, endpoints: said.endpoints.clone() };
-        self.can_do_with(&self.voters.with(voter.clone())).then_some(voter)
+        let (replica, configured) = wanting.next()?;
+        let voter = Voter { replica: *replica, endpoints: configured.endpoints.clone() };
+        self.has_live_majority_of(&self.voters.with(voter.clone())).then_some(voter)
     }
 
     /// An unresponsive voter that will not return: no file lists it, or a replica with another directory has replaced it.
@@ -203,24 +203,25 @@ impl Review<'_> {
         let time_limit = self.fetch_timeout_ms.saturating_mul(GONE_TIMEOUTS);
         let is_gone = |voter: &&Voter| {
             let replica = voter.replica;
-            let is_silent = self.leader.last_heard(replica).plus(time_limit) <= self.now;
+            let is_idle = self.leader.last_contact_of(replica).plus(time_limit) <= self.now;
             let successor = |other: &ReplicaId| other.id == replica.id && !replica.names(*other);
-            !self.is_heard(replica)
+            !self.is_in_contact(replica)
                 && (self.present().any(|(other, _)| successor(other))
-                    || (is_silent && !named.contains(&replica.id)))
+                    || (is_idle && !named.contains(&replica.id)))
         };
         self.voters.iter().find(is_gone).map(|voter| voter.replica.id)
     }
 
     /// A live voter that should lose its vote. The leader is removed last.
     fn leaving(&self, named: &BTreeSet<i32>) -> Option<i32> {
-        let agreeing =
-            self.present().filter(|(replica, said)| named.contains(&replica.id) && said.voters == *named);
+        let agreeing = self
+            .present()
+            .filter(|(replica, configured)| named.contains(&replica.id) && configured.voters == *named);
         let is_agreed = agreeing.count() > named.len() / 2;
         let leaves = |voter: &&Voter| {
             let own = self.present().find(|(replica, _)| voter.replica.names(**replica));
-            own.is_some_and(|(replica, said)| {
-                !said.voters.contains(&replica.id) || (is_agreed && !named.contains(&replica.id))
+            own.is_some_and(|(replica, configured)| {
+                !configured.voters.contains(&replica.id) || (is_agreed && !named.contains(&replica.id))
             })
         };
         let leaving = self.voters.iter().filter(leaves);

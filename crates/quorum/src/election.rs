@@ -18,7 +18,7 @@ const BACKOFF_BASE_MS: u64 = 50;
 impl Quorum {
     pub(crate) fn on_vote(&mut self, correlation: u64, request: VoteRequest, step: &mut Step<'_>) {
         let is_known = request.voter.names(self.config.local);
-        let (error, vote_granted) = match self.judge_vote(&request, step) {
+        let (error, vote_granted) = match self.evaluate_vote(&request, step) {
             Ok(granted) if is_known => (ErrorCode::None, granted),
             Ok(granted) => (ErrorCode::InvalidVoterKey, granted),
             Err(error) => (error, false),
@@ -31,7 +31,7 @@ impl Quorum {
         step.reply(correlation, Response::Vote(response));
     }
 
-    fn judge_vote(&mut self, request: &VoteRequest, step: &mut Step<'_>) -> Result<bool, ErrorCode> {
+    fn evaluate_vote(&mut self, request: &VoteRequest, step: &mut Step<'_>) -> Result<bool, ErrorCode> {
         if request.voter.id != self.config.local.id {
             return Err(ErrorCode::InvalidVoterKey);
         }
@@ -65,17 +65,17 @@ impl Quorum {
         }
         if !request.last.covers(step.log.end()) {
             if !request.pre_vote && self.vote.voted_for.is_none() {
-                self.stand_soon(step.now);
+                self.schedule_early_election(step.now);
             }
             return Ok(false);
         }
-        Ok(if request.pre_vote { self.would_vote(step) } else { self.give_vote(request, step) })
+        Ok(if request.pre_vote { self.would_vote(step) } else { self.grant_vote(request, step) })
     }
 
     /// Schedules an election after a candidate with a shorter log has raised the epoch. There is no leader, and this replica may
     /// be the only eligible one, so it runs as soon as the candidate has had time to win with other votes.
-    fn stand_soon(&mut self, now: Millis) {
-        let pause = self.pause_before_turn();
+    fn schedule_early_election(&mut self, now: Millis) {
+        let pause = self.election_delay_ms();
         if let Role::Unattached(unattached) = &mut self.role {
             unattached.deadline = unattached.deadline.min(now.plus(pause));
         }
@@ -90,7 +90,7 @@ impl Quorum {
         }
     }
 
-    fn give_vote(&mut self, request: &VoteRequest, step: &mut Step<'_>) -> bool {
+    fn grant_vote(&mut self, request: &VoteRequest, step: &mut Step<'_>) -> bool {
         if self.is_converted_epoch(request.epoch) {
             return false;
         }
@@ -128,7 +128,7 @@ impl Quorum {
         }
         election.rejected.insert(id);
         if matches!(self.role, Role::Prospective(_)) {
-            self.requests.back_off(from, Kind::Vote, step.now.plus(self.turn_ms()));
+            self.requests.back_off(from, Kind::Vote, step.now.plus(self.election_slot_ms()));
         }
     }
 
@@ -213,7 +213,7 @@ impl Quorum {
         if election.lost(self.voters(), silent) || election.deadline <= step.now {
             return self.lose_election(pre_vote, step);
         }
-        self.ask_for_votes(pre_vote, step);
+        self.request_votes(pre_vote, step);
     }
 
     /// Handles a lost election: returns to a leader that was abandoned too early, or backs off before the next attempt.
@@ -224,7 +224,7 @@ impl Quorum {
                 self.become_follower(self.vote.epoch, leader, step);
                 self.attempts = attempts;
                 // A live leader responds to a fetch within this time.
-                let time_limit = self.config.fetch_max_wait_ms + self.pause_before_turn();
+                let time_limit = self.config.fetch_max_wait_ms + self.election_delay_ms();
                 if let Role::Follower(follower) = &mut self.role {
                     follower.deadline = follower.deadline.min(step.now.plus(time_limit));
                 }
@@ -239,7 +239,7 @@ impl Quorum {
         }
     }
 
-    fn ask_for_votes(&mut self, pre_vote: bool, step: &mut Step<'_>) {
+    fn request_votes(&mut self, pre_vote: bool, step: &mut Step<'_>) {
         let (Role::Prospective(election) | Role::Candidate(election)) = &self.role else { return };
         let deadline = step.now.plus(self.config.request_timeout_ms);
         for voter in self.voters.last().iter().map(|voter| voter.replica) {

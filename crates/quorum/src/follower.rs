@@ -37,7 +37,7 @@ pub(crate) struct Follower {
     pub(crate) leader_high_watermark: Option<i64>,
     pub(crate) download: Option<Download>,
     /// Whether the leader knows this replica's configured voters.
-    pub(crate) has_told: bool,
+    pub(crate) has_reported: bool,
 }
 
 impl Follower {
@@ -48,7 +48,7 @@ impl Follower {
             retried: false,
             leader_high_watermark: None,
             download: None,
-            has_told: false,
+            has_reported: false,
         }
     }
 }
@@ -60,7 +60,7 @@ impl Quorum {
         request: BeginQuorumEpochRequest,
         step: &mut Step<'_>,
     ) {
-        let error = self.judge_leader_claim(request.leader_id, request.leader_epoch, step);
+        let error = self.validate_leader_claim(request.leader_id, request.leader_epoch, step);
         // Follow the leader even on an error, because this is how a node that lost its disk learns where to fetch.
         let error = match error {
             ErrorCode::None if !request.voter.names(self.config.local) => ErrorCode::InvalidVoterKey,
@@ -76,7 +76,7 @@ impl Quorum {
         request: EndQuorumEpochRequest,
         step: &mut Step<'_>,
     ) {
-        let error = self.judge_leader_claim(request.leader_id, request.leader_epoch, step);
+        let error = self.validate_leader_claim(request.leader_id, request.leader_epoch, step);
         if error == ErrorCode::None {
             self.leave_leader(&request.preferred_successors, step);
         }
@@ -85,7 +85,7 @@ impl Quorum {
     }
 
     /// Validates a claim to be, or to have been, the leader of an epoch, and follows the claimant if it is valid.
-    fn judge_leader_claim(&mut self, leader_id: i32, epoch: i32, step: &mut Step<'_>) -> ErrorCode {
+    fn validate_leader_claim(&mut self, leader_id: i32, epoch: i32, step: &mut Step<'_>) -> ErrorCode {
         if leader_id < 0 || leader_id == self.config.local.id || epoch < 0 {
             return ErrorCode::InvalidRequest;
         }
@@ -142,7 +142,7 @@ impl Quorum {
             Some(download) => self.fetch_snapshot(to, download, step),
             None => self.fetch(to, step),
         }
-        self.ask_for_membership(to, step);
+        self.request_membership(to, step);
     }
 
     /// Queries each peer in turn for the leader. Used by a replica that does not start elections.
@@ -400,7 +400,7 @@ impl Quorum {
         if self.vote.leader.map(Peer::Node) != Some(to) {
             return;
         }
-        let pause = self.pause_before_turn();
+        let pause = self.election_delay_ms();
         if let Role::Follower(follower) = &mut self.role {
             follower.alive = false;
             follower.deadline = follower.deadline.min(step.now.plus(pause));
@@ -408,13 +408,13 @@ impl Quorum {
     }
 
     /// The length of an election slot.
-    pub(crate) fn turn_ms(&self) -> u64 {
+    pub(crate) fn election_slot_ms(&self) -> u64 {
         (self.config.election_timeout_ms / ELECTION_SLOTS).max(1)
     }
 
     /// How long this replica waits for its election slot.
-    pub(crate) fn pause_before_turn(&self) -> u64 {
-        let turn = self.turn_ms();
+    pub(crate) fn election_delay_ms(&self) -> u64 {
+        let turn = self.election_slot_ms();
         self.config.retry_backoff_ms + self.turn() * turn + self.jitter(turn / 4)
     }
 

@@ -57,10 +57,10 @@ pub(crate) struct Leader {
     pub(crate) replicas: BTreeMap<ReplicaId, Progress>,
     pub(crate) parked: BTreeMap<ReplicaId, Parked>,
     /// When this epoch was last announced to each voter.
-    pub(crate) told: BTreeMap<i32, Millis>,
+    pub(crate) announced: BTreeMap<i32, Millis>,
     pub(crate) change: Option<Change>,
     /// The configured voters of each replica, including this one.
-    pub(crate) said: BTreeMap<ReplicaId, ConfiguredVoters>,
+    pub(crate) configured: BTreeMap<ReplicaId, ConfiguredVoters>,
     /// When they were last compared with the voter set.
     pub(crate) reviewed: Millis,
 }
@@ -85,9 +85,9 @@ impl Leader {
             since,
             replicas: BTreeMap::new(),
             parked: BTreeMap::new(),
-            told: BTreeMap::new(),
+            announced: BTreeMap::new(),
             change: None,
-            said: own.into_iter().collect(),
+            configured: own.into_iter().collect(),
             reviewed: since,
         }
     }
@@ -106,7 +106,7 @@ impl Leader {
         self.replicas.range(ReplicaId::of_unknown_directory(id)..=ReplicaId::new(id, Uuid::max()))
     }
 
-    pub(crate) fn last_heard(&self, voter: ReplicaId) -> Millis {
+    pub(crate) fn last_contact_of(&self, voter: ReplicaId) -> Millis {
         self.progress(voter).last_fetch.unwrap_or(self.since).max(self.since)
     }
 }
@@ -168,30 +168,30 @@ impl Quorum {
     /// When the leader loses its quorum, unless more fetches arrive.
     fn quorum_deadline(&self, leader: &Leader) -> Millis {
         let limit = self.config.fetch_timeout_ms + self.config.fetch_timeout_ms / 2;
-        self.majority_heard(leader).plus(limit)
+        self.majority_contact(leader).plus(limit)
     }
 
     /// The latest time since which a majority has fetched; `Millis::NEVER` for a single voter.
-    pub(crate) fn majority_heard(&self, leader: &Leader) -> Millis {
+    pub(crate) fn majority_contact(&self, leader: &Leader) -> Millis {
         let voters = self.voters();
-        let mut heard: Vec<Millis> = voters
+        let mut contacts: Vec<Millis> = voters
             .iter()
             .map(|voter| match voter.replica.names(self.config.local) {
                 true => Millis::NEVER,
-                false => leader.last_heard(voter.replica),
+                false => leader.last_contact_of(voter.replica),
             })
             .collect();
-        heard.sort_unstable_by(|a, b| b.cmp(a));
-        heard.get(voters.majority() - 1).copied().unwrap_or(Millis::NEVER)
+        contacts.sort_unstable_by(|a, b| b.cmp(a));
+        contacts.get(voters.majority() - 1).copied().unwrap_or(Millis::NEVER)
     }
 
     /// When the leadership should next be announced to a voter: immediately, and again after it has been unresponsive for a
     /// while.
     fn next_announcement(&self, leader: &Leader, voter: ReplicaId) -> Millis {
         let pause = (self.config.fetch_timeout_ms / 2).max(1);
-        let told = leader.told.get(&voter.id).copied();
-        let heard = leader.progress(voter).last_fetch;
-        let next = told.max(heard).map_or(Millis(0), |moment| moment.plus(pause));
+        let announced = leader.announced.get(&voter.id).copied();
+        let contacts = leader.progress(voter).last_fetch;
+        let next = announced.max(contacts).map_or(Millis(0), |moment| moment.plus(pause));
         match self.requests.not_before(Peer::Node(voter.id), Kind::BeginEpoch) {
             Some(not_before) => next.max(not_before),
             None => Millis::NEVER,
@@ -216,7 +216,7 @@ impl Quorum {
             });
             step.push(Action::Send { to, correlation, request });
             if let Role::Leader(leader) = &mut self.role {
-                leader.told.insert(voter.id, step.now);
+                leader.announced.insert(voter.id, step.now);
             }
         }
     }
@@ -224,7 +224,7 @@ impl Quorum {
     /// Schedules a prompt resend of an announcement that may not have arrived.
     pub(crate) fn on_begin_epoch_lost(&mut self, to: Peer) {
         if let (Role::Leader(leader), Peer::Node(id)) = (&mut self.role, to) {
-            leader.told.remove(&id);
+            leader.announced.remove(&id);
         }
     }
 
@@ -243,7 +243,7 @@ impl Quorum {
     }
 
     pub(crate) fn on_fetch(&mut self, correlation: u64, request: FetchRequest, step: &mut Step<'_>) {
-        if let Err(error) = self.judge_fetch(&request, step.now) {
+        if let Err(error) = self.validate_fetch(&request, step.now) {
             return self.reply_fetch_error(correlation, error, step);
         }
         match position(step.log, request.fetch_offset, request.last_fetched_epoch) {
@@ -264,9 +264,9 @@ impl Quorum {
         }
     }
 
-    fn judge_fetch(&mut self, request: &FetchRequest, now: Millis) -> Result<(), ErrorCode> {
+    fn validate_fetch(&mut self, request: &FetchRequest, now: Millis) -> Result<(), ErrorCode> {
         self.refuse_unless_leader_of(request.current_leader_epoch)
-            .map_err(|error| self.or_namesake(error, request.replica.id, now))?;
+            .map_err(|error| self.or_duplicate_id(error, request.replica.id, now))?;
         if request.fetch_offset < 0
             || request.last_fetched_epoch < 0
             || request.last_fetched_epoch > request.current_leader_epoch
@@ -275,18 +275,18 @@ impl Quorum {
         {
             return Err(ErrorCode::InvalidRequest);
         }
-        self.hear(request.replica, now)
+        self.record_contact(request.replica, now)
     }
 
     /// Makes a follower report a duplicate ID too, if its live leader has the requester's ID.
-    fn or_namesake(&self, error: ErrorCode, replica: i32, now: Millis) -> ErrorCode {
+    fn or_duplicate_id(&self, error: ErrorCode, replica: i32, now: Millis) -> ErrorCode {
         let of_leader = self.vote.leader == Some(replica) && self.has_live_leader(now);
         if of_leader && error == ErrorCode::NotLeaderOrFollower { ErrorCode::DuplicateVoter } else { error }
     }
 
     /// Whether a replica with the ID of `replica` and another directory is or may be alive. The incarnation of a voter that is in
     /// the voter set is never rejected.
-    fn has_namesake(&self, replica: ReplicaId, now: Millis) -> bool {
+    fn has_duplicate_id(&self, replica: ReplicaId, now: Millis) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         if replica.id == self.config.local.id {
             return replica != self.config.local;
@@ -298,7 +298,7 @@ impl Quorum {
             if voter == replica {
                 return false;
             }
-            if lives(leader.last_heard(voter)) {
+            if lives(leader.last_contact_of(voter)) {
                 return true;
             }
         }
@@ -307,8 +307,8 @@ impl Quorum {
     }
 
     /// Records that a replica is alive. Fails if another one has its ID, or if too many are tracked.
-    fn hear(&mut self, replica: ReplicaId, now: Millis) -> Result<(), ErrorCode> {
-        if self.has_namesake(replica, now) {
+    fn record_contact(&mut self, replica: ReplicaId, now: Millis) -> Result<(), ErrorCode> {
+        if self.has_duplicate_id(replica, now) {
             return Err(ErrorCode::DuplicateVoter);
         }
         let voters = self.voters.last();
@@ -318,7 +318,9 @@ impl Quorum {
                 let fresh = progress.last_fetch.is_some_and(|last| last.plus(OBSERVER_SESSION_MS) > now);
                 voters.contains(*known) || fresh
             });
-            leader.said.retain(|known, _| *known == self.config.local || leader.replicas.contains_key(known));
+            leader
+                .configured
+                .retain(|known, _| *known == self.config.local || leader.replicas.contains_key(known));
             if leader.replicas.len() >= MAX_REPLICAS && !voters.contains(replica) {
                 return Err(ErrorCode::RequestTimedOut);
             }
@@ -372,7 +374,7 @@ impl Quorum {
         FetchResponse {
             error: ErrorCode::None,
             leader: self.current_leader(),
-            high_watermark: self.told_high_watermark(),
+            high_watermark: self.reported_high_watermark(),
             log_start_offset: log.start().offset,
             diverging_epoch: None,
             snapshot_id: None,
@@ -387,7 +389,7 @@ impl Quorum {
     }
 
     /// The high watermark to report, which is valid only once an entry of this epoch is below it.
-    pub(crate) fn told_high_watermark(&self) -> i64 {
+    pub(crate) fn reported_high_watermark(&self) -> i64 {
         match &self.role {
             Role::Leader(leader) if self.high_watermark > leader.epoch_start => self.high_watermark,
             _ => -1,
@@ -397,16 +399,16 @@ impl Quorum {
     /// Completes the parked fetches for which there are new entries or a higher high watermark (KIP-1166).
     pub(crate) fn complete_parked(&mut self, step: &mut Step<'_>) {
         let end = step.log.end().offset;
-        let told = self.told_high_watermark();
-        self.answer_parked(|parked| end > parked.fetch_offset || told > parked.high_watermark, step);
+        let announced = self.reported_high_watermark();
+        self.respond_to_parked(|parked| end > parked.fetch_offset || announced > parked.high_watermark, step);
     }
 
     fn expire_parked(&mut self, step: &mut Step<'_>) {
         let now = step.now;
-        self.answer_parked(|parked| parked.deadline <= now, step);
+        self.respond_to_parked(|parked| parked.deadline <= now, step);
     }
 
-    fn answer_parked(&mut self, due: impl Fn(&Parked) -> bool, step: &mut Step<'_>) {
+    fn respond_to_parked(&mut self, due: impl Fn(&Parked) -> bool, step: &mut Step<'_>) {
         let Role::Leader(leader) = &mut self.role else { return };
         let ready: Vec<Parked> = leader.parked.values().filter(|parked| due(parked)).cloned().collect();
         leader.parked.retain(|_, parked| !due(parked));
@@ -422,7 +424,7 @@ impl Quorum {
         request: FetchSnapshotRequest,
         step: &mut Step<'_>,
     ) {
-        let (error, size) = match self.judge_fetch_snapshot(&request, step) {
+        let (error, size) = match self.validate_fetch_snapshot(&request, step) {
             Ok(size) => (ErrorCode::None, size),
             Err(error) => (error, 0),
         };
@@ -438,7 +440,7 @@ impl Quorum {
         step.reply(correlation, Response::FetchSnapshot(response));
     }
 
-    fn judge_fetch_snapshot(
+    fn validate_fetch_snapshot(
         &mut self,
         request: &FetchSnapshotRequest,
         step: &Step<'_>,
@@ -447,7 +449,7 @@ impl Quorum {
         if request.replica.id < 0 || request.replica == self.config.local {
             return Err(ErrorCode::InvalidRequest);
         }
-        self.hear(request.replica, step.now)?;
+        self.record_contact(request.replica, step.now)?;
         let size = step.log.snapshot_size(request.snapshot_id).ok_or(ErrorCode::SnapshotNotFound)?;
         if request.position >= size {
             return Err(ErrorCode::PositionOutOfRange);
@@ -505,7 +507,7 @@ impl Quorum {
         match &self.role {
             Role::Leader(state) => {
                 let (voters, observers) = self.describe_replicas(state, log, now);
-                let high_watermark = self.told_high_watermark();
+                let high_watermark = self.reported_high_watermark();
                 DescribeQuorumResponse { error: ErrorCode::None, leader, high_watermark, voters, observers }
             }
             _ => DescribeQuorumResponse {
@@ -563,13 +565,13 @@ impl Quorum {
         });
         let timeout = self.config.election_timeout_ms;
         let deadline = step.now.plus(timeout + self.jitter(timeout));
-        let untold = successors.iter().map(|voter| voter.id).collect();
-        self.detach(Role::Resigned(Resigned { deadline, successors, untold }), step);
+        let unacknowledged = successors.iter().map(|voter| voter.id).collect();
+        self.detach(Role::Resigned(Resigned { deadline, successors, unacknowledged }), step);
     }
 
     /// Fails everything that was waiting on this leader.
     pub(crate) fn end_leadership(&mut self, leader: Leader, step: &mut Step<'_>) {
-        self.contact = Some(self.majority_heard(&leader).min(step.now));
+        self.contact = Some(self.majority_contact(&leader).min(step.now));
         for parked in leader.parked.values() {
             self.reply_fetch_error(parked.correlation, ErrorCode::NotLeaderOrFollower, step);
         }
@@ -588,7 +590,7 @@ impl Quorum {
         let Role::Resigned(resigned) = &mut self.role else { return };
         if resigned.deadline <= step.now {
             if self.stopping {
-                resigned.untold.clear();
+                resigned.unacknowledged.clear();
                 resigned.deadline = Millis::NEVER;
                 return;
             }
@@ -599,8 +601,8 @@ impl Quorum {
             }
             return;
         }
-        let (successors, untold) = (resigned.successors.clone(), resigned.untold.clone());
-        for id in untold {
+        let (successors, unacknowledged) = (resigned.successors.clone(), resigned.unacknowledged.clone());
+        for id in unacknowledged {
             let to = Peer::Node(id);
             if !self.requests.ready(to, Kind::EndEpoch, step.now) {
                 continue;
@@ -616,9 +618,9 @@ impl Quorum {
         }
     }
 
-    pub(crate) fn on_end_epoch_answered(&mut self, from: Peer) {
+    pub(crate) fn on_end_epoch_response(&mut self, from: Peer) {
         if let (Role::Resigned(resigned), Peer::Node(id)) = (&mut self.role, from) {
-            resigned.untold.remove(&id);
+            resigned.unacknowledged.remove(&id);
         }
     }
 }

@@ -41,7 +41,7 @@ enum Phase {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Change {
     /// The correlation ID and API of its request; `None` if the configuration files triggered it.
-    pub(crate) asked: Option<(u64, Api)>,
+    pub(crate) request: Option<(u64, Api)>,
     phase: Phase,
     pub(crate) deadline: Millis,
 }
@@ -69,7 +69,7 @@ impl Quorum {
         }
         let deadline = step.now.plus(request.timeout_ms.clamp(1, MAX_CHANGE_MS));
         self.begin_change(Change {
-            asked: Some((correlation, Api::Add)),
+            request: Some((correlation, Api::Add)),
             phase: Phase::CatchingUp(voter),
             deadline,
         });
@@ -82,7 +82,7 @@ impl Quorum {
             if request.id < 0 || self.voters().get(request.id).is_some() {
                 return Some((ErrorCode::DuplicateVoter, "the ID is invalid or already belongs to a voter"));
             }
-            (!self.can_do_with(&voters, step.now)).then_some((
+            (!self.has_live_majority_of(&voters, step.now)).then_some((
                 ErrorCode::InvalidRequest,
                 "too few voters are reachable to add a voter that may be offline",
             ))
@@ -127,7 +127,7 @@ impl Quorum {
     ) {
         let wrong_epoch = self.refuse_unless_leader_of(request.current_leader_epoch).err();
         if wrong_epoch.is_none() && request.named.len() <= MAX_NAMED {
-            self.note_said(&request, step.now);
+            self.record_configured_voters(&request, step.now);
         }
         let refusal = wrong_epoch.map(|error| (error, "the request has a different leader epoch"));
         let refusal = refusal.or_else(|| self.refuse_change()).or_else(|| {
@@ -152,7 +152,7 @@ impl Quorum {
     fn is_contested(&self, voter: ReplicaId, now: Millis) -> bool {
         let Role::Leader(leader) = &self.role else { return false };
         let since = now.0.saturating_sub(self.config.fetch_timeout_ms);
-        let lives = leader.last_heard(voter).0 > since;
+        let lives = leader.last_contact_of(voter).0 > since;
         let mut others = leader.incarnations(voter.id).filter(|(other, _)| !voter.names(**other));
         lives && others.any(|(_, progress)| progress.last_fetch.is_some_and(|moment| moment.0 > since))
     }
@@ -162,7 +162,7 @@ impl Quorum {
         let Role::Leader(leader) = &self.role else {
             return Some((ErrorCode::NotLeaderOrFollower, "this node doesn't lead the quorum"));
         };
-        if self.told_high_watermark() < 0 {
+        if self.reported_high_watermark() < 0 {
             return Some((
                 ErrorCode::RequestTimedOut,
                 "the leader has not committed an entry in its epoch yet; try again",
@@ -184,13 +184,18 @@ impl Quorum {
     /// Starts adding a replica as a voter, provided that it has caught up.
     pub(crate) fn promote(&mut self, voter: Voter, step: &mut Step<'_>) {
         let deadline = step.now.plus(self.config.request_timeout_ms);
-        self.begin_change(Change { asked: None, phase: Phase::CatchingUp(voter), deadline });
+        self.begin_change(Change { request: None, phase: Phase::CatchingUp(voter), deadline });
     }
 
-    pub(crate) fn append_voters(&mut self, asked: Option<(u64, Api)>, voters: VoterSet, step: &mut Step<'_>) {
+    pub(crate) fn append_voters(
+        &mut self,
+        request: Option<(u64, Api)>,
+        voters: VoterSet,
+        step: &mut Step<'_>,
+    ) {
         let deadline = step.now.plus(self.config.request_timeout_ms);
         let phase = Phase::Committing(step.log.end().offset);
-        self.begin_change(Change { asked, phase, deadline });
+        self.begin_change(Change { request, phase, deadline });
         self.push_voters(voters, step);
     }
 
@@ -243,7 +248,7 @@ impl Quorum {
     }
 
     pub(crate) fn reply_change(&self, change: Change, error: ErrorCode, message: &str, step: &mut Step<'_>) {
-        if let Some((correlation, api)) = change.asked {
+        if let Some((correlation, api)) = change.request {
             self.reply_membership(correlation, api, error, message, step);
         }
     }
@@ -272,28 +277,28 @@ impl Quorum {
     /// auto-joining observer (`controller.quorum.auto.join.enable`) requests a vote, after the voter with its lost disk has been
     /// removed. If files define the voters, the follower reports them and the leader does the rest, unless it is a legacy node.
     /// If only requests do, it reclaims the vote of its lost disk but requests no new one.
-    pub(crate) fn ask_for_membership(&mut self, leader: Peer, step: &mut Step<'_>) {
+    pub(crate) fn request_membership(&mut self, leader: Peer, step: &mut Step<'_>) {
         let Role::Follower(follower) = &self.role else { return };
         let caught_up = follower.leader_high_watermark.is_some_and(|offset| step.log.flushed() >= offset);
         if !caught_up || self.stopping || !self.requests.ready(leader, Kind::Membership, step.now) {
             return;
         }
         let own = self.own_voter();
-        let tells = self.said.is_some() && !follower.has_told;
+        let must_report = self.configured.is_some() && !follower.has_reported;
         let voter = self.voters().get(own.replica.id);
         let is_known = voter.is_some_and(|voter| voter.replica.names(own.replica));
         let joins = self.config.auto_join;
         let is_legacy_leader = || matches!(leader, Peer::Node(id) if self.legacy_nodes.contains(&id));
         let request = match voter {
-            Some(voter) if *voter == own && !tells => return,
-            _ if is_known || tells => Request::UpdateVoter(UpdateVoterRequest {
+            Some(voter) if *voter == own && !must_report => return,
+            _ if is_known || must_report => Request::UpdateVoter(UpdateVoterRequest {
                 current_leader_epoch: self.vote.epoch,
                 voter: own.replica,
                 endpoints: own.endpoints,
-                named: self.said.as_ref().map(ConfiguredVoters::named).unwrap_or_default(),
-                uptime_ms: self.said.as_ref().map_or(0, |said| said.uptime_ms(step.now)),
+                named: self.configured.as_ref().map(ConfiguredVoters::named).unwrap_or_default(),
+                uptime_ms: self.configured.as_ref().map_or(0, |configured| configured.uptime_ms(step.now)),
             }),
-            _ if self.said.is_some() && !is_legacy_leader() => return,
+            _ if self.configured.is_some() && !is_legacy_leader() => return,
             Some(voter) if joins || self.config.by_request => {
                 Request::RemoveVoter(RemoveVoterRequest { voter: voter.replica })
             }
@@ -323,7 +328,7 @@ impl Quorum {
             ErrorCode::NotLeaderOrFollower | ErrorCode::FencedLeaderEpoch | ErrorCode::UnknownLeaderEpoch
         );
         if let (Role::Follower(follower), false) = (&mut self.role, of_another_epoch) {
-            follower.has_told = true;
+            follower.has_reported = true;
         }
         let until = step.now.plus(self.config.fetch_max_wait_ms.max(self.config.retry_backoff_ms));
         self.requests.back_off(from, Kind::Membership, until);

@@ -35,7 +35,7 @@ pub struct Quorum {
     pub(crate) role: Role,
     pub(crate) voters: VoterHistory,
     /// The voters in this replica's configuration files.
-    pub(crate) said: Option<ConfiguredVoters>,
+    pub(crate) configured: Option<ConfiguredVoters>,
     /// This replica has requested the removal of its lost disk's vote, so it may request a vote of its own.
     pub(crate) succeeds: bool,
     /// The log was empty at startup.
@@ -61,13 +61,13 @@ pub struct Quorum {
     pub(crate) contact: Option<Millis>,
     /// The epoch in which this node's ID was reported as taken, and the time of the first report.
     pub(crate) taken: Option<(i32, Millis)>,
-    told_leader: (Option<i32>, i32),
+    reported_leader: (Option<i32>, i32),
     pub(crate) timer: Millis,
     pub(crate) role_changes: u32,
 }
 
 /// Whether a response reports that another replica with the requester's ID is alive.
-fn tells_of_a_namesake(response: &Response) -> bool {
+fn reports_duplicate_id(response: &Response) -> bool {
     let error = match response {
         Response::Vote(response) => response.error,
         Response::Fetch(response) => response.error,
@@ -124,7 +124,7 @@ impl Quorum {
         let committed = log.snapshot().map_or(0, |snapshot| snapshot.offset).max(log.start().offset);
         let mut quorum = Self {
             voters: VoterHistory::new(config.voters.clone(), start.voters, start.transplanted),
-            said: ConfiguredVoters::at_start(&config, now),
+            configured: ConfiguredVoters::at_start(&config, now),
             succeeds: false,
             started_empty: log.end().offset == 0,
             legacy_nodes: Vec::new(),
@@ -143,7 +143,7 @@ impl Quorum {
             requests: Requests::default(),
             contact: None,
             taken: None,
-            told_leader: (None, 0),
+            reported_leader: (None, 0),
             timer: Millis::NEVER,
             role_changes: 0,
             config,
@@ -226,7 +226,7 @@ impl Quorum {
     }
 
     /// Whether the voters come only from the configuration, so that an election must be unanimous.
-    pub fn needs_everybody(&self) -> bool {
+    pub fn needs_all_voters(&self) -> bool {
         self.voters.is_configured()
     }
 
@@ -240,7 +240,7 @@ impl Quorum {
     /// when the leader is lost, and is `None` until there has been one. Nothing that a client sees is newer.
     pub fn last_contact(&self, now: Millis) -> Option<Millis> {
         match &self.role {
-            Role::Leader(leader) => Some(self.majority_heard(leader).min(now)),
+            Role::Leader(leader) => Some(self.majority_contact(leader).min(now)),
             _ => self.contact,
         }
     }
@@ -334,7 +334,7 @@ impl Quorum {
             | Response::RemoveVoter(response)
             | Response::UpdateVoter(response) => response.leader,
         };
-        if tells_of_a_namesake(&response) && self.is_replaced(leader.epoch, step) {
+        if reports_duplicate_id(&response) && self.is_replaced(leader.epoch, step) {
             return;
         }
         if self.learn(leader, step) {
@@ -344,7 +344,7 @@ impl Quorum {
             (Kind::Vote, Response::Vote(response)) => self.on_vote_response(from, response, step),
             // A voter confirms the epoch by fetching, so this response adds nothing.
             (Kind::BeginEpoch, Response::BeginQuorumEpoch(_)) => {}
-            (Kind::EndEpoch, Response::EndQuorumEpoch(_)) => self.on_end_epoch_answered(from),
+            (Kind::EndEpoch, Response::EndQuorumEpoch(_)) => self.on_end_epoch_response(from),
             (Kind::Fetch, Response::Fetch(response)) => self.on_fetch_response(from, response, step),
             (Kind::Fetch, Response::FetchSnapshot(response)) => {
                 self.on_fetch_snapshot_response(from, response, step);
@@ -368,7 +368,7 @@ impl Quorum {
             (Kind::Fetch, Failure::Lost) => self.on_fetch_lost(to),
             (Kind::Vote, Failure::Refused) => self.on_voter_refused(to),
             (Kind::BeginEpoch, Failure::Lost) => self.on_begin_epoch_lost(to),
-            (Kind::EndEpoch, Failure::Refused) => self.on_end_epoch_answered(to),
+            (Kind::EndEpoch, Failure::Refused) => self.on_end_epoch_response(to),
             _ => {}
         }
     }
@@ -442,11 +442,11 @@ impl Quorum {
             return;
         }
         let leader = (self.vote.leader, self.vote.epoch);
-        if leader != self.told_leader {
-            self.told_leader = leader;
+        if leader != self.reported_leader {
+            self.reported_leader = leader;
             step.push(Action::LeaderChanged { leader: leader.0, epoch: leader.1 });
         }
-        if self.stopping && !self.shutdown_complete && self.nobody_waits() {
+        if self.stopping && !self.shutdown_complete && self.has_no_waiters() {
             self.shutdown_complete = true;
             step.push(Action::ShutdownComplete);
         }
@@ -480,9 +480,9 @@ impl Quorum {
         }
     }
 
-    fn nobody_waits(&self) -> bool {
+    fn has_no_waiters(&self) -> bool {
         match &self.role {
-            Role::Resigned(resigned) => resigned.untold.is_empty(),
+            Role::Resigned(resigned) => resigned.unacknowledged.is_empty(),
             Role::Leader(_) => false,
             _ => true,
         }
@@ -557,7 +557,7 @@ impl Quorum {
         self.vote.leader = Some(self.config.local.id);
         self.attempts = 0;
         self.silent = None;
-        let own = self.said.clone().map(|said| (self.config.local, said));
+        let own = self.configured.clone().map(|configured| (self.config.local, configured));
         let leader = Leader::new(self.vote.epoch, start_offset, step.now, own);
         self.change_role(Role::Leader(leader), step);
         if !renewed.is_empty() {

@@ -81,9 +81,10 @@ impl Election {
 
     /// Whether too few voters remain that have not rejected. An unresponsive former leader is not waited for.
     pub(crate) fn lost(&self, voters: &VoterSet, silent: Option<i32>) -> bool {
-        let hopeless =
+        let is_unreachable =
             |id: &i32| self.rejected.contains(id) || (silent == Some(*id) && !self.granted.contains(id));
-        let left: Vec<i32> = voters.iter().map(|voter| voter.replica.id).filter(|id| !hopeless(id)).collect();
+        let left: Vec<i32> =
+            voters.iter().map(|voter| voter.replica.id).filter(|id| !is_unreachable(id)).collect();
         let known = left.iter().filter(|id| !self.newcomers.contains(id)).count();
         let needs_all =
             self.needs_all && !self.allows_majority_bootstrap && self.converted_ensemble.is_none();
@@ -98,5 +99,5 @@ pub(crate) struct Resigned {
     pub(crate) deadline: Millis,
     pub(crate) successors: Vec<ReplicaId>,
     /// The voters that have not responded to EndQuorumEpoch.
-    pub(crate) untold: BTreeSet<i32>,
+    pub(crate) unacknowledged: BTreeSet<i32>,
 }

@@ -148,7 +148,8 @@ impl Registry {
         };
         let limit = if call.kind == CHANGE { CHANGE_TIMEOUT } else { READ_TIMEOUT };
         let mut reason = format!("node {node} is not registered");
-        for address in (self.cluster.address_of)(node).into_iter().chain(self.cluster.broker.places_of(node))
+        for address in
+            (self.cluster.address_of)(node).into_iter().chain(self.cluster.broker.addresses_of(node))
         {
             reason = match peers
                 .call(&address, Lane::SchemaRegistry(call.kind as u8), 0, envelope.clone().into(), limit)

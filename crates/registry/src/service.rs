@@ -149,7 +149,7 @@ impl Registry {
                     Catalog::new(&this.state, &*world.clock, Reservation::new(&this.memory, permit));
                 let outcome = work(&catalog);
                 if is_large {
-                    world.workers.give_memory_back();
+                    world.workers.trim_memory();
                 }
                 let shortage = catalog.reservation.shortage();
                 drop(catalog);

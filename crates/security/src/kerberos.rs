@@ -6,7 +6,7 @@
 
 use std::str::FromStr;
 
-use crate::mapping::{Letters, Replace};
+use crate::mapping::{CaseConversion, Replace};
 
 /// The rules of one protocol front end.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,7 +26,7 @@ struct Format {
     pattern: Option<Replace>,
     /// The substitution, and whether it replaces all matches or only the first.
     substitution: Option<(Replace, bool)>,
-    letters: Letters,
+    letters: CaseConversion,
 }
 
 /// How a front end maps principals to names.
@@ -126,15 +126,16 @@ impl Format {
         let (mut pattern, mut substitution) = (None, None);
         if let Some(inner) = rest.strip_prefix('(') {
             let (inner, behind) = inner.split_once(')').ok_or(FORM)?;
-            (pattern, rest) = (Some(Replace::new(inner, "", Letters::AsTheyAre)?), behind);
+            (pattern, rest) = (Some(Replace::new(inner, "", CaseConversion::Unchanged)?), behind);
         }
         if let Some(inner) = rest.strip_prefix("s/") {
             let (from, inner) = inner.split_once('/').ok_or(FORM)?;
             let (to, behind) = inner.split_once('/').ok_or(FORM)?;
-            substitution = Some((Replace::new(from, to, Letters::AsTheyAre)?, behind.starts_with('g')));
+            substitution =
+                Some((Replace::new(from, to, CaseConversion::Unchanged)?, behind.starts_with('g')));
             rest = behind.strip_prefix('g').unwrap_or(behind);
         }
-        let (letters, rest) = Letters::read(rest.strip_prefix('/').unwrap_or(rest));
+        let (letters, rest) = CaseConversion::read(rest.strip_prefix('/').unwrap_or(rest));
         Ok((Format { parts, pieces: pieces(format, parts)?, pattern, substitution, letters }, rest))
     }
 

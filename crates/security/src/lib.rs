@@ -27,5 +27,5 @@ pub use java_pattern::JavaPattern;
 pub use mapping::{MappingRuleError, MappingRules};
 pub use principal::{ParsePrincipalError, Principal, parse_super_users};
 pub use secret::{Passwords, Secret};
-pub use subject::{NoRuleFits, Proof, Subject, SubjectRules};
+pub use subject::{NoMatchingRule, Proof, Subject, SubjectRules};
 pub use token::TokenSecret;

@@ -26,7 +26,7 @@ pub(crate) struct Replace {
     /// The pattern as it is: Java replaces everything that it finds.
     part: Regex,
     replacement: Vec<Piece>,
-    letters: Letters,
+    letters: CaseConversion,
 }
 
 /// Rules are the same if they are written the same way.
@@ -46,27 +46,27 @@ enum Piece {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Letters {
-    AsTheyAre,
+pub(crate) enum CaseConversion {
+    Unchanged,
     Lower,
     Upper,
 }
 
-impl Letters {
+impl CaseConversion {
     /// Parses the case suffix of a rule. Returns it with the rest of the text.
-    pub(crate) fn read(text: &str) -> (Letters, &str) {
+    pub(crate) fn read(text: &str) -> (CaseConversion, &str) {
         match text.split_at_checked(1) {
-            Some(("L", rest)) => (Letters::Lower, rest),
-            Some(("U", rest)) => (Letters::Upper, rest),
-            _ => (Letters::AsTheyAre, text),
+            Some(("L", rest)) => (CaseConversion::Lower, rest),
+            Some(("U", rest)) => (CaseConversion::Upper, rest),
+            _ => (CaseConversion::Unchanged, text),
         }
     }
 
     pub(crate) fn of(self, name: String) -> String {
         match self {
-            Letters::AsTheyAre => name,
-            Letters::Lower => name.to_lowercase(),
-            Letters::Upper => name.to_uppercase(),
+            CaseConversion::Unchanged => name,
+            CaseConversion::Lower => name.to_lowercase(),
+            CaseConversion::Upper => name.to_uppercase(),
         }
     }
 }
@@ -120,7 +120,7 @@ impl FromStr for MappingRules {
                 };
                 let (pattern, body) = up_to_slash(body).ok_or_else(unclosed)?;
                 let (replacement, body) = up_to_slash(body).ok_or_else(unclosed)?;
-                let (letters, behind) = Letters::read(body);
+                let (letters, behind) = CaseConversion::read(body);
                 let rule = Replace::new(pattern, replacement, letters).map_err(|reason| fault(&reason))?;
                 (Rule::Replace(Box::new(rule)), behind)
             } else {
@@ -152,7 +152,7 @@ fn up_to_slash(text: &str) -> Option<(&str, &str)> {
 }
 
 impl Replace {
-    pub(crate) fn new(pattern: &str, replacement: &str, letters: Letters) -> Result<Replace, String> {
+    pub(crate) fn new(pattern: &str, replacement: &str, letters: CaseConversion) -> Result<Replace, String> {
         let translated = java_regex::translate(pattern).map_err(|error| error.to_string())?;
         // The first lines of the crate's errors point into the translated text.
         let compile = |pattern: &str| {

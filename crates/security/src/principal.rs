@@ -36,7 +36,7 @@ impl Principal {
     }
 
     /// `User:*`, which in a Kafka ACL means every user.
-    pub fn everybody() -> Principal {
+    pub fn wildcard() -> Principal {
         Principal::user("*")
     }
 }

@@ -52,9 +52,9 @@ impl Passwords {
 
     /// Whether there is this user with this password. An unknown user takes as long as a wrong password.
     pub fn fit(&self, user: &str, password: &str) -> bool {
-        let nobody = Secret::default();
+        let placeholder = Secret::default();
         let known = self.0.get(user);
-        known.unwrap_or(&nobody).is(password) & known.is_some()
+        known.unwrap_or(&placeholder).is(password) & known.is_some()
     }
 
     /// Adds users. Their passwords replace earlier ones.

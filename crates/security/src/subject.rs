@@ -58,18 +58,18 @@ pub struct SubjectRules {
 /// No mapping rule matches the certificate, so its holder has no principal.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no rule in ssl.principal.mapping.rules matches the certificate subject {0}")]
-pub struct NoRuleFits(pub String);
+pub struct NoMatchingRule(pub String);
 
 impl SubjectRules {
     /// The subject for this proof.
     ///
     /// # Errors
-    /// [`NoRuleFits`]: the connection must be rejected.
-    pub fn subject(&self, proof: &Proof) -> Result<Subject, NoRuleFits> {
+    /// [`NoMatchingRule`]: the connection must be rejected.
+    pub fn subject(&self, proof: &Proof) -> Result<Subject, NoMatchingRule> {
         let (principal, mut ids) = match proof {
             Proof::Nothing => (Principal::anonymous(), Vec::new()),
             Proof::Certificate { subject } => {
-                let name = self.mapping.name(subject).ok_or_else(|| NoRuleFits(subject.clone()))?;
+                let name = self.mapping.name(subject).ok_or_else(|| NoMatchingRule(subject.clone()))?;
                 (Principal::user(&name), vec![Id::new("x509", subject), Id::new("sasl", &name)])
             }
             Proof::Password { name, digest } => {

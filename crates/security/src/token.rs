@@ -36,7 +36,7 @@ impl TokenSecret {
     /// The SCRAM credential of a token. `salt_secret` is the one used for unknown users, so that clients cannot discover which
     /// tokens exist. It takes milliseconds to compute.
     pub fn credential(&self, mechanism: ScramMechanism, id: &str, salt_secret: &[u8]) -> ScramCredential {
-        let salt = ScramCredential::made_up_salt(mechanism, id, salt_secret);
+        let salt = ScramCredential::mock_salt(mechanism, id, salt_secret);
         ScramCredential::from_password(mechanism, &STANDARD.encode(self.sign(id)), &salt, ITERATIONS_MIN)
     }
 }

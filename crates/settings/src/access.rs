@@ -17,7 +17,7 @@ pub struct AccessSettings {
     /// Whether Kafka ACLs are enforced: `authorizer.class.name` names one of Kafka's authorizers.
     pub has_authorizer: bool,
     /// Whether nodes alone may write the znodes of Kafka's metadata: with an authorizer, or by `zookeeper.set.acl`.
-    pub closes_znodes: bool,
+    pub protects_znodes: bool,
     /// `allow.everyone.if.no.acl.found`
     pub allow_everyone_if_no_acl_found: bool,
     /// `super.users`: principals that bypass ACLs and may act as a node.
@@ -63,10 +63,10 @@ impl AccessSettings {
         });
         let listener_mappings = listener_mappings.collect::<Result<_, ConfigError>>()?;
         let has_authorizer = !class.is_empty();
-        let closes_znodes = has_authorizer || layers.get("zookeeper.set.acl");
+        let protects_znodes = has_authorizer || layers.get("zookeeper.set.acl");
         Ok(AccessSettings {
             has_authorizer,
-            closes_znodes,
+            protects_znodes,
             allow_everyone_if_no_acl_found,
             super_users,
             mapping,

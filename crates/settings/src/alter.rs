@@ -9,7 +9,7 @@ use super::error::ConfigError;
 use super::fields::GroupConfig;
 use super::layers::ConfigMap;
 use super::registry::{broker_config_or_listener_override, group_config, topic_config};
-use super::support::{ConfigWarning, find_refusal, idle_setting, is_static_here};
+use super::support::{ConfigWarning, find_refusal, ineffective_setting, is_static_here};
 use super::topic::validate_topic_config;
 
 /// The longest value that is stored (Kafka's `Short.MAX_VALUE`).
@@ -112,11 +112,16 @@ pub fn replace_all(
 
 /// Warnings about new overrides that have no effect. Default values are skipped, because tools that copy a topic send all of its
 /// settings.
-pub fn idle_overrides(resource: AlteredResource, before: &ConfigMap, now: &ConfigMap) -> Vec<ConfigWarning> {
+pub fn ineffective_overrides(
+    resource: AlteredResource,
+    before: &ConfigMap,
+    now: &ConfigMap,
+) -> Vec<ConfigWarning> {
     let new = now.iter().filter(|(key, value)| before.get(*key) != Some(*value));
     let idle = |(key, value): (&String, &String)| match row(resource, key) {
         Some(def) if def.default == Some(value.trim()) => None,
-        Some(def) => idle_setting(def, key, value).or_else(|| super::tiering::idle_without_tiering(key, now)),
+        Some(def) => ineffective_setting(def, key, value)
+            .or_else(|| super::tiering::ineffective_without_tiering(key, now)),
         None => Some(ConfigWarning::unknown(key)),
     };
     new.filter_map(idle).collect()

@@ -19,7 +19,7 @@ use super::listener::{
     parse_protocol_map, parse_quorum_voter,
 };
 use super::registry::{broker_config, broker_config_or_listener_override, listener_override_base};
-use super::support::{ConfigWarning, access_refusal, check_value, judge};
+use super::support::{ConfigWarning, access_refusal, check_value, classify};
 use super::tiering;
 use super::value::ConfigValue;
 
@@ -104,20 +104,23 @@ impl BrokerConfig {
         K: Into<String>,
         V: Into<String>,
     {
-        let judged = judge(pairs.into_iter().map(|(key, value)| (key.into(), value.into())).collect());
-        if !judged.errors.is_empty() {
-            return Err(judged.errors);
+        let classified = classify(pairs.into_iter().map(|(key, value)| (key.into(), value.into())).collect());
+        if !classified.errors.is_empty() {
+            return Err(classified.errors);
         }
-        let layers =
-            Layers::new(tiering::normalize(with_both_ids(judged.kept)), ConfigMap::new(), ConfigMap::new());
+        let layers = Layers::new(
+            tiering::normalize(with_both_ids(classified.kept)),
+            ConfigMap::new(),
+            ConfigMap::new(),
+        );
         let config = BrokerConfig::build(layers)?;
         let (refused, unused): (Vec<_>, Vec<_>) =
-            judged.conditional.into_iter().partition(|(key, _)| config.has_listener_for(key));
+            classified.conditional.into_iter().partition(|(key, _)| config.has_listener_for(key));
         if !refused.is_empty() {
             return Err(refused.into_iter().map(|(_, error)| error).collect());
         }
         let unused = unused.into_iter().map(|(key, _)| ConfigWarning::unused(&key));
-        let warnings = judged.warnings.into_iter().chain(unused).chain(config.access.warning());
+        let warnings = classified.warnings.into_iter().chain(unused).chain(config.access.warning());
         Ok((config, warnings.collect()))
     }
 

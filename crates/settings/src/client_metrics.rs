@@ -60,7 +60,7 @@ impl MetricsSubscription {
     }
 
     /// Whether it matches a client with these [`CLIENT_PROPERTIES`].
-    pub fn means(&self, properties: &[&str; CLIENT_PROPERTIES.len()]) -> bool {
+    pub fn matches_client(&self, properties: &[&str; CLIENT_PROPERTIES.len()]) -> bool {
         self.patterns.iter().all(|(property, pattern)| pattern.matches(properties[*property]))
     }
 }
@@ -112,10 +112,10 @@ mod tests {
     fn all_patterns_must_match_all_of_their_property() {
         let subscription = of(&[("match", "client_id=shop-.*, client_source_address=10\\.0\\..*")]).unwrap();
         let client = |id, address| ["i", id, "librdkafka", "2.16", address, "5000"];
-        assert!(subscription.means(&client("shop-1", "10.0.0.1")));
-        assert!(!subscription.means(&client("my-shop-1", "10.0.0.1")));
-        assert!(!subscription.means(&client("shop-1", "10.1.0.1")));
-        assert!(of(&[]).unwrap().means(&client("", "")));
+        assert!(subscription.matches_client(&client("shop-1", "10.0.0.1")));
+        assert!(!subscription.matches_client(&client("my-shop-1", "10.0.0.1")));
+        assert!(!subscription.matches_client(&client("shop-1", "10.1.0.1")));
+        assert!(of(&[]).unwrap().matches_client(&client("", "")));
     }
 
     #[test]

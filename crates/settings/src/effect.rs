@@ -21,7 +21,7 @@ pub enum Effect {
 
 impl Effect {
     /// Why a value has no effect; `None` if it has one, or matches the server's fixed behaviour.
-    pub fn idle_reason(self, value: &str) -> Option<&'static str> {
+    pub fn ineffective_reason(self, value: &str) -> Option<&'static str> {
         let value = value.trim();
         match self {
             Effect::Acts | Effect::Differs(_) | Effect::Refused(_) | Effect::RefusedUnless(..) => None,

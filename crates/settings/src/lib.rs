@@ -30,7 +30,7 @@ mod zookeeper;
 pub use access::AccessSettings;
 pub use alter::{
     AlterOperation, Alteration, AlteredResource, CONFIG_VALUE_BYTES_MAX, alter_incrementally,
-    effective_group_config, idle_overrides, replace_all, validate_group_config,
+    effective_group_config, ineffective_overrides, replace_all, validate_group_config,
 };
 pub use broker::BrokerConfig;
 pub use client_metrics::{CLIENT_PROPERTIES, MetricsSubscription};
@@ -49,8 +49,8 @@ pub use fields::{
 pub use layers::ConfigMap;
 pub use listener::{Listener, QuorumVoter, SecurityProtocol};
 pub use registry::{
-    broker_config, broker_config_or_listener_override, broker_configs, group_config, group_configs, meant_by,
-    topic_config, topic_configs, zookeeper_config, zookeeper_configs,
+    broker_config, broker_config_or_listener_override, broker_configs, closest_key, group_config,
+    group_configs, topic_config, topic_configs, zookeeper_config, zookeeper_configs,
 };
 pub use support::{ConfigWarning, DEFERRED, STATIC_HERE, is_live};
 pub use tables::{

@@ -65,7 +65,7 @@ const ZOOKEEPER_PREFIX: &str = "zookeeper.";
 const GUESSED_BYTES_MAX: usize = 100;
 
 /// Suggests a known key for an unknown one: one that differs only in case or separators, or else in a letter or two.
-pub fn meant_by(unknown: &str) -> Option<&'static str> {
+pub fn closest_key(unknown: &str) -> Option<&'static str> {
     if unknown.len() > GUESSED_BYTES_MAX {
         return None;
     }
@@ -77,7 +77,7 @@ pub fn meant_by(unknown: &str) -> Option<&'static str> {
         .iter()
         .chain(zookeeper_configs())
         .filter(|def| !def.name.ends_with(".N"))
-        .map(|def| (mistakes(&name, &letters(def.name), mistakes_max), def.name))
+        .map(|def| (edit_distance(&name, &letters(def.name), mistakes_max), def.name))
         .filter(|(count, _)| *count <= mistakes_max)
         .min()
         .map(|(_, name)| name)
@@ -85,7 +85,7 @@ pub fn meant_by(unknown: &str) -> Option<&'static str> {
 
 /// The edit distance, counting insertions, deletions, substitutions and adjacent transpositions. Values above `max` are not
 /// exact.
-fn mistakes(one: &str, other: &str, max: usize) -> usize {
+fn edit_distance(one: &str, other: &str, max: usize) -> usize {
     let (one, other) = (one.as_bytes(), other.as_bytes());
     if one.len().abs_diff(other.len()) > max {
         return max + 1;

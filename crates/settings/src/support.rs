@@ -5,7 +5,7 @@ use super::def::{ConfigDef, ConfigType, Origin};
 use super::effect::Effect;
 use super::error::ConfigError;
 use super::layers::ConfigMap;
-use super::registry::{broker_config_or_listener_override, listener_override_base, meant_by};
+use super::registry::{broker_config_or_listener_override, closest_key, listener_override_base};
 use super::value::parse_value;
 
 /// Broker settings that the server reads at start only, although Kafka changes them at run time.
@@ -111,14 +111,14 @@ impl ConfigWarning {
 
     /// The warning about a key that neither ZooKeeper nor Kafka has.
     pub fn unknown(key: &str) -> ConfigWarning {
-        let guess = meant_by(key).map(|meant| format!(". Did you mean {meant}?")).unwrap_or_default();
+        let guess = closest_key(key).map(|meant| format!(". Did you mean {meant}?")).unwrap_or_default();
         let text = format!("{key} is not a ZooKeeper or Kafka configuration key; it is ignored{guess}");
         ConfigWarning::new(key, text)
     }
 
     /// The warning about a value that does nothing, if this one does nothing.
     pub fn idle(def: &ConfigDef, key: &str, value: &str) -> Option<ConfigWarning> {
-        let reason = def.effect.idle_reason(value)?;
+        let reason = def.effect.ineffective_reason(value)?;
         let setting = match def.effect {
             Effect::Only(..) => format!("{key}={}", value.trim()),
             _ => key.to_owned(),
@@ -127,7 +127,7 @@ impl ConfigWarning {
     }
 
     /// Whether two warnings can be merged into one line, because both settings have no effect for the same reason.
-    pub fn is_like(&self, other: &ConfigWarning) -> bool {
+    pub fn has_same_reason(&self, other: &ConfigWarning) -> bool {
         self.reason.is_some() && self.reason == other.reason
     }
 
@@ -149,15 +149,15 @@ impl ConfigWarning {
 pub(super) fn refusal(def: &ConfigDef, key: &str, value: &str) -> Option<ConfigError> {
     let reason = match def.effect {
         Effect::Refused(reason) => reason,
-        Effect::RefusedUnless(values, reason) => Effect::Only(values, reason).idle_reason(value)?,
+        Effect::RefusedUnless(values, reason) => Effect::Only(values, reason).ineffective_reason(value)?,
         _ => return access_refusal(def, key, value),
     };
     let value = value.trim();
-    let asks_for_it = match def.config_type {
+    let is_enabled = match def.config_type {
         ConfigType::Boolean => value.eq_ignore_ascii_case("true"),
         _ => !value.is_empty(),
     };
-    asks_for_it.then(|| ConfigError::NotSupported { key: key.to_owned(), value: value.to_owned(), reason })
+    is_enabled.then(|| ConfigError::NotSupported { key: key.to_owned(), value: value.to_owned(), reason })
 }
 
 /// The first setting that this server rejects, by the rows that `find` knows.
@@ -189,17 +189,17 @@ pub(super) struct ClassifiedSettings {
 }
 
 /// Classifies the settings of a file.
-pub(super) fn judge(file: ConfigMap) -> ClassifiedSettings {
-    let mut judged = ClassifiedSettings::default();
+pub(super) fn classify(file: ConfigMap) -> ClassifiedSettings {
+    let mut classified = ClassifiedSettings::default();
     for (key, value) in file {
-        if judged.keeps(&key, &value) {
-            judged.kept.insert(key, value);
+        if classified.keeps(&key, &value) {
+            classified.kept.insert(key, value);
         }
     }
     for (older, newer) in OLDER_NAMES {
-        judged.rename(older, newer);
+        classified.rename(older, newer);
     }
-    judged
+    classified
 }
 
 impl ClassifiedSettings {
@@ -217,7 +217,7 @@ impl ClassifiedSettings {
             }
             return false;
         }
-        self.warnings.extend(idle_setting(def, key, value));
+        self.warnings.extend(ineffective_setting(def, key, value));
         match check_value(key, value) {
             Ok(()) => true,
             // Kafka 4 doesn't know the key, so it starts with any value of it.
@@ -254,7 +254,7 @@ impl ClassifiedSettings {
 
 /// The warning for a setting that has no effect, either in general or because it was set for one listener but applies only
 /// globally.
-pub(super) fn idle_setting(def: &ConfigDef, key: &str, value: &str) -> Option<ConfigWarning> {
+pub(super) fn ineffective_setting(def: &ConfigDef, key: &str, value: &str) -> Option<ConfigWarning> {
     let for_one_listener = || {
         let all = listener_override_base(key).filter(|all| !holds_for_one_listener(all))?;
         let text = format!("{key} has no effect: {all} applies to all listeners together");

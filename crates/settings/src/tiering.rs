@@ -95,7 +95,7 @@ pub(super) fn check_topic_change(
 }
 
 /// The warning about `local.retention.*` on a topic that is not tiered.
-pub(super) fn idle_without_tiering(key: &str, overrides: &ConfigMap) -> Option<ConfigWarning> {
+pub(super) fn ineffective_without_tiering(key: &str, overrides: &ConfigMap) -> Option<ConfigWarning> {
     let is_tiered =
         overrides.get("remote.storage.enable").is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
     (key.starts_with("local.retention.") && !is_tiered).then(|| {

@@ -28,12 +28,12 @@ pub enum TakeoverError {
     },
     /// A data directory is in use, or one of its metadata files is invalid.
     #[error(transparent)]
-    Folder(#[from] log::LogDirError),
+    Directory(#[from] log::LogDirError),
 }
 
 impl From<log::LogError> for TakeoverError {
     fn from(error: log::LogError) -> TakeoverError {
-        TakeoverError::Folder(error.into())
+        TakeoverError::Directory(error.into())
     }
 }
 

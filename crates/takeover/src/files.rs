@@ -62,11 +62,11 @@ pub fn write(
 }
 
 /// The files of a directory with their names, sorted; empty if the directory does not exist.
-pub(crate) fn named(disk: &dyn Disk, folder: &Path) -> Result<Vec<(String, PathBuf)>> {
-    if !disk.exists(folder) {
+pub(crate) fn named(disk: &dyn Disk, dir: &Path) -> Result<Vec<(String, PathBuf)>> {
+    if !disk.exists(dir) {
         return Ok(Vec::new());
     }
-    let entries = disk.read_dir(folder).map_err(failed("listing", folder))?;
+    let entries = disk.read_dir(dir).map_err(failed("listing", dir))?;
     let files = entries.into_iter().filter(|entry| !entry.is_dir);
     Ok(files.map(|entry| (name_of(&entry.path), entry.path)).collect())
 }
@@ -88,34 +88,32 @@ pub(crate) fn name_of(path: &Path) -> String {
 
 /// Creates a directory atomically: `fill` writes into a temporary sibling, which is then renamed. Leftovers of an earlier attempt
 /// are removed.
-pub fn make_folder<E: From<TakeoverError>>(
+pub fn create_directory<E: From<TakeoverError>>(
     disk: &dyn Disk,
-    folder: &Path,
+    dir: &Path,
     fill: impl FnOnce(&Path) -> std::result::Result<(), E>,
 ) -> std::result::Result<(), E> {
-    let part = folder.with_file_name(format!("{}.part", name_of(folder)));
+    let part = dir.with_file_name(format!("{}.part", name_of(dir)));
     if disk.exists(&part) {
         disk.remove_dir_all(&part).map_err(failed("removing", &part))?;
     }
     disk.create_dir_all(&part).map_err(failed("creating", &part))?;
     fill(&part)?;
     disk.sync_dir(&part).map_err(failed("flushing", &part))?;
-    disk.rename(&part, folder).map_err(failed("renaming", &part))?;
-    let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    disk.rename(&part, dir).map_err(failed("renaming", &part))?;
+    let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     Ok(disk.sync_dir(parent).map_err(failed("flushing", parent))?)
 }
 
 /// Rejects an export directory that contains anything other than `lost+found` or the leftovers of an interrupted export.
-pub(crate) fn require_empty(disk: &dyn Disk, folder: &Path) -> Result<()> {
-    if !disk.exists(folder) {
+pub(crate) fn require_empty(disk: &dyn Disk, dir: &Path) -> Result<()> {
+    if !disk.exists(dir) {
         return Ok(());
     }
-    let entries = disk.read_dir(folder).map_err(failed("listing", folder))?;
+    let entries = disk.read_dir(dir).map_err(failed("listing", dir))?;
     let mut names = entries.iter().map(|entry| name_of(&entry.path));
     match names.find(|name| name != "lost+found" && !name.ends_with(".part")) {
-        Some(name) => {
-            Err(refused(folder, format!("it contains {name}"), "Specify a new or empty directory."))
-        }
+        Some(name) => Err(refused(dir, format!("it contains {name}"), "Specify a new or empty directory.")),
         None => Ok(()),
     }
 }

@@ -10,7 +10,7 @@ pub const KAFKA_CHROOT_ZNODE: &str = "/zookeeper/kafka";
 ///
 /// # Errors
 /// A message for the user if the znode is invalid.
-pub fn kafka_place(tree: &Tree) -> Result<Option<Chroot>, String> {
+pub fn recorded_kafka_chroot(tree: &Tree) -> Result<Option<Chroot>, String> {
     if is_kafka_at_root(tree) {
         return Ok(Some(Chroot::default()));
     }

@@ -28,9 +28,9 @@ pub mod zookeeper;
 
 pub use error::{Result, TakeoverError, absolute, failed, refused};
 pub use kafka::export::export_kafka;
-pub use kafka_chroot::{KAFKA_CHROOT_ZNODE, is_kafka_at_root, kafka_place};
+pub use kafka_chroot::{KAFKA_CHROOT_ZNODE, is_kafka_at_root, recorded_kafka_chroot};
 pub use report::{DryRun, Report, counted, examples};
-pub use source::{Directories, ZNODES_DIR, foreign_folders, rehearse};
+pub use source::{Directories, ZNODES_DIR, check_import, foreign_dirs};
 pub use timeline::timeline_changes;
 pub use znodes::{Incomplete, settle, write_log};
 pub use zookeeper::export::export_zookeeper;

@@ -20,14 +20,14 @@ pub(crate) struct MigrationMarker {
 
 impl MigrationMarker {
     /// Reads the marker in a directory, if there is one.
-    pub(crate) fn read(disk: &dyn Disk, folder: &Path) -> Option<MigrationMarker> {
-        let text = String::from_utf8(disk.read_file(&folder.join(FILE), BYTES_MAX).ok()?).ok()?;
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Option<MigrationMarker> {
+        let text = String::from_utf8(disk.read_file(&dir.join(FILE), BYTES_MAX).ok()?).ok()?;
         let (last, changed_ms) = text.trim_end().strip_prefix("last=")?.split_once("\nchanged=")?;
         Some(MigrationMarker { last: last.parse().ok()?, changed_ms: changed_ms.parse().ok()? })
     }
 
-    pub(crate) fn write(self, disk: &dyn Disk, folder: &Path) -> Result<()> {
-        let (path, text) = (folder.join(FILE), format!("last={}\nchanged={}\n", self.last, self.changed_ms));
+    pub(crate) fn write(self, disk: &dyn Disk, dir: &Path) -> Result<()> {
+        let (path, text) = (dir.join(FILE), format!("last={}\nchanged={}\n", self.last, self.changed_ms));
         disk.write_file_atomic(&path, text.as_bytes()).map_err(failed("writing", &path))
     }
 }

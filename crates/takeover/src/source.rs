@@ -61,7 +61,7 @@ impl Source {
 
     fn path(&self) -> &Path {
         match self {
-            Source::ZooKeeper(folder) => &folder.path,
+            Source::ZooKeeper(dir) => &dir.path,
             Source::KRaft(log) => &log.path,
         }
     }
@@ -76,25 +76,25 @@ impl Source {
 
     fn convert(&self, disk: &dyn Disk) -> Result<Converted> {
         match self {
-            Source::ZooKeeper(folder) => folder.convert(disk),
+            Source::ZooKeeper(dir) => dir.convert(disk),
             Source::KRaft(log) => log.convert(disk),
         }
     }
 
-    /// Converts the data and validates the partitions against the result. `told` is the node's chroot for Kafka's metadata, if
-    /// there is a node.
+    /// Converts the data and validates the partitions against the result. `configured_chroot` is the node's chroot for Kafka's
+    /// metadata, if there is a node.
     fn survey(
         &self,
         disk: &dyn Disk,
         partitions: &Partitions,
-        told: Option<&Chroot>,
+        configured_chroot: Option<&Chroot>,
         prepared: Option<Prepared>,
     ) -> Result<Converted> {
         let mut converted = match (self, prepared) {
             (Source::ZooKeeper(directory), Some(prepared)) => prepared.finish(disk, directory)?,
             _ => self.convert(disk)?,
         };
-        partitions.judge(&converted.znodes, told, &mut converted.report)?;
+        partitions.validate(&converted.znodes, configured_chroot, &mut converted.report)?;
         Ok(converted)
     }
 }
@@ -111,7 +111,7 @@ pub struct Directories {
     /// The path that `zookeeper.connect` ends with.
     pub chroot: Chroot,
     /// Whether the node is standalone, so that it cannot get a tree from other nodes.
-    pub is_alone: bool,
+    pub is_standalone: bool,
 }
 
 impl Directories {
@@ -124,7 +124,7 @@ impl Directories {
             return Ok(false);
         }
         Ok(Source::find(disk, &self.all())?.is_some()
-            || (!self.is_alone && Partitions::are_of_zookeeper_mode(disk, &self.log_dirs)))
+            || (!self.is_standalone && Partitions::are_of_zookeeper_mode(disk, &self.log_dirs)))
     }
 
     /// Creates the node's znode log from the data of Apache's server. Call it only if that [is
@@ -149,11 +149,11 @@ impl Directories {
         let partitions = Partitions::read(disk, &self.log_dirs)?;
         let Some(source) = Source::find(disk, &self.all())? else {
             // The tree comes from the other nodes, and the broker starts only if it matches these partitions.
-            files::make_folder(disk, &own, |_| Result::Ok(()))?;
+            files::create_directory(disk, &own, |_| Result::Ok(()))?;
             return Ok(Report { taken: vec![partitions.to_string()], left: Vec::new() });
         };
-        if let Source::ZooKeeper(folder) = &source {
-            folder.require_stopped(disk)?;
+        if let Source::ZooKeeper(directory) = &source {
+            directory.require_stopped(disk)?;
         }
         let changed_ms = source.changed_ms(disk)?;
         let surveyed = source.survey(disk, &partitions, Some(&self.chroot), prepared);
@@ -165,12 +165,12 @@ impl Directories {
             ));
         }
         let mut converted = surveyed?;
-        if matches!(&source, Source::ZooKeeper(folder) if folder.has_only_snapshots()) {
+        if matches!(&source, Source::ZooKeeper(directory) if directory.has_only_snapshots()) {
             converted = timeline::continue_own_snapshot(world, converted)
                 .map_err(|reason| refused(source.path(), reason, "Restore another snapshot."))?;
         }
         let Converted { znodes, position: Position { end, epoch, last }, mut report } = converted;
-        files::make_folder(disk, &own, |part| {
+        files::create_directory(disk, &own, |part| {
             crate::znodes::write_log(&znodes, disk, part, end, epoch).map_err(failed("writing", part))?;
             MigrationMarker { last, changed_ms }.write(disk, part)
         })?;
@@ -179,7 +179,8 @@ impl Directories {
         Ok(report)
     }
 
-    /// Like [`rehearse`], for a node's own directories and chroot. `more` can add the ZooKeeper data that a broker depends on.
+    /// Like [`check_import`], for a node's own directories and chroot. `more` can add the ZooKeeper data that a broker depends
+    /// on.
     ///
     /// # Errors
     /// What would stop the start, or directories without any data.
@@ -255,7 +256,7 @@ impl Directories {
 ///
 /// # Errors
 /// What would refuse the start.
-pub fn rehearse(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<DryRun> {
+pub fn check_import(disk: &dyn Disk, dirs: &[PathBuf]) -> Result<DryRun> {
     dry_run(disk, dirs, None)
 }
 
@@ -298,9 +299,9 @@ fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result
 }
 
 /// The subdirectories of a data directory that belong to Apache's servers and are not partitions, despite their names.
-pub fn foreign_folders(disk: &dyn Disk, dir: &Path) -> Vec<PathBuf> {
-    let zookeeper = Some(dir.join(zookeeper::DIR)).filter(|folder| zookeeper::is_used(disk, folder));
-    let kraft = Some(dir.join(metadata_log::DIR)).filter(|folder| disk.exists(folder));
+pub fn foreign_dirs(disk: &dyn Disk, dir: &Path) -> Vec<PathBuf> {
+    let zookeeper = Some(dir.join(zookeeper::DIR)).filter(|directory| zookeeper::is_used(disk, directory));
+    let kraft = Some(dir.join(metadata_log::DIR)).filter(|directory| disk.exists(directory));
     zookeeper.into_iter().chain(kraft).collect()
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariant: an invalid znode does not prevent a timeline. It stays as it is, as in a running cluster.
 use crate::KAFKA_CHROOT_ZNODE;
-use crate::kafka::layout::Growing;
+use crate::kafka::layout::TreeWriter;
 use crate::source::{Converted, Position};
 use base::World;
 use bytes::Bytes;
@@ -90,7 +90,7 @@ pub fn written_ms(znodes: &Znodes) -> i64 {
 }
 
 /// Begins a timeline in a restored tree, as `ensemble` does in a node's log.
-pub fn begin(tree: &mut Growing, timeline: &Timeline) -> Result<(), String> {
+pub fn begin(tree: &mut TreeWriter, timeline: &Timeline) -> Result<(), String> {
     let is_of_a_node = |id: i64| ensemble::is_of_a_node(SessionId(id));
     tree.znodes.sessions.retain(|id, _| !is_of_a_node(*id));
     tree.znodes.nodes.retain(|_, node| !node.session().is_some_and(is_of_a_node));
@@ -120,7 +120,7 @@ pub(crate) fn continue_own_snapshot(world: &World, converted: Converted) -> Resu
     let used = Used { epoch, end: position.last + 1, written_ms: written_ms(&znodes) };
     let timeline =
         Timeline::next(world, used, TimelineCause::SnapshotFile).map_err(|error| error.to_string())?;
-    let mut tree = Growing { znodes, last: Zxid(position.last), time_ms: timeline.time_ms };
+    let mut tree = TreeWriter { znodes, last: Zxid(position.last), time_ms: timeline.time_ms };
     begin(&mut tree, &timeline)?;
     report
         .taken

@@ -42,13 +42,14 @@ pub fn settle(znodes: &mut Znodes) -> Result<Vec<String>, Incomplete> {
         .nodes
         .insert(tree::CONFIG.into(), Box::new(Znode { data: Some(Box::default()), acl, owner: 0, stat }));
     count_quotas(znodes);
-    let mut remarks = Vec::new();
+    let mut warnings = Vec::new();
     if !orphans.is_empty() {
         let (count, paths) = (counted(orphans.len(), "ephemeral znode"), examples(&orphans));
-        remarks.push(format!("{count} without a session, as Apache's server would delete them too: {paths}"));
+        warnings
+            .push(format!("{count} without a session, as Apache's server would delete them too: {paths}"));
     }
-    remarks.extend(unknown_schemes(znodes));
-    Ok(remarks)
+    warnings.extend(unknown_schemes(znodes));
+    Ok(warnings)
 }
 
 fn check(znodes: &Znodes) -> Result<(), Incomplete> {
@@ -103,13 +104,7 @@ fn unknown_schemes(znodes: &Znodes) -> Option<String> {
 }
 
 /// Creates a znode log with these znodes in an empty directory.
-pub fn write_log(
-    znodes: &Znodes,
-    disk: &dyn base::Disk,
-    folder: &Path,
-    end: i64,
-    epoch: i32,
-) -> io::Result<()> {
+pub fn write_log(znodes: &Znodes, disk: &dyn base::Disk, dir: &Path, end: i64, epoch: i32) -> io::Result<()> {
     let sessions = session_images(znodes);
     let (nodes, closed) = (in_order(znodes, sessions.len()), AclList::closed());
     if nodes.last().is_some_and(|(offset, ..)| *offset >= end) {
@@ -121,7 +116,7 @@ pub fn write_log(
         None => View::Session(&sessions[index]),
     };
     let timeline = znodes.data(TIMELINE_ZNODE).and_then(Timeline::decode).filter(|it| it.epoch == epoch);
-    Head { end, epoch, time_ms, timeline }.write(disk, folder, (0..sessions.len() + nodes.len()).map(record))
+    Head { end, epoch, time_ms, timeline }.write(disk, dir, (0..sessions.len() + nodes.len()).map(record))
 }
 
 fn session_images(znodes: &Znodes) -> Vec<SessionImage> {

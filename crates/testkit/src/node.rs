@@ -21,7 +21,7 @@ const QUICK: &[(&str, &str)] = &[
 /// A node and its data directory.
 pub struct Running {
     pub node: Node,
-    pub folder: TempDir,
+    pub dir: TempDir,
 }
 
 impl Running {
@@ -48,7 +48,7 @@ impl Running {
     /// Stops the node and leaves its data.
     pub async fn stop(self) -> TempDir {
         assert_eq!(within(self.node.stop()).await, Ok(0), "connections were left open");
-        self.folder
+        self.dir
     }
 }
 
@@ -69,41 +69,41 @@ pub(crate) fn zookeeper_config() -> ZooKeeperConfig {
     ZooKeeperConfig {
         client_port: 0,
         client_port_address: Some("127.0.0.1".to_owned()),
-        four_letter_words: Whitelist::parse("*"),
+        four_letter_commands: Whitelist::parse("*"),
         ..ZooKeeperConfig::default()
     }
 }
 
 /// An empty directory.
-pub fn new_folder() -> TempDir {
+pub fn new_temp_dir() -> TempDir {
     tempfile::tempdir().expect("a temporary directory")
 }
 
 /// Starts a standalone node; `adjust` changes its settings.
 pub async fn start(adjust: impl FnOnce(&mut Settings)) -> Running {
-    start_in(new_folder(), 0, adjust).await
+    start_in(new_temp_dir(), 0, adjust).await
 }
 
 /// The same with this directory and node ID.
-pub async fn start_in(folder: TempDir, id: i32, adjust: impl FnOnce(&mut Settings)) -> Running {
-    let mut settings = settings(&folder, id);
+pub async fn start_in(dir: TempDir, id: i32, adjust: impl FnOnce(&mut Settings)) -> Running {
+    let mut settings = settings(&dir, id);
     adjust(&mut settings);
     let node =
         within(Node::start(World::system(), Network::Sockets, settings)).await.expect("the node starts");
-    Running { node, folder }
+    Running { node, dir }
 }
 
 /// A node that is not open yet. Its ports are bound, so that other nodes can be configured with them.
 pub struct Bound {
     pub settings: Settings,
     pub ports: Ports,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Bound {
     /// A node with these broker settings and no ZooKeeper client port.
     pub async fn new(overrides: &[(&str, &str)]) -> Bound {
-        Bound::on(new_folder(), overrides).await
+        Bound::on(new_temp_dir(), overrides).await
     }
 
     /// The same on a directory that may have data.
@@ -111,8 +111,8 @@ impl Bound {
         Bound::with(broker_settings(&directory, overrides), directory).await
     }
 
-    async fn with(settings: Settings, folder: TempDir) -> Bound {
-        Bound { ports: Ports::open(&settings).await.expect("free ports"), settings, folder }
+    async fn with(settings: Settings, dir: TempDir) -> Bound {
+        Bound { ports: Ports::open(&settings).await.expect("free ports"), settings, dir }
     }
 
     /// The address of a listener.
@@ -141,9 +141,9 @@ impl Bound {
 
     /// The same with this clock and disk.
     pub async fn open_in(self, world: World) -> Running {
-        let Bound { folder, settings, ports } = self;
+        let Bound { dir, settings, ports } = self;
         let opening = Node::open(world, Network::Opened(ports), settings);
-        Running { node: opening.await.expect("the node opens"), folder }
+        Running { node: opening.await.expect("the node opens"), dir }
     }
 }
 
@@ -162,13 +162,13 @@ pub async fn bind_ensemble(directories: Vec<TempDir>, adjust: impl Fn(&mut Setti
 
 /// Opens nodes 1, 2, ... of one ensemble; they don't serve yet.
 pub async fn open_ensemble(count: i32, adjust: impl Fn(&mut Settings)) -> Vec<Running> {
-    open_ensemble_in((0..count).map(|_| new_folder()).collect(), adjust).await
+    open_ensemble_in((0..count).map(|_| new_temp_dir()).collect(), adjust).await
 }
 
 /// The same with a directory for each.
-pub async fn open_ensemble_in(folders: Vec<TempDir>, adjust: impl Fn(&mut Settings)) -> Vec<Running> {
+pub async fn open_ensemble_in(dirs: Vec<TempDir>, adjust: impl Fn(&mut Settings)) -> Vec<Running> {
     // Together, because a node with a copy of another's directory waits for that node.
-    let members = bind_ensemble(folders, adjust).await.into_iter();
+    let members = bind_ensemble(dirs, adjust).await.into_iter();
     let opening: Vec<_> = members.map(|member| tokio::spawn(member.open())).collect();
     let mut opened = Vec::new();
     for running in opening {

@@ -35,7 +35,7 @@ struct Run {
 }
 
 impl Run {
-    fn ask(&mut self, request: &Request) {
+    fn submit(&mut self, request: &Request) {
         let context = Context {
             session: None,
             auth: &[],
@@ -94,9 +94,9 @@ fn main() {
     let nodes = PARENTS * CHILDREN;
     run.time("create (prepare and apply)", nodes, |run| {
         for parent in 0..PARENTS {
-            run.ask(&create(format!("/parent-{parent:04}"), data.clone()));
+            run.submit(&create(format!("/parent-{parent:04}"), data.clone()));
             for child in 0..CHILDREN {
-                run.ask(&create(format!("/parent-{parent:04}/child-{child:06}"), data.clone()));
+                run.submit(&create(format!("/parent-{parent:04}/child-{child:06}"), data.clone()));
             }
         }
         run.apply();
@@ -120,7 +120,7 @@ fn main() {
     run.time("set (prepare and apply), at random", nodes, |run| {
         for path in &paths {
             let op = Op::SetData { path: path.as_str().into(), data: Some(data.clone()), version: -1 };
-            run.ask(&Request::Op(op));
+            run.submit(&Request::Op(op));
         }
         run.apply();
     });

@@ -58,10 +58,10 @@ impl Tree {
         txn: &Txn,
         applied: &mut Applied,
     ) -> Result<(), Inconsistency> {
-        let misfit =
+        let mismatch =
             |index: usize, reason: InconsistencyReason| Inconsistency { zxid: txn.zxid, index, reason };
         if txn.zxid <= self.last_zxid {
-            return Err(misfit(0, InconsistencyReason::OutOfOrder(self.last_zxid)));
+            return Err(mismatch(0, InconsistencyReason::OutOfOrder(self.last_zxid)));
         }
         for (index, change) in txn.changes.iter().enumerate() {
             let step = Step::<REPORTS> {
@@ -71,7 +71,7 @@ impl Tree {
                 events: &mut applied.events,
                 secret: &mut applied.secret,
             };
-            let changed = step.run(self, change).map_err(|reason| misfit(index, reason))?;
+            let changed = step.run(self, change).map_err(|reason| mismatch(index, reason))?;
             if REPORTS {
                 applied.results.push(changed.map(|id| self.node_ref(id).stat()));
             }

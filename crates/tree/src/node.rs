@@ -401,17 +401,20 @@ mod tests {
         ] {
             let mut node = Node::new(1, AclId::default(), owner, &stat, offset);
             assert_eq!(node.rare().is_some(), is_rare, "{owner:?} {stat:?} {offset}");
-            let said = |node: &Node| (node.owner(), node.raw_stat(), node.last_offset(), node.acl());
-            let before = said(&node);
+            let summary = |node: &Node| (node.owner(), node.raw_stat(), node.last_offset(), node.acl());
+            let before = summary(&node);
             assert_eq!(before, (owner, stat, offset, AclId::default()));
             node.rare_mut();
-            assert_eq!(said(&node), before);
+            assert_eq!(summary(&node), before);
             for (version, zxid, time_ms) in
                 [(4, 80_000, 9), (-1, 80_000, 9), (4, 1 << 41, 9), (4, 80_000, -1)]
             {
                 node.data_changed(version, Zxid(zxid), time_ms, zxid + 1);
-                let RawStat { mzxid, mtime_ms, version: said, .. } = node.raw_stat();
-                assert_eq!((said, mzxid.0, mtime_ms, node.last_offset()), (version, zxid, time_ms, zxid + 1));
+                let RawStat { mzxid, mtime_ms, version: summary, .. } = node.raw_stat();
+                assert_eq!(
+                    (summary, mzxid.0, mtime_ms, node.last_offset()),
+                    (version, zxid, time_ms, zxid + 1)
+                );
             }
         }
     }
@@ -429,8 +432,8 @@ mod tests {
             let mut node = Node::new(1, AclId::default(), Owner::Persistent, &stat, 5);
             node.data_changed(version, Zxid(zxid), time_ms, zxid);
             assert_eq!(node.rare().is_some(), is_rare, "{version} {zxid} {time_ms}");
-            let RawStat { mzxid, mtime_ms, version: said, pzxid, .. } = node.raw_stat();
-            assert_eq!((said, mzxid.0, mtime_ms, pzxid.0), (version, zxid, time_ms, 5));
+            let RawStat { mzxid, mtime_ms, version: summary, pzxid, .. } = node.raw_stat();
+            assert_eq!((summary, mzxid.0, mtime_ms, pzxid.0), (version, zxid, time_ms, 5));
             assert_eq!(node.last_offset(), zxid);
         }
     }

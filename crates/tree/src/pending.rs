@@ -140,7 +140,7 @@ impl NodeSteps {
     }
 
     /// Undoes the steps of the newest transaction. Neither they nor the steps that they replace may have been dropped yet.
-    fn take_back(&mut self, zxid: Zxid) {
+    fn undo_transaction(&mut self, zxid: Zxid) {
         while let Some(step) = self.steps.pop_back_if(|step| step.zxid == zxid) {
             let number = self.first + self.steps.len() as u64;
             match (self.newest.find_entry(step.hash, |it| *it == number), step.replaces) {
@@ -249,7 +249,7 @@ impl Pending {
     }
 
     /// Inspects a znode's future state. Returns `None` if it will not exist.
-    pub(crate) fn look_at<R>(
+    pub(crate) fn inspect<R>(
         &self,
         tree: &Tree,
         path: &str,
@@ -331,7 +331,7 @@ impl Pending {
 
     /// Undoes the steps since the last commit or rollback, which belong to transaction `zxid`.
     pub(crate) fn roll_back(&mut self, zxid: Zxid) {
-        self.nodes.take_back(zxid);
+        self.nodes.undo_transaction(zxid);
         while let Some(step) = self.undo.pop() {
             match step {
                 Undo::Session(id, Some(entry)) => {

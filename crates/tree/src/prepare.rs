@@ -297,8 +297,8 @@ impl Draft<'_> {
     ) -> Result<Planned, TreeError> {
         self.check_session()?;
         path::validate(path)?;
-        let judge = |node: &NodeState| self.judge_set_data(node, path, data, version);
-        let (node, usage) = self.pending.look_at(self.tree, path, judge).ok_or(TreeError::NoNode)??;
+        let validate = |node: &NodeState| self.validate_set_data(node, path, data, version);
+        let (node, usage) = self.pending.inspect(self.tree, path, validate).ok_or(TreeError::NoNode)??;
         self.add_usage(path, usage);
         let version = node.version;
         self.note_if_private(&node.acl);
@@ -307,7 +307,7 @@ impl Draft<'_> {
     }
 
     /// Validates a setData, and returns the node's new state and the change in quota usage.
-    fn judge_set_data(
+    fn validate_set_data(
         &self,
         node: &NodeState,
         path: &str,

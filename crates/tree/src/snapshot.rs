@@ -135,8 +135,8 @@ pub(crate) struct PreImages {
 }
 
 /// A snapshot in progress. Call [`Snapshot::collect`] until it returns true, then [`Snapshot::sort`] once, then
-/// [`Snapshot::hand_out`] until everything is taken. Sorting is the only long step, and does not need the tree. The tree may
-/// change between calls.
+/// [`Snapshot::assign_unowned`] until everything is taken. Sorting is the only long step, and does not need the tree. The tree
+/// may change between calls.
 pub struct Snapshot {
     at: Zxid,
     /// The tree's number of slots at the start. Every node of the snapshot is in one of them.
@@ -150,12 +150,12 @@ pub struct Snapshot {
     next_session: usize,
     handed_out: Arc<AtomicI64>,
     /// A reusable buffer for the path of the emitted node.
-    path: Way,
+    path: PathCache,
 }
 
 /// A node's path, whose prefix is reused for its siblings.
 #[derive(Default)]
-struct Way {
+struct PathCache {
     text: String,
     /// The node's parent, and where its own name begins.
     parent: Option<(NodeId, usize)>,
@@ -191,7 +191,7 @@ impl Tree {
             sessions,
             next_session: 0,
             handed_out,
-            path: Way::default(),
+            path: PathCache::default(),
         })
     }
 
@@ -217,14 +217,14 @@ impl Tree {
         {
             return;
         }
-        let image = self.view(id, &mut Way::default()).into();
+        let image = self.view(id, &mut PathCache::default()).into();
         if let Some(images) = &mut self.pre_images {
             images.nodes.insert(id, image);
         }
     }
 
     /// A view of a node's current state. Its path is built in `way`.
-    fn view<'a>(&'a self, id: NodeId, way: &'a mut Way) -> NodeView<'a> {
+    fn view<'a>(&'a self, id: NodeId, way: &'a mut PathCache) -> NodeView<'a> {
         let (parent, name) = (self.slab.get(id).parent, self.slab.name(id));
         match way.parent {
             Some((known, start)) if known == parent => {

@@ -56,7 +56,7 @@ impl Event<'_> {
         line
     }
 
-    fn tell(&self, operation: &str, result: Result) {
+    fn log(&self, operation: &str, result: Result) {
         tracing::info!(target: "zookeeper.audit", "{}", self.line(operation, result));
     }
 }
@@ -64,7 +64,7 @@ impl Event<'_> {
 /// Logs the start or stop of the server.
 pub(crate) fn server(operation: &str, result: Result) {
     let user = own_user();
-    Event { user: user.as_deref(), ..Event::default() }.tell(operation, result);
+    Event { user: user.as_deref(), ..Event::default() }.log(operation, result);
 }
 
 /// The user that runs the process.
@@ -75,10 +75,10 @@ fn own_user() -> Option<String> {
 /// Logs the ephemeral znodes that are deleted with their sessions.
 pub(crate) fn follow_sessions(ensemble: &Ensemble) {
     let user = own_user();
-    ensemble.tell_left_behind(Box::new(move |session, path| {
+    ensemble.on_ephemeral_removed(Box::new(move |session, path| {
         let session = Some(format!("0x{:x}", session.0));
         let event = Event { session, user: user.as_deref(), znode: Some(path), ..Event::default() };
-        event.tell("ephemeralZNodeDeletionOnSessionCloseOrExpire", Result::Success);
+        event.log("ephemeralZNodeDeletionOnSessionCloseOrExpire", Result::Success);
     }));
 }
 
@@ -118,13 +118,13 @@ impl Requester {
     /// Logs a reconfig.
     pub(crate) fn reconfigured(&self, result: Result) {
         let znode = (result == Result::Success).then_some(tree::CONFIG);
-        Event { znode, ..self.event() }.tell("reconfig", result);
+        Event { znode, ..self.event() }.log("reconfig", result);
     }
 }
 
 /// A write whose outcome will be logged.
 pub(crate) struct AuditedWrite {
-    asker: Requester,
+    requester: Requester,
     changes: Vec<Change>,
     is_multi: bool,
 }
@@ -139,32 +139,32 @@ struct Change {
 
 impl AuditedWrite {
     /// Captures what the audit log needs from a request.
-    pub(crate) fn new(asker: Requester, request: &Request) -> AuditedWrite {
+    pub(crate) fn new(requester: Requester, request: &Request) -> AuditedWrite {
         let (ops, is_multi) = match request {
             Request::Op(op) => (std::slice::from_ref(op), false),
             Request::Multi(ops) => (&ops[..], true),
             _ => (&[][..], false),
         };
-        AuditedWrite { asker, changes: ops.iter().map(Change::new).collect(), is_multi }
+        AuditedWrite { requester, changes: ops.iter().map(Change::new).collect(), is_multi }
     }
 
     /// Wraps a completion so that the outcome is logged just before the response.
     pub(crate) fn follow(self, done: Completion) -> Completion {
         Box::new(move |outcome, view| {
-            self.tell(&outcome.result);
+            self.log(&outcome.result);
             done(outcome, view);
         })
     }
 
     /// Logs the outcome.
-    pub(crate) fn tell(&self, outcome: &std::result::Result<Vec<OpResult>, Refusal>) {
+    pub(crate) fn log(&self, outcome: &std::result::Result<Vec<OpResult>, Refusal>) {
         let (result, results) = match outcome {
             Ok(results) => (Result::Success, &results[..]),
             Err(Refusal::Tree(_)) => (Result::Failure, &[][..]),
             Err(Refusal::SessionMoved | Refusal::NotServing) => (Result::Invoked, &[][..]),
         };
         if self.is_multi && result != Result::Success {
-            return self.asker.event().tell("multiOperation", result);
+            return self.requester.event().log("multiOperation", result);
         }
         for (index, change) in self.changes.iter().enumerate().filter(|(_, change)| change.operation != CHECK)
         {
@@ -178,9 +178,9 @@ impl AuditedWrite {
                 znode: Some(path),
                 znode_type: change.znode_type,
                 acl: change.acl.as_deref(),
-                ..self.asker.event()
+                ..self.requester.event()
             };
-            event.tell(change.operation, result);
+            event.log(change.operation, result);
         }
     }
 }

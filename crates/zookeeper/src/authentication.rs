@@ -136,7 +136,9 @@ impl Authentication {
                 self.login = Some(login);
                 Read::Auth { identities: Vec::new(), body: Body::Token(Some(challenge.into())) }
             }
-            Ok(Step::Done(done)) => self.logged_in(&done.proof, done.answer.into(), remote, frontend),
+            Ok(Step::Done(done)) => {
+                self.on_authenticated(&done.proof, done.response.into(), remote, frontend)
+            }
             Err(error) => {
                 tracing::info!(%remote, %error, "SASL authentication failed");
                 self.failed(frontend)
@@ -144,14 +146,20 @@ impl Authentication {
         }
     }
 
-    fn logged_in(&mut self, proof: &Proof, answer: Bytes, remote: SocketAddr, frontend: &Frontend) -> Read {
+    fn on_authenticated(
+        &mut self,
+        proof: &Proof,
+        response: Bytes,
+        remote: SocketAddr,
+        frontend: &Frontend,
+    ) -> Read {
         match frontend.config.subjects.subject(proof) {
             Ok(subject) => {
                 self.note(frontend, SASL);
                 tracing::debug!(%remote, principal = %subject.principal(), "a client authenticated with SASL");
                 let identities = ensemble::proven_identities(&subject).collect();
                 // The Java client recognizes the end of a Kerberos exchange by the null token.
-                Read::Auth { identities, body: Body::Token(Some(answer).filter(|it| !it.is_empty())) }
+                Read::Auth { identities, body: Body::Token(Some(response).filter(|it| !it.is_empty())) }
             }
             Err(error) => {
                 tracing::warn!(%remote, %error, "client authentication failed");

@@ -55,7 +55,7 @@ pub struct ZooKeeperConfig {
     /// `readonlymode.enabled`: a server without a quorum serves reads to clients that accept read-only mode.
     pub read_only_mode: bool,
     /// `4lw.commands.whitelist`.
-    pub four_letter_words: Whitelist,
+    pub four_letter_commands: Whitelist,
     /// `zookeeper.DigestAuthenticationProvider.superDigest`: `user:base64(sha1(user:password))` of the super user.
     pub super_digest: Option<String>,
     /// `zookeeper.DigestAuthenticationProvider.enabled`.
@@ -133,7 +133,7 @@ impl Default for ZooKeeperConfig {
             connection_throttle: ConnectionThrottle::default(),
             sessionless_timeout_ms: 10_000,
             read_only_mode: false,
-            four_letter_words: Whitelist::default(),
+            four_letter_commands: Whitelist::default(),
             super_digest: None,
             digest_enabled: true,
             ensemble_names: None,

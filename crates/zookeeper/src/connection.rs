@@ -17,7 +17,7 @@ use crate::frontend::Frontend;
 use crate::idle::IdleConnection;
 use crate::reply;
 use crate::request::{Read, RequestInfo};
-use crate::stats::{Answered, ConnectionStats};
+use crate::stats::{ConnectionStats, ReplyInfo};
 use base::lock::{Mutex, MutexGuard};
 use bytes::BytesMut;
 use ensemble::{Closed, Identities, Recipient, Session, Subscriber, WatchEvent};
@@ -40,7 +40,7 @@ const OUTPUT_BYTES_MAX: usize = 16 << 20;
 /// The corresponding limit for reads that cannot wait for the client, because a later write from it may be applied at any time.
 const FORCED_OUTPUT_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of started, uncompleted requests per connection.
-pub(crate) const LINE_MAX: usize = 1000;
+pub(crate) const IN_FLIGHT_MAX: usize = 1000;
 /// The maximum size of a connection's identities in bytes. A follower sends them to the leader with each write.
 const IDENTITIES_BYTES_MAX: usize = 16 << 10;
 /// How long a connection must be idle after a request before it is parked, so that an active client keeps its task. After only
@@ -77,7 +77,7 @@ pub(crate) struct Snapshot {
     /// Bytes that are not yet written.
     pub(crate) unwritten: usize,
     /// Whether it sent a four-letter command.
-    pub(crate) word: bool,
+    pub(crate) is_four_letter_command: bool,
 }
 
 struct Outbox {
@@ -85,7 +85,7 @@ struct Outbox {
     work: Option<Box<Work>>,
     stage: Stage,
     ending: Ending,
-    word: bool,
+    is_four_letter_command: bool,
     identities: Identities,
     stats: ConnectionStats,
 }
@@ -98,7 +98,7 @@ enum Stage {
     /// Its task holds the session.
     Served(SessionInfo),
     /// It is parked and has no task.
-    Resting(IdleConnection),
+    Parked(IdleConnection),
 }
 
 impl Stage {
@@ -106,7 +106,7 @@ impl Stage {
         match self {
             Stage::Opening => None,
             Stage::Served(session) => Some(*session),
-            Stage::Resting(resting) => Some(resting.session_info()),
+            Stage::Parked(idle) => Some(idle.session_info()),
         }
     }
 }
@@ -119,7 +119,7 @@ pub(crate) struct Connection {
     ip: IpAddr,
     port: u16,
     established_wall_ms: i64,
-    last_heard_ms: AtomicU64,
+    last_received_ms: AtomicU64,
     /// Whether it is on the busy list. Such connections do not park themselves; the front end parks them after an idle period.
     busy: AtomicBool,
     /// Whether it uses TLS.
@@ -144,7 +144,7 @@ impl Connection {
             ip: remote.ip(),
             port: remote.port(),
             established_wall_ms: frontend.world.clock.wall_ms(),
-            last_heard_ms: AtomicU64::new(frontend.now_ms()),
+            last_received_ms: AtomicU64::new(frontend.now_ms()),
             busy: AtomicBool::new(false),
             secure: AtomicBool::new(false),
             uses_keeper: AtomicBool::new(false),
@@ -153,7 +153,7 @@ impl Connection {
                 work: None,
                 stage: Stage::Opening,
                 ending: Ending::Open,
-                word: false,
+                is_four_letter_command: false,
                 identities,
                 stats: ConnectionStats::default(),
             }),
@@ -186,12 +186,12 @@ impl Connection {
         let session = self.session();
         let time_limit = session
             .map_or(self.frontend.config.sessionless_timeout_ms, |session| session.timeout_ms.unsigned_abs());
-        self.last_heard_ms.load(Relaxed) + u64::from(time_limit)
+        self.last_received_ms.load(Relaxed) + u64::from(time_limit)
     }
 
     /// Records that bytes arrived.
-    pub(crate) fn heard(&self, bytes: usize) {
-        self.last_heard_ms.store(self.frontend.now_ms(), Relaxed);
+    pub(crate) fn record_received(&self, bytes: usize) {
+        self.last_received_ms.store(self.frontend.now_ms(), Relaxed);
         self.frontend.stats.bytes_received.fetch_add(bytes as u64, Relaxed);
     }
 
@@ -199,7 +199,7 @@ impl Connection {
     pub(crate) fn note_busy(self: &Arc<Self>) {
         if !self.busy.load(Relaxed) {
             self.busy.store(true, Relaxed);
-            self.frontend.resting.note_busy(self.clone());
+            self.frontend.idle_poller.note_busy(self.clone());
         }
     }
 
@@ -209,12 +209,12 @@ impl Connection {
     }
 
     /// Whether it has been idle long enough to be parked.
-    pub(crate) fn is_silent(&self, now_ms: u64) -> bool {
-        now_ms.saturating_sub(self.last_heard_ms.load(Relaxed)) > IDLE_AFTER_MS
+    pub(crate) fn is_idle(&self, now_ms: u64) -> bool {
+        now_ms.saturating_sub(self.last_received_ms.load(Relaxed)) > IDLE_AFTER_MS
     }
 
     /// Lets the connection's task park as soon as it can.
-    pub(crate) fn calm_down(&self) {
+    pub(crate) fn request_parking(&self) {
         self.busy.store(false, Relaxed);
         self.wake();
     }
@@ -226,7 +226,7 @@ impl Connection {
 
     /// Parks the connection if it has no pending work: the front end polls the socket, and the task ends. Otherwise the arguments
     /// are returned.
-    pub(crate) fn rest(
+    pub(crate) fn park(
         &self,
         session: Session,
         stream: TcpStream,
@@ -239,19 +239,19 @@ impl Connection {
             return Ok(Some((session, stream)));
         };
         // A concurrent wakeup waits for this lock, and then finds the connection parked.
-        self.frontend.resting.watch(&stream, self.id)?;
+        self.frontend.idle_poller.watch(&stream, self.id)?;
         outbox.work = None;
-        outbox.stage = Stage::Resting(IdleConnection { session, timeout_ms, stream, called: false });
+        outbox.stage = Stage::Parked(IdleConnection { session, timeout_ms, stream, called: false });
         Ok(None)
     }
 
     /// Unparks the connection. The caller that gets the session and socket must serve it. Returns `None` if it is not parked.
-    pub(crate) fn rise(&self) -> Option<(Session, TcpStream)> {
+    pub(crate) fn unpark(&self) -> Option<(Session, TcpStream)> {
         let mut outbox = self.outbox.lock();
-        let Stage::Resting(resting) = &outbox.stage else { return None };
-        let served = Stage::Served(resting.session_info());
+        let Stage::Parked(idle) = &outbox.stage else { return None };
+        let served = Stage::Served(idle.session_info());
         match std::mem::replace(&mut outbox.stage, served) {
-            Stage::Resting(IdleConnection { session, stream, .. }) => Some((session, stream)),
+            Stage::Parked(IdleConnection { session, stream, .. }) => Some((session, stream)),
             Stage::Opening | Stage::Served(_) => None,
         }
     }
@@ -277,11 +277,11 @@ impl Connection {
 
     /// Wakes the connection's task, or unparks the connection.
     fn call(&self, mut outbox: MutexGuard<'_, Outbox>) {
-        if let Stage::Resting(resting) = &mut outbox.stage {
-            let is_first = !std::mem::replace(&mut resting.called, true);
+        if let Stage::Parked(idle) = &mut outbox.stage {
+            let is_first = !std::mem::replace(&mut idle.called, true);
             drop(outbox);
             if is_first {
-                self.frontend.resting.call(self.id);
+                self.frontend.idle_poller.call(self.id);
             }
             return;
         }
@@ -296,8 +296,8 @@ impl Connection {
 
     /// Records a new response. Returns true if the connection's task is asleep and no thread has yet taken responsibility for the
     /// output. The caller must then use one of the methods of [`Recipient`].
-    fn note_answer(&self) -> bool {
-        self.outbox.lock().work().note_answer()
+    fn note_response(&self) -> bool {
+        self.outbox.lock().work().note_response()
     }
 
     /// Lets responses be written directly to this socket while the connection's task is asleep.
@@ -319,7 +319,7 @@ impl Connection {
             outstanding: outbox.work.as_ref().map_or(0, |work| work.outstanding),
             throttled: outbox.work.as_ref().is_some_and(|work| work.throttled),
             unwritten: outbox.unwritten(),
-            word: outbox.word,
+            is_four_letter_command: outbox.is_four_letter_command,
         }
     }
 
@@ -329,8 +329,8 @@ impl Connection {
     }
 
     /// Records that it sent a four-letter command.
-    pub(crate) fn set_word(&self) {
-        self.outbox.lock().word = true;
+    pub(crate) fn mark_four_letter_command(&self) {
+        self.outbox.lock().is_four_letter_command = true;
     }
 
     /// Its session, once it has one.
@@ -433,54 +433,54 @@ impl Connection {
     }
 
     /// Records that a request will get no response, because the connection is closing.
-    pub(crate) fn abandoned(&self, asked: &RequestInfo) {
+    pub(crate) fn abandoned(&self, info: &RequestInfo) {
         self.outbox.lock().work().outstanding -= 1;
-        self.frontend.request_done(asked.bytes);
+        self.frontend.request_done(info.bytes);
     }
 
     /// Queues up to `wanted` writes. Returns how many the caller must submit, and the identities to use. Returns `None` if the
     /// first must wait or the connection is closing.
-    pub(crate) fn line_up_writes(&self, wanted: usize) -> Option<(usize, Identities)> {
+    pub(crate) fn enqueue_writes(&self, wanted: usize) -> Option<(usize, Identities)> {
         let mut outbox = self.outbox.lock();
         let is_open = outbox.ending == Ending::Open;
-        let count = if is_open { outbox.work().line_up_writes(wanted) } else { 0 };
+        let count = if is_open { outbox.work().enqueue_writes(wanted) } else { 0 };
         (count > 0).then(|| (count, outbox.identities.clone()))
     }
 
     /// Queues a closeSession, and returns whether it was queued.
-    pub(crate) fn line_up_close(&self) -> bool {
-        let is_in_line = self.line_up_writes(1).is_some();
+    pub(crate) fn enqueue_close(&self) -> bool {
+        let is_in_line = self.enqueue_writes(1).is_some();
         self.outbox.lock().work().closing_session |= is_in_line;
         is_in_line
     }
 
     /// Queues a write that must not overlap with other requests. Returns `None` unless all earlier requests have completed.
-    pub(crate) fn line_up_alone(&self) -> Option<Identities> {
-        if !self.is_line_empty() {
+    pub(crate) fn enqueue_barrier(&self) -> Option<Identities> {
+        if !self.is_queue_empty() {
             return None;
         }
-        let (_, identities) = self.line_up_writes(1)?;
+        let (_, identities) = self.enqueue_writes(1)?;
         self.outbox.lock().work().alone = true;
         Some(identities)
     }
 
     /// Whether no request is pending, so that a read can be served immediately.
-    pub(crate) fn is_line_empty(&self) -> bool {
+    pub(crate) fn is_queue_empty(&self) -> bool {
         let outbox = self.outbox.lock();
         outbox.work.as_ref().is_none_or(|work| work.line.is_empty() && !work.draining)
     }
 
     /// Whether the request queue has room.
-    pub(crate) fn has_line_room(&self) -> bool {
-        self.outbox.lock().work().line.len() < LINE_MAX
+    pub(crate) fn has_queue_room(&self) -> bool {
+        self.outbox.lock().work().line.len() < IN_FLIGHT_MAX
     }
 
     /// Queues a read, to be served after all earlier requests.
-    pub(crate) fn line_up_read(&self, asked: RequestInfo, read: Read) {
+    pub(crate) fn enqueue_read(&self, info: RequestInfo, read: Read) {
         let mut outbox = self.outbox.lock();
         let work = outbox.work();
         work.barrier |= matches!(read, Read::Auth { .. });
-        work.line.push_read(asked, read);
+        work.line.push_read(info, read);
     }
 
     /// Whether a read is at the head of the queue and may be served now.
@@ -507,9 +507,9 @@ impl Connection {
         first
     }
 
-    /// Records that the first queued write has completed. [`Connection::answer`] or [`Connection::abandoned`] has already
+    /// Records that the first queued write has completed. [`Connection::respond`] or [`Connection::abandoned`] has already
     /// accounted for it. `drain` serves any reads after it with [`Connection::next_read`]. The return value is that of
-    /// [`Connection::note_answer`].
+    /// [`Connection::note_response`].
     pub(crate) fn write_done(&self, drain: impl FnOnce()) -> bool {
         let mut outbox = self.outbox.lock();
         let work = outbox.work();
@@ -517,18 +517,18 @@ impl Connection {
         // `next_read` handles a client that does not read its responses.
         if !work.line.begins_with_read() && work.unwritten() <= OUTPUT_PAUSE_BYTES {
             work.draining = false;
-            return work.note_answer();
+            return work.note_response();
         }
         drop(outbox);
         drain();
-        self.note_answer()
+        self.note_response()
     }
 
     /// Drops the queued reads because the connection is closing. Writes still complete, and their responses are discarded.
     pub(crate) fn abandon_reads(&self) {
         let reads = self.outbox.lock().work().line.take_reads();
-        for asked in &reads {
-            self.abandoned(asked);
+        for info in &reads {
+            self.abandoned(info);
         }
     }
 
@@ -549,15 +549,15 @@ impl Connection {
     }
 
     /// Appends the response to a request. The body is written only on success, or if the error has one.
-    pub(crate) fn answer(&self, asked: &RequestInfo, zxid: i64, err: i32, body: impl FnOnce(&mut BytesMut)) {
-        let answered = Answered {
-            operation: asked.op,
-            xid: asked.xid,
+    pub(crate) fn respond(&self, info: &RequestInfo, zxid: i64, err: i32, body: impl FnOnce(&mut BytesMut)) {
+        let reply_info = ReplyInfo {
+            operation: info.op,
+            xid: info.xid,
             zxid,
-            arrived_ms: asked.arrived_ms,
+            arrived_ms: info.arrived_ms,
             now_ms: self.frontend.now_ms(),
         };
-        self.frontend.request_done(asked.bytes);
+        self.frontend.request_done(info.bytes);
         let mut outbox = self.outbox.lock();
         let is_open = outbox.ending == Ending::Open;
         let work = outbox.work();
@@ -566,16 +566,16 @@ impl Connection {
             return;
         }
         let before = work.buffer.len();
-        reply::put_reply(&mut work.buffer, self.has_long_xids.load(Relaxed), asked.xid, zxid, err, body);
+        reply::put_reply(&mut work.buffer, self.has_long_xids.load(Relaxed), info.xid, zxid, err, body);
         let size = (work.buffer.len() - before) as u64;
         outbox.stats.sent += 1;
-        outbox.stats.answered(&answered);
+        outbox.stats.record_reply(&reply_info);
         drop(outbox);
         let stats = &self.frontend.stats;
         stats.sent.fetch_add(1, Relaxed);
         stats.response_bytes.fetch_add(size, Relaxed);
         stats.response_size.note(size);
-        stats.answered(&answered);
+        stats.record_reply(&reply_info);
         if err == ErrorCode::AuthFailed.code() {
             stats.auth_failed.fetch_add(1, Relaxed);
         }
@@ -599,7 +599,7 @@ impl Outbox {
         let work = self.work();
         let full = work.unwritten() > OUTPUT_PAUSE_BYTES;
         let forced = full && work.line.has_writes();
-        work.cautious |= forced;
+        work.is_backpressured |= forced;
         !full || forced
     }
 
@@ -640,8 +640,8 @@ impl Subscriber for Connection {
         self.outbox.lock().identities.clone()
     }
 
-    fn heard_ms(&self) -> u64 {
-        self.last_heard_ms.load(Relaxed)
+    fn last_contact_ms(&self) -> u64 {
+        self.last_received_ms.load(Relaxed)
     }
 
     fn is_served(&self) -> bool {
@@ -670,8 +670,8 @@ impl Subscriber for Connection {
     fn closed(&self, reason: Closed) {
         let mut outbox = self.outbox.lock();
         // The client requested the close and must get the response, after which the connection closes.
-        let asked = outbox.work.as_ref().is_some_and(|work| work.closing_session);
-        if reason == Closed::SessionEnded && asked && outbox.ending == Ending::Open {
+        let is_requested = outbox.work.as_ref().is_some_and(|work| work.closing_session);
+        if reason == Closed::SessionEnded && is_requested && outbox.ending == Ending::Open {
             return;
         }
         if outbox.ending == Ending::Open {

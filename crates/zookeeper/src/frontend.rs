@@ -80,7 +80,7 @@ pub(crate) struct Frontend {
     pub(crate) ensemble: Ensemble,
     pub(crate) history: history::History,
     pub(crate) stats: ServerStats,
-    pub(crate) resting: IdlePoller,
+    pub(crate) idle_poller: IdlePoller,
     addresses: Mutex<Addresses>,
     started_ms: u64,
     register: Mutex<Register>,
@@ -106,7 +106,7 @@ struct Register {
     /// Keyed by the ID that each connection stores.
     connections: HashTable<Arc<Connection>>,
     hasher: DefaultHashBuilder,
-    per_address: HashMap<IpAddr, Visitors>,
+    per_address: HashMap<IpAddr, AddressCount>,
 }
 
 impl Register {
@@ -129,7 +129,7 @@ impl Register {
 }
 
 /// The connections from one address.
-struct Visitors {
+struct AddressCount {
     count: u32,
     /// The identity implied by the address, shared by all these connections.
     identities: Identities,
@@ -155,10 +155,10 @@ pub async fn open(
     config: ZooKeeperConfig,
     ensemble: Ensemble,
 ) -> io::Result<RunningFrontend> {
-    let (resting, poll) = IdlePoller::open()?;
+    let (idle_poller, poll) = IdlePoller::open()?;
     let addresses = startup_listener.addresses();
     let listener = startup_listener.leave().await?;
-    let mut running = start(config, ensemble, addresses, resting);
+    let mut running = start(config, ensemble, addresses, idle_poller);
     let (client_port, rebinds) = ClientPort::channel();
     running.client_port = addresses.client.map(|_| client_port);
     running.accepting = Some(base::spawn(accept(running.frontend.clone(), listener, rebinds)));
@@ -175,7 +175,7 @@ fn start(
     config: ZooKeeperConfig,
     ensemble: Ensemble,
     addresses: Addresses,
-    resting: IdlePoller,
+    idle_poller: IdlePoller,
 ) -> RunningFrontend {
     let world = ensemble.world().clone();
     let outstanding_max = AtomicUsize::new(config.global_outstanding_limit as usize);
@@ -185,7 +185,7 @@ fn start(
         started_ms: world.clock.monotonic_ms(),
         throttle: Throttle::new(
             config.connection_throttle.clone(),
-            ensemble.keeps_sessions(),
+            ensemble.uses_local_sessions(),
             world.clock.monotonic_ms(),
         ),
         large_request_bytes: Arc::new(Semaphore::new(config.largest_request() as usize)),
@@ -193,7 +193,7 @@ fn start(
         world,
         ensemble,
         stats: ServerStats::default(),
-        resting,
+        idle_poller,
         register: Mutex::default(),
         serving: AtomicBool::new(false),
         read_only: ReadOnly::default(),
@@ -209,7 +209,7 @@ fn start(
     }
     let mut tasks = vec![base::spawn(idle::sweep(frontend.clone()))];
     if frontend.config.read_only_mode {
-        tasks.push(base::spawn(readonly::attend(frontend.clone())));
+        tasks.push(base::spawn(readonly::run_read_only_mode(frontend.clone())));
     }
     RunningFrontend { frontend, accepting: None, client_port: None, tasks }
 }
@@ -318,7 +318,7 @@ async fn accept(frontend: Arc<Frontend>, mut listener: Listeners, mut rebinds: m
             }
         };
         match accepted {
-            Ok((stream, remote, greeting)) => frontend.clone().admit(stream, remote, greeting),
+            Ok((stream, remote, tls_mode)) => frontend.clone().admit(stream, remote, tls_mode),
             Err(error) => {
                 tracing::warn!(%error, "cannot accept a ZooKeeper connection; retrying");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -329,7 +329,7 @@ async fn accept(frontend: Arc<Frontend>, mut listener: Listeners, mut rebinds: m
 
 impl Frontend {
     /// Serves a new client, unless a limit is reached.
-    fn admit(self: Arc<Self>, stream: TcpStream, remote: SocketAddr, greeting: &TlsMode) {
+    fn admit(self: Arc<Self>, stream: TcpStream, remote: SocketAddr, tls_mode: &TlsMode) {
         let remote = SocketAddr::new(remote.ip().to_canonical(), remote.port());
         // Replies are written whole, so Nagle's algorithm has nothing to coalesce.
         if let Err(error) = stream.set_nodelay(true) {
@@ -339,11 +339,11 @@ impl Frontend {
             self.stats.connections_rejected.fetch_add(1, Relaxed);
             return;
         };
-        let greeting = greeting.clone();
+        let tls_mode = tls_mode.clone();
         base::spawn(async move {
-            let stream = match greeting {
+            let stream = match tls_mode {
                 TlsMode::Plain => Some(stream.into()),
-                greeting => Box::pin(handshake::greet(&connection, stream, greeting)).await,
+                tls_mode => Box::pin(handshake::greet(&connection, stream, tls_mode)).await,
             };
             let served = match stream {
                 Some(stream) => serving::open(&connection, stream).await,
@@ -354,9 +354,9 @@ impl Frontend {
     }
 
     /// Unparks a connection. Does nothing if it is not parked.
-    pub(crate) fn rouse(self: &Arc<Self>, id: u64) {
+    pub(crate) fn resume(self: &Arc<Self>, id: u64) {
         let Some(connection) = self.register.lock().get(id).cloned() else { return };
-        let Some((session, stream)) = connection.rise() else { return };
+        let Some((session, stream)) = connection.unpark() else { return };
         let frontend = self.clone();
         base::spawn(async move {
             let served = serving::resume(&connection, session, stream).await;
@@ -366,7 +366,7 @@ impl Frontend {
 
     fn after(&self, connection: &Connection, served: Served) {
         match served {
-            Served::Rests => {}
+            Served::Parked => {}
             Served::Ended => self.unregister(connection),
         }
     }
@@ -374,7 +374,7 @@ impl Frontend {
     fn register(self: &Arc<Self>, remote: SocketAddr) -> Option<Arc<Connection>> {
         let mut register = self.register.lock();
         let total = register.connections.len();
-        let from_here = register.per_address.get(&remote.ip()).map_or(0, |visitors| visitors.count);
+        let from_here = register.per_address.get(&remote.ip()).map_or(0, |address_count| address_count.count);
         if self.config.max_cnxns > 0 && total >= self.config.max_cnxns as usize {
             tracing::warn!(%remote, limit = self.config.max_cnxns, "too many connections (maxCnxns)");
             return None;
@@ -386,12 +386,13 @@ impl Frontend {
         }
         register.next += 1;
         let id = register.next;
-        let visitors = register.per_address.entry(remote.ip()).or_insert_with(|| Visitors {
+        let address_count = register.per_address.entry(remote.ip()).or_insert_with(|| AddressCount {
             count: 0,
             identities: Arc::new(vec![AuthId::new("ip", &java_ip(remote.ip()))]),
         });
-        visitors.count += 1;
-        let connection = Arc::new(Connection::new(id, self.clone(), remote, visitors.identities.clone()));
+        address_count.count += 1;
+        let connection =
+            Arc::new(Connection::new(id, self.clone(), remote, address_count.identities.clone()));
         register.insert(connection.clone());
         Some(connection)
     }
@@ -400,9 +401,9 @@ impl Frontend {
         let mut register = self.register.lock();
         register.remove(connection.id());
         let address = connection.remote().ip();
-        if let Some(visitors) = register.per_address.get_mut(&address) {
-            visitors.count -= 1;
-            if visitors.count == 0 {
+        if let Some(address_count) = register.per_address.get_mut(&address) {
+            address_count.count -= 1;
+            if address_count.count == 0 {
                 register.per_address.remove(&address);
             }
         }
@@ -469,7 +470,7 @@ impl Frontend {
             Mode::Standalone => Role::Standalone,
             Mode::Follower => Role::Follower,
             Mode::Observer => Role::Observer,
-            Mode::Leader => match self.ensemble.census().await {
+            Mode::Leader => match self.ensemble.follower_counts().await {
                 Some(FollowerCounts { voters: 1, observers: 0, .. })
                     if self.ensemble.config().may_be_standalone() =>
                 {
@@ -526,7 +527,7 @@ impl Frontend {
     }
 
     /// Whether a connection with outstanding requests should stop being read. `count` requests of `bytes` are not counted yet.
-    pub(crate) fn is_crowded(&self, count: usize, bytes: usize) -> bool {
+    pub(crate) fn is_over_request_limit(&self, count: usize, bytes: usize) -> bool {
         self.outstanding() + count > self.outstanding_max.load(Relaxed)
             || self.request_bytes.load(Relaxed) + bytes > REQUEST_BYTES_MAX
     }

@@ -4,7 +4,7 @@
 //! session, it can make the server buffer only one small frame.
 use crate::authentication::Authentication;
 use crate::connection::{Connection, Ending, SessionInfo};
-use crate::four_letter::{self, TRACE_MASK_BYTES, Word};
+use crate::four_letter::{self, FourLetterCommand, TRACE_MASK_BYTES};
 use crate::frames::Frames;
 use bytes::{BufMut, Bytes};
 use ensemble::{ConnectError, ConnectParams, Connected, Session};
@@ -30,19 +30,19 @@ const LONG_XID_REQUEST_BYTES: usize = 4 + 45 + 1;
 
 /// What a connection's first bytes contain.
 enum First {
-    Word(Word, u64),
+    FourLetterCommand(FourLetterCommand, u64),
     Connect(ConnectRequest),
 }
 
 /// Performs the TLS handshake, if the port uses one. Returns `None` if the client must not be served.
-pub(crate) async fn greet(connection: &Connection, socket: TcpStream, greeting: TlsMode) -> Option<Stream> {
+pub(crate) async fn greet(connection: &Connection, socket: TcpStream, tls_mode: TlsMode) -> Option<Stream> {
     let frontend = connection.frontend();
     let time_limit = Duration::from_millis(u64::from(frontend.config.sessionless_timeout_ms));
-    let greeted = tokio::select! {
-        greeted = tokio::time::timeout(time_limit, greeting.greet(socket)) => greeted,
+    let handshake = tokio::select! {
+        handshake = tokio::time::timeout(time_limit, tls_mode.greet(socket)) => handshake,
         () = ended(connection) => return None,
     };
-    match greeted {
+    match handshake {
         Ok(Ok(stream)) => Some(stream),
         Ok(Err(error)) => {
             frontend.stats.failed_handshakes.fetch_add(1, Relaxed);
@@ -94,9 +94,9 @@ pub(crate) async fn open(
         () = ended(connection) => return None,
     };
     match first {
-        Ok(Ok(First::Word(word, mask))) => {
-            connection.set_word();
-            let text = four_letter::answer(frontend, word, mask).await;
+        Ok(Ok(First::FourLetterCommand(word, mask))) => {
+            connection.mark_four_letter_command();
+            let text = four_letter::respond(frontend, word, mask).await;
             connection.put_raw(|out| out.put_slice(text.as_bytes()));
             None
         }
@@ -123,16 +123,18 @@ async fn first(connection: &Connection, stream: &Stream, frames: &mut Frames) ->
         |error: &dyn std::fmt::Display| io::Error::new(io::ErrorKind::InvalidData, error.to_string());
     frames.set_max(CONNECT_BYTES_MAX);
     loop {
-        if let Some(word) = frames.first_four().and_then(Word::of_bytes) {
+        if let Some(word) = frames.first_four().and_then(FourLetterCommand::of_bytes) {
             // Wait for the mask only if it will be used.
-            if word != Word::Stmk || !connection.frontend().config.four_letter_words.contains(word) {
+            if word != FourLetterCommand::Stmk
+                || !connection.frontend().config.four_letter_commands.contains(word)
+            {
                 connection.received();
-                return Ok(First::Word(word, 0));
+                return Ok(First::FourLetterCommand(word, 0));
             }
             let mask = frames.buffered().get(4..).and_then(|rest| rest.first_chunk::<TRACE_MASK_BYTES>());
             if let Some(mask) = mask {
                 connection.received();
-                return Ok(First::Word(word, u64::from_be_bytes(*mask)));
+                return Ok(First::FourLetterCommand(word, u64::from_be_bytes(*mask)));
             }
         } else if frames.buffered().starts_with(&LONG_XID_PREFIX) {
             if let Some(request) = frames.take(LONG_XID_REQUEST_BYTES) {
@@ -154,7 +156,7 @@ async fn first(connection: &Connection, stream: &Stream, frames: &mut Frames) ->
         stream.readable().await?;
         match stream.try_read_buf(frames.room()) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(count) => connection.heard(count),
+            Ok(count) => connection.record_received(count),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => return Err(error),
         }
@@ -164,7 +166,9 @@ async fn first(connection: &Connection, stream: &Stream, frames: &mut Frames) ->
 async fn connect(connection: &Arc<Connection>, request: ConnectRequest) -> Option<Session> {
     let frontend = connection.frontend();
     frontend.stats.connection_requests.fetch_add(1, Relaxed);
-    if request.read_only == Some(true) && frontend.config.read_only_mode && frontend.ensemble.keeps_sessions()
+    if request.read_only == Some(true)
+        && frontend.config.read_only_mode
+        && frontend.ensemble.uses_local_sessions()
     {
         crate::readonly::confirm_quorum(connection).await;
     }

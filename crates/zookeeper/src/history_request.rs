@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// Starts the request; false if it has to wait.
 #[cold]
 pub(crate) fn start(connection: &Arc<Connection>, info: RequestInfo, request: &HistoryRequest) -> bool {
-    let Some(identities) = connection.line_up_alone() else { return false };
+    let Some(identities) = connection.enqueue_barrier() else { return false };
     let (connection, request) = (connection.clone(), request.clone());
     base::spawn(async move {
         let (frontend, watched) = (connection.frontend(), connection.clone());
@@ -29,7 +29,7 @@ pub(crate) fn start(connection: &Arc<Connection>, info: RequestInfo, request: &H
             encoded.await.map_or((ErrorCode::SystemError, BytesMut::new()), |body| (ErrorCode::Ok, body));
         // The body may be large, so it is copied without the tree's lock.
         let zxid = frontend.ensemble.read(|view| view.last_zxid());
-        connection.answer(&info, zxid.0, code.code(), |out| out.extend_from_slice(&body));
+        connection.respond(&info, zxid.0, code.code(), |out| out.extend_from_slice(&body));
         frontend.ensemble.read(|view| writes::conclude(connection.clone(), view));
     });
     true

@@ -97,8 +97,8 @@ impl IdlePoller {
 
     /// Removes and returns the connections that have been idle long enough. They are tracked again only when they become busy
     /// again.
-    fn take_silent(&self, now_ms: u64) -> Vec<Arc<Connection>> {
-        self.busy.lock().extract_if(.., |connection| connection.is_silent(now_ms)).collect()
+    fn take_idle(&self, now_ms: u64) -> Vec<Arc<Connection>> {
+        self.busy.lock().extract_if(.., |connection| connection.is_idle(now_ms)).collect()
     }
 }
 
@@ -112,7 +112,7 @@ pub(crate) async fn watch(frontend: Arc<Frontend>, poll: Poll) {
         }
     }
     loop {
-        rouse_called(&frontend).await;
+        resume_woken(&frontend).await;
     }
 }
 
@@ -122,7 +122,7 @@ async fn watch_sockets(frontend: &Arc<Frontend>, poll: Poll) -> io::Result<()> {
     let mut events = Events::with_capacity(EVENTS_AT_ONCE);
     loop {
         tokio::select! {
-            () = rouse_called(frontend) => {}
+            () = resume_woken(frontend) => {}
             ready = poll.readable_mut() => {
                 let mut ready = ready?;
                 match ready.get_inner_mut().poll(&mut events, Some(Duration::ZERO)) {
@@ -133,18 +133,18 @@ async fn watch_sockets(frontend: &Arc<Frontend>, poll: Poll) -> io::Result<()> {
                     ready.clear_ready();
                 }
                 for event in &events {
-                    frontend.rouse(event.token().0 as u64);
+                    frontend.resume(event.token().0 as u64);
                 }
             }
         }
     }
 }
 
-async fn rouse_called(frontend: &Arc<Frontend>) {
-    frontend.resting.calls.notified().await;
-    let called = std::mem::take(&mut *frontend.resting.called.lock());
+async fn resume_woken(frontend: &Arc<Frontend>) {
+    frontend.idle_poller.calls.notified().await;
+    let called = std::mem::take(&mut *frontend.idle_poller.called.lock());
     for id in called {
-        frontend.rouse(id);
+        frontend.resume(id);
     }
 }
 
@@ -152,13 +152,13 @@ async fn rouse_called(frontend: &Arc<Frontend>) {
 /// no connection is busy.
 pub(crate) async fn sweep(frontend: Arc<Frontend>) {
     loop {
-        if frontend.resting.busy.lock().is_empty() {
-            frontend.resting.arrivals.notified().await;
+        if frontend.idle_poller.busy.lock().is_empty() {
+            frontend.idle_poller.arrivals.notified().await;
         }
         tokio::time::sleep(SWEEP_PAUSE).await;
         frontend.share_limit();
-        for connection in frontend.resting.take_silent(frontend.now_ms()) {
-            connection.calm_down();
+        for connection in frontend.idle_poller.take_idle(frontend.now_ms()) {
+            connection.request_parking();
         }
     }
 }

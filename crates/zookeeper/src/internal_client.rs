@@ -7,7 +7,7 @@ use crate::audit::{AuditedWrite, Requester};
 use crate::auth;
 use crate::authentication::{Authentication, SASL};
 use crate::connection::Connection;
-use crate::four_letter::Word;
+use crate::four_letter::FourLetterCommand;
 use crate::four_letter::text::java_ip;
 use crate::frontend::Frontend;
 use crate::reads::permitted;
@@ -109,7 +109,7 @@ impl InternalConnector {
     }
 
     /// Whether clients on other hosts must authenticate.
-    pub fn demands_proof(&self) -> bool {
+    pub fn requires_authentication(&self) -> bool {
         let by_certificate = self.frontend.addresses().secure.is_some() && self.demands_certificates();
         !Authentication::new(&self.frontend, &["ip"]).is_settled()
             || (by_certificate && self.ports().all(|ip| ip.is_loopback()))
@@ -238,7 +238,9 @@ impl InternalClient {
 
     /// Whether the four-letter commands that reveal client addresses and watches are whitelisted.
     pub fn are_clients_public(&self) -> bool {
-        [Word::Cons, Word::Wchc].into_iter().all(|word| self.frontend.config.four_letter_words.contains(word))
+        [FourLetterCommand::Cons, FourLetterCommand::Wchc]
+            .into_iter()
+            .all(|word| self.frontend.config.four_letter_commands.contains(word))
     }
 
     /// Reads the tree. Writes are blocked meanwhile, so `read` must be short.
@@ -295,7 +297,7 @@ impl InternalClient {
             .await
             .map(|(_, results)| results);
         if let Some(trail) = trail {
-            trail.tell(&result);
+            trail.log(&result);
         }
         result
     }
@@ -336,7 +338,7 @@ impl<'a> AuthorizedView<'a> {
     }
 
     /// Whether the client may see a path: it can read all its ancestors, and the znode itself if that exists.
-    pub fn may_know(&self, path: &str) -> bool {
+    pub fn may_see_path(&self, path: &str) -> bool {
         let ancestors = path.match_indices('/').map(|(at, _)| &path[..at]);
         ancestors.chain([path]).all(|path| !matches!(self.node(path), Err(TreeError::NoAuth)))
     }
@@ -349,7 +351,7 @@ impl<'a> AuthorizedView<'a> {
     /// The ephemeral znodes of a session that the client may see.
     pub fn ephemerals(&self, session: SessionId) -> Vec<ZnodePath> {
         let mut paths = self.tree.ephemerals(session, "");
-        paths.retain(|path| self.may_know(path));
+        paths.retain(|path| self.may_see_path(path));
         paths
     }
 }

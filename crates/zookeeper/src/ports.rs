@@ -102,7 +102,7 @@ pub(crate) struct Listeners {
     client: Option<(Sockets<TcpListener>, TlsMode)>,
     secure: Option<(Sockets<TcpListener>, TlsMode)>,
     /// What `clientPort` is opened with again when it moves.
-    client_greeting: TlsMode,
+    client_tls_mode: TlsMode,
     backlog: u32,
 }
 
@@ -122,17 +122,17 @@ impl BoundPort {
         let tls =
             config.tls.as_ref().map(TlsServer::open).transpose().map_err(io::Error::other)?.map(Arc::new);
         let listen = |sockets: Sockets<TcpSocket>| sockets.try_map(|socket| socket.listen(backlog));
-        let greeting = match &tls {
+        let tls_mode = match &tls {
             Some(tls) if config.unifies_ports => TlsMode::Either(tls.clone()),
             _ => TlsMode::Plain,
         };
-        let client = self.client.map(listen).transpose()?.map(|sockets| (sockets, greeting.clone()));
+        let client = self.client.map(listen).transpose()?.map(|sockets| (sockets, tls_mode.clone()));
         let secure = match (self.secure, tls) {
             (None, _) => None,
             (Some(sockets), Some(tls)) => Some((listen(sockets)?, TlsMode::Tls(tls))),
             (Some(_), None) => return Err(io::Error::other("secureClientPort needs ssl.keyStore.location")),
         };
-        Ok(Listeners { client, secure, client_greeting: greeting, backlog })
+        Ok(Listeners { client, secure, client_tls_mode: tls_mode, backlog })
     }
 }
 
@@ -142,7 +142,7 @@ impl Listeners {
         self.client = None;
         let sockets = Sockets::open(host, port, open_socket, TcpSocket::local_addr).await?;
         let sockets = sockets.try_map(|socket| socket.listen(self.backlog))?;
-        self.client = Some((sockets, self.client_greeting.clone()));
+        self.client = Some((sockets, self.client_tls_mode.clone()));
         Ok(())
     }
 
@@ -168,8 +168,8 @@ impl Listeners {
 }
 
 async fn accept(
-    (sockets, greeting): &(Sockets<TcpListener>, TlsMode),
+    (sockets, tls_mode): &(Sockets<TcpListener>, TlsMode),
 ) -> io::Result<(TcpStream, SocketAddr, &TlsMode)> {
     let (socket, remote) = sockets.accept().await?;
-    Ok((socket, remote, greeting))
+    Ok((socket, remote, tls_mode))
 }

@@ -21,7 +21,7 @@ const TIMEOUT_MS: u64 = 2_000;
 pub(crate) struct ReadOnly {
     is_on: AtomicBool,
     /// Locked while a client is admitted and while the mode ends.
-    visitors: Mutex<Vec<Weak<Connection>>>,
+    connections: Mutex<Vec<Weak<Connection>>>,
 }
 
 impl ReadOnly {
@@ -31,37 +31,37 @@ impl ReadOnly {
     }
 
     /// Admits a read-only client if the mode is on.
-    pub(crate) fn admits(&self, visitor: &Arc<Connection>) -> bool {
-        let mut visitors = self.visitors.lock();
+    pub(crate) fn admits(&self, connection: &Arc<Connection>) -> bool {
+        let mut connections = self.connections.lock();
         let is_on = self.is_on();
         if is_on {
-            visitors.push(Arc::downgrade(visitor));
+            connections.push(Arc::downgrade(connection));
         }
         is_on
     }
 
     /// Ends the mode and closes the read-only connections.
     fn end(&self) {
-        let visitors = {
-            let mut visitors = self.visitors.lock();
+        let connections = {
+            let mut connections = self.connections.lock();
             if !self.is_on.swap(false, Relaxed) {
                 return;
             }
-            std::mem::take(&mut *visitors)
+            std::mem::take(&mut *connections)
         };
         tracing::info!("quorum restored; disconnecting read-only clients so that they reconnect");
-        visitors.iter().filter_map(Weak::upgrade).for_each(|visitor| visitor.finish());
+        connections.iter().filter_map(Weak::upgrade).for_each(|connection| connection.finish());
     }
 
     /// Closes the read-only connections that were inactive for their timeout, because no leader expires them.
-    fn dismiss_silent(&self, now_ms: u64) {
-        self.visitors.lock().retain(|visitor| {
-            let Some(visitor) = visitor.upgrade() else { return false };
-            let is_silent = visitor.expires_ms() < now_ms;
-            if is_silent {
-                visitor.drop_now();
+    fn close_timed_out(&self, now_ms: u64) {
+        self.connections.lock().retain(|connection| {
+            let Some(connection) = connection.upgrade() else { return false };
+            let is_idle = connection.expires_ms() < now_ms;
+            if is_idle {
+                connection.drop_now();
             }
-            !is_silent
+            !is_idle
         });
     }
 }
@@ -84,7 +84,7 @@ pub(crate) async fn confirm_quorum(connection: &Connection) {
 }
 
 /// Turns the mode on and off while the front end runs.
-pub(crate) async fn attend(frontend: Arc<Frontend>) {
+pub(crate) async fn run_read_only_mode(frontend: Arc<Frontend>) {
     let time_limit_ms = frontend.ensemble.config().tick_ms.max(TIMEOUT_MS);
     let mode = &frontend.read_only;
     loop {
@@ -92,7 +92,7 @@ pub(crate) async fn attend(frontend: Arc<Frontend>) {
         if frontend.is_serving() {
             mode.end();
         } else if mode.is_on() {
-            mode.dismiss_silent(frontend.now_ms());
+            mode.close_timed_out(frontend.now_ms());
         } else if frontend.cut_off_for_ms() >= time_limit_ms && frontend.ensemble.recall().await {
             mode.is_on.store(true, Relaxed);
             let zxid = frontend.ensemble.status().last_zxid;

@@ -33,8 +33,8 @@ pub(crate) struct Reader<'a> {
 /// Serves the reads at the head of the queue, up to the next write.
 pub(crate) fn drain(connection: &Connection, view: &ReadView<'_>) {
     let Some(mut reader) = Reader::new(connection, view) else { return };
-    while let Some((asked, read)) = connection.next_read() {
-        reader.answer(&asked, read);
+    while let Some((info, read)) = connection.next_read() {
+        reader.respond(&info, read);
     }
 }
 
@@ -53,68 +53,68 @@ impl<'a> Reader<'a> {
     }
 
     /// Serves one read.
-    pub(crate) fn answer(&mut self, asked: &RequestInfo, read: Read) {
+    pub(crate) fn respond(&mut self, info: &RequestInfo, read: Read) {
         let outcome = match read {
-            Read::Ping => self.put(asked, |_| {}),
-            Read::Exists { path, watch } => self.exists(asked, &path, watch),
-            Read::GetData { path, watch } => self.get_data(asked, &path, watch),
-            Read::GetAcl { path } => self.get_acl(asked, &path),
-            Read::GetChildren { path, watch, with_stat } => self.get_children(asked, &path, watch, with_stat),
-            Read::CountDescendants { path } => self.count_descendants(asked, &path),
+            Read::Ping => self.put(info, |_| {}),
+            Read::Exists { path, watch } => self.exists(info, &path, watch),
+            Read::GetData { path, watch } => self.get_data(info, &path, watch),
+            Read::GetAcl { path } => self.get_acl(info, &path),
+            Read::GetChildren { path, watch, with_stat } => self.get_children(info, &path, watch, with_stat),
+            Read::CountDescendants { path } => self.count_descendants(info, &path),
             Read::GetEphemerals { prefix } => {
-                self.get_ephemerals(asked, prefix.as_deref().unwrap_or_default())
+                self.get_ephemerals(info, prefix.as_deref().unwrap_or_default())
             }
-            Read::Multi(ops) => self.multi(asked, &ops),
-            Read::Keeper(op, body) => self.keeper(asked, op, body),
+            Read::Multi(ops) => self.multi(info, &ops),
+            Read::Keeper(op, body) => self.keeper(info, op, body),
             Read::VirtualZnode { path, watch, .. } if self.view.tree().get(&path).is_some() => {
-                self.get_data(asked, &path, watch)
+                self.get_data(info, &path, watch)
             }
-            Read::VirtualZnode { data, .. } => self.put(asked, |out| {
+            Read::VirtualZnode { data, .. } => self.put(info, |out| {
                 put_buffer(Some(&data), out);
                 put_stat(out, &Stat { data_length: data.len() as i32, ..Stat::default() });
             }),
-            Read::SetWatches(request) => self.set_watches(asked, &request),
+            Read::SetWatches(request) => self.set_watches(info, &request),
             Read::AddWatch { path, kind } => {
                 self.view.watch(self.watcher, &path, kind);
-                self.put(asked, |out| out.put_i32(ErrorCode::Ok.code()))
+                self.put(info, |out| out.put_i32(ErrorCode::Ok.code()))
             }
             Read::CheckWatches { path, of } => match self.view.has_watch(self.watcher, &path, of) {
-                true => self.put(asked, |_| {}),
+                true => self.put(info, |_| {}),
                 false => Err(ErrorCode::NoWatcher),
             },
             Read::RemoveWatches { path, of } => match self.view.remove_watch(self.watcher, &path, of) {
-                true => self.put(asked, |_| {}),
+                true => self.put(info, |_| {}),
                 false => Err(ErrorCode::NoWatcher),
             },
-            Read::WhoAmI => self.who_am_i(asked),
+            Read::WhoAmI => self.who_am_i(info),
             Read::Auth { identities, body } => {
                 if self.connection.add_identities(&identities) {
                     self.identities = self.connection.identities();
-                    self.connection.answer(asked, 0, 0, |out| body.put(out));
+                    self.connection.respond(info, 0, 0, |out| body.put(out));
                 } else {
-                    self.refuse(asked, &Refused::of_auth());
+                    self.refuse(info, &Refused::of_auth());
                 }
                 Ok(())
             }
             Read::Disconnect => {
-                self.connection.abandoned(asked);
+                self.connection.abandoned(info);
                 self.connection.finish();
                 Ok(())
             }
             Read::Refused(refused) => {
-                self.refuse(asked, &refused);
+                self.refuse(info, &refused);
                 Ok(())
             }
         };
         if let Err(err) = outcome {
-            self.connection.answer(asked, self.view.last_zxid().0, err.code(), |_| {});
+            self.connection.respond(info, self.view.last_zxid().0, err.code(), |_| {});
         }
     }
 
     /// Appends a successful response. `body` may stop early if the response gets too large, which closes the connection.
-    fn put(&self, asked: &RequestInfo, body: impl FnOnce(&mut BytesMut)) -> Result<(), ErrorCode> {
+    fn put(&self, info: &RequestInfo, body: impl FnOnce(&mut BytesMut)) -> Result<(), ErrorCode> {
         let too_long = Cell::new(false);
-        self.connection.answer(asked, self.view.last_zxid().0, 0, |out| {
+        self.connection.respond(info, self.view.last_zxid().0, 0, |out| {
             let start = out.len();
             body(out);
             too_long.set(is_too_long(out, start));
@@ -122,7 +122,7 @@ impl<'a> Reader<'a> {
         if too_long.get() {
             tracing::warn!(
                 remote = %self.connection.remote(),
-                op = asked.op.map_or("unknown", OpCode::name),
+                op = info.op.map_or("unknown", OpCode::name),
                 limit = REPLY_BYTES_MAX,
                 "a response exceeds the size limit; closing the connection"
             );
@@ -131,9 +131,9 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    fn refuse(&self, asked: &RequestInfo, refused: &Refused) {
+    fn refuse(&self, info: &RequestInfo, refused: &Refused) {
         let zxid = refused.zxid.unwrap_or(self.view.last_zxid().0);
-        self.connection.answer(asked, zxid, refused.err.code(), |out| refused.body.put(out));
+        self.connection.respond(info, zxid, refused.err.code(), |out| refused.body.put(out));
         if refused.then_close {
             self.connection.finish();
         }
@@ -158,7 +158,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn exists(&self, asked: &RequestInfo, path: &str, watch: bool) -> Result<(), ErrorCode> {
+    fn exists(&self, info: &RequestInfo, path: &str, watch: bool) -> Result<(), ErrorCode> {
         if path.contains('\0') {
             return Err(ErrorCode::BadArguments);
         }
@@ -167,7 +167,7 @@ impl<'a> Reader<'a> {
             Ok(node) => {
                 self.watch_if(watch, path, WatchKind::Data);
                 self.count_read(path, || 0);
-                self.put(asked, |out| put_stat(out, &node.stat()))
+                self.put(info, |out| put_stat(out, &node.stat()))
             }
             Err(ErrorCode::NoNode) => {
                 self.watch_if(watch, path, WatchKind::Data);
@@ -177,20 +177,20 @@ impl<'a> Reader<'a> {
         }
     }
 
-    fn get_data(&self, asked: &RequestInfo, path: &str, watch: bool) -> Result<(), ErrorCode> {
+    fn get_data(&self, info: &RequestInfo, path: &str, watch: bool) -> Result<(), ErrorCode> {
         let node = self.node(path, Perms::READ)?;
         self.watch_if(watch, path, WatchKind::Data);
         self.count_read(path, || node.data().map_or(0, <[u8]>::len));
-        self.put(asked, |out| {
+        self.put(info, |out| {
             put_buffer(node.data(), out);
             put_stat(out, &node.stat());
         })
     }
 
-    fn get_acl(&self, asked: &RequestInfo, path: &str) -> Result<(), ErrorCode> {
+    fn get_acl(&self, info: &RequestInfo, path: &str) -> Result<(), ErrorCode> {
         let node = self.node(path, Perms(Perms::READ.0 | Perms::ADMIN.0))?;
         let acl = tree::masked_for(node.acl(), &self.identities, self.options);
-        self.put(asked, |out| {
+        self.put(info, |out| {
             put_count(acl.entries().len(), out);
             for Acl { perms, id } in acl.entries() {
                 out.put_i32(perms.0);
@@ -203,7 +203,7 @@ impl<'a> Reader<'a> {
 
     fn get_children(
         &self,
-        asked: &RequestInfo,
+        info: &RequestInfo,
         path: &str,
         watch: bool,
         with_stat: bool,
@@ -211,7 +211,7 @@ impl<'a> Reader<'a> {
         let node = self.node(path, Perms::READ)?;
         self.watch_if(watch, path, WatchKind::Children);
         self.count_read(path, || node.children().map(str::len).sum());
-        self.put(asked, |out| {
+        self.put(info, |out| {
             put_children(out, node);
             if with_stat {
                 put_stat(out, &node.stat());
@@ -219,15 +219,15 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn count_descendants(&self, asked: &RequestInfo, path: &str) -> Result<(), ErrorCode> {
+    fn count_descendants(&self, info: &RequestInfo, path: &str) -> Result<(), ErrorCode> {
         self.node(path, Perms::READ)?;
         let count = self.view.tree().all_children_count(path).ok_or(ErrorCode::NoNode)?;
-        self.put(asked, |out| out.put_i32(i32::try_from(count).unwrap_or(i32::MAX)))
+        self.put(info, |out| out.put_i32(i32::try_from(count).unwrap_or(i32::MAX)))
     }
 
-    fn get_ephemerals(&self, asked: &RequestInfo, prefix: &str) -> Result<(), ErrorCode> {
+    fn get_ephemerals(&self, info: &RequestInfo, prefix: &str) -> Result<(), ErrorCode> {
         let paths = self.view.tree().ephemerals(self.session, prefix);
-        self.put(asked, |out| {
+        self.put(info, |out| {
             let start = out.len();
             put_count(paths.len(), out);
             for path in &paths {
@@ -239,8 +239,8 @@ impl<'a> Reader<'a> {
         })
     }
 
-    fn who_am_i(&self, asked: &RequestInfo) -> Result<(), ErrorCode> {
-        self.put(asked, |out| {
+    fn who_am_i(&self, info: &RequestInfo) -> Result<(), ErrorCode> {
+        self.put(info, |out| {
             put_count(self.identities.len(), out);
             for identity in self.identities.iter() {
                 put_text(&identity.scheme, out);
@@ -250,7 +250,7 @@ impl<'a> Reader<'a> {
     }
 
     /// multiRead: every operation has its own result (docs/compatibility/zookeeper.md, 3.4).
-    fn multi(&self, asked: &RequestInfo, ops: &[MultiOp]) -> Result<(), ErrorCode> {
+    fn multi(&self, info: &RequestInfo, ops: &[MultiOp]) -> Result<(), ErrorCode> {
         let mut results = BytesMut::new();
         for op in ops {
             let (path, is_children) = match op {
@@ -278,20 +278,20 @@ impl<'a> Reader<'a> {
             }
         }
         put_multi_end(&mut results);
-        self.put(asked, |out| out.put_slice(&results))
+        self.put(info, |out| out.put_slice(&results))
     }
 
     #[inline(never)]
-    fn keeper(&self, asked: &RequestInfo, op: OpCode, body: Bytes) -> Result<(), ErrorCode> {
+    fn keeper(&self, info: &RequestInfo, op: OpCode, body: Bytes) -> Result<(), ErrorCode> {
         let response = keeper::reads::execute(self.view.tree(), &self.identities, self.options, op, body)?;
         for (path, kind) in &response.watches {
             self.view.watch(self.watcher, path, *kind);
         }
-        self.put(asked, |out| out.put_slice(&response.body))
+        self.put(info, |out| out.put_slice(&response.body))
     }
 
     /// Restores watches after a reconnect, or sends the events that they missed (docs/compatibility/zookeeper.md, 3.13).
-    fn set_watches(&self, asked: &RequestInfo, request: &jute::SetWatches2Request) -> Result<(), ErrorCode> {
+    fn set_watches(&self, info: &RequestInfo, request: &jute::SetWatches2Request) -> Result<(), ErrorCode> {
         let relative = Zxid(request.relative_zxid);
         for (paths, waits_for, kind) in [
             (&request.data_watches, tree::WatchKind::Data, WatchKind::Data),
@@ -311,7 +311,7 @@ impl<'a> Reader<'a> {
         for path in &request.persistent_recursive_watches {
             self.view.watch(self.watcher, path, WatchKind::Recursive);
         }
-        self.put(asked, |_| {})
+        self.put(info, |_| {})
     }
 
     /// Sends a missed event, but only if the client may read the znode, as for a live event. A deleted znode has no ACL to check.

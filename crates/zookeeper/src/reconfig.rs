@@ -12,8 +12,8 @@ use jute::{ErrorCode, ReconfigRequest, put_buffer};
 use std::sync::Arc;
 
 /// Starts a reconfig. Returns false if it must wait.
-pub(crate) fn start(connection: &Arc<Connection>, asked: RequestInfo, wanted: &ReconfigRequest) -> bool {
-    let Some(identities) = connection.line_up_alone() else { return false };
+pub(crate) fn start(connection: &Arc<Connection>, info: RequestInfo, wanted: &ReconfigRequest) -> bool {
+    let Some(identities) = connection.enqueue_barrier() else { return false };
     let (connection, wanted) = (connection.clone(), wanted.clone());
     base::spawn(async move {
         let ensemble = &connection.frontend().ensemble;
@@ -26,7 +26,7 @@ pub(crate) fn start(connection: &Arc<Connection>, asked: RequestInfo, wanted: &R
             });
         }
         ensemble.read(|view| {
-            answer(&connection, &asked, done, view);
+            respond(&connection, &info, done, view);
             writes::conclude(connection.clone(), view);
         });
     });
@@ -34,16 +34,16 @@ pub(crate) fn start(connection: &Arc<Connection>, asked: RequestInfo, wanted: &R
 }
 
 /// Responds with the new member list, which this server's tree already contains.
-fn answer(
+fn respond(
     connection: &Connection,
-    asked: &RequestInfo,
+    info: &RequestInfo,
     done: Result<(), ReconfigError>,
     view: &ReadView<'_>,
 ) {
     let zxid = view.last_zxid().0;
-    let refuse = |error: ErrorCode| connection.answer(asked, zxid, error.code(), |_| {});
+    let refuse = |error: ErrorCode| connection.respond(info, zxid, error.code(), |_| {});
     match (done, view.tree().get(tree::CONFIG)) {
-        (Ok(()), Some(list)) => connection.answer(asked, zxid, ErrorCode::Ok.code(), |out| {
+        (Ok(()), Some(list)) => connection.respond(info, zxid, ErrorCode::Ok.code(), |out| {
             put_buffer(list.data(), out);
             put_stat(out, &list.stat());
         }),
@@ -51,7 +51,7 @@ fn answer(
         (Err(ReconfigError::Refused(error)), _) => refuse(error),
         // As with a write that is lost in a leader change, the client must determine the outcome itself.
         (Err(ReconfigError::Unknown), _) => {
-            connection.abandoned(asked);
+            connection.abandoned(info);
             connection.finish();
         }
     }

@@ -5,7 +5,7 @@
 //!
 //! Invariant: once [`Relay::connections`] returns 0 on a closed relay, no byte reaches a client until it is opened again.
 use crate::config::ZooKeeperConfig;
-use crate::four_letter::{self, Whitelist, Word};
+use crate::four_letter::{self, FourLetterCommand, Whitelist};
 use crate::frontend::ACCEPT_PAUSE;
 use crate::ports::{BoundPort, Listeners};
 use base::{Disk, Mutex, World};
@@ -77,7 +77,7 @@ impl Relay {
             next_target: AtomicUsize::new(0),
             is_open: watch::Sender::new(false),
             srvr_response: Mutex::default(),
-            allowed: config.four_letter_words.clone(),
+            allowed: config.four_letter_commands.clone(),
             disk: world.disk.clone(),
             first_bytes_timeout: Duration::from_millis(config.sessionless_timeout_ms.into()),
             connections_max: limit(config.max_cnxns),
@@ -155,9 +155,9 @@ impl Shared {
     }
 
     async fn serve(&self, mut client: TcpStream, is_secure: bool) -> io::Result<()> {
-        let mut first = [0; Word::BYTES];
+        let mut first = [0; FourLetterCommand::BYTES];
         timeout(self.first_bytes_timeout, client.read_exact(&mut first)).await??;
-        if let Some(word) = Word::of_bytes(first).filter(|_| !is_secure) {
+        if let Some(word) = FourLetterCommand::of_bytes(first).filter(|_| !is_secure) {
             return timeout(LINGER, self.respond(client, word)).await?;
         }
         let targets = if is_secure { &self.targets.secure } else { &self.targets.plaintext };
@@ -169,10 +169,10 @@ impl Shared {
         }
     }
 
-    async fn respond(&self, mut client: TcpStream, word: Word) -> io::Result<()> {
+    async fn respond(&self, mut client: TcpStream, word: FourLetterCommand) -> io::Result<()> {
         let response = match word {
-            Word::Srvr => self.srvr_response.lock().clone(),
-            _ => four_letter::answer_without_server(&self.allowed, &*self.disk, word),
+            FourLetterCommand::Srvr => self.srvr_response.lock().clone(),
+            _ => four_letter::respond_without_server(&self.allowed, &*self.disk, word),
         };
         client.write_all(response.as_bytes()).await?;
         client.shutdown().await?;
@@ -193,7 +193,11 @@ impl Shared {
     }
 }
 
-async fn forward(mut client: TcpStream, mut server: TcpStream, first: [u8; Word::BYTES]) -> io::Result<()> {
+async fn forward(
+    mut client: TcpStream,
+    mut server: TcpStream,
+    first: [u8; FourLetterCommand::BYTES],
+) -> io::Result<()> {
     client.set_nodelay(true)?;
     server.set_nodelay(true)?;
     server.write_all(&first).await?;

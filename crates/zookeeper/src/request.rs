@@ -30,7 +30,7 @@ pub(crate) struct RequestInfo {
 /// A request.
 #[derive(Debug)]
 pub(crate) struct Call {
-    pub(crate) asked: RequestInfo,
+    pub(crate) info: RequestInfo,
     pub(crate) action: Action,
 }
 
@@ -221,9 +221,9 @@ pub(crate) fn parse(
     let op = op.filter(|op| is_extended || (is_for_clients(*op) && !op.is_keeper_extension()));
     // A ping response has its special xid, whatever the client sent.
     let xid = if op == Some(OpCode::Ping) { xid::PING.into() } else { xid };
-    let asked = RequestInfo { xid, op, arrived_ms: now_ms, bytes };
+    let info = RequestInfo { xid, op, arrived_ms: now_ms, bytes };
     if let Some(refused) = gate.refusal(op) {
-        return Ok(Call { asked, action: Action::Read(refused) });
+        return Ok(Call { info, action: Action::Read(refused) });
     }
     let action = match op {
         None => Action::Read(Refused::and_close(ErrorCode::Unimplemented, ZXID_NONE)),
@@ -239,7 +239,7 @@ pub(crate) fn parse(
             }
         },
     };
-    Ok(Call { asked, action })
+    Ok(Call { info, action })
 }
 
 /// Whether a client may send it as a top-level request (docs/compatibility/zookeeper.md, 3.5).
@@ -253,63 +253,63 @@ pub fn served_requests() -> impl Iterator<Item = (i32, &'static str)> {
 }
 
 fn action(request: jute::Request, gate: &mut Authentication, connection: &Connection) -> Action {
-    use jute::Request as Asks;
+    use jute::Request as JuteRequest;
     let read = match request {
-        Asks::Create(request) => return create(request, None, CreateKind::Flags, Shape::Path),
-        Asks::Create2(request) => return create(request, None, CreateKind::Flags, Shape::PathStat),
-        Asks::CreateContainer(request) => {
+        JuteRequest::Create(request) => return create(request, None, CreateKind::Flags, Shape::Path),
+        JuteRequest::Create2(request) => return create(request, None, CreateKind::Flags, Shape::PathStat),
+        JuteRequest::CreateContainer(request) => {
             return create(request, None, CreateKind::Container, Shape::PathStat);
         }
-        Asks::CreateTtl(request) => {
+        JuteRequest::CreateTtl(request) => {
             let ttl_ms = request.ttl;
             let jute::CreateTtlRequest { path, data, acl, flags, .. } = request;
             let request = CreateRequest { path, data, acl, flags };
             return create(request, Some(ttl_ms), CreateKind::Flags, Shape::PathStat);
         }
-        Asks::Delete(request) => return write(delete(&request), Shape::Header),
-        Asks::DeleteContainer(request) => {
+        JuteRequest::Delete(request) => return write(delete(&request), Shape::Header),
+        JuteRequest::DeleteContainer(request) => {
             return write(Op::DeleteContainer { path: path_of(&request.path) }, Shape::Header);
         }
-        Asks::SetData(request) => return write(set_data(request), Shape::Stat),
-        Asks::SetAcl(request) => match acl_list(&request.acl) {
+        JuteRequest::SetData(request) => return write(set_data(request), Shape::Stat),
+        JuteRequest::SetAcl(request) => match acl_list(&request.acl) {
             Ok(acl) => {
                 let op = Op::SetAcl { path: path_of(&request.path), acl, version: request.version };
                 return write(op, Shape::Stat);
             }
             Err(err) => Refused::with(err),
         },
-        Asks::Multi(request) => match multi(request.ops) {
+        JuteRequest::Multi(request) => match multi(request.ops) {
             Ok(action) => return action,
             Err(err) => Refused::with(err),
         },
-        Asks::History(request) => return Action::Write(Write::History(request)),
-        Asks::Sync(request) => return Action::Write(Write::Sync(request.path)),
-        Asks::CloseSession => return Action::Write(Write::Close),
-        Asks::Ping => Read::Ping,
-        Asks::Exists(request) => Read::Exists { path: request.path, watch: request.watch },
-        Asks::GetData(request) if request.path.starts_with(keeper::PATH_PREFIX) => {
+        JuteRequest::History(request) => return Action::Write(Write::History(request)),
+        JuteRequest::Sync(request) => return Action::Write(Write::Sync(request.path)),
+        JuteRequest::CloseSession => return Action::Write(Write::Close),
+        JuteRequest::Ping => Read::Ping,
+        JuteRequest::Exists(request) => Read::Exists { path: request.path, watch: request.watch },
+        JuteRequest::GetData(request) if request.path.starts_with(keeper::PATH_PREFIX) => {
             keeper::discover(connection, request.path, request.watch)
         }
-        Asks::GetData(request) => Read::GetData { path: request.path, watch: request.watch },
-        Asks::GetAcl(request) => Read::GetAcl { path: request.path },
-        Asks::GetChildren(request) => {
+        JuteRequest::GetData(request) => Read::GetData { path: request.path, watch: request.watch },
+        JuteRequest::GetAcl(request) => Read::GetAcl { path: request.path },
+        JuteRequest::GetChildren(request) => {
             Read::GetChildren { path: request.path, watch: request.watch, with_stat: false }
         }
-        Asks::GetChildren2(request) => {
+        JuteRequest::GetChildren2(request) => {
             Read::GetChildren { path: request.path, watch: request.watch, with_stat: true }
         }
-        Asks::GetAllChildrenNumber(request) => Read::CountDescendants { path: request.path },
-        Asks::GetEphemerals(request) => Read::GetEphemerals { prefix: request.prefix_path },
-        Asks::MultiRead(request) => multi_read(request.ops),
-        Asks::SetWatches(request) => Read::SetWatches(jute::SetWatches2Request {
+        JuteRequest::GetAllChildrenNumber(request) => Read::CountDescendants { path: request.path },
+        JuteRequest::GetEphemerals(request) => Read::GetEphemerals { prefix: request.prefix_path },
+        JuteRequest::MultiRead(request) => multi_read(request.ops),
+        JuteRequest::SetWatches(request) => Read::SetWatches(jute::SetWatches2Request {
             relative_zxid: request.relative_zxid,
             data_watches: request.data_watches,
             exist_watches: request.exist_watches,
             child_watches: request.child_watches,
             ..Default::default()
         }),
-        Asks::SetWatches2(request) => Read::SetWatches(request),
-        Asks::AddWatch(request) => match AddWatchMode::from_code(request.mode) {
+        JuteRequest::SetWatches2(request) => Read::SetWatches(request),
+        JuteRequest::AddWatch(request) => match AddWatchMode::from_code(request.mode) {
             Some(AddWatchMode::Persistent) => {
                 Read::AddWatch { path: request.path, kind: WatchKind::Persistent }
             }
@@ -318,21 +318,21 @@ fn action(request: jute::Request, gate: &mut Authentication, connection: &Connec
             }
             None => Refused::with(ErrorCode::MarshallingError),
         },
-        Asks::CheckWatches(request) => match watcher_type(request.watcher_type) {
+        JuteRequest::CheckWatches(request) => match watcher_type(request.watcher_type) {
             Some(of) => Read::CheckWatches { path: request.path, of },
             None => Refused::with(ErrorCode::MarshallingError),
         },
-        Asks::RemoveWatches(request) => match watcher_type(request.watcher_type) {
+        JuteRequest::RemoveWatches(request) => match watcher_type(request.watcher_type) {
             Some(of) => Read::RemoveWatches { path: request.path, of },
             None => Refused::with(ErrorCode::MarshallingError),
         },
-        Asks::WhoAmI => Read::WhoAmI,
-        Asks::Auth(packet) => gate.prove(&packet, connection.remote(), connection.frontend()),
-        Asks::Sasl(message) => {
+        JuteRequest::WhoAmI => Read::WhoAmI,
+        JuteRequest::Auth(packet) => gate.prove(&packet, connection.remote(), connection.frontend()),
+        JuteRequest::Sasl(message) => {
             gate.log_in(message.token.as_deref(), connection.remote(), connection.frontend())
         }
-        Asks::Reconfig(request) => return Action::Write(Write::Reconfig(request)),
-        Asks::Check(_) => Refused::and_close(ErrorCode::Unimplemented, ZXID_NONE),
+        JuteRequest::Reconfig(request) => return Action::Write(Write::Reconfig(request)),
+        JuteRequest::Check(_) => Refused::and_close(ErrorCode::Unimplemented, ZXID_NONE),
     };
     Action::Read(read)
 }
@@ -383,11 +383,11 @@ fn set_data(request: jute::SetDataRequest) -> Op {
 /// The operations of a multi; its flags were checked when it was decoded.
 fn multi(ops: Vec<MultiOp>) -> Result<Action, ErrorCode> {
     let codes = ops.iter().map(MultiOp::op_code).collect();
-    let mut asked = Vec::with_capacity(ops.len());
+    let mut requests = Vec::with_capacity(ops.len());
     for op in ops {
-        asked.push(multi_op(op)?);
+        requests.push(multi_op(op)?);
     }
-    Ok(Action::Write(Write::Change(Request::Multi(asked), Shape::Multi(codes))))
+    Ok(Action::Write(Write::Change(Request::Multi(requests), Shape::Multi(codes))))
 }
 
 /// Converts one operation of a multi.

@@ -46,7 +46,7 @@ const LINGER_BYTES_MAX: usize = 64 << 10;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Served {
     /// It is parked. The front end resumes it when there is input or output.
-    Rests,
+    Parked,
     /// It is closed.
     Ended,
 }
@@ -77,11 +77,11 @@ pub(crate) async fn resume(
     let mut frames = Frames::new(0);
     // Read before registering the socket with the runtime, so that a ping is served without waiting for the next poll.
     let read =
-        connection.frontend().resting.forget(&stream).and_then(|()| read_waiting(&stream, &mut frames));
+        connection.frontend().idle_poller.forget(&stream).and_then(|()| read_waiting(&stream, &mut frames));
     let stream = match read.and_then(|count| Ok((count, Stream::from(TcpStream::from_std(stream)?)))) {
         Ok((count, stream)) => {
             if count > 0 {
-                connection.heard(count);
+                connection.record_received(count);
             }
             stream
         }
@@ -130,9 +130,9 @@ async fn serve(
     loop {
         let mut serving = Serving::new(connection.clone(), session, stream, frames, gate);
         let outcome = serving.serve().await;
-        if let Ok(Pause::Rest) = outcome {
-            match serving.rest() {
-                Ok(None) => return Served::Rests,
+        if let Ok(Pause::Park) = outcome {
+            match serving.park() {
+                Ok(None) => return Served::Parked,
                 Ok(Some(busy)) => (session, stream, frames, gate) = busy,
                 Err(error) => return lost(connection, &error),
             }
@@ -229,7 +229,7 @@ struct Serving {
     calls: VecDeque<Call>,
     call_bytes: usize,
     /// Whether the client has sent its final request. Later input is ignored.
-    said_last: bool,
+    sent_last_request: bool,
     /// Whether this is a read-only connection to a server without a quorum.
     reads_only: bool,
     /// Whether a write is waiting because too many are in flight across all connections.
@@ -252,7 +252,7 @@ enum Pause {
     /// It closes once its last output is delivered.
     End,
     /// It is idle.
-    Rest,
+    Park,
 }
 
 impl Serving {
@@ -276,7 +276,7 @@ impl Serving {
             gate,
             calls: VecDeque::new(),
             call_bytes: 0,
-            said_last: false,
+            sent_last_request: false,
             reads_only,
             stalled: false,
             unwritten: BytesMut::new(),
@@ -298,12 +298,12 @@ impl Serving {
                 tokio::task::consume_budget().await;
                 continue;
             }
-            if self.can_rest()
+            if self.can_park()
                 && !self.connection.is_busy()
-                && self.has_nothing()
+                && self.has_no_buffered_data()
                 && self.connection.is_quiet()
             {
-                return Ok(Pause::Rest);
+                return Ok(Pause::Park);
             }
             match self.large {
                 None => self.wait().await?,
@@ -327,28 +327,28 @@ impl Serving {
     }
 
     /// Whether the connection can be parked. A TLS connection cannot, because its TLS state must stay with the task.
-    fn can_rest(&self) -> bool {
+    fn can_park(&self) -> bool {
         matches!(self.reader, SocketReader::Plain(_))
     }
 
     /// Whether the task holds no input or output of the client.
-    fn has_nothing(&self) -> bool {
+    fn has_no_buffered_data(&self) -> bool {
         self.frames.buffered().is_empty()
             && self.calls.is_empty()
             && self.unwritten.is_empty()
-            && !self.said_last
+            && !self.sent_last_request
             && self.large.is_none()
             && self.gate.is_settled()
     }
 
     /// Parks the connection, unless new work has arrived, in which case its parts are returned.
-    fn rest(self) -> io::Result<Option<(Session, Stream, Frames, Authentication)>> {
+    fn park(self) -> io::Result<Option<(Session, Stream, Frames, Authentication)>> {
         let Serving { connection, session, reader, writer, frames, gate, .. } = self;
         let socket = match rejoin(&connection, reader, writer)? {
             Stream::Plain(socket) => socket.into_std()?,
             stream => return Ok(Some((session, stream, frames, gate))),
         };
-        match connection.rest(session, socket)? {
+        match connection.park(session, socket)? {
             None => Ok(None),
             Some((session, socket)) => Ok(Some((session, TcpStream::from_std(socket)?.into(), frames, gate))),
         }
@@ -357,7 +357,7 @@ impl Serving {
     /// Detaches from the session and returns the socket with the unwritten output.
     fn leave(self) -> io::Result<(Stream, BytesMut)> {
         for call in &self.calls {
-            self.connection.abandoned(&call.asked);
+            self.connection.abandoned(&call.info);
         }
         self.connection.abandon_reads();
         Ok((rejoin(&self.connection, self.reader, self.writer)?, self.unwritten))
@@ -387,12 +387,12 @@ impl Serving {
     /// Whether another request may be accepted.
     fn has_room(&self) -> bool {
         self.has_room_for_calls()
-            && !(self.connection.frontend().is_crowded(0, 0) && self.connection.outstanding() > 0)
+            && !(self.connection.frontend().is_over_request_limit(0, 0) && self.connection.outstanding() > 0)
             && !self.connection.is_output_full()
     }
 
     fn has_room_for_calls(&self) -> bool {
-        !self.said_last
+        !self.sent_last_request
             && self.calls.len() < CALLS_MAX
             && self.call_bytes < CALL_BYTES_MAX
             && self.large.as_deref().is_none_or(LargeRequest::is_receiving)
@@ -444,15 +444,15 @@ impl Serving {
                 self.large = Some(Box::new(large.decoded()));
             }
             let call = request::parse(frame, &mut self.gate, &self.connection, now_ms).map_err(invalid)?;
-            self.call_bytes += call.asked.bytes;
+            self.call_bytes += call.info.bytes;
             let call = if self.reads_only { call.without_writes() } else { call };
-            self.said_last = call.ends_connection();
-            if call.asked.op != Some(OpCode::Ping) {
+            self.sent_last_request = call.ends_connection();
+            if call.info.op != Some(OpCode::Ping) {
                 self.connection.note_busy();
             }
             self.calls.push_back(call);
             if !self.has_room_for_calls()
-                || frontend.is_crowded(self.calls.len() - calls, self.call_bytes - bytes)
+                || frontend.is_over_request_limit(self.calls.len() - calls, self.call_bytes - bytes)
             {
                 break;
             }
@@ -482,18 +482,18 @@ impl Serving {
 
     fn pop_call(&mut self) -> Option<Call> {
         let call = self.calls.pop_front()?;
-        self.call_bytes -= call.asked.bytes;
+        self.call_bytes -= call.info.bytes;
         Some(call)
     }
 
     /// Serves the reads at the head of the queue from one view of the tree, or queues one. Returns false if they must wait.
     fn start_read(&mut self) -> bool {
-        if !self.connection.is_line_empty() {
-            if !self.connection.has_line_room() {
+        if !self.connection.is_queue_empty() {
+            if !self.connection.has_queue_room() {
                 return false;
             }
-            if let Some(Call { asked, action: Action::Read(read) }) = self.pop_call() {
-                self.connection.line_up_read(asked, read);
+            if let Some(Call { info, action: Action::Read(read) }) = self.pop_call() {
+                self.connection.enqueue_read(info, read);
             }
             return true;
         }
@@ -504,8 +504,8 @@ impl Serving {
         connection.frontend().ensemble.read(|view| {
             let Some(mut reader) = Reader::new(&connection, view) else { return };
             while matches!(self.calls.front(), Some(Call { action: Action::Read(_), .. })) {
-                let Some(Call { asked, action: Action::Read(read) }) = self.pop_call() else { return };
-                reader.answer(&asked, read);
+                let Some(Call { info, action: Action::Read(read) }) = self.pop_call() else { return };
+                reader.respond(&info, read);
                 if connection.is_output_full() {
                     return;
                 }
@@ -516,14 +516,14 @@ impl Serving {
 
     /// Submits the write at the head of the queue. Returns false if it must wait.
     fn start_write(&mut self) -> bool {
-        let Some(Call { asked, action: Action::Write(next) }) = self.calls.front() else { return false };
+        let Some(Call { info, action: Action::Write(next) }) = self.calls.front() else { return false };
         let ends_session = matches!(next, Write::Close);
         let frontend = self.connection.frontend();
         if !ends_session && frontend.is_stalled() {
             self.stalled = true;
             return false;
         }
-        if !ends_session && frontend.is_overdue(asked.arrived_ms) {
+        if !ends_session && frontend.is_overdue(info.arrived_ms) {
             frontend.stats.throttled.fetch_add(1, Relaxed);
             if let Some(call) = self.calls.front_mut() {
                 call.action = Action::Read(Refused::with(ErrorCode::ThrottledOp));
@@ -531,15 +531,15 @@ impl Serving {
             return self.start_read();
         }
         let plainly =
-            |shape| writes::completion(self.connection.clone(), *asked, shape, Vec::new(), ends_session);
+            |shape| writes::completion(self.connection.clone(), *info, shape, Vec::new(), ends_session);
         match next {
             Write::Change(..) => return self.start_changes(),
-            Write::Reconfig(wanted) if reconfig::start(&self.connection, *asked, wanted) => {}
-            Write::History(request) if crate::history_request::start(&self.connection, *asked, request) => {}
-            Write::Sync(path) if self.connection.line_up_writes(1).is_some() => {
+            Write::Reconfig(wanted) if reconfig::start(&self.connection, *info, wanted) => {}
+            Write::History(request) if crate::history_request::start(&self.connection, *info, request) => {}
+            Write::Sync(path) if self.connection.enqueue_writes(1).is_some() => {
                 self.session.sync(plainly(Shape::Echo(path.clone())))
             }
-            Write::Close if self.connection.line_up_close() => self.session.close(plainly(Shape::Header)),
+            Write::Close if self.connection.enqueue_close() => self.session.close(plainly(Shape::Header)),
             Write::Reconfig(_) | Write::History(_) | Write::Sync(_) | Write::Close => return false,
         }
         self.pop_call().is_some()
@@ -551,12 +551,12 @@ impl Serving {
         // With a throttle, the limit is checked before each write.
         let most = if self.connection.frontend().config.request_throttle_max > 0 { 1 } else { CALLS_MAX };
         let wanted = self.calls.iter().take_while(is_change).take(most).count();
-        let Some((count, identities)) = self.connection.line_up_writes(wanted) else { return false };
+        let Some((count, identities)) = self.connection.enqueue_writes(wanted) else { return false };
         let mut changes = Vec::with_capacity(count);
-        for Call { asked, action } in self.calls.drain(..count) {
-            self.call_bytes -= asked.bytes;
+        for Call { info, action } in self.calls.drain(..count) {
+            self.call_bytes -= info.bytes;
             if let Action::Write(Write::Change(request, shape)) = action {
-                let done = writes::completion_of(&self.connection, &identities, asked, &request, shape);
+                let done = writes::completion_of(&self.connection, &identities, info, &request, shape);
                 changes.push((request, done));
             }
         }
@@ -593,7 +593,7 @@ impl Serving {
             ready = self.reader.ready(interest) => {
                 if !reads {
                     // Its pings cannot be read meanwhile, so a client that consumes its responses counts as alive.
-                    self.connection.heard(0);
+                    self.connection.record_received(0);
                 }
                 if reads && ready?.is_readable() { self.fill() } else { Ok(()) }
             }
@@ -609,7 +609,7 @@ impl Serving {
                 Err(io::ErrorKind::UnexpectedEof.into())
             }
             Ok(count) => {
-                self.connection.heard(count);
+                self.connection.record_received(count);
                 Ok(())
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(()),

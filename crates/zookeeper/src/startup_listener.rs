@@ -7,7 +7,7 @@
 //! Invariant: at most [`STARTUP_CONNECTIONS_MAX`] connections are served at a time, each briefly. Further
 //! ones are closed unread.
 use crate::config::ZooKeeperConfig;
-use crate::four_letter::{self, Whitelist, Word};
+use crate::four_letter::{self, FourLetterCommand, Whitelist};
 use crate::frontend::ACCEPT_PAUSE;
 use crate::ports::{Addresses, BoundPort, Listeners};
 use base::{Disk, World};
@@ -44,7 +44,7 @@ pub fn listen(port: BoundPort, config: &ZooKeeperConfig, world: &World) -> io::R
     let listener = port.listen(config)?;
     let addresses = listener.addresses()?;
     let leave = Arc::new(Notify::new());
-    let words = Words { allowed: config.four_letter_words.clone(), disk: world.disk.clone() };
+    let words = CommandContext { allowed: config.four_letter_commands.clone(), disk: world.disk.clone() };
     let mut receiving = JoinSet::new();
     receiving.spawn(base::boxed(receive(listener, Arc::new(words), leave.clone())));
     Ok(StartupListener { addresses, leave, receiving })
@@ -74,12 +74,12 @@ impl StartupListener {
 }
 
 /// What is needed to serve four-letter commands during startup.
-struct Words {
+struct CommandContext {
     allowed: Whitelist,
     disk: Arc<dyn Disk>,
 }
 
-async fn receive(listener: Listeners, words: Arc<Words>, leave: Arc<Notify>) -> Listeners {
+async fn receive(listener: Listeners, words: Arc<CommandContext>, leave: Arc<Notify>) -> Listeners {
     let room = Arc::new(Semaphore::new(STARTUP_CONNECTIONS_MAX));
     loop {
         let accepted = tokio::select! {
@@ -87,12 +87,12 @@ async fn receive(listener: Listeners, words: Arc<Words>, leave: Arc<Notify>) -> 
             accepted = listener.accept() => accepted,
         };
         match accepted {
-            Ok((stream, _, greeting)) => {
+            Ok((stream, _, tls_mode)) => {
                 let Ok(place) = room.clone().try_acquire_owned() else { continue };
-                let (words, greeting) = (words.clone(), greeting.clone());
+                let (words, tls_mode) = (words.clone(), tls_mode.clone());
                 base::spawn(async move {
                     // A client that is too slow or has disconnected is dropped too.
-                    let _answered = tokio::time::timeout(TIMEOUT, answer(stream, &greeting, &words)).await;
+                    let _responded = tokio::time::timeout(TIMEOUT, respond(stream, &tls_mode, &words)).await;
                     drop(place);
                 });
             }
@@ -104,17 +104,19 @@ async fn receive(listener: Listeners, words: Arc<Words>, leave: Arc<Notify>) -> 
     }
 }
 
-async fn answer(socket: TcpStream, greeting: &TlsMode, words: &Words) -> io::Result<()> {
-    let stream = greeting.greet(socket).await?;
+async fn respond(socket: TcpStream, tls_mode: &TlsMode, words: &CommandContext) -> io::Result<()> {
+    let stream = tls_mode.greet(socket).await?;
     let mut first = BytesMut::with_capacity(FIRST_BYTES_MAX);
-    while first.len() < Word::BYTES {
+    while first.len() < FourLetterCommand::BYTES {
         if stream.read_buf(&mut first).await? == 0 {
             return Ok(());
         }
     }
     // Anything else is a ZooKeeper client, which will try another server.
-    let Some(word) = first.first_chunk().and_then(|bytes| Word::of_bytes(*bytes)) else { return Ok(()) };
-    let text = four_letter::answer_without_server(&words.allowed, &*words.disk, word);
+    let Some(word) = first.first_chunk().and_then(|bytes| FourLetterCommand::of_bytes(*bytes)) else {
+        return Ok(());
+    };
+    let text = four_letter::respond_without_server(&words.allowed, &*words.disk, word);
     stream.write_all(text.as_bytes()).await?;
     stream.finish().await?;
     // Closing with unread input would reset the connection and lose the response.

@@ -15,7 +15,7 @@ const NAMESPACES_MAX: usize = 1000;
 
 /// The data of a reply that the statistics need.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Answered {
+pub(crate) struct ReplyInfo {
     /// The operation; `None` for an unknown one.
     pub(crate) operation: Option<OpCode>,
     /// The request's xid.
@@ -65,15 +65,16 @@ impl Default for ConnectionStats {
 
 impl ConnectionStats {
     /// Records a reply. Special xids do not replace the client's last real operation.
-    pub(crate) fn answered(&mut self, answered: &Answered) {
-        if answered.xid >= 0 {
-            self.last_cxid = answered.xid;
+    pub(crate) fn record_reply(&mut self, reply_info: &ReplyInfo) {
+        if reply_info.xid >= 0 {
+            self.last_cxid = reply_info.xid;
         }
         // A `u32` holds 49 days, which no request takes.
-        let latency = u32::try_from(answered.now_ms.saturating_sub(answered.arrived_ms)).unwrap_or(u32::MAX);
-        self.last_zxid = answered.zxid;
-        self.last_operation = answered.operation;
-        self.last_response_ms = answered.now_ms;
+        let latency =
+            u32::try_from(reply_info.now_ms.saturating_sub(reply_info.arrived_ms)).unwrap_or(u32::MAX);
+        self.last_zxid = reply_info.zxid;
+        self.last_operation = reply_info.operation;
+        self.last_response_ms = reply_info.now_ms;
         self.last_latency = latency;
         self.min_latency = self.min_latency.min(latency);
         self.max_latency = self.max_latency.max(latency);
@@ -139,10 +140,10 @@ impl Default for OperationCounts {
 
 impl ServerStats {
     /// Records a reply.
-    pub(crate) fn answered(&self, answered: &Answered) {
-        let latency = answered.now_ms.saturating_sub(answered.arrived_ms);
+    pub(crate) fn record_reply(&self, reply_info: &ReplyInfo) {
+        let latency = reply_info.now_ms.saturating_sub(reply_info.arrived_ms);
         self.latency.add(latency);
-        let Some(operation) = answered.operation else { return };
+        let Some(operation) = reply_info.operation else { return };
         if is_write(operation) {
             self.update_latency.add(latency);
         } else {
@@ -210,15 +211,15 @@ impl ServerStats {
 mod tests {
     use super::*;
 
-    fn answered(xid: i64, latency: u64) -> Answered {
-        Answered { operation: Some(OpCode::GetData), xid, zxid: 7, arrived_ms: 100, now_ms: 100 + latency }
+    fn record_reply(xid: i64, latency: u64) -> ReplyInfo {
+        ReplyInfo { operation: Some(OpCode::GetData), xid, zxid: 7, arrived_ms: 100, now_ms: 100 + latency }
     }
 
     #[test]
     fn special_xids_do_not_replace_the_last_cxid() {
         let mut stats = ConnectionStats::default();
-        stats.answered(&answered(5, 2));
-        stats.answered(&answered(-2, 4));
+        stats.record_reply(&record_reply(5, 2));
+        stats.record_reply(&record_reply(-2, 4));
         assert_eq!((stats.last_cxid, stats.last_zxid, stats.last_operation()), (5, 7, "GETD"));
         assert_eq!((stats.min_latency(), stats.average_latency(), stats.max_latency), (2, 3, 4));
     }

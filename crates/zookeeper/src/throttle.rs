@@ -155,8 +155,11 @@ mod tests {
     fn one_request_is_admitted_per_token() {
         let settings = ConnectionThrottle { tokens: 3, fill_ms: 100, ..Default::default() };
         let throttle = Throttle::new(settings, false, 0);
-        let heard = |now_ms| (0..5).filter(|_| throttle.admits(true, now_ms, &Fixed(0))).count();
-        assert_eq!([heard(0), heard(99), heard(199), heard(250), heard(10_000)], [3, 0, 1, 1, 3]);
+        let admitted = |now_ms| (0..5).filter(|_| throttle.admits(true, now_ms, &Fixed(0))).count();
+        assert_eq!(
+            [admitted(0), admitted(99), admitted(199), admitted(250), admitted(10_000)],
+            [3, 0, 1, 1, 3]
+        );
         let open = Throttle::new(ConnectionThrottle::default(), false, 0);
         assert!((0..100).all(|_| open.admits(true, 0, &Fixed(0))));
     }

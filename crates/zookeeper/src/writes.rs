@@ -16,13 +16,13 @@ use tree::{Op, Refused, Request, TreeError, ZnodePath};
 pub(crate) fn completion_of(
     connection: &Arc<Connection>,
     identities: &Identities,
-    asked: RequestInfo,
+    info: RequestInfo,
     request: &Request,
     shape: Shape,
 ) -> Completion {
     let frontend = connection.frontend();
     let paths = if frontend.ensemble.config().tree.enforce_quota { quota_paths(request) } else { Vec::new() };
-    let mut done = completion(connection.clone(), asked, shape, paths, false);
+    let mut done = completion(connection.clone(), info, shape, paths, false);
     if frontend.config.namespace_metrics {
         done = namespaces::count_write(connection.clone(), request, done);
     }
@@ -35,13 +35,13 @@ pub(crate) fn completion_of(
 /// The completion for a write. `ends_session` is set for closeSession, whose response is the connection's last.
 pub(crate) fn completion(
     connection: Arc<Connection>,
-    asked: RequestInfo,
+    info: RequestInfo,
     shape: Shape,
     quota_paths: Vec<ZnodePath>,
     ends_session: bool,
 ) -> Completion {
     Box::new(move |outcome, view| {
-        answer(&connection, &asked, &shape, &quota_paths, outcome);
+        respond(&connection, &info, &shape, &quota_paths, outcome);
         if ends_session {
             connection.finish();
         }
@@ -52,7 +52,7 @@ pub(crate) fn completion(
 /// After the response to a write, serves the reads that waited for it and schedules the output.
 pub(crate) fn conclude(connection: Arc<Connection>, view: &ReadView<'_>) {
     if connection.write_done(|| reads::drain(&connection, view)) {
-        view.tell(connection);
+        view.notify(connection);
     }
 }
 
@@ -66,43 +66,43 @@ fn quota_paths(request: &Request) -> Vec<ZnodePath> {
     }
 }
 
-fn answer(
+fn respond(
     connection: &Connection,
-    asked: &RequestInfo,
+    info: &RequestInfo,
     shape: &Shape,
     quota_paths: &[ZnodePath],
     outcome: Outcome,
 ) {
     let zxid = outcome.zxid.0;
     match outcome.result {
-        Ok(results) => connection.answer(asked, zxid, 0, |out| shape.put_success(out, &results)),
+        Ok(results) => connection.respond(info, zxid, 0, |out| shape.put_success(out, &results)),
         Err(Refusal::Tree(Refused { error, index })) => {
             if error == TreeError::QuotaExceeded
                 && let Some(path) = quota_paths.get(index)
             {
                 connection.frontend().stats.quota_refused(path);
             }
-            refuse(connection, asked, shape, zxid, error.code(), index);
+            refuse(connection, info, shape, zxid, error.code(), index);
         }
         // The client retries elsewhere. Whether its write was executed is unknown here (docs/compatibility/zookeeper.md, 3.19).
         Err(Refusal::SessionMoved) => {
-            connection.abandoned(asked);
+            connection.abandoned(info);
             connection.drop_now();
         }
         // Likewise, but the responses to its earlier requests are still valid.
         Err(Refusal::NotServing) => {
-            connection.abandoned(asked);
+            connection.abandoned(info);
             connection.finish();
         }
     }
 }
 
 /// A rejection is only a header, or for a multi the result of each operation (docs/compatibility/zookeeper.md, 3.2).
-fn refuse(connection: &Connection, asked: &RequestInfo, shape: &Shape, zxid: i64, err: i32, failed: usize) {
+fn refuse(connection: &Connection, info: &RequestInfo, shape: &Shape, zxid: i64, err: i32, failed: usize) {
     let count = match shape {
         Shape::Multi(ops) => ops.len(),
         Shape::KeeperMulti(ops) => ops.len(),
-        _ => return connection.answer(asked, zxid, err, |_| {}),
+        _ => return connection.respond(info, zxid, err, |_| {}),
     };
-    connection.answer(asked, zxid, 0, |out| put_multi_failure(out, count, failed, err));
+    connection.respond(info, zxid, 0, |out| put_multi_failure(out, count, failed, err));
 }

@@ -110,7 +110,7 @@ enum Command {
     #[command(long_about = DEV_HELP)]
     Dev(Dev),
     #[command(flatten)]
-    Ask(Box<ClientCommand>),
+    Client(Box<ClientCommand>),
     /// Runs one-time or continuous SQL queries on topics
     Sql(crate::sql::Sql),
     /// Rebuilds the quorum from one stopped node after the others have lost their data
@@ -132,7 +132,7 @@ pub(crate) enum Task {
     /// Start a local cluster.
     Dev(Dev),
     /// Query a running cluster.
-    Ask(Box<ClientCommand>),
+    Client(Box<ClientCommand>),
     /// Query it with SQL.
     Sql(crate::sql::Sql),
     /// Force a new quorum.
@@ -244,7 +244,7 @@ impl Cli {
         match self.command {
             Some(Command::Serve(serve)) => Task::Serve(serve),
             Some(Command::Dev(dev)) => Task::Dev(dev),
-            Some(Command::Ask(verb)) => Task::Ask(verb),
+            Some(Command::Client(verb)) => Task::Client(verb),
             Some(Command::Sql(sql)) => Task::Sql(sql),
             Some(Command::Recover(recover)) => Task::Recover(recover),
             Some(Command::Import(import)) => Task::Import(import),

@@ -31,7 +31,7 @@ struct Member {
     kafka_port: u16,
     /// None if the registry is turned off or an override configures it.
     registry_port: Option<u16>,
-    folder: PathBuf,
+    dir: PathBuf,
     config: PathBuf,
 }
 
@@ -60,7 +60,7 @@ pub(crate) async fn run(dev: &Dev, log_level: Option<&str>, signals: &mut Signal
         match start(&member, log_level) {
             Ok(child) => {
                 cluster.running.push(member.id);
-                base::spawn(attend(member.id, child, stop.subscribe(), events.clone()));
+                base::spawn(supervise_child(member.id, child, stop.subscribe(), events.clone()));
             }
             Err(error) => {
                 cluster.has_failed = true;
@@ -107,7 +107,7 @@ impl Cluster {
                 let was_complete = self.is_complete();
                 self.ready.push(id);
                 if self.is_complete() && !was_complete {
-                    self.say_where();
+                    self.print_addresses();
                 }
                 true
             }
@@ -123,7 +123,7 @@ impl Cluster {
                     return false;
                 }
                 self.has_failed |= self.running.is_empty();
-                self.say_how_to_start_again(id, status);
+                self.print_restart_hint(id, status);
                 true
             }
         }
@@ -135,12 +135,12 @@ impl Cluster {
     }
 
     /// Prints the nodes' client addresses. Write errors are ignored.
-    fn say_where(&self) {
+    fn print_addresses(&self) {
         let mut out = std::io::stdout();
-        let _nobody_reads = out.write_all(places(&self.members).as_bytes()).and_then(|()| out.flush());
+        let _ignored = out.write_all(places(&self.members).as_bytes()).and_then(|()| out.flush());
     }
 
-    fn say_how_to_start_again(&self, id: u16, status: ExitStatus) {
+    fn print_restart_hint(&self, id: u16, status: ExitStatus) {
         let config = self.members.iter().find(|member| member.id == id).map(|member| member.config.display());
         if let Some(config) = config {
             eprintln!("zoolog: node {id} exited ({status}); to start it again: zoolog serve {config}");
@@ -151,10 +151,10 @@ impl Cluster {
 /// The output for users, and for scripts that wait for `ready`.
 fn places(members: &[Member]) -> String {
     let mut text = String::new();
-    for Member { id, zookeeper_port, kafka_port, folder, .. } in members {
-        let folder = folder.display();
+    for Member { id, zookeeper_port, kafka_port, dir, .. } in members {
+        let dir = dir.display();
         text += &format!(
-            "node {id}: zookeeper localhost:{zookeeper_port}, kafka localhost:{kafka_port}, data in {folder}\n"
+            "node {id}: zookeeper localhost:{zookeeper_port}, kafka localhost:{kafka_port}, data in {dir}\n"
         );
     }
     let urls = Vec::from_iter(
@@ -234,7 +234,7 @@ fn member(dev: &Dev, dir: &Path, id: u16) -> Member {
         kafka_port: dev.kafka_port + id - 1,
         registry_port: None,
         // No dash, so that a single node with its data in `dir` does not mistake the directory for a partition.
-        folder: dir.join(format!("node{id}")),
+        dir: dir.join(format!("node{id}")),
         config: dir.join(format!("node{id}.properties")),
     }
 }
@@ -259,7 +259,7 @@ fn configuration(dev: &Dev, members: &[Member], member: &Member) -> String {
     properties.push("listeners", format!("PLAINTEXT://{host}:{}", member.kafka_port));
     properties.push("advertised.listeners", format!("PLAINTEXT://localhost:{}", member.kafka_port));
     properties.push("controller.quorum.voters", voters.join(","));
-    properties.push("log.dirs", member.folder.display().to_string());
+    properties.push("log.dirs", member.dir.display().to_string());
     if let Some(port) = member.registry_port {
         properties.push(REGISTRY_KEY, format!("http://{host}:{port}"));
     }
@@ -269,12 +269,12 @@ fn configuration(dev: &Dev, members: &[Member], member: &Member) -> String {
     let (id, count) = (member.id, members.len());
     format!(
         "# Node {id} of {count}. `zoolog dev` overwrites this file at every start.\n{}",
-        for_people(&properties)
+        human_readable(&properties)
     )
 }
 
 /// Formats properties with `:` and `=` unescaped in values. Java escapes them, but only keys need that.
-fn for_people(properties: &Properties) -> String {
+fn human_readable(properties: &Properties) -> String {
     let escaped = |key: &str, value: &str| Properties::from_iter([(key, value)]).to_text();
     let line = |entry: &Property| {
         let value = escaped("", &entry.value).replace("\\:", ":").replace("\\=", "=");
@@ -297,17 +297,22 @@ fn start(member: &Member, log_level: Option<&str>) -> std::io::Result<Child> {
 }
 
 /// Supervises one process: forwards its output, stops it on request, and reports its exit.
-async fn attend(id: u16, mut child: Child, mut stop: watch::Receiver<u32>, events: mpsc::Sender<Event>) {
+async fn supervise_child(
+    id: u16,
+    mut child: Child,
+    mut stop: watch::Receiver<u32>,
+    events: mpsc::Sender<Event>,
+) {
     if let Some(stderr) = child.stderr.take() {
         base::spawn(pass_on(id, stderr));
     }
     if let Some(stdout) = child.stdout.take() {
         base::spawn(wait_for_ready(id, stdout, events.clone()));
     }
-    let mut told = 0;
+    let mut reported = 0;
     loop {
         // The sender lives as long as the nodes are supervised.
-        let stopped = async { stop.wait_for(|times| *times > told).await.map(|times| *times) };
+        let stopped = async { stop.wait_for(|times| *times > reported).await.map(|times| *times) };
         tokio::select! {
             status = child.wait() => {
                 match status {
@@ -319,7 +324,7 @@ async fn attend(id: u16, mut child: Child, mut stop: watch::Receiver<u32>, event
             }
             times = stopped => match times {
                 Ok(times) => {
-                    told = times;
+                    reported = times;
                     terminate(&child);
                 }
                 Err(_) => return,
@@ -374,8 +379,8 @@ mod tests {
 
     #[test]
     fn each_node_has_a_file_that_it_can_be_started_with() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let members = prepare(&dev(folder.path())).expect("files");
+        let dir = tempfile::tempdir().expect("a directory");
+        let members = prepare(&dev(dir.path())).expect("files");
         assert_eq!(members.len(), 3);
         for member in &members {
             let config = config::load(&base::SystemDisk, std::slice::from_ref(&member.config), &[], &[]);
@@ -385,15 +390,15 @@ mod tests {
             assert_eq!(config.broker.listeners.len(), 1);
             assert_eq!((config.broker.topics.partitions, config.cluster.host()), (7, Some("localhost")));
             assert_eq!(config.broker.advertised_listeners[0].host.as_deref(), Some("localhost"));
-            assert_eq!(config.log_dirs, std::slice::from_ref(&member.folder));
+            assert_eq!(config.log_dirs, std::slice::from_ref(&member.dir));
             assert!(config.warnings.is_empty(), "{:?}", config.warnings);
         }
     }
 
     #[test]
     fn without_overrides_the_nodes_listen_on_localhost_only() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let members = prepare(&Dev { overrides: Vec::new(), ..dev(folder.path()) }).expect("files");
+        let dir = tempfile::tempdir().expect("a directory");
+        let members = prepare(&Dev { overrides: Vec::new(), ..dev(dir.path()) }).expect("files");
         for member in &members {
             let config = config::load(&base::SystemDisk, std::slice::from_ref(&member.config), &[], &[]);
             let config = config.unwrap_or_else(|errors| panic!("{errors:?}"));
@@ -405,7 +410,7 @@ mod tests {
     #[test]
     fn the_files_have_no_unnecessary_escapes() {
         let pairs = [("listeners", "PLAINTEXT://localhost:9092"), ("a:b", r"=c\:d=")];
-        let text = for_people(&pairs.into_iter().collect());
+        let text = human_readable(&pairs.into_iter().collect());
         assert!(text.starts_with("listeners=PLAINTEXT://localhost:9092\n"), "{text}");
         let read = Properties::parse(text.as_bytes()).expect("properties");
         assert_eq!(read.entries().iter().map(|it| (&*it.key, &*it.value)).collect::<Vec<_>>(), pairs);
@@ -427,8 +432,8 @@ mod tests {
 
     #[test]
     fn ports_must_not_overlap() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let overlapping = Dev { kafka_port: 2183, ..dev(folder.path()) };
+        let dir = tempfile::tempdir().expect("a directory");
+        let overlapping = Dev { kafka_port: 2183, ..dev(dir.path()) };
         assert!(prepare(&overlapping).expect_err("2183 twice").contains("--kafka-port"));
     }
 

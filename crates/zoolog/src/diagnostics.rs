@@ -112,10 +112,10 @@ pub(crate) fn start(Filter { targets: filter, warning }: Filter, format: LogForm
 
 /// Enables the audit log, regardless of the other levels.
 pub(crate) fn audit() {
-    loggers::change(tell_audit);
+    loggers::change(update_audit_level);
 }
 
-fn tell_audit(levels: &mut Levels) {
+fn update_audit_level(levels: &mut Levels) {
     for target in audit::TARGETS {
         levels.parts.entry(target.to_owned()).or_default().get_or_insert(Level::Info);
     }
@@ -219,7 +219,7 @@ mod tests {
     fn the_audit_log_is_written_regardless_of_other_levels() {
         for (text, debugs) in [("error", false), ("off,kafka.authorizer.logger=debug", true)] {
             let mut levels = levels_of(&text.parse().expect("a good filter"));
-            tell_audit(&mut levels);
+            update_audit_level(&mut levels);
             let filter = filter_of(&levels);
             for target in audit::TARGETS {
                 assert!(filter.would_enable(target, &tracing::Level::INFO), "{target} {text}");
@@ -250,17 +250,17 @@ mod tests {
             let levels = levels_of(&filter);
             for part in PARTS {
                 for level in [Level::Error, Level::Warn, Level::Info, Level::Debug, Level::Trace] {
-                    let tells = |filter: &Targets| match level {
+                    let is_enabled = |filter: &Targets| match level {
                         Level::Error => filter.would_enable(part, &tracing::Level::ERROR),
                         Level::Warn => filter.would_enable(part, &tracing::Level::WARN),
                         Level::Info => filter.would_enable(part, &tracing::Level::INFO),
                         Level::Debug => filter.would_enable(part, &tracing::Level::DEBUG),
                         Level::Trace => filter.would_enable(part, &tracing::Level::TRACE),
                     };
-                    let is_told = levels.of(part).is_some_and(|most| level <= most);
+                    let is_logged = levels.of(part).is_some_and(|most| level <= most);
                     assert_eq!(
-                        (tells(&with_aliases(&filter)), tells(&filter_of(&levels))),
-                        (is_told, is_told),
+                        (is_enabled(&with_aliases(&filter)), is_enabled(&filter_of(&levels))),
+                        (is_logged, is_logged),
                         "{part} {text}"
                     );
                 }

@@ -111,7 +111,7 @@ pub(crate) async fn run(import: &Import) -> io::Result<ExitCode> {
                 crate::import_bucket::run(&world, url, &import.bucket, settings).await
             }
             Some((_, Err(code))) => Ok(code),
-            None => rehearse(&world, import),
+            None => check_import(&world, import),
         },
         (_, _, Some(servers)) => match settings() {
             Ok(settings) => from_keeper(&world, servers, &settings, import).await,
@@ -129,25 +129,25 @@ pub(crate) async fn run(import: &Import) -> io::Result<ExitCode> {
     Ok(outcome.unwrap_or_else(|error| fail(&error.to_string())))
 }
 
-fn rehearse(world: &World, import: &Import) -> Outcome {
+fn check_import(world: &World, import: &Import) -> Outcome {
     let (mut files, dirs): (Vec<PathBuf>, Vec<PathBuf>) =
         import.check.iter().cloned().partition(|path| path.exists() && !path.is_dir());
     files.extend_from_slice(&import.files);
-    let (mut code, mut folders) = (ExitCode::SUCCESS, None);
+    let (mut code, mut directories) = (ExitCode::SUCCESS, None);
     if !files.is_empty() || !import.overrides.is_empty() {
         let (verdict, settings) = crate::check::run(&files, &import.overrides);
         verdict.warnings.iter().for_each(|warning| eprintln!("zoolog: warning: {warning}"));
         verdict.errors.iter().for_each(|error| code = fail(error));
         let Some(settings) = settings else { return Ok(code) };
-        folders = Some(node::folders_of(&settings));
+        directories = Some(node::directories_of(&settings));
     } else if dirs.is_empty() {
         eprintln!("zoolog: --check needs configuration files or data directories");
         return Ok(ExitCode::from(crate::USAGE));
     }
     let begun_ms = world.clock.monotonic_ms();
-    let dry_run = match folders {
-        Some(folders) => folders.dry_run(&*world.disk, &dirs)?,
-        None => takeover::rehearse(&*world.disk, &dirs)?,
+    let dry_run = match directories {
+        Some(directories) => directories.dry_run(&*world.disk, &dirs)?,
+        None => takeover::check_import(&*world.disk, &dirs)?,
     };
     let read_ms = world.clock.monotonic_ms() - begun_ms;
     print(&dry_run.report, "would migrate", "would skip");
@@ -192,7 +192,7 @@ async fn from_kafka(
     let properties = client_properties(world, import)?;
     let kafka = Kafka::new(parse_servers(servers, PORT_DEFAULT)?, Access::for_kafka(&properties)?);
     let mut mirror =
-        Mirror::open(world.clone(), kafka, &node::folders_of(&settings), settings.broker).await?;
+        Mirror::open(world.clone(), kafka, &node::directories_of(&settings), settings.broker).await?;
     let request = tokio::select! {
         report = follow(world, &mut mirror, import.finish) => {
             print(&report?, "imported", "skipped");
@@ -207,21 +207,21 @@ async fn from_kafka(
 
 /// Copies indefinitely, or until source and target are equal and the import is finished.
 async fn follow(world: &World, mirror: &mut Mirror, finishes: bool) -> Result<Report, MirrorError> {
-    let (mut told_ms, mut told) = (world.clock.monotonic_ms(), None);
+    let (mut reported_ms, mut reported) = (world.clock.monotonic_ms(), None);
     loop {
         let progress = match mirror.copy().await {
             Ok(progress) => progress,
-            Err(error) if error.may_pass() => {
+            Err(error) if error.is_retriable() => {
                 tracing::warn!("{error}; retrying");
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
             Err(error) => return Err(error),
         };
-        let span_ms = world.clock.monotonic_ms() - told_ms;
-        if told != Some(progress) && (span_ms >= PROGRESS_INTERVAL_MS || told.is_none()) {
-            println!("{}", line(&told.unwrap_or_default(), &progress, span_ms));
-            (told_ms, told) = (told_ms + span_ms, Some(progress));
+        let span_ms = world.clock.monotonic_ms() - reported_ms;
+        if reported != Some(progress) && (span_ms >= PROGRESS_INTERVAL_MS || reported.is_none()) {
+            println!("{}", line(&reported.unwrap_or_default(), &progress, span_ms));
+            (reported_ms, reported) = (reported_ms + span_ms, Some(progress));
         }
         if finishes && progress.is_equal() {
             return mirror.finish().await;
@@ -258,13 +258,14 @@ async fn from_zookeeper(
     settings: &node::Settings,
     signals: &mut Signals,
 ) -> Outcome {
-    let (servers, folders) = (parse_servers(servers, QUORUM_PORT_DEFAULT)?, node::folders_of(settings));
+    let (servers, dirs) = (parse_servers(servers, QUORUM_PORT_DEFAULT)?, node::directories_of(settings));
     let client_port = settings.zookeeper.as_ref().map(|frontend| frontend.client_port);
     let is_ending = Arc::new(AtomicBool::new(false));
     let (world, ending) = (world.clone(), is_ending.clone());
     let mut observing = tokio::task::spawn_blocking(move || {
-        let tell = &|line: &str| println!("{line}");
-        Observer { world: &world, servers: &servers, client_port, is_ending: &ending, tell }.run(&folders)
+        let print_line = &|line: &str| println!("{line}");
+        Observer { world: &world, servers: &servers, client_port, is_ending: &ending, report: print_line }
+            .run(&dirs)
     });
     loop {
         tokio::select! {

@@ -68,7 +68,7 @@ pub(crate) async fn run(
     }
     let restore = BucketRestore { world, store: &store, broker: &settings.broker, until_ms: options.at };
     if options.take_over {
-        print!("{}", restore.take_over(&node::folders_of(&settings), options.allow_missing).await?);
+        print!("{}", restore.take_over(&node::directories_of(&settings), options.allow_missing).await?);
         warn_if_unencrypted();
         return Ok(ExitCode::SUCCESS);
     }

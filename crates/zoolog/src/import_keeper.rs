@@ -36,7 +36,8 @@ pub(crate) async fn run(
             println!("{count} znodes copied");
         }
     };
-    let report = mirror::import_tree(&*world.disk, &mut source, &node::folders_of(settings), progress).await;
+    let report =
+        mirror::import_tree(&*world.disk, &mut source, &node::directories_of(settings), progress).await;
     source.close().await;
     Ok(report?)
 }

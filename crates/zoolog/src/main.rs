@@ -53,7 +53,7 @@ fn main() -> ExitCode {
     }
     let log_level = cli.log_level.clone();
     match cli.task() {
-        Task::Ask(verb) => {
+        Task::Client(verb) => {
             commands::run(*verb, commands::Program { definition: cli::definition, check: check::config })
         }
         Task::Sql(sql) => sql::run(&sql),
@@ -91,15 +91,15 @@ fn fail(reason: &str) -> ExitCode {
 }
 
 async fn run(task: Task, log_level: Option<&str>) -> ExitCode {
-    let ended = carry_out(task, log_level).await;
+    let ended = execute(task, log_level).await;
     ended.unwrap_or_else(|error| fail(&format!("cannot install signal handlers: {error}")))
 }
 
 /// Runs the task. An error means that signal handlers cannot be installed.
-async fn carry_out(task: Task, log_level: Option<&str>) -> io::Result<ExitCode> {
+async fn execute(task: Task, log_level: Option<&str>) -> io::Result<ExitCode> {
     Ok(match task {
-        Task::Ask(_) | Task::Sql(_) => unreachable!("verbs have a runtime of their own"),
-        Task::Serve(serve) => be_a_node(&serve, &mut Signals::listen()?).await,
+        Task::Client(_) | Task::Sql(_) => unreachable!("verbs have a runtime of their own"),
+        Task::Serve(serve) => run_node(&serve, &mut Signals::listen()?).await,
         Task::Dev(dev) => dev::run(&dev, log_level, &mut Signals::listen()?).await,
         // No signal handlers, so that Ctrl-C exits at the confirmation prompt.
         Task::Recover(recover) => recover::run(&recover),
@@ -116,10 +116,10 @@ fn configured(
     overrides: &[(String, String)],
     join: &[Address],
 ) -> Result<NodeConfig, ExitCode> {
-    told(config::load(&*world.disk, files, overrides, join))
+    report_diagnostics(config::load(&*world.disk, files, overrides, join))
 }
 
-fn told(loaded: Result<NodeConfig, Vec<config::Diagnostic>>) -> Result<NodeConfig, ExitCode> {
+fn report_diagnostics(loaded: Result<NodeConfig, Vec<config::Diagnostic>>) -> Result<NodeConfig, ExitCode> {
     let config = loaded.map_err(|errors| {
         let lines: Vec<String> = errors.iter().map(ToString::to_string).collect();
         fail(&lines.join("\nzoolog: "))
@@ -138,7 +138,7 @@ async fn prepared(world: &World, serve: &Serve) -> Result<NodeConfig, ExitCode> 
     let config = if serve.env {
         let reading =
             image::read(&serve.files, &serve.overrides, &serve.join).await.map_err(|reason| fail(&reason))?;
-        let mut config = told(config::load_given(&*world.disk, &reading.given))?;
+        let mut config = report_diagnostics(config::load_given(&*world.disk, &reading.given))?;
         config.new_cluster_id = reading.cluster_id;
         config
     } else {
@@ -159,7 +159,7 @@ fn not_ready(request: &signals::StopRequest) -> ExitCode {
     ExitCode::from(request.exit_code)
 }
 
-async fn be_a_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
+async fn run_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
     let world = machine::world();
     let config = tokio::select! {
         config = prepared(&world, serve) => config,
@@ -213,7 +213,7 @@ async fn serve_until_stopped(
 ) -> ExitCode {
     let request = tokio::select! {
         request = signals.next() => request,
-        never = systemd::attend(node.ensemble()) => match never {},
+        never = systemd::report_status(node.ensemble()) => match never {},
         reason = node.failed() => {
             if node.ensemble().must_restart() {
                 return fail(&restart::restart(ManuallyDrop::into_inner(node), worker).await.to_string());

@@ -12,7 +12,7 @@ pub(crate) fn starts_a_node() -> bool {
         return true;
     }
     eprintln!("{}", crate::cli::definition().render_help());
-    commands::agrees(&format!("start a node here, with its data in ./{DATA}"))
+    commands::confirms(&format!("start a node here, with its data in ./{DATA}"))
 }
 
 /// Whether the process is in the foreground of a terminal. A prompt would suspend a background process.

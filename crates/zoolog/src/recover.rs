@@ -30,19 +30,19 @@ pub(crate) fn run(recover: &Recover) -> ExitCode {
         Err(code) => return code,
     };
     let node_id = config.node_id;
-    match found_quorum(world, node_id, &wiring::settings(config), recover) {
+    match force_quorum(world, node_id, &wiring::settings(config), recover) {
         Ok(Outcome::Done(Timeline { zxid, epoch, .. })) => {
             std::thread::sleep(FIRST_EPOCHS);
             println!("a new timeline begins at offset {zxid} of epoch {epoch}");
             println!("node {node_id} is the only voter now; start it, and then the others");
             ExitCode::SUCCESS
         }
-        Ok(Outcome::Needless) => {
+        Ok(Outcome::NotNeeded) => {
             println!("node {node_id} is the only voter already; start it");
             ExitCode::SUCCESS
         }
         Ok(Outcome::Refused) => fail("nothing was changed"),
-        Ok(Outcome::Unasked) => fail(
+        Ok(Outcome::NotConfirmed) => fail(
             "nothing was changed: confirmation is required, so run the command in a terminal or add --yes",
         ),
         Err(error) => fail(&error.to_string()),
@@ -53,13 +53,13 @@ pub(crate) fn run(recover: &Recover) -> ExitCode {
 enum Outcome {
     Done(Timeline),
     /// The node is already the only voter.
-    Needless,
+    NotNeeded,
     Refused,
     /// There is no terminal to prompt on.
-    Unasked,
+    NotConfirmed,
 }
 
-fn found_quorum(
+fn force_quorum(
     world: World,
     node_id: i32,
     settings: &node::Settings,
@@ -67,22 +67,22 @@ fn found_quorum(
 ) -> Result<Outcome, StartError> {
     let recovery = Recovery::open(world, settings)?;
     let remains = recovery.remains()?;
-    let data: Vec<String> = recovery.data().iter().map(|folder| folder.display().to_string()).collect();
+    let data: Vec<String> = recovery.data().iter().map(|dir| dir.display().to_string()).collect();
     print!("{}", report(node_id, &data.join(", "), recovery.cluster_id(), &remains));
-    if remains.is_alone && !recover.restored {
-        return Ok(Outcome::Needless);
+    if remains.is_only_voter && !recover.restored {
+        return Ok(Outcome::NotNeeded);
     }
     println!("{CONSEQUENCES}");
     if !recover.yes {
         if !io::stdin().is_terminal() {
-            return Ok(Outcome::Unasked);
+            return Ok(Outcome::NotConfirmed);
         }
-        if !agrees(node_id)? {
+        if !confirms(node_id)? {
             return Ok(Outcome::Refused);
         }
     }
     let cause = if recover.restored { TimelineCause::RestoredDirectories } else { TimelineCause::Recover };
-    Ok(Outcome::Done(recovery.found_quorum(cause)?))
+    Ok(Outcome::Done(recovery.force_quorum(cause)?))
 }
 
 /// Describes this node's data.
@@ -107,12 +107,12 @@ fn report(node_id: i32, data: &str, cluster: Option<&str>, remains: &DataSummary
 }
 
 /// Prompts on the terminal.
-fn agrees(node_id: i32) -> io::Result<bool> {
+fn confirms(node_id: i32) -> io::Result<bool> {
     print!("Make node {node_id} the only voter? [y/N] ");
     io::stdout().flush()?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+    let mut input = String::new();
+    io::stdin().read_line(&mut input)?;
+    Ok(matches!(input.trim().to_lowercase().as_str(), "y" | "yes"))
 }
 
 #[cfg(test)]
@@ -128,7 +128,7 @@ mod tests {
             end: 512,
             epoch: 7,
             written_ms: Some(0),
-            is_alone: false,
+            is_only_voter: false,
         };
         let text = report(1, "/data", Some("id"), &remains);
         let lines: Vec<&str> = text.lines().collect();

@@ -39,7 +39,7 @@ pub(crate) fn run(revert: &Revert) -> ExitCode {
         Ok(config) => wiring::settings(config),
         Err(code) => return code,
     };
-    match node::folders_of(&settings).revert(&world, &settings.ensemble) {
+    match node::directories_of(&settings).revert(&world, &settings.ensemble) {
         Ok(report) => {
             print(&report, "reverted", "skipped");
             println!(

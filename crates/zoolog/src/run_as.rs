@@ -11,18 +11,18 @@ pub(crate) fn run_as(user: u32, config: &NodeConfig) -> Result<(), String> {
     if !rustix::process::geteuid().is_root() {
         return Ok(());
     }
-    for folder in config.folders() {
-        match std::fs::create_dir_all(folder).and_then(|()| hand_over(folder, user)) {
+    for directory in config.dirs() {
+        match std::fs::create_dir_all(directory).and_then(|()| hand_over(directory, user)) {
             Ok(()) => {}
             // The container has no other user, or may not change file ownership.
             Err(error) if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EPERM)) => {
-                tracing::warn!(%error, dir = %folder.display(), "cannot make user {user} the owner of the data; continuing as root");
+                tracing::warn!(%error, dir = %directory.display(), "cannot make user {user} the owner of the data; continuing as root");
                 return Ok(());
             }
             Err(error) => {
                 return Err(format!(
                     "cannot change the owner of the directory {} to user {user}: {error}",
-                    folder.display()
+                    directory.display()
                 ));
             }
         }

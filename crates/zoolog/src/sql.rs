@@ -102,8 +102,8 @@ fn worker(program: PathBuf, node_id: i32, kafka: SocketAddr, zookeeper: SocketAd
     let mut command = Command::new(program);
     command.args([
         format!("--worker={node_id}"),
-        format!("--kafka={}", near(kafka)),
-        format!("--zk={}", near(zookeeper)),
+        format!("--kafka={}", local_address(kafka)),
+        format!("--zk={}", local_address(zookeeper)),
     ]);
     for variable in ["ZOOLOG_USER", "ZOOLOG_PASSWORD", "ZOOLOG_COMMAND_CONFIG", "NOTIFY_SOCKET"] {
         command.env_remove(variable);
@@ -114,7 +114,7 @@ fn worker(program: PathBuf, node_id: i32, kafka: SocketAddr, zookeeper: SocketAd
 }
 
 /// The address at which this host reaches a listener.
-fn near(address: SocketAddr) -> String {
+fn local_address(address: SocketAddr) -> String {
     if address.ip().is_unspecified() {
         format!("{}:{}", net::LOCAL_HOST, address.port())
     } else {

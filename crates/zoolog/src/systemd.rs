@@ -15,34 +15,34 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Reports that the node is starting.
 pub(crate) fn starting() {
-    tell("STATUS=starting: loading data and connecting to peers");
+    notify("STATUS=starting: loading data and connecting to peers");
 }
 
 /// Reports that the node is stopping.
 pub(crate) fn stopping() {
-    tell("STOPPING=1\nSTATUS=stopping");
+    notify("STOPPING=1\nSTATUS=stopping");
 }
 
 /// Reports that the node is ready, and then keeps reporting its status. Never returns.
-pub(crate) async fn attend(ensemble: &Ensemble) -> std::convert::Infallible {
+pub(crate) async fn report_status(ensemble: &Ensemble) -> std::convert::Infallible {
     if std::env::var_os("NOTIFY_SOCKET").is_none() {
         return std::future::pending().await;
     }
     let number = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
     let is_ours = number("WATCHDOG_PID").is_none_or(|pid| pid == u64::from(std::process::id()));
     let watchdog = number("WATCHDOG_USEC").filter(|us| is_ours && *us > 0).map(Duration::from_micros);
-    let mut told = status(ensemble);
-    tell(&format!("READY=1\nSTATUS={told}"));
+    let mut reported = status(ensemble);
+    notify(&format!("READY=1\nSTATUS={reported}"));
     loop {
         tokio::time::sleep(watchdog.map_or(POLL_INTERVAL, |most| POLL_INTERVAL.min(most / 2))).await;
         let now = status(ensemble);
         if watchdog.is_some() {
             ensemble.read(|_| ());
-            tell("WATCHDOG=1");
+            notify("WATCHDOG=1");
         }
-        if now != told {
-            tell(&format!("STATUS={now}"));
-            told = now;
+        if now != reported {
+            notify(&format!("STATUS={now}"));
+            reported = now;
         }
     }
 }
@@ -57,7 +57,7 @@ fn status(ensemble: &Ensemble) -> String {
     }
 }
 
-fn tell(message: &str) {
+fn notify(message: &str) {
     let Some(place) = std::env::var_os("NOTIFY_SOCKET") else { return };
     if let Err(error) = send(&place, message) {
         tracing::warn!(%error, socket = %place.display(), "cannot send the status to systemd (NOTIFY_SOCKET)");

@@ -150,8 +150,8 @@ fn the_pages_of_compatibility_list_what_is_served() {
         writeln!(requests, "| {code} | {name} |").expect("text");
     }
     requests += "\n| Four-letter command | Response |\n|---|---|\n";
-    for (word, answer) in zookeeper::four_letter_words() {
-        writeln!(requests, "| `{word}` | {answer} |").expect("text");
+    for (word, response) in zookeeper::four_letter_commands() {
+        writeln!(requests, "| `{word}` | {response} |").expect("text");
     }
     check("docs/compatibility/zookeeper.md", "served", &requests);
 }

@@ -79,8 +79,12 @@ impl Feed {
     /// Starts to read the next input, a topic with `count` partitions, at some positions.
     pub(crate) fn add(&mut self, topic: &str, positions: &BTreeMap<i32, i64>, count: usize) {
         let spans = positions.iter().map(|(partition, from)| (*partition, Span { from: *from, until: None }));
-        let mut reader =
-            Reader::new(&self.kafka.apart(CLIENT_ID), topic, spans.collect(), Isolation::Committed);
+        let mut reader = Reader::new(
+            &self.kafka.with_own_connections(CLIENT_ID),
+            topic,
+            spans.collect(),
+            Isolation::Committed,
+        );
         let (sender, arriving) = mpsc::channel(1);
         self.readers.spawn(async move {
             while let Some(next) = reader.next().await.transpose()

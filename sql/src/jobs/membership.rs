@@ -58,7 +58,7 @@ impl Membership {
             member: Str::default(),
             generation: -1,
         };
-        Membership { kafka: kafka.apart(CLIENT_ID), identity }
+        Membership { kafka: kafka.with_own_connections(CLIENT_ID), identity }
     }
 
     /// Joins the next generation.
@@ -111,7 +111,7 @@ impl Membership {
             }],
             ..Default::default()
         };
-        let joining = kafka.persist(|| async {
+        let joining = kafka.with_retries(|| async {
             let coordinator = kafka.coordinator(&group).await?;
             let joined = kafka.call(&coordinator, &request).await?;
             check(joined.error_code, None, subject).map(|()| (coordinator, joined))
@@ -148,7 +148,7 @@ impl Membership {
             let beat = || async {
                 check(kafka.call(&kafka.coordinator(&group).await?, &request).await?.error_code, None, &group)
             };
-            while kafka.persist(beat).await.is_ok() {
+            while kafka.with_retries(beat).await.is_ok() {
                 tokio::time::sleep(HEARTBEAT).await;
             }
         }
@@ -190,7 +190,8 @@ async fn assignments(
     members.sort_unstable_by_key(|member| member.group_instance_id.as_deref());
     let nodes: Vec<Option<i32>> =
         members.iter().map(|it| it.group_instance_id.as_deref()?.parse().ok()).collect();
-    let shares = share_out(partitions, &nodes, plan.is_stateful).context("the group has no members")?;
+    let shares =
+        assign_partitions(partitions, &nodes, plan.is_stateful).context("the group has no members")?;
     let assignment = |share| ConsumerProtocolAssignment {
         assigned_partitions: vec![ConsumerProtocolAssignmentTopicPartition {
             topic: (&plan.inputs[0]).into(),
@@ -211,7 +212,11 @@ async fn assignments(
 /// Assigns partitions to members, given the node of each member. A partition goes to the member on its leader's node, as long as
 /// the assignment stays balanced. With `is_whole`, all go to the member on the first partition's leader, which spreads jobs like
 /// leaders.
-fn share_out(partitions: &[Partition], nodes: &[Option<i32>], is_whole: bool) -> Option<Vec<Vec<i32>>> {
+fn assign_partitions(
+    partitions: &[Partition],
+    nodes: &[Option<i32>],
+    is_whole: bool,
+) -> Option<Vec<Vec<i32>>> {
     let mut shares = vec![Vec::new(); nodes.len()];
     let beside = |partition: &Partition| nodes.iter().position(|node| *node == Some(partition.leader));
     if is_whole {

@@ -25,9 +25,9 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// Exponential backoff, which resets after a period without failures.
 #[derive(Default)]
-struct Pauses(Option<(Duration, tokio::time::Instant)>);
+struct Backoff(Option<(Duration, tokio::time::Instant)>);
 
-impl Pauses {
+impl Backoff {
     fn next(&mut self) -> Duration {
         let recent = self.0.filter(|(pause, since)| since.elapsed() < *pause + PAUSE_MAX / 3);
         let pause = recent.map_or(PAUSE_MIN, |(pause, _)| PAUSE_MAX.min(pause * 2));

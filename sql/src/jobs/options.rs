@@ -64,7 +64,7 @@ impl JobOptions {
         };
         let known = "topic, key, partitions, replicas, format, append, tombstones, on_error, on_late, on_idle, delay, idle_timeout, \
                      max_clock_skew and state_ttl";
-        options.refuse_rest(known).map(|()| parsed)
+        options.reject_unknown(known).map(|()| parsed)
     }
 
     /// Refuses the options that would have no effect on a flow.

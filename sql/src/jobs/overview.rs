@@ -33,19 +33,19 @@ pub(crate) async fn rows(catalog: &mut Catalog) -> Result<Vec<Value>> {
     for name in catalog.tree.children(tree::JOBS).await? {
         let Some(znode) = catalog.tree.get(&child_of(tree::JOBS, &name)).await? else { continue };
         let job = Job::read(&znode.text).unwrap_or_default();
-        let mut said: Vec<(&str, Status)> = Vec::new();
+        let mut statuses: Vec<(&str, Status)> = Vec::new();
         for (report, worker) in
             reports.iter().filter_map(|it| Some((it, it.strip_prefix(&name)?.strip_prefix('@')?)))
         {
             let znode = catalog.tree.get(&child_of(tree::STATUS, report)).await?;
-            said.extend(
+            statuses.extend(
                 znode.and_then(|znode| serde_json::from_str(&znode.text).ok()).map(|status| (worker, status)),
             );
         }
         let workers: Vec<&str> =
-            said.iter().filter(|(_, it)| it.state != State::Standby).map(|(worker, _)| *worker).collect();
+            statuses.iter().filter(|(_, it)| it.state != State::Standby).map(|(worker, _)| *worker).collect();
         let (state, waits_for) =
-            match (job.state, said.iter().map(|(_, status)| status).max_by_key(|it| it.state)) {
+            match (job.state, statuses.iter().map(|(_, status)| status).max_by_key(|it| it.state)) {
                 (Wanted::Paused, None) => (json!("paused"), "RESUME"),
                 (Wanted::Paused, Some(_)) => (json!("pausing"), "its workers to stop"),
                 (_, Some(status)) if status.state != State::Standby => {
@@ -56,7 +56,7 @@ pub(crate) async fn rows(catalog: &mut Catalog) -> Result<Vec<Value>> {
         // A job whose topic is gone or forbidden is still listed.
         let (lag, counts) = progress(&catalog.kafka, &name, &job).await.ok().flatten().unzip();
         let warnings: BTreeSet<&str> =
-            said.iter().flat_map(|(_, it)| &it.warnings).map(String::as_str).collect();
+            statuses.iter().flat_map(|(_, it)| &it.warnings).map(String::as_str).collect();
         rows.push(json!([
             name,
             state,

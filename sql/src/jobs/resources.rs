@@ -148,14 +148,14 @@ pub(crate) async fn ensure(kafka: &Kafka, plan: &Plan) -> Result<()> {
 
 /// Deletes the offsets and the state of a job that has no znode, once its workers have left.
 pub(crate) async fn remove(kafka: &Kafka, job: &str) -> Result<()> {
-    let (deadline, if_there) =
+    let (deadline, if_exists) =
         (Instant::now() + LEAVING, |error: Error| if error.is_missing() { Ok(()) } else { Err(error) });
     loop {
         match kafka.delete_group(&group(job)).await {
             Err(Error::Kafka { code: ErrorCode::NON_EMPTY_GROUP, .. }) if Instant::now() < deadline => {}
-            deleted => break deleted.or_else(if_there)?,
+            deleted => break deleted.or_else(if_exists)?,
         }
         tokio::time::sleep(super::PAUSE_MIN).await;
     }
-    Ok(kafka.delete_topic(&state_topic(job)).await.or_else(if_there)?)
+    Ok(kafka.delete_topic(&state_topic(job)).await.or_else(if_exists)?)
 }

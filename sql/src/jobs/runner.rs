@@ -3,9 +3,9 @@
 //! Invariant: a worker with its own credentials never runs a job whose znode is world-writable.
 use super::job::{Job, Plan};
 use super::membership::{Membership, Share};
-use super::status::{Board, State};
+use super::status::{State, StatusCell};
 use super::transaction::Producer;
-use super::{Pauses, end_of_input, resources, work};
+use super::{Backoff, end_of_input, resources, work};
 use crate::catalog::{self, Catalog};
 use crate::flow::feed::Grown;
 use crate::registry::Registry;
@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 /// How often the status is checked for changes.
 const REPORT: Duration = Duration::from_millis(200);
 /// The shutdown timeout.
-pub(super) const PARTING: Duration = Duration::from_secs(3);
+pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// The read permission, the only one that allows no changes.
 const READ: i32 = 1;
 
@@ -31,48 +31,53 @@ const READ: i32 = 1;
 pub(crate) async fn run(
     worker: &str,
     name: &str,
-    entrances: ClusterConnections,
+    connections: ClusterConnections,
     registry: Registry,
 ) -> Result<ExitCode> {
-    let (kafka, board) = (entrances.kafka.apart(CLIENT_ID), Board::new());
-    tokio::spawn(report(board.clone()));
+    let (kafka, status_cell) = (connections.kafka.with_own_connections(CLIENT_ID), StatusCell::new());
+    tokio::spawn(report(status_cell.clone()));
     let mut stop = std::pin::pin!(end_of_input());
     let plan = tokio::select! {
-        plan = board.during("its znode and its topics to be read", load(name, &entrances, registry)) => plan?,
+        plan = status_cell.during("its znode and its topics to be read", load(name, &connections, registry)) => plan?,
         () = &mut stop => return Ok(ExitCode::SUCCESS),
     };
     let mut membership = Membership::new(&kafka, name, worker);
     tokio::select! {
-        () = take_part(&kafka, &plan, &mut membership, &board) => {}
+        () = run_generations(&kafka, &plan, &mut membership, &status_cell) => {}
         () = stop => {}
     }
-    let parting = async {
+    let shutdown = async {
         // A new producer aborts the open transaction, so that the next worker needn't wait for it.
         let _aborted_anyway = Producer::new(&kafka, &resources::group(name), worker).await;
         membership.leave().await;
     };
-    let _expires_anyway = tokio::time::timeout(PARTING, parting).await;
+    let _expires_anyway = tokio::time::timeout(SHUTDOWN_TIMEOUT, shutdown).await;
     Ok(ExitCode::SUCCESS)
 }
 
-async fn report(board: Board) {
-    let mut told = None;
+async fn report(status_cell: StatusCell) {
+    let mut reported = None;
     loop {
-        let status = Some(board.status());
-        if status != told {
+        let status = Some(status_cell.status());
+        if status != reported {
             let _unread = writeln!(std::io::stdout(), "{}", serde_json::json!(status));
-            told = status;
+            reported = status;
         }
         tokio::time::sleep(REPORT).await;
     }
 }
 
 /// Plans the job of a znode. Inferred settings are first written back to it, so that all workers use the same ones.
-async fn load(name: &str, entrances: &ClusterConnections, registry: Registry) -> Result<Plan> {
-    let (mut session, path) = (catalog::session(entrances).await?, child_of(tree::JOBS, &tree::name(name)?));
-    let guarded = if entrances.kafka.is_secured() { check_closed(&mut session, &path).await } else { Ok(()) };
-    let mut catalog =
-        Catalog { kafka: entrances.kafka.apart(CLIENT_ID), tree: Tree::Session(session), registry };
+async fn load(name: &str, connections: &ClusterConnections, registry: Registry) -> Result<Plan> {
+    let (mut session, path) =
+        (catalog::session(connections).await?, child_of(tree::JOBS, &tree::name(name)?));
+    let guarded =
+        if connections.kafka.is_secured() { check_closed(&mut session, &path).await } else { Ok(()) };
+    let mut catalog = Catalog {
+        kafka: connections.kafka.with_own_connections(CLIENT_ID),
+        tree: Tree::Session(session),
+        registry,
+    };
     let planning = async {
         guarded?;
         let znode = catalog.tree.get(&path).await?.context("its znode was deleted")?;
@@ -108,14 +113,14 @@ async fn check_closed(session: &mut ZooKeeper, job: &str) -> Result<()> {
 }
 
 /// Participates in the group, one generation after another.
-async fn take_part(kafka: &Kafka, plan: &Plan, membership: &mut Membership, board: &Board) {
-    let mut pauses = Pauses::default();
+async fn run_generations(kafka: &Kafka, plan: &Plan, membership: &mut Membership, status_cell: &StatusCell) {
+    let mut backoff = Backoff::default();
     loop {
-        let share = match board.during("the other workers of its group", membership.join(plan)).await {
+        let share = match status_cell.during("the other workers of its group", membership.join(plan)).await {
             Ok(share) => share,
             Err(error) => {
-                board.say(State::Failed, sentence(&error));
-                tokio::time::sleep(pauses.next()).await;
+                status_cell.set_state(State::Failed, sentence(&error));
+                tokio::time::sleep(backoff.next()).await;
                 continue;
             }
         };
@@ -124,20 +129,20 @@ async fn take_part(kafka: &Kafka, plan: &Plan, membership: &mut Membership, boar
         heartbeats.spawn(membership.heartbeats());
         tokio::select! {
             _ = heartbeats.join_next() => {}
-            () = keep_working(kafka, plan, &share, board) => membership.leave().await,
+            () = run_with_retries(kafka, plan, &share, status_cell) => membership.leave().await,
         }
     }
 }
 
 /// Processes an assignment, resuming from the last commit after each failure. Returns when a rebalance is needed.
-async fn keep_working(kafka: &Kafka, plan: &Plan, share: &Share, board: &Board) {
-    let mut pauses = Pauses::default();
+async fn run_with_retries(kafka: &Kafka, plan: &Plan, share: &Share, status_cell: &StatusCell) {
+    let mut backoff = Backoff::default();
     loop {
-        let Err(error) = work::run(kafka, plan, share, board).await;
+        let Err(error) = work::run(kafka, plan, share, status_cell).await;
         if error.is::<Grown>() {
             return;
         }
-        board.say(State::Failed, sentence(&error));
-        tokio::time::sleep(pauses.next()).await;
+        status_cell.set_state(State::Failed, sentence(&error));
+        tokio::time::sleep(backoff.next()).await;
     }
 }

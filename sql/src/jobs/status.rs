@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Shorter steps are not reported.
-const NOTICEABLE: Duration = Duration::from_secs(2);
+const REPORT_THRESHOLD: Duration = Duration::from_secs(2);
 
 /// With several workers, the state that is declared last here takes precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -40,17 +40,17 @@ impl Status {
 
 /// A job's last reported status, and its current step.
 #[derive(Clone)]
-pub(super) struct Board(Arc<Mutex<(Status, Option<Step>)>>);
+pub(super) struct StatusCell(Arc<Mutex<(Status, Option<Step>)>>);
 
 /// What is being done, and since when.
 type Step = (String, Instant);
 
-impl Board {
-    pub(super) fn new() -> Board {
-        Board(Arc::new(Mutex::new((Status::new(State::Waiting, "startup"), None))))
+impl StatusCell {
+    pub(super) fn new() -> StatusCell {
+        StatusCell(Arc::new(Mutex::new((Status::new(State::Waiting, "startup"), None))))
     }
 
-    pub(super) fn say(&self, state: State, waits_for: impl Into<String>) {
+    pub(super) fn set_state(&self, state: State, waits_for: impl Into<String>) {
         *self.0.lock() = (Status::new(state, waits_for), None);
     }
 
@@ -64,7 +64,9 @@ impl Board {
 
     pub(super) fn status(&self) -> Status {
         match &*self.0.lock() {
-            (_, Some((what, since))) if since.elapsed() >= NOTICEABLE => Status::new(State::Waiting, what),
+            (_, Some((what, since))) if since.elapsed() >= REPORT_THRESHOLD => {
+                Status::new(State::Waiting, what)
+            }
             (status, _) => status.clone(),
         }
     }

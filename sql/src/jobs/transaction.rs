@@ -45,34 +45,34 @@ enum Coordinator<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Sent {
     Once,
-    UntilAnswered,
+    UntilResponse,
 }
 
 /// Sends a request to a coordinator until it succeeds or fails permanently. `codes` extracts the error codes of a response.
-async fn ask<C: Call>(
+async fn call_coordinator<C: Call>(
     kafka: &Kafka,
-    whom: Coordinator<'_>,
+    coordinator_key: Coordinator<'_>,
     request: &C,
     sent: Sent,
-    codes: impl Fn(&C::Answer) -> Vec<ErrorCode>,
-) -> Result<C::Answer, Error> {
-    let asking = kafka.persist(|| async {
-        let (address, subject) = match whom {
+    codes: impl Fn(&C::Reply) -> Vec<ErrorCode>,
+) -> Result<C::Reply, Error> {
+    let call = kafka.with_retries(|| async {
+        let (address, subject) = match coordinator_key {
             Coordinator::OfTransactions(id) => {
                 (kafka.transaction_coordinator(id).await?, format!("transactional id {id}"))
             }
             Coordinator::OfGroup(group) => (kafka.coordinator(group).await?, format!("group {group}")),
         };
-        let answer = match kafka.call(&address, request).await {
+        let response = match kafka.call(&address, request).await {
             Err(lost @ Error::Lost { .. }) if sent == Sent::Once => return Ok(Err(lost)),
-            answer => answer?,
+            response => response?,
         };
         // OPERATION_NOT_ATTEMPTED does not reveal the cause, so check the other codes first.
-        let mut codes = codes(&answer);
+        let mut codes = codes(&response);
         codes.sort_by_key(|code| *code == ErrorCode::OPERATION_NOT_ATTEMPTED);
-        codes.into_iter().try_for_each(|code| check(code, None, &subject)).map(|()| Ok(answer))
+        codes.into_iter().try_for_each(|code| check(code, None, &subject)).map(|()| Ok(response))
     });
-    asking.await?
+    call.await?
 }
 
 /// The committed offsets of some partitions, once no open transaction can change them.
@@ -86,17 +86,18 @@ pub(super) async fn stable_offsets(
         Some(vec![OffsetFetchRequestTopic { name: topic.into(), partition_indexes: partitions.to_vec() }]);
     let request =
         OffsetFetchRequest { group_id: group.into(), topics, require_stable: true, ..Default::default() };
-    let asking = ask(kafka, Coordinator::OfGroup(group), &request, Sent::UntilAnswered, |answer| {
-        answer
-            .topics
-            .iter()
-            .flat_map(|it| &it.partitions)
-            .map(|it| it.error_code)
-            .chain([answer.error_code])
-            .collect()
-    });
+    let call =
+        call_coordinator(kafka, Coordinator::OfGroup(group), &request, Sent::UntilResponse, |response| {
+            response
+                .topics
+                .iter()
+                .flat_map(|it| &it.partitions)
+                .map(|it| it.error_code)
+                .chain([response.error_code])
+                .collect()
+        });
     let found =
-        asking.await?.topics.into_iter().flat_map(|it| it.partitions).filter(|it| it.committed_offset >= 0);
+        call.await?.topics.into_iter().flat_map(|it| it.partitions).filter(|it| it.committed_offset >= 0);
     Ok(found
         .map(|it| {
             (
@@ -121,15 +122,19 @@ pub(super) struct Producer {
 impl Producer {
     /// The producer of a worker for a job. It fences its predecessors, and aborts what they left open.
     pub(super) async fn new(kafka: &Kafka, group: &str, worker: &str) -> Result<Producer> {
-        let (kafka, name) = (kafka.apart(CLIENT_ID), Str::from(format!("{group}@{worker}")));
+        let (kafka, name) = (kafka.with_own_connections(CLIENT_ID), Str::from(format!("{group}@{worker}")));
         let request = InitProducerIdRequest {
             transactional_id: Some(name.clone()),
             transaction_timeout_ms: TIMEOUT_MS,
             ..Default::default()
         };
-        let given = ask(&kafka, Coordinator::OfTransactions(&name), &request, Sent::UntilAnswered, |it| {
-            vec![it.error_code]
-        })
+        let given = call_coordinator(
+            &kafka,
+            Coordinator::OfTransactions(&name),
+            &request,
+            Sent::UntilResponse,
+            |it| vec![it.error_code],
+        )
         .await?;
         Ok(Producer {
             kafka,
@@ -159,9 +164,13 @@ impl Producer {
             producer_epoch: self.epoch,
             committed: true,
         };
-        Ok(ask(&self.kafka, Coordinator::OfTransactions(&self.name), &request, Sent::Once, |it| {
-            vec![it.error_code]
-        })
+        Ok(call_coordinator(
+            &self.kafka,
+            Coordinator::OfTransactions(&self.name),
+            &request,
+            Sent::Once,
+            |it| vec![it.error_code],
+        )
         .await
         .map(drop)?)
     }
@@ -182,13 +191,13 @@ impl Producer {
                 .collect(),
             ..Default::default()
         };
-        let asking = ask(
+        let call = call_coordinator(
             &self.kafka,
             Coordinator::OfTransactions(&self.name),
             &request,
-            Sent::UntilAnswered,
-            |answer| {
-                answer
+            Sent::UntilResponse,
+            |response| {
+                response
                     .results_by_topic_v3_and_below
                     .iter()
                     .flat_map(|it| &it.results_by_partition)
@@ -196,7 +205,7 @@ impl Producer {
                     .collect()
             },
         );
-        Ok(asking.await.map(drop)?)
+        Ok(call.await.map(drop)?)
     }
 
     /// The first batch of each partition, with sequence numbers. A request can have only one batch per partition.
@@ -219,7 +228,7 @@ impl Producer {
     /// Sends batches to their leaders until all are acknowledged. Retries are idempotent.
     async fn produce(&self, wave: BTreeMap<Place, Bytes>) -> Result<(), Error> {
         let unsent = base::Mutex::new(wave);
-        let sending = self.kafka.persist(|| async {
+        let sending = self.kafka.with_retries(|| async {
             let wave = unsent.lock().clone();
             let mut topics: Vec<&str> = wave.keys().map(|(topic, _)| &**topic).collect();
             topics.dedup();
@@ -288,9 +297,13 @@ impl Producer {
             producer_epoch,
             group_id: group_id.clone(),
         };
-        ask(&self.kafka, Coordinator::OfTransactions(&self.name), &request, Sent::UntilAnswered, |it| {
-            vec![it.error_code]
-        })
+        call_coordinator(
+            &self.kafka,
+            Coordinator::OfTransactions(&self.name),
+            &request,
+            Sent::UntilResponse,
+            |it| vec![it.error_code],
+        )
         .await?;
         let partition = |(partition, committed): (&i32, &Committed)| TxnOffsetCommitRequestPartition {
             partition_index: *partition,
@@ -312,9 +325,13 @@ impl Producer {
             group_instance_id: Some((&member.worker).into()),
             topics: topics.collect(),
         };
-        let asking = ask(&self.kafka, Coordinator::OfGroup(&member.group), &request, Sent::Once, |answer| {
-            answer.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).collect()
-        });
-        Ok(asking.await.map(drop)?)
+        let call = call_coordinator(
+            &self.kafka,
+            Coordinator::OfGroup(&member.group),
+            &request,
+            Sent::Once,
+            |response| response.topics.iter().flat_map(|it| &it.partitions).map(|it| it.error_code).collect(),
+        );
+        Ok(call.await.map(drop)?)
     }
 }

@@ -5,7 +5,7 @@
 use super::job::Plan;
 use super::membership::Share;
 use super::resources;
-use super::status::{Board, Counts, State};
+use super::status::{Counts, State, StatusCell};
 use super::transaction::{Load, Offsets, Producer, stable_offsets};
 use crate::flow::feed::{Feed, Partition};
 use crate::flow::{Flow, Output, Rejected, SKIP_ADVICE, now_ms};
@@ -73,7 +73,7 @@ struct Work<'a> {
     kafka: &'a Kafka,
     plan: &'a Plan,
     share: &'a Share,
-    board: &'a Board,
+    status_cell: &'a StatusCell,
     producer: Producer,
     flow: Flow,
     feed: Feed,
@@ -86,14 +86,19 @@ struct Work<'a> {
 }
 
 /// Works until something fails.
-pub(super) async fn run(kafka: &Kafka, plan: &Plan, share: &Share, board: &Board) -> Result<Infallible> {
+pub(super) async fn run(
+    kafka: &Kafka,
+    plan: &Plan,
+    share: &Share,
+    status_cell: &StatusCell,
+) -> Result<Infallible> {
     let starting = Producer::new(kafka, &share.identity.group, &share.identity.worker);
-    let producer = board.during("its transaction coordinator", starting).await?;
+    let producer = status_cell.during("its transaction coordinator", starting).await?;
     if share.partitions.is_empty() {
-        board.say(State::Standby, "another worker to fail");
+        status_cell.set_state(State::Standby, "another worker to fail");
         return std::future::pending().await;
     }
-    let mut work = Work::begin(kafka, plan, share, board, producer).await?;
+    let mut work = Work::begin(kafka, plan, share, status_cell, producer).await?;
     loop {
         work.round().await?;
     }
@@ -104,18 +109,19 @@ impl<'a> Work<'a> {
         kafka: &'a Kafka,
         plan: &'a Plan,
         share: &'a Share,
-        board: &'a Board,
+        status_cell: &'a StatusCell,
         producer: Producer,
     ) -> Result<Work<'a>> {
         let (group, input) = (&share.identity.group, &plan.inputs[0]);
-        board.during("its topics", resources::ensure(kafka, plan)).await?;
+        status_cell.during("its topics", resources::ensure(kafka, plan)).await?;
         let (mut offsets, mut starts) = (BTreeMap::new(), Vec::new());
         for (index, name) in plan.inputs.iter().enumerate() {
             // A job with several inputs has state, so the member that is assigned the first reads all of them.
             let partitions =
                 if index == 0 { share.partitions.clone() } else { topic::partitions(kafka, name).await? };
-            let asking = stable_offsets(kafka, group, name, &partitions);
-            let stable = board.during("the previous worker's last transaction to complete", asking).await?;
+            let call = stable_offsets(kafka, group, name, &partitions);
+            let stable =
+                status_cell.during("the previous worker's last transaction to complete", call).await?;
             if index > 0 && stable.is_empty() != offsets.is_empty() {
                 bail!(
                     "the offsets of the group {group} are missing for one of its topics; DROP and recreate the job"
@@ -129,7 +135,7 @@ impl<'a> Work<'a> {
         }
         let (mut flow, mut state) =
             (plan.flow()?, Destination::open(kafka, resources::state_topic(&plan.name)).await?);
-        let has_run = board
+        let has_run = status_cell
             .during(format!("its state to be read from {}", state.0), restore(kafka, plan, &mut flow))
             .await?;
         if !has_run {
@@ -155,7 +161,7 @@ impl<'a> Work<'a> {
             kafka,
             plan,
             share,
-            board,
+            status_cell,
             producer,
             flow,
             committed,
@@ -165,10 +171,12 @@ impl<'a> Work<'a> {
     }
 
     async fn round(&mut self) -> Result<()> {
-        let arrived = self.flow.gather(&mut self.feed).await.map_err(advised)?;
-        let (board, input) = (self.board, self.plan.inputs.join(", "));
-        board.during(format!("the leaders of {input}"), self.feed.look(self.flow.has_watermark())).await?;
-        board
+        let arrived = self.flow.gather(&mut self.feed).await.map_err(with_advice)?;
+        let (status_cell, input) = (self.status_cell, self.plan.inputs.join(", "));
+        status_cell
+            .during(format!("the leaders of {input}"), self.feed.look(self.flow.has_watermark()))
+            .await?;
+        status_cell
             .during("its tables to be loaded", self.flow.refresh_tables(self.kafka, !arrived.is_empty()))
             .await?;
         for (input, fetched) in &arrived {
@@ -184,14 +192,14 @@ impl<'a> Work<'a> {
         }
         self.commit().await?;
         if self.feed.is_at_end() {
-            board.say(
+            status_cell.set_state(
                 State::Running,
                 self.flow.awaited(&self.feed).unwrap_or_else(|| format!("new records in {input}")),
             );
         } else if !arrived.is_empty() {
-            board.say(State::Running, "nothing: it is catching up");
+            status_cell.set_state(State::Running, "nothing: it is catching up");
         } else if let Some(awaited) = self.flow.awaited(&self.feed) {
-            board.say(State::Running, awaited);
+            status_cell.set_state(State::Running, awaited);
         }
         Ok(())
     }
@@ -244,7 +252,7 @@ impl<'a> Work<'a> {
             of_topic.insert(partition.1, Committed { offset: *offset, metadata });
         }
         let committing = self.producer.commit(load, &self.share.identity, &offsets);
-        self.board
+        self.status_cell
             .during(format!("its transaction to {} to be committed", self.output.0), committing)
             .await?;
         self.committed = self.feed.positions().clone();
@@ -279,7 +287,7 @@ async fn restore(kafka: &Kafka, plan: &Plan, flow: &mut Flow) -> Result<bool> {
 }
 
 /// Adds advice to a read error.
-fn advised(error: anyhow::Error) -> anyhow::Error {
+fn with_advice(error: anyhow::Error) -> anyhow::Error {
     match error.downcast_ref() {
         Some(client::Error::Kafka { code: ErrorCode::OFFSET_OUT_OF_RANGE, subject, .. }) => {
             anyhow!(

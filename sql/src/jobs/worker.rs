@@ -3,9 +3,9 @@
 //! Invariants: if a job's process dies for any reason, other jobs are unaffected, and it is restarted with exponential backoff.
 //! Jobs continue while ZooKeeper is unavailable. A status is written at most once a second, and only if it has changed.
 use super::job::{Job, Wanted};
-use super::runner::PARTING;
+use super::runner::SHUTDOWN_TIMEOUT;
 use super::status::{State, Status};
-use super::{Pauses, end_of_input};
+use super::{Backoff, end_of_input};
 use crate::output::note;
 use crate::tree::{self, Tree};
 use crate::{catalog, sentence};
@@ -32,12 +32,12 @@ const PUBLISHING: Duration = Duration::from_secs(1);
 const LINE_BYTES_MAX: u64 = 16 << 10;
 
 /// This worker's state for one job.
-struct Charge {
+struct SupervisedJob {
     /// The data of its znode, if the job should run.
     wanted: Option<String>,
     process: Option<Process>,
     status: Arc<Mutex<Status>>,
-    pauses: Pauses,
+    pauses: Backoff,
     due: Instant,
 }
 
@@ -51,18 +51,22 @@ struct Process {
 
 struct Worker<'a> {
     name: &'a str,
-    entrances: &'a ClusterConnections,
-    charges: BTreeMap<String, Charge>,
+    connections: &'a ClusterConnections,
+    charges: BTreeMap<String, SupervisedJob>,
     tree: Tree,
 }
 
 /// Works until a signal comes or, if `is_attached`, the standard input ends.
-pub(crate) async fn run(name: &str, entrances: ClusterConnections, is_attached: bool) -> Result<ExitCode> {
-    entrances.zookeeper.as_ref().map_err(|reason| anyhow::anyhow!("{reason}"))?;
+pub(crate) async fn run(name: &str, connections: ClusterConnections, is_attached: bool) -> Result<ExitCode> {
+    connections.zookeeper.as_ref().map_err(|reason| anyhow::anyhow!("{reason}"))?;
     let (mut terminations, mut interrupts) =
         (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
-    let mut worker =
-        Worker { name, entrances: &entrances, charges: BTreeMap::new(), tree: Tree::Absent(String::new()) };
+    let mut worker = Worker {
+        name,
+        connections: &connections,
+        charges: BTreeMap::new(),
+        tree: Tree::Absent(String::new()),
+    };
     tokio::select! {
         () = worker.serve() => {}
         () = end_of_input(), if is_attached => {}
@@ -71,34 +75,34 @@ pub(crate) async fn run(name: &str, entrances: ClusterConnections, is_attached: 
     }
     worker.charges.values_mut().for_each(|charge| charge.wanted = None);
     while !worker.charges.is_empty() {
-        worker.look_after();
+        worker.reconcile_processes();
         tokio::time::sleep(TICK / 10).await;
     }
-    let _expires_anyway = tokio::time::timeout(PARTING, worker.tree.close()).await;
+    let _expires_anyway = tokio::time::timeout(SHUTDOWN_TIMEOUT, worker.tree.close()).await;
     Ok(ExitCode::SUCCESS)
 }
 
 impl Worker<'_> {
     /// Runs one ZooKeeper session after another.
     async fn serve(&mut self) {
-        let (mut pauses, mut told) = (Pauses::default(), String::new());
+        let (mut backoff, mut reported) = (Backoff::default(), String::new());
         loop {
             let Err(error) = self.session().await;
-            if sentence(&error) != told {
-                told = sentence(&error);
-                note(&format!("the SQL worker {} is retrying: {told}", self.name));
+            if sentence(&error) != reported {
+                reported = sentence(&error);
+                note(&format!("the SQL worker {} is retrying: {reported}", self.name));
             }
-            let _expires_anyway = tokio::time::timeout(PARTING, self.tree.close()).await;
-            let until = Instant::now() + pauses.next();
+            let _expires_anyway = tokio::time::timeout(SHUTDOWN_TIMEOUT, self.tree.close()).await;
+            let until = Instant::now() + backoff.next();
             while Instant::now() < until {
-                self.look_after();
+                self.reconcile_processes();
                 tokio::time::sleep(TICK).await;
             }
         }
     }
 
     async fn session(&mut self) -> Result<Infallible> {
-        let mut session = catalog::session(self.entrances).await?;
+        let mut session = catalog::session(self.connections).await?;
         session.watch(tree::JOBS, true).await?;
         self.tree = Tree::Session(session);
         self.register().await?;
@@ -107,7 +111,7 @@ impl Worker<'_> {
             if has_changed {
                 self.read_jobs().await?;
             }
-            self.look_after();
+            self.reconcile_processes();
             if Instant::now() >= due {
                 self.publish(&mut published).await?;
                 due = Instant::now() + PUBLISHING;
@@ -119,8 +123,8 @@ impl Worker<'_> {
 
     /// Registers the worker, replacing an earlier session with the same name.
     async fn register(&mut self) -> Result<()> {
-        for folder in [tree::JOBS, tree::WORKERS, tree::STATUS] {
-            self.tree.ensure(folder).await?;
+        for dir in [tree::JOBS, tree::WORKERS, tree::STATUS] {
+            self.tree.ensure(dir).await?;
         }
         for former in self.tree.children(tree::STATUS).await? {
             if former.rsplit_once('@').is_some_and(|(_, worker)| worker == self.name) {
@@ -153,11 +157,11 @@ impl Worker<'_> {
             let status = Arc::new(Mutex::new(Status::new(State::Waiting, "startup")));
             self.charges.insert(
                 name,
-                Charge {
+                SupervisedJob {
                     wanted: Some(text),
                     process: None,
                     status,
-                    pauses: Pauses::default(),
+                    pauses: Backoff::default(),
                     due: Instant::now(),
                 },
             );
@@ -166,10 +170,10 @@ impl Worker<'_> {
     }
 
     /// Stops, reaps and starts processes to match the znodes.
-    fn look_after(&mut self) {
+    fn reconcile_processes(&mut self) {
         let mut running = self.charges.values().filter(|charge| charge.process.is_some()).count();
         for (name, charge) in &mut self.charges {
-            charge.attend();
+            charge.reconcile_process();
             let Some(text) =
                 charge.wanted.clone().filter(|_| charge.process.is_none() && Instant::now() >= charge.due)
             else {
@@ -178,7 +182,7 @@ impl Worker<'_> {
             let has_room = (running < JOBS_MAX)
                 .then_some(())
                 .with_context(|| format!("capacity: a worker runs at most {JOBS_MAX} jobs"));
-            match has_room.and_then(|()| start(name, self.entrances, charge.status.clone())) {
+            match has_room.and_then(|()| start(name, self.connections, charge.status.clone())) {
                 Ok(child) => {
                     (charge.process, running) = (Some(Process { child, text, stopping: None }), running + 1)
                 }
@@ -207,20 +211,20 @@ impl Worker<'_> {
     }
 }
 
-impl Charge {
+impl SupervisedJob {
     /// Sets the desired job definition. A changed one is tried without backoff.
     fn want(&mut self, wanted: Option<String>) {
         if self.wanted != wanted {
-            (self.wanted, self.pauses, self.due) = (wanted, Pauses::default(), Instant::now());
+            (self.wanted, self.pauses, self.due) = (wanted, Backoff::default(), Instant::now());
         }
     }
 
     /// Stops a process that doesn't match the desired definition, and handles one that has exited.
-    fn attend(&mut self) {
+    fn reconcile_process(&mut self) {
         let Some(process) = &mut self.process else { return };
         if self.wanted.as_ref() != Some(&process.text) || process.stopping.is_some() {
             drop(process.child.stdin.take());
-            if process.stopping.get_or_insert_with(Instant::now).elapsed() > 2 * PARTING {
+            if process.stopping.get_or_insert_with(Instant::now).elapsed() > 2 * SHUTDOWN_TIMEOUT {
                 let _has_ended = process.child.kill();
             }
         }
@@ -240,30 +244,35 @@ impl Charge {
 }
 
 /// Starts a job's process in its own process group, so that Ctrl-C reaches only the worker, which then stops it cleanly.
-fn start(job: &str, entrances: &ClusterConnections, status: Arc<Mutex<Status>>) -> Result<Child> {
-    let (said, saying) = std::io::pipe()?;
-    std::thread::Builder::new().stack_size(64 << 10).spawn(move || listen(said, &status))?;
-    let mut command = crate::again(entrances.password.as_deref());
+fn start(job: &str, connections: &ClusterConnections, status: Arc<Mutex<Status>>) -> Result<Child> {
+    let (status_reader, status_writer) = std::io::pipe()?;
+    std::thread::Builder::new().stack_size(64 << 10).spawn(move || listen(status_reader, &status))?;
+    let mut command = crate::again(connections.password.as_deref());
     command
         .arg(format!("--job={job}"))
         .process_group(0)
         .stdin(Stdio::piped())
-        .stdout(saying.try_clone()?)
-        .stderr(saying);
+        .stdout(status_writer.try_clone()?)
+        .stderr(status_writer);
     command.spawn().context("its process cannot be started")
 }
 
 /// Parses each line from a process as its status. A line that is not JSON is the reason for its exit.
-fn listen(said: PipeReader, status: &Mutex<Status>) {
-    let (mut said, mut line) = (BufReader::new(said), Vec::new());
-    while said.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line).is_ok_and(|count| count > 0) {
+fn listen(status_reader: PipeReader, status: &Mutex<Status>) {
+    let (mut status_reader, mut line) = (BufReader::new(status_reader), Vec::new());
+    while status_reader
+        .by_ref()
+        .take(LINE_BYTES_MAX)
+        .read_until(b'\n', &mut line)
+        .is_ok_and(|count| count > 0)
+    {
         let text = String::from_utf8_lossy(&line);
-        let told = serde_json::from_str(&text)
+        let reported = serde_json::from_str(&text)
             .unwrap_or_else(|_| Status::new(State::Failed, text.trim().trim_start_matches("zoolog: ")));
         let mut status = status.lock();
         // Merely starting a retry does not clear a failure.
-        if status.state != State::Failed || told != Status::new(State::Waiting, "startup") {
-            *status = told;
+        if status.state != State::Failed || reported != Status::new(State::Waiting, "startup") {
+            *status = reported;
         }
         line.clear();
     }

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::{VERSION, Workshop, copy, folder, libraries, on_path, put};
+use super::{PackageContext, VERSION, copy, create_directory, libraries, on_path, put};
 use crate::process;
 
 /// The scripts of packaging/image/bin, with the paths at which other images provide them.
@@ -28,21 +28,21 @@ const SCRIPTS: [(&str, &[&str]); 8] = [
 /// Debian's public CAs. The host's own bundle may also contain private ones.
 const PUBLIC_CAS: &str = "/usr/share/ca-certificates/mozilla";
 
-pub(super) fn build(shop: &Workshop) -> Result<PathBuf> {
-    let context = shop.scratch.join("image");
-    fill(shop, &context.join("root"))?;
-    put(shop.text("image/Containerfile")?.as_bytes(), &context, "Containerfile", 0o644)?;
+pub(super) fn build(packaging: &PackageContext) -> Result<PathBuf> {
+    let context = packaging.scratch.join("image");
+    fill(packaging, &context.join("root"))?;
+    put(packaging.text("image/Containerfile")?.as_bytes(), &context, "Containerfile", 0o644)?;
     // Use a private store that needs neither a daemon nor a special file system.
     let buildah = || {
         let mut buildah = Command::new("buildah");
-        buildah.args(["--storage-driver", "vfs", "--root"]).arg(shop.scratch.join("store"));
-        buildah.arg("--runroot").arg(shop.scratch.join("state"));
+        buildah.args(["--storage-driver", "vfs", "--root"]).arg(packaging.scratch.join("store"));
+        buildah.arg("--runroot").arg(packaging.scratch.join("state"));
         buildah
     };
     process::output(
         buildah().args(["bud", "--quiet", "--isolation", "chroot", "--tag", "zoolog"]).arg(&context),
     )?;
-    let package = shop.into.join(format!("zoolog-{VERSION}-image.tar"));
+    let package = packaging.into.join(format!("zoolog-{VERSION}-image.tar"));
     if package.exists() {
         fs::remove_file(&package).with_context(|| format!("cannot remove {}", package.display()))?;
     }
@@ -52,11 +52,11 @@ pub(super) fn build(shop: &Workshop) -> Result<PathBuf> {
     Ok(package)
 }
 
-fn fill(shop: &Workshop, tree: &Path) -> Result<()> {
+fn fill(packaging: &PackageContext, tree: &Path) -> Result<()> {
     let tool = |name: &str| on_path(name).with_context(|| format!("{name} is missing"));
     let (busybox, bash) = (tool("busybox")?, tool("bash-static")?);
     let shells = [(busybox.as_path(), "bin/busybox"), (bash.as_path(), "bin/bash")];
-    for (program, path) in shop.programs().into_iter().chain(shells) {
+    for (program, path) in packaging.programs().into_iter().chain(shells) {
         copy(program, tree, path, 0o755)?;
         for library in libraries(program)? {
             copy(Path::new(&library), tree, &library[1..], 0o755)?;
@@ -71,13 +71,13 @@ fn fill(shop: &Workshop, tree: &Path) -> Result<()> {
         symlink(to, tree.join(&link)).with_context(|| format!("cannot make the link {link}"))?;
     }
     for (name, paths) in SCRIPTS {
-        let script = shop.text(&format!("image/bin/{name}"))?;
+        let script = packaging.text(&format!("image/bin/{name}"))?;
         paths.iter().try_for_each(|path| put(script.as_bytes(), tree, path, 0o755).map(drop))?;
     }
     put(b"root:x:0:0::/:/bin/sh\nzoolog:x:1000:1000::/:/bin/sh\n", tree, "etc/passwd", 0o644)?;
     put(b"root:x:0:\nzoolog:x:1000:\n", tree, "etc/group", 0o644)?;
     put(b"hosts: files dns\n", tree, "etc/nsswitch.conf", 0o644)?;
-    copy(&shop.root.join("LICENSE"), tree, "usr/share/doc/zoolog/copyright", 0o644)?;
+    copy(&packaging.root.join("LICENSE"), tree, "usr/share/doc/zoolog/copyright", 0o644)?;
     let bundle = ca_bundle(Path::new(PUBLIC_CAS))
         .with_context(|| format!("cannot read {PUBLIC_CAS}; on Debian: apt-get install ca-certificates"))?;
     put(bundle.as_bytes(), tree, "etc/ssl/certs/ca-certificates.crt", 0o644)?;
@@ -90,7 +90,7 @@ fn fill(shop: &Workshop, tree: &Path) -> Result<()> {
     }
     // These must be writable for any user that the container runs as.
     for (path, mode) in [("tmp", 0o1777), ("var/lib/kafka/data", 0o777)] {
-        folder(tree, path)?;
+        create_directory(tree, path)?;
         fs::set_permissions(tree.join(path), fs::Permissions::from_mode(mode))?;
     }
     Ok(())

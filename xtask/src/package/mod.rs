@@ -18,7 +18,7 @@ use crate::{process, toolbox};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The architecture of the packages, which is that of this host.
-const PROCESSOR: &str = std::env::consts::ARCH;
+const ARCHITECTURE: &str = std::env::consts::ARCH;
 
 /// The arguments of `cargo xtask package`.
 #[derive(clap::Args)]
@@ -67,7 +67,7 @@ impl Kind {
 }
 
 /// The inputs and directories of a package build.
-struct Workshop {
+struct PackageContext {
     root: PathBuf,
     into: PathBuf,
     /// A temporary directory.
@@ -95,21 +95,23 @@ pub(crate) fn run(root: &Path, arguments: &Arguments) -> Result<()> {
     fs::create_dir_all(&scratch).with_context(|| format!("cannot make {}", scratch.display()))?;
     let sql =
         arguments.sql.clone().map(|given| given.map_or_else(|| build_static_sql(root), Ok)).transpose()?;
-    let shop = Workshop { root: root.to_owned(), binary: scratch.join("zoolog"), sql, into, scratch };
+    let packaging =
+        PackageContext { root: root.to_owned(), binary: scratch.join("zoolog"), sql, into, scratch };
     if kinds != [Kind::Chart] {
-        shop.strip(&arguments.binary.clone().map_or_else(|| build_static(root), Ok)?)?;
+        packaging.strip(&arguments.binary.clone().map_or_else(|| build_static(root), Ok)?)?;
     }
     for kind in kinds {
         let made = match kind {
-            Kind::Binary => shop.plain(),
-            Kind::Deb => system::deb(&shop),
-            Kind::Rpm => system::rpm(&shop),
-            Kind::Image => image::build(&shop),
-            Kind::Chart => shop.chart(),
+            Kind::Binary => packaging.plain(),
+            Kind::Deb => system::deb(&packaging),
+            Kind::Rpm => system::rpm(&packaging),
+            Kind::Image => image::build(&packaging),
+            Kind::Chart => packaging.chart(),
         };
         println!("{}", made?.display());
     }
-    fs::remove_dir_all(&shop.scratch).with_context(|| format!("cannot remove {}", shop.scratch.display()))
+    fs::remove_dir_all(&packaging.scratch)
+        .with_context(|| format!("cannot remove {}", packaging.scratch.display()))
 }
 
 /// Builds a static binary with link-time optimization and with its symbols.
@@ -129,7 +131,7 @@ fn build_static_sql(root: &Path) -> Result<PathBuf> {
     Ok(crate::sql::release_program(root))
 }
 
-impl Workshop {
+impl PackageContext {
     /// The binaries that packages install, each with its installed path.
     fn programs(&self) -> Vec<(&Path, &'static str)> {
         let sql = self.sql.as_deref().map(|program| (program, "usr/bin/zoolog-sql"));
@@ -137,7 +139,7 @@ impl Workshop {
     }
 
     fn symbols(&self) -> PathBuf {
-        self.scratch.join(format!("zoolog-{VERSION}-{PROCESSOR}.debug"))
+        self.scratch.join(format!("zoolog-{VERSION}-{ARCHITECTURE}.debug"))
     }
 
     fn strip(&self, built: &Path) -> Result<()> {
@@ -148,7 +150,7 @@ impl Workshop {
     }
 
     fn plain(&self) -> Result<PathBuf> {
-        let name = format!("zoolog-{VERSION}-{PROCESSOR}");
+        let name = format!("zoolog-{VERSION}-{ARCHITECTURE}");
         copy(&self.symbols(), &self.into, &format!("{name}.debug"), 0o644)?;
         if let Some(sql) = &self.sql {
             // `zoolog` looks for this name in its own directory.
@@ -178,7 +180,7 @@ impl Workshop {
 /// Writes a file under `tree`. Directories that are created for it are world-accessible.
 fn put(content: &[u8], tree: &Path, path: &str, mode: u32) -> Result<PathBuf> {
     let file = tree.join(path);
-    folder(tree, path.rsplit_once('/').map_or("", |(parent, _)| parent))?;
+    create_directory(tree, path.rsplit_once('/').map_or("", |(parent, _)| parent))?;
     let written =
         fs::write(&file, content).and_then(|()| fs::set_permissions(&file, fs::Permissions::from_mode(mode)));
     written.with_context(|| format!("cannot write {}", file.display()))?;
@@ -189,21 +191,19 @@ fn copy(from: &Path, tree: &Path, path: &str, mode: u32) -> Result<PathBuf> {
     put(&fs::read(from).with_context(|| format!("cannot read {}", from.display()))?, tree, path, mode)
 }
 
-fn folder(tree: &Path, path: &str) -> Result<()> {
+fn create_directory(tree: &Path, path: &str) -> Result<()> {
     let whole = tree.join(path);
-    let missing: Vec<&Path> = whole.ancestors().take_while(|folder| !folder.exists()).collect();
-    for folder in missing.into_iter().rev() {
-        let made = fs::create_dir(folder)
-            .and_then(|()| fs::set_permissions(folder, fs::Permissions::from_mode(0o755)));
-        made.with_context(|| format!("cannot make {}", folder.display()))?;
+    let missing: Vec<&Path> = whole.ancestors().take_while(|dir| !dir.exists()).collect();
+    for dir in missing.into_iter().rev() {
+        let made =
+            fs::create_dir(dir).and_then(|()| fs::set_permissions(dir, fs::Permissions::from_mode(0o755)));
+        made.with_context(|| format!("cannot make {}", dir.display()))?;
     }
     Ok(())
 }
 
 fn on_path(tool: &str) -> Option<PathBuf> {
-    std::env::split_paths(&std::env::var_os("PATH")?)
-        .map(|folder| folder.join(tool))
-        .find(|path| path.is_file())
+    std::env::split_paths(&std::env::var_os("PATH")?).map(|dir| dir.join(tool)).find(|path| path.is_file())
 }
 
 /// The shared libraries that a program needs; none if it is static.

@@ -26,6 +26,20 @@ pub(super) fn code(text: &str) -> String {
     String::from_utf8_lossy(&masked).into_owned()
 }
 
+/// The comments in `text`, including doc comments.
+pub(super) fn comments(text: &str) -> Vec<Range<usize>> {
+    let mut found = Vec::new();
+    let mut at = 0;
+    while at < text.len() {
+        let end = literal_or_comment(text.as_bytes(), at);
+        if end > at && text.as_bytes()[at] == b'/' {
+            found.push(at..end);
+        }
+        at = end.max(at + 1);
+    }
+    found
+}
+
 /// Masked code without what compiles only for tests: whole test files, and items under `#[cfg(test)]`.
 pub(super) fn code_outside_tests(file: &File) -> String {
     if is_test_file(&file.path) {

@@ -27,8 +27,8 @@ pub(super) fn check(files: &[File]) -> Vec<Violation> {
         .map(|file| (file.path.as_str(), anchors(&file.text)))
         .collect();
     let mut violations = citations(files);
-    violations.extend(off_the_map(files));
-    let paths: HashSet<&str> = files.iter().flat_map(|file| folders_and_file(&file.path)).collect();
+    violations.extend(undocumented_crates(files));
+    let paths: HashSet<&str> = files.iter().flat_map(|file| dirs_and_file(&file.path)).collect();
     for file in files.iter().filter(|file| file.path.ends_with(".md")) {
         for (line, text) in prose(&file.text) {
             for target in links(text) {
@@ -72,7 +72,7 @@ fn citations(files: &[File]) -> Vec<Violation> {
 }
 
 /// Crates that the architecture page doesn't list.
-fn off_the_map(files: &[File]) -> Vec<Violation> {
+fn undocumented_crates(files: &[File]) -> Vec<Violation> {
     let map = files.iter().find(|file| file.path == MAP).map_or("", |file| file.text.as_str());
     let manifests = files.iter().filter_map(|file| {
         let name = file.path.strip_prefix("crates/")?.strip_suffix("/Cargo.toml")?;
@@ -86,7 +86,7 @@ fn off_the_map(files: &[File]) -> Vec<Violation> {
 }
 
 /// The path itself and all its ancestor directories.
-fn folders_and_file(path: &str) -> impl Iterator<Item = &str> {
+fn dirs_and_file(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').map(|(at, _)| &path[..at]).chain([path])
 }
 

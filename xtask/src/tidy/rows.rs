@@ -47,10 +47,10 @@ const FOR_TESTS: [&str; 2] = ["node", "testkit"];
 const PURE: [&str; 7] = ["jute", "kafka-wire", "quorum", "schemas", "security", "settings", "tree"];
 
 /// Packages with side effects, which a pure crate must not use outside its tests.
-const ACTING: [&str; 6] = ["base", "getrandom", "libc", "rand", "tokio", "tracing-subscriber"];
+const SIDE_EFFECT_CRATES: [&str; 6] = ["base", "getrandom", "libc", "rand", "tokio", "tracing-subscriber"];
 
 /// Standard library paths with side effects. In `std::net` that means only sockets; addresses are plain values.
-const ACTING_PATHS: [&str; 10] = [
+const SIDE_EFFECT_PATHS: [&str; 10] = [
     "std::env",
     "std::fs",
     "TcpStream",
@@ -116,7 +116,10 @@ fn manifest(name: &str, file: &File, violations: &mut Vec<Violation>) {
                 ),
             );
         }
-        if PURE.contains(&name) && !table.contains("dev-") && ACTING.contains(&dependency.as_str()) {
+        if PURE.contains(&name)
+            && !table.contains("dev-")
+            && SIDE_EFFECT_CRATES.contains(&dependency.as_str())
+        {
             report(index + 1, format!("`{name}` is pure and must not depend on `{dependency}`"));
         }
     }
@@ -126,7 +129,7 @@ fn manifest(name: &str, file: &File, violations: &mut Vec<Violation>) {
 fn pure_source(file: &File, violations: &mut Vec<Violation>) {
     let code = super::mask::code_outside_tests(file);
     for (index, line) in code.lines().enumerate() {
-        for path in ACTING_PATHS {
+        for path in SIDE_EFFECT_PATHS {
             if line.contains(path) {
                 let message = format!("a pure crate must not use `{path}`");
                 violations.push(Violation { path: file.path.clone(), line: index + 1, message });

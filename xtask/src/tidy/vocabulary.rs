@@ -1,15 +1,23 @@
-//! Rejects nonstandard terms in text that users read: Markdown, packaging files, messages, `--help` and console labels.
+//! Rejects nonstandard terms in text that users read (Markdown, packaging files, messages, `--help` and console labels), and in the
+//! comments and identifiers of Rust code, the console's scripts and manifests. Test names are identifiers.
 //!
-//! Only terms without a legitimate use in such text are listed. Code spans, format arguments and link targets are identifiers,
-//! so they are not checked; neither are tests and ordinary comments.
+//! Only terms without a legitimate use in such text are listed. Code spans, format arguments and link targets are not checked, so
+//! a comment can quote a name that another system defines. Strings in tests and development tools are not checked either.
 
+use std::collections::HashMap;
 use std::ops::Range;
 use std::path::Path;
 
 use super::{File, Violation, mask};
 
 /// Rejected terms, in lowercase, and what to write instead.
-const TERMS: &[(&[&str], &str)] = &[
+type Terms = [(&'static [&'static str], &'static str)];
+
+/// A rejected term, and what to write instead.
+type Finding = (&'static str, &'static str);
+
+/// Terms that are rejected everywhere.
+const TERMS: &Terms = &[
     (&["door", "doors"], "listener or protocol front end"),
     (&["folder", "folders"], "directory"),
     (&["he", "him", "his", "whoever", "somebody", "anybody", "everybody"], "a client or a user"),
@@ -29,23 +37,157 @@ const TERMS: &[(&[&str], &str)] = &[
     (&["unless told"], "by default"),
 ];
 
+/// Terms that are also rejected in comments and identifiers. The manual may use them in their everyday meaning.
+const SOURCE_TERMS: &Terms = &[
+    (&["answer", "answers", "answered", "answering", "unanswered"], "response or respond"),
+    (&["asker", "askers"], "caller or requester"),
+    (&["nobody"], "no client, no caller or anonymous"),
+    (&["picture", "pictures"], "view or snapshot"),
+    (&["storm", "storms"], "randomized fault simulation"),
+    (&["patience"], "timeout"),
+    (&["conversation", "conversations"], "fetch loop or exchange"),
+];
+
 /// Crates whose output only developers read.
 const DEVELOPMENT_CRATES: [&str; 4] =
     ["crates/guard/", "crates/quorum-sim/", "crates/sim/", "crates/testkit/"];
 
 pub(super) fn check(files: &[File]) -> Vec<Violation> {
     let mut violations = Vec::new();
+    // Most identifiers occur many times.
+    let mut checked: HashMap<String, Vec<Finding>> = HashMap::new();
     for file in files {
+        let mut found = Vec::new();
+        let mut check_prose = |start: usize, text: &str, terms: &Terms| {
+            let in_text = rejected_terms(&without_identifiers(text), terms);
+            found.extend(in_text.into_iter().map(|(offset, finding)| (start + offset, finding)));
+        };
         for range in visible_text(file) {
-            let prose = without_identifiers(&file.text[range.clone()]);
-            for (offset, term, standard) in rejected_terms(&prose) {
-                let line = file.text[..range.start + offset].matches('\n').count() + 1;
-                let message = format!("`{term}` is not a standard term; write {standard}");
-                violations.push(Violation { path: file.path.clone(), line, message });
-            }
+            check_prose(range.start, &file.text[range], TERMS);
+        }
+        let Source { comments, code } = Source::of(file);
+        for range in comments {
+            let text = without_comment_markers(&file.text[range.clone()]);
+            check_prose(range.start, &text, TERMS);
+            check_prose(range.start, &text, SOURCE_TERMS);
+        }
+        for (offset, name) in identifiers(&code) {
+            let findings = checked.entry(name.to_owned()).or_insert_with(|| terms_in_identifier(name));
+            found.extend(findings.iter().map(|finding| (offset, *finding)));
+        }
+        // Help text is both visible and a comment.
+        found.sort_unstable();
+        found.dedup();
+        for (offset, (term, standard)) in found {
+            let line = file.text[..offset].matches('\n').count() + 1;
+            let message = format!("`{term}` is not a standard term; write {standard}");
+            violations.push(Violation { path: file.path.clone(), line, message });
         }
     }
     violations
+}
+
+/// The parts of a file that only developers read.
+#[derive(Default)]
+struct Source {
+    /// Comments on consecutive lines are one range, because a term or a code span may be wrapped.
+    comments: Vec<Range<usize>>,
+    /// The text with comments and strings replaced by as many spaces.
+    code: String,
+}
+
+impl Source {
+    fn of(file: &File) -> Source {
+        let File { path, text } = file;
+        let mut source = match Path::new(path).extension().and_then(|extension| extension.to_str()) {
+            Some("rs") => Source { comments: mask::comments(text), code: mask::code(text) },
+            Some("js") if path.starts_with("crates/") => Source::by_line(text, &["//", "/*"]),
+            Some("toml") => Source::by_line(text, &["#"]),
+            _ => Source::default(),
+        };
+        source.comments.dedup_by(|next, previous| {
+            let gap = &text[previous.end..next.start];
+            let is_adjacent = gap.trim().is_empty() && gap.matches('\n').count() <= 1;
+            if is_adjacent {
+                previous.end = next.end;
+            }
+            is_adjacent
+        });
+        source
+    }
+
+    /// Splits JavaScript or TOML. A comment starts with one of `markers`, at the start of a line or after a space, and takes the rest
+    /// of the line. The later lines of a block comment start with `*`.
+    fn by_line(text: &str, markers: &[&str]) -> Source {
+        let mut source = Source::default();
+        for line in text.split_inclusive('\n') {
+            let start = source.code.len();
+            let (mut is_quoted, mut previous) = (false, ' ');
+            for (at, c) in line.char_indices() {
+                let is_marker = previous == ' ' && markers.iter().any(|it| line[at..].starts_with(it));
+                if !is_quoted && (is_marker || c == '*' && line[..at].trim().is_empty()) {
+                    source.comments.push(start + at..start + line.trim_end().len());
+                    source.code.push_str(&" ".repeat(line.len() - at));
+                    break;
+                }
+                is_quoted ^= c == '"' && previous != '\\';
+                if is_quoted {
+                    source.code.push_str(&" ".repeat(c.len_utf8()));
+                } else {
+                    source.code.push(c);
+                }
+                previous = c;
+            }
+        }
+        source
+    }
+}
+
+/// `comment` with the same length, with the marker at the start of each line replaced by spaces.
+fn without_comment_markers(comment: &str) -> String {
+    let mut text = String::with_capacity(comment.len());
+    for line in comment.split_inclusive('\n') {
+        let rest = line.trim_start_matches([' ', '/', '!', '*', '#']);
+        text.push_str(&" ".repeat(line.len() - rest.len()));
+        text.push_str(rest);
+    }
+    text
+}
+
+/// The identifiers in masked code, with their offsets.
+fn identifiers(code: &str) -> Vec<(usize, &str)> {
+    let mut names = Vec::new();
+    let mut start = 0;
+    for (at, byte) in code.bytes().chain([b' ']).enumerate() {
+        if !byte.is_ascii_alphanumeric() && byte != b'_' {
+            if at > start {
+                names.push((start, &code[start..at]));
+            }
+            start = at + 1;
+        }
+    }
+    names
+}
+
+/// The rejected terms among the words of an identifier in snake case or camel case.
+fn terms_in_identifier(name: &str) -> Vec<Finding> {
+    let mut words = String::from(" ");
+    let mut previous = '_';
+    for c in name.chars() {
+        if c == '_' || c.is_ascii_uppercase() && previous.is_ascii_lowercase() {
+            words.push(' ');
+        }
+        if c != '_' {
+            words.push(c.to_ascii_lowercase());
+        }
+        previous = c;
+    }
+    words.push(' ');
+    let occurs = |term: &str| words.contains(&format!(" {} ", term.replace('-', " ").replace('\'', "")));
+    let all = TERMS.iter().chain(SOURCE_TERMS);
+    all.flat_map(|(terms, standard)| terms.iter().map(|term| (*term, *standard)))
+        .filter(|(term, _)| occurs(term))
+        .collect()
 }
 
 /// The parts of a file that users read.
@@ -98,21 +240,20 @@ fn without_identifiers(text: &str) -> String {
 }
 
 /// The offset, the term and its replacement for each occurrence. A term may span lines.
-fn rejected_terms(prose: &str) -> Vec<(usize, &'static str, &'static str)> {
+fn rejected_terms(prose: &str, terms: &Terms) -> Vec<(usize, Finding)> {
     let in_word = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-' | '/');
     let mut found = Vec::new();
-    for (terms, standard) in TERMS {
+    for (terms, standard) in terms {
         for term in *terms {
             let first = term.split(' ').next().unwrap_or(term);
             for (at, _) in prose.match_indices(first).filter(|(at, _)| !prose[..*at].ends_with(in_word)) {
                 let rest = term.split(' ').try_fold(&prose[at..], |rest, word| {
                     rest.trim_start().strip_prefix(word).filter(|after| !after.starts_with(in_word))
                 });
-                found.extend(rest.map(|_| (at, *term, *standard)));
+                found.extend(rest.map(|_| (at, (*term, *standard))));
             }
         }
     }
-    found.sort_unstable();
     found
 }
 
@@ -140,14 +281,48 @@ mod tests {
     }
 
     #[test]
-    fn identifiers_comments_and_tests_are_not_checked() {
+    fn every_term_is_rejected_in_comments() {
+        for term in TERMS.iter().chain(SOURCE_TERMS).flat_map(|(terms, _)| *terms) {
+            let wrapped = |marker: &str| term.replace(' ', &format!("\n  {marker} "));
+            for (path, text) in [
+                ("crates/log/src/a.rs", format!("//! Größe\n//! A {}.", wrapped("//!"))),
+                ("crates/log/tests/a.rs", format!("\nf(\"ö\"); // {}", wrapped("//"))),
+                ("xtask/src/a.rs", format!("/* a\n{term} */")),
+                ("crates/admin/web/a.js", format!("/**\n * {}\n */", wrapped("*"))),
+                ("crates/admin/web/a.js", format!("\nf(\"ö\\\"\"); // {term}")),
+                ("Cargo.toml", format!("a = \"#\"\n# {}", wrapped("#"))),
+            ] {
+                assert_eq!(lines(path, &text), [2], "{path}: {text}");
+            }
+        }
+    }
+
+    #[test]
+    fn terms_are_rejected_in_identifiers_and_test_names() {
+        for (path, text) in [
+            ("crates/log/src/a.rs", "// ö\nlet folder = 1;"),
+            ("crates/log/src/a.rs", "\nstruct BadAnswer;"),
+            ("bench/src/a.rs", "\nconst ANSWER_BYTES_MAX: u8 = 1;"),
+            ("crates/log/tests/a.rs", "#[test]\nfn the_in_sync_set_shrinks() {}"),
+            ("sql/src/a.rs", "#[cfg(test)]\nmod tests { fn a_nodes_number_is_kept() {} }"),
+            ("crates/admin/web/a.js", "f(\"ö\");\nconst answerOf = 1;"),
+        ] {
+            assert_eq!(lines(path, text), [2], "{path}: {text}");
+        }
+    }
+
+    #[test]
+    fn code_spans_longer_words_and_test_data_are_accepted() {
         for (path, text) in [
             ("docs/a.md", "The dashboard, `folder`, [this](door.md), go `x` on\n```\ndoor\n```\n"),
-            ("crates/log/src/a.rs", "/// A door.\nfn door() { f(\"in {folder}\", \"unwell\"); }"),
-            ("crates/log/src/a.rs", "#[derive(Debug)] struct A {\n/// A door.\na: u8 }"),
+            ("docs/a.md", "Answer the prompt."),
+            ("crates/log/src/a.rs", "/// The user `nobody`, and `a\n/// door`.\nfn the_dashboard() {}"),
+            ("crates/log/src/a.rs", "fn a() { f(\"in {folder}\", \"unwell\", go, on); }"),
+            ("crates/log/src/a.rs", "// Let go\n\n// on a timeout."),
             ("crates/log/src/a.rs", "#[cfg(test)]\nmod tests { const A: &str = \"a door\"; }"),
-            ("crates/log/tests/a.rs", "const A: &str = \"a door\";"),
-            ("crates/admin/web/a.js", "// \"a door\"\nconst door = 1;"),
+            ("crates/log/tests/a.rs", "const A: &str = \"a door // folder\";"),
+            ("crates/admin/web/a.js", "const onKeyboard = f(\"nobody\", 2 * theHeight);"),
+            ("compat/a.py", "# A door.\nfolder = 1"),
         ] {
             assert_eq!(lines(path, text), [0; 0], "{path}: {text}");
         }

@@ -24,11 +24,11 @@ pub(super) struct Authorized {
 }
 
 pub(super) async fn authorize(
-    shown: &AdminState,
-    visitor: Caller,
+    state: &AdminState,
+    caller: Caller,
     head: &Parts,
 ) -> Result<Authorized, Refusal> {
-    let Some(commands) = shown.sources.zookeeper.as_ref().filter(|it| it.is_serving()) else {
+    let Some(commands) = state.sources.zookeeper.as_ref().filter(|it| it.is_serving()) else {
         let text = "This ZooKeeper instance is not currently serving requests";
         return Err((StatusCode::SERVICE_UNAVAILABLE, text.to_owned()));
     };
@@ -36,12 +36,12 @@ pub(super) async fn authorize(
         return Err((StatusCode::UNAUTHORIZED, "Auth info is missing for the command".to_owned()));
     }
     let internal_connector = commands.internal_connector();
-    let login = authenticate(shown, &internal_connector, visitor, head).await;
+    let login = authenticate(state, &internal_connector, caller, head).await;
     let login = login.ok_or_else(|| (StatusCode::UNAUTHORIZED, "Not authenticated".to_owned()))?;
-    let internal_client = internal_connector.internal_client(&login.zookeeper, visitor.address().ip());
+    let internal_client = internal_connector.internal_client(&login.zookeeper, caller.address().ip());
     let owns_root = |internal_client: &InternalClient| {
-        internal_client.read(|sight| {
-            sight.node("/").is_ok_and(|root| internal_client.is_granted(root.acl(), &ALL_PERMISSIONS))
+        internal_client.read(|view| {
+            view.node("/").is_ok_and(|root| internal_client.is_granted(root.acl(), &ALL_PERMISSIONS))
         })
     };
     let is_anonymous = !login.is_known()
@@ -50,14 +50,12 @@ pub(super) async fn authorize(
         );
     // A browser adds cached Basic credentials automatically, also to a form that another site submits.
     if is_anonymous || head.headers.contains_key(ORIGIN) {
-        visitor
-            .check_site()
-            .map_err(|reason| (StatusCode::FORBIDDEN, format!("Not authorized. {reason}")))?;
+        caller.check_site().map_err(|reason| (StatusCode::FORBIDDEN, format!("Not authorized. {reason}")))?;
     }
     if !owns_root(&internal_client) {
         return Err((StatusCode::FORBIDDEN, "Not authorized".to_owned()));
     }
-    if !internal_client.is_super() && visitor.admit(&shown.sources, Some(&login)).zookeeper.is_none() {
+    if !internal_client.is_super() && caller.admit(&state.sources, Some(&login)).zookeeper.is_none() {
         return Err(not_authorized("the client ports do not accept this client"));
     }
     Ok(Authorized { internal_client, is_anonymous })
@@ -65,20 +63,20 @@ pub(super) async fn authorize(
 
 /// Reads the `Authorization` header: Apache's `digest NAME:PASSWORD`, `ip` and `x509`, or `Basic` for SASL users.
 async fn authenticate(
-    shown: &AdminState,
+    state: &AdminState,
     internal_connector: &InternalConnector,
-    visitor: Caller,
+    caller: Caller,
     head: &Parts,
 ) -> Option<Login> {
     if let Some((name, password)) = caller::basic(&head.headers) {
-        return visitor.log_in(shown, name, password).await.filter(Login::is_known);
+        return caller.log_in(state, name, password).await.filter(Login::is_known);
     }
     let pass = match head.headers.get(AUTHORIZATION)?.as_bytes() {
         b"ip" => Credentials::default(),
         b"x509" => internal_connector.certificate(&head.extensions.get::<ClientCertificate>()?.0)?,
         _ => {
             let credentials = caller::credentials(&head.headers, "digest")?;
-            internal_connector.digest(credentials.to_owned().into(), visitor.address().ip())
+            internal_connector.digest(credentials.to_owned().into(), caller.address().ip())
         }
     };
     Some(Login { name: String::new(), kafka: None, zookeeper: pass })

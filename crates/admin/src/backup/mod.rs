@@ -45,28 +45,33 @@ impl Command {
         }
     }
 
-    pub(crate) async fn answer(
+    pub(crate) async fn handle(
         self,
-        shown: &AdminState,
+        state: &AdminState,
         turns: &LastStarted,
-        visitor: Caller,
+        caller: Caller,
         head: &Parts,
         body: Incoming,
     ) -> Page {
-        let answered = match self {
-            Command::Snapshot => snapshot::answer(shown, turns, visitor, head).await,
-            Command::Restore => restore::answer(shown, turns, visitor, head, body).await,
+        let result = match self {
+            Command::Snapshot => snapshot::handle(state, turns, caller, head).await,
+            Command::Restore => restore::handle(state, turns, caller, head, body).await,
         };
-        let status = answered.as_ref().map_or_else(|(status, _)| *status, Page::status).as_u16();
-        tracing::info!(remote = %visitor.address(), status, "{} requested over HTTP", self.name());
-        answered.unwrap_or_else(|(status, error)| {
+        let status = result.as_ref().map_or_else(|(status, _)| *status, Page::status).as_u16();
+        tracing::info!(remote = %caller.address(), status, "{} requested over HTTP", self.name());
+        result.unwrap_or_else(|(status, error)| {
             http::page(status, http::JSON, http::pretty(&json!({ "command": self.name(), "error": error })))
         })
     }
 
     /// Records the start of the command, unless it is disabled or rate limited.
-    fn take_turn(self, shown: &AdminState, turns: &LastStarted, is_super: bool) -> Result<(), Refusal> {
-        let (config, name) = (&shown.config, self.name());
+    fn check_rate_limit(
+        self,
+        state: &AdminState,
+        turns: &LastStarted,
+        is_super: bool,
+    ) -> Result<(), Refusal> {
+        let (config, name) = (&state.config, self.name());
         let is_on = match self {
             Command::Snapshot => config.has_snapshot,
             Command::Restore => config.has_restore,
@@ -77,7 +82,7 @@ impl Command {
                 format!("The command is disabled (admin.{name}.enabled)"),
             ));
         }
-        let (now_ms, interval_ms) = (shown.sources.world.clock.monotonic_ms(), config.backup_interval_ms);
+        let (now_ms, interval_ms) = (state.sources.world.clock.monotonic_ms(), config.backup_interval_ms);
         let mut last = turns.0[self as usize][usize::from(is_super)].lock();
         if last.is_some_and(|last_ms| now_ms.saturating_sub(last_ms) < interval_ms) {
             let text = format!(

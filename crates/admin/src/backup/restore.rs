@@ -25,10 +25,10 @@ const TRANSACTION_BYTES_MAX: usize = 4 << 20;
 /// The maximum number of skipped paths that a response lists.
 const LEFT_OUT_MAX: usize = 100;
 
-pub(super) async fn answer(
-    shown: &AdminState,
+pub(super) async fn handle(
+    state: &AdminState,
     turns: &LastStarted,
-    visitor: Caller,
+    caller: Caller,
     head: &Parts,
     body: Incoming,
 ) -> Result<Page, Refusal> {
@@ -38,17 +38,17 @@ pub(super) async fn answer(
             "A restore must be a POST request with the snapshot as its body".to_owned(),
         ));
     }
-    let Authorized { internal_client, is_anonymous } = authorize(shown, visitor, head).await?;
-    if is_anonymous && !visitor.is_local {
+    let Authorized { internal_client, is_anonymous } = authorize(state, caller, head).await?;
+    if is_anonymous && !caller.is_local {
         return Err(not_authorized("an anonymous restore is accepted only from localhost"));
     }
     // A node of level 1 stops at the record kind `counters`.
-    let allowed = shown.sources.ensemble.cluster_level().require(ClusterLevel::TRANSACTIONS, "Restores");
+    let allowed = state.sources.ensemble.cluster_level().require(ClusterLevel::TRANSACTIONS, "Restores");
     allowed.map_err(|reason| (StatusCode::SERVICE_UNAVAILABLE, reason))?;
-    Command::Restore.take_turn(shown, turns, internal_client.is_super())?;
-    let file = read(shown, body).await?;
-    let ensemble = shown.sources.ensemble.clone();
-    base::spawn(carry_out(ensemble, internal_client, file)).await.map_err(failed)?
+    Command::Restore.check_rate_limit(state, turns, internal_client.is_super())?;
+    let file = read(state, body).await?;
+    let ensemble = state.sources.ensemble.clone();
+    base::spawn(execute(ensemble, internal_client, file)).await.map_err(failed)?
 }
 
 /// Whether the client could make these changes itself. The restore ignores ACLs, because it sets them on its way.
@@ -66,7 +66,7 @@ fn failed(reason: impl std::fmt::Display) -> Refusal {
     (StatusCode::INTERNAL_SERVER_ERROR, format!("Nothing was restored: {reason}"))
 }
 
-async fn read(shown: &AdminState, mut body: Incoming) -> Result<Vec<u8>, Refusal> {
+async fn read(state: &AdminState, mut body: Incoming) -> Result<Vec<u8>, Refusal> {
     let mut file = Vec::new();
     loop {
         if file.len() as u64 + body.size_hint().lower() > BODY_BYTES_MAX as u64 {
@@ -75,7 +75,7 @@ async fn read(shown: &AdminState, mut body: Incoming) -> Result<Vec<u8>, Refusal
             );
             return Err((StatusCode::PAYLOAD_TOO_LARGE, text));
         }
-        match tokio::time::timeout(shown.config.time_limit, body.frame()).await {
+        match tokio::time::timeout(state.config.time_limit, body.frame()).await {
             Ok(None) => return Ok(file),
             Ok(Some(Ok(frame))) => file.extend(frame.data_ref().into_iter().flatten()),
             Ok(Some(Err(error))) => {
@@ -88,7 +88,7 @@ async fn read(shown: &AdminState, mut body: Incoming) -> Result<Vec<u8>, Refusal
     }
 }
 
-async fn carry_out(
+async fn execute(
     ensemble: Ensemble,
     internal_client: InternalClient,
     file: Vec<u8>,
@@ -109,7 +109,7 @@ async fn carry_out(
     let changes = write(&internal_client.above_acls(), &restore).await?;
     tracing::info!(changes, "a snapshot was restored");
     let left_out = restore.left_out();
-    let answer = json!({
+    let response = json!({
         "last_zxid": ensemble.status().last_zxid.0,
         "changes": changes,
         "left_out_count": left_out.len(),
@@ -123,7 +123,7 @@ async fn carry_out(
         "command": "restore",
         "error": null,
     });
-    Ok(http::page(StatusCode::OK, http::JSON, http::pretty(&answer)))
+    Ok(http::page(StatusCode::OK, http::JSON, http::pretty(&response)))
 }
 
 fn compare(ensemble: &Ensemble, file: &[u8]) -> Result<Restore, Refusal> {
@@ -135,7 +135,7 @@ fn compare(ensemble: &Ensemble, file: &[u8]) -> Result<Restore, Refusal> {
     };
     let mut wanted = takeover::read_snapshot(file).map_err(|error| unfit(error.to_string()))?.znodes;
     takeover::settle(&mut wanted).map_err(|error| unfit(error.to_string()))?;
-    let kafka = ensemble.read(|view| takeover::kafka_place(view.tree())).map_err(failed)?;
+    let kafka = ensemble.read(|view| takeover::recorded_kafka_chroot(view.tree())).map_err(failed)?;
     let mut live = Znodes::default();
     ensemble.copy_tree(|view| live.add(view)).map_err(failed)?;
     Ok(Restore::new(live, kafka.as_ref(), wanted))

@@ -13,18 +13,18 @@ use serde_json::json;
 use tree::{AclList, Owner, Perms, View, Zxid};
 use zookeeper::InternalClient;
 
-pub(super) async fn answer(
-    shown: &AdminState,
+pub(super) async fn handle(
+    state: &AdminState,
     turns: &LastStarted,
-    visitor: Caller,
+    caller: Caller,
     head: &Parts,
 ) -> Result<Page, Refusal> {
-    let internal_client = authorize(shown, visitor, head).await?.internal_client;
-    Command::Snapshot.take_turn(shown, turns, internal_client.is_super())?;
-    let mut asked =
+    let internal_client = authorize(state, caller, head).await?.internal_client;
+    Command::Snapshot.check_rate_limit(state, turns, internal_client.is_super())?;
+    let mut is_streaming =
         head.uri.query().unwrap_or_default().split('&').filter_map(|pair| pair.strip_prefix("streaming="));
-    let streams = asked.all(|value| value.eq_ignore_ascii_case("true"));
-    let ensemble = shown.sources.ensemble.clone();
+    let streams = is_streaming.all(|value| value.eq_ignore_ascii_case("true"));
+    let ensemble = state.sources.ensemble.clone();
     let making = tokio::task::spawn_blocking(move || {
         if streams { stream(&ensemble, &internal_client) } else { keep(&ensemble) }
     });
@@ -69,8 +69,8 @@ fn may_read(internal_client: &InternalClient, acl: &AclList) -> bool {
 /// Writes a snapshot to the node's data directory.
 fn keep(ensemble: &Ensemble) -> Result<Page, Refusal> {
     let (last, size) = ensemble.write_snapshot().map_err(failed)?;
-    let answer = http::pretty(&json!({ "command": "snapshot", "error": null }));
-    Ok(described(http::page(StatusCode::OK, http::JSON, answer), last, size))
+    let response = http::pretty(&json!({ "command": "snapshot", "error": null }));
+    Ok(described(http::page(StatusCode::OK, http::JSON, response), last, size))
 }
 
 fn described(mut page: Page, last: Zxid, size: u64) -> Page {

@@ -1,7 +1,7 @@
 //! Lists and changes Kafka ACLs, SCRAM users and client quotas. The broker authorizes each request for the console's user.
-use super::Asker;
+use super::RequestContext;
 use super::paging::Paging;
-use super::problem::{Answer, Problem, about};
+use super::problem::{CallResult, Problem, about};
 use client::kafka::{BrokerClient, QuotaEntity, ScramUser};
 use hyper::StatusCode;
 use kafka_wire::ErrorCode;
@@ -66,8 +66,8 @@ fn invalid_principal() -> Problem {
     Problem::bad("The principal must be User:NAME, or User:* for all users.")
 }
 
-pub(super) async fn acls(asker: &Asker<'_>, paging: Paging) -> Answer {
-    let acls = match asker.brokers()?.local().acls().await {
+pub(super) async fn acls(context: &RequestContext<'_>, paging: Paging) -> CallResult {
+    let acls = match context.brokers()?.local().acls().await {
         Err(client::Error::Kafka { code: ErrorCode::SECURITY_DISABLED, .. }) => {
             return Ok(json!({ "total": 0, "rows": [], "operations": null }));
         }
@@ -91,8 +91,8 @@ pub(super) struct Acls {
 }
 
 /// Rejects ACLs that the broker would store although they can match no request.
-pub(super) async fn create_acls(asker: &Asker<'_>, Acls { acls }: Acls) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn create_acls(context: &RequestContext<'_>, Acls { acls }: Acls) -> CallResult {
+    let brokers = context.brokers()?;
     let acls = acls.into_iter().map(Acl::into_binding).collect::<Result<Vec<_>, _>>()?;
     for AclBinding { pattern, entry } in &acls {
         if entry.principal.principal_type() != "User" || entry.principal.name().is_empty() {
@@ -115,8 +115,8 @@ pub(super) async fn create_acls(asker: &Asker<'_>, Acls { acls }: Acls) -> Answe
     Ok(json!({}))
 }
 
-pub(super) async fn delete_acls(asker: &Asker<'_>, Acls { acls }: Acls) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn delete_acls(context: &RequestContext<'_>, Acls { acls }: Acls) -> CallResult {
+    let brokers = context.brokers()?;
     let acls = acls.into_iter().map(Acl::into_binding).collect::<Result<Vec<_>, _>>()?;
     match brokers.local().delete_acls(&acls).await.map_err(about("ACLs"))? {
         0 => Err(Problem::new(StatusCode::NOT_FOUND, "The ACL does not exist.")),
@@ -124,8 +124,8 @@ pub(super) async fn delete_acls(asker: &Asker<'_>, Acls { acls }: Acls) -> Answe
     }
 }
 
-pub(super) async fn users(asker: &Asker<'_>, paging: Paging) -> Answer {
-    let mut users = asker.brokers()?.local().scram_users().await.map_err(about("Users"))?;
+pub(super) async fn users(context: &RequestContext<'_>, paging: Paging) -> CallResult {
+    let mut users = context.brokers()?.local().scram_users().await.map_err(about("Users"))?;
     users.retain(|user| paging.finds(&user.name));
     Ok(paging.page(users.chunk_by(|one, other| one.name == other.name).collect(), |credentials| {
         let mechanisms: Value = credentials.iter().map(|it| it.mechanism.name()).collect();
@@ -158,8 +158,11 @@ async fn credentials(
     }
 }
 
-pub(super) async fn set_user(asker: &Asker<'_>, User { name, password, replace }: User) -> Answer {
-    let broker = asker.brokers()?.local();
+pub(super) async fn set_user(
+    context: &RequestContext<'_>,
+    User { name, password, replace }: User,
+) -> CallResult {
+    let broker = context.brokers()?.local();
     let mut credentials = credentials(&broker, &name, replace).await?;
     if !replace {
         credentials.extend(ScramMechanism::ALL.map(|mechanism| ScramUser {
@@ -174,17 +177,17 @@ pub(super) async fn set_user(asker: &Asker<'_>, User { name, password, replace }
     Ok(json!({}))
 }
 
-pub(super) async fn delete_user(asker: &Asker<'_>, User { name, .. }: User) -> Answer {
-    let broker = asker.brokers()?.local();
+pub(super) async fn delete_user(context: &RequestContext<'_>, User { name, .. }: User) -> CallResult {
+    let broker = context.brokers()?.local();
     for credential in credentials(&broker, &name, true).await? {
         broker.delete_scram_user(&name, credential.mechanism).await.map_err(about(&name))?;
     }
     Ok(json!({}))
 }
 
-pub(super) async fn quotas(asker: &Asker<'_>, paging: Paging) -> Answer {
+pub(super) async fn quotas(context: &RequestContext<'_>, paging: Paging) -> CallResult {
     let mut rows = Vec::new();
-    for (entity, values) in asker.brokers()?.local().quotas().await.map_err(about("Quotas"))? {
+    for (entity, values) in context.brokers()?.local().quotas().await.map_err(about("Quotas"))? {
         let parts = entity.iter().rev().map(|(kind, name)| match name {
             Some(name) => format!("{kind} {name}"),
             None => format!("default {kind}"),
@@ -204,8 +207,11 @@ pub(super) struct QuotaChange {
     values: BTreeMap<String, Option<f64>>,
 }
 
-pub(super) async fn set_quotas(asker: &Asker<'_>, QuotaChange { entity, values }: QuotaChange) -> Answer {
-    asker
+pub(super) async fn set_quotas(
+    context: &RequestContext<'_>,
+    QuotaChange { entity, values }: QuotaChange,
+) -> CallResult {
+    context
         .brokers()?
         .local()
         .change_quotas(&entity, &Vec::from_iter(values))

@@ -1,6 +1,6 @@
 //! The Balancing page: the controller's report, node states and balancing runs.
-use super::Asker;
-use super::problem::{Answer, Problem, about};
+use super::RequestContext;
+use super::problem::{CallResult, Problem, about};
 use client::kafka::{BalancerAction, BalancerQuery};
 use serde::Deserialize;
 use serde_json::json;
@@ -13,8 +13,8 @@ pub(super) struct ReportRequest {
     dry_run: bool,
 }
 
-pub(super) async fn report(asker: &Asker<'_>, request: ReportRequest) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn report(context: &RequestContext<'_>, request: ReportRequest) -> CallResult {
+    let brokers = context.brokers()?;
     let query = if request.dry_run { BalancerQuery::DryRun } else { BalancerQuery::Status };
     let controller = brokers.metadata(Some(&[])).await?.controller;
     let report = brokers.at(controller).query_balancer(query).await.map_err(about(SUBJECT))?;
@@ -31,7 +31,7 @@ pub(super) enum AlterRequest {
     Cancel,
 }
 
-pub(super) async fn alter(asker: &Asker<'_>, request: AlterRequest) -> Answer {
+pub(super) async fn alter(context: &RequestContext<'_>, request: AlterRequest) -> CallResult {
     let action = match request {
         AlterRequest::Drain { node } => BalancerAction::Drain(node),
         AlterRequest::Maintain { node } => BalancerAction::Maintain(node),
@@ -39,6 +39,6 @@ pub(super) async fn alter(asker: &Asker<'_>, request: AlterRequest) -> Answer {
         AlterRequest::Balance => BalancerAction::Balance,
         AlterRequest::Cancel => BalancerAction::CancelBalance,
     };
-    asker.brokers()?.local().alter_balancer(action).await.map_err(about(SUBJECT))?;
+    context.brokers()?.local().alter_balancer(action).await.map_err(about(SUBJECT))?;
     Ok(json!({}))
 }

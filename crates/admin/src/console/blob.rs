@@ -47,17 +47,17 @@ impl Blob {
 pub(super) fn show(bytes: Option<&[u8]>, most: usize) -> Value {
     let Some(bytes) = bytes else { return Value::Null };
     let (size, cut) = (bytes.len(), bytes.len() > most);
-    let shown = &bytes[..size.min(most)];
-    let text = match std::str::from_utf8(shown) {
+    let prefix = &bytes[..size.min(most)];
+    let text = match std::str::from_utf8(prefix) {
         // The truncation split a character.
         Err(error) if cut && error.error_len().is_none() => {
-            std::str::from_utf8(&shown[..error.valid_up_to()]).ok()
+            std::str::from_utf8(&prefix[..error.valid_up_to()]).ok()
         }
         whole => whole.ok(),
     };
     match text.filter(|text| !text.chars().any(|sign| sign.is_control() && !sign.is_ascii_whitespace())) {
         Some(text) => json!({ "size": size, "cut": cut, "text": text }),
-        None => json!({ "size": size, "cut": cut, "hex": hex(shown) }),
+        None => json!({ "size": size, "cut": cut, "hex": hex(prefix) }),
     }
 }
 

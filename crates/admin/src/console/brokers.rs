@@ -17,7 +17,7 @@ pub(super) struct Brokers<'a> {
 
 /// A partition and the node to query for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place<'a> {
+pub(super) struct PartitionTarget<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: i32,
     pub(super) node: i32,
@@ -42,9 +42,9 @@ impl<'a> Brokers<'a> {
     }
 
     /// The partitions of a topic with their leaders. Every node has the znode log itself.
-    pub(super) fn places(self, topic: &Topic) -> Vec<Place<'_>> {
+    pub(super) fn places(self, topic: &Topic) -> Vec<PartitionTarget<'_>> {
         let name = topic.name.as_str();
-        let place = |partition, leader| Place {
+        let place = |partition, leader| PartitionTarget {
             topic: name,
             partition,
             node: if name == ZNODES_TOPIC { self.own } else { leader },
@@ -53,7 +53,7 @@ impl<'a> Brokers<'a> {
     }
 
     /// The offsets at a time, from the leaders that respond.
-    pub(super) async fn offsets(self, places: &[Place<'_>], timestamp: i64) -> Offsets {
+    pub(super) async fn offsets(self, places: &[PartitionTarget<'_>], timestamp: i64) -> Offsets {
         let mut requests = Vec::new();
         for (node, partitions) in by_node(places) {
             requests.push(async move { self.at(node).offsets(&partitions, timestamp).await });
@@ -64,7 +64,7 @@ impl<'a> Brokers<'a> {
     }
 
     /// The sizes of the leaders' replicas by topic and partition, if the user may describe the cluster.
-    pub(super) async fn sizes(self, places: &[Place<'_>]) -> Sizes {
+    pub(super) async fn sizes(self, places: &[PartitionTarget<'_>]) -> Sizes {
         if !self.internal_client.may_describe_cluster() {
             return Sizes::default();
         }
@@ -76,7 +76,7 @@ impl<'a> Brokers<'a> {
     }
 }
 
-fn by_node<'a>(places: &[Place<'a>]) -> BTreeMap<i32, Vec<(&'a str, i32)>> {
+fn by_node<'a>(places: &[PartitionTarget<'a>]) -> BTreeMap<i32, Vec<(&'a str, i32)>> {
     let mut by_node: BTreeMap<i32, Vec<_>> = BTreeMap::new();
     for place in places.iter().filter(|place| place.node >= 0) {
         by_node.entry(place.node).or_default().push((place.topic, place.partition));

@@ -1,6 +1,8 @@
 //! The table of console API calls, and which of them modify data.
-use super::problem::{Answer, Problem};
-use super::{Asker, groups, locks, logins, nodes, records, schemas, sessions, settings, topics, znodes};
+use super::problem::{CallResult, Problem};
+use super::{
+    RequestContext, groups, locks, logins, nodes, records, schemas, sessions, settings, topics, znodes,
+};
 use hyper::StatusCode;
 use serde::de::DeserializeOwned;
 
@@ -10,11 +12,11 @@ macro_rules! calls {
         pub(crate) const CALLS: &[&str] = &[$( $name ),+];
 
         /// Dispatches a call to its handler.
-        pub(super) async fn carry_out(asker: &Asker<'_>, name: &str, body: &[u8]) -> Answer {
+        pub(super) async fn execute(context: &RequestContext<'_>, name: &str, body: &[u8]) -> CallResult {
             match name {
                 $( $name => {
-                    let _turn = $kind(asker).await?;
-                    Box::pin($handler(asker, parse(body)?)).await
+                    let _turn = $kind(context).await?;
+                    Box::pin($handler(context, parse(body)?)).await
                 } )+
                 _ => Err(Problem::new(StatusCode::NOT_FOUND, "Unknown API endpoint.")),
             }
@@ -75,21 +77,21 @@ calls! {
 }
 
 /// A worker permit.
-type Turn<'a> = Result<Option<tokio::sync::SemaphorePermit<'a>>, Problem>;
+type WorkerPermit<'a> = Result<Option<tokio::sync::SemaphorePermit<'a>>, Problem>;
 
-async fn at_once<'a>(_: &Asker<'a>) -> Turn<'a> {
+async fn at_once<'a>(_: &RequestContext<'a>) -> WorkerPermit<'a> {
     Ok(None)
 }
 
-async fn read<'a>(asker: &Asker<'a>) -> Turn<'a> {
-    Ok(asker.console.workers.acquire().await.ok())
+async fn read<'a>(context: &RequestContext<'a>) -> WorkerPermit<'a> {
+    Ok(context.console.workers.acquire().await.ok())
 }
 
-async fn change<'a>(asker: &Asker<'a>) -> Turn<'a> {
-    if !asker.may_write() {
+async fn change<'a>(context: &RequestContext<'a>) -> WorkerPermit<'a> {
+    if !context.may_write() {
         return Err(Problem::forbidden("Changes require a login or a connection from localhost."));
     }
-    read(asker).await
+    read(context).await
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {

@@ -3,7 +3,7 @@
 //! Such a request fails with status 428 and a warning, and succeeds when it is repeated with that warning in `confirm`. If the warning
 //! has changed in between, it needs a new confirmation. The console's pages always send `confirm`, at first empty. A request
 //! without that field comes from a script and is applied at once.
-use super::Asker;
+use super::RequestContext;
 use super::problem::Problem;
 use client::zookeeper::kafka_layout::{TOPICS, classify};
 use controller::layout::DELETE_TOPICS;
@@ -34,14 +34,14 @@ pub(super) enum Write {
 
 /// What Kafka loses through a write to these znodes. This includes other Kafka clusters that keep their metadata in the tree.
 pub(super) fn kafka_losses<'a>(
-    asker: &Asker<'_>,
+    context: &RequestContext<'_>,
     write: Write,
     paths: impl IntoIterator<Item = &'a str>,
 ) -> Option<String> {
     // Applications use names like `/config/users` too.
     let is_kafka_root = |root: &str| {
         let path = format!("{root}{TOPICS}");
-        asker.shown.sources.ensemble.read(|view| view.tree().get(&path).is_some())
+        context.state.sources.ensemble.read(|view| view.tree().get(&path).is_some())
     };
     let topic_parent = if write == Write::Delete { TOPICS } else { DELETE_TOPICS };
     let (mut topics, mut contents) = (BTreeSet::new(), BTreeSet::new());

@@ -1,8 +1,8 @@
 //! Consumer groups: members, lag, and offset resets.
-use super::Asker;
-use super::brokers::{Brokers, Place};
+use super::RequestContext;
+use super::brokers::{Brokers, PartitionTarget};
 use super::paging::{Paging, ROWS};
-use super::problem::{Answer, Problem, about};
+use super::problem::{CallResult, Problem, about};
 use base::CollectBTree as _;
 use client::kafka::list_offsets::{EARLIEST, LATEST, Offsets};
 use client::kafka::{Committed, GroupOffsets, ListedGroup, Member};
@@ -34,7 +34,8 @@ async fn ends(brokers: Brokers<'_>, wanted: BTreeSet<(&str, i32)>) -> Result<Off
     let mut names: Vec<&str> = wanted.iter().map(|(topic, _)| *topic).collect();
     names.dedup();
     let topics = brokers.metadata(Some(&names)).await?.topics;
-    let mut places: Vec<Place<'_>> = topics.iter().flat_map(|topic| brokers.places(topic)).collect();
+    let mut places: Vec<PartitionTarget<'_>> =
+        topics.iter().flat_map(|topic| brokers.places(topic)).collect();
     places.retain(|place| wanted.contains(&(place.topic, place.partition)));
     Ok(brokers.offsets(&places, LATEST).await)
 }
@@ -61,8 +62,8 @@ fn has_state(group: &ListedGroup, state: &str) -> bool {
     group.state == state || (state == "Rebalancing" && !["Stable", "Empty", "Dead"].contains(&&*group.state))
 }
 
-pub(super) async fn list(asker: &Asker<'_>, Query { topic, state, paging }: Query) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn list(context: &RequestContext<'_>, Query { topic, state, paging }: Query) -> CallResult {
+    let brokers = context.brokers()?;
     let (mut groups, mut silent) = all(brokers).await?;
     groups.retain(|group| {
         paging.finds(&group.name) && state.as_ref().is_none_or(|state| has_state(group, state))
@@ -108,7 +109,7 @@ pub(super) async fn list(asker: &Asker<'_>, Query { topic, state, paging }: Quer
         row
     });
     page["silent"] = silent.into();
-    let offsets_topic = asker.view().and_then(|view| view.topic(controller::view::OFFSETS_TOPIC).cloned());
+    let offsets_topic = context.view().and_then(|view| view.topic(controller::view::OFFSETS_TOPIC).cloned());
     page["offsets_offline"] =
         offsets_topic.is_some_and(|it| it.partitions.iter().any(|partition| partition.leader < 0)).into();
     Ok(page)
@@ -128,8 +129,11 @@ pub(super) struct Named {
 }
 
 /// A group with its first members and a page of its partitions.
-pub(super) async fn show(asker: &Asker<'_>, Named { name, member_order, paging }: Named) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn show(
+    context: &RequestContext<'_>,
+    Named { name, member_order, paging }: Named,
+) -> CallResult {
+    let brokers = context.brokers()?;
     let (node, ids) = (coordinator(brokers, &name).await?, [name.clone()]);
     let broker = brokers.at(node);
     let listed = broker.groups(node).await.map_err(about(&name))?;
@@ -164,7 +168,7 @@ pub(super) async fn show(asker: &Asker<'_>, Named { name, member_order, paging }
     });
     // Unlike assignments, committed offsets are filtered by the ACLs of their topics.
     let permitted: BTreeSet<&str> = committed.keys().map(|(topic, _)| &**topic).collect_btree();
-    let now_ms = asker.shown.sources.world.clock.monotonic_ms();
+    let now_ms = context.state.sources.world.clock.monotonic_ms();
     Ok(json!({
         "state": &*listed.state,
         "type": &*listed.kind,
@@ -176,7 +180,7 @@ pub(super) async fn show(asker: &Asker<'_>, Named { name, member_order, paging }
         "topics": topics.iter().take(ROWS).collect::<Vec<_>>(),
         "total": page["total"],
         "rows": page["rows"],
-        "lag_history": asker.console.timeline.group_lag(now_ms, &name, permitted.into_iter()),
+        "lag_history": context.console.timeline.group_lag(now_ms, &name, permitted.into_iter()),
     }))
 }
 
@@ -200,8 +204,11 @@ pub(super) struct Seek {
 }
 
 /// Commits offsets for an empty group, each clamped to its partition's offset range.
-pub(super) async fn seek(asker: &Asker<'_>, Seek { name, topic, partition, to }: Seek) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn seek(
+    context: &RequestContext<'_>,
+    Seek { name, topic, partition, to }: Seek,
+) -> CallResult {
+    let brokers = context.brokers()?;
     let (node, described) = (coordinator(brokers, &name).await?, brokers.topic(&topic).await?);
     let mut places = brokers.places(&described);
     places.retain(|place| partition.is_none_or(|wanted| wanted == place.partition));
@@ -211,7 +218,7 @@ pub(super) async fn seek(asker: &Asker<'_>, Seek { name, topic, partition, to }:
     let time = if let Target::Time(time) = to { time.max(0) } else { EARLIEST };
     let (firsts, ends) = tokio::join!(brokers.offsets(&places, time), brokers.offsets(&places, LATEST));
     let mut offsets = BTreeMap::new();
-    for Place { partition, .. } in &places {
+    for PartitionTarget { partition, .. } in &places {
         let silent =
             || Problem::unavailable(format!("Partition {partition} has no leader; no offsets were changed."));
         let (first, end) =
@@ -236,8 +243,8 @@ pub(super) async fn seek(asker: &Asker<'_>, Seek { name, topic, partition, to }:
     Ok(json!({ "moved": places.len() }))
 }
 
-pub(super) async fn delete(asker: &Asker<'_>, Named { name, .. }: Named) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn delete(context: &RequestContext<'_>, Named { name, .. }: Named) -> CallResult {
+    let brokers = context.brokers()?;
     let node = coordinator(brokers, &name).await?;
     brokers.at(node).delete_group(&name).await.map_err(about(&name))?;
     Ok(json!({}))

@@ -8,11 +8,11 @@ use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
 
 /// Accepts a POST of JSON that does not come from another site.
-pub(super) fn check(head: &Parts, visitor: Caller) -> Result<(), Problem> {
+pub(super) fn check(head: &Parts, caller: Caller) -> Result<(), Problem> {
     if head.method != Method::POST {
         return Err(Problem::new(StatusCode::METHOD_NOT_ALLOWED, "API requests must use POST."));
     }
-    visitor.check_site().map_err(Problem::forbidden)?;
+    caller.check_site().map_err(Problem::forbidden)?;
     match head.headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()?.split(';').next()) {
         Some("application/json") => Ok(()),
         _ => Err(Problem::new(

@@ -1,7 +1,7 @@
 //! Compares a subtree with an earlier state, and restores it.
-use super::Asker;
+use super::RequestContext;
 use super::blob;
-use super::problem::{Answer, Problem};
+use super::problem::{CallResult, Problem};
 use hyper::StatusCode;
 use jute::ErrorCode;
 use jute::history::{Entry, HistoryRequest, Operation, Point, ZnodeState};
@@ -23,19 +23,24 @@ pub(super) struct Selection {
     current_zxid: Option<i64>,
 }
 
-pub(super) async fn diff(asker: &Asker<'_>, selection: Selection) -> Answer {
-    execute(asker, Operation::Diff, false, selection).await
+pub(super) async fn diff(context: &RequestContext<'_>, selection: Selection) -> CallResult {
+    execute(context, Operation::Diff, false, selection).await
 }
 
-pub(super) async fn preview(asker: &Asker<'_>, selection: Selection) -> Answer {
-    execute(asker, Operation::Restore, false, selection).await
+pub(super) async fn preview(context: &RequestContext<'_>, selection: Selection) -> CallResult {
+    execute(context, Operation::Restore, false, selection).await
 }
 
-pub(super) async fn restore(asker: &Asker<'_>, selection: Selection) -> Answer {
-    execute(asker, Operation::Restore, true, selection).await
+pub(super) async fn restore(context: &RequestContext<'_>, selection: Selection) -> CallResult {
+    execute(context, Operation::Restore, true, selection).await
 }
 
-async fn execute(asker: &Asker<'_>, operation: Operation, apply: bool, selection: Selection) -> Answer {
+async fn execute(
+    context: &RequestContext<'_>,
+    operation: Operation,
+    apply: bool,
+    selection: Selection,
+) -> CallResult {
     let Selection { path, zxid, time, current_zxid } = selection;
     let request = HistoryRequest {
         operation,
@@ -51,7 +56,7 @@ async fn execute(asker: &Asker<'_>, operation: Operation, apply: bool, selection
         accident: None,
     };
     // A read ends when the browser disconnects. A restore continues.
-    let (client, waiting) = (asker.tree()?.clone(), Arc::new(()));
+    let (client, waiting) = (context.tree()?.clone(), Arc::new(()));
     let watched = Arc::downgrade(&waiting);
     let task =
         base::spawn(

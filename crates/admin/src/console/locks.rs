@@ -2,10 +2,10 @@
 //!
 //! Children with a sequence number are a queue, in which the first holds the lock or leads, and readers hold it together up to the first writer.
 //! Children without one are each held by their session.
-use super::Asker;
+use super::RequestContext;
 use super::blob;
 use super::paging::Paging;
-use super::problem::Answer;
+use super::problem::CallResult;
 use super::sessions::{self, EPHEMERALS_MAX, id_text};
 use super::znodes::{child_of, smallest};
 use serde_json::{Value, json};
@@ -32,35 +32,35 @@ fn holders<'a>(queue: impl Iterator<Item = &'a str>) -> usize {
     queue.take_while(|name| READERS.iter().any(|mark| name.contains(mark))).count().max(1)
 }
 
-pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
-    let internal_client = asker.tree()?;
+pub(super) async fn list(context: &RequestContext<'_>, paging: Paging) -> CallResult {
+    let internal_client = context.tree()?;
     let owners: Vec<_> =
-        internal_client.read(|sight| sight.sessions().filter(|(_, _, count)| *count > 0).collect());
+        internal_client.read(|view| view.sessions().filter(|(_, _, count)| *count > 0).collect());
     let (mut parents, mut left, mut is_cut) = (BTreeSet::new(), EPHEMERALS_MAX, false);
     for (session, _, count) in owners {
         is_cut |= count > left;
         let Some(rest) = left.checked_sub(count) else { continue };
         left = rest;
         for path in
-            internal_client.read(|sight| sight.ephemerals(session)).iter().filter(|path| paging.finds(path))
+            internal_client.read(|view| view.ephemerals(session)).iter().filter(|path| paging.finds(path))
         {
             parents.insert(path[..path.rfind('/').unwrap_or(0).max(1)].to_owned());
         }
     }
     let parents: Vec<String> = parents.into_iter().collect();
-    let clients = sessions::clients(asker, internal_client).unwrap_or_default();
+    let clients = sessions::clients(context, internal_client).unwrap_or_default();
     let rows = paging
         .of(&parents)
         .iter()
-        .filter_map(|parent| internal_client.read(|sight| show(sight, parent, &clients)));
+        .filter_map(|parent| internal_client.read(|view| show(view, parent, &clients)));
     Ok(json!({ "total": parents.len(), "rows": rows.collect::<Vec<_>>(), "is_cut": is_cut }))
 }
 
-fn show(sight: AuthorizedView<'_>, parent: &str, clients: &HashMap<SessionId, Client>) -> Option<Value> {
-    let children = sight.node(parent).ok()?.children().take(EPHEMERALS_MAX + 1);
+fn show(view: AuthorizedView<'_>, parent: &str, clients: &HashMap<SessionId, Client>) -> Option<Value> {
+    let children = view.node(parent).ok()?.children().take(EPHEMERALS_MAX + 1);
     let is_whole = children.len() <= EPHEMERALS_MAX;
     // An unreadable child still has its position in the queue.
-    let takes_part = |name: &&str| match sight.node(&child_of(parent, name)) {
+    let takes_part = |name: &&str| match view.node(&child_of(parent, name)) {
         Ok(child) => child.owner().is_ephemeral(),
         Err(_) => sequence(name).is_some(),
     };
@@ -69,7 +69,7 @@ fn show(sight: AuthorizedView<'_>, parent: &str, clients: &HashMap<SessionId, Cl
     let first = smallest(all.iter().map(|name| (sequence(name).filter(|_| is_queue), *name)), SHOWN_MAX);
     let holding = if is_queue { holders(first.iter().map(|(_, name)| *name)) } else { first.len() };
     let entries = first.iter().enumerate().map(|(place, (_, name))| {
-        let child = sight.node(&child_of(parent, name)).ok();
+        let child = view.node(&child_of(parent, name)).ok();
         let session =
             child.and_then(|child| if let Owner::Session(id) = child.owner() { Some(id) } else { None });
         json!({

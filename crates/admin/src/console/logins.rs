@@ -2,10 +2,10 @@
 //!
 //! Invariants: a login ends with its credential; the number of logins is bounded, and one with an unverified digest never evicts an
 //! authenticated one.
-use super::Asker;
+use super::RequestContext;
 use super::blob::hex;
-use super::paging::Nothing;
-use super::problem::{Answer, Problem};
+use super::paging::NoParameters;
+use super::problem::{CallResult, Problem};
 use crate::caller::{self, Login};
 use crate::state::Sources;
 use base::{Mutex, World};
@@ -63,19 +63,19 @@ impl Logins {
 }
 
 /// The caller's identity and the features available to it.
-pub(super) async fn me(asker: &Asker<'_>, _: Nothing) -> Answer {
-    let sources = &asker.shown.sources;
+pub(super) async fn me(context: &RequestContext<'_>, _: NoParameters) -> CallResult {
+    let sources = &context.state.sources;
     Ok(json!({
         "node": sources.ensemble.config().node_id,
         "version": env!("CARGO_PKG_VERSION"),
-        "name": asker.login.as_ref().map(|login| &login.name),
-        "may_write": asker.may_write(),
-        "demands_login": caller::demands_proof(sources),
+        "name": context.login.as_ref().map(|login| &login.name),
+        "may_write": context.may_write(),
+        "demands_login": caller::requires_authentication(sources),
         "has_kafka": sources.internal_connector.is_some(),
         "has_zookeeper": sources.zookeeper.is_some(),
         "has_sql": super::sql::sql_program().is_some(),
-        "sees_kafka": asker.internal_clients.kafka.is_some(),
-        "sees_zookeeper": asker.internal_clients.zookeeper.is_some(),
+        "sees_kafka": context.internal_clients.kafka.is_some(),
+        "sees_zookeeper": context.internal_clients.zookeeper.is_some(),
     }))
 }
 
@@ -88,24 +88,27 @@ pub(super) struct Credentials {
     digest: bool,
 }
 
-pub(super) async fn log_in(asker: &Asker<'_>, Credentials { name, password, digest }: Credentials) -> Answer {
-    let Asker { shown, visitor, .. } = asker;
+pub(super) async fn log_in(
+    context: &RequestContext<'_>,
+    Credentials { name, password, digest }: Credentials,
+) -> CallResult {
+    let RequestContext { state, caller, .. } = context;
     if name.len() + password.len() > CREDENTIALS_BYTES_MAX {
         return Err(Problem::bad(format!(
             "The username and password are limited to {CREDENTIALS_BYTES_MAX} bytes."
         )));
     }
-    let login = visitor.log_in(shown, name, password.as_str().into()).await;
+    let login = caller.log_in(state, name, password.as_str().into()).await;
     let Some(login) = login.filter(|login| digest || login.is_known()) else {
-        tracing::info!(remote = %visitor.address(), "console authentication failed");
+        tracing::info!(remote = %caller.address(), "console authentication failed");
         return Err(Problem::forbidden("Invalid username or password."));
     };
-    Ok(json!({ "token": asker.console.logins.add(login, &shown.sources.world)? }))
+    Ok(json!({ "token": context.console.logins.add(login, &state.sources.world)? }))
 }
 
-pub(super) async fn log_out(asker: &Asker<'_>, _: Nothing) -> Answer {
-    if let Some(token) = asker.token {
-        asker.console.logins.0.lock().remove(token);
+pub(super) async fn log_out(context: &RequestContext<'_>, _: NoParameters) -> CallResult {
+    if let Some(token) = context.token {
+        context.console.logins.0.lock().remove(token);
     }
     Ok(json!({}))
 }

@@ -3,8 +3,9 @@
 //! `calls` lists the calls, `guard` rejects cross-site requests, and `logins` stores console sessions. Each other file handles
 //! one kind of resource.
 //!
-//! Invariants: a call accesses data only through the internal clients of its [`Asker`], or after checking their permissions. A
-//! change requires a local or authenticated user. Every list is paginated. User data is returned only as JSON strings.
+//! Invariants: a call accesses data only through the internal clients of its [`RequestContext`], or after checking their
+//! permissions. A change requires a local or authenticated user. Every list is paginated. User data is returned only as JSON
+//! strings.
 mod access;
 mod balancer;
 mod blob;
@@ -51,7 +52,7 @@ use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::StatusCode;
 use hyper::body::{Bytes, Incoming};
 use hyper::http::request::Parts;
-use problem::{Answer, Problem};
+use problem::{CallResult, Problem};
 use serde_json::json;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -85,10 +86,10 @@ impl Default for Console {
 }
 
 /// The context of one call.
-struct Asker<'a> {
-    shown: &'a AdminState,
+struct RequestContext<'a> {
+    state: &'a AdminState,
     console: &'a Console,
-    visitor: Caller,
+    caller: Caller,
     token: Option<&'a str>,
     login: Option<Arc<Login>>,
     internal_clients: InternalClients,
@@ -96,38 +97,38 @@ struct Asker<'a> {
 }
 
 /// Handles a call.
-pub(crate) async fn answer(
-    shown: &AdminState,
+pub(crate) async fn handle(
+    state: &AdminState,
     console: &Console,
-    visitor: Caller,
+    caller: Caller,
     name: &str,
     head: &Parts,
     body: Incoming,
 ) -> Page {
-    let (status, answer) = match carry_out(shown, console, visitor, name, head, body).await {
-        Ok(answer) => (StatusCode::OK, answer),
+    let (status, response) = match execute(state, console, caller, name, head, body).await {
+        Ok(response) => (StatusCode::OK, response),
         Err(Problem { status, text }) => (status, json!({ "error": text })),
     };
-    http::page(status, http::JSON, answer.to_string())
+    http::page(status, http::JSON, response.to_string())
 }
 
-async fn carry_out(
-    shown: &AdminState,
+async fn execute(
+    state: &AdminState,
     console: &Console,
-    visitor: Caller,
+    caller: Caller,
     name: &str,
     head: &Parts,
     body: Incoming,
-) -> Answer {
-    guard::check(head, visitor)?;
-    let body = read(shown, body).await?;
+) -> CallResult {
+    guard::check(head, caller)?;
+    let body = read(state, body).await?;
     let token = caller::credentials(&head.headers, "bearer");
-    let login = token.map(|token| console.logins.find(token, &shown.sources)).transpose()?;
-    calls::carry_out(&Asker::new(shown, console, visitor, token, login), name, &body).await
+    let login = token.map(|token| console.logins.find(token, &state.sources)).transpose()?;
+    calls::execute(&RequestContext::new(state, console, caller, token, login), name, &body).await
 }
 
-async fn read(shown: &AdminState, body: Incoming) -> Result<Bytes, Problem> {
-    let reading = tokio::time::timeout(shown.config.time_limit, Limited::new(body, BODY_BYTES_MAX).collect());
+async fn read(state: &AdminState, body: Incoming) -> Result<Bytes, Problem> {
+    let reading = tokio::time::timeout(state.config.time_limit, Limited::new(body, BODY_BYTES_MAX).collect());
     match reading.await {
         Ok(Ok(whole)) => Ok(whole.to_bytes()),
         Ok(Err(error)) if error.is::<LengthLimitError>() => Err(Problem::new(
@@ -139,58 +140,58 @@ async fn read(shown: &AdminState, body: Incoming) -> Result<Bytes, Problem> {
     }
 }
 
-impl<'a> Asker<'a> {
+impl<'a> RequestContext<'a> {
     fn new(
-        shown: &'a AdminState,
+        state: &'a AdminState,
         console: &'a Console,
-        visitor: Caller,
+        caller: Caller,
         token: Option<&'a str>,
         login: Option<Arc<Login>>,
-    ) -> Asker<'a> {
-        let internal_clients = visitor.admit(&shown.sources, login.as_deref());
+    ) -> RequestContext<'a> {
+        let internal_clients = caller.admit(&state.sources, login.as_deref());
         let kafka = internal_clients
             .kafka
             .clone()
-            .map(|internal_client| carrier::client(internal_client, shown.sources.ensemble.config().node_id));
-        Asker { shown, console, visitor, token, login, internal_clients, kafka }
+            .map(|internal_client| carrier::client(internal_client, state.sources.ensemble.config().node_id));
+        RequestContext { state, console, caller, token, login, internal_clients, kafka }
     }
 
     /// The broker's metadata, which no ACL has filtered.
     fn view(&self) -> Option<Arc<controller::ClusterView>> {
-        self.shown.kafka.lock().as_ref().map(|node| node.controller.view())
+        self.state.kafka.lock().as_ref().map(|node| node.controller.view())
     }
 
     fn may_write(&self) -> bool {
-        self.visitor.is_local || self.login.as_deref().is_some_and(Login::is_known)
+        self.caller.is_local || self.login.as_deref().is_some_and(Login::is_known)
     }
 
     /// The brokers, if the Kafka front end has admitted the caller.
     fn brokers(&self) -> Result<Brokers<'_>, Problem> {
-        let sources = &self.shown.sources;
+        let sources = &self.state.sources;
         let admitted = self.internal_clients.kafka.as_ref().zip(self.kafka.as_ref());
         let (internal_client, kafka) =
-            admitted.ok_or_else(|| self.kept_out("Kafka", sources.internal_connector.is_some()))?;
+            admitted.ok_or_else(|| self.access_denied("Kafka", sources.internal_connector.is_some()))?;
         Ok(Brokers { internal_client, kafka, own: sources.ensemble.config().node_id })
     }
 
     /// The tree, if the ZooKeeper front end has admitted the caller.
     fn tree(&self) -> Result<&zookeeper::InternalClient, Problem> {
-        let has_frontend = self.shown.sources.zookeeper.is_some();
+        let has_frontend = self.state.sources.zookeeper.is_some();
         let internal_client = self
             .internal_clients
             .zookeeper
             .as_ref()
-            .ok_or_else(|| self.kept_out("ZooKeeper", has_frontend))?;
+            .ok_or_else(|| self.access_denied("ZooKeeper", has_frontend))?;
         match internal_client.is_served() {
             true => Ok(internal_client),
             false => Err(Problem::unavailable("This node is not currently serving ZooKeeper clients.")),
         }
     }
 
-    fn kept_out(&self, frontend: &str, has_frontend: bool) -> Problem {
+    fn access_denied(&self, frontend: &str, has_frontend: bool) -> Problem {
         if !has_frontend {
             Problem::new(StatusCode::NOT_FOUND, format!("This node has no listener for {frontend} clients."))
-        } else if self.login.is_none() && caller::demands_proof(&self.shown.sources) {
+        } else if self.login.is_none() && caller::requires_authentication(&self.state.sources) {
             Problem::new(StatusCode::UNAUTHORIZED, "This node requires authentication. Log in to continue.")
         } else {
             Problem::forbidden(format!("No {frontend} listener accepts your identity from your address."))

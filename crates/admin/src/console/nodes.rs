@@ -1,10 +1,10 @@
 //! The cluster overview, its nodes, and the election history.
-use super::Asker;
-use super::brokers::{Brokers, Place};
+use super::RequestContext;
+use super::brokers::{Brokers, PartitionTarget};
 use super::liveness::{self, Liveness, TIMEOUT};
-use super::paging::Nothing;
+use super::paging::NoParameters;
 use super::partitions::{Health, State, is_out_of_sync};
-use super::problem::{Answer, Problem};
+use super::problem::{CallResult, Problem};
 use super::scan;
 use crate::health;
 use base::reserve::Priority;
@@ -28,21 +28,21 @@ const PROBLEMS_MAX: usize = 10;
 const LEADER_CHANGE: [u8; 2] = 2_i16.to_be_bytes();
 
 /// Rejects a caller that neither front end has admitted.
-fn check_internal_client(asker: &Asker<'_>) -> Result<(), Problem> {
-    match asker.internal_clients.kafka.is_some() || asker.internal_clients.zookeeper.is_some() {
+fn check_internal_client(context: &RequestContext<'_>) -> Result<(), Problem> {
+    match context.internal_clients.kafka.is_some() || context.internal_clients.zookeeper.is_some() {
         true => Ok(()),
-        false => Err(asker.kept_out("ZooKeeper or Kafka", true)),
+        false => Err(context.access_denied("ZooKeeper or Kafka", true)),
     }
 }
 
 /// Counts, charts and the state of each node.
-pub(super) async fn overview(asker: &Asker<'_>, _: Nothing) -> Answer {
-    check_internal_client(asker)?;
-    let sources = &asker.shown.sources;
-    let metadata = metadata(asker).await;
-    let nodes = rows(asker, metadata.as_ref()).await;
+pub(super) async fn overview(context: &RequestContext<'_>, _: NoParameters) -> CallResult {
+    check_internal_client(context)?;
+    let sources = &context.state.sources;
+    let metadata = metadata(context).await;
+    let nodes = rows(context, metadata.as_ref()).await;
     let (status, now_ms) = (sources.ensemble.status(), sources.world.clock.monotonic_ms());
-    let tree = asker.internal_clients.zookeeper.as_ref().map(|_| {
+    let tree = context.internal_clients.zookeeper.as_ref().map(|_| {
         json!({
             "znodes": status.znodes,
             "ephemerals": status.ephemerals,
@@ -51,36 +51,36 @@ pub(super) async fn overview(asker: &Asker<'_>, _: Nothing) -> Answer {
             "watches": status.watches,
             "zxid": status.last_zxid.0,
             "transactions": status.applied,
-            "transaction_history": asker.console.timeline.series(now_ms, |it| it.transaction_rate),
+            "transaction_history": context.console.timeline.series(now_ms, |it| it.transaction_rate),
         })
     });
-    let kafka = metadata.map(|metadata| partitions(asker, &metadata, now_ms));
+    let kafka = metadata.map(|metadata| partitions(context, &metadata, now_ms));
     Ok(json!({
         "now": now_ms,
-        "uptime": now_ms - asker.shown.begun_ms,
+        "uptime": now_ms - context.state.begun_ms,
         "has_quorum": health::has_leader(&sources.ensemble),
         "nodes": nodes,
         "leader": sources.ensemble.leader(),
         "voters": status.voters,
-        "missing": health::missing(asker.shown),
+        "missing": health::missing(context.state),
         "tree": tree,
         "kafka": kafka,
     }))
 }
 
-async fn metadata(asker: &Asker<'_>) -> Option<Cluster> {
-    timeout(TIMEOUT, asker.brokers().ok()?.metadata(None)).await.ok()?.ok()
+async fn metadata(context: &RequestContext<'_>) -> Option<Cluster> {
+    timeout(TIMEOUT, context.brokers().ok()?.metadata(None)).await.ok()?.ok()
 }
 
 /// The brokers, if the user has DESCRIBE on the cluster.
-fn describable<'a>(asker: &'a Asker<'_>) -> Option<Brokers<'a>> {
-    asker.brokers().ok().filter(|brokers| brokers.internal_client.may_describe_cluster())
+fn describable<'a>(context: &'a RequestContext<'_>) -> Option<Brokers<'a>> {
+    context.brokers().ok().filter(|brokers| brokers.internal_client.may_describe_cluster())
 }
 
-fn partitions(asker: &Asker<'_>, metadata: &Cluster, now_ms: u64) -> Value {
-    let (health, timeline) = (Health::new(asker), &asker.console.timeline);
+fn partitions(context: &RequestContext<'_>, metadata: &Cluster, now_ms: u64) -> Value {
+    let (health, timeline) = (Health::new(context), &context.console.timeline);
     let count = |state| metadata.topics.iter().map(|topic| health.count(state, topic)).sum::<usize>();
-    let history = describable(asker).map(|_| {
+    let history = describable(context).map(|_| {
         json!({
             "records": timeline.series(now_ms, |it| it.record_rate),
             "lag": timeline.series(now_ms, |it| it.total_lag),
@@ -88,7 +88,7 @@ fn partitions(asker: &Asker<'_>, metadata: &Cluster, now_ms: u64) -> Value {
         })
     });
     let own = || metadata.topics.iter().filter(|topic| !topic.is_internal);
-    let broker = asker.shown.kafka.lock().clone().filter(|_| history.is_some());
+    let broker = context.state.kafka.lock().clone().filter(|_| history.is_some());
     let numbers = broker.map(|node| node.broker.numbers());
     let of_users = |one: &&broker::PartitionMetrics| !controller::view::is_internal_topic(&one.topic);
     let sum = |part: fn(&broker::PartitionMetrics) -> u64| {
@@ -118,11 +118,11 @@ fn row(rows: &mut Rows, id: i32) -> &mut Value {
     rows.entry(id).or_insert_with(|| json!({ "id": id }))
 }
 
-pub(super) async fn list(asker: &Asker<'_>, _: Nothing) -> Answer {
-    check_internal_client(asker)?;
-    let ensemble = &asker.shown.sources.ensemble;
-    let rows = rows(asker, metadata(asker).await.as_ref()).await;
-    let elections = match describable(asker) {
+pub(super) async fn list(context: &RequestContext<'_>, _: NoParameters) -> CallResult {
+    check_internal_client(context)?;
+    let ensemble = &context.state.sources.ensemble;
+    let rows = rows(context, metadata(context).await.as_ref()).await;
+    let elections = match describable(context) {
         Some(brokers) => timeout(TIMEOUT, past_elections(&ZnodeTopic::new(ensemble), brokers))
             .await
             .ok()
@@ -140,19 +140,20 @@ pub(super) async fn list(asker: &Asker<'_>, _: Nothing) -> Answer {
 }
 
 /// One row for each member, running or not. A source that fails or times out leaves its fields out.
-async fn rows(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<Value> {
-    let (sources, mut rows) = (&asker.shown.sources, Rows::new());
-    let (own, brokers) = (sources.ensemble.config().node_id, describable(asker));
+async fn rows(context: &RequestContext<'_>, metadata: Option<&Cluster>) -> Vec<Value> {
+    let (sources, mut rows) = (&context.state.sources, Rows::new());
+    let (own, brokers) = (sources.ensemble.config().node_id, describable(context));
     let quorum = async { timeout(TIMEOUT, brokers?.local().quorum()).await.ok()?.ok() };
     let ((states, covers_observers), quorum, storage) =
-        tokio::join!(liveness::probe(sources), quorum, storage(asker, metadata));
+        tokio::join!(liveness::probe(sources), quorum, storage(context, metadata));
     row(&mut rows, own)["votes"] = (sources.ensemble.standing().0 != Mode::Observer).into();
     sources.ensemble.voter_ids().into_iter().for_each(|id| row(&mut rows, id)["votes"] = true.into());
-    if let Ok(internal_client) = asker.tree() {
-        let config = internal_client.read(|sight| sight.node(tree::CONFIG).ok()?.data().map(<[u8]>::to_vec));
+    if let Ok(internal_client) = context.tree() {
+        let config =
+            internal_client.read(|tree_view| tree_view.node(tree::CONFIG).ok()?.data().map(<[u8]>::to_vec));
         add_members(&mut rows, &String::from_utf8_lossy(&config.unwrap_or_default()));
     }
-    if let Some((metadata, view)) = metadata.zip(asker.view()) {
+    if let Some((metadata, view)) = metadata.zip(context.view()) {
         add_brokers(&mut rows, metadata);
         view.fenced_brokers().for_each(|id| row(&mut rows, id)["fenced"] = true.into());
         for (id, member) in view.member_levels().into_iter().filter(|_| brokers.is_some()) {
@@ -187,11 +188,11 @@ struct Storage {
 }
 
 /// The state of the brokers, or of this node if it has no broker.
-async fn storage(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<(i32, Storage)> {
-    let sources = &asker.shown.sources;
+async fn storage(context: &RequestContext<'_>, metadata: Option<&Cluster>) -> Vec<(i32, Storage)> {
+    let sources = &context.state.sources;
     if sources.internal_connector.is_none() {
         let disk = sources.world.disk.clone();
-        let own = asker.console.disks.clone().run(sources.world.workers, move || {
+        let own = context.console.disks.clone().run(sources.world.workers, move || {
             let directories = disk.reserves().iter().filter_map(|reserve| {
                 let (path, status) = (reserve.dir().to_string_lossy(), reserve.status()?);
                 Some(json!({ "path": path, "size": status.space.total, "free": status.space.usable, "full": status.is_stopped(Priority::Low) }))
@@ -203,7 +204,7 @@ async fn storage(asker: &Asker<'_>, metadata: Option<&Cluster>) -> Vec<(i32, Sto
         let own = Storage { disks: own.await.unwrap_or_default(), stalled_uploads: Value::Null, problems };
         return vec![(sources.ensemble.config().node_id, own)];
     }
-    let Some((brokers, metadata)) = describable(asker).zip(metadata) else { return Vec::new() };
+    let Some((brokers, metadata)) = describable(context).zip(metadata) else { return Vec::new() };
     let mut requests = Vec::new();
     for broker in &metadata.brokers {
         requests.push(timeout(TIMEOUT, async move {
@@ -271,7 +272,7 @@ fn add_brokers(rows: &mut Rows, metadata: &Cluster) {
 
 /// Every leader begins its epoch with a record in the znode log. The newest come first, as far back as the log has them.
 async fn past_elections(log: &ZnodeTopic, brokers: Brokers<'_>) -> Result<Vec<Value>, Problem> {
-    let place = Place { topic: ZNODES_TOPIC, partition: 0, node: brokers.own };
+    let place = PartitionTarget { topic: ZNODES_TOPIC, partition: 0, node: brokers.own };
     let (mut elections, mut epoch) = (Vec::new(), log.end_offset_for_epoch(log.leader_epoch()).0);
     for _ in 0..ELECTIONS_MAX {
         let (before, begin) = log.end_offset_for_epoch(epoch - 1);

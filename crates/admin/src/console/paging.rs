@@ -8,7 +8,7 @@ pub(super) const ROWS: usize = 50;
 
 /// A request without parameters.
 #[derive(Deserialize)]
-pub(super) struct Nothing {}
+pub(super) struct NoParameters {}
 
 /// The requested part of a list.
 #[derive(Default, Deserialize)]

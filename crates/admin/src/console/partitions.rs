@@ -1,9 +1,9 @@
 //! The replication state of partitions.
 //!
 //! Invariant: a count and the list that it links to use the same predicate.
-use super::Asker;
+use super::RequestContext;
 use super::paging::Paging;
-use super::problem::Answer;
+use super::problem::CallResult;
 use client::kafka::{Partition, Topic};
 use controller::ClusterView;
 use ensemble::ZNODES_TOPIC;
@@ -23,8 +23,8 @@ pub(super) enum State {
 pub(super) struct Health(Option<Arc<ClusterView>>);
 
 impl Health {
-    pub(super) fn new(asker: &Asker<'_>) -> Health {
-        Health(asker.view())
+    pub(super) fn new(context: &RequestContext<'_>) -> Health {
+        Health(context.view())
     }
 
     pub(super) fn is(&self, state: State, topic: &Topic, partition: &Partition) -> bool {
@@ -84,8 +84,11 @@ pub(super) struct Query {
 }
 
 /// Lists the partitions of all topics. It sends no request to other nodes, which may be unresponsive.
-pub(super) async fn list(asker: &Asker<'_>, Query { state, node, out_of_sync, paging }: Query) -> Answer {
-    let (mut topics, health) = (asker.brokers()?.metadata(None).await?.topics, Health::new(asker));
+pub(super) async fn list(
+    context: &RequestContext<'_>,
+    Query { state, node, out_of_sync, paging }: Query,
+) -> CallResult {
+    let (mut topics, health) = (context.brokers()?.metadata(None).await?.topics, Health::new(context));
     topics.retain(|topic| paging.finds(&topic.name));
     topics.sort_by_key(|topic| topic.is_internal);
     let all =

@@ -5,7 +5,7 @@ use kafka_wire::ErrorCode;
 use serde_json::Value;
 use tree::TreeError;
 
-pub(super) type Answer = Result<Value, Problem>;
+pub(super) type CallResult = Result<Value, Problem>;
 
 #[derive(Debug)]
 pub(super) struct Problem {
@@ -55,7 +55,7 @@ pub(super) fn about(subject: &str) -> impl Fn(Error) -> Problem {
         Error::Missing(what) => Problem::new(StatusCode::NOT_FOUND, format!("There is no {what}.")),
         Error::Settings(reason) => Problem::bad(format!("{subject}: {reason}.")),
         Error::Lost { reason, .. } => Problem::unavailable(format!("Request failed: {reason}.")),
-        Error::Unfit { reason, .. } => Problem::bad(format!("Request failed: {reason}.")),
+        Error::Incompatible { reason, .. } => Problem::bad(format!("Request failed: {reason}.")),
         error => Problem::unavailable(format!("Request failed: {error}.")),
     }
 }

@@ -1,8 +1,8 @@
 //! Exports one record with its stored bytes, in the JSON format that `zoolog write` reads.
 //!
 //! Invariant: an export is complete or fails.
-use super::Asker;
-use super::problem::{Answer, Problem};
+use super::RequestContext;
+use super::problem::{CallResult, Problem};
 use super::records::{Position, place_of};
 use super::remote_reads::RemoteReads;
 use super::scan;
@@ -16,14 +16,14 @@ const RECORD_BYTES_MAX: usize = 16 << 20;
 /// The memory that a header takes as JSON, in addition to its content.
 const HEADER_COST: usize = 512;
 
-pub(super) async fn export(asker: &Asker<'_>, position: Position) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn export(context: &RequestContext<'_>, position: Position) -> CallResult {
+    let brokers = context.brokers()?;
     let topic = brokers.topic(&position.topic).await?;
     let place = place_of(&brokers.places(&topic), position.partition)?;
     let mut remote = RemoteReads::default();
     let batches = loop {
         let batches = scan::fetch(brokers, place, position.offset, 1).await?;
-        if !batches.is_empty() || !remote.note_empty(asker, place, position.offset) {
+        if !batches.is_empty() || !remote.note_empty(context, place, position.offset) {
             break batches;
         }
         remote.check_limit()?;
@@ -35,7 +35,7 @@ fn unreadable(error: impl std::fmt::Display) -> Problem {
     Problem::unavailable(format!("The record cannot be read: {error}."))
 }
 
-fn find(batches: Bytes, position: &Position) -> Answer {
+fn find(batches: Bytes, position: &Position) -> CallResult {
     let mut scratch = Scratch::new();
     for batch in CheckedBatches::new(batches) {
         let batch = batch.map_err(unreadable)?;
@@ -55,7 +55,7 @@ fn find(batches: Bytes, position: &Position) -> Answer {
     ))
 }
 
-fn format(record: &RecordView<'_>, Position { topic, partition, offset }: &Position) -> Answer {
+fn format(record: &RecordView<'_>, Position { topic, partition, offset }: &Position) -> CallResult {
     let size = |bytes: Option<&[u8]>| bytes.map_or(0, <[u8]>::len);
     let headers: usize = record.headers().map(|it| HEADER_COST + it.key.len() + size(it.value)).sum();
     if size(record.key) + size(record.value) + headers > RECORD_BYTES_MAX {

@@ -2,12 +2,12 @@
 //!
 //! A page includes the remaining offsets of each partition. Passing them back yields the next page, and passing its `ends` yields
 //! newer records.
-use super::Asker;
+use super::RequestContext;
 use super::blob::{Blob, WHOLE_BYTES_MAX};
-use super::brokers::{Brokers, Place};
+use super::brokers::{Brokers, PartitionTarget};
 use super::confirmation::{self, Write, kafka_losses};
 use super::paging::ROWS;
-use super::problem::{Answer, Problem, about};
+use super::problem::{CallResult, Problem, about};
 use super::remote_reads::RemoteReads;
 use super::scan::{Filter, Found, Scan};
 use super::schemas::registry_of;
@@ -59,12 +59,12 @@ pub(super) struct Query {
     since: BTreeMap<i32, i64>,
 }
 
-pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
+pub(super) async fn list(context: &RequestContext<'_>, query: Query) -> CallResult {
     let Query { topic: name, partition, start, filter, left, since } = query;
     if filter.text.len() > TEXT_BYTES_MAX {
         return Err(Problem::bad(format!("The search text exceeds {TEXT_BYTES_MAX} bytes.")));
     }
-    let brokers = asker.brokers()?;
+    let brokers = context.brokers()?;
     let topic = brokers.topic(&name).await?;
     let mut places = brokers.places(&topic);
     places.retain(|place| partition.is_none_or(|wanted| wanted == place.partition));
@@ -75,7 +75,7 @@ pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
         places.iter().map(|it| it.partition).filter(|it| !ranges.contains_key(it)).collect();
     let ends: BTreeMap<i32, i64> =
         ranges.iter().map(|(partition, range)| (*partition, range.end)).collect_btree();
-    let narrowed = |place: &Place<'_>| {
+    let narrowed = |place: &PartitionTarget<'_>| {
         let whole = ranges.get(&place.partition)?;
         let left = left.as_ref().map_or(Some(whole), |left| left.get(&place.partition))?;
         let since = since.get(&place.partition).copied().unwrap_or(0);
@@ -89,7 +89,7 @@ pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
         enough: ROWS,
         budget: BUDGET_BYTES / wanted.len().max(1),
         shown_bytes: SHOWN_BYTES,
-        registry: registry_of(asker)?,
+        registry: registry_of(context)?,
         ..Scan::default()
     };
     let (mut scanned, mut remote) = (Vec::new(), RemoteReads::default());
@@ -99,7 +99,7 @@ pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
             Err(_) => (Vec::new(), range),
         };
         if let Some(offset) = scan.empty_at.take() {
-            remote.note_empty(asker, place, offset);
+            remote.note_empty(context, place, offset);
         }
         scanned.push(Scanned { partition: place.partition, found: found.into(), left });
     }
@@ -115,10 +115,14 @@ pub(super) async fn list(asker: &Asker<'_>, query: Query) -> Answer {
 }
 
 /// The offsets from a start to the end, for the partitions whose leaders respond.
-async fn ranges(brokers: Brokers<'_>, places: &[Place<'_>], start: Start) -> BTreeMap<i32, Range<i64>> {
+async fn ranges(
+    brokers: Brokers<'_>,
+    places: &[PartitionTarget<'_>],
+    start: Start,
+) -> BTreeMap<i32, Range<i64>> {
     let time = if let Start::Time(time) = start { time.max(0) } else { EARLIEST };
     let (firsts, ends) = tokio::join!(brokers.offsets(places, time), brokers.offsets(places, LATEST));
-    let range = |&Place { topic, partition, .. }: &Place<'_>| {
+    let range = |&PartitionTarget { topic, partition, .. }: &PartitionTarget<'_>| {
         let (first, end) = (firsts.get(topic, partition)?, ends.get(topic, partition)?);
         let first = match start {
             _ if first < 0 => end,
@@ -155,7 +159,7 @@ fn merge(scanned: &mut [Scanned], is_backwards: bool) -> Vec<Value> {
         let waiting = scanned.iter_mut().filter(|one| !one.found.is_empty());
         waiting.min_by_key(|one| one.found.front().map(rank))?.found.pop_front()
     };
-    std::iter::from_fn(next).take(ROWS).map(|found| found.shown).collect()
+    std::iter::from_fn(next).take(ROWS).map(|found| found.json).collect()
 }
 
 #[derive(Deserialize)]
@@ -166,8 +170,11 @@ pub(super) struct Position {
 }
 
 /// One record, with as much of its value as a browser can handle.
-pub(super) async fn show(asker: &Asker<'_>, Position { topic: name, partition, offset }: Position) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn show(
+    context: &RequestContext<'_>,
+    Position { topic: name, partition, offset }: Position,
+) -> CallResult {
+    let brokers = context.brokers()?;
     let topic = brokers.topic(&name).await?;
     let place = place_of(&brokers.places(&topic), partition)?;
     let mut scan = Scan {
@@ -176,23 +183,26 @@ pub(super) async fn show(asker: &Asker<'_>, Position { topic: name, partition, o
         enough: 1,
         budget: 0,
         shown_bytes: WHOLE_BYTES_MAX,
-        registry: registry_of(asker)?,
+        registry: registry_of(context)?,
         ..Scan::default()
     };
     let mut remote = RemoteReads::default();
     let mut found = loop {
         let (found, _) = scan.run(brokers, place, offset..offset.saturating_add(1)).await?;
-        if scan.empty_at.is_none() || !remote.note_empty(asker, place, offset) {
+        if scan.empty_at.is_none() || !remote.note_empty(context, place, offset) {
             break found;
         }
         remote.check_limit()?;
     };
     let gone =
         || Problem::new(StatusCode::NOT_FOUND, format!("{name} no longer has a record at offset {offset}."));
-    found.pop().map(|found| found.shown).ok_or_else(gone)
+    found.pop().map(|found| found.json).ok_or_else(gone)
 }
 
-pub(super) fn place_of<'a>(places: &[Place<'a>], partition: i32) -> Result<Place<'a>, Problem> {
+pub(super) fn place_of<'a>(
+    places: &[PartitionTarget<'a>],
+    partition: i32,
+) -> Result<PartitionTarget<'a>, Problem> {
     match places.iter().find(|place| place.partition == partition) {
         Some(place) if place.node >= 0 => Ok(*place),
         Some(_) => Err(Problem::unavailable(format!("Partition {partition} has no leader."))),
@@ -213,23 +223,23 @@ pub(super) struct NewRecord {
 }
 
 pub(super) async fn create(
-    asker: &Asker<'_>,
+    context: &RequestContext<'_>,
     NewRecord { topic: name, partition, key, value, headers, confirm }: NewRecord,
-) -> Answer {
-    let brokers = asker.brokers()?;
+) -> CallResult {
+    let brokers = context.brokers()?;
     let topic = brokers.topic(&name).await?;
     let (key, value) = (key.map(Blob::into_bytes).transpose()?, value.map(Blob::into_bytes).transpose()?);
     if name == ensemble::ZNODES_TOPIC {
         let write = if value.is_some() { Write::Set } else { Write::Delete };
         let path = key.as_deref().and_then(|key| std::str::from_utf8(key).ok());
-        confirmation::require(kafka_losses(asker, write, path), confirm.as_deref())?;
+        confirmation::require(kafka_losses(context, write, path), confirm.as_deref())?;
     }
     let places = brokers.places(&topic);
     let partition = partition.unwrap_or_else(|| match &key {
         Some(key) => partition_of(key, places.len() as u32).cast_signed(),
         None => {
             let online: Vec<_> = places.iter().filter(|place| place.node >= 0).collect();
-            let random = partition_of(&asker.shown.sources.world.random.bytes16(), online.len() as u32);
+            let random = partition_of(&context.state.sources.world.random.bytes16(), online.len() as u32);
             online.get(random as usize).map_or(0, |place| place.partition)
         }
     });
@@ -239,8 +249,12 @@ pub(super) async fn create(
         .map(|(key, value)| RecordHeader { key: key.as_bytes(), value: Some(value.as_bytes()) })
         .collect();
     let mut builder = BatchBuilder::new(0);
-    let appended =
-        builder.append(asker.shown.sources.world.clock.wall_ms(), key.as_deref(), value.as_deref(), &headers);
+    let appended = builder.append(
+        context.state.sources.world.clock.wall_ms(),
+        key.as_deref(),
+        value.as_deref(),
+        &headers,
+    );
     let batch = appended.and_then(|()| builder.build()).map_err(|error| Problem::bad(error.to_string()))?;
     let offset = brokers.at(node).produce(&name, partition, batch.to_bytes()).await.map_err(about(&name))?;
     Ok(json!({ "offset": offset, "partition": partition }))

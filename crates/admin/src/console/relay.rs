@@ -3,7 +3,7 @@
 //!
 //! Invariants: the process can read only what its user could read in the console, and can write only if that user may. In the
 //! tree, it can access only `/streams`.
-use super::Asker;
+use super::RequestContext;
 use super::problem::Problem;
 use super::schemas::registry_of;
 use bytes::Bytes;
@@ -30,13 +30,13 @@ const KAFKA: u8 = 0;
 /// A GET request to the schema registry. The statement has this kind if there is a registry.
 const REGISTRY: u8 = 2;
 /// The frame types of responses.
-const ANSWERED: u8 = 0;
+const STATUS_OK: u8 = 0;
 const UNREACHABLE: u8 = 1;
 const REFUSED: u8 = 2;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum ZnodeQuestion {
+enum ZnodeQuery {
     Get(String),
     Children(String),
     Create(String, String),
@@ -54,46 +54,46 @@ pub(super) struct Relay {
 }
 
 impl Relay {
-    pub(super) fn of(mut asker: Asker<'_>) -> Result<Relay, Problem> {
-        let registry = registry_of(&asker)?;
-        let sources = &asker.shown.sources;
-        let kafka = asker
+    pub(super) fn of(mut context: RequestContext<'_>) -> Result<Relay, Problem> {
+        let registry = registry_of(&context)?;
+        let sources = &context.state.sources;
+        let kafka = context
             .internal_clients
             .kafka
             .take()
-            .ok_or_else(|| asker.kept_out("Kafka", sources.internal_connector.is_some()))?;
-        let tree = asker
+            .ok_or_else(|| context.access_denied("Kafka", sources.internal_connector.is_some()))?;
+        let tree = context
             .internal_clients
             .zookeeper
             .take()
-            .ok_or_else(|| asker.kept_out("ZooKeeper", sources.zookeeper.is_some()));
+            .ok_or_else(|| context.access_denied("ZooKeeper", sources.zookeeper.is_some()));
         Ok(Relay {
             own: sources.ensemble.config().node_id,
             kafka,
             tree,
             registry,
-            may_write: asker.may_write(),
+            may_write: context.may_write(),
         })
     }
 
     /// Sends the statement, and serves requests until the process exits.
     pub(super) async fn serve(&self, mut socket: UnixStream, statement: &str) -> io::Result<()> {
-        send(&mut socket, if self.registry.is_some() { REGISTRY } else { ANSWERED }, statement.as_bytes())
+        send(&mut socket, if self.registry.is_some() { REGISTRY } else { STATUS_OK }, statement.as_bytes())
             .await?;
         loop {
             let (length, kind) = (socket.read_u32().await? as usize, socket.read_u8().await?);
             if length > RELAYED_REQUEST_BYTES_MAX {
                 return Err(io::ErrorKind::InvalidData.into());
             }
-            let mut question = vec![0; length];
-            socket.read_exact(&mut question).await?;
-            let answer = match kind {
-                KAFKA => self.ask_broker(question.into()).await,
-                REGISTRY => self.query_registry(&String::from_utf8_lossy(&question)).await,
-                _ => self.ask_tree(&question).await.map(|answer| answer.to_string().into()),
+            let mut request = vec![0; length];
+            socket.read_exact(&mut request).await?;
+            let response = match kind {
+                KAFKA => self.call_broker(request.into()).await,
+                REGISTRY => self.query_registry(&String::from_utf8_lossy(&request)).await,
+                _ => self.query_tree(&request).await.map(|response| response.to_string().into()),
             };
-            match answer {
-                Ok(answer) => send(&mut socket, ANSWERED, &answer).await?,
+            match response {
+                Ok(response) => send(&mut socket, STATUS_OK, &response).await?,
                 Err(Problem { status, text }) => {
                     let kind = if status == StatusCode::SERVICE_UNAVAILABLE { UNREACHABLE } else { REFUSED };
                     send(&mut socket, kind, text.as_bytes()).await?;
@@ -107,7 +107,7 @@ impl Relay {
         let response = match self
             .registry
             .as_ref()
-            .ok_or_else(|| senseless(path))?
+            .ok_or_else(|| invalid(path))?
             .request::<Value>("GET", path, None)
             .await
         {
@@ -125,12 +125,11 @@ impl Relay {
         if self.may_write { Ok(()) } else { Err(Problem::forbidden(refusal)) }
     }
 
-    async fn ask_broker(&self, question: Bytes) -> Result<Bytes, Problem> {
-        let named =
-            i32::from_be_bytes(*question.first_chunk().ok_or_else(|| senseless("no broker specified"))?);
+    async fn call_broker(&self, query: Bytes) -> Result<Bytes, Problem> {
+        let named = i32::from_be_bytes(*query.first_chunk().ok_or_else(|| invalid("no broker specified"))?);
         let (header, mut body) =
-            kafka_wire::read_request(question.slice(size_of::<i32>()..)).map_err(senseless)?;
-        let mut request = Request::decode(header.api, header.version, &mut body).map_err(senseless)?;
+            kafka_wire::read_request(query.slice(size_of::<i32>()..)).map_err(invalid)?;
+        let mut request = Request::decode(header.api, header.version, &mut body).map_err(invalid)?;
         let node = match &mut request {
             Request::Metadata(request) => {
                 request.allow_auto_topic_creation = false;
@@ -143,11 +142,11 @@ impl Relay {
             | Request::OffsetFetch(_) => named,
             Request::CreateTopics(_) | Request::DeleteTopics(_) => self.check_change().map(|()| self.own)?,
             Request::DeleteGroups(_) => self.check_change().map(|()| named)?,
-            _ => return Err(senseless(header.api)),
+            _ => return Err(invalid(header.api)),
         };
-        let mut response = self.kafka.ask(node, header.version, request).await?;
+        let mut response = self.kafka.call(node, header.version, request).await?;
         self.name_by_numbers(&mut response);
-        Ok(Bytes::from(response.to_frame(header.version, 0).map_err(senseless)?.concat()).slice(SIZE_BYTES..))
+        Ok(Bytes::from(response.to_frame(header.version, 0).map_err(invalid)?.concat()).slice(SIZE_BYTES..))
     }
 
     /// Replaces each broker's host with its node ID, by which the process then addresses it. Every node has the znode log
@@ -167,14 +166,14 @@ impl Relay {
         }
     }
 
-    async fn ask_tree(&self, question: &[u8]) -> Result<Value, Problem> {
-        use ZnodeQuestion::{Children, Create as New, Delete, Get, Set};
-        let question = serde_json::from_slice(question).map_err(senseless)?;
-        let (Get(path) | Children(path) | New(path, _) | Set(path, ..) | Delete(path)) = &question;
+    async fn query_tree(&self, request: &[u8]) -> Result<Value, Problem> {
+        use ZnodeQuery::{Children, Create as New, Delete, Get, Set};
+        let request = serde_json::from_slice(request).map_err(invalid)?;
+        let (Get(path) | Children(path) | New(path, _) | Set(path, ..) | Delete(path)) = &request;
         if path != "/streams" && !path.starts_with("/streams/") {
-            return Err(senseless(path));
+            return Err(invalid(path));
         }
-        let internal_client = match (&self.tree, &question) {
+        let internal_client = match (&self.tree, &request) {
             (Ok(internal_client), _) if internal_client.is_served() => internal_client,
             (Ok(_), _) => {
                 return Err(Problem::unavailable("This node is not currently serving ZooKeeper clients."));
@@ -184,7 +183,7 @@ impl Relay {
             (Err(problem), _) => return Err(Problem::new(problem.status, &problem.text)),
         };
         let refused = |error| Problem::of_znode(path, error);
-        let seen = internal_client.read(|sight| match (sight.node(path), &question) {
+        let seen = internal_client.read(|view| match (view.node(path), &request) {
             (Err(TreeError::NoNode), _) => Ok(None),
             (Err(error), _) => Err(refused(error)),
             (Ok(node), Children(_)) => {
@@ -198,14 +197,14 @@ impl Relay {
                 node.stat().version
             ]))),
         })?;
-        let change = match (&question, seen) {
+        let change = match (&request, seen) {
             (Get(_), seen) => return Ok(seen.unwrap_or_default()),
             (Children(_), seen) => return Ok(seen.unwrap_or(json!([]))),
             (New(..), Some(_)) | (Delete(_), None) => return Ok(false.into()),
             (New(_, text), None) => {
                 let parent = path.rsplit_once('/').map(|(parent, _)| parent).filter(|it| !it.is_empty());
                 let acl = internal_client
-                    .read(|sight| sight.node(parent.unwrap_or("/")).map(|node| sight.acl(node)))
+                    .read(|view| view.node(parent.unwrap_or("/")).map(|node| view.acl(node)))
                     .map_err(refused)?;
                 Op::Create(Create {
                     path: path.as_str().into(),
@@ -225,7 +224,7 @@ impl Relay {
     }
 }
 
-fn senseless(what: impl std::fmt::Display) -> Problem {
+fn invalid(what: impl std::fmt::Display) -> Problem {
     Problem::bad(format!(
         "zoolog-sql sent an unsupported request ({what}); install the same version of zoolog and zoolog-sql."
     ))

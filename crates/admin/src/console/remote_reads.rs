@@ -1,6 +1,6 @@
 //! A fetch of records in the bucket returns nothing until they are loaded. That must not be reported as a missing record.
-use super::Asker;
-use super::brokers::Place;
+use super::RequestContext;
+use super::brokers::PartitionTarget;
 use super::problem::Problem;
 
 /// How many empty fetches one request makes. Each takes `remote.fetch.max.wait.ms`.
@@ -14,8 +14,13 @@ pub(super) struct RemoteReads {
 
 impl RemoteReads {
     /// Records a fetch that returned nothing. Returns whether its offset is in the bucket.
-    pub(super) fn note_empty(&mut self, asker: &Asker<'_>, place: Place<'_>, offset: i64) -> bool {
-        let is_uploaded = asker.view().is_some_and(|view| {
+    pub(super) fn note_empty(
+        &mut self,
+        context: &RequestContext<'_>,
+        place: PartitionTarget<'_>,
+        offset: i64,
+    ) -> bool {
+        let is_uploaded = context.view().is_some_and(|view| {
             let key = view.topic(place.topic).map(|topic| (topic.id, place.partition));
             view.remote.logs.values().any(|log| {
                 key == Some((log.partition.topic_id, log.partition.index)) && offset < log.end_offset()

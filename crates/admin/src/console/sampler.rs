@@ -29,12 +29,12 @@ const GROUPS_PER_REQUEST: usize = 200;
 const OFFSETS_PER_MS: u64 = 2;
 
 /// The last known end offset of each partition, by topic ID.
-type Ends = HashMap<Uuid, Vec<Option<i64>>>;
+type EndOffsets = HashMap<Uuid, Vec<Option<i64>>>;
 
 /// Samples until the task is aborted.
 pub(crate) async fn sample(state: &AdminState, console: &Console) {
     let (sources, collector) = (&state.sources, Collector::default());
-    let (mut last_ms, mut last_applied, mut last_ends) = (0, None, None::<Ends>);
+    let (mut last_ms, mut last_applied, mut last_ends) = (0, None, None::<EndOffsets>);
     // The first sample is only the baseline of the rates.
     let mut pause_ms = 1000;
     loop {
@@ -66,7 +66,7 @@ pub(crate) async fn sample(state: &AdminState, console: &Console) {
 }
 
 /// The records appended to non-internal topics between two samples; `None` if a leader has never responded.
-fn appended(view: &ClusterView, before: &Ends, now: &Ends) -> Option<u64> {
+fn appended(view: &ClusterView, before: &EndOffsets, now: &EndOffsets) -> Option<u64> {
     let mut count = 0;
     for topic in view.topics.values().filter(|topic| !is_internal_topic(&topic.name)) {
         for (index, (end, partition)) in now.get(&topic.id)?.iter().zip(&topic.partitions).enumerate() {
@@ -106,7 +106,7 @@ impl Cluster<'_> {
     async fn call(&self, id: i32, version: i16, request: Request) -> Option<Response> {
         let peers =
             self.state.sources.peers.as_ref().filter(|_| self.view.level >= ClusterLevel::TRANSACTIONS)?;
-        let call = peers.call(self.node.broker.places_of(id).first()?, LANE, version, request, TIMEOUT);
+        let call = peers.call(self.node.broker.addresses_of(id).first()?, LANE, version, request, TIMEOUT);
         tokio::time::timeout(TIMEOUT, call).await.ok()?.ok()
     }
 
@@ -121,7 +121,7 @@ impl Cluster<'_> {
     }
 
     /// A partition whose leader is missing or does not respond keeps its previous end offset.
-    async fn ends(&self, previous: Option<&Ends>) -> Ends {
+    async fn ends(&self, previous: Option<&EndOffsets>) -> EndOffsets {
         let mut by_leader: BTreeMap<i32, Vec<(&str, i32)>> = BTreeMap::new();
         for topic in self.view.topics.values().filter(|topic| &*topic.name != ZNODES_TOPIC) {
             for (index, partition) in (0..).zip(&topic.partitions) {
@@ -164,7 +164,7 @@ impl Cluster<'_> {
         topics.collect()
     }
 
-    async fn lags(&self, timeline: &Timeline, ends: &Ends) -> Lags {
+    async fn lags(&self, timeline: &Timeline, ends: &EndOffsets) -> Lags {
         let partitions = self.view.topic(OFFSETS_TOPIC).map_or(&[][..], |topic| &topic.partitions);
         let coordinators: BTreeSet<i32> = partitions.iter().map(|partition| partition.leader).collect_btree();
         let mut lags = Lags { is_complete: true, ..Lags::default() };

@@ -3,7 +3,7 @@
 //! Invariants: a scan ends when it has enough records or has used its byte budget, and always advances by at least one offset. It
 //! returns where the next scan starts, so that no record is repeated or skipped. Control batches are not returned.
 use super::blob;
-use super::brokers::{Brokers, Place};
+use super::brokers::{Brokers, PartitionTarget};
 use super::paging::contains;
 use super::problem::{Problem, about};
 use bytes::Bytes;
@@ -74,7 +74,7 @@ fn has_field(value: Option<&[u8]>, path: &str, wanted: &str) -> bool {
 pub(super) struct Found {
     pub(super) offset: i64,
     pub(super) timestamp: i64,
-    pub(super) shown: Value,
+    pub(super) json: Value,
 }
 
 /// What is looked for, and how.
@@ -109,7 +109,7 @@ impl Scan {
     pub(super) async fn run(
         &mut self,
         brokers: Brokers<'_>,
-        place: Place<'_>,
+        place: PartitionTarget<'_>,
         mut range: Range<i64>,
     ) -> Result<(Vec<Found>, Range<i64>), Problem> {
         let (mut found, mut spent, mut has_moved) = (Vec::new(), 0, false);
@@ -119,7 +119,7 @@ impl Scan {
         while !range.is_empty() && found.len() < self.enough && (spent < self.budget || !has_moved) {
             let from =
                 if self.is_backwards { range.end.saturating_sub(span).max(range.start) } else { range.start };
-            let piece = self.look(brokers, place, from..range.end).await?;
+            let piece = self.scan_piece(brokers, place, from..range.end).await?;
             spent += piece.cost;
             let Some(next) = piece.next.filter(|next| *next > from) else {
                 if self.is_backwards && from + 1 < range.end && !has_moved && !has_narrowed {
@@ -149,22 +149,23 @@ impl Scan {
         }
         if found.len() >= self.enough {
             found.truncate(self.enough);
-            range = found.last().map_or(range.clone(), |last| self.behind(last.offset, &range));
+            range = found.last().map_or(range.clone(), |last| self.range_after(last.offset, &range));
         }
         Ok((found, range))
     }
 
-    async fn look(
+    async fn scan_piece(
         &mut self,
         brokers: Brokers<'_>,
-        place: Place<'_>,
+        place: PartitionTarget<'_>,
         range: Range<i64>,
     ) -> Result<Piece, Problem> {
         let batches = fetch(brokers, place, range.start, FETCH_BYTES).await?;
         self.load_schemas(place.topic, batches.clone()).await;
         let (scan, partition) = (self.clone(), place.partition);
         // Decompressing and searching can be slow, so they must not block the front ends' threads.
-        let sifted = tokio::task::spawn_blocking(move || scan.sift(batches, partition, &range)).await;
+        let sifted =
+            tokio::task::spawn_blocking(move || scan.filter_batches(batches, partition, &range)).await;
         let sifted = sifted.unwrap_or_else(|error| Err(error.to_string()));
         sifted.map_err(|reason| {
             Problem::unavailable(format!("Partition {} cannot be read: {reason}.", place.partition))
@@ -173,7 +174,7 @@ impl Scan {
 
     async fn load_schemas(&mut self, topic: &str, batches: Bytes) {
         let Some(registry) = &self.registry else { return };
-        // `sift` reports a corrupt batch.
+        // `filter_batches` reports a corrupt batch.
         let Ok(batches) = CheckedBatches::without_crc(batches).collect::<Result<Vec<_>, _>>() else { return };
         let mut decoder = self.decoder.clone();
         if let Ok((missing, decoder)) =
@@ -185,7 +186,7 @@ impl Scan {
         }
     }
 
-    fn sift(&self, batches: Bytes, partition: i32, range: &Range<i64>) -> Result<Piece, String> {
+    fn filter_batches(&self, batches: Bytes, partition: i32, range: &Range<i64>) -> Result<Piece, String> {
         let (mut scratch, mut unpacked) = (Scratch::new(), 0);
         let mut piece = Piece { found: VecDeque::new(), next: None, cost: batches.len().max(FETCH_COST_MIN) };
         for batch in CheckedBatches::new(batches) {
@@ -245,7 +246,7 @@ impl Scan {
                 blob::show(header.value, HEADER_BYTES_MAX)
             ])
         });
-        let shown = json!({
+        let json = json!({
             "partition": partition,
             "offset": record.offset,
             "time": record.timestamp,
@@ -254,11 +255,11 @@ impl Scan {
             "encoded_size": decoded.value.as_ref().and(stored.value).map(<[u8]>::len),
             "headers": headers.collect::<Vec<_>>(),
         });
-        Found { offset: record.offset, timestamp: record.timestamp, shown }
+        Found { offset: record.offset, timestamp: record.timestamp, json }
     }
 
     /// The part of a range that follows an offset in scan order.
-    pub(super) fn behind(&self, offset: i64, range: &Range<i64>) -> Range<i64> {
+    pub(super) fn range_after(&self, offset: i64, range: &Range<i64>) -> Range<i64> {
         if self.is_backwards { range.start..offset } else { offset + 1..range.end }
     }
 }
@@ -266,11 +267,11 @@ impl Scan {
 /// The batches from an offset on: about the requested size, and the first batch in any case.
 pub(super) async fn fetch(
     brokers: Brokers<'_>,
-    place: Place<'_>,
+    place: PartitionTarget<'_>,
     offset: i64,
     bytes: i32,
 ) -> Result<Bytes, Problem> {
-    let Place { topic, partition, node } = place;
+    let PartitionTarget { topic, partition, node } = place;
     brokers.at(node).fetch(topic, partition, offset, bytes).await.map_err(about(topic))
 }
 
@@ -287,7 +288,7 @@ mod tests {
         };
         let batches = [batch(BatchBuilder::new(0)), batch(BatchBuilder::new(1).control())].concat();
         let scan = Scan { enough: 9, budget: 99, shown_bytes: 9, ..Scan::default() };
-        let piece = scan.sift(batches.into(), 0, &(0..9)).expect("they can be read");
+        let piece = scan.filter_batches(batches.into(), 0, &(0..9)).expect("they can be read");
         assert_eq!(
             (piece.found.iter().map(|it| it.offset).collect::<Vec<_>>(), piece.next),
             (vec![0], Some(2))

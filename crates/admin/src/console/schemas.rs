@@ -1,7 +1,7 @@
 //! Subjects and their versions, from the built-in schema registry or an external one.
 use super::paging::Paging;
-use super::problem::{Answer, Problem};
-use super::{Asker, external_registry};
+use super::problem::{CallResult, Problem};
+use super::{RequestContext, external_registry};
 use base::properties::Properties;
 use client::registry::{Registry, RegistryError, escape};
 use controller::config::BrokerConfig;
@@ -39,9 +39,9 @@ fn external(urls: &str, config: &BrokerConfig) -> Result<Registry, client::Error
 }
 
 /// The registry as the user sees it. Returns `None` if no registry is configured.
-pub(super) fn registry_of(asker: &Asker<'_>) -> Result<Option<Registry>, Problem> {
-    asker.brokers()?;
-    let (node, client) = (asker.shown.kafka.lock().clone(), asker.internal_clients.kafka.clone());
+pub(super) fn registry_of(context: &RequestContext<'_>) -> Result<Option<Registry>, Problem> {
+    context.brokers()?;
+    let (node, client) = (context.state.kafka.lock().clone(), context.internal_clients.kafka.clone());
     let Some((node, access)) = node.zip(client.map(crate::registry::access)) else { return Ok(None) };
     let (config, memory) = (node.controller.view().broker_config.clone(), node.registry.clone());
     let (mut registry, timeout) = match config.schema_registry.url.as_deref().filter(|it| !it.is_empty()) {
@@ -74,8 +74,8 @@ fn built_in(registry: std::sync::Arc<registry::Registry>, access: Access) -> Reg
     })
 }
 
-pub(super) async fn list(asker: &Asker<'_>, paging: Paging) -> Answer {
-    let Some(registry) = registry_of(asker)? else {
+pub(super) async fn list(context: &RequestContext<'_>, paging: Paging) -> CallResult {
+    let Some(registry) = registry_of(context)? else {
         return Ok(json!({ "enabled": false, "total": 0, "rows": [] }));
     };
     let mut names: Vec<String> = registry.request("GET", "/subjects", None).await?;
@@ -102,8 +102,8 @@ pub(super) struct Query {
     base: Option<i32>,
 }
 
-pub(super) async fn show(asker: &Asker<'_>, Query { name, version, base }: Query) -> Answer {
-    let registry = registry_of(asker)?
+pub(super) async fn show(context: &RequestContext<'_>, Query { name, version, base }: Query) -> CallResult {
+    let registry = registry_of(context)?
         .ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "No schema registry is configured."))?;
     let escaped = escape(&name);
     let versions: Vec<i32> = registry.request("GET", &format!("/subjects/{escaped}/versions"), None).await?;
@@ -111,12 +111,12 @@ pub(super) async fn show(asker: &Asker<'_>, Query { name, version, base }: Query
         .request("GET", &format!("/config/{escaped}?defaultToGlobal=true"), None)
         .await
         .unwrap_or_default();
-    let shown = registry.version(&name, version).await?;
-    let base = match base.or(versions.iter().copied().filter(|it| *it < shown.version).max()) {
+    let details = registry.version(&name, version).await?;
+    let base = match base.or(versions.iter().copied().filter(|it| *it < details.version).max()) {
         Some(number) => Some(registry.version(&name, Some(number)).await?),
         None => None,
     };
     Ok(
-        json!({ "versions": versions, "compatibility": config["compatibilityLevel"], "shown": shown, "base": base }),
+        json!({ "versions": versions, "compatibility": config["compatibilityLevel"], "shown": details, "base": base }),
     )
 }

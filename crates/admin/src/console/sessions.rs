@@ -3,9 +3,9 @@
 //! Every node knows all sessions, as does every reader of `__znodes`. A client's address and watches are known only to the node
 //! that it is connected to. They are shown only to callers that could also get them from that node in other ways, and paths only
 //! as far as ACLs allow.
-use super::Asker;
+use super::RequestContext;
 use super::paging::{Paging, ROWS};
-use super::problem::{Answer, Problem};
+use super::problem::{CallResult, Problem};
 use base::CollectBTree as _;
 use hyper::StatusCode;
 use serde::Deserialize;
@@ -26,12 +26,13 @@ pub(super) fn id_text(id: i64) -> String {
 
 /// The clients connected to this node, if the caller may see them.
 pub(super) fn clients(
-    asker: &Asker<'_>,
+    context: &RequestContext<'_>,
     internal_client: &InternalClient,
 ) -> Option<HashMap<SessionId, Client>> {
-    let may_know =
-        asker.visitor.is_local || internal_client.is_super() || internal_client.are_clients_public();
-    may_know.then(|| internal_client.clients().into_iter().map(|client| (client.session, client)).collect())
+    let may_see_path =
+        context.caller.is_local || internal_client.is_super() || internal_client.are_clients_public();
+    may_see_path
+        .then(|| internal_client.clients().into_iter().map(|client| (client.session, client)).collect())
 }
 
 /// Timeout and number of ephemeral znodes of every session, those that only this node knows included.
@@ -39,7 +40,7 @@ fn all(
     internal_client: &InternalClient,
     clients: Option<&HashMap<SessionId, Client>>,
 ) -> BTreeMap<SessionId, (i32, usize)> {
-    let known: Vec<_> = internal_client.read(|sight| sight.sessions().collect());
+    let known: Vec<_> = internal_client.read(|view| view.sessions().collect());
     let connected =
         clients.into_iter().flat_map(HashMap::values).map(|client| (client.session, (client.timeout_ms, 0)));
     connected
@@ -47,9 +48,9 @@ fn all(
         .collect_btree()
 }
 
-fn summary(asker: &Asker<'_>, id: SessionId, timeout_ms: i32, client: Option<&Client>) -> Value {
+fn summary(context: &RequestContext<'_>, id: SessionId, timeout_ms: i32, client: Option<&Client>) -> Value {
     let watches = |client: &Client| {
-        asker.shown.sources.ensemble.with_watches(|all| all.paths_of(client.watcher).count())
+        context.state.sources.ensemble.with_watches(|all| all.paths_of(client.watcher).count())
     };
     json!({
         "id": id_text(id.0),
@@ -70,9 +71,9 @@ pub(super) struct Query {
     paging: Paging,
 }
 
-pub(super) async fn list(asker: &Asker<'_>, Query { of_node, paging }: Query) -> Answer {
-    let internal_client = asker.tree()?;
-    let clients = clients(asker, internal_client);
+pub(super) async fn list(context: &RequestContext<'_>, Query { of_node, paging }: Query) -> CallResult {
+    let internal_client = context.tree()?;
+    let clients = clients(context, internal_client);
     let client = |id: &SessionId| clients.as_ref().and_then(|clients| clients.get(id));
     let is_wanted = |id: &SessionId| {
         paging.finds(&id_text(id.0)) || client(id).is_some_and(|it| paging.finds(&it.remote.to_string()))
@@ -82,11 +83,11 @@ pub(super) async fn list(asker: &Asker<'_>, Query { of_node, paging }: Query) ->
     sessions.retain(|(id, _)| of_node.is_none_or(|wanted| wanted == ensemble::is_of_a_node(*id)));
     sessions.sort_by_key(|(id, _)| (ensemble::is_of_a_node(*id), client(id).is_none()));
     let mut page = paging.page(sessions, |(id, (timeout_ms, count))| {
-        let mut row = summary(asker, *id, *timeout_ms, client(id));
+        let mut row = summary(context, *id, *timeout_ms, client(id));
         let known = (*count <= EPHEMERALS_MAX / ROWS || internal_client.is_super()).then(|| {
             match internal_client.is_super() {
                 true => *count,
-                false => internal_client.read(|sight| sight.ephemerals(*id).len()),
+                false => internal_client.read(|view| view.ephemerals(*id).len()),
             }
         });
         row["ephemerals"] = known.into();
@@ -101,9 +102,9 @@ pub(super) struct Named {
     id: String,
 }
 
-pub(super) async fn show(asker: &Asker<'_>, Named { id: text }: Named) -> Answer {
-    let internal_client = asker.tree()?;
-    let clients = clients(asker, internal_client);
+pub(super) async fn show(context: &RequestContext<'_>, Named { id: text }: Named) -> CallResult {
+    let internal_client = context.tree()?;
+    let clients = clients(context, internal_client);
     let id =
         u64::from_str_radix(text.trim_start_matches("0x"), 16).ok().map(|id| SessionId(id.cast_signed()));
     let session = id.and_then(|id| Some((id, *all(internal_client, clients.as_ref()).get(&id)?)));
@@ -111,20 +112,20 @@ pub(super) async fn show(asker: &Asker<'_>, Named { id: text }: Named) -> Answer
         || Problem::new(StatusCode::NOT_FOUND, format!("Session {text} does not exist or has expired."));
     let (id, (timeout_ms, count)) = session.ok_or_else(ended)?;
     let client = clients.as_ref().and_then(|clients| clients.get(&id));
-    let ephemerals = (count <= EPHEMERALS_MAX).then(|| internal_client.read(|sight| sight.ephemerals(id)));
+    let ephemerals = (count <= EPHEMERALS_MAX).then(|| internal_client.read(|view| view.ephemerals(id)));
     let watched = client.map(|client| {
-        let mut paths: Vec<String> = asker.shown.sources.ensemble.with_watches(|all| {
+        let mut paths: Vec<String> = context.state.sources.ensemble.with_watches(|all| {
             let first = super::znodes::smallest(all.paths_of(client.watcher), PATHS_MAX);
             first.into_iter().map(str::to_owned).collect()
         });
-        internal_client.read(|sight| paths.retain(|path| sight.may_know(path)));
+        internal_client.read(|view| paths.retain(|path| view.may_see_path(path)));
         paths
     });
-    let mut shown = summary(asker, id, timeout_ms, client);
-    shown["ephemerals"] = ephemerals.as_ref().map(Vec::len).into();
-    shown["owned"] = ephemerals
+    let mut details = summary(context, id, timeout_ms, client);
+    details["ephemerals"] = ephemerals.as_ref().map(Vec::len).into();
+    details["owned"] = ephemerals
         .map(|paths| paths.iter().take(PATHS_MAX).map(|path| path.to_string()).collect::<Vec<_>>())
         .into();
-    shown["watched"] = watched.into();
-    Ok(shown)
+    details["watched"] = watched.into();
+    Ok(details)
 }

@@ -1,7 +1,7 @@
 //! The settings of a topic, of one broker, and of all brokers. Brokers never return passwords.
-use super::Asker;
+use super::RequestContext;
 use super::brokers::Brokers;
-use super::problem::{Answer, about};
+use super::problem::{CallResult, about};
 use super::{confirmation, liveness};
 use client::kafka::{Resource, Source};
 use controller::config::{self, AlteredResource, ConfigDef, ConfigMap, Effect};
@@ -27,19 +27,21 @@ impl Owner {
     }
 
     /// Why the broker would accept a value without applying it.
-    fn warning(&self, asker: &Asker<'_>, key: &str, value: &str) -> Option<String> {
+    fn warning(&self, context: &RequestContext<'_>, key: &str, value: &str) -> Option<String> {
         let resource = match self {
             // The broker rejects unknown topic keys.
             Owner::Topic(_) => self.definition(key).map(|_| AlteredResource::Topic)?,
             _ => AlteredResource::Broker,
         };
         let mut new = ConfigMap::from([(key.to_owned(), value.to_owned())]);
-        if let (Owner::Topic(name), Some(view)) = (self, asker.view())
+        if let (Owner::Topic(name), Some(view)) = (self, context.view())
             && view.topic(name).is_some_and(|topic| topic.config.remote_storage_enable)
         {
             new.insert("remote.storage.enable".to_owned(), "true".to_owned());
         }
-        config::idle_overrides(resource, &ConfigMap::new(), &new).pop().map(|warning| warning.to_string())
+        config::ineffective_overrides(resource, &ConfigMap::new(), &new)
+            .pop()
+            .map(|warning| warning.to_string())
     }
 
     /// The resource, and the node that serves it.
@@ -67,8 +69,8 @@ pub(super) struct ConfigResource {
     of: Owner,
 }
 
-pub(super) async fn list(asker: &Asker<'_>, ConfigResource { of }: ConfigResource) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn list(context: &RequestContext<'_>, ConfigResource { of }: ConfigResource) -> CallResult {
+    let brokers = context.brokers()?;
     let (resource, node) = of.resource(brokers);
     let settings = brokers.at(node).settings(resource, true).await.map_err(about("Settings"))?;
     let rows = settings.iter().map(|setting| {
@@ -87,14 +89,14 @@ pub(super) async fn list(asker: &Asker<'_>, ConfigResource { of }: ConfigResourc
     });
     let mut response = json!({ "rows": rows.collect::<Vec<_>>() });
     if resource == Resource::Broker(brokers.own) {
-        response["zookeeper"] = zookeeper_rows(asker).await.into();
+        response["zookeeper"] = zookeeper_rows(context).await.into();
     }
     Ok(response)
 }
 
 /// The ZooKeeper settings of this node that the public command `configuration` reports.
-async fn zookeeper_rows(asker: &Asker<'_>) -> Option<Vec<Value>> {
-    let reported = asker.shown.sources.zookeeper.as_ref()?.answer("configuration", "").await?;
+async fn zookeeper_rows(context: &RequestContext<'_>) -> Option<Vec<Value>> {
+    let reported = context.state.sources.zookeeper.as_ref()?.respond("configuration", "").await?;
     let rows = reported.as_object()?.iter().filter_map(|(key, value)| {
         let key = key.replace('_', "");
         let definition = config::zookeeper_configs().iter().find(|it| it.name.eq_ignore_ascii_case(&key))?;
@@ -113,11 +115,14 @@ pub(super) struct Change {
     confirm: Option<String>,
 }
 
-pub(super) async fn set(asker: &Asker<'_>, Change { of, name, value, confirm }: Change) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn set(
+    context: &RequestContext<'_>,
+    Change { of, name, value, confirm }: Change,
+) -> CallResult {
+    let brokers = context.brokers()?;
     let (resource, node) = of.resource(brokers);
     confirmation::require(
-        value.as_ref().and_then(|value| of.warning(asker, &name, value)),
+        value.as_ref().and_then(|value| of.warning(context, &name, value)),
         confirm.as_deref(),
     )?;
     brokers.at(node).change_settings(resource, &[(name.clone(), value)]).await.map_err(about(&name))?;

@@ -5,7 +5,7 @@
 //! response is `end` or `error`, however the process has ended.
 use super::problem::Problem;
 use super::relay::Relay;
-use super::{Asker, Console, guard, read};
+use super::{Console, RequestContext, guard, read};
 use crate::caller::{self, Caller, Login};
 use crate::http::{self, Page, Response};
 use crate::state::AdminState;
@@ -49,19 +49,19 @@ pub fn sql_program() -> Option<PathBuf> {
 }
 
 #[derive(Deserialize)]
-struct Question {
+struct SqlRequest {
     sql: String,
 }
 
 /// Handles a statement.
-pub(crate) async fn answer(
-    shown: &AdminState,
+pub(crate) async fn handle(
+    state: &AdminState,
     console: &Console,
-    visitor: Caller,
+    caller: Caller,
     head: &Parts,
     body: Incoming,
 ) -> Response {
-    match begin(shown, console, visitor, head, body).await {
+    match begin(state, console, caller, head, body).await {
         Ok(pieces) => {
             let next = |mut pieces: mpsc::Receiver<Bytes>| async {
                 Some((Ok(Frame::data(pieces.recv().await?)), pieces))
@@ -78,19 +78,19 @@ fn line(error: &str) -> String {
 }
 
 async fn begin(
-    shown: &AdminState,
+    state: &AdminState,
     console: &Console,
-    visitor: Caller,
+    caller: Caller,
     head: &Parts,
     body: Incoming,
 ) -> Result<mpsc::Receiver<Bytes>, Problem> {
-    guard::check(head, visitor)?;
-    let question = serde_json::from_slice(&read(shown, body).await?);
-    let Question { sql } =
+    guard::check(head, caller)?;
+    let question = serde_json::from_slice(&read(state, body).await?);
+    let SqlRequest { sql } =
         question.map_err(|error| Problem::bad(format!("Send {{\"sql\": \"SELECT ...\"}}: {error}.")))?;
-    let login = login(shown, console, visitor, head).await?;
-    let asker = Asker::new(shown, console, visitor, None, login);
-    let relay = Relay::of(asker)?;
+    let login = login(state, console, caller, head).await?;
+    let context = RequestContext::new(state, console, caller, None, login);
+    let relay = Relay::of(context)?;
     let program = sql_program()
         .ok_or_else(|| Problem::new(StatusCode::NOT_IMPLEMENTED, format!("{SQL_IS_MISSING}.")))?;
     let busy = || {
@@ -104,19 +104,19 @@ async fn begin(
         .map_err(|error| Problem::unavailable(format!("zoolog-sql cannot be started: {error}.")))?;
     let (sender, pieces) = mpsc::channel(1);
     base::spawn(async move {
-        let mut passing = Passing { child, to: &sender, head: Vec::new(), is_within_line: false };
+        let mut passing = OutputRelay { child, to: &sender, head: Vec::new(), is_mid_line: false };
         let relaying = async {
             // The process reports its own outcome.
             let _ended = relay.serve(socket, &sql).await;
             std::future::pending().await
         };
-        let complaint = tokio::select! {
-            complaint = tokio::time::timeout(LIFETIME, passing.pass_on()) => complaint,
+        let error_output = tokio::select! {
+            error_output = tokio::time::timeout(LIFETIME, passing.relay_output()) => error_output,
             never = relaying => never,
             () = sender.closed() => return,
         };
         let last = passing
-            .last_line(complaint.unwrap_or_else(|_| format!("the query timed out after {LIFETIME:?}")));
+            .last_line(error_output.unwrap_or_else(|_| format!("the query timed out after {LIFETIME:?}")));
         drop((passing, turn));
         if let Some(last) = last {
             let _gone = sender.send(last.into()).await;
@@ -127,16 +127,16 @@ async fn begin(
 
 /// The authenticated user, from a console session or from this request's HTTP `Basic` credentials.
 async fn login(
-    shown: &AdminState,
+    state: &AdminState,
     console: &Console,
-    visitor: Caller,
+    caller: Caller,
     head: &Parts,
 ) -> Result<Option<Arc<Login>>, Problem> {
     if let Some(token) = caller::credentials(&head.headers, "bearer") {
-        return console.logins.find(token, &shown.sources).map(Some);
+        return console.logins.find(token, &state.sources).map(Some);
     }
     let Some((name, password)) = caller::basic(&head.headers) else { return Ok(None) };
-    let login = visitor.log_in(shown, name, password).await.filter(Login::is_known);
+    let login = caller.log_in(state, name, password).await.filter(Login::is_known);
     login
         .map(|login| Some(Arc::new(login)))
         .ok_or_else(|| Problem::forbidden("Invalid username or password."))
@@ -152,17 +152,17 @@ fn start(program: PathBuf) -> io::Result<(Child, UnixStream)> {
 }
 
 /// The output of a process on its way to the client.
-struct Passing<'a> {
+struct OutputRelay<'a> {
     child: Child,
     to: &'a mpsc::Sender<Bytes>,
     /// How the latest line begins.
     head: Vec<u8>,
-    is_within_line: bool,
+    is_mid_line: bool,
 }
 
-impl Passing<'_> {
+impl OutputRelay<'_> {
     /// Forwards all output, and returns the process's error message.
-    async fn pass_on(&mut self) -> String {
+    async fn relay_output(&mut self) -> String {
         let (Some(mut output), Some(errors)) = (self.child.stdout.take(), self.child.stderr.take()) else {
             return String::new();
         };
@@ -173,9 +173,9 @@ impl Passing<'_> {
             self.note(&piece);
             piece.clear();
         }
-        let mut said = Vec::new();
-        let _as_much_as_there_is = errors.take(STDERR_BYTES_MAX).read_to_end(&mut said).await;
-        match (String::from_utf8_lossy(&said).trim().strip_prefix("zoolog: "), self.child.wait().await) {
+        let mut message = Vec::new();
+        let _as_much_as_there_is = errors.take(STDERR_BYTES_MAX).read_to_end(&mut message).await;
+        match (String::from_utf8_lossy(&message).trim().strip_prefix("zoolog: "), self.child.wait().await) {
             (Some(reason), _) => reason.to_owned(),
             (None, Ok(status)) => format!("the query process exited with {status}"),
             (None, Err(error)) => format!("cannot wait for the query process: {error}"),
@@ -184,17 +184,17 @@ impl Passing<'_> {
 
     fn note(&mut self, piece: &[u8]) {
         for part in piece.split_inclusive(|byte| *byte == b'\n') {
-            if !self.is_within_line {
+            if !self.is_mid_line {
                 self.head.clear();
             }
             self.head.extend(part.iter().take(LAST[0].len() - self.head.len()));
-            self.is_within_line = !part.ends_with(b"\n");
+            self.is_mid_line = !part.ends_with(b"\n");
         }
     }
 
     /// The final line to append if the process did not finish its response.
     fn last_line(&self, reason: String) -> Option<String> {
-        match self.is_within_line {
+        match self.is_mid_line {
             true => Some(format!("\n{}", line(&reason))),
             false => (!LAST.contains(&&self.head[..])).then(|| line(&reason)),
         }

@@ -1,9 +1,9 @@
 //! Topics and their partitions.
-use super::Asker;
-use super::brokers::{Brokers, Place};
+use super::RequestContext;
+use super::brokers::{Brokers, PartitionTarget};
 use super::paging::Paging;
 use super::partitions::{Health, State};
-use super::problem::{Answer, about};
+use super::problem::{CallResult, about};
 use client::kafka::list_offsets::{EARLIEST, LATEST, Offsets};
 use client::kafka::{Size, Sizes, Topic};
 use serde::Deserialize;
@@ -22,7 +22,7 @@ struct Measures {
 }
 
 impl Measures {
-    async fn of(brokers: Brokers<'_>, places: &[Place<'_>]) -> Measures {
+    async fn of(brokers: Brokers<'_>, places: &[PartitionTarget<'_>]) -> Measures {
         let (starts, ends, sizes) = tokio::join!(
             brokers.offsets(places, EARLIEST),
             brokers.offsets(places, LATEST),
@@ -68,8 +68,8 @@ pub(super) struct Query {
     paging: Paging,
 }
 
-pub(super) async fn list(asker: &Asker<'_>, Query { state, paging }: Query) -> Answer {
-    let (brokers, health) = (asker.brokers()?, Health::new(asker));
+pub(super) async fn list(context: &RequestContext<'_>, Query { state, paging }: Query) -> CallResult {
+    let (brokers, health) = (context.brokers()?, Health::new(context));
     let mut topics = brokers.metadata(None).await?.topics;
     topics.retain(|topic| {
         paging.finds(&topic.name) && state.is_none_or(|state| health.count(state, topic) > 0)
@@ -81,7 +81,7 @@ pub(super) async fn list(asker: &Asker<'_>, Query { state, paging }: Query) -> A
         paging.sort(&mut topics, |topic| Measures::default().summary(topic, &health));
         (paging.of(&topics), MEASURED_MAX)
     };
-    let places: Vec<Place<'_>> =
+    let places: Vec<PartitionTarget<'_>> =
         measured.iter().flat_map(|topic| brokers.places(topic)).take(limit).collect();
     let measures = Measures::of(brokers, &places).await;
     Ok(paging.page(topics, |topic| measures.summary(topic, &health)))
@@ -95,8 +95,8 @@ pub(super) struct Named {
 }
 
 /// A topic with a page of its partitions.
-pub(super) async fn show(asker: &Asker<'_>, Named { name, query }: Named) -> Answer {
-    let (brokers, health) = (asker.brokers()?, Health::new(asker));
+pub(super) async fn show(context: &RequestContext<'_>, Named { name, query }: Named) -> CallResult {
+    let (brokers, health) = (context.brokers()?, Health::new(context));
     let topic = brokers.topic(&name).await?;
     let measures = Measures::of(brokers, &brokers.places(&topic)).await;
     let matching =
@@ -118,8 +118,11 @@ pub(super) struct PartitionCount {
     count: i32,
 }
 
-pub(super) async fn grow(asker: &Asker<'_>, PartitionCount { name, count }: PartitionCount) -> Answer {
-    asker.brokers()?.local().grow_topic(&name, count).await.map_err(about(&name))?;
+pub(super) async fn grow(
+    context: &RequestContext<'_>,
+    PartitionCount { name, count }: PartitionCount,
+) -> CallResult {
+    context.brokers()?.local().grow_topic(&name, count).await.map_err(about(&name))?;
     Ok(json!({}))
 }
 
@@ -131,15 +134,18 @@ pub(super) struct NewTopic {
     copies: Option<i16>,
 }
 
-pub(super) async fn create(asker: &Asker<'_>, NewTopic { name, partitions, copies }: NewTopic) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn create(
+    context: &RequestContext<'_>,
+    NewTopic { name, partitions, copies }: NewTopic,
+) -> CallResult {
+    let brokers = context.brokers()?;
     let topic = client::kafka::NewTopic { name, partitions, replicas: copies, settings: Vec::new() };
     brokers.local().create_topic(&topic).await.map_err(about(&topic.name))?;
     Ok(json!({}))
 }
 
-pub(super) async fn delete(asker: &Asker<'_>, Named { name, .. }: Named) -> Answer {
-    let brokers = asker.brokers()?;
+pub(super) async fn delete(context: &RequestContext<'_>, Named { name, .. }: Named) -> CallResult {
+    let brokers = context.brokers()?;
     brokers.local().delete_topic(&name).await.map_err(about(&name))?;
     Ok(json!({}))
 }

@@ -2,10 +2,10 @@
 //!
 //! Invariants: a request does bounded work and returns the path after which the next one continues. The tree is locked for one znode at a
 //! time. Subtrees that the user may not read are skipped and counted.
-use super::Asker;
+use super::RequestContext;
 use super::blob;
 use super::paging::{ROWS, contains};
-use super::problem::{Answer, Problem};
+use super::problem::{CallResult, Problem};
 use super::znodes::{SEARCH_BYTES_MAX, child_of, smallest};
 use serde::Deserialize;
 use serde_json::json;
@@ -60,8 +60,11 @@ fn resume(root: &str, last: &str) -> Option<Vec<Level>> {
     Some(stack)
 }
 
-pub(super) async fn search(asker: &Asker<'_>, Query { path: root, text, after }: Query) -> Answer {
-    let client = asker.tree()?;
+pub(super) async fn search(
+    context: &RequestContext<'_>,
+    Query { path: root, text, after }: Query,
+) -> CallResult {
+    let client = context.tree()?;
     client.read(|view| view.node(&root).map(drop)).map_err(|error| Problem::of_znode(&root, error))?;
     if text.len() > SEARCH_BYTES_MAX {
         return Err(Problem::bad(format!("The search text exceeds {SEARCH_BYTES_MAX} bytes.")));

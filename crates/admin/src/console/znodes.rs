@@ -1,11 +1,11 @@
 //! The tree: children a page at a time, one znode, and changes.
 //!
 //! Invariant: the tree is locked for at most one pass over one znode's children, as for `getChildren`.
-use super::Asker;
+use super::RequestContext;
 use super::blob::{self, Blob, WHOLE_BYTES_MAX};
 use super::confirmation::{self, Write, kafka_losses};
 use super::paging::contains;
-use super::problem::{Answer, Problem};
+use super::problem::{CallResult, Problem};
 use super::sessions::id_text;
 use ensemble::{OpResult, Refusal};
 use hyper::StatusCode;
@@ -41,8 +41,8 @@ pub(super) fn smallest<T: Ord>(items: impl Iterator<Item = T>, count: usize) -> 
     kept.into_sorted_vec()
 }
 
-fn found<'a>(sight: AuthorizedView<'a>, path: &str) -> Result<NodeRef<'a>, Problem> {
-    sight.node(path).map_err(|error| Problem::of_znode(path, error))
+fn found<'a>(view: AuthorizedView<'a>, path: &str) -> Result<NodeRef<'a>, Problem> {
+    view.node(path).map_err(|error| Problem::of_znode(path, error))
 }
 
 #[derive(Deserialize)]
@@ -57,12 +57,15 @@ pub(super) struct Listing {
     known: Option<(i64, Vec<String>)>,
 }
 
-pub(super) async fn children(asker: &Asker<'_>, Listing { path, after, search, known }: Listing) -> Answer {
+pub(super) async fn children(
+    context: &RequestContext<'_>,
+    Listing { path, after, search, known }: Listing,
+) -> CallResult {
     if search.len() > SEARCH_BYTES_MAX {
         return Err(Problem::bad(format!("The search text exceeds {SEARCH_BYTES_MAX} bytes.")));
     }
-    asker.tree()?.read(|sight| {
-        let node = found(sight, &path)?;
+    context.tree()?.read(|view| {
+        let node = found(view, &path)?;
         let pzxid = node.stat().pzxid.0;
         let names: Vec<&str> = match &known {
             Some((then, names)) if *then == pzxid => names.iter().take(CHILDREN).map(String::as_str).collect(),
@@ -71,7 +74,7 @@ pub(super) async fn children(asker: &Asker<'_>, Listing { path, after, search, k
                 smallest(node.children().filter(is_wanted), CHILDREN)
             }
         };
-        let row = |name: &&str| match sight.node(&child_of(&path, name)) {
+        let row = |name: &&str| match view.node(&child_of(&path, name)) {
             Ok(child) => {
                 let (kind, zxid) = (kind(child.owner()), child.stat().mzxid.0);
                 json!({ "name": name, "children": child.child_count(), "kind": kind, "mzxid": zxid })
@@ -118,14 +121,14 @@ pub(super) struct At {
     path: String,
 }
 
-pub(super) async fn show(asker: &Asker<'_>, At { path }: At) -> Answer {
-    let (data, mut shown) = asker.tree()?.read(|sight| {
-        let node = found(sight, &path)?;
+pub(super) async fn show(context: &RequestContext<'_>, At { path }: At) -> CallResult {
+    let (data, mut details) = context.tree()?.read(|view| {
+        let node = found(view, &path)?;
         let stat = node.stat();
-        let shown = json!({
+        let details = json!({
             "kind": kind(node.owner()),
             "owner": (stat.ephemeral_owner != 0).then(|| id_text(stat.ephemeral_owner)),
-            "acl": acl_text(&sight.acl(node)),
+            "acl": acl_text(&view.acl(node)),
             "children": stat.num_children,
             "czxid": stat.czxid.0,
             "mzxid": stat.mzxid.0,
@@ -136,10 +139,10 @@ pub(super) async fn show(asker: &Asker<'_>, At { path }: At) -> Answer {
             "cversion": stat.cversion,
             "aversion": stat.aversion,
         });
-        Ok::<_, Problem>((node.data().map(<[u8]>::to_vec), shown))
+        Ok::<_, Problem>((node.data().map(<[u8]>::to_vec), details))
     })?;
-    shown["data"] = blob::show(data.as_deref(), WHOLE_BYTES_MAX);
-    Ok(shown)
+    details["data"] = blob::show(data.as_deref(), WHOLE_BYTES_MAX);
+    Ok(details)
 }
 
 /// Makes changes to these paths, one for each, as one transaction.
@@ -180,9 +183,9 @@ impl NewZnode {
     }
 }
 
-pub(super) async fn create(asker: &Asker<'_>, znode: NewZnode) -> Answer {
-    let client = asker.tree()?;
-    confirmation::require(kafka_losses(asker, Write::Create, [&*znode.path]), znode.confirm.as_deref())?;
+pub(super) async fn create(context: &RequestContext<'_>, znode: NewZnode) -> CallResult {
+    let client = context.tree()?;
+    confirmation::require(kafka_losses(context, Write::Create, [&*znode.path]), znode.confirm.as_deref())?;
     let path = match write(client, vec![znode.into_change()?]).await?.pop() {
         Some(OpResult::Created(path, _)) => Some(path),
         _ => None,
@@ -199,9 +202,12 @@ pub(super) struct NewData {
     confirm: Option<String>,
 }
 
-pub(super) async fn set(asker: &Asker<'_>, NewData { path, data, version, confirm }: NewData) -> Answer {
-    let client = asker.tree()?;
-    confirmation::require(kafka_losses(asker, Write::Set, [&*path]), confirm.as_deref())?;
+pub(super) async fn set(
+    context: &RequestContext<'_>,
+    NewData { path, data, version, confirm }: NewData,
+) -> CallResult {
+    let client = context.tree()?;
+    confirmation::require(kafka_losses(context, Write::Set, [&*path]), confirm.as_deref())?;
     let (path, data) = (ZnodePath::from(path), data.map(Blob::into_bytes).transpose()?);
     write(client, vec![(path.clone(), Op::SetData { path, data, version })]).await?;
     Ok(json!({}))
@@ -214,15 +220,18 @@ pub(super) struct NewAcl {
     version: i32,
 }
 
-pub(super) async fn set_acl(asker: &Asker<'_>, NewAcl { path, acl, version }: NewAcl) -> Answer {
+pub(super) async fn set_acl(
+    context: &RequestContext<'_>,
+    NewAcl { path, acl, version }: NewAcl,
+) -> CallResult {
     let (path, acl) = (ZnodePath::from(path), acl_of(Some(&acl))?);
-    write(asker.tree()?, vec![(path.clone(), Op::SetAcl { path, acl, version })]).await?;
+    write(context.tree()?, vec![(path.clone(), Op::SetAcl { path, acl, version })]).await?;
     Ok(json!({}))
 }
 
 /// A znode and all below it, parents first.
-fn subtree<'a>(sight: AuthorizedView<'a>, top: &str) -> Result<Vec<(String, NodeRef<'a>)>, Problem> {
-    let mut all = vec![(top.to_owned(), found(sight, top)?)];
+fn subtree<'a>(view: AuthorizedView<'a>, top: &str) -> Result<Vec<(String, NodeRef<'a>)>, Problem> {
+    let mut all = vec![(top.to_owned(), found(view, top)?)];
     let (mut next, mut path_bytes) = (0, 0);
     while let Some((parent, node)) = all.get(next).cloned() {
         for name in node.children() {
@@ -236,7 +245,7 @@ fn subtree<'a>(sight: AuthorizedView<'a>, top: &str) -> Result<Vec<(String, Node
                     ),
                 ));
             }
-            let child = found(sight, &path)?;
+            let child = found(view, &path)?;
             all.push((path, child));
         }
         next += 1;
@@ -256,17 +265,17 @@ pub(super) struct Deletion {
 }
 
 pub(super) async fn delete(
-    asker: &Asker<'_>,
+    context: &RequestContext<'_>,
     Deletion { path, recursive, dry_run, confirm }: Deletion,
-) -> Answer {
-    let internal_client = asker.tree()?;
+) -> CallResult {
+    let internal_client = context.tree()?;
     let paths: Vec<String> = match recursive {
-        true => internal_client.read(|sight| {
-            subtree(sight, &path).map(|all| all.into_iter().rev().map(|(path, _)| path).collect())
+        true => internal_client.read(|tree_view| {
+            subtree(tree_view, &path).map(|all| all.into_iter().rev().map(|(path, _)| path).collect())
         })?,
         false => vec![path],
     };
-    let warning = kafka_losses(asker, Write::Delete, paths.iter().map(String::as_str));
+    let warning = kafka_losses(context, Write::Delete, paths.iter().map(String::as_str));
     if dry_run {
         let is_ephemeral = |path: &&String| {
             internal_client.read(|view| view.node(path).is_ok_and(|it| it.owner().is_ephemeral()))
@@ -284,10 +293,10 @@ pub(super) async fn delete(
 }
 
 /// Exports the non-ephemeral znodes of a subtree, with paths relative to the subtree's parent.
-pub(super) async fn export(asker: &Asker<'_>, At { path: top }: At) -> Answer {
+pub(super) async fn export(context: &RequestContext<'_>, At { path: top }: At) -> CallResult {
     let parent_bytes = top.rfind('/').unwrap_or(0);
-    let znodes = asker.tree()?.read(|sight| {
-        let mut all = subtree(sight, &top)?;
+    let znodes = context.tree()?.read(|view| {
+        let mut all = subtree(view, &top)?;
         all.retain(|(path, node)| !node.owner().is_ephemeral() && path != "/");
         if all.iter().map(|(path, node)| path.len() + node.data().map_or(0, <[u8]>::len)).sum::<usize>()
             > EXPORT_BYTES_MAX
@@ -297,7 +306,7 @@ pub(super) async fn export(asker: &Asker<'_>, At { path: top }: At) -> Answer {
         }
         Ok(all
             .into_iter()
-            .map(|(path, node)| (path, node.data().map(<[u8]>::to_vec), sight.acl(node)))
+            .map(|(path, node)| (path, node.data().map(<[u8]>::to_vec), view.acl(node)))
             .collect::<Vec<_>>())
     })?;
     let znodes = znodes.iter().map(|(path, data, acl)| {
@@ -330,13 +339,16 @@ fn imported(parent: &str, entry: &Value) -> Result<(ZnodePath, Op), Problem> {
 }
 
 /// Atomically creates exported znodes below a path.
-pub(super) async fn import(asker: &Asker<'_>, Import { path, znodes, confirm }: Import) -> Answer {
+pub(super) async fn import(
+    context: &RequestContext<'_>,
+    Import { path, znodes, confirm }: Import,
+) -> CallResult {
     if !(1..=SUBTREE_MAX).contains(&znodes.len()) || znodes.len() * path.len() > EXPORT_BYTES_MAX {
         return Err(Problem::bad(format!(
             "An import must have 1 to {SUBTREE_MAX} znodes and at most {EXPORT_BYTES_MAX} bytes of paths."
         )));
     }
-    let (client, mut changes) = (asker.tree()?, Vec::new());
+    let (client, mut changes) = (context.tree()?, Vec::new());
     for (number, entry) in (1..).zip(&znodes) {
         let name = entry["path"].as_str().unwrap_or("no path");
         changes.push(
@@ -345,7 +357,7 @@ pub(super) async fn import(asker: &Asker<'_>, Import { path, znodes, confirm }: 
         );
     }
     confirmation::require(
-        kafka_losses(asker, Write::Create, changes.iter().map(|(path, _)| &**path)),
+        kafka_losses(context, Write::Create, changes.iter().map(|(path, _)| &**path)),
         confirm.as_deref(),
     )?;
     Ok(json!({ "created": write(client, changes).await?.len() }))

@@ -30,6 +30,6 @@ pub(crate) fn with(mut page: Page, name: HeaderName, value: &'static str) -> Pag
     page
 }
 
-pub(crate) fn pretty(answer: &Value) -> String {
-    format!("{answer:#}\n")
+pub(crate) fn pretty(response: &Value) -> String {
+    format!("{response:#}\n")
 }

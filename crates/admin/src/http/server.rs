@@ -49,7 +49,7 @@ type Handler = Arc<dyn Fn(ConnectionInfo, Request<Incoming>) -> BoxFuture<'stati
 #[derive(Debug)]
 pub(crate) struct Listener {
     sockets: Sockets<TcpListener>,
-    greeting: TlsMode,
+    tls_mode: TlsMode,
     limits: Limits,
 }
 
@@ -67,7 +67,7 @@ impl Listener {
             socket.bind(address)?;
             socket.listen(limits.total as u32 / 2)
         };
-        let greeting = match https {
+        let tls_mode = match https {
             None => TlsMode::Plain,
             Some(https) => {
                 let tls = Arc::new(TlsServer::open(&https.options).map_err(io::Error::other)?);
@@ -76,7 +76,7 @@ impl Listener {
         };
         Ok(Listener {
             sockets: Sockets::open(host, port, open, TcpListener::local_addr).await?,
-            greeting,
+            tls_mode,
             limits,
         })
     }
@@ -101,9 +101,9 @@ impl Listener {
                 tracing::debug!(%remote, limit = self.limits.per_address, "too many HTTP connections from this address");
                 continue;
             }
-            let (greeting, handler) = (self.greeting.clone(), handler.clone());
+            let (tls_mode, handler) = (self.tls_mode.clone(), handler.clone());
             connections.spawn(remote.ip(), async move {
-                if let Err(error) = serve_connection(socket, remote, greeting, idle_timeout, handler).await {
+                if let Err(error) = serve_connection(socket, remote, tls_mode, idle_timeout, handler).await {
                     tracing::debug!(%remote, %error, "HTTP connection closed");
                 }
             });
@@ -114,13 +114,13 @@ impl Listener {
 async fn serve_connection(
     socket: TcpStream,
     remote: SocketAddr,
-    greeting: TlsMode,
+    tls_mode: TlsMode,
     idle_timeout: Duration,
     handler: Handler,
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let local = socket.local_addr()?.ip().to_canonical();
-    let stream = tokio::time::timeout(idle_timeout, greeting.greet(socket)).await??;
+    let stream = tokio::time::timeout(idle_timeout, tls_mode.greet(socket)).await??;
     let connection = ConnectionInfo { remote, local, is_encrypted: stream.tls().is_some() };
     let certified = stream.tls().and_then(TlsStream::subject).map(ClientCertificate);
     let service = service_fn(|mut request: Request<Incoming>| {
@@ -138,11 +138,11 @@ async fn serve_connection(
         .half_close(true)
         .serve_connection(TokioIo::new(theirs), service);
     // The transport task ends only when the HTTP side is dropped, so drop that as soon as it is done.
-    let answering = async move {
+    let serving = async move {
         if let Err(error) = http.await {
             tracing::debug!(%remote, %error, "HTTP request failed");
         }
         Ok(())
     };
-    tokio::try_join!(transport::carry(stream, ours, idle_timeout), answering).map(|_| ())
+    tokio::try_join!(transport::carry(stream, ours, idle_timeout), serving).map(|_| ())
 }

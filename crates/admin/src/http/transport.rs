@@ -11,14 +11,14 @@ pub(crate) const PIECE_BYTES: usize = 32 << 10;
 
 /// Copies data until the HTTP side is dropped and all its output is sent.
 pub(crate) async fn carry(stream: Stream, http: DuplexStream, time_limit: Duration) -> io::Result<()> {
-    let (answers, requests) = tokio::io::split(http);
+    let (responses, requests) = tokio::io::split(http);
     let receiving = async {
         // Pending response data is still sent, however this ends.
         let _ended = receive(&stream, requests).await;
         std::future::pending().await
     };
     tokio::select! {
-        sent = send(&stream, answers, time_limit) => sent,
+        sent = send(&stream, responses, time_limit) => sent,
         never = receiving => never,
     }
 }
@@ -36,9 +36,13 @@ async fn receive(stream: &Stream, mut requests: WriteHalf<DuplexStream>) -> io::
     requests.shutdown().await
 }
 
-async fn send(stream: &Stream, mut answers: ReadHalf<DuplexStream>, time_limit: Duration) -> io::Result<()> {
+async fn send(
+    stream: &Stream,
+    mut responses: ReadHalf<DuplexStream>,
+    time_limit: Duration,
+) -> io::Result<()> {
     let mut piece = Vec::with_capacity(PIECE_BYTES);
-    while answers.read_buf(&mut piece).await? > 0 {
+    while responses.read_buf(&mut piece).await? > 0 {
         tokio::time::timeout(time_limit, write_all(stream, &piece)).await??;
         piece.clear();
     }
@@ -72,8 +76,8 @@ mod tests {
             TcpStream::connect(listener.local_addr().expect("an address")).await.expect("connected");
         let (socket, _) = listener.accept().await.expect("accepted");
         let (mut http, ours) = tokio::io::duplex(PIECE_BYTES);
-        let answering = async { while http.write_all(&[0; PIECE_BYTES]).await.is_ok() {} };
-        let (carried, ()) = tokio::join!(carry(socket.into(), ours, Duration::from_millis(50)), answering);
+        let serving = async { while http.write_all(&[0; PIECE_BYTES]).await.is_ok() {} };
+        let (carried, ()) = tokio::join!(carry(socket.into(), ours, Duration::from_millis(50)), serving);
         assert_eq!(carried.expect_err("it is given up").kind(), io::ErrorKind::TimedOut);
     }
 }

@@ -23,9 +23,9 @@ pub(super) fn put(out: &mut Exposition, numbers: &TelemetryMetrics) {
     let mut families: BTreeMap<&str, Vec<(Vec<Label<'_>>, Reading)>> = BTreeMap::new();
     for client in &numbers.clients {
         for (series, reading) in client.readings.iter() {
-            let whose = CLIENT_LABELS.into_iter().zip(client.labels.iter().map(String::as_str));
+            let client_labels = CLIENT_LABELS.into_iter().zip(client.labels.iter().map(String::as_str));
             let own = series.labels.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-            families.entry(&series.name).or_default().push((whose.chain(own).collect(), *reading));
+            families.entry(&series.name).or_default().push((client_labels.chain(own).collect(), *reading));
         }
     }
     for (name, samples) in families {

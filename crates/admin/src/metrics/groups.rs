@@ -72,7 +72,7 @@ pub(super) async fn put(
         ));
     }
     if let Some(peers) = peers.filter(|_| !out.hides_names()) {
-        ask_leaders(&mut committed, broker, view, own, peers).await;
+        query_leaders(&mut committed, broker, view, own, peers).await;
     }
     let offsets = committed.iter().map(|one| (one.labels(), one.offset.offset));
     out.family(Kind::Gauge, "kafka_consumergroup_current_offset", offsets);
@@ -81,7 +81,7 @@ pub(super) async fn put(
 }
 
 /// Requests the high watermarks from the leaders. A follower's own is at least one fetch behind, so it is only the fallback.
-async fn ask_leaders(
+async fn query_leaders(
     committed: &mut [Committed],
     broker: &Broker,
     view: &ClusterView,
@@ -97,15 +97,21 @@ async fn ask_leaders(
     }
     let calls = by_leader.into_iter().filter_map(|(leader, partitions)| {
         let request = offsets::request(partitions, offsets::LATEST).into();
-        Some(peers.call(broker.places_of(leader).first()?, Lane::Broker, offsets::VERSION, request, TIMEOUT))
+        Some(peers.call(
+            broker.addresses_of(leader).first()?,
+            Lane::Broker,
+            offsets::VERSION,
+            request,
+            TIMEOUT,
+        ))
     });
     let calls: Vec<_> = calls.collect();
     let mut ends = offsets::Offsets::default();
     // The connections run on the broker's threads, whose timers stop if a disk blocks them.
     let calls = calls.into_iter().map(|call| tokio::time::timeout(TIMEOUT, call));
-    for answer in join_all(calls).await.into_iter().flatten() {
-        match answer {
-            Ok(Response::ListOffsets(answer)) => ends.take(answer),
+    for response in join_all(calls).await.into_iter().flatten() {
+        match response {
+            Ok(Response::ListOffsets(response)) => ends.take(response),
             Ok(_) => {}
             Err(error) => tracing::debug!(%error, "consumer lag is unavailable for some groups"),
         }

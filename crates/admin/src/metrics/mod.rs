@@ -32,15 +32,15 @@ pub(crate) struct Collectors {
 }
 
 /// The whole page. Topic and group names are omitted for a caller that may not see them.
-pub(crate) async fn text(shown: &AdminState, collectors: &Collectors, with_names: bool) -> String {
+pub(crate) async fn text(state: &AdminState, collectors: &Collectors, with_names: bool) -> String {
     let empty = if with_names { Exposition::default } else { Exposition::without_names };
     let mut out = empty();
-    if let Some(frontend) = &shown.sources.zookeeper {
+    if let Some(frontend) = &state.sources.zookeeper {
         zookeeper::put(&mut out, &frontend.monitor().await);
     }
-    zookeeper::put_measures(&mut out, &shown.sources.ensemble);
-    node::put(&mut out, &shown.sources.ensemble).await;
-    let (workers, disk) = (shown.sources.world.workers, shown.sources.world.disk.clone());
+    zookeeper::put_measures(&mut out, &state.sources.ensemble);
+    node::put(&mut out, &state.sources.ensemble).await;
+    let (workers, disk) = (state.sources.world.workers, state.sources.world.disk.clone());
     let space = collectors.space.clone().run(workers, move || {
         let mut out = empty();
         disks::put_space(&mut out, &*disk);
@@ -49,16 +49,16 @@ pub(crate) async fn text(shown: &AdminState, collectors: &Collectors, with_names
     });
     // In a task, so that its timeout does not add to the others.
     let (space, mut is_complete) = (base::spawn(space), true);
-    let kafka = shown.kafka.lock().clone();
-    if shown.sources.internal_connector.is_some() {
+    let kafka = state.kafka.lock().clone();
+    if state.sources.internal_connector.is_some() {
         cluster::put_state(&mut out, kafka.is_some());
     }
     if let Some(kafka::Node { controller, broker, coordinators, telemetry, .. }) = kafka {
-        let own = shown.sources.ensemble.config().node_id;
+        let own = state.sources.ensemble.config().node_id;
         let view = controller.view();
         cluster::put(&mut out, &view, own);
         cluster::put_unclean_elections(&mut out, controller.unclean_elections());
-        let znodes = view.listed_znodes_partition(&shown.sources.ensemble.voter_ids());
+        let znodes = view.listed_znodes_partition(&state.sources.ensemble.voter_ids());
         let of_partitions = collectors.partitions.clone().run(workers, {
             let (broker, view) = (broker.clone(), view.clone());
             move || {
@@ -83,13 +83,13 @@ pub(crate) async fn text(shown: &AdminState, collectors: &Collectors, with_names
         }
         // While groups are being loaded, their number is unknown.
         if let Some(Ok(groups)) = groups {
-            groups::put(&mut out, &broker, groups, &numbers, &view, own, shown.sources.peers.as_ref()).await;
+            groups::put(&mut out, &broker, groups, &numbers, &view, own, state.sources.peers.as_ref()).await;
         }
     }
-    requests::put(&mut out, &shown.sources.kafka);
+    requests::put(&mut out, &state.sources.kafka);
     let space = space.await.ok().flatten();
     out.one(Kind::Gauge, "zoolog_metrics_incomplete", u8::from(!is_complete || space.is_none()));
     out.append(space.unwrap_or_default());
-    process::put(&mut out, &shown.sources.world, shown.begun_ms);
+    process::put(&mut out, &state.sources.world, state.begun_ms);
     out.into_text()
 }

@@ -6,7 +6,7 @@ use controller::view::PartitionView;
 use std::borrow::Cow;
 
 /// A partition that this node leads.
-struct Led<'a> {
+struct LedPartition<'a> {
     named: Cow<'a, Named>,
     state: &'a PartitionView,
     min_in_sync: usize,
@@ -14,7 +14,7 @@ struct Led<'a> {
     offsets: Option<(i64, i64)>,
 }
 
-impl Led<'_> {
+impl LedPartition<'_> {
     fn is_under_replicated(&self) -> bool {
         let staying = self.state.replicas.iter().filter(|id| !self.state.removing.contains(id));
         self.state.isr.len() < staying.count()
@@ -43,8 +43,8 @@ pub(super) fn put(
     ] {
         out.one(Kind::Gauge, &format!("kafka_server_replicamanager_{name}"), value);
     }
-    let folders = broker.describe_log_dirs(&|_, _| false);
-    let failed = folders.iter().filter(|folder| folder.error != ErrorCode::NONE).count();
+    let dirs = broker.describe_log_dirs(&|_, _| false);
+    let failed = dirs.iter().filter(|dir| dir.error != ErrorCode::NONE).count();
     out.one(Kind::Gauge, "kafka_log_logmanager_offlinelogdirectorycount", failed);
     put_logs(out, numbers, &names);
     put_traffic(out, numbers);
@@ -57,7 +57,7 @@ fn led<'a>(
     numbers: &[PartitionMetrics],
     names: &'a [Named],
     own: i32,
-) -> Vec<Led<'a>> {
+) -> Vec<LedPartition<'a>> {
     let mut open = numbers.iter().zip(names).peekable();
     let mut led = Vec::new();
     for topic in view.topics.values() {
@@ -66,7 +66,7 @@ fn led<'a>(
         for (number, state) in (0..).zip(partitions).filter(|(_, state)| state.leader == own) {
             while open.next_if(|(one, _)| (&one.topic, one.partition) < (&topic.name, number)).is_some() {}
             let found = open.next_if(|(one, _)| one.partition == number && one.topic == topic.name);
-            led.push(Led {
+            led.push(LedPartition {
                 named: found.map_or_else(
                     || Cow::Owned(Named::partition(&topic.name, number)),
                     |(_, named)| Cow::Borrowed(named),
@@ -81,14 +81,15 @@ fn led<'a>(
     led
 }
 
-fn put_replicas(out: &mut Exposition, led: &[Led<'_>]) {
-    let mut put = |name: &str, value: &dyn Fn(&Led<'_>) -> i64| {
+fn put_replicas(out: &mut Exposition, led: &[LedPartition<'_>]) {
+    let mut put = |name: &str, value: &dyn Fn(&LedPartition<'_>) -> i64| {
         out.of_each(Kind::Gauge, name, led.iter().map(|led| (&*led.named, value(led))));
     };
     let count = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
-    let under_replicated = |led: &Led<'_>| i64::from(led.is_under_replicated());
-    let replicas = |led: &Led<'_>| count(led.state.replicas.len());
-    let is_preferred = |led: &Led<'_>| i64::from(led.state.replicas.first() == Some(&led.state.leader));
+    let under_replicated = |led: &LedPartition<'_>| i64::from(led.is_under_replicated());
+    let replicas = |led: &LedPartition<'_>| count(led.state.replicas.len());
+    let is_preferred =
+        |led: &LedPartition<'_>| i64::from(led.state.replicas.first() == Some(&led.state.leader));
     put("kafka_cluster_partition_underminisr", &|led| i64::from(led.state.isr.len() < led.min_in_sync));
     put("kafka_cluster_partition_atminisr", &|led| i64::from(led.state.isr.len() == led.min_in_sync));
     put("kafka_cluster_partition_underreplicated", &under_replicated);

@@ -20,10 +20,10 @@ pub(super) fn put(out: &mut Exposition, world: &World, begun_ms: u64) {
     let ticks = |at: usize| fields.get(at).and_then(|text| text.parse::<f64>().ok()).unwrap_or(0.0);
     let seconds = (ticks(USER_TIME) + ticks(USER_TIME + 1)) / TICKS_PER_SECOND;
     out.one(Kind::Counter, "process_cpu_seconds_total", seconds);
-    let resident = number_behind(&read(disk, "/proc/self/status"), "VmRSS:").unwrap_or(0) * KIB;
+    let resident = number_after(&read(disk, "/proc/self/status"), "VmRSS:").unwrap_or(0) * KIB;
     out.one(Kind::Gauge, "process_resident_memory_bytes", resident);
     out.one(Kind::Gauge, "process_open_fds", zookeeper::open_files(disk));
-    let most = number_behind(&read(disk, "/proc/self/limits"), "Max open files").unwrap_or(0);
+    let most = number_after(&read(disk, "/proc/self/limits"), "Max open files").unwrap_or(0);
     out.one(Kind::Gauge, "process_max_fds", most);
     let up_ms = world.clock.monotonic_ms().saturating_sub(begun_ms);
     let begun = world.clock.wall_ms() - up_ms.cast_signed();
@@ -31,7 +31,7 @@ pub(super) fn put(out: &mut Exposition, world: &World, begun_ms: u64) {
     let io = read(disk, "/proc/self/io");
     for (name, key) in [("read", "read_bytes:"), ("write", "write_bytes:")] {
         let name = format!("kafka_server_kafkaserver_linux_disk_{name}_bytes");
-        out.one(Kind::Counter, &name, number_behind(&io, key).unwrap_or(0));
+        out.one(Kind::Counter, &name, number_after(&io, key).unwrap_or(0));
     }
 }
 
@@ -46,7 +46,7 @@ fn read(disk: &dyn Disk, path: &str) -> String {
 }
 
 /// The first number after a line's prefix.
-fn number_behind(text: &str, key: &str) -> Option<u64> {
+fn number_after(text: &str, key: &str) -> Option<u64> {
     text.lines().find_map(|line| line.strip_prefix(key))?.split_whitespace().next()?.parse().ok()
 }
 
@@ -60,7 +60,7 @@ mod tests {
         put(&mut out, &World::system(), 0);
         let text = out.into_text();
         for name in ["process_resident_memory_bytes", "process_open_fds", "process_max_fds"] {
-            let value = number_behind(&text, &format!("{name} ")).expect("a number");
+            let value = number_after(&text, &format!("{name} ")).expect("a number");
             assert!(value > 0, "{name} in {text}");
         }
     }

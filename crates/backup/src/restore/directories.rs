@@ -43,10 +43,10 @@ impl<'a> Target<'a> {
         let (disk, epoch) = (&*self.world.disk, plan.owner.restore.epoch);
         let sync = |path| disk.sync_dir(path).map_err(failed("flushing", path));
         for interrupted in self.logs.logs()? {
-            self.logs.remove_folder(&interrupted.dir)?;
+            self.logs.remove_partition_dir(&interrupted.dir)?;
         }
         sync(self.logs.path())?;
-        files::make_folder(disk, &self.znodes, |part| {
+        files::create_directory(disk, &self.znodes, |part| {
             let report = part.join(REPORT);
             disk.write_file_atomic(&report, plan.report.to_string().as_bytes())
                 .map_err(failed("writing", &report))?;

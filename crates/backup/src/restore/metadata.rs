@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::ops::Range;
-use takeover::kafka::Growing;
+use takeover::kafka::TreeWriter;
 
 /// The znodes that describe the lost nodes, or request work of them.
 const OBSOLETE: [&str; 6] = [
@@ -51,7 +51,7 @@ impl StoredPartition {
 
 /// A tree with Kafka's chroot.
 pub(super) struct Metadata {
-    pub(super) tree: Growing,
+    pub(super) tree: TreeWriter,
     pub(super) chroot: Chroot,
 }
 
@@ -61,7 +61,7 @@ fn read<T: DeserializeOwned>(tree: &Znodes, path: &str) -> Option<T> {
 
 /// The history of the bucket that a tree was writing.
 pub(super) fn history_of(tree: &tree::Tree) -> u16 {
-    let chroot = takeover::kafka_place(tree).ok().flatten();
+    let chroot = takeover::recorded_kafka_chroot(tree).ok().flatten();
     let root = chroot.and_then(|chroot| read::<OwnerZnode>(&Znodes::of(tree), &chroot.full(znodes::ROOT)));
     root.map_or(0, |root| root.history())
 }

@@ -22,7 +22,7 @@ use remote::backup::BrokerOffsets;
 use remote::{Mark, ObjectInfo, Owner, PartitionId, RestorePosition, SegmentId, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use takeover::kafka::Growing;
+use takeover::kafka::TreeWriter;
 use takeover::{counted, examples};
 use tree::SessionId;
 
@@ -46,7 +46,7 @@ pub(super) struct Plan {
     pub(super) owner: Owner,
     /// The first mark of the new cluster's history.
     pub(super) mark: Mark,
-    pub(super) tree: Growing,
+    pub(super) tree: TreeWriter,
     pub(super) logs: Vec<PlannedLog>,
     pub(super) report: RestoreReport,
 }
@@ -190,7 +190,7 @@ impl Planner<'_> {
         if let Some(newest) = chains.last().map(|chain| chain.id.history()).filter(|it| *it > 0) {
             report.restored.push(format!("history {} of the bucket, whose newest is {newest}", self.history));
         }
-        let chroot = takeover::kafka_place(tree).map_err(unusable)?;
+        let chroot = takeover::recorded_kafka_chroot(tree).map_err(unusable)?;
         let chroot = chroot
             .ok_or_else(|| unusable("its tree has no Kafka metadata; choose another time with --at"))?;
         let (mut znodes, last) = (Znodes::of(tree), tree.last_zxid());
@@ -214,7 +214,7 @@ impl Planner<'_> {
             epoch: chains.iter().map(|chain| chain.id.epoch).fold(epoch, i32::max),
         };
         Ok((
-            Metadata { tree: Growing { znodes, last, time_ms: restore.world.clock.wall_ms() }, chroot },
+            Metadata { tree: TreeWriter { znodes, last, time_ms: restore.world.clock.wall_ms() }, chroot },
             used,
         ))
     }

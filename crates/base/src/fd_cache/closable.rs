@@ -126,7 +126,8 @@ impl ClosableFile {
         let State { path, held, is_used, is_abandoned, failure } = &mut *self.state.lock();
         let Held::Open(descriptor) = held else { return false };
         let was_used = std::mem::take(is_used);
-        let idle = Arc::get_mut(descriptor).filter(|descriptor| !was_used && !descriptor.file.is_lent());
+        let idle = Arc::get_mut(descriptor)
+            .filter(|descriptor| !was_used && !descriptor.file.has_zero_copy_handles());
         let Some(Descriptor { file, is_written }) = idle else { return false };
         self.ledger.forget_open(self.id);
         let (own, named) = (file.metadata().map(Identity::of), fs::metadata(path).map(Identity::of));
@@ -230,6 +231,6 @@ impl File for ClosableFile {
 
     /// `None` if the file can't be opened, which a read then reports, or while zero-copy handles use up the limit.
     fn system_file(&self) -> Option<Arc<fs::File>> {
-        self.descriptor().ok().filter(|_| !self.ledger.is_crowded())?.file.system_file()
+        self.descriptor().ok().filter(|_| !self.ledger.is_over_limit())?.file.system_file()
     }
 }

@@ -42,7 +42,7 @@ impl Disk for FdCacheDisk {
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<Entry>> {
-        self.ledger.insist(|| SystemDisk.read_dir(path))
+        self.ledger.open_with_eviction(|| SystemDisk.read_dir(path))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -52,16 +52,16 @@ impl Disk for FdCacheDisk {
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
         let _removed = self.hold(path);
-        self.ledger.insist(|| SystemDisk.remove_file(path))
+        self.ledger.open_with_eviction(|| SystemDisk.remove_file(path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         self.ledger.below(path).iter().for_each(|file| file.abandon());
-        self.ledger.insist(|| SystemDisk.remove_dir_all(path))
+        self.ledger.open_with_eviction(|| SystemDisk.remove_dir_all(path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.ledger.insist(|| SystemDisk.sync_dir(path))
+        self.ledger.open_with_eviction(|| SystemDisk.sync_dir(path))
     }
 
     fn exists(&self, path: &Path) -> bool {
@@ -81,7 +81,7 @@ impl Disk for FdCacheDisk {
     }
 
     fn read_file(&self, path: &Path, max: u64) -> io::Result<Vec<u8>> {
-        self.ledger.insist(|| SystemDisk.read_file(path, max))
+        self.ledger.open_with_eviction(|| SystemDisk.read_file(path, max))
     }
 
     fn space(&self, path: &Path) -> io::Result<Space> {

@@ -23,7 +23,7 @@ pub(super) struct FileRegistry {
 
 #[derive(Default)]
 struct Lists {
-    /// Keyed by [`spelling`], so that the files under a directory are adjacent.
+    /// Keyed by [`path_key`], so that the files under a directory are adjacent.
     by_path: BTreeMap<(Box<[u8]>, FileId), Weak<ClosableFile>>,
     /// Those that are open and can be closed.
     open: BTreeMap<FileId, Weak<ClosableFile>>,
@@ -47,12 +47,12 @@ impl FileRegistry {
     }
 
     pub(super) fn note_name(&self, id: FileId, path: &Path, file: Weak<ClosableFile>) {
-        let key = (spelling(path), id);
+        let key = (path_key(path), id);
         self.lists.lock().by_path.insert(key, file);
     }
 
     pub(super) fn forget_name(&self, id: FileId, path: &Path) {
-        let key = (spelling(path), id);
+        let key = (path_key(path), id);
         self.lists.lock().by_path.remove(&key);
     }
 
@@ -70,7 +70,7 @@ impl FileRegistry {
 
     /// The files at or below a path, in the order of their ids.
     pub(super) fn below(&self, top: &Path) -> Vec<Arc<ClosableFile>> {
-        let top = spelling(top);
+        let top = path_key(top);
         let found: BTreeMap<FileId, Weak<ClosableFile>> = {
             let lists = self.lists.lock();
             let from_top = lists.by_path.range((top.clone(), 0)..);
@@ -83,21 +83,21 @@ impl FileRegistry {
     /// Opens a file, after closing idle ones to stay within the limit.
     pub(super) fn open<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         while self.open_count() >= self.open_max && self.close_one() {}
-        self.insist(open)
+        self.open_with_eviction(open)
     }
 
     /// Runs an operation that needs a descriptor, and closes an idle file to retry if none is available.
-    pub(super) fn insist<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    pub(super) fn open_with_eviction<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         loop {
             match open() {
-                Err(error) if is_about_descriptors(&error) && self.close_one() => {}
+                Err(error) if is_descriptor_exhaustion(&error) && self.close_one() => {}
                 outcome => return outcome,
             }
         }
     }
 
     /// Whether more files are open than should be, because none could be closed.
-    pub(super) fn is_crowded(&self) -> bool {
+    pub(super) fn is_over_limit(&self) -> bool {
         self.open_count() > self.open_max
     }
 
@@ -137,7 +137,7 @@ impl FileRegistry {
 }
 
 /// A path's components, each followed by a slash. Bytes compare several times faster than paths.
-fn spelling(path: &Path) -> Box<[u8]> {
+fn path_key(path: &Path) -> Box<[u8]> {
     let mut bytes = Vec::with_capacity(path.as_os_str().len() + 2);
     for part in path {
         bytes.extend_from_slice(part.as_encoded_bytes());
@@ -146,6 +146,6 @@ fn spelling(path: &Path) -> Box<[u8]> {
     bytes.into()
 }
 
-fn is_about_descriptors(error: &io::Error) -> bool {
+fn is_descriptor_exhaustion(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
 }

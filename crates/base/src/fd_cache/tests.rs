@@ -8,16 +8,16 @@ const OPEN_MAX: usize = 3;
 
 struct Case {
     disk: FdCacheDisk,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Case {
     fn new() -> Case {
-        Case { disk: FdCacheDisk::new(OPEN_MAX), folder: tempfile::tempdir().expect("a directory") }
+        Case { disk: FdCacheDisk::new(OPEN_MAX), dir: tempfile::tempdir().expect("a directory") }
     }
 
     fn path(&self, name: &str) -> std::path::PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// Creates a file whose content is its name.
@@ -30,7 +30,7 @@ impl Case {
     }
 
     /// Uses so many other files that all earlier ones are closed, if they can be.
-    fn crowd_out(&self) {
+    fn evict_all(&self) {
         let _others: Vec<_> =
             (0..4 * OPEN_MAX).map(|number| self.create(&format!("others/{number}"))).collect();
     }
@@ -39,7 +39,7 @@ impl Case {
     fn open_count(&self) -> usize {
         let descriptors = fs::read_dir("/proc/self/fd").expect("the open files").flatten();
         let targets = descriptors.filter_map(|entry| fs::read_link(entry.path()).ok());
-        targets.filter(|target| target.starts_with(self.folder.path())).count()
+        targets.filter(|target| target.starts_with(self.dir.path())).count()
     }
 }
 
@@ -79,7 +79,7 @@ fn zero_copy_handles_do_not_exceed_the_open_file_limit() {
 fn a_closed_file_follows_renames_of_itself_and_its_directory() {
     let case = Case::new();
     let (moved, beside) = (case.create("a/x"), case.create("a-b/x"));
-    case.crowd_out();
+    case.evict_all();
     case.disk.rename(&case.path("a/x"), &case.path("a/y")).expect("renamed");
     let _successor = case.create("a/x");
     case.disk.rename(&case.path("a"), &case.path("b")).expect("renamed");
@@ -94,10 +94,10 @@ fn a_closed_file_stays_usable_after_unlink() {
     let case = Case::new();
     let names = ["removed", "replaced"];
     let files = names.map(|name| case.create(name));
-    case.crowd_out();
+    case.evict_all();
     case.disk.remove_file(&case.path("removed")).expect("removed");
     case.disk.write_file_atomic(&case.path("replaced"), b"new").expect("replaced");
-    case.crowd_out();
+    case.evict_all();
     assert_eq!(files.each_ref().map(content), names);
 }
 
@@ -108,7 +108,7 @@ fn files_of_a_removed_directory_do_not_use_up_the_limit() {
     let files: Vec<_> = (0..20).map(|number| case.create(&format!("folder/{number}"))).collect();
     case.disk.remove_dir_all(&case.path("folder")).expect("removed");
     assert_eq!((case.open_count(), content(&files[19])), (OPEN_MAX, "folder/19".to_owned()));
-    case.crowd_out();
+    case.evict_all();
     assert_eq!(case.open_count(), 0);
     assert!(files.iter().all(|file| file.length().is_err()));
 }
@@ -117,7 +117,7 @@ fn files_of_a_removed_directory_do_not_use_up_the_limit() {
 fn external_changes_to_a_closed_file_are_an_error() {
     let case = Case::new();
     let (removed, replaced) = (case.create("removed"), case.create("replaced"));
-    case.crowd_out();
+    case.evict_all();
     fs::write(case.path("new"), "new").expect("written");
     fs::rename(case.path("new"), case.path("replaced")).expect("replaced");
     fs::remove_file(case.path("removed")).expect("removed");
@@ -133,7 +133,7 @@ fn a_flush_reports_the_failure_of_the_flush_before_closing() {
     let device = case.disk.open(Path::new("/dev/null"), OpenMode::ReadWrite).expect("a device");
     // This much is flushed in pieces, which a device rejects with a different error than a plain fsync.
     device.write_all_at(&vec![0; 5 << 20], 0).expect("written");
-    case.crowd_out();
+    case.evict_all();
     let failure = || device.sync_data().expect_err("a device has no flush").raw_os_error();
     assert_eq!((failure(), failure()), (Some(libc::ESPIPE), Some(libc::EINVAL)));
 }

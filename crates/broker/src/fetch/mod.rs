@@ -180,7 +180,7 @@ impl Round {
             match &slot.source {
                 Ok(source) if is_cold => {
                     let (waiter, mark) = (self.waiter.get_or_insert_with(Waiter::new).clone(), slot.mark);
-                    let (offset, bytes) = (slot.request.fetch_offset, left.min(slot.most()));
+                    let (offset, bytes) = (slot.request.fetch_offset, left.min(slot.partition_max_bytes()));
                     slot.prefetch.start(&self.limits.cold_reads, source.clone(), offset, bytes, move || {
                         waiter.retry(index, mark)
                     });
@@ -199,16 +199,16 @@ impl Round {
         self.slots.is_empty()
             || total >= self.limits.min_bytes
             || self.slots.iter().any(|slot| slot.complete)
-            || self.holds_enough_back(total)
+            || self.has_enough_with_withheld(total)
     }
 
     /// Whether the data held back by per-partition limits satisfies the fetch, or a partition is being read in a closed segment.
-    fn holds_enough_back(&self, total: usize) -> bool {
+    fn has_enough_with_withheld(&self, total: usize) -> bool {
         let mut cut = self.slots.iter().filter(|slot| slot.cut).peekable();
         if cut.peek().is_none() {
             return false;
         }
-        let more: usize = cut.clone().map(|slot| slot.most().saturating_sub(slot.size)).sum();
+        let more: usize = cut.clone().map(|slot| slot.partition_max_bytes().saturating_sub(slot.size)).sum();
         total.saturating_add(more) >= self.limits.min_bytes || cut.any(Slot::is_in_closed_segment)
     }
 
@@ -264,7 +264,7 @@ impl Slot {
     fn count(&self) {
         match &self.source {
             Ok(Source::Partition(partition)) if self.result.error == ErrorCode::NONE => {
-                partition.traffic().gave(self.size);
+                partition.traffic().record_fetched(self.size);
             }
             Ok(Source::Partition(partition)) => partition.traffic().refused_fetch(),
             _ => {}
@@ -272,7 +272,7 @@ impl Slot {
     }
 
     /// The partition's own limit.
-    fn most(&self) -> usize {
+    fn partition_max_bytes(&self) -> usize {
         self.request.max_bytes.max(0).unsigned_abs() as usize
     }
 
@@ -331,7 +331,7 @@ fn read_one(
             let result = refused(request, source.as_ref().ok(), error, limits);
             Outcome { result, complete: true, cut: false, at_end: false, is_cold: false }
         }
-        Ok(read) => answered(request, read, limits),
+        Ok(read) => to_outcome(request, read, limits),
     }
 }
 
@@ -364,7 +364,7 @@ fn refused(
     result
 }
 
-fn answered(request: &FetchPartition, read: PartitionRead, limits: &FetchLimits) -> Outcome {
+fn to_outcome(request: &FetchPartition, read: PartitionRead, limits: &FetchLimits) -> Outcome {
     let any = !read.records.is_empty();
     let cut = any && read.next_offset.is_none_or(|next| next < read.until);
     Outcome {

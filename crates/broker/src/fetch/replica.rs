@@ -45,7 +45,7 @@ struct Entry {
     used_ms: AtomicU64,
     turn: Mutex<FetchRound>,
     /// Notifies a request that arrived early that the expected epoch has advanced.
-    turned: Notify,
+    epoch_advanced: Notify,
     session: tokio::sync::Mutex<Session>,
 }
 
@@ -65,7 +65,7 @@ struct Slot {
     /// Whether the follower has sent a new fetch position and no read has succeeded since.
     fresh: bool,
     /// The high watermark and log start offset last sent to the follower.
-    told: (i64, i64),
+    reported: (i64, i64),
     prefetch: Prefetch,
     subscription: Option<Arc<Subscription>>,
 }
@@ -105,7 +105,7 @@ struct Session {
 
 /// A response that is being built.
 #[derive(Default)]
-struct Answer {
+struct ResponseBuilder {
     partitions: BTreeMap<usize, FetchedPartition>,
     size: usize,
     is_due: bool,
@@ -123,7 +123,7 @@ impl ReplicaSessions {
         fresh_id: impl FnMut() -> i32,
     ) -> FetchReply {
         let refused = |error| FetchReply { error, session_id: 0, partitions: Vec::new() };
-        self.let_predecessor_pass(request.session_id, request.session_epoch).await;
+        self.wait_for_previous_request(request.session_id, request.session_epoch).await;
         let (id, entry, superseded) = match request.session_epoch {
             0 => self.open(request.session_id, replica, &limits, now_ms, fresh_id),
             epoch => match self.resume(request.session_id, epoch, replica, now_ms) {
@@ -139,12 +139,12 @@ impl ReplicaSessions {
         for partition in std::mem::take(&mut request.partitions) {
             session.put(partition, &resolve);
         }
-        session.look_again(&resolve);
+        session.resolve_failed_partitions(&resolve);
         if let Some([received_ms, _]) = session.responded_ms {
             session.contact_ms.store(received_ms, Ordering::Release);
             peer_brokers.note_contact(received_ms);
         }
-        let partitions = session.answer(&superseded).await;
+        let partitions = session.respond(&superseded).await;
         let now_ms = peer_brokers.now_ms();
         session.responded_ms = Some([session.responded_ms.map_or(now_ms, |[_, last_ms]| last_ms), now_ms]);
         let is_kept = !session.places.is_empty() && session.places.len() <= SESSION_PARTITIONS_MAX;
@@ -156,13 +156,13 @@ impl ReplicaSessions {
     }
 
     /// Waits for the preceding request if it has not arrived yet. If it never does, this request's epoch is rejected.
-    async fn let_predecessor_pass(&self, id: i32, epoch: i32) {
+    async fn wait_for_previous_request(&self, id: i32, epoch: i32) {
         let found = self.inner.lock().get(&id).cloned();
         let Some(entry) = found else { return };
         let is_early = || entry.turn.lock().next_epoch == epoch.saturating_sub(1);
         let passed = async {
             while is_early() {
-                entry.turned.notified().await;
+                entry.epoch_advanced.notified().await;
             }
         };
         let _in_time = tokio::time::timeout(OVERTAKEN_WAIT, passed).await;
@@ -182,7 +182,7 @@ impl ReplicaSessions {
             replica,
             used_ms: AtomicU64::new(now_ms),
             turn: Mutex::new(FetchRound { next_epoch: 1, superseded: superseded.clone() }),
-            turned: Notify::new(),
+            epoch_advanced: Notify::new(),
             session: tokio::sync::Mutex::new(Session::new(limits.clone())),
         });
         let mut inner = self.inner.lock();
@@ -225,7 +225,7 @@ impl ReplicaSessions {
         let superseded: Arc<Notify> = Arc::default();
         std::mem::replace(&mut turn.superseded, superseded.clone()).notify_one();
         drop(turn);
-        entry.turned.notify_one();
+        entry.epoch_advanced.notify_one();
         entry.used_ms.store(now_ms, Ordering::Relaxed);
         Ok((entry, superseded))
     }
@@ -266,10 +266,10 @@ impl Session {
             self.stale.insert((slot.place, index));
             return;
         }
-        let place = self.take_place();
+        let place = self.allocate_position();
         let prefetch = Prefetch::default();
         let mut slot =
-            Slot { request, source, place, fresh: true, told: UNREPORTED, prefetch, subscription: None };
+            Slot { request, source, place, fresh: true, reported: UNREPORTED, prefetch, subscription: None };
         slot.subscribe(&self.limits.reader, &self.contact_ms);
         let index = match self.free.pop() {
             Some(index) => index,
@@ -285,10 +285,10 @@ impl Session {
 
     /// Resolves the partitions whose last read failed again, because the follower need not list them again. It may have learned
     /// of a partition before this broker did, or the replica that was found may have been replaced.
-    fn look_again(&mut self, resolve: &impl Fn(&FetchPartition) -> Result<Source, ErrorCode>) {
+    fn resolve_failed_partitions(&mut self, resolve: &impl Fn(&FetchPartition) -> Result<Source, ErrorCode>) {
         for index in &self.again {
             if let Some(Some(slot)) = self.slots.get_mut(*index)
-                && slot.told == UNREPORTED
+                && slot.reported == UNREPORTED
             {
                 slot.source = resolve(&slot.request);
                 slot.subscribe(&self.limits.reader, &self.contact_ms);
@@ -296,7 +296,7 @@ impl Session {
         }
     }
 
-    fn take_place(&mut self) -> u64 {
+    fn allocate_position(&mut self) -> u64 {
         self.next_place += 1;
         self.next_place
     }
@@ -313,34 +313,34 @@ impl Session {
     }
 
     /// Reads the stale partitions, and waits until there is enough data, the wait times out, or the next request arrives.
-    async fn answer(&mut self, superseded: &Notify) -> Vec<FetchedPartition> {
+    async fn respond(&mut self, superseded: &Notify) -> Vec<FetchedPartition> {
         let waiter = self.waiter.clone();
-        let mut answer = Answer::default();
+        let mut response = ResponseBuilder::default();
         let time_up = tokio::time::sleep(self.limits.max_wait);
         tokio::pin!(time_up);
         for index in std::mem::take(&mut self.again) {
             self.make_stale(index);
         }
         loop {
-            self.note_news(waiter.woken_by_now());
-            self.read_stale(&mut answer);
-            let suffices = answer.is_due || answer.size >= self.limits.min_bytes;
+            self.record_wakeups(waiter.take_woken());
+            self.read_stale(&mut response);
+            let suffices = response.is_due || response.size >= self.limits.min_bytes;
             if suffices || self.limits.max_wait.is_zero() {
                 break;
             }
             tokio::select! {
-                woken = waiter.woken() => self.note_news(woken),
+                woken = waiter.woken() => self.record_wakeups(woken),
                 () = &mut time_up => break,
                 () = superseded.notified() => break,
             }
         }
         // Hints wake no waiter, but the response should include them.
-        self.note_news(waiter.woken_by_now());
-        self.read_stale(&mut answer);
-        answer.partitions.into_values().collect()
+        self.record_wakeups(waiter.take_woken());
+        self.read_stale(&mut response);
+        response.partitions.into_values().collect()
     }
 
-    fn note_news(&mut self, woken: Vec<Woken>) {
+    fn record_wakeups(&mut self, woken: Vec<Woken>) {
         for Woken { index, .. } in woken {
             self.make_stale(index);
         }
@@ -352,13 +352,13 @@ impl Session {
         }
     }
 
-    fn read_stale(&mut self, answer: &mut Answer) {
+    fn read_stale(&mut self, response: &mut ResponseBuilder) {
         while let Some((_, index)) = self.stale.pop_first() {
             let place = self.next_place + 1;
             let Some(slot) = self.slots.get_mut(index).and_then(Option::as_mut) else { continue };
             let mark = slot.source.as_ref().ok().map(|source| source.waiters(&self.limits.reader).mark());
-            let left = self.limits.max_bytes.saturating_sub(answer.size);
-            let budget = (left, answer.size == 0);
+            let left = self.limits.max_bytes.saturating_sub(response.size);
+            let budget = (left, response.size == 0);
             let Outcome { result, complete, cut, at_end, is_cold } =
                 read_one(&slot.request, &slot.source, budget, &self.limits, slot.fresh, &mut slot.prefetch);
             match (&slot.source, mark) {
@@ -377,7 +377,7 @@ impl Session {
             // A follower with more to fetch should continue immediately.
             let complete = complete || cut;
             let now = (result.high_watermark, result.log_start_offset);
-            let news = complete || !result.records.is_empty() || slot.told != now;
+            let news = complete || !result.records.is_empty() || slot.reported != now;
             if at_end && let (Ok(source), Some(mark)) = (&slot.source, mark) {
                 source.waiters(&self.limits.reader).register(&self.waiter, index, mark);
             } else {
@@ -387,16 +387,16 @@ impl Session {
                 continue;
             }
             // After an error, all offsets are sent to the follower again.
-            let told = if result.error == ErrorCode::NONE { now } else { UNREPORTED };
-            answer.is_due |= complete || slot.told != now;
-            answer.size += result.records.len();
-            slot.told = told;
+            let reported = if result.error == ErrorCode::NONE { now } else { UNREPORTED };
+            response.is_due |= complete || slot.reported != now;
+            response.size += result.records.len();
+            slot.reported = reported;
             if !result.records.is_empty() {
                 slot.place = place;
                 self.next_place = place;
             }
-            if let Some(before) = answer.partitions.insert(index, result) {
-                answer.size -= before.records.len();
+            if let Some(before) = response.partitions.insert(index, result) {
+                response.size -= before.records.len();
             }
         }
     }

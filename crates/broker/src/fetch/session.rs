@@ -352,10 +352,10 @@ mod tests {
         sessions: &FetchSessions,
         mut request: FetchRequest,
         now: u64,
-        answer: impl Fn(i32) -> FetchedPartition,
+        response: impl Fn(i32) -> FetchedPartition,
     ) -> Result<(i32, Vec<i32>), ErrorCode> {
         let (context, wanted) = sessions.open(&mut request, now)?;
-        let fetched = wanted.iter().map(|partition| answer(partition.partition)).collect();
+        let fetched = wanted.iter().map(|partition| response(partition.partition)).collect();
         let mut next = 100;
         let reply = sessions.close(context, wanted, fetched, now, || {
             next += 1;
@@ -382,18 +382,18 @@ mod tests {
     #[test]
     fn kafka_2_12_errors_70_71_106() {
         let sessions = FetchSessions::new(1000);
-        let answer = |p| fetched(p, 5, "");
-        let (id, _) = run(&sessions, request(0, 0, &[0]), 0, answer).expect("new");
-        let unknown = run(&sessions, request(id + 1, 1, &[]), 0, answer);
+        let response = |p| fetched(p, 5, "");
+        let (id, _) = run(&sessions, request(0, 0, &[0]), 0, response).expect("new");
+        let unknown = run(&sessions, request(id + 1, 1, &[]), 0, response);
         assert_eq!(unknown, Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
-        let wrong = run(&sessions, request(id, 2, &[]), 0, answer);
+        let wrong = run(&sessions, request(id, 2, &[]), 0, response);
         assert_eq!(wrong, Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH));
         let mut by_id = request(id, 1, &[]);
         by_id.by_id = true;
-        assert_eq!(run(&sessions, by_id, 0, answer), Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR));
-        let ended = run(&sessions, request(id, -1, &[0]), 0, answer);
+        assert_eq!(run(&sessions, by_id, 0, response), Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR));
+        let ended = run(&sessions, request(id, -1, &[0]), 0, response);
         assert_eq!(ended, Ok((0, vec![0])));
-        let gone = run(&sessions, request(id, 1, &[]), 0, answer);
+        let gone = run(&sessions, request(id, 1, &[]), 0, response);
         assert_eq!(gone, Err(ErrorCode::FETCH_SESSION_ID_NOT_FOUND));
     }
 
@@ -409,31 +409,32 @@ mod tests {
     #[test]
     fn a_session_without_partitions_ends() {
         let sessions = FetchSessions::new(1000);
-        let answer = |p| fetched(p, 5, "");
-        let (id, _) = run(&sessions, request(0, 0, &[0]), 0, answer).expect("new");
+        let response = |p| fetched(p, 5, "");
+        let (id, _) = run(&sessions, request(0, 0, &[0]), 0, response).expect("new");
         let mut forget = request(id, 1, &[]);
         forget.forgotten = vec![(TopicKey::Name("t".into()), 0)];
-        assert_eq!(run(&sessions, forget, 0, answer), Ok((0, vec![])));
+        assert_eq!(run(&sessions, forget, 0, response), Ok((0, vec![])));
         assert_eq!(sessions.counts().0, 0);
     }
 
     #[test]
     fn kafka_2_12_slots_are_evictable_after_120_s() {
         let sessions = FetchSessions::new(1);
-        let answer = |p| fetched(p, 5, "");
-        let (first, _) = run(&sessions, request(0, 0, &[0]), 0, answer).expect("new");
+        let response = |p| fetched(p, 5, "");
+        let (first, _) = run(&sessions, request(0, 0, &[0]), 0, response).expect("new");
         assert_ne!(first, 0);
-        let full = run(&sessions, request(0, 0, &[0, 1]), 120_000, answer).expect("served without a session");
+        let full =
+            run(&sessions, request(0, 0, &[0, 1]), 120_000, response).expect("served without a session");
         assert_eq!(full, (0, vec![0, 1]));
         let (second, _) =
-            run(&sessions, request(0, 0, &[0]), 120_001, answer).expect("the first one was idle");
+            run(&sessions, request(0, 0, &[0]), 120_001, response).expect("the first one was idle");
         assert_ne!(second, 0);
-        let still = run(&sessions, request(second, 1, &[]), 200_000, answer).expect("in use");
+        let still = run(&sessions, request(second, 1, &[]), 200_000, response).expect("in use");
         assert_eq!(still.0, second);
         let (third, _) =
-            run(&sessions, request(0, 0, &[0]), 250_000, answer).expect("no larger than the second");
+            run(&sessions, request(0, 0, &[0]), 250_000, response).expect("no larger than the second");
         assert_eq!(third, 0);
-        let (fourth, _) = run(&sessions, request(0, 0, &[0, 1]), 250_000, answer).expect("larger");
+        let (fourth, _) = run(&sessions, request(0, 0, &[0, 1]), 250_000, response).expect("larger");
         assert_ne!(fourth, 0);
         assert_eq!(sessions.counts(), (1, 2, 2));
     }
@@ -442,8 +443,8 @@ mod tests {
     fn partitions_that_returned_records_move_to_the_end_of_the_order() {
         let sessions = FetchSessions::new(1000);
         let (id, _) = run(&sessions, request(0, 0, &[0, 1, 2]), 0, |p| fetched(p, 5, "x")).expect("new");
-        let answer = |p| fetched(p, 6, if p == 0 { "x" } else { "" });
-        assert_eq!(run(&sessions, request(id, 1, &[]), 0, answer), Ok((id, vec![0, 1, 2])));
+        let response = |p| fetched(p, 6, if p == 0 { "x" } else { "" });
+        assert_eq!(run(&sessions, request(id, 1, &[]), 0, response), Ok((id, vec![0, 1, 2])));
         assert_eq!(run(&sessions, request(id, 2, &[]), 0, |p| fetched(p, 7, "")), Ok((id, vec![1, 2, 0])));
     }
 

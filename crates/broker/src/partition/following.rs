@@ -243,7 +243,7 @@ impl Partition {
         if self.log.flushed_offset() < flushed {
             self.peer_brokers.recovery_point_lowered.notify_one();
         }
-        self.cuts.fetch_add(1, Ordering::AcqRel);
+        self.truncation_count.fetch_add(1, Ordering::AcqRel);
         done
     }
 }

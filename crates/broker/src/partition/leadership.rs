@@ -136,14 +136,14 @@ struct Pending {
     /// Whether an attempt may have taken effect without the leader learning of it.
     uncertain: bool,
     /// The ISR to write instead, to fence the uncertain attempt. The proposal has since been rejected and would always be.
-    settling: Option<Vec<i32>>,
+    forces_write: Option<Vec<i32>>,
 }
 
 /// What changed when a new role was applied.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RoleChange {
     /// This node became the leader.
-    pub(crate) begun_to_lead: bool,
+    pub(crate) became_leader: bool,
     /// This node stopped being the leader.
     pub(crate) resigned: bool,
     /// The leader epoch changed.
@@ -200,7 +200,7 @@ impl Leadership {
         let led = self.is_leader();
         let leads = role.leader == self.node_id;
         let turn = RoleChange {
-            begun_to_lead: leads && !led,
+            became_leader: leads && !led,
             resigned: led && !leads,
             new_epoch: role.leader_epoch != old.leader_epoch,
             changed: true,
@@ -208,7 +208,7 @@ impl Leadership {
         if role.isr != old.isr || role.partition_epoch != old.partition_epoch || turn.new_epoch {
             self.pending = None;
         }
-        if turn.begun_to_lead {
+        if turn.became_leader {
             self.since_epoch = role.leader_epoch;
         }
         if !leads {
@@ -224,7 +224,7 @@ impl Leadership {
             self.epoch_start = log_end;
             // Another node may have led in an epoch that this node missed, and followers may have truncated their logs.
             let has_missed_one = role.leader_epoch > self.role.leader_epoch.saturating_add(1);
-            self.restart_followers(&role.isr, log_end, now_ms, turn.begun_to_lead || has_missed_one);
+            self.restart_followers(&role.isr, log_end, now_ms, turn.became_leader || has_missed_one);
         }
         self.role = role;
         turn
@@ -271,7 +271,8 @@ impl Leadership {
     /// Whether a follower is in the ISR, or proposed for it, on the strength of records that it no longer claims to have.
     pub(crate) fn counts_on_withdrawn_records(&self, id: i32, high_watermark: i64) -> bool {
         let has_withdrawn = |follower: &FollowerState| {
-            follower.log_end < follower.highest_log_end && !self.has_what_counts(follower, high_watermark)
+            follower.log_end < follower.highest_log_end
+                && !self.has_committed_records(follower, high_watermark)
         };
         self.followers.get(&id).is_some_and(has_withdrawn) && self.may_be_in_sync(id)
     }
@@ -357,17 +358,18 @@ impl Leadership {
         registered: impl Fn(i32) -> Option<i64>,
     ) -> bool {
         // A replica that is no longer assigned may still fetch. It would be proposed and left out repeatedly.
-        let may_join_anew = self.role.replicas.contains(&id) && !self.role.isr.contains(&id);
-        if !self.is_leader() || self.pending.is_some() || !may_join_anew || self.role.excluded.contains(&id) {
+        let may_rejoin = self.role.replicas.contains(&id) && !self.role.isr.contains(&id);
+        if !self.is_leader() || self.pending.is_some() || !may_rejoin || self.role.excluded.contains(&id) {
             return false;
         }
         let Some(follower) = self.followers.get(&id) else { return false };
-        if !self.has_what_counts(follower, high_watermark) || !may_join(id, follower) {
+        if !self.has_committed_records(follower, high_watermark) || !may_join(id, follower) {
             return false;
         }
         // Use the assignment order, so that the stored state lists the preferred leader first.
         let stays = |member: &i32| {
-            self.role.isr.contains(member) && !self.is_another(*member, high_watermark, registered(*member))
+            self.role.isr.contains(member)
+                && !self.has_stale_broker_epoch(*member, high_watermark, registered(*member))
         };
         let joins = |candidate: &&i32| **candidate == id || stays(candidate);
         // The leader itself may have been removed from the assignment.
@@ -377,16 +379,16 @@ impl Leadership {
         true
     }
 
-    fn has_what_counts(&self, follower: &FollowerState, high_watermark: i64) -> bool {
+    fn has_committed_records(&self, follower: &FollowerState, high_watermark: i64) -> bool {
         follower.log_end >= high_watermark && follower.log_end >= self.epoch_start
     }
 
     /// Whether an ISR member has re-registered since the state was written, and has not shown under its new broker epoch that it
     /// still has all committed records.
-    fn is_another(&self, id: i32, high_watermark: i64, registered: Option<i64>) -> bool {
+    fn has_stale_broker_epoch(&self, id: i32, high_watermark: i64, registered: Option<i64>) -> bool {
         let Some(epoch) = registered.filter(|epoch| *epoch > self.role.state_zxid) else { return false };
         let proven = |follower: &FollowerState| {
-            follower.broker_epoch == Some(epoch) && self.has_what_counts(follower, high_watermark)
+            follower.broker_epoch == Some(epoch) && self.has_committed_records(follower, high_watermark)
         };
         id != self.node_id && !self.followers.get(&id).is_some_and(proven)
     }
@@ -410,7 +412,7 @@ impl Leadership {
             **id == self.node_id
                 || ((is_assigned(id) || !has_assigned)
                     && self.followers.get(id).is_some_and(caught_up)
-                    && !self.is_another(**id, high_watermark, registered(**id)))
+                    && !self.has_stale_broker_epoch(**id, high_watermark, registered(**id)))
         };
         let isr: Vec<i32> = self.role.isr.iter().filter(keeps).copied().collect();
         if isr.len() == self.role.isr.len() || !isr.contains(&self.node_id) {
@@ -453,16 +455,16 @@ impl Leadership {
     /// The ISR to write, if a proposal is pending.
     pub(crate) fn proposed(&self) -> Option<&[i32]> {
         let pending = self.pending.as_ref()?;
-        Some(pending.settling.as_ref().unwrap_or(&pending.isr))
+        Some(pending.forces_write.as_ref().unwrap_or(&pending.isr))
     }
 
     /// Whether the state must be written even if it already matches the proposal.
-    pub(crate) fn settles(&self) -> bool {
-        self.pending.as_ref().is_some_and(|pending| pending.settling.is_some())
+    pub(crate) fn forces_write(&self) -> bool {
+        self.pending.as_ref().is_some_and(|pending| pending.forces_write.is_some())
     }
 
     /// The broker epochs on which the proposal was based. It does not cover a replica that has fetched with another epoch since.
-    pub(crate) fn judged_epochs(&self) -> BTreeMap<i32, i64> {
+    pub(crate) fn validated_epochs(&self) -> BTreeMap<i32, i64> {
         self.pending.as_ref().map(|pending| pending.broker_epochs.clone()).unwrap_or_default()
     }
 
@@ -470,7 +472,7 @@ impl Leadership {
         let broker_epochs = self.named_epochs(&isr);
         let is_below_min_isr = isr.len() < self.effective_min_insync();
         self.pending =
-            Some(Pending { isr, broker_epochs, is_below_min_isr, uncertain: false, settling: None });
+            Some(Pending { isr, broker_epochs, is_below_min_isr, uncertain: false, forces_write: None });
     }
 
     fn named_epochs(&self, isr: &[i32]) -> BTreeMap<i32, i64> {
@@ -509,18 +511,18 @@ impl Leadership {
             self.pending.take_if(|_| fits);
             return false;
         }
-        let stays = |id: &i32| !self.is_another(*id, high_watermark, registered(*id));
+        let stays = |id: &i32| !self.has_stale_broker_epoch(*id, high_watermark, registered(*id));
         let known: Vec<i32> = self.role.isr.iter().copied().filter(stays).collect();
         let broker_epochs = self.named_epochs(&known);
         let is_below_min_isr = known.len() < self.effective_min_insync();
         let Some(pending) = &mut self.pending else { return false };
         pending.is_below_min_isr = is_below_min_isr;
         pending.broker_epochs = broker_epochs;
-        pending.settling.replace(known).is_none()
+        pending.forces_write.replace(known).is_none()
     }
 
     /// Records that the proposal's outcome is unknown and it must be retried. Returns false if a newer state has superseded it.
-    pub(crate) fn doubt(&mut self, leader_epoch: i32, isr: &[i32]) -> bool {
+    pub(crate) fn mark_uncertain(&mut self, leader_epoch: i32, isr: &[i32]) -> bool {
         let fits = self.role.leader_epoch == leader_epoch && self.proposed() == Some(isr);
         if fits && let Some(pending) = &mut self.pending {
             pending.uncertain = true;
@@ -557,7 +559,7 @@ mod tests {
     fn leading(isr: &[i32], log_end: i64) -> Leadership {
         let mut leadership = Leadership::new(1);
         let turn = leadership.take_over(role(5, 7, isr), log_end, 0);
-        assert!(turn.begun_to_lead && turn.new_epoch);
+        assert!(turn.became_leader && turn.new_epoch);
         leadership
     }
 
@@ -589,7 +591,7 @@ mod tests {
         let mut leadership = leading(&[1, 2], 10);
         fetch(&mut leadership, 2, 10, 10, 5);
         let turn = leadership.take_over(role(7, 9, &[1, 2]), 10, 6);
-        assert!(turn.new_epoch && !turn.begun_to_lead);
+        assert!(turn.new_epoch && !turn.became_leader);
         assert_eq!(leadership.committed(10, 7, LAG, alive), Some(-1), "2 must report its position again");
     }
 
@@ -622,9 +624,9 @@ mod tests {
         fetch(&mut leadership, 3, 10, 10, 5);
         assert!(leadership.propose_expansion(3, 10, alive, before));
         // 2 comes back without its log while the proposal waits to be sent.
-        let anew = FollowerFetch { offset: 0, log_start: 0, broker_epoch: 60, leader_end: 10 };
-        assert!(leadership.note_fetch(2, anew, 6));
-        assert_eq!(leadership.judged_epochs(), BTreeMap::from([(2, 9), (3, 9)]));
+        let restarted = FollowerFetch { offset: 0, log_start: 0, broker_epoch: 60, leader_end: 10 };
+        assert!(leadership.note_fetch(2, restarted, 6));
+        assert_eq!(leadership.validated_epochs(), BTreeMap::from([(2, 9), (3, 9)]));
     }
 
     #[test]
@@ -676,7 +678,7 @@ mod tests {
         assert!(!leadership.refuse(5, &[1, 2], 0, before));
         assert_eq!(leadership.proposed(), None);
         assert!(leadership.propose_shrinking((12, 0), 1_901, LAG, before));
-        assert!(leadership.doubt(5, &[1, 2]));
+        assert!(leadership.mark_uncertain(5, &[1, 2]));
         assert!(leadership.refuse(5, &[1, 2], 0, before));
         assert!(leadership.proposed().is_some(), "an earlier attempt may have taken effect");
         leadership.take_over(role(5, 8, &[1, 2]), 12, 1_902);
@@ -690,11 +692,11 @@ mod tests {
         fetch(&mut leadership, 2, 10, 10, 5);
         fetch(&mut leadership, 3, 10, 10, 5);
         assert!(leadership.propose_expansion(3, 10, alive, before));
-        assert!(leadership.doubt(5, &[1, 2, 3]));
+        assert!(leadership.mark_uncertain(5, &[1, 2, 3]));
         // 2 re-registers and has not fetched since, so the attempt refers to a dead incarnation.
-        let anew = |id| if id == 2 { Some(60) } else { before(id) };
-        assert!(leadership.refuse(5, &[1, 2, 3], 10, anew));
-        assert!(leadership.settles());
+        let restarted = |id| if id == 2 { Some(60) } else { before(id) };
+        assert!(leadership.refuse(5, &[1, 2, 3], 10, restarted));
+        assert!(leadership.forces_write());
         assert_eq!(leadership.proposed(), Some(&[1][..]), "2 is not known to be in sync");
         assert_eq!(leadership.committed(12, 6, LAG, alive), Some(10), "all of them may be in sync");
         // The settling write is rejected too, because 2 has fetched meanwhile. It is computed again.
@@ -703,12 +705,12 @@ mod tests {
             FollowerFetch { offset: 10, log_start: 0, broker_epoch: 60, leader_end: 10 },
             6,
         );
-        assert!(!leadership.refuse(5, &[1], 10, anew), "this comes again by itself");
+        assert!(!leadership.refuse(5, &[1], 10, restarted), "this comes again by itself");
         assert_eq!(leadership.proposed(), Some(&[1, 2][..]));
-        assert_eq!(leadership.judged_epochs(), BTreeMap::from([(2, 60)]));
+        assert_eq!(leadership.validated_epochs(), BTreeMap::from([(2, 60)]));
         assert!(leadership.accept(5, &[1, 2], 8));
-        assert!(!leadership.settles() && leadership.proposed().is_none());
-        assert!(leadership.propose_expansion(3, 10, alive, anew), "and 3 may be proposed again");
+        assert!(!leadership.forces_write() && leadership.proposed().is_none());
+        assert!(leadership.propose_expansion(3, 10, alive, restarted), "and 3 may be proposed again");
     }
 
     #[test]
@@ -768,7 +770,7 @@ mod tests {
         fetch(&mut leadership, 2, 10, 10, 5);
         fetch(&mut leadership, 3, 10, 10, 5);
         let turn = leadership.take_over(role(6, 8, &[1, 2]), 11, 5_000);
-        assert!(turn.new_epoch && !turn.begun_to_lead && !turn.resigned);
+        assert!(turn.new_epoch && !turn.became_leader && !turn.resigned);
         assert_eq!((leadership.since_epoch, leadership.epoch_start), (5, 11));
         assert_eq!(leadership.committed(11, 5_001, LAG, alive), Some(10));
         assert_eq!(leadership.followers[&3].caught_up_ms, None);

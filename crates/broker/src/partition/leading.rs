@@ -176,7 +176,7 @@ impl Partition {
         let (isr, broker_epochs) = match has_failed {
             // No broker epochs were checked, so only replicas that stayed in the ISR throughout count.
             true => (leadership.successors()?, BTreeMap::new()),
-            false => (leadership.proposed()?.to_vec(), leadership.judged_epochs()),
+            false => (leadership.proposed()?.to_vec(), leadership.validated_epochs()),
         };
         Some(IsrChange {
             topic: self.topic.clone(),
@@ -185,7 +185,7 @@ impl Partition {
             partition_epoch: leadership.role.partition_epoch,
             isr,
             broker_epochs,
-            settles: !has_failed && leadership.settles(),
+            settles: !has_failed && leadership.forces_write(),
             recovered: !has_failed,
             is_below_min_isr: leadership.proposes_below_min_isr(),
         })
@@ -220,7 +220,7 @@ impl Partition {
                 self.advance();
             }
             Err(IsrError::Unavailable) => {
-                let again = leadership.doubt(change.leader_epoch, &change.isr);
+                let again = leadership.mark_uncertain(change.leader_epoch, &change.isr);
                 drop(leadership);
                 if again || self.is_corrupt() || self.log.offline_reason().is_some() {
                     self.propose();
@@ -274,7 +274,7 @@ impl Partition {
         let deleted = self.log.delete_records_before(offset);
         let note = |error: &LogError| self.note_failure(error);
         deleted.inspect_err(note).map_err(|error| error_code(&error))?;
-        self.tell_everybody();
+        self.wake_waiters();
         Ok(offset)
     }
 

@@ -68,7 +68,7 @@ pub struct Partition {
     /// Bytes that were appended and are not below the high watermark yet.
     unseen_bytes: AtomicU64,
     /// The number of truncations.
-    cuts: AtomicU64,
+    truncation_count: AtomicU64,
     integrity: Integrity,
     subscriptions: confirmation::Subscriptions,
     /// Until when it counts as full because a write found no space.
@@ -119,7 +119,7 @@ impl Partition {
             followers: Waiters::default(),
             prefetches: Semaphore::new(PARTITION_PREFETCHES_MAX),
             unseen_bytes: AtomicU64::new(0),
-            cuts: AtomicU64::new(0),
+            truncation_count: AtomicU64::new(0),
             integrity: Integrity::default(),
             subscriptions: Default::default(),
             out_of_space_until_ms: AtomicU64::new(0),
@@ -155,8 +155,8 @@ impl Partition {
     }
 
     /// The number of truncations. If it has changed, records that were read earlier may be gone.
-    pub(crate) fn cuts(&self) -> u64 {
-        self.cuts.load(Ordering::Acquire)
+    pub(crate) fn truncation_count(&self) -> u64 {
+        self.truncation_count.load(Ordering::Acquire)
     }
 
     /// The waiters for committed records, or for any records if the reader is a replica.
@@ -224,7 +224,7 @@ impl Partition {
         self.advance();
         if turn.changed {
             self.reconsider();
-            self.tell_everybody();
+            self.wake_waiters();
         }
         turn
     }
@@ -249,7 +249,7 @@ impl Partition {
     }
 
     /// Wakes all waiters, for example because the log start offset moved.
-    pub(crate) fn tell_everybody(&self) {
+    pub(crate) fn wake_waiters(&self) {
         self.waiters.changed();
         self.followers.changed();
     }
@@ -329,13 +329,13 @@ impl Partition {
         mut batches: &mut [Batch],
         acks: Acks,
         guard: Option<Guard>,
-        mut tell: impl FnMut(Result<Appended, ProducedPartition>),
+        mut on_result: impl FnMut(Result<Appended, ProducedPartition>),
     ) {
         while !batches.is_empty() {
             let count = match self.append(acks, |epoch| self.log.append_run(batches, epoch, guard)) {
                 Ok((all, count)) => {
                     for header in batches.iter().take(count).map(Batch::header) {
-                        tell(Ok(Appended {
+                        on_result(Ok(Appended {
                             base_offset: header.base_offset,
                             last_offset: header.last_offset(),
                             ..all
@@ -345,7 +345,7 @@ impl Partition {
                 }
                 Err((code, error)) => {
                     let message = error.map(|error| error.to_string());
-                    tell(Err(ProducedPartition { message, ..self.refuse(code) }));
+                    on_result(Err(ProducedPartition { message, ..self.refuse(code) }));
                     1
                 }
             };
@@ -465,7 +465,7 @@ impl Partition {
         if error.is_storage_failure() {
             self.peer_brokers.has_storage_failure.store(true, Ordering::Release);
             self.propose();
-            self.tell_everybody();
+            self.wake_waiters();
         } else if self.is_corrupt() {
             self.propose();
         }

@@ -74,15 +74,15 @@ impl ReadOptions {
 }
 
 /// A log file that is being sent to a socket.
-struct Lent(ZeroCopyFile);
+struct ZeroCopySource(ZeroCopyFile);
 
-impl AsFd for Lent {
+impl AsFd for ZeroCopySource {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.0.as_fd()
     }
 }
 
-impl BatchFile for Lent {
+impl BatchFile for ZeroCopySource {
     fn is_intact(&self) -> bool {
         self.0.is_intact()
     }
@@ -134,7 +134,7 @@ impl PartitionRead {
             ZeroCopyRead::Lent(ZeroCopyData { file, position, size, next_offset }) => {
                 // `sendfile` would wait for the disk. `ReadOptions::attempt` reports the miss.
                 let _cached = page_cache::check(file.as_fd(), position, size);
-                self.records = FileRange { file: Arc::new(Lent(file)), position, len: size }.into();
+                self.records = FileRange { file: Arc::new(ZeroCopySource(file)), position, len: size }.into();
                 self.next_offset = Some(next_offset);
                 size
             }
@@ -289,7 +289,7 @@ impl Partition {
             Reader::Consumer { .. } => None,
         };
         // A throttled fetch returns no data, but its offset is still range-checked.
-        let held_back = throttle.is_some_and(|kind| self.peer_brokers.may_not_send(kind));
+        let held_back = throttle.is_some_and(|kind| self.peer_brokers.is_leader_throttled(kind));
         let ReadOptions { max_bytes, at_least_one, takes_files, may_block } = portion;
         let (max_bytes, at_least_one) = if held_back { (0, false) } else { (max_bytes, at_least_one) };
         let limits = ReadLimits { max_bytes, at_least_one, until };

@@ -80,7 +80,7 @@ impl Partition {
             self.note_failure(&error);
         }
         if self.log_start_offset() != before {
-            self.tell_everybody();
+            self.wake_waiters();
         }
     }
 
@@ -148,7 +148,7 @@ impl Partition {
         let mut leadership = self.leadership.write();
         leadership.awaits_restart &= leadership.role.leader_epoch != leader_epoch;
         drop(leadership);
-        self.tell_everybody();
+        self.wake_waiters();
     }
 
     /// Whether the last offset that both tiers have is from different leaders.
@@ -329,7 +329,7 @@ impl Partition {
     /// Carries out a restart; false if the replica has changed since it was decided. Blocks on the disk.
     pub(crate) fn restart(&self, restart: Restart, producers: &ProducerSnapshot) -> Result<bool, LogError> {
         let restarted = self.restart_locked(&mut self.leadership.write(), restart, producers);
-        self.tell_everybody();
+        self.wake_waiters();
         restarted.inspect_err(|error| self.note_failure(error))
     }
 

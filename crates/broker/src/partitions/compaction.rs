@@ -46,7 +46,7 @@ impl Partitions {
                     }
                 }
             }
-            self.rest(|config| millis(config.log.cleaner_backoff_ms)).await;
+            self.sleep_interval(|config| millis(config.log.cleaner_backoff_ms)).await;
         }
     }
 
@@ -82,10 +82,10 @@ impl Partitions {
         if self.cleaner.uncleanable.lock().contains(&key) || self.cleaner.busy.lock().contains(&key.0) {
             return None;
         }
-        let cleaned_to = replica.folder.cleaned_to(log.partition());
+        let cleaned_to = replica.dir.cleaned_to(log.partition());
         let dirty = log.cleanable(cleaned_to).inspect_err(|error| self.give_up(replica, error)).ok()?;
         if cleaned_to.is_some_and(|cleaned_to| dirty.first_dirty < cleaned_to)
-            && let Err(error) = replica.folder.note_cleaned(log, dirty.first_dirty)
+            && let Err(error) = replica.dir.note_cleaned(log, dirty.first_dirty)
         {
             // The log was truncated below the checkpoint, which must be persisted for the next start.
             tracing::warn!(%error, "cannot write the cleaner checkpoint");
@@ -111,11 +111,11 @@ impl Partitions {
                 } else {
                     self.cleaner.unmoved.lock().remove(&key);
                 }
-                if let Err(error) = replica.folder.note_cleaned(partition.log(), cleaned.first_dirty) {
+                if let Err(error) = replica.dir.note_cleaned(partition.log(), cleaned.first_dirty) {
                     tracing::warn!(%error, "cannot write the cleaner checkpoint");
                 }
             }
-            Err(error) if error.is_about_room() && partition.log().offline_reason().is_none() => {
+            Err(error) if error.is_space_error() && partition.log().offline_reason().is_none() => {
                 // Disk space may become available. The log is retried once there is more to compact.
                 tracing::warn!(%partition, %error, "not enough disk space to compact a log; free some space or enlarge the volume");
                 let key = (partition.log().partition().clone(), partition.topic_id());

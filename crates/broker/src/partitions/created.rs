@@ -46,7 +46,7 @@ impl CreatedDirectories {
     }
 
     /// Whether a partition that this transaction created, before this process started, had a directory.
-    pub(super) fn had(&self, partition: &TopicPartition, created_zxid: i64) -> bool {
+    pub(super) fn had_log_dir(&self, partition: &TopicPartition, created_zxid: i64) -> bool {
         created_zxid >= 0 && (created_zxid <= *self.up_to.lock() || self.listed.contains(partition))
     }
 

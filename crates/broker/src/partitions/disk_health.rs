@@ -20,7 +20,7 @@ impl LogDirectory {
     }
 
     /// What speaks against placing a new replica here, the worst first: I/O errors, and a full disk.
-    pub(super) fn drawbacks(&self) -> (bool, bool) {
+    pub(super) fn placement_penalty(&self) -> (bool, bool) {
         (self.has_failed() || self.has_offline_log.load(Ordering::Relaxed), self.is_full())
     }
 }
@@ -31,7 +31,7 @@ impl Partitions {
         let mut reported = OfflineReplicas::new();
         loop {
             let has_failure = self.peer_brokers.has_storage_failure.swap(false, Ordering::AcqRel);
-            let has_drawbacks = self.folders.all().iter().any(|dir| dir.drawbacks() != (false, false));
+            let has_drawbacks = self.dirs.all().iter().any(|dir| dir.placement_penalty() != (false, false));
             let mut full = OfflineReplicas::new();
             if has_failure || has_drawbacks || !reported.is_empty() {
                 full = self.full_replicas();
@@ -40,7 +40,7 @@ impl Partitions {
                 keeper.report_full(full.clone());
                 reported = full;
             }
-            for dir in self.folders.all() {
+            for dir in self.dirs.all() {
                 self.check_directory(dir, has_failure || has_drawbacks);
             }
             tokio::time::sleep(CHECK_INTERVAL).await;
@@ -63,7 +63,7 @@ impl Partitions {
         let mut cause = None;
         if visits_logs {
             let replicas = self.replicas();
-            let mut here = replicas.iter().filter(|replica| Arc::ptr_eq(&replica.folder, dir));
+            let mut here = replicas.iter().filter(|replica| Arc::ptr_eq(&replica.dir, dir));
             cause = here.find_map(|replica| replica.partition.log().offline_reason().map(str::to_owned));
             dir.has_offline_log.store(cause.is_some(), Ordering::Relaxed);
         }

@@ -134,7 +134,7 @@ impl Partitions {
     pub(crate) fn can_prove_completeness(&self) -> bool {
         let (view, node_id) = (self.view(), self.peer_brokers.node_id());
         let Some(epoch) = view.brokers.get(&node_id).map(|own| own.epoch) else { return false };
-        let is_doubtful = |state: &PartitionView, hosted: &Hosted| {
+        let is_uncertain = |state: &PartitionView, hosted: &Hosted| {
             let Hosted::Online(replica) = hosted else { return false };
             let is_member = state.isr.contains(&node_id);
             let is_outdated = is_member && state.state_zxid < epoch && !state.evidence.awaits_reports();
@@ -144,7 +144,7 @@ impl Partitions {
         !self.topics.read().iter().any(|(name, topic)| {
             let mut replicas = topic.partitions.iter();
             replicas.any(|(index, hosted)| {
-                view.partition(name, *index).is_some_and(|state| is_doubtful(state, hosted))
+                view.partition(name, *index).is_some_and(|state| is_uncertain(state, hosted))
             })
         })
     }

@@ -1,6 +1,6 @@
 //! Applies the cluster view: which partitions this node hosts, their leaders, and their configuration.
 use super::log_dirs::{LogDirectory, LogSpec};
-use super::{Absence, Hosted, Partitions, Replica, Topic, log_config};
+use super::{Hosted, MissingLogReason, Partitions, Replica, Topic, log_config};
 use crate::partition::{Partition, ReplicaSettings, Role};
 use crate::znodes::ZNODES_TOPIC;
 use base::{CollectBTree as _, Workers};
@@ -32,7 +32,7 @@ struct Opening {
     topic: Arc<str>,
     index: i32,
     wanted: LogSpec,
-    folder: Arc<LogDirectory>,
+    dir: Arc<LogDirectory>,
     /// Whether it had a directory that is now missing.
     is_lost: bool,
 }
@@ -52,15 +52,18 @@ impl Partitions {
         // The state of a partition without a log may depend on more than its own topic.
         let due = if first || self.has_absent.load(Ordering::Relaxed) { all() } else { changed.clone() };
         let has_dropped = self.drop_topics(view, &before, &mut changes);
-        let unopened = self.folders.unopened();
+        let unopened = self.dirs.unopened();
         self.open_all(view, &due, first);
-        self.folders.made.note(self.made_up_to(view, &due));
+        self.dirs.made.note(self.dirs_created_through(view, &due));
         if first {
-            self.folders.set_strays_aside(view, |name| {
-                matches!(self.hosted(&name.topic, name.partition), Some(Hosted::Offline(Absence::Lost)))
+            self.dirs.set_strays_aside(view, |name| {
+                matches!(
+                    self.hosted(&name.topic, name.partition),
+                    Some(Hosted::Offline(MissingLogReason::Lost))
+                )
             });
         }
-        let has_replaced = self.folders.unopened() < unopened;
+        let has_replaced = self.dirs.unopened() < unopened;
         if first || has_dropped || has_replaced {
             // After a crash, the checkpoints of a deleted log must not apply to a new log with the same name, which would lose
             // its records below the old start offset. Nothing is appended to new logs before this.
@@ -68,10 +71,10 @@ impl Partitions {
         }
         self.update_changed_tiers(view, &before);
         let own = |view: &ClusterView| view.brokers.get(&self.peer_brokers.node_id()).cloned();
-        let registered_anew = own(&before) != own(view);
+        let has_reregistered = own(&before) != own(view);
         let settings_changed = first || !Arc::ptr_eq(&before.broker_config, &view.broker_config);
-        for topic in if settings_changed || registered_anew { all() } else { changed } {
-            self.lead_or_follow(topic, view, &mut changes);
+        for topic in if settings_changed || has_reregistered { all() } else { changed } {
+            self.apply_roles(topic, view, &mut changes);
         }
         self.leave_unopened();
         if before.brokers != view.brokers {
@@ -108,7 +111,7 @@ impl Partitions {
                 for (index, hosted) in held.partitions.extract_if(leaves) {
                     if matches!(hosted, Hosted::Offline(_)) {
                         // The partition no longer counts as missing.
-                        self.folders.forget_broken(&TopicPartition::new(&**name, index));
+                        self.dirs.forget_broken(&TopicPartition::new(&**name, index));
                         self.clear_missing(name, index);
                         self.peer_brokers.propose((name.clone(), index));
                     }
@@ -133,8 +136,8 @@ impl Partitions {
         }
         if !dropped.is_empty() {
             // Flush once for all deletions. With thousands of partitions, one flush each would delay all other view changes.
-            for folder in self.folders.all() {
-                if let Err(error) = self.folders.settle(folder) {
+            for dir in self.dirs.all() {
+                if let Err(error) = self.dirs.settle(dir) {
                     tracing::error!(%error, "directory fsync failed; deleted partitions may reappear after a crash");
                 }
             }
@@ -145,26 +148,31 @@ impl Partitions {
     /// Whether this node has a replica. The stored leader and ISR members keep theirs, regardless of the assignment, until the
     /// stored state changes: they can be elected until then, and may have the only copy of some records.
     fn is_ours(&self, partition: &PartitionView) -> bool {
-        partition.replicas.contains(&self.peer_brokers.node_id()) || self.is_on_record(partition)
+        partition.replicas.contains(&self.peer_brokers.node_id()) || self.is_leader_or_in_isr(partition)
     }
 
     /// Whether this node is the leader or in the ISR, according to the stored state.
-    fn is_on_record(&self, partition: &PartitionView) -> bool {
+    fn is_leader_or_in_isr(&self, partition: &PartitionView) -> bool {
         let id = self.peer_brokers.node_id();
         partition.leader == id || partition.isr.contains(&id)
     }
 
     /// Whether a partition must already have a directory here. One that was created since this node registered has none yet. An
     /// assigned replica outside the ISR may never have had one, and is fetched from the leader.
-    fn must_be_there(&self, view: &ClusterView, partition: &PartitionView, name: &TopicPartition) -> bool {
+    fn must_have_log_dir(
+        &self,
+        view: &ClusterView,
+        partition: &PartitionView,
+        name: &TopicPartition,
+    ) -> bool {
         let registered = view.brokers.get(&self.peer_brokers.node_id()).map(|own| own.epoch);
-        self.is_on_record(partition)
+        self.is_leader_or_in_isr(partition)
             && registered.is_some_and(|epoch| partition.created_zxid < epoch)
-            && self.folders.made.had(name, partition.created_zxid)
+            && self.dirs.made.had_log_dir(name, partition.created_zxid)
     }
 
     /// The transaction up to which every local partition has a directory, after those in `due` were opened.
-    fn made_up_to(&self, view: &ClusterView, due: &[&TopicView]) -> i64 {
+    fn dirs_created_through(&self, view: &ClusterView, due: &[&TopicView]) -> i64 {
         let partitions = due.iter().flat_map(|topic| &topic.partitions);
         let newest = partitions.map(|partition| partition.created_zxid).max().unwrap_or(-1);
         if !self.has_absent.load(Ordering::Relaxed) {
@@ -173,7 +181,8 @@ impl Partitions {
         let topics = self.topics.read();
         let unmade = topics.iter().flat_map(|(name, topic)| {
             let unmade = topic.partitions.iter();
-            let unmade = unmade.filter(|(_, hosted)| matches!(hosted, Hosted::Offline(Absence::Unmade)));
+            let unmade = unmade
+                .filter(|(_, hosted)| matches!(hosted, Hosted::Offline(MissingLogReason::CreationFailed)));
             unmade.filter_map(|(index, _)| Some(view.partition(name, *index)?.created_zxid - 1))
         });
         unmade.min().map_or(newest, |before| before.min(newest))
@@ -185,15 +194,15 @@ impl Partitions {
         partition.end();
         let log = partition.log();
         log.discard();
-        match replica.folder.dir.doom_folder(log.dir(), log.partition()) {
-            Ok(doomed) => {
+        match replica.dir.dir.rename_for_deletion(log.dir(), log.partition()) {
+            Ok(to_delete) => {
                 tracing::info!(%partition, "deleted");
-                replica.folder.forget_cleaned(log.partition());
+                replica.dir.forget_cleaned(log.partition());
                 let delay = log.config().file_delete_delay_ms.max(0).unsigned_abs();
                 remove_later(
                     self.world.workers,
-                    replica.folder.clone(),
-                    doomed,
+                    replica.dir.clone(),
+                    to_delete,
                     Duration::from_millis(delay),
                 );
             }
@@ -217,14 +226,14 @@ impl Partitions {
         let begun = self.world.clock.monotonic_ms();
         let count = openings.len();
         let names: Vec<_> = openings.iter().map(|opening| (opening.topic.clone(), opening.index)).collect();
-        share_out(self.workers(view), openings, |opening| self.open(opening));
-        for folder in self.folders.all() {
-            if let Err(error) = self.folders.settle(folder) {
+        run_in_parallel(self.workers(view), openings, |opening| self.open(opening));
+        for dir in self.dirs.all() {
+            if let Err(error) = self.dirs.settle(dir) {
                 tracing::error!(%error, "cannot fsync the directories of new partitions");
             }
         }
         let opened = names.iter().filter_map(|(topic, index)| self.get(topic, *index));
-        self.marks.make_later(self.world.workers, opened);
+        self.marks.write_in_background(self.world.workers, opened);
         if first {
             let took_ms = self.world.clock.monotonic_ms().saturating_sub(begun);
             tracing::info!(partitions = count, took_ms, "partitions loaded");
@@ -235,15 +244,15 @@ impl Partitions {
     /// in a directory that has failed, or its I/O hangs.
     fn stays_offline(&self, view: &ClusterView, wanted: &LogSpec, first: bool) -> bool {
         let name = &wanted.partition;
-        let had_directory = |state: &PartitionView| self.folders.made.had(name, state.created_zxid);
+        let had_directory = |state: &PartitionView| self.dirs.made.had_log_dir(name, state.created_zxid);
         let absence = if self.hanging.lock().contains_key(name) {
-            Absence::Hanging
+            MissingLogReason::Hanging
         } else if first
             && !self.failed_dirs.is_empty()
-            && !self.folders.has_found(name, wanted.topic_id)
+            && !self.dirs.has_found(name, wanted.topic_id)
             && view.partition(&name.topic, name.partition).is_some_and(had_directory)
         {
-            Absence::Unreadable
+            MissingLogReason::Unreadable
         } else {
             return false;
         };
@@ -258,7 +267,7 @@ impl Partitions {
             base::Workers::Threads => {
                 let per_dir =
                     view.broker_config.log.recovery_threads_per_data_dir.max(1).unsigned_abs() as usize;
-                per_dir * self.folders.all().len().max(1)
+                per_dir * self.dirs.all().len().max(1)
             }
         }
     }
@@ -275,53 +284,56 @@ impl Partitions {
             for (index, partition) in (0..).zip(&topic.partitions) {
                 let is_held = match held.and_then(|held| held.partitions.get(&index)) {
                     // Other replicas have the records and this node will fetch them, so it may start empty.
-                    Some(Hosted::Offline(Absence::Lost)) => self.is_on_record(partition),
+                    Some(Hosted::Offline(MissingLogReason::Lost)) => self.is_leader_or_in_isr(partition),
                     held => held.is_some(),
                 };
                 if !self.is_ours(partition) || is_held {
                     continue;
                 }
                 let name = TopicPartition::new(&*topic.name, index);
-                let is_found = self.folders.has_found(&name, topic.id);
-                let is_lost = !is_found && self.must_be_there(view, partition, &name);
+                let is_found = self.dirs.has_found(&name, topic.id);
+                let is_lost = !is_found && self.must_have_log_dir(view, partition, &name);
                 let wanted = LogSpec {
                     partition: name,
                     topic_id: topic.id,
                     config: log_config(&topic.config, &view.broker_config),
                 };
-                let load = counted.get_or_insert_with(|| self.load_of_folders(&topics));
-                let rank = |position: &usize| (self.folders.all()[*position].drawbacks(), load[*position]);
+                let load = counted.get_or_insert_with(|| self.partitions_per_dir(&topics));
+                let rank =
+                    |position: &usize| (self.dirs.all()[*position].placement_penalty(), load[*position]);
                 let Some(least) = (0..load.len()).min_by_key(rank) else { continue };
                 if !is_found && !is_lost {
                     load[least] += 1;
                 }
-                let wished = if is_found { None } else { self.moves.take_preferred(&wanted.partition) };
-                let folder = wished.unwrap_or_else(|| self.folders.all()[least].clone());
-                openings.push(Opening { topic: topic.name.clone(), index, wanted, folder, is_lost });
+                let preferred = if is_found { None } else { self.moves.take_preferred(&wanted.partition) };
+                let dir = preferred.unwrap_or_else(|| self.dirs.all()[least].clone());
+                openings.push(Opening { topic: topic.name.clone(), index, wanted, dir, is_lost });
             }
         }
         openings
     }
 
     /// The number of partitions in each log directory. Nothing is counted if there is only one choice.
-    fn load_of_folders(&self, topics: &HashMap<Arc<str>, Topic>) -> Vec<usize> {
-        let count = |folder: &Arc<LogDirectory>| {
+    fn partitions_per_dir(&self, topics: &HashMap<Arc<str>, Topic>) -> Vec<usize> {
+        let count = |dir: &Arc<LogDirectory>| {
             let hosted = topics.values().flat_map(|topic| topic.partitions.values());
-            hosted.filter(|hosted| matches!(hosted, Hosted::Online(replica) if Arc::ptr_eq(&replica.folder, folder))).count()
+            hosted
+                .filter(|hosted| matches!(hosted, Hosted::Online(replica) if Arc::ptr_eq(&replica.dir, dir)))
+                .count()
         };
-        match self.folders.all() {
+        match self.dirs.all() {
             [_] => vec![0],
-            folders => folders.iter().map(count).collect(),
+            dirs => dirs.iter().map(count).collect(),
         }
     }
 
     fn open(&self, opening: Opening) {
-        let Opening { topic, index, wanted, folder, is_lost: _ } = opening;
-        let is_found = self.folders.has_found(&wanted.partition, wanted.topic_id);
-        let mut opened = self.folders.open_log(&wanted, &folder);
+        let Opening { topic, index, wanted, dir, is_lost: _ } = opening;
+        let is_found = self.dirs.has_found(&wanted.partition, wanted.topic_id);
+        let mut opened = self.dirs.open_log(&wanted, &dir);
         // This may have been the first write to the directory since it failed.
-        for other in self.folders.all().iter().filter(|other| !is_found && !Arc::ptr_eq(other, &folder)) {
-            opened = opened.or_else(|_| self.folders.open_log(&wanted, other));
+        for other in self.dirs.all().iter().filter(|other| !is_found && !Arc::ptr_eq(other, &dir)) {
+            opened = opened.or_else(|_| self.dirs.open_log(&wanted, other));
         }
         let hosted = match opened {
             Ok(opened) => {
@@ -329,13 +341,17 @@ impl Partitions {
                 let peer_brokers = self.peer_brokers.clone();
                 let partition = Partition::new(topic.clone(), index, wanted.topic_id, log, peer_brokers);
                 if is_found {
-                    opened.folder.check_against_checkpoints(&partition);
+                    opened.dir.check_against_checkpoints(&partition);
                 }
-                Hosted::Online(Arc::new(Replica { partition: Arc::new(partition), folder: opened.folder }))
+                Hosted::Online(Arc::new(Replica { partition: Arc::new(partition), dir: opened.dir }))
             }
             Err(error) => {
                 tracing::error!(topic = &*topic, partition = index, %error, "a partition cannot be opened; it is offline");
-                Hosted::Offline(if is_found { Absence::Unreadable } else { Absence::Unmade })
+                Hosted::Offline(if is_found {
+                    MissingLogReason::Unreadable
+                } else {
+                    MissingLogReason::CreationFailed
+                })
             }
         };
         self.host(&topic, index, wanted.topic_id, hosted);
@@ -362,10 +378,10 @@ impl Partitions {
     /// again.
     fn note_lost(&self, view: &ClusterView, lost: Vec<Opening>) {
         let mut elsewhere = 0;
-        for Opening { topic, index, wanted, folder, is_lost: _ } in lost {
+        for Opening { topic, index, wanted, dir: dir_path, is_lost: _ } in lost {
             let id = self.peer_brokers.node_id();
             let state = view.partition(&topic, index);
-            if let Some(dir) = self.folders.found_dir(&wanted.partition) {
+            if let Some(dir) = self.dirs.found_dir(&wanted.partition) {
                 tracing::error!(
                     partition = %wanted.partition, directory = %dir.display(), expected = log::id::format_id(wanted.topic_id),
                     "partition.metadata is corrupt or has another topic ID, so the replica is offline. It is fetched again if another \
@@ -374,10 +390,10 @@ impl Partitions {
             } else if state.is_some_and(|state| state.isr.iter().any(|other| *other != id)) {
                 elsewhere += 1;
             } else {
-                let place = folder.dir.partition_dir(&wanted.partition);
+                let place = dir_path.dir.partition_dir(&wanted.partition);
                 self.report_missing(&wanted, &place, state.is_some_and(|state| state.replicas.len() > 1));
             }
-            self.host(&topic, index, wanted.topic_id, Hosted::Offline(Absence::Lost));
+            self.host(&topic, index, wanted.topic_id, Hosted::Offline(MissingLogReason::Lost));
         }
         if elsewhere > 0 {
             tracing::warn!(
@@ -388,7 +404,7 @@ impl Partitions {
     }
 
     /// Applies roles and settings to a topic's partitions.
-    pub(super) fn lead_or_follow(&self, topic: &TopicView, view: &ClusterView, changes: &mut Vec<Change>) {
+    pub(super) fn apply_roles(&self, topic: &TopicView, view: &ClusterView, changes: &mut Vec<Change>) {
         let config = Arc::new(log_config(&topic.config, &view.broker_config));
         let node_id = self.peer_brokers.node_id();
         for (index, state) in (0..).zip(&topic.partitions) {
@@ -430,44 +446,44 @@ impl Partitions {
             if turn.new_epoch || partition.is_corrupt() {
                 changes.push(Change::Moved(partition.clone()));
             }
-            if turn.begun_to_lead {
+            if turn.became_leader {
                 changes.push(Change::Leads(partition));
             }
         }
     }
 
     /// Removes the directories of partitions that were deleted before the last shutdown.
-    pub(crate) fn remove_doomed(&self) {
-        for (folder, path) in self.folders.doomed() {
-            remove_later(self.world.workers, folder, path, Duration::ZERO);
+    pub(crate) fn remove_deleted(&self) {
+        for (dir, path) in self.dirs.to_delete() {
+            remove_later(self.world.workers, dir, path, Duration::ZERO);
         }
     }
 }
 
 /// Removes a directory after a delay, without blocking the runtime.
-pub(super) fn remove_later(workers: Workers, folder: Arc<LogDirectory>, path: PathBuf, delay: Duration) {
-    let dir = folder.dir.clone();
+pub(super) fn remove_later(workers: Workers, directory: Arc<LogDirectory>, path: PathBuf, delay: Duration) {
+    let dir = directory.dir.clone();
     let remove = move || {
-        if let Err(error) = dir.remove_folder(&path) {
+        if let Err(error) = dir.remove_partition_dir(&path) {
             tracing::warn!(%error, "cannot remove a deleted partition's directory; retrying at the next start");
         }
     };
     // Without a runtime there is no timer, so the next start removes the directory.
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
         drop(runtime.spawn(base::boxed(async move {
-            match folder.dir.reserve() {
+            match directory.dir.reserve() {
                 // A full disk ends the delay.
                 Some(reserve) => drop(tokio::time::timeout(delay, reserve.until_full()).await),
                 None => tokio::time::sleep(delay).await,
             }
-            let _alone = folder.removing.lock().await;
+            let _alone = directory.removing.lock().await;
             drop(workers.blocking(remove).await);
         })));
     }
 }
 
 /// Runs `work` on all items with this many threads. With one, it uses the calling thread.
-pub(super) fn share_out<T: Send>(workers: usize, items: Vec<T>, work: impl Fn(T) + Sync) {
+pub(super) fn run_in_parallel<T: Send>(workers: usize, items: Vec<T>, work: impl Fn(T) + Sync) {
     let workers = workers.min(items.len());
     if workers <= 1 {
         return items.into_iter().for_each(work);

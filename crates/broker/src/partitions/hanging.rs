@@ -4,7 +4,7 @@
 //! other offline replica. When the call has returned, a new replica continues with the same log.
 //!
 //! Invariants: taking a replica offline needs none of its locks. Its directory is not used by another log until it is back or deleted.
-use super::{Absence, Change, Hosted, Partitions, Replica, Replicas};
+use super::{Change, Hosted, MissingLogReason, Partitions, Replica, Replicas};
 use crate::partition::Partition;
 use base::Mutex;
 use log::TopicPartition;
@@ -76,7 +76,7 @@ impl Partitions {
             return false;
         }
         self.hanging.lock().insert(call.partition.clone(), replica);
-        self.host(topic, index, partition.topic_id(), Hosted::Offline(Absence::Hanging));
+        self.host(topic, index, partition.topic_id(), Hosted::Offline(MissingLogReason::Hanging));
         let message = format!(
             "I/O on {} hangs; the replica of {partition} is offline until the call returns. Check the disk",
             call.path.display()
@@ -100,7 +100,7 @@ impl Partitions {
             if !old.is_damaged() {
                 new.mark_undamaged();
             }
-            let new = Replica { partition: Arc::new(new), folder: replica.folder.clone() };
+            let new = Replica { partition: Arc::new(new), dir: replica.dir.clone() };
             self.host(topic, index, id, Hosted::Online(Arc::new(new)));
         } else {
             self.delete(&replica);
@@ -112,7 +112,7 @@ impl Partitions {
         self.checkpoint_all();
         if let Some(topic) = view.topic(topic) {
             self.open_all(&view, &[topic], false);
-            self.lead_or_follow(topic, &view, &mut changes);
+            self.apply_roles(topic, &view, &mut changes);
         }
         self.world.problems.clear(IO_HANGS, &name.to_string());
         tracing::info!(partition = %name, "the hanging I/O has returned");

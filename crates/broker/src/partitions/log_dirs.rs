@@ -72,7 +72,7 @@ pub(crate) struct LogDirectory {
 
 /// A log and its log directory.
 pub(crate) struct Opened {
-    pub(crate) folder: Arc<LogDirectory>,
+    pub(crate) dir: Arc<LogDirectory>,
     pub(crate) log: Log,
 }
 
@@ -144,69 +144,69 @@ impl LogDirectories {
     }
 
     /// Opens the partition's log where it was found, or creates one in `fresh`. It is durable after [`LogDirectories::settle`]. A
-    /// new directory is not yet marked with its topic ID ([`Log::mark_folder`]).
+    /// new directory is not yet marked with its topic ID ([`Log::write_partition_metadata`]).
     ///
     /// # Errors
     /// The disk fails, or files cannot be read.
     pub(crate) fn open_log(&self, wanted: &LogSpec, fresh: &Arc<LogDirectory>) -> Result<Opened, LogError> {
-        for folder in &self.all {
-            let Some(found) = folder.found.lock().remove(&wanted.partition) else { continue };
+        for directory in &self.all {
+            let Some(found) = directory.found.lock().remove(&wanted.partition) else { continue };
             match found.topic_id {
                 Some(id) if id != wanted.topic_id => {
-                    self.set_aside(folder, &found, "its partition.metadata has another topic ID");
+                    self.set_aside(directory, &found, "its partition.metadata has another topic ID");
                 }
                 known => {
-                    let opened = self.open_found(folder, found.dir, wanted, known.is_none());
+                    let opened = self.open_found(directory, found.dir, wanted, known.is_none());
                     if opened.is_ok() {
-                        folder.unopened.lock().remove(&wanted.partition);
+                        directory.unopened.lock().remove(&wanted.partition);
                     } else {
-                        folder.unopened.lock().insert(wanted.partition.clone());
-                        folder.broken.lock().insert(wanted.partition.clone());
+                        directory.unopened.lock().insert(wanted.partition.clone());
+                        directory.broken.lock().insert(wanted.partition.clone());
                     }
                     return opened;
                 }
             }
         }
-        self.make_way(&wanted.partition)?;
+        self.set_aside_leftovers(&wanted.partition)?;
         let dir = fresh.dir.partition_dir(&wanted.partition);
         let log = Log::open_replica(self.options(fresh, dir, wanted, true), true);
         fresh.refuses.store(log.is_err(), Ordering::Relaxed);
         let log = log?;
         log.belongs_to(wanted.topic_id);
-        Ok(Opened { folder: fresh.clone(), log })
+        Ok(Opened { dir: fresh.clone(), log })
     }
 
     /// Sets aside the remains of a partition that gets a new log: a log that could not be opened or deleted. Its records may
     /// belong to an earlier topic, and in any log directory the next start would mistake it for the new one.
-    fn make_way(&self, partition: &TopicPartition) -> Result<(), LogError> {
-        for folder in &self.all {
-            let dir = folder.dir.partition_dir(partition);
+    fn set_aside_leftovers(&self, partition: &TopicPartition) -> Result<(), LogError> {
+        for directory in &self.all {
+            let dir = directory.dir.partition_dir(partition);
             if self.world.disk.read_dir(&dir).is_ok() {
                 let left = FoundLog { dir, partition: partition.clone(), topic_id: None };
-                self.set_aside(folder, &left, "a stale log occupies the directory of a new partition");
+                self.set_aside(directory, &left, "a stale log occupies the directory of a new partition");
                 if self.world.disk.read_dir(&left.dir).is_ok() {
                     let source = std::io::ErrorKind::AlreadyExists.into();
                     return Err(LogError::Io { action: "renaming", path: left.dir, source });
                 }
                 // After a crash, its cleaner checkpoint must not apply to the new log.
-                folder.checkpoint_cleaned()?;
+                directory.checkpoint_cleaned()?;
             }
-            folder.unopened.lock().remove(partition);
-            folder.broken.lock().remove(partition);
+            directory.unopened.lock().remove(partition);
+            directory.broken.lock().remove(partition);
         }
         Ok(())
     }
 
     /// Forgets an unreadable log whose partition was removed.
     pub(super) fn forget_broken(&self, partition: &TopicPartition) {
-        for folder in &self.all {
-            folder.broken.lock().remove(partition);
+        for dir in &self.all {
+            dir.broken.lock().remove(partition);
         }
     }
 
     /// How many logs were found and could not be opened.
     pub(super) fn unopened(&self) -> usize {
-        self.all.iter().map(|folder| folder.unopened.lock().len()).sum()
+        self.all.iter().map(|dir| dir.unopened.lock().len()).sum()
     }
 
     /// Opens an empty future log in another log directory.
@@ -215,12 +215,12 @@ impl LogDirectories {
     /// The disk fails.
     pub(super) fn open_copy(
         &self,
-        folder: &LogDirectory,
+        directory: &LogDirectory,
         partition: &TopicPartition,
         of: &Log,
     ) -> Result<Log, LogError> {
         let unique = uuid::Builder::from_random_bytes(self.world.random.bytes16()).into_uuid();
-        let dir = folder.dir.path().join(format!("{partition}.{}{COPY_SUFFIX}", unique.simple()));
+        let dir = directory.dir.path().join(format!("{partition}.{}{COPY_SUFFIX}", unique.simple()));
         let log = Log::open(self.options_of(dir, of, (0, 0, 0)))?;
         match of.log_start_offset() {
             0 => {}
@@ -237,8 +237,13 @@ impl LogDirectories {
     ///
     /// # Errors
     /// The disk fails.
-    pub(super) fn open_moved(&self, folder: &LogDirectory, dir: PathBuf, of: &Log) -> Result<Log, LogError> {
-        folder.forget_cleaned(of.partition());
+    pub(super) fn open_moved(
+        &self,
+        directory: &LogDirectory,
+        dir: PathBuf,
+        of: &Log,
+    ) -> Result<Log, LogError> {
+        directory.forget_cleaned(of.partition());
         let known = (of.log_end_offset(), of.log_start_offset(), of.high_watermark());
         Log::open_replica(LogOptions { clean_shutdown: true, ..self.options_of(dir, of, known) }, true)
     }
@@ -261,23 +266,23 @@ impl LogDirectories {
 
     fn open_found(
         &self,
-        folder: &Arc<LogDirectory>,
+        directory: &Arc<LogDirectory>,
         dir: PathBuf,
         wanted: &LogSpec,
         unnamed: bool,
     ) -> Result<Opened, LogError> {
-        let log = Log::open_replica(self.options(folder, dir, wanted, false), folder.had_extents())?;
+        let log = Log::open_replica(self.options(directory, dir, wanted, false), directory.had_extents())?;
         if unnamed {
             log.belongs_to(wanted.topic_id);
             // Its records must not be mistaken for a later topic's. A log that never had any is marked later, like a new one.
             if log.log_end_offset() > 0 {
-                log.mark_folder()?;
+                log.write_partition_metadata()?;
             }
         }
-        Ok(Opened { folder: folder.clone(), log })
+        Ok(Opened { dir: directory.clone(), log })
     }
 
-    fn options(&self, folder: &LogDirectory, dir: PathBuf, wanted: &LogSpec, fresh: bool) -> LogOptions {
+    fn options(&self, directory: &LogDirectory, dir: PathBuf, wanted: &LogSpec, fresh: bool) -> LogOptions {
         let known = |offsets: &BTreeMap<TopicPartition, i64>| match fresh {
             true => 0,
             false => offsets.get(&wanted.partition).copied().unwrap_or(0),
@@ -287,10 +292,10 @@ impl LogDirectories {
             dir,
             partition: wanted.partition.clone(),
             config: wanted.config.clone(),
-            clean_shutdown: folder.dir.was_clean(),
-            recovery_point: known(&folder.checkpoints.recovery),
-            log_start_offset: known(&folder.checkpoints.log_start),
-            high_watermark: known(&folder.checkpoints.high_watermark),
+            clean_shutdown: directory.dir.was_clean(),
+            recovery_point: known(&directory.checkpoints.recovery),
+            log_start_offset: known(&directory.checkpoints.log_start),
+            high_watermark: known(&directory.checkpoints.high_watermark),
             tail: self.tail.clone(),
         }
     }
@@ -298,20 +303,20 @@ impl LogDirectories {
     /// Whether a log of the partition was found that may belong to this topic, and is not opened yet.
     pub(crate) fn has_found(&self, partition: &TopicPartition, topic_id: Uuid) -> bool {
         let matches = |found: &FoundLog| found.topic_id.is_none_or(|id| id == topic_id);
-        self.all.iter().any(|folder| folder.found.lock().get(partition).is_some_and(matches))
+        self.all.iter().any(|dir| dir.found.lock().get(partition).is_some_and(matches))
     }
 
     /// The directory with the partition's name that was found and is not opened, whatever its topic ID.
     pub(super) fn found_dir(&self, partition: &TopicPartition) -> Option<PathBuf> {
-        self.all.iter().find_map(|folder| Some(folder.found.lock().get(partition)?.dir.clone()))
+        self.all.iter().find_map(|dir| Some(dir.found.lock().get(partition)?.dir.clone()))
     }
 
     /// Makes created and renamed partition directories durable.
     ///
     /// # Errors
     /// The disk fails.
-    pub(crate) fn settle(&self, folder: &LogDirectory) -> Result<(), LogError> {
-        let path = folder.dir.path();
+    pub(crate) fn settle(&self, dir: &LogDirectory) -> Result<(), LogError> {
+        let path = dir.dir.path();
         self.world.disk.sync_dir(path).map_err(|source| LogError::Io {
             action: "flushing",
             path: path.to_owned(),
@@ -330,29 +335,29 @@ impl LogDirectories {
             });
             is_left_out || is_missed(&found.partition) || view.unreadable.contains(topic.as_str())
         };
-        for folder in &self.all {
-            let mut all = folder.found.lock();
+        for dir in &self.all {
+            let mut all = dir.found.lock();
             let strays: Vec<FoundLog> =
                 all.extract_if(|_, found| !is_unclear(found)).map(|(_, found)| found).collect();
             for partition in all.keys() {
                 if !is_missed(partition) {
                     tracing::warn!(%partition, "ignoring a partition directory until its topic's znode lists the partition again");
                 }
-                folder.unopened.lock().insert(partition.clone());
+                dir.unopened.lock().insert(partition.clone());
             }
             drop(all);
-            strays.iter().for_each(|found| {
-                self.set_aside(folder, found, "the partition is not assigned to this node")
-            });
+            strays
+                .iter()
+                .for_each(|found| self.set_aside(dir, found, "the partition is not assigned to this node"));
         }
     }
 
     /// Renames a directory so that it is not loaded. An operator decides what to do with it.
-    fn set_aside(&self, folder: &LogDirectory, found: &FoundLog, reason: &str) {
-        folder.forget_cleaned(&found.partition);
+    fn set_aside(&self, directory: &LogDirectory, found: &FoundLog, reason: &str) {
+        directory.forget_cleaned(&found.partition);
         let unique = uuid::Builder::from_random_bytes(self.world.random.bytes16()).into_uuid();
         let (prefix, suffix) = stray_affixes(&found.partition);
-        let aside = folder.dir.path().join(format!("{prefix}{}{suffix}", unique.simple()));
+        let aside = directory.dir.path().join(format!("{prefix}{}{suffix}", unique.simple()));
         match self.world.disk.rename(&found.dir, &aside) {
             Ok(()) => tracing::warn!(
                 dir = %found.dir.display(),
@@ -370,19 +375,19 @@ impl LogDirectories {
     }
 
     /// The directories that were marked for deletion before the last shutdown, and incomplete future logs.
-    pub(crate) fn doomed(&self) -> Vec<(Arc<LogDirectory>, PathBuf)> {
-        let mut doomed = Vec::new();
-        for folder in &self.all {
-            match folder.dir.doomed_folders() {
-                Ok(paths) => doomed.extend(paths.into_iter().map(|path| (folder.clone(), path))),
+    pub(crate) fn to_delete(&self) -> Vec<(Arc<LogDirectory>, PathBuf)> {
+        let mut to_delete = Vec::new();
+        for dir in &self.all {
+            match dir.dir.dirs_pending_deletion() {
+                Ok(paths) => to_delete.extend(paths.into_iter().map(|path| (dir.clone(), path))),
                 Err(error) => tracing::warn!(%error, "cannot list directories that are marked for deletion"),
             }
-            let entries = self.world.disk.read_dir(folder.dir.path()).unwrap_or_default();
+            let entries = self.world.disk.read_dir(dir.dir.path()).unwrap_or_default();
             let is_copy = |path: &PathBuf| path.to_string_lossy().ends_with(COPY_SUFFIX);
             let copies = entries.into_iter().filter(|entry| entry.is_dir).map(|entry| entry.path);
-            doomed.extend(copies.filter(is_copy).map(|path| (folder.clone(), path)));
+            to_delete.extend(copies.filter(is_copy).map(|path| (dir.clone(), path)));
         }
-        doomed
+        to_delete
     }
 }
 

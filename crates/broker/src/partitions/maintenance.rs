@@ -2,7 +2,7 @@
 //!
 //! Each loop reads its interval from the applied view, so a changed setting takes effect in the next round. A
 //! log whose disk fails reports that once and is skipped afterwards.
-use super::follow::share_out;
+use super::follow::run_in_parallel;
 use super::{Partitions, Replica};
 use base::{CollectBTree as _, Mutex};
 use controller::config::BrokerConfig;
@@ -27,7 +27,7 @@ pub(super) type Checkpointed = Mutex<BTreeMap<&'static str, (Weak<[Arc<Replica>]
 
 impl Partitions {
     /// Runs all loops until the future is dropped.
-    pub(crate) async fn keep_up(self: Arc<Partitions>) {
+    pub(crate) async fn run_maintenance(self: Arc<Partitions>) {
         tokio::join!(
             self.clone().repeat(
                 |config| millis(config.log.initial_task_delay_ms),
@@ -64,18 +64,18 @@ impl Partitions {
         interval: fn(&BrokerConfig) -> Duration,
         work: fn(&Partitions),
     ) {
-        self.rest(first).await;
+        self.sleep_interval(first).await;
         loop {
             let partitions = self.clone();
             if let Err(error) = self.world.workers.blocking(move || work(&partitions)).await {
                 tracing::error!(%error, "background log maintenance failed");
             }
-            self.rest(interval).await;
+            self.sleep_interval(interval).await;
         }
     }
 
     /// Sleeps for a configured interval, and follows changes to the setting while it sleeps.
-    pub(super) async fn rest(&self, interval: fn(&BrokerConfig) -> Duration) {
+    pub(super) async fn sleep_interval(&self, interval: fn(&BrokerConfig) -> Duration) {
         let begun = tokio::time::Instant::now();
         let mut views = self.applied();
         loop {
@@ -145,7 +145,7 @@ impl Partitions {
             if removed > 0 {
                 tracing::debug!(partition = %replica.partition, segments = removed, "old segments removed");
                 // Wake the consumers that wait below the new start offset, and the followers, which adopt it.
-                replica.partition.tell_everybody();
+                replica.partition.wake_waiters();
             }
             Ok(())
         });
@@ -154,7 +154,7 @@ impl Partitions {
     pub(super) fn housekeeping(&self) {
         self.each(|replica| {
             replica.partition.log().expire_memory(CACHE_AGE_MS);
-            replica.partition.log().remove_doomed_files()
+            replica.partition.log().remove_deleted_files()
         });
     }
 
@@ -192,8 +192,8 @@ impl Partitions {
         self.checkpoint_recovery_points();
         self.checkpoint_log_starts();
         self.checkpoint_high_watermarks();
-        for folder in self.folders.all() {
-            if let Err(error) = folder.checkpoint_cleaned() {
+        for dir in self.dirs.all() {
+            if let Err(error) = dir.checkpoint_cleaned() {
                 tracing::warn!(%error, "cannot write the cleaner checkpoint");
             }
         }
@@ -215,13 +215,12 @@ impl Partitions {
     /// Returns whether the write succeeded in all log directories.
     fn write_checkpoint(&self, kind: Checkpoint, replicas: &[Arc<Replica>], offsets: &[Option<i64>]) -> bool {
         let mut is_written = true;
-        for folder in self.folders.all() {
-            let here =
-                replicas.iter().zip(offsets).filter(|(replica, _)| Arc::ptr_eq(&replica.folder, folder));
+        for dir in self.dirs.all() {
+            let here = replicas.iter().zip(offsets).filter(|(replica, _)| Arc::ptr_eq(&replica.dir, dir));
             let named = |(replica, offset): (&Arc<Replica>, &Option<i64>)| {
                 offset.map(|offset| (replica.partition.log().partition().clone(), offset))
             };
-            if let Err(error) = folder.checkpoint(kind, || here.filter_map(named).collect_btree()) {
+            if let Err(error) = dir.checkpoint(kind, || here.filter_map(named).collect_btree()) {
                 tracing::warn!(%error, "a checkpoint cannot be written");
                 is_written = false;
             }
@@ -234,24 +233,25 @@ impl Partitions {
         let mut closed = self.changing.lock();
         *closed = true;
         let replicas = self.replicas();
-        let failed = Mutex::new(self.hanging.lock().values().map(|it| it.folder.clone()).collect::<Vec<_>>());
+        let failed = Mutex::new(self.hanging.lock().values().map(|it| it.dir.clone()).collect::<Vec<_>>());
         let workers = match self.world.workers {
             base::Workers::Tasks => 1,
             base::Workers::Threads => CLOSING_THREADS,
         };
-        share_out(workers, replicas.to_vec(), |replica| {
+        run_in_parallel(workers, replicas.to_vec(), |replica| {
             replica.partition.end();
             if let Err(error) = replica.partition.log().close() {
                 tracing::warn!(partition = %replica.partition, %error, "a log cannot be closed");
-                failed.lock().push(replica.folder.clone());
+                failed.lock().push(replica.dir.clone());
             }
         });
         self.checkpoint_all();
         let failed = failed.into_inner();
-        let whole = self.folders.all().iter().filter(|folder| {
-            folder.unopened.lock().is_empty() && !failed.iter().any(|bad| Arc::ptr_eq(bad, folder))
-        });
-        whole.map(|folder| folder.dir.clone()).collect()
+        let whole =
+            self.dirs.all().iter().filter(|dir| {
+                dir.unopened.lock().is_empty() && !failed.iter().any(|bad| Arc::ptr_eq(bad, dir))
+            });
+        whole.map(|dir| dir.dir.clone()).collect()
     }
 }
 

@@ -41,8 +41,7 @@ impl Partitions {
     /// The last modified `-stray` directory with the partition's topic ID, and the name that it had.
     fn newest_stray(&self, wanted: &LogSpec) -> Option<(PathBuf, String)> {
         let (disk, (prefix, suffix)) = (&*self.world.disk, stray_affixes(&wanted.partition));
-        let entries =
-            self.folders.all().iter().flat_map(|it| disk.read_dir(it.dir.path()).unwrap_or_default());
+        let entries = self.dirs.all().iter().flat_map(|it| disk.read_dir(it.dir.path()).unwrap_or_default());
         let is_stray = |path: &PathBuf| {
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             name.starts_with(&prefix)

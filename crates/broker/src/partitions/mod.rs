@@ -58,16 +58,16 @@ pub(crate) use settings::log_config;
 enum Hosted {
     Online(Arc<Replica>),
     /// It has no usable log.
-    Offline(Absence),
+    Offline(MissingLogReason),
 }
 
 /// Why a partition has no log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Absence {
+enum MissingLogReason {
     /// The log exists but cannot be opened.
     Unreadable,
     /// Its directory could not be created.
-    Unmade,
+    CreationFailed,
     /// It had a log, but the directory is missing.
     Lost,
     /// A disk call on one of its files has not returned.
@@ -77,7 +77,7 @@ enum Absence {
 /// A partition and its log directory.
 struct Replica {
     partition: Arc<Partition>,
-    folder: Arc<LogDirectory>,
+    dir: Arc<LogDirectory>,
 }
 
 type Replicas = Arc<[Arc<Replica>]>;
@@ -98,7 +98,7 @@ pub struct Partitions {
     peer_brokers: Arc<PeerBrokers>,
     /// Tiered storage; none in tests without a controller.
     pub tiering: Option<Arc<Tiering>>,
-    folders: LogDirectories,
+    dirs: LogDirectories,
     znodes: Option<Arc<Znodes>>,
     topics: RwLock<HashMap<Arc<str>, Topic>>,
     /// A cached list of the open replicas. It is cleared and filled under the lock of `topics`.
@@ -134,7 +134,7 @@ impl Partitions {
         znodes: Option<Arc<Znodes>>,
         tiering: Option<Arc<Tiering>>,
     ) -> Result<Partitions, LogError> {
-        let folders = LogDirectories::open(world.clone(), dirs, tail)?;
+        let directories = LogDirectories::open(world.clone(), dirs, tail)?;
         let (applied, _) = watch::channel(Arc::new(ClusterView::default()));
         Ok(Partitions {
             cold_reads: ColdReads::new(world.clone(), znodes.clone()),
@@ -144,7 +144,7 @@ impl Partitions {
             world,
             peer_brokers,
             tiering,
-            folders,
+            dirs: directories,
             znodes,
             topics: RwLock::new(HashMap::new()),
             listed: Mutex::default(),
@@ -406,23 +406,23 @@ impl Partitions {
     }
 
     /// The log directories, with the replicas that `wanted` selects.
-    pub(crate) fn describe_folders(&self, wanted: &dyn Fn(&str, i32) -> bool) -> Vec<LogDirDescription> {
+    pub(crate) fn describe_log_dirs(&self, wanted: &dyn Fn(&str, i32) -> bool) -> Vec<LogDirDescription> {
         let replicas = self.replicas();
-        self.folders
+        self.dirs
             .all()
             .iter()
             .enumerate()
-            .map(|(position, folder)| {
+            .map(|(position, dir)| {
                 let is_served = |replica: &Arc<Replica>| replica.partition.log().offline_reason().is_none();
-                let here = replicas.iter().filter(|replica| Arc::ptr_eq(&replica.folder, folder));
-                let has_failed = folder.has_failed() || !here.clone().all(is_served);
+                let here = replicas.iter().filter(|replica| Arc::ptr_eq(&replica.dir, dir));
+                let has_failed = dir.has_failed() || !here.clone().all(is_served);
                 let mut sizes: Vec<ReplicaSize> = here
                     .filter(|replica| is_served(replica))
                     .map(|replica| &replica.partition)
                     .filter(|partition| wanted(partition.topic(), partition.index()))
                     .map(|partition| replica_size(partition))
                     .collect();
-                let moving = self.moves.coming_to(folder).into_iter();
+                let moving = self.moves.incoming_moves(dir).into_iter();
                 sizes.extend(
                     moving.filter_map(|(name, copy)| self.future_size(&name, copy.as_deref(), wanted)),
                 );
@@ -441,7 +441,7 @@ impl Partitions {
                 sizes.sort_by(|left, right| {
                     (&left.topic, left.partition).cmp(&(&right.topic, right.partition))
                 });
-                let path = folder.path();
+                let path = dir.path();
                 let space = self.world.disk.space(&path).ok().filter(|_| !has_failed);
                 let bytes =
                     |bytes: Option<u64>| bytes.map_or(-1, |bytes| i64::try_from(bytes).unwrap_or(i64::MAX));

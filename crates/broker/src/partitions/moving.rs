@@ -7,7 +7,7 @@
 //! log is truncated or loses its start meanwhile, the copy starts over.
 use super::follow::{Change, remove_later};
 use super::log_dirs::LogDirectory;
-use super::{Absence, Hosted, Partitions, Replica};
+use super::{Hosted, MissingLogReason, Partitions, Replica};
 use crate::ErrorCode;
 use crate::partition::Partition;
 use crate::throttle::Throttle;
@@ -34,7 +34,7 @@ pub(super) struct Moves {
     wanted: Mutex<BTreeMap<TopicPartition, Move>>,
     /// The preferred log directories of replicas that this node does not have yet.
     preferred: Mutex<BTreeMap<TopicPartition, Arc<LogDirectory>>>,
-    asked: Notify,
+    wakeup: Notify,
     throttle: Throttle,
 }
 
@@ -51,13 +51,13 @@ struct Copy {
     log: Arc<Log>,
     /// The source replica, and its truncation count when the copy started.
     of: Arc<Partition>,
-    cuts: u64,
+    truncation_count: u64,
 }
 
 /// The result of one step of a move.
 pub(crate) enum Step {
     /// There is more to copy, after a pause.
-    Rest(Duration),
+    Sleep(Duration),
     /// The copy has caught up and can replace the replica.
     Copied,
     /// The move is finished or abandoned. Contains the resulting changes.
@@ -71,9 +71,9 @@ impl Moves {
     }
 
     /// The replicas that are moving into a log directory, with their future logs.
-    pub(super) fn coming_to(&self, folder: &Arc<LogDirectory>) -> Vec<(TopicPartition, Option<Arc<Log>>)> {
+    pub(super) fn incoming_moves(&self, dir: &Arc<LogDirectory>) -> Vec<(TopicPartition, Option<Arc<Log>>)> {
         let wanted = self.wanted.lock();
-        let there = wanted.iter().filter(|(_, one)| Arc::ptr_eq(&one.to, folder));
+        let there = wanted.iter().filter(|(_, one)| Arc::ptr_eq(&one.to, dir));
         there.map(|(name, one)| (name.clone(), one.copy.as_ref().map(|copy| copy.log.clone()))).collect()
     }
 }
@@ -89,9 +89,8 @@ impl Partitions {
         if self.failed_dirs.iter().any(|failed| failed == Path::new(path)) {
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
-        let mut folders = self.folders.all().iter();
-        let to =
-            folders.find(|folder| folder.path() == Path::new(path)).ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
+        let mut dirs = self.dirs.all().iter();
+        let to = dirs.find(|dir| dir.path() == Path::new(path)).ok_or(ErrorCode::LOG_DIR_NOT_FOUND)?;
         if to.has_failed() {
             return Err(ErrorCode::KAFKA_STORAGE_ERROR);
         }
@@ -99,12 +98,12 @@ impl Partitions {
             Some(Hosted::Online(replica)) if replica.partition.log().offline_reason().is_none() => {
                 let mut wanted = self.moves.wanted.lock();
                 let is_on_its_way = wanted.get(name).is_some_and(|one| Arc::ptr_eq(&one.to, to));
-                if Arc::ptr_eq(&replica.folder, to) {
+                if Arc::ptr_eq(&replica.dir, to) {
                     wanted.remove(name).into_iter().for_each(|one| self.drop_copy(one));
                 } else if !is_on_its_way {
                     let before = wanted.insert(name.clone(), Move { to: to.clone(), copy: None });
                     before.into_iter().for_each(|one| self.drop_copy(one));
-                    self.moves.asked.notify_one();
+                    self.moves.wakeup.notify_one();
                 }
                 Ok(())
             }
@@ -126,12 +125,12 @@ impl Partitions {
             if let Some((name, _)) = self.moves.wanted.lock().first_key_value() {
                 return name.clone();
             }
-            self.moves.asked.notified().await;
+            self.moves.wakeup.notified().await;
         }
     }
 
     /// Copies more of a replica. Blocks on the disk.
-    pub(crate) fn copy_on(&self, name: &TopicPartition) -> Step {
+    pub(crate) fn continue_copy(&self, name: &TopicPartition) -> Step {
         let found = self.moves.wanted.lock().get(name).cloned();
         let Some(one) = found else { return Step::Done(Vec::new()) };
         let Some(Hosted::Online(replica)) = self.hosted(&name.topic, name.partition) else {
@@ -143,14 +142,14 @@ impl Partitions {
     /// Replaces a replica with its copy. Blocks on disk I/O.
     pub(crate) fn complete_move(&self, name: &TopicPartition) -> Step {
         let found = self.moves.wanted.lock().get(name).cloned();
-        let Some(Move { to, copy: Some(copy) }) = found else { return Step::Rest(THROTTLE_PAUSE) };
-        match self.put_in_place(&to, &copy) {
+        let Some(Move { to, copy: Some(copy) }) = found else { return Step::Sleep(THROTTLE_PAUSE) };
+        match self.promote_future_replica(&to, &copy) {
             Ok(Some(changes)) => {
                 self.moves.wanted.lock().remove(name);
                 Step::Done(changes)
             }
             // The log changed meanwhile, so the copy is checked again.
-            Ok(None) => Step::Rest(THROTTLE_PAUSE),
+            Ok(None) => Step::Sleep(THROTTLE_PAUSE),
             Err(error) => self.fail_move(name, &error),
         }
     }
@@ -186,7 +185,7 @@ impl Partitions {
         for _ in 0..PIECES {
             let rate = self.view().broker_config.replication.alter_log_dirs_bytes_per_second;
             if self.moves.throttle.is_exhausted(rate, self.world.clock.monotonic_ms()) {
-                return Ok(Step::Rest(THROTTLE_PAUSE));
+                return Ok(Step::Sleep(THROTTLE_PAUSE));
             }
             match copy_piece(replica.partition.log(), &copy.log)? {
                 0 => {
@@ -198,7 +197,7 @@ impl Partitions {
                 _ => {}
             }
         }
-        Ok(Step::Rest(Duration::ZERO))
+        Ok(Step::Sleep(Duration::ZERO))
     }
 
     /// Opens an empty copy, replacing an obsolete one. Returns `None` if the move to that directory was cancelled.
@@ -209,10 +208,10 @@ impl Partitions {
         replica: &Replica,
     ) -> Result<Option<Copy>, LogError> {
         let (of, source) = (replica.partition.clone(), replica.partition.log());
-        let cuts = of.cuts();
-        let log = Arc::new(self.folders.open_copy(&one.to, name, source)?);
+        let truncation_count = of.truncation_count();
+        let log = Arc::new(self.dirs.open_copy(&one.to, name, source)?);
         log.belongs_to(of.topic_id());
-        let copy = Copy { log, of, cuts };
+        let copy = Copy { log, of, truncation_count };
         let mut wanted = self.moves.wanted.lock();
         let begun = Move { to: one.to.clone(), copy: Some(copy.clone()) };
         let is_same = wanted.get(name).is_some_and(|now| Arc::ptr_eq(&now.to, &one.to));
@@ -223,7 +222,11 @@ impl Partitions {
     }
 
     /// Replaces the replica with the copy and returns the changes. Returns `None` if the copy must continue or start over.
-    fn put_in_place(&self, to: &Arc<LogDirectory>, copy: &Copy) -> Result<Option<Vec<Change>>, LogError> {
+    fn promote_future_replica(
+        &self,
+        to: &Arc<LogDirectory>,
+        copy: &Copy,
+    ) -> Result<Option<Vec<Change>>, LogError> {
         let closed = self.changing.lock();
         let (partition, source) = (&copy.of, copy.of.log());
         let (name, topic, index) = (source.partition(), partition.topic(), partition.index());
@@ -244,28 +247,28 @@ impl Partitions {
             return Ok(None);
         }
         let mut changes = vec![Change::Resigned { topic: topic.clone(), index }];
-        let hosted = match self.folders.open_moved(to, place, source) {
+        let hosted = match self.dirs.open_moved(to, place, source) {
             Ok(log) => {
                 let (id, peer_brokers) = (partition.topic_id(), self.peer_brokers.clone());
-                let anew = Partition::new(topic.clone(), index, id, Arc::new(log), peer_brokers);
-                Hosted::Online(Arc::new(Replica { partition: Arc::new(anew), folder: to.clone() }))
+                let reopened = Partition::new(topic.clone(), index, id, Arc::new(log), peer_brokers);
+                Hosted::Online(Arc::new(Replica { partition: Arc::new(reopened), dir: to.clone() }))
             }
             Err(error) => {
                 tracing::error!(%partition, %error, "cannot open a replica in its new log directory; it is offline");
-                self.host(topic, index, partition.topic_id(), Hosted::Offline(Absence::Unreadable));
+                self.host(topic, index, partition.topic_id(), Hosted::Offline(MissingLogReason::Unreadable));
                 return Ok(Some(changes));
             }
         };
         self.host(topic, index, partition.topic_id(), hosted);
         self.delete(&replica);
-        if let Err(error) = self.folders.settle(&replica.folder) {
+        if let Err(error) = self.dirs.settle(&replica.dir) {
             tracing::warn!(%partition, %error, "directory fsync failed; a moved replica's old directory may reappear after a crash");
         }
         // After a crash, the checkpoints must not restore records that were deleted from the start of the log.
         self.checkpoint_all();
         let view = self.peer_brokers.view();
         if let Some(topic) = view.topic(topic) {
-            self.lead_or_follow(topic, &view, &mut changes);
+            self.apply_roles(topic, &view, &mut changes);
         }
         tracing::info!(%partition, to = %to.path().display(), "moved a replica to another log directory");
         Ok(Some(changes))
@@ -275,7 +278,7 @@ impl Partitions {
     fn give_name(&self, to: &LogDirectory, copy: &Path, place: &Path) -> Result<(), LogError> {
         let failed = |source| LogError::Io { action: "renaming", path: copy.to_owned(), source };
         self.world.disk.rename(copy, place).map_err(failed)?;
-        let settled = self.folders.settle(to);
+        let settled = self.dirs.settle(to);
         if settled.is_err() {
             self.world.disk.rename(place, copy).map_err(failed)?;
         }
@@ -288,7 +291,7 @@ impl Copy {
     fn is_of(&self, partition: &Arc<Partition>) -> bool {
         let log = partition.log();
         Arc::ptr_eq(&self.of, partition)
-            && self.cuts == partition.cuts()
+            && self.truncation_count == partition.truncation_count()
             && log.log_start_offset() <= self.log.log_end_offset()
     }
 }

@@ -20,7 +20,7 @@ const SUSPECT_PAUSE: Duration = Duration::from_secs(1);
 impl Partitions {
     /// Runs pass after pass until the future is dropped.
     pub(super) async fn scrub(&self) {
-        self.rest(|config| millis(config.log.scrub_interval_ms.min(FIRST_PASS_MS))).await;
+        self.sleep_interval(|config| millis(config.log.scrub_interval_ms.min(FIRST_PASS_MS))).await;
         loop {
             let mut all: Vec<_> =
                 self.replicas().iter().map(|replica| Arc::downgrade(&replica.partition)).collect();
@@ -30,7 +30,7 @@ impl Partitions {
             for partition in all {
                 self.scrub_log(&partition).await;
             }
-            self.rest(|config| millis(config.log.scrub_interval_ms)).await;
+            self.sleep_interval(|config| millis(config.log.scrub_interval_ms)).await;
         }
     }
 

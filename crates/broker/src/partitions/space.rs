@@ -35,11 +35,11 @@ impl Partitions {
             age => self.world.clock.expiry_ms().saturating_sub(age),
         };
         let bytes_max = u64::try_from(settings.set_aside_retention_bytes).unwrap_or(u64::MAX);
-        for folder in self.folders.all() {
+        for dir in self.dirs.all() {
             // Until a replica is back in the ISR, these files may hold records that no other replica can read.
             let here = replicas
                 .iter()
-                .filter(|replica| Arc::ptr_eq(&replica.folder, folder) && !replica.partition.is_damaged());
+                .filter(|replica| Arc::ptr_eq(&replica.dir, dir) && !replica.partition.is_damaged());
             let files = here.flat_map(|replica| {
                 let log = replica.partition.log();
                 let files = log.set_aside_files().unwrap_or_default();

@@ -23,25 +23,25 @@ impl Marks {
     }
 
     /// Writes the topic ID files of a group of partitions sequentially, without blocking the runtime.
-    pub(super) fn make_later(&self, workers: Workers, lot: impl Iterator<Item = Arc<Partition>>) {
+    pub(super) fn write_in_background(&self, workers: Workers, batch: impl Iterator<Item = Arc<Partition>>) {
         // Weak references, so that a deleted partition is not kept alive for its file.
-        let lot = lot.map(|partition| Arc::downgrade(&partition)).collect();
+        let batch = batch.map(|partition| Arc::downgrade(&partition)).collect();
         // Without a runtime there is no background work.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            drop(runtime.spawn(base::boxed(mark_all(workers, self.0.clone(), lot))));
+            drop(runtime.spawn(base::boxed(mark_all(workers, self.0.clone(), batch))));
         }
     }
 }
 
-async fn mark_all(workers: Workers, turns: Arc<Semaphore>, lot: Vec<Weak<Partition>>) {
-    for partition in lot {
+async fn mark_all(workers: Workers, turns: Arc<Semaphore>, batch: Vec<Weak<Partition>>) {
+    for partition in batch {
         let _turn = turns.acquire().await;
         let Some(partition) = partition.upgrade().filter(|partition| !partition.log().is_marked()) else {
             continue;
         };
         let mark = move || {
             // A disk failure takes the log offline.
-            if let Err(error) = partition.log().mark_folder() {
+            if let Err(error) = partition.log().write_partition_metadata() {
                 tracing::debug!(%partition, %error, "cannot write the topic ID to a partition directory");
             }
         };

@@ -29,7 +29,7 @@ impl FetchTimeout {
     }
 
     /// Records a response and its latency.
-    pub(super) fn answered(&mut self, took_ms: u64, wait_ms: u64) {
+    pub(super) fn on_response(&mut self, took_ms: u64, wait_ms: u64) {
         let beyond_ms = took_ms.saturating_sub(wait_ms);
         self.beyond_ms = (self.beyond_ms / 2).max(beyond_ms.saturating_mul(MARGIN)).max(BEYOND_MS_MIN);
     }
@@ -56,11 +56,11 @@ mod tests {
         }
         assert_eq!(missed, 3);
         for _ in 0..10 {
-            time_limit.answered(needs_ms, 500);
+            time_limit.on_response(needs_ms, 500);
             assert!(time_limit.limit_ms(500, 30_000) > needs_ms, "it stays within its time");
         }
         for _ in 0..5 {
-            time_limit.answered(500, 500);
+            time_limit.on_response(500, 500);
         }
         assert_eq!(time_limit.limit_ms(500, 30_000), 2_500, "it is quick again");
     }

@@ -124,9 +124,9 @@ struct Followed {
 impl Followed {
     /// Ends the comparison if the leader has accepted a request with samples, or one of an empty log.
     #[cold]
-    fn note_comparison(&mut self, asked: SessionPartition, data: &PartitionData) {
+    fn note_comparison(&mut self, requested: SessionPartition, data: &PartitionData) {
         let is_accepted = data.error_code == ErrorCode::NONE && data.diverging_epoch.end_offset < 0;
-        if is_accepted && (asked.is_sampled || asked.last_epoch < 0) {
+        if is_accepted && (requested.is_sampled || requested.last_epoch < 0) {
             self.is_compared = true;
             self.partition.note_compared();
         }
@@ -138,12 +138,13 @@ impl State {
     fn note(
         &mut self,
         key: Key,
-        asked: SessionPartition,
+        requested: SessionPartition,
         first_pause_ms: Option<u64>,
         peer_brokers: &PeerBrokers,
     ) {
         self.touched.insert(key);
-        let Some(followed) = self.followed.get_mut(&key).filter(|it| it.leader_epoch == asked.leader_epoch)
+        let Some(followed) =
+            self.followed.get_mut(&key).filter(|it| it.leader_epoch == requested.leader_epoch)
         else {
             return;
         };
@@ -201,7 +202,7 @@ impl Fetcher {
                 loops: loops.clone(),
                 is_throttled,
                 session: FollowerSession::default(),
-                under_way: VecDeque::new(),
+                in_flight: VecDeque::new(),
                 failures: 0,
                 refusals: 0,
                 time_limit: FetchTimeout::default(),
@@ -294,7 +295,7 @@ impl Drop for Fetcher {
 }
 
 /// An in-flight request.
-struct UnderWay {
+struct InFlightRequest {
     calling: PendingCall,
     replaced: Replaced,
     sent_ms: u64,
@@ -310,7 +311,7 @@ struct FetchLoop {
     loops: Arc<Loops>,
     is_throttled: bool,
     session: FollowerSession,
-    under_way: VecDeque<UnderWay>,
+    in_flight: VecDeque<InFlightRequest>,
     /// The number of consecutive failures of whole requests.
     failures: u32,
     /// The number of consecutive responses in which the node led none of the requested partitions.
@@ -331,12 +332,12 @@ enum Interruption {
 }
 
 impl Interruption {
-    fn is_of_a_process_that_ends(&self) -> bool {
+    fn is_closed_or_refused(&self) -> bool {
         matches!(self, Interruption::Call(CallError::Closed(_) | CallError::Refused(_)))
     }
 
     /// Whether the leader may be at another address.
-    fn is_of_a_place(&self) -> bool {
+    fn may_be_wrong_address(&self) -> bool {
         !matches!(self, Interruption::Call(CallError::Closed(_) | CallError::Busy(_)))
     }
 }
@@ -344,18 +345,18 @@ impl Interruption {
 impl FetchLoop {
     async fn run(mut self) {
         loop {
-            let may_interrupt = self.under_way.len() == 1 && self.session.is_established();
-            if self.under_way.is_empty() || (may_interrupt && self.is_urgent()) {
-                self.say();
+            let may_interrupt = self.in_flight.len() == 1 && self.session.is_established();
+            if self.in_flight.is_empty() || (may_interrupt && self.is_urgent()) {
+                self.send_fetch();
             }
-            if let Some(mut answer) = self.next_answer().await {
-                self.note_time(answer.as_ref().err());
-                if let Ok(Response::Fetch(response)) = &mut answer
+            if let Some(mut reply) = self.next_response().await {
+                self.note_time(reply.as_ref().err());
+                if let Ok(Response::Fetch(response)) = &mut reply
                     && response.responses.iter().any(|topic| topic.partitions.iter().any(is_out_of_range))
                 {
                     Box::pin(look_up_ranges(&*self.endpoint, response)).await;
                 }
-                if let Err(failure) = self.take_answer(answer) {
+                if let Err(failure) = self.handle_response(reply) {
                     self.recover(&failure).await;
                 }
             }
@@ -373,14 +374,14 @@ impl FetchLoop {
     }
 
     /// Waits for the oldest response. Returns `None` if another request should be sent first.
-    async fn next_answer(&mut self) -> Option<Result<Response, CallError>> {
+    async fn next_response(&mut self) -> Option<Result<Response, CallError>> {
         let listens =
-            self.under_way.is_empty() || (self.under_way.len() == 1 && self.session.is_established());
+            self.in_flight.is_empty() || (self.in_flight.len() == 1 && self.session.is_established());
         let resume = self.shared().state.lock().pausing.first().map(|(at, _)| *at);
         let resume =
             resume.map(|at| Duration::from_millis(at.saturating_sub(self.peer_brokers.now_ms()).max(1)));
-        let answer = async {
-            match self.under_way.front_mut() {
+        let response = async {
+            match self.in_flight.front_mut() {
                 Some(first) => (&mut first.calling).await,
                 None => std::future::pending().await,
             }
@@ -393,17 +394,17 @@ impl FetchLoop {
         };
         tokio::select! {
             biased;
-            answer = answer => Some(answer),
+            response = response => Some(response),
             () = self.loops.get(self.is_throttled).urgent.notified(), if listens => None,
             () = paused, if listens => None,
         }
     }
 
     /// Sends the next request, if there is anything to fetch and the leader has an address.
-    fn say(&mut self) {
+    fn send_fetch(&mut self) {
         let view = self.peer_brokers.view();
         let wanted = self.wanted(&view);
-        let has_samples = wanted.values().flatten().any(|asked| asked.is_sampled);
+        let has_samples = wanted.values().flatten().any(|requested| requested.is_sampled);
         let (delta, replaced) = self.session.next(wanted);
         if self.session.is_empty() {
             // Otherwise the partitions only pause, and still follow this leader.
@@ -427,10 +428,10 @@ impl FetchLoop {
         };
         let wait_ms = u64::from(settings.fetch_wait_max_ms.max(0).unsigned_abs());
         let timeout = Duration::from_millis(self.time_limit.limit_ms(wait_ms, socket_timeout_ms(&view)));
-        let (interrupts, has_session) = (!self.under_way.is_empty(), self.session.is_established());
+        let (interrupts, has_session) = (!self.in_flight.is_empty(), self.session.is_established());
         let calling = self.endpoint.fetch(request, FetchOptions { timeout, interrupts, has_session }, &view);
         let sent_ms = self.peer_brokers.now_ms();
-        self.under_way.push_back(UnderWay { calling, replaced, sent_ms, wait_ms });
+        self.in_flight.push_back(InFlightRequest { calling, replaced, sent_ms, wait_ms });
     }
 
     /// Samples of the partitions in a request that the leader has not compared yet.
@@ -439,9 +440,9 @@ impl FetchLoop {
         let named =
             topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic_id, it.partition)));
         let sample = |key: Key| {
-            let asked = self.session.asked(&key, None).filter(|asked| asked.is_sampled)?;
+            let requested = self.session.requested(&key, None).filter(|requested| requested.is_sampled)?;
             let partition = self.shared().state.lock().followed.get(&key)?.partition.clone();
-            let samples = partition.samples(asked.offset);
+            let samples = partition.samples(requested.offset);
             (!samples.is_empty()).then(|| encode_samples(key, samples))
         };
         blocking(|| named.filter_map(sample).collect())
@@ -449,11 +450,11 @@ impl FetchLoop {
 
     /// Adapts the fetch timeout after the oldest request has ended.
     fn note_time(&mut self, error: Option<&CallError>) {
-        let Some(ended) = self.under_way.pop_front() else { return };
+        let Some(ended) = self.in_flight.pop_front() else { return };
         match error {
             None => {
                 let took_ms = self.peer_brokers.now_ms().saturating_sub(ended.sent_ms);
-                self.time_limit.answered(took_ms, ended.wait_ms);
+                self.time_limit.on_response(took_ms, ended.wait_ms);
                 self.endpoint.observe(LeaderEvent::Responded { sent_ms: ended.sent_ms });
             }
             Some(CallError::Lost { .. }) => {
@@ -489,7 +490,7 @@ impl FetchLoop {
                         == Some(followed.leader_epoch)
             };
             let followed = state.followed.get(&key).filter(follows);
-            let asked = followed.map(|followed| {
+            let requested = followed.map(|followed| {
                 let position = followed.partition.position();
                 SessionPartition {
                     leader_epoch: followed.leader_epoch,
@@ -506,15 +507,15 @@ impl FetchLoop {
                     },
                 }
             });
-            room -= usize::from(asked.is_some());
-            wanted.insert(key, asked);
+            room -= usize::from(requested.is_some());
+            wanted.insert(key, requested);
         }
         wanted
     }
 
     /// Handles the response to the oldest in-flight request.
-    fn take_answer(&mut self, answer: Result<Response, CallError>) -> Result<(), Interruption> {
-        let Response::Fetch(response) = answer? else { return Err(Interruption::NoFetch) };
+    fn handle_response(&mut self, reply: Result<Response, CallError>) -> Result<(), Interruption> {
+        let Response::Fetch(response) = reply? else { return Err(Interruption::NoFetch) };
         if response.error_code != ErrorCode::NONE {
             return Err(Interruption::Refused(response.error_code));
         }
@@ -529,14 +530,14 @@ impl FetchLoop {
         }
         if self.is_of_another_node(&response) {
             self.endpoint.try_next_address();
-            self.begin_anew();
+            self.start_over();
             return Ok(());
         }
         if response.session_id == 0 {
             // The leader keeps no session, so every request must list all partitions.
             self.touch_all();
         }
-        self.session.answered(response.session_id);
+        self.session.on_response(response.session_id);
         Ok(())
     }
 
@@ -551,8 +552,8 @@ impl FetchLoop {
                     | ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
             )
         };
-        let mut answered = response.responses.iter().flat_map(|topic| &topic.partitions).peekable();
-        let leads_nothing = answered.peek().is_some() && answered.all(is_foreign);
+        let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions).peekable();
+        let leads_nothing = partitions.peek().is_some() && partitions.all(is_foreign);
         self.refusals = if leads_nothing { self.refusals + 1 } else { 0 };
         if self.refusals < REFUSALS_MAX || !self.endpoint.has_other_address() {
             return false;
@@ -564,7 +565,7 @@ impl FetchLoop {
     fn take_partitions(&self, response: &FetchResponse) {
         let is_small =
             response.responses.iter().map(|topic| topic.partitions.len()).sum::<usize>() <= PROBED_MAX;
-        let note = |key, partition: &Partition, asked, error_code, outcome: Result<(), String>| {
+        let note = |key, partition: &Partition, requested, error_code, outcome: Result<(), String>| {
             if let Err(reason) = &outcome {
                 tracing::debug!(%partition, leader = self.leader, reason, "replication of a partition is backing off");
             }
@@ -572,7 +573,7 @@ impl FetchLoop {
             let first_pause_ms = if is_early { NEW_LEADER_PAUSE_MS } else { PAUSE_MIN_MS };
             self.shared().state.lock().note(
                 key,
-                asked,
+                requested,
                 outcome.is_err().then_some(first_pause_ms),
                 &self.peer_brokers,
             );
@@ -582,18 +583,18 @@ impl FetchLoop {
         for topic in &response.responses {
             for data in &topic.partitions {
                 let key = (topic.topic_id, data.partition_index);
-                let later = self.under_way.front().map(|later| &later.replaced);
-                let Some(asked) = self.session.asked(&key, later) else { continue };
+                let later = self.in_flight.front().map(|later| &later.replaced);
+                let Some(requested) = self.session.requested(&key, later) else { continue };
                 let followed = {
                     let mut state = self.shared().state.lock();
                     let followed = state.followed.get_mut(&key);
                     // Ignore data that was requested in another epoch or before a pause.
                     let followed = followed.filter(|followed| {
-                        followed.leader_epoch == asked.leader_epoch && followed.resume_ms.is_none()
+                        followed.leader_epoch == requested.leader_epoch && followed.resume_ms.is_none()
                     });
                     followed.map(|followed| {
                         if !followed.is_compared {
-                            followed.note_comparison(asked, data);
+                            followed.note_comparison(requested, data);
                         }
                         followed.partition.clone()
                     })
@@ -619,30 +620,30 @@ impl FetchLoop {
                     self.peer_brokers.note_copied(kind, bytes);
                 }
                 if bytes > 0 && partition.log().flushes_next_append() {
-                    flushing.push((key, partition, asked, data.clone(), histories.get(&key).cloned()));
+                    flushing.push((key, partition, requested, data.clone(), histories.get(&key).cloned()));
                 } else {
                     note(
                         key,
                         &partition,
-                        asked,
+                        requested,
                         data.error_code,
-                        take_data(&partition, asked, data, histories.get(&key)),
+                        take_data(&partition, requested, data, histories.get(&key)),
                     );
                 }
             }
         }
         if !flushing.is_empty() {
-            let outcomes = fsync_threads::map(flushing, |(key, partition, asked, data, history)| {
+            let outcomes = fsync_threads::map(flushing, |(key, partition, requested, data, history)| {
                 (
-                    take_data(&partition, asked, &data, history.as_ref()),
+                    take_data(&partition, requested, &data, history.as_ref()),
                     key,
                     partition,
-                    asked,
+                    requested,
                     data.error_code,
                 )
             });
-            for (outcome, key, partition, asked, error_code) in outcomes {
-                note(key, &partition, asked, error_code, outcome);
+            for (outcome, key, partition, requested, error_code) in outcomes {
+                note(key, &partition, requested, error_code, outcome);
             }
         }
         transfers.into_iter().for_each(|key| self.loops.transfer(key, !self.is_throttled));
@@ -655,8 +656,8 @@ impl FetchLoop {
     }
 
     /// Resets the session, so that the next request lists all partitions.
-    fn begin_anew(&mut self) {
-        self.under_way.clear();
+    fn start_over(&mut self) {
+        self.in_flight.clear();
         match self.failures {
             0 => self.touch_all(),
             // The other partitions were marked at the first failure, and still are.
@@ -667,7 +668,7 @@ impl FetchLoop {
 
     /// Restarts the session after a failure and a backoff.
     async fn recover(&mut self, reason: &Interruption) {
-        self.begin_anew();
+        self.start_over();
         if self.failures == 0 {
             // The leader may come back from a backup.
             self.shared()
@@ -677,7 +678,7 @@ impl FetchLoop {
                 .values_mut()
                 .for_each(|followed| followed.is_compared = false);
         }
-        if reason.is_of_a_place() {
+        if reason.may_be_wrong_address() {
             self.endpoint.try_next_address();
         }
         let backoff = self.peer_brokers.view().broker_config.replication.fetch_backoff_ms;
@@ -686,7 +687,7 @@ impl FetchLoop {
             0 => tracing::info!(leader = self.leader, %reason, "replication is interrupted"),
             _ => tracing::debug!(leader = self.leader, %reason, "replication is still interrupted"),
         }
-        if self.failures == 0 && reason.is_of_a_process_that_ends() {
+        if self.failures == 0 && reason.is_closed_or_refused() {
             self.endpoint.observe(LeaderEvent::Disconnected);
         }
         self.failures = self.failures.saturating_add(1);

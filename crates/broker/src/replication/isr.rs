@@ -41,7 +41,7 @@ const RETRY_MAX: Duration = Duration::from_secs(1);
 const LAG_CHECK_MS_MIN: u64 = 10;
 
 /// Sends proposals until the future is dropped.
-pub(crate) async fn carry_proposals(partitions: Arc<Partitions>, keeper: Arc<dyn InSyncReplicas>) {
+pub(crate) async fn send_proposals(partitions: Arc<Partitions>, keeper: Arc<dyn InSyncReplicas>) {
     let peer_brokers = partitions.peer_brokers().clone();
     let mut pause = RETRY_MIN;
     let mut offline = OfflineReplicas::new();

@@ -23,5 +23,5 @@ pub(crate) use fetcher::Fetcher;
 pub(crate) use fetchers::Fetchers;
 pub use history_fields::{attach_samples, take_histories};
 pub use isr::{AlteredIsr, InSyncReplicas, UnreportedLogs};
-pub(crate) use isr::{carry_proposals, watch_lag};
+pub(crate) use isr::{send_proposals, watch_lag};
 pub use peer_brokers::PeerBrokers;

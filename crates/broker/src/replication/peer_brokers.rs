@@ -132,13 +132,14 @@ impl PeerBrokers {
     /// The addresses of another broker, most likely first. The local configuration takes precedence over the broker's advertised
     /// address, whose host name may not resolve here. If an inter-broker listener is configured explicitly, its advertised
     /// address comes first instead.
-    pub fn places_of(&self, id: i32) -> Vec<Address> {
+    pub fn addresses_of(&self, id: i32) -> Vec<Address> {
         let view = self.view.load();
         let Some(broker) = view.brokers.get(&id) else { return Vec::new() };
         let config = &view.broker_config;
-        let told = broker.endpoint(&config.inter_broker_listener_name);
-        let told = told.map(|endpoint| Address { host: endpoint.host.clone(), port: endpoint.port });
-        let mut places: Vec<Address> = self.places.get(&id).cloned().into_iter().chain(told).collect();
+        let advertised = broker.endpoint(&config.inter_broker_listener_name);
+        let advertised =
+            advertised.map(|endpoint| Address { host: endpoint.host.clone(), port: endpoint.port });
+        let mut places: Vec<Address> = self.places.get(&id).cloned().into_iter().chain(advertised).collect();
         if CHOOSE_LISTENER.iter().any(|key| config.file_value(key).is_some()) {
             places.reverse();
         }
@@ -191,26 +192,26 @@ impl PeerBrokers {
     }
 
     /// Records that a broker responds again.
-    pub(crate) fn note_back(&self, id: i32) {
+    pub(crate) fn mark_reachable(&self, id: i32) {
         self.gone.lock().remove(&id);
     }
 
     /// Whether a broker's process has just exited or is exiting, although the view may still list it.
-    pub(crate) fn has_just_gone(&self, id: i32) -> bool {
-        self.gone.lock().get(&id).is_some_and(|since| self.is_just_now(*since))
+    pub(crate) fn has_recently_departed(&self, id: i32) -> bool {
+        self.gone.lock().get(&id).is_some_and(|since| self.is_recent_departure(*since))
     }
 
     /// Whether any broker's process has just exited.
-    pub(crate) fn misses_another(&self) -> bool {
-        self.gone.lock().values().any(|since| self.is_just_now(*since))
+    pub(crate) fn has_recent_departure(&self) -> bool {
+        self.gone.lock().values().any(|since| self.is_recent_departure(*since))
     }
 
-    fn is_just_now(&self, since: u64) -> bool {
+    fn is_recent_departure(&self, since: u64) -> bool {
         self.now_ms().saturating_sub(since) < GONE_MS
     }
 
     /// Whether this node has reached a limit as leader.
-    pub(crate) fn may_not_send(&self, kind: ThrottleKind) -> bool {
+    pub(crate) fn is_leader_throttled(&self, kind: ThrottleKind) -> bool {
         let config = &self.view.load().broker_config;
         let rate = match kind {
             ThrottleKind::Listed => config.replication.leader_throttled_bytes_per_second,

@@ -62,7 +62,7 @@ impl PeerEndpoint {
 
 impl LeaderEndpoint for PeerEndpoint {
     fn fetch(&mut self, request: FetchRequest, options: FetchOptions, view: &ClusterView) -> PendingCall {
-        let addresses = self.peer_brokers.places_of(self.leader);
+        let addresses = self.peer_brokers.addresses_of(self.leader);
         let Some(address) = addresses.get(self.failed_addresses % addresses.len().max(1)) else {
             if options.has_session {
                 self.close_session(request.session_id, view);
@@ -99,7 +99,7 @@ impl LeaderEndpoint for PeerEndpoint {
     }
 
     fn has_other_address(&self) -> bool {
-        self.peer_brokers.places_of(self.leader).len() > 1
+        self.peer_brokers.addresses_of(self.leader).len() > 1
     }
 
     fn try_next_address(&mut self) {
@@ -110,7 +110,7 @@ impl LeaderEndpoint for PeerEndpoint {
         match event {
             LeaderEvent::Responded { sent_ms } => self.peer_brokers.note_contact(sent_ms),
             LeaderEvent::Disconnected => self.peer_brokers.note_gone(self.leader),
-            LeaderEvent::Recovered => self.peer_brokers.note_back(self.leader),
+            LeaderEvent::Recovered => self.peer_brokers.mark_reachable(self.leader),
         }
     }
 }

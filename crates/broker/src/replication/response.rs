@@ -9,32 +9,35 @@ use log::{Batch, CheckedBatches};
 /// Processes the fetched data of one partition. An error means that it must be retried after a backoff.
 pub(super) fn take_data(
     partition: &Partition,
-    asked: SessionPartition,
+    requested: SessionPartition,
     data: &PartitionData,
     history: Option<&History>,
 ) -> Result<(), String> {
-    let epoch = asked.leader_epoch;
+    let epoch = requested.leader_epoch;
     let (diverging_epoch, diverging_end) = (data.diverging_epoch.epoch, data.diverging_epoch.end_offset);
     let done = match data.error_code {
         ErrorCode::NONE | ErrorCode::OFFSET_OUT_OF_RANGE if partition.is_corrupt() => {
-            match partition.repair(epoch, asked.offset, data.log_start_offset) {
+            match partition.repair(epoch, requested.offset, data.log_start_offset) {
                 Ok(false) => return Err("the corrupt replica has not left the ISR yet".to_owned()),
                 repaired => repaired.map(|_| ()),
             }
         }
         ErrorCode::NONE if diverging_end >= 0 => match history.and_then(|history| history.conflict_offset) {
-            Some(at) => partition.resolve_conflict(epoch, asked.offset, at, diverging_end).unwrap_or(Ok(())),
-            None => {
-                partition.diverge(epoch, asked.offset, diverging_epoch, diverging_end).transpose().map(|_| ())
+            Some(at) => {
+                partition.resolve_conflict(epoch, requested.offset, at, diverging_end).unwrap_or(Ok(()))
             }
+            None => partition
+                .diverge(epoch, requested.offset, diverging_epoch, diverging_end)
+                .transpose()
+                .map(|_| ()),
         },
         ErrorCode::NONE => {
             let bytes = data.records.as_ref().map(|records| records.to_bytes()).unwrap_or_default();
             let copied = FetchedData {
                 leader_epoch: epoch,
-                offset: asked.offset,
+                offset: requested.offset,
                 batches: whole_batches(bytes, epoch).inspect_err(|reason| {
-                    tracing::warn!(%partition, offset = asked.offset, reason, "the leader sent an invalid batch");
+                    tracing::warn!(%partition, offset = requested.offset, reason, "the leader sent an invalid batch");
                 })?,
                 writers: history.map(|history| history.writers.clone()).unwrap_or_default(),
                 high_watermark: data.high_watermark,
@@ -44,10 +47,10 @@ pub(super) fn take_data(
         }
         ErrorCode::OFFSET_OUT_OF_RANGE if data.log_start_offset >= 0 && diverging_end >= 0 => {
             let restarted =
-                partition.restart_within(epoch, asked.offset, data.log_start_offset, diverging_end);
+                partition.restart_within(epoch, requested.offset, data.log_start_offset, diverging_end);
             match restarted.transpose() {
                 // The log did not change, so the same fetch would get the same response.
-                Ok(Some(end)) if end == asked.offset => {
+                Ok(Some(end)) if end == requested.offset => {
                     return Err(format!("offset {end} is out of the leader's range"));
                 }
                 Ok(_) => Ok(()),
@@ -55,7 +58,7 @@ pub(super) fn take_data(
             }
         }
         ErrorCode::OFFSET_MOVED_TO_TIERED_STORAGE => {
-            partition.skip_uploaded(epoch, asked.offset, data.log_start_offset);
+            partition.skip_uploaded(epoch, requested.offset, data.log_start_offset);
             return Err(data.error_code.to_string());
         }
         error => return Err(error.to_string()),
@@ -63,7 +66,7 @@ pub(super) fn take_data(
     done.map_err(|error| {
         // A full disk is logged once for the whole directory.
         if !error.is_out_of_space() {
-            tracing::warn!(%partition, offset = asked.offset, %error, "cannot append the records fetched from the leader");
+            tracing::warn!(%partition, offset = requested.offset, %error, "cannot append the records fetched from the leader");
         }
         error.to_string()
     })

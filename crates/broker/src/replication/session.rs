@@ -71,16 +71,16 @@ impl FollowerSession {
     pub(crate) fn next(&mut self, wanted: BTreeMap<Key, Option<SessionPartition>>) -> (Delta, Replaced) {
         let mut delta = Delta { session_id: self.id, session_epoch: self.epoch, ..Delta::default() };
         let mut replaced = Replaced::default();
-        for (key, asked) in wanted {
+        for (key, requested) in wanted {
             let before = self.known.get(&key).copied();
-            if before == asked {
+            if before == requested {
                 continue;
             }
             replaced.0.insert(key, before);
-            match asked {
-                Some(asked) => {
-                    self.known.insert(key, asked);
-                    push_topic(&mut delta.topics, key, asked);
+            match requested {
+                Some(requested) => {
+                    self.known.insert(key, requested);
+                    push_topic(&mut delta.topics, key, requested);
                 }
                 None => {
                     self.known.remove(&key);
@@ -95,7 +95,7 @@ impl FollowerSession {
     }
 
     /// Records the session ID of a response; 0 if the leader keeps no session.
-    pub(crate) fn answered(&mut self, id: i32) {
+    pub(crate) fn on_response(&mut self, id: i32) {
         if id == 0 {
             self.id = 0;
             self.restart();
@@ -106,7 +106,7 @@ impl FollowerSession {
     }
 
     /// A partition's parameters in a request. `later` is what the following request replaced, if there is one.
-    pub(crate) fn asked(&self, key: &Key, later: Option<&Replaced>) -> Option<SessionPartition> {
+    pub(crate) fn requested(&self, key: &Key, later: Option<&Replaced>) -> Option<SessionPartition> {
         match later.and_then(|later| later.0.get(key)) {
             Some(before) => *before,
             None => self.known.get(key).copied(),
@@ -115,14 +115,14 @@ impl FollowerSession {
 }
 
 /// Keys arrive sorted, so a topic's partitions are adjacent.
-fn push_topic(topics: &mut Vec<FetchTopic>, (topic_id, partition): Key, asked: SessionPartition) {
+fn push_topic(topics: &mut Vec<FetchTopic>, (topic_id, partition): Key, requested: SessionPartition) {
     let partition = FetchPartition {
         partition,
-        current_leader_epoch: asked.leader_epoch,
-        fetch_offset: asked.offset,
-        last_fetched_epoch: asked.last_epoch,
-        log_start_offset: asked.log_start,
-        partition_max_bytes: asked.max_bytes,
+        current_leader_epoch: requested.leader_epoch,
+        fetch_offset: requested.offset,
+        last_fetched_epoch: requested.last_epoch,
+        log_start_offset: requested.log_start,
+        partition_max_bytes: requested.max_bytes,
         ..FetchPartition::default()
     };
     match topics.last_mut().filter(|topic| topic.topic_id == topic_id) {
@@ -159,7 +159,7 @@ mod tests {
         })
     }
 
-    fn said(delta: &Delta) -> (i32, i32, Vec<(i32, i64)>, Vec<i32>) {
+    fn summary(delta: &Delta) -> (i32, i32, Vec<(i32, i64)>, Vec<i32>) {
         let topics = delta.topics.iter().flat_map(|topic| &topic.partitions);
         let forgotten = delta.forgotten.iter().flat_map(|topic| &topic.partitions);
         (
@@ -174,30 +174,38 @@ mod tests {
     fn only_changes_are_sent_once_there_is_a_session() {
         let mut session = FollowerSession::default();
         let (delta, _) = session.next([(key(0), at(0)), (key(1), at(5))].into());
-        assert_eq!(said(&delta), (0, 0, vec![(0, 0), (1, 5)], vec![]));
+        assert_eq!(summary(&delta), (0, 0, vec![(0, 0), (1, 5)], vec![]));
         assert!(!session.is_established());
-        session.answered(42);
+        session.on_response(42);
         let (delta, _) = session.next([(key(0), at(3)), (key(1), at(5))].into());
-        assert_eq!(said(&delta), (42, 1, vec![(0, 3)], vec![]));
+        assert_eq!(summary(&delta), (42, 1, vec![(0, 3)], vec![]));
         let (delta, _) = session.next([(key(1), None), (key(2), None)].into());
-        assert_eq!(said(&delta), (42, 2, vec![], vec![1]));
+        assert_eq!(summary(&delta), (42, 2, vec![], vec![1]));
         session.restart();
         let (delta, _) = session.next([(key(0), at(3))].into());
-        assert_eq!(said(&delta), (42, 0, vec![(0, 3)], vec![]), "the old session is named, so that it ends");
-        session.answered(0);
+        assert_eq!(
+            summary(&delta),
+            (42, 0, vec![(0, 3)], vec![]),
+            "the old session is named, so that it ends"
+        );
+        session.on_response(0);
         let (delta, _) = session.next([(key(0), at(3))].into());
-        assert_eq!(said(&delta), (0, 0, vec![(0, 3)], vec![]), "without a session everything is sent again");
+        assert_eq!(
+            summary(&delta),
+            (0, 0, vec![(0, 3)], vec![]),
+            "without a session everything is sent again"
+        );
     }
 
     #[test]
     fn a_response_is_matched_to_the_positions_of_its_request() {
         let mut session = FollowerSession::default();
         session.next([(key(0), at(0)), (key(1), at(0))].into());
-        session.answered(42);
+        session.on_response(42);
         let (_, later) = session.next([(key(0), at(9)), (key(2), at(1))].into());
-        assert_eq!(session.asked(&key(0), Some(&later)), at(0));
-        assert_eq!(session.asked(&key(1), Some(&later)), at(0));
-        assert_eq!(session.asked(&key(2), Some(&later)), None);
-        assert_eq!(session.asked(&key(0), None), at(9));
+        assert_eq!(session.requested(&key(0), Some(&later)), at(0));
+        assert_eq!(session.requested(&key(1), Some(&later)), at(0));
+        assert_eq!(session.requested(&key(2), Some(&later)), None);
+        assert_eq!(session.requested(&key(0), None), at(9));
     }
 }

@@ -33,7 +33,7 @@ const SETTINGS: [(&str, &str); 3] = [
     ("replica.socket.timeout.ms", "1000"),
 ];
 /// The reconnect interval, as in `peers`.
-const KNOCK_INTERVAL: Duration = Duration::from_secs(1);
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 /// The timeout for a wait, in steps of one millisecond.
 const STEPS_MAX: usize = 20_000;
 
@@ -52,7 +52,7 @@ pub struct Shared {
     /// The number of completed follower fetches, by follower.
     pub fetches: Mutex<BTreeMap<i32, u64>>,
     /// The number of partitions in each fetch that reached no broker.
-    pub named_in_vain: Mutex<Vec<usize>>,
+    pub unchanged_partitions: Mutex<Vec<usize>>,
     /// Whether ISR changes succeed, or are lost before or after they take effect.
     pub keeper: Mutex<IsrOutcome>,
     /// The requested ISR changes, in order.
@@ -80,9 +80,9 @@ pub enum IsrOutcome {
 /// A cluster under test.
 pub struct TestCluster {
     pub shared: Arc<Shared>,
-    folders: BTreeMap<i32, TempDir>,
+    dirs: BTreeMap<i32, TempDir>,
     /// Whether nodes have a second directory in `log.dirs`, inside the first.
-    has_second_folder: bool,
+    has_second_dir: bool,
     clock: Arc<TestClock>,
     problems: BTreeMap<i32, base::Problems>,
     /// The addresses of other nodes in the configuration of nodes that start.
@@ -96,11 +96,11 @@ impl TestCluster {
     }
 
     /// Like `start`, with two directories in each node's `log.dirs`.
-    pub async fn start_with_two_folders(count: i32) -> TestCluster {
+    pub async fn start_with_two_dirs(count: i32) -> TestCluster {
         TestCluster::start_with(count, &[], true).await
     }
 
-    async fn start_with(count: i32, settings: &[(&str, &str)], has_second_folder: bool) -> TestCluster {
+    async fn start_with(count: i32, settings: &[(&str, &str)], has_second_dir: bool) -> TestCluster {
         let pairs = SETTINGS.iter().chain(settings);
         let pairs = pairs.map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         let (config, _) = BrokerConfig::from_file(pairs).expect("the test's settings are allowed");
@@ -117,7 +117,7 @@ impl TestCluster {
             brokers: Mutex::default(),
             cut: Mutex::default(),
             fetches: Mutex::default(),
-            named_in_vain: Mutex::default(),
+            unchanged_partitions: Mutex::default(),
             keeper: Mutex::new(IsrOutcome::Kept),
             altered: Mutex::default(),
             reported: Mutex::default(),
@@ -125,11 +125,11 @@ impl TestCluster {
             bytes_per_ms: Mutex::default(),
             order: Mutex::default(),
         });
-        let folder = |id| (id, tempfile::tempdir().expect("a temporary directory"));
+        let dir = |id| (id, tempfile::tempdir().expect("a temporary directory"));
         let mut cluster = TestCluster {
             shared,
-            folders: (1..=count).map(folder).collect(),
-            has_second_folder,
+            dirs: (1..=count).map(dir).collect(),
+            has_second_dir,
             clock: TestClock::new(),
             problems: BTreeMap::new(),
             places: BTreeMap::new(),
@@ -158,7 +158,7 @@ impl TestCluster {
             problems: base::Problems::default(),
         };
         self.problems.insert(id, world.problems.clone());
-        let path = self.folders[&id].path().to_owned();
+        let path = self.dirs[&id].path().to_owned();
         let mut steps = 0;
         let dir = loop {
             match LogDir::open(world.clone(), &path) {
@@ -170,7 +170,7 @@ impl TestCluster {
             tokio::time::sleep(Duration::from_millis(1)).await;
         };
         let second = self
-            .has_second_folder
+            .has_second_dir
             .then(|| Arc::new(LogDir::open(world.clone(), &path.join("second")).expect("it is free, too")));
         let truth = Arc::new(self.shared.truth.lock().clone());
         let views = self.shared.views.lock().entry(id).or_insert_with(|| watch::channel(truth).0).subscribe();
@@ -186,7 +186,7 @@ impl TestCluster {
             znodes: None,
             peers: Some(Arc::new(transport)),
             places: self.places.clone(),
-            in_sync_replicas: Some(Arc::new(Keeper { node: id, shared: self.shared.clone() })),
+            in_sync_replicas: Some(Arc::new(IsrStub { node: id, shared: self.shared.clone() })),
         })
         .await
         .expect("the broker starts");
@@ -201,7 +201,7 @@ impl TestCluster {
 
     /// Removes the last batch of `t` from the disk of a stopped node, as a loss of the page cache would.
     pub fn forget_last_batch(&self, id: i32) {
-        let path = self.folders[&id].path().join("t-0/00000000000000000000.log");
+        let path = self.dirs[&id].path().join("t-0/00000000000000000000.log");
         let content = std::fs::read(&path).expect("the segment");
         let last = log::Batch::iter(content.clone().into()).map_while(Result::ok).last().expect("a batch");
         std::fs::write(&path, &content[..content.len() - last.size()]).expect("the disk works");
@@ -209,7 +209,7 @@ impl TestCluster {
 
     /// The log directory of a node.
     pub fn path(&self, id: i32) -> &Path {
-        self.folders[&id].path()
+        self.dirs[&id].path()
     }
 
     /// Replaces the disk of a stopped node with an empty one.
@@ -454,12 +454,12 @@ fn registration(id: i32, epoch: i64) -> BrokerView {
 }
 
 /// The ISR store for one node.
-struct Keeper {
+struct IsrStub {
     node: i32,
     shared: Arc<Shared>,
 }
 
-impl InSyncReplicas for Keeper {
+impl InSyncReplicas for IsrStub {
     fn alter(&self, changes: Vec<IsrChange>) -> AlteredIsr<'_> {
         Box::pin(async move {
             // Simulate a network hop, so that the caller never sees its change before it has finished its own work.
@@ -499,7 +499,7 @@ impl InSyncReplicas for Keeper {
     }
 }
 
-impl Keeper {
+impl IsrStub {
     fn alter_one(&self, change: &IsrChange) -> Result<i32, IsrError> {
         let present = self.shared.truth.lock().partition(&change.topic, change.partition).cloned();
         let others = |isr: &[i32]| isr.iter().copied().filter(|id| *id != self.node).collect::<Vec<_>>();
@@ -543,14 +543,14 @@ impl Transport for TestTransport {
         let (from, to, address) = (self.from, i32::from(to.port), to.clone());
         let shared = self.shared.clone();
         let lock = shared.order.lock().entry((from, to, lane)).or_default().clone();
-        let answer = tokio::spawn(async move {
+        let reply = tokio::spawn(async move {
             let _turn = lock.lock().await;
             let lost = |reason: &str| CallError::Lost { to: address.clone(), reason: reason.to_owned() };
             let is_cut = || shared.cut.lock().contains(&(from, to));
             let Request::Fetch(request) = request else { return Err(lost("no fetch")) };
             let Some(broker) = shared.brokers.lock().get(&to).cloned() else {
                 shared
-                    .named_in_vain
+                    .unchanged_partitions
                     .lock()
                     .push(request.topics.iter().map(|topic| topic.partitions.len()).sum());
                 return Err(CallError::Refused(address));
@@ -558,7 +558,7 @@ impl Transport for TestTransport {
             // A new connection, which is retried until the other side is reachable.
             let reached = async {
                 while is_cut() {
-                    tokio::time::sleep(KNOCK_INTERVAL).await;
+                    tokio::time::sleep(RECONNECT_INTERVAL).await;
                 }
             };
             if tokio::time::timeout(timeout, reached).await.is_err() {
@@ -578,7 +578,7 @@ impl Transport for TestTransport {
             *shared.fetches.lock().entry(from).or_default() += 1;
             Ok(Response::Fetch(response))
         });
-        Box::pin(async move { answer.await.expect("the call ends") })
+        Box::pin(async move { reply.await.expect("the call ends") })
     }
 }
 

@@ -210,10 +210,10 @@ async fn records_that_become_committed_later_wake_a_poll() {
     node.cluster.put_led("t", vec![led(&[0, 1])], &[]);
     node.settle().await;
     let size = batch(&["a"]).len() as i32;
-    let mut patient = request(vec![partition("t", 0, 0)]);
-    patient.max_wait_ms = 60_000;
-    patient.min_bytes = 2 * size;
-    let waiting = poll(&node.broker, patient);
+    let mut long_poll = request(vec![partition("t", 0, 0)]);
+    long_poll.max_wait_ms = 60_000;
+    long_poll.min_bytes = 2 * size;
+    let waiting = poll(&node.broker, long_poll);
     pause().await;
     for _ in 0..2 {
         node.produce_to("t", 0, Acks::Leader, batch(&["a"])).await;
@@ -250,11 +250,11 @@ async fn kafka_2_11_a_segment_is_read_to_its_end_before_the_next() {
         node.produce(batch(&[value])).await;
     }
     // The tail cache ignores segment boundaries, so reopen the logs.
-    let folder = node.folder.clone();
+    let dir = node.dir.clone();
     let cluster = node.cluster.clone();
     node.broker.shutdown().await;
     drop(node);
-    let setup = Setup { cluster, folder, folders: 1, znodes: None };
+    let setup = Setup { cluster, dir, dirs: 1, znodes: None };
     let node = setup.start().await;
     let mut greedy = request(vec![partition("t", 0, 0)]);
     greedy.min_bytes = 1 << 20;
@@ -370,16 +370,16 @@ async fn a_batch_that_does_not_fit_after_others_does_not_delay_the_response() {
 #[tokio::test(start_paused = true)]
 async fn a_replicas_request_that_overtakes_its_predecessor_waits_for_it() {
     let node = Node::with_topic(&[]).await;
-    let ask = |session_id, session_epoch| FetchRequest {
+    let query = |session_id, session_epoch| FetchRequest {
         replica: Some(Replica { id: 1, epoch: -1 }),
         session_id,
         session_epoch,
         ..request(vec![partition("t", 0, 0)])
     };
-    let id = node.broker.fetch(ask(0, 0)).await.session_id;
-    let second = poll(&node.broker, ask(id, 2));
+    let id = node.broker.fetch(query(0, 0)).await.session_id;
+    let second = poll(&node.broker, query(id, 2));
     pause().await;
-    let first = node.broker.fetch(ask(id, 1)).await;
+    let first = node.broker.fetch(query(id, 1)).await;
     let (second, _) = second.await.expect("it ends");
     assert_eq!((first.error, second.error), (ErrorCode::NONE, ErrorCode::NONE));
 }

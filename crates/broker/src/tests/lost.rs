@@ -19,25 +19,25 @@ async fn with_records(replicas: &[i32]) -> TestCluster {
 async fn the_only_replica_is_never_replaced_by_an_empty_one() {
     let mut cluster = with_records(&[1]).await;
     let kept = tempfile::tempdir().expect("a temporary directory");
-    let (folder, aside) = (cluster.path(1).join("t-0"), kept.path().join("t-0"));
+    let (dir, aside) = (cluster.path(1).join("t-0"), kept.path().join("t-0"));
     cluster.stop_node(1).await;
-    std::fs::rename(&folder, &aside).expect("the disk works");
+    std::fs::rename(&dir, &aside).expect("the disk works");
     for _ in 0..2 {
         cluster.start_node(1).await;
         cluster.elect(1, &[1]).await;
         assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::KAFKA_STORAGE_ERROR);
         cluster.until("others are told", || cluster.shared.is_offline(1, "t")).await;
-        assert!(!folder.exists());
+        assert!(!dir.exists());
         cluster.stop_node(1).await;
     }
-    std::fs::rename(&aside, &folder).expect("the disk works");
+    std::fs::rename(&aside, &dir).expect("the disk works");
     cluster.start_node(1).await;
     cluster.elect(1, &[1]).await;
     assert_eq!(cluster.produce(1, Acks::All, record("a")).await.base_offset, 40, "it is back, whole");
     cluster.stop_node(1).await;
     // An operator without another copy accepts the loss by creating an empty directory.
-    std::fs::remove_dir_all(&folder).expect("the disk works");
-    std::fs::create_dir(&folder).expect("the disk works");
+    std::fs::remove_dir_all(&dir).expect("the disk works");
+    std::fs::create_dir(&dir).expect("the disk works");
     cluster.start_node(1).await;
     cluster.elect(1, &[1]).await;
     assert_eq!(cluster.produce(1, Acks::All, record("a")).await.base_offset, 0);

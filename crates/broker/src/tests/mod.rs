@@ -109,7 +109,7 @@ struct DiskFaults {
 #[derive(Default)]
 pub struct Counts {
     /// Directory syncs.
-    pub folder_syncs: AtomicU64,
+    pub dir_syncs: AtomicU64,
     /// The current and the peak number of concurrent directory removals.
     pub removing: AtomicU64,
     pub removing_most: AtomicU64,
@@ -146,7 +146,7 @@ impl Faults for DiskFaults {
                 return Err(io::Error::other("the test's disk is broken"));
             }
             Operation::SyncDir => {
-                self.counts.folder_syncs.fetch_add(1, Ordering::SeqCst);
+                self.counts.dir_syncs.fetch_add(1, Ordering::SeqCst);
             }
             _ => {}
         }
@@ -253,21 +253,21 @@ pub struct Node {
     pub clock: Arc<TestClock>,
     pub broken: Arc<Mutex<Option<String>>>,
     pub counts: Arc<Counts>,
-    pub folder: Arc<TempDir>,
+    pub dir: Arc<TempDir>,
 }
 
 /// The parts of a node that survive a restart.
 pub struct Setup {
     pub cluster: Arc<Cluster>,
-    pub folder: Arc<TempDir>,
-    pub folders: usize,
+    pub dir: Arc<TempDir>,
+    pub dirs: usize,
     pub znodes: Option<Arc<dyn ZnodeFeed>>,
 }
 
 impl Setup {
     pub fn new(settings: &[(&str, &str)]) -> Setup {
-        let folder = Arc::new(tempfile::tempdir().expect("a temporary directory"));
-        Setup { cluster: Cluster::new(settings), folder, folders: 1, znodes: None }
+        let dir = Arc::new(tempfile::tempdir().expect("a temporary directory"));
+        Setup { cluster: Cluster::new(settings), dir, dirs: 1, znodes: None }
     }
 
     pub async fn start(&self) -> Node {
@@ -282,8 +282,8 @@ impl Setup {
             problems: base::Problems::default(),
         };
         let mut log_dirs = Vec::new();
-        for index in 0..self.folders {
-            log_dirs.push(open_once_free(&world, &self.folder.path().join(format!("data{index}"))).await);
+        for index in 0..self.dirs {
+            log_dirs.push(open_once_free(&world, &self.dir.path().join(format!("data{index}"))).await);
         }
         let broker = Broker::start(BrokerOptions {
             failed_log_dirs: Vec::new(),
@@ -300,7 +300,7 @@ impl Setup {
         })
         .await
         .expect("the broker starts");
-        Node { broker, cluster: self.cluster.clone(), clock, broken, counts, folder: self.folder.clone() }
+        Node { broker, cluster: self.cluster.clone(), clock, broken, counts, dir: self.dir.clone() }
     }
 }
 
@@ -353,8 +353,8 @@ impl Node {
     }
 
     /// The names of the directories with this prefix in the first of `log.dirs`.
-    pub fn folders(&self, prefix: &str) -> Vec<String> {
-        let mut names: Vec<String> = std::fs::read_dir(self.folder.path().join("data0"))
+    pub fn dir_names(&self, prefix: &str) -> Vec<String> {
+        let mut names: Vec<String> = std::fs::read_dir(self.dir.path().join("data0"))
             .expect("the directory exists")
             .map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned())
             .filter(|name| name.starts_with(prefix))

@@ -10,20 +10,20 @@ use std::time::Duration;
 /// A node with two log directories, and the topic `t` in the first.
 async fn node(settings: &[(&str, &str)]) -> (Setup, Node) {
     let mut setup = Setup::new(settings);
-    setup.folders = 2;
+    setup.dirs = 2;
     setup.cluster.put("t", 1, &[("file.delete.delay.ms", "1")]);
     let node = setup.start().await;
     (setup, node)
 }
 
-fn path(node: &Node, folder: usize) -> String {
-    node.broker.describe_log_dirs(&|_, _| true)[folder].path.clone()
+fn path(node: &Node, dir: usize) -> String {
+    node.broker.describe_log_dirs(&|_, _| true)[dir].path.clone()
 }
 
 /// The numbers of current and future replicas in a log directory.
-fn replicas(folder: &LogDirDescription) -> (usize, usize) {
-    let future = folder.replicas.iter().filter(|replica| replica.is_future).count();
-    (folder.replicas.len() - future, future)
+fn replicas(dir: &LogDirDescription) -> (usize, usize) {
+    let future = dir.replicas.iter().filter(|replica| replica.is_future).count();
+    (dir.replicas.len() - future, future)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -74,7 +74,7 @@ async fn a_replica_moves_while_it_is_written() {
 async fn kafka_invalid_moves_are_rejected() {
     let (_setup, node) = node(&[]).await;
     let (first, second) = (path(&node, 0), path(&node, 1));
-    let to = |topic, folder: &str| node.broker.move_replica(topic, 0, folder);
+    let to = |topic, dir: &str| node.broker.move_replica(topic, 0, dir);
     assert_eq!(to("t", "/no/such/folder"), Err(ErrorCode::LOG_DIR_NOT_FOUND));
     assert_eq!(to("none", &second), Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
     assert_eq!(to("t", &first), Ok(()), "it is there");
@@ -123,13 +123,13 @@ async fn a_copy_that_a_crash_left_behind_is_removed() {
 
 #[tokio::test(start_paused = true)]
 async fn a_follower_keeps_replicating_in_its_new_directory() {
-    let cluster = TestCluster::start_with_two_folders(2).await;
+    let cluster = TestCluster::start_with_two_dirs(2).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.produce(1, Acks::All, record("a")).await;
     let broker = cluster.broker(2);
     let other = |broker: &crate::Broker| {
-        let folders = broker.describe_log_dirs(&|_, _| true);
-        folders.iter().find(|folder| folder.replicas.is_empty()).map(|folder| folder.path.clone())
+        let dirs = broker.describe_log_dirs(&|_, _| true);
+        dirs.iter().find(|dir| dir.replicas.is_empty()).map(|dir| dir.path.clone())
     };
     let to = other(&broker).expect("one is empty");
     assert_eq!(broker.move_replica("t", 0, &to), Ok(()));

@@ -275,8 +275,8 @@ async fn kafka_2_20_acks_all_waits_for_the_isr_and_needs_enough_of_it() {
         "the high watermark stays put"
     );
     lead(&node, led(0, 1, &[0, 1], &[0, 1]), &two).await;
-    let unanswered = node.produce(batch(&["c"])).await;
-    assert_eq!(unanswered.error, ErrorCode::REQUEST_TIMED_OUT, "the follower has not fetched it");
+    let pending = node.produce(batch(&["c"])).await;
+    assert_eq!(pending.error, ErrorCode::REQUEST_TIMED_OUT, "the follower has not fetched it");
     // The ISR shrinks while a request waits. The remaining members have the records, but they are too few.
     let broker = node.broker.clone();
     let waiting = tokio::spawn(async move {
@@ -353,8 +353,8 @@ async fn topics_with_their_own_compression_store_it() {
         big.append(WALL_START_MS, None, Some(&[b'x'; 1000]), &[]).expect("small");
     }
     node.produce(big.build().expect("fits").to_bytes()).await;
-    let folders = node.broker.describe_log_dirs(&|topic, _| topic == "t");
-    assert!(folders[0].replicas[0].size < 10_000, "100 kB of one letter were compressed");
+    let dirs = node.broker.describe_log_dirs(&|topic, _| topic == "t");
+    assert!(dirs[0].replicas[0].size < 10_000, "100 kB of one letter were compressed");
 }
 
 #[tokio::test]

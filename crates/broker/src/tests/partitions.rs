@@ -27,14 +27,14 @@ async fn partitions_are_added_and_removed_with_the_view() {
     node.cluster.put("t", 1, &[]);
     node.settle().await;
     assert_eq!(node.produce(batch(&["a"])).await.error, ErrorCode::NONE);
-    assert_eq!(node.folders("t-"), ["t-0"]);
+    assert_eq!(node.dir_names("t-"), ["t-0"]);
     node.cluster.put("t", 3, &[]);
     node.settle().await;
-    assert_eq!(node.folders("t-"), ["t-0", "t-1", "t-2"]);
+    assert_eq!(node.dir_names("t-"), ["t-0", "t-1", "t-2"]);
     assert_eq!(latest(&node, "t"), 1, "the first partition stays");
     node.cluster.remove("t");
     node.settle().await;
-    let left = node.folders("t-");
+    let left = node.dir_names("t-");
     assert_eq!(left.len(), 3);
     assert!(left.iter().all(|name| name.ends_with("-delete")), "{left:?}");
     assert_eq!(node.produce(batch(&["b"])).await.error, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
@@ -47,8 +47,8 @@ async fn deleted_directories_are_removed_after_the_delay() {
     let node = setup.start().await;
     node.cluster.remove("t");
     node.settle().await;
-    assert_eq!(node.folders("t-").len(), 1);
-    while !node.folders("t-").is_empty() {
+    assert_eq!(node.dir_names("t-").len(), 1);
+    while !node.dir_names("t-").is_empty() {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -59,7 +59,7 @@ async fn topic_id_files_of_new_directories_are_written_sequentially_with_pauses(
     let begun = tokio::time::Instant::now();
     node.cluster.put("t", 3, &[]);
     node.settle().await;
-    let data = node.folder.path().join("data0");
+    let data = node.dir.path().join("data0");
     let is_marked = |index| data.join(format!("t-{index}")).join("partition.metadata").exists();
     while !(0..3).all(is_marked) {
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -87,7 +87,7 @@ async fn an_empty_directory_without_a_topic_id_file_is_served_and_gets_one_befor
     let setup = Setup::new(&[]);
     setup.cluster.put("t", 1, &[]);
     let node = setup.start().await;
-    let mark = node.folder.path().join("data0").join("t-0").join("partition.metadata");
+    let mark = node.dir.path().join("data0").join("t-0").join("partition.metadata");
     node.broker.shutdown().await;
     drop(node);
     // The node may stop before the file is written.
@@ -185,7 +185,7 @@ async fn a_directory_of_an_earlier_topic_is_set_aside_not_deleted() {
     setup.cluster.recreate("t", 1);
     let node = setup.start().await;
     assert_eq!(latest(&node, "t"), 0);
-    let names = node.folders("t-");
+    let names = node.dir_names("t-");
     assert_eq!(names.len(), 2);
     assert!(names.iter().any(|name| name.ends_with("-stray")), "{names:?}");
 }
@@ -201,10 +201,10 @@ async fn a_directory_without_a_topic_is_set_aside_permanently() {
     setup.cluster.remove("u");
     for _ in 0..2 {
         let node = setup.start().await;
-        let names = node.folders("u-");
+        let names = node.dir_names("u-");
         assert_eq!(names.len(), 1);
         assert!(names[0].ends_with("-stray"));
-        assert_eq!(node.folders("t-"), ["t-0"]);
+        assert_eq!(node.dir_names("t-"), ["t-0"]);
         node.broker.shutdown().await;
     }
 }
@@ -212,11 +212,11 @@ async fn a_directory_without_a_topic_is_set_aside_permanently() {
 #[tokio::test]
 async fn partitions_are_spread_over_the_log_directories() {
     let mut setup = Setup::new(&[]);
-    setup.folders = 3;
+    setup.dirs = 3;
     setup.cluster.put("t", 6, &[]);
     let node = setup.start().await;
     let counts = |node: &Node| -> Vec<usize> {
-        node.broker.describe_log_dirs(&|_, _| true).iter().map(|folder| folder.replicas.len()).collect()
+        node.broker.describe_log_dirs(&|_, _| true).iter().map(|dir| dir.replicas.len()).collect()
     };
     assert_eq!(counts(&node), [2, 2, 2]);
     node.cluster.put("u", 3, &[]);
@@ -227,11 +227,11 @@ async fn partitions_are_spread_over_the_log_directories() {
     let described = node.broker.describe_log_dirs(&|topic, partition| topic == "u" && partition == 1);
     let all: Vec<(&str, i32)> = described
         .iter()
-        .flat_map(|folder| &folder.replicas)
+        .flat_map(|dir| &dir.replicas)
         .map(|replica| (&*replica.topic, replica.partition))
         .collect();
     assert_eq!(all, [("u", 1)]);
-    let paths: HashSet<&str> = described.iter().map(|folder| folder.path.as_str()).collect();
+    let paths: HashSet<&str> = described.iter().map(|dir| dir.path.as_str()).collect();
     assert_eq!(paths.len(), 3);
 }
 
@@ -265,7 +265,7 @@ async fn flush_ms_is_honoured_without_further_settings() {
     setup.cluster.put("t", 1, &[("flush.ms", "20")]);
     let node = setup.start().await;
     node.produce(batch(&["a"])).await;
-    let path = node.folder.path().join("data0").join(Checkpoint::RecoveryPoint.file_name());
+    let path = node.dir.path().join("data0").join(Checkpoint::RecoveryPoint.file_name());
     while !std::fs::read_to_string(&path).is_ok_and(|text| text.lines().any(|line| line == "t 0 1")) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
@@ -279,7 +279,7 @@ async fn the_log_start_is_remembered_across_a_crash() {
     node.produce(batch(&["a", "b", "c"])).await;
     let delete = crate::DeleteRecords { topic: "t".into(), partition: 0, offset: 2 };
     node.broker.delete_records(vec![delete], 1_000).await;
-    let path = node.folder.path().join("data0").join(Checkpoint::LogStart.file_name());
+    let path = node.dir.path().join("data0").join(Checkpoint::LogStart.file_name());
     while !std::fs::read_to_string(&path).is_ok_and(|text| text.lines().any(|line| line == "t 0 2")) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -288,13 +288,13 @@ async fn the_log_start_is_remembered_across_a_crash() {
 }
 
 /// What a crash would leave of a running node's files.
-fn copy_folder(from: &Path, to: &Path) {
+fn copy_dir(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("the disk works");
     for entry in std::fs::read_dir(from).expect("the directory exists") {
         let entry = entry.expect("an entry");
         let copy = to.join(entry.file_name());
         match entry.path().is_dir() {
-            true => copy_folder(&entry.path(), &copy),
+            true => copy_dir(&entry.path(), &copy),
             false => drop(std::fs::copy(entry.path(), copy).expect("the disk works")),
         }
     }
@@ -315,7 +315,7 @@ async fn a_topic_created_again_inherits_no_log_start_after_a_crash() {
     node.settle().await;
     assert_eq!(node.produce(batch(&["new"])).await.base_offset, 0);
     let crashed = Setup { cluster: setup.cluster.clone(), ..Setup::new(&[]) };
-    copy_folder(&node.folder.path().join("data0"), &crashed.folder.path().join("data0"));
+    copy_dir(&node.dir.path().join("data0"), &crashed.dir.path().join("data0"));
     let node = crashed.start().await;
     assert_eq!((earliest(&node, "t"), latest(&node, "t")), (0, 1));
 }
@@ -327,7 +327,7 @@ async fn a_partition_that_cannot_be_opened_is_offline_and_the_rest_serves() {
     let node = setup.start().await;
     node.produce(batch(&["a"])).await;
     node.broker.shutdown().await;
-    let dir = node.folder.path().join("data0").join("t-0");
+    let dir = node.dir.path().join("data0").join("t-0");
     drop(node);
     std::fs::write(dir.join("partition.metadata"), "nonsense").expect("the disk works");
     std::fs::remove_dir_all(&dir).expect("the disk works");
@@ -341,15 +341,15 @@ async fn a_partition_that_cannot_be_opened_is_offline_and_the_rest_serves() {
 #[tokio::test]
 async fn kafka_a_failed_log_directory_is_reported() {
     let mut setup = Setup::new(&[]);
-    setup.folders = 2;
+    setup.dirs = 2;
     setup.cluster.put("t", 2, &[]);
     let node = setup.start().await;
-    let folders = |node: &Node| -> Vec<(ErrorCode, usize)> {
+    let dirs = |node: &Node| -> Vec<(ErrorCode, usize)> {
         let all = node.broker.describe_log_dirs(&|_, _| true);
-        all.iter().map(|folder| (folder.error, folder.replicas.len())).collect()
+        all.iter().map(|dir| (dir.error, dir.replicas.len())).collect()
     };
-    let well = (ErrorCode::NONE, 1);
-    assert_eq!(folders(&node), [well, well]);
+    let healthy = (ErrorCode::NONE, 1);
+    assert_eq!(dirs(&node), [healthy, healthy]);
     *node.broken.lock() = Some("data1".to_owned());
     let both = [0, 1].map(|index| node.produce_to("t", index, Acks::Leader, batch(&["a"])));
     let mut errors = Vec::new();
@@ -358,7 +358,7 @@ async fn kafka_a_failed_log_directory_is_reported() {
     }
     errors.sort_by_key(|error| error.is_error());
     assert_eq!(errors, [ErrorCode::NONE, ErrorCode::KAFKA_STORAGE_ERROR]);
-    assert_eq!(folders(&node), [well, (ErrorCode::KAFKA_STORAGE_ERROR, 0)]);
+    assert_eq!(dirs(&node), [healthy, (ErrorCode::KAFKA_STORAGE_ERROR, 0)]);
 }
 
 #[tokio::test]
@@ -368,7 +368,7 @@ async fn a_topic_created_again_gets_nothing_of_a_log_that_could_not_be_opened() 
     let node = setup.start().await;
     node.produce(batch(&["old"])).await;
     node.broker.shutdown().await;
-    let epochs = node.folder.path().join("data0").join("t-0").join("leader-epoch-checkpoint");
+    let epochs = node.dir.path().join("data0").join("t-0").join("leader-epoch-checkpoint");
     drop(node);
     let whole = std::fs::read(&epochs).expect("a stop writes it");
     make_unreadable(&epochs);
@@ -393,7 +393,7 @@ async fn a_topic_with_a_malformed_znode_keeps_its_records() {
         *view = Arc::new(next);
     });
     node.settle().await;
-    assert_eq!(node.folders("t-"), ["t-0"]);
+    assert_eq!(node.dir_names("t-"), ["t-0"]);
     node.cluster.views.send_replace(known);
     node.settle().await;
     assert_eq!(latest(&node, "t"), 1);
@@ -416,21 +416,21 @@ async fn a_node_that_starts_while_a_topics_znode_is_malformed_keeps_its_director
         *view = Arc::new(next);
     });
     let node = restart(&setup, restart(&setup, node, true).await, true).await;
-    assert_eq!(node.folders("t-"), ["t-0", "t-1"]);
+    assert_eq!(node.dir_names("t-"), ["t-0", "t-1"]);
     // The znode is valid again, but omits a partition.
     setup.cluster.views.send_replace(known.clone());
     setup.cluster.put("t", 1, &[]);
     node.settle().await;
     assert_eq!((earliest(&node, "t"), latest(&node, "t")), (1, 3));
     let node = restart(&setup, node, true).await;
-    assert_eq!(node.folders("t-"), ["t-0", "t-1"]);
+    assert_eq!(node.dir_names("t-"), ["t-0", "t-1"]);
     setup.cluster.views.send_replace(known);
     node.settle().await;
     let other = node.broker.partition_for_test("t", 1);
     assert_eq!(other.log().log_end_offset(), 1);
     setup.cluster.put("t", 1, &[]);
     node.settle().await;
-    assert_eq!(node.folders("t-"), ["t-0", "t-1"], "nor does a running node delete it");
+    assert_eq!(node.dir_names("t-"), ["t-0", "t-1"], "nor does a running node delete it");
 }
 
 /// A node that cannot open its log of three records, which starts at `start`, and the file that prevents it.
@@ -442,7 +442,7 @@ async fn unopened(start: i64) -> (Setup, Node, std::path::PathBuf) {
     let delete = crate::DeleteRecords { topic: "t".into(), partition: 0, offset: start };
     node.broker.delete_records(vec![delete], 1_000).await;
     node.broker.shutdown().await;
-    let epochs = node.folder.path().join("data0").join("t-0").join("leader-epoch-checkpoint");
+    let epochs = node.dir.path().join("data0").join("t-0").join("leader-epoch-checkpoint");
     drop(node);
     make_unreadable(&epochs);
     let node = setup.start().await;
@@ -478,7 +478,7 @@ async fn a_topic_created_again_inherits_no_log_start_of_a_log_that_could_not_be_
     node.settle().await;
     assert_eq!(node.produce(batch(&["new"])).await.base_offset, 0);
     let crashed = Setup { cluster: setup.cluster.clone(), ..Setup::new(&[]) };
-    copy_folder(&node.folder.path().join("data0"), &crashed.folder.path().join("data0"));
+    copy_dir(&node.dir.path().join("data0"), &crashed.dir.path().join("data0"));
     let node = crashed.start().await;
     assert_eq!((earliest(&node, "t"), latest(&node, "t")), (0, 1));
 }
@@ -497,7 +497,7 @@ async fn a_topic_created_again_serves_nothing_of_a_log_that_cannot_be_set_aside(
 #[tokio::test]
 async fn a_reassigned_partition_is_not_replaced_by_its_leftover_directory() {
     let mut setup = Setup::new(&[]);
-    setup.folders = 2;
+    setup.dirs = 2;
     setup.cluster.put("t", 1, &[]);
     let node = setup.start().await;
     node.produce(batch(&["old"])).await;
@@ -529,7 +529,7 @@ async fn shutdown_reports_which_log_directories_are_clean() {
 
 /// Whether a node has a cleaner checkpoint for the topic `t`.
 fn is_compacted(node: &Node) -> bool {
-    let path = node.folder.path().join("data0").join(Checkpoint::Cleaner.file_name());
+    let path = node.dir.path().join("data0").join(Checkpoint::Cleaner.file_name());
     std::fs::read_to_string(path).is_ok_and(|text| text.lines().any(|line| line.starts_with("t 0 ")))
 }
 
@@ -619,12 +619,12 @@ async fn a_topic_of_many_partitions_is_deleted_with_one_flush_and_one_directory_
     let setup = Setup::new(&[]);
     setup.cluster.put("t", 100, &[("file.delete.delay.ms", "1")]);
     let node = setup.start().await;
-    let before = node.counts.folder_syncs.load(Ordering::SeqCst);
+    let before = node.counts.dir_syncs.load(Ordering::SeqCst);
     node.cluster.remove("t");
     node.settle().await;
-    let flushes = node.counts.folder_syncs.load(Ordering::SeqCst) - before;
+    let flushes = node.counts.dir_syncs.load(Ordering::SeqCst) - before;
     assert!(flushes < 20, "{flushes} flushes for 100 partitions");
-    while !node.folders("t-").is_empty() {
+    while !node.dir_names("t-").is_empty() {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert_eq!(node.counts.removing_most.load(Ordering::SeqCst), 1);

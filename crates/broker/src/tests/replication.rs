@@ -55,7 +55,7 @@ async fn a_configured_inter_broker_listener_comes_first() {
         cluster.stop_node(2).await;
         cluster.places = BTreeMap::from([(1, Address { host: "test".to_owned(), port: 2888 })]);
         cluster.start_node(2).await;
-        ports.push(cluster.broker(2).places_of(1).into_iter().map(|place| place.port).collect::<Vec<_>>());
+        ports.push(cluster.broker(2).addresses_of(1).into_iter().map(|place| place.port).collect::<Vec<_>>());
     }
     assert_eq!(ports, [[2888, 1], [1, 2888]]);
 }
@@ -69,8 +69,8 @@ async fn an_idle_follower_fetches_rarely_and_gets_new_records_at_once() {
     tokio::time::sleep(Duration::from_millis(300)).await;
     let before = cluster.shared.fetches.lock()[&2];
     tokio::time::sleep(Duration::from_millis(1_000)).await;
-    let asked = cluster.shared.fetches.lock()[&2] - before;
-    assert!((8..=12).contains(&asked), "{asked} fetches in ten waits");
+    let fetches = cluster.shared.fetches.lock()[&2] - before;
+    assert!((8..=12).contains(&fetches), "{fetches} fetches in ten waits");
     let begun = tokio::time::Instant::now();
     cluster.produce(1, Acks::All, record("b")).await;
     assert!(begun.elapsed() < Duration::from_millis(5), "it took {:?}", begun.elapsed());
@@ -82,8 +82,8 @@ async fn few_partitions_are_requested_from_an_unresponsive_leader_until_it_respo
     cluster.shared.create_many(150, &[1, 2]);
     cluster.create(&[1, 2], &[]).await;
     cluster.stop_node(1).await;
-    cluster.until("2 has tried often", || cluster.shared.named_in_vain.lock().len() >= 4).await;
-    assert_eq!(cluster.shared.named_in_vain.lock()[1..4], [100; 3]);
+    cluster.until("2 has tried often", || cluster.shared.unchanged_partitions.lock().len() >= 4).await;
+    assert_eq!(cluster.shared.unchanged_partitions.lock()[1..4], [100; 3]);
     cluster.start_node_as_registered(1).await;
     assert_eq!(cluster.produce(1, Acks::All, record("a")).await.error, ErrorCode::NONE);
     assert_eq!(cluster.log_end(2), 1, "the topic with the highest id is among the last to be named");
@@ -413,7 +413,7 @@ async fn a_leader_whose_process_exited_is_presumed_dead_briefly_or_until_it_resp
     let mut cluster = TestCluster::start(3, &[]).await;
     cluster.create(&[1, 2], &[]).await;
     cluster.produce(1, Acks::All, record("a")).await;
-    let gone = |cluster: &TestCluster, of: i32| cluster.broker(of).has_just_gone(1);
+    let gone = |cluster: &TestCluster, of: i32| cluster.broker(of).has_recently_departed(1);
     assert!(!gone(&cluster, 2));
     cluster.stop_node(1).await;
     cluster.until("2 misses 1", || gone(&cluster, 2)).await;
@@ -477,24 +477,24 @@ async fn consumers_are_sent_to_a_replica_of_their_rack_which_serves_them() {
     cluster.create(&[1, 2, 3], &[]).await;
     cluster.produce(1, Acks::All, record("a")).await;
     cluster.until("2 knows", || cluster.high_watermark(2) == 1).await;
-    let ask = async |id, offset, rack: &str, allows_follower| {
+    let query = async |id, offset, rack: &str, allows_follower| {
         let request = consumer_fetch(offset, rack, allows_follower);
         cluster.broker(id).fetch(request).await.partitions.remove(0)
     };
-    let sent = ask(1, 0, "r2", true).await;
+    let sent = query(1, 0, "r2", true).await;
     assert_eq!((sent.preferred_read_replica, sent.records.len(), sent.high_watermark), (2, 0, 1));
-    assert_eq!(ask(1, 0, "r1", true).await.preferred_read_replica, -1, "the leader is as near");
-    assert_eq!(ask(1, 0, "elsewhere", true).await.preferred_read_replica, -1);
-    let read = ask(2, 0, "r2", true).await;
+    assert_eq!(query(1, 0, "r1", true).await.preferred_read_replica, -1, "the leader is as near");
+    assert_eq!(query(1, 0, "elsewhere", true).await.preferred_read_replica, -1);
+    let read = query(2, 0, "r2", true).await;
     assert_eq!((read.error, read.high_watermark, read.records.is_empty()), (ErrorCode::NONE, 1, false));
-    assert_eq!(ask(2, 0, "", false).await.error, ErrorCode::NOT_LEADER_OR_FOLLOWER, "kafka 2.34");
-    assert_eq!(ask(2, 9, "r2", true).await.error, ErrorCode::OFFSET_NOT_AVAILABLE);
-    assert_eq!(ask(1, 9, "r1", true).await.error, ErrorCode::OFFSET_OUT_OF_RANGE);
+    assert_eq!(query(2, 0, "", false).await.error, ErrorCode::NOT_LEADER_OR_FOLLOWER, "kafka 2.34");
+    assert_eq!(query(2, 9, "r2", true).await.error, ErrorCode::OFFSET_NOT_AVAILABLE);
+    assert_eq!(query(1, 9, "r1", true).await.error, ErrorCode::OFFSET_OUT_OF_RANGE);
     cluster.shared.cut(1, 2, true);
     cluster.produce(1, Acks::Leader, record("alone")).await;
     cluster.until("2 leaves", || cluster.isr() == [1, 3]).await;
     cluster.settle().await;
-    assert_eq!(ask(1, 0, "r2", true).await.preferred_read_replica, -1, "only in-sync replicas are chosen");
+    assert_eq!(query(1, 0, "r2", true).await.preferred_read_replica, -1, "only in-sync replicas are chosen");
 }
 
 #[tokio::test(start_paused = true)]

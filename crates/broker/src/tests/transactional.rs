@@ -108,7 +108,7 @@ async fn a_follower_tracks_transactions_and_continues_them_as_leader() {
 
 #[tokio::test]
 async fn a_replica_keeps_its_transactions_when_it_moves_to_another_directory() {
-    let setup = Setup { folders: 2, ..Setup::new(&[]) };
+    let setup = Setup { dirs: 2, ..Setup::new(&[]) };
     setup.cluster.put("t", 1, &[]);
     let node = setup.start().await;
     let before = node.broker.partition_for_test("t", 0);

@@ -19,13 +19,13 @@ struct Feed {
     batches: Mutex<Vec<Batch>>,
     high_watermark: watch::Sender<i64>,
     /// The identities of the readers and writers.
-    asked: Mutex<Vec<Identities>>,
+    requesters: Mutex<Vec<Identities>>,
 }
 
 impl Feed {
     fn new() -> Arc<Feed> {
         let high_watermark = watch::channel(0).0;
-        Arc::new(Feed { batches: Mutex::default(), high_watermark, asked: Mutex::default() })
+        Arc::new(Feed { batches: Mutex::default(), high_watermark, requesters: Mutex::default() })
     }
 
     fn write(&self, records: &[(Arc<str>, Option<Bytes>)]) -> i64 {
@@ -56,7 +56,7 @@ impl ZnodeFeed for Feed {
         max_bytes: usize,
         at_least_one: bool,
     ) -> Result<Vec<Bytes>, ZnodeFeedError> {
-        self.asked.lock().push(identities.clone());
+        self.requesters.lock().push(identities.clone());
         if offset < 0 || offset > self.high_watermark() {
             return Err(ZnodeFeedError::OutOfRange);
         }
@@ -103,7 +103,7 @@ impl ZnodeFeed for Feed {
 
     fn produce<'a>(&'a self, records: ZnodeRecords, identities: &'a Identities) -> ZnodeProduced<'a> {
         Box::pin(async move {
-            self.asked.lock().push(identities.clone());
+            self.requesters.lock().push(identities.clone());
             if records.iter().any(|(path, _)| &**path == "/away") {
                 return Err(ZnodeFeedError::NotServing);
             }
@@ -189,7 +189,7 @@ async fn the_tree_receives_the_identities_of_readers_and_writers() {
         let request = FetchRequest { identities: ann.clone(), replica, ..fetch(topic.clone(), 0, 0) };
         assert!(!node.broker.fetch(request).await.partitions[0].records.is_empty());
     }
-    assert_eq!(*feed.asked.lock(), [ann.clone(), ann.clone(), ann]);
+    assert_eq!(*feed.requesters.lock(), [ann.clone(), ann.clone(), ann]);
 }
 
 #[tokio::test]
@@ -216,7 +216,7 @@ async fn consumers_read_it_and_wait_for_it_like_any_topic() {
     feed.write(&[("/a".into(), Some(Bytes::from_static(b"1")))]);
     node.cluster.put(ZNODES_TOPIC, 1, &[]);
     node.settle().await;
-    assert_eq!(node.folders("__znodes").len(), 0, "the broker does not create its directory");
+    assert_eq!(node.dir_names("__znodes").len(), 0, "the broker does not create its directory");
     let id = node.cluster.views.borrow().topic(ZNODES_TOPIC).expect("it was created").id;
     for topic in [TopicKey::Name(ZNODES_TOPIC.into()), TopicKey::Id(id)] {
         assert_eq!(node.broker.current_leader(&topic, 0), Some((0, 1)));

@@ -257,11 +257,11 @@ async fn until_applied(
 ) -> Result<(), TieringError> {
     let rank =
         |state: PartitionZnode| (state.generation, state.offsets.map(|offsets| (offsets.end, offsets.start)));
-    until_shown(partitions, fence, |log| rank(log.state) >= rank(written)).await
+    wait_for_remote_log(partitions, fence, |log| rank(log.state) >= rank(written)).await
 }
 
 /// Waits until the partition has applied a remote log for which `is_shown` holds.
-async fn until_shown(
+async fn wait_for_remote_log(
     partitions: &Partitions,
     fence: LeaderFence,
     is_shown: impl Fn(&RemoteLog) -> bool,

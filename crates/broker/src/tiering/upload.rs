@@ -4,7 +4,7 @@
 //!
 //! Invariant: only offsets below the last stable offset are uploaded, so the outcome of each transaction is known.
 use super::backfill::GapState;
-use super::{Tier, Tiering, check_fence, leader_fence, until_shown};
+use super::{Tier, Tiering, check_fence, leader_fence, wait_for_remote_log};
 use crate::cursor::{CommittedBatches, Cursor};
 use crate::partition::Partition;
 use crate::partitions::{Partitions, millis};
@@ -184,7 +184,7 @@ impl Tiering {
         segment: &RemoteSegment,
     ) -> Result<(), TieringError> {
         self.controller.commit_remote_segment(fence, generation, segment).await?;
-        until_shown(partitions, fence, |log| {
+        wait_for_remote_log(partitions, fence, |log| {
             log.contains(segment.id)
                 || log.state.generation > generation
                 || log.state.offsets.is_some_and(|it| it.start >= segment.id.end_offset)

@@ -31,7 +31,7 @@ impl BrokerClient<'_> {
         let mut acls = Vec::new();
         for resource in &response.resources {
             for acl in &resource.acls {
-                acls.push(binding(resource, acl).map_err(|error| Error::unfit(&self.address, error))?);
+                acls.push(binding(resource, acl).map_err(|error| Error::incompatible(&self.address, error))?);
             }
         }
         acls.sort_unstable();

@@ -40,7 +40,7 @@ impl Kafka {
     /// # Errors
     /// The cluster rejects it or has no balancer.
     pub async fn alter_balancer(&self, action: BalancerAction) -> Result<(), Error> {
-        self.persist(|| async { self.at(self.controller().await?).alter_balancer(action).await }).await
+        self.with_retries(|| async { self.at(self.controller().await?).alter_balancer(action).await }).await
     }
 
     /// The controller's report, as JSON.
@@ -48,9 +48,10 @@ impl Kafka {
     /// # Errors
     /// The cluster rejects the request or has no balancer.
     pub async fn query_balancer(&self, query: BalancerQuery) -> Result<Bytes, Error> {
-        let mut result =
-            self.persist(|| async { self.at(self.controller().await?).query_balancer(query).await }).await;
-        if matches!(result, Err(Error::Unfit { .. })) {
+        let mut result = self
+            .with_retries(|| async { self.at(self.controller().await?).query_balancer(query).await })
+            .await;
+        if matches!(result, Err(Error::Incompatible { .. })) {
             // During a rolling upgrade, another broker may be newer than the controller.
             for broker in self.cluster_with(&[]).await?.brokers {
                 if result.is_err() {
@@ -77,7 +78,10 @@ impl BrokerClient<'_> {
             AlterPartitionReassignmentsRequest { balancer_action, node_id, timeout_ms, ..Default::default() };
         let response = self.call(&request).await?;
         check_node(response.error_code, response.error_message.as_ref(), node_id)?;
-        response.is_action_applied.then_some(()).ok_or_else(|| Error::unfit(&self.address, UNSUPPORTED))
+        response
+            .is_action_applied
+            .then_some(())
+            .ok_or_else(|| Error::incompatible(&self.address, UNSUPPORTED))
     }
 
     /// A report as JSON. Only the controller responds, except to [`BalancerQuery::SafeToStop`].
@@ -92,7 +96,7 @@ impl BrokerClient<'_> {
         check_node(response.error_code, response.error_message.as_ref(), node_id)?;
         Some(response.report_json)
             .filter(|json| !json.is_empty())
-            .ok_or_else(|| Error::unfit(&self.address, UNSUPPORTED))
+            .ok_or_else(|| Error::incompatible(&self.address, UNSUPPORTED))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Single requests to one broker, for callers that route by themselves and prefer a partial result to a retry.
 //!
 //! This file has the requests about partitions. The others are next to the retrying methods of [`Kafka`] that use them.
-use super::cluster::{cluster_of, question};
+use super::cluster::{cluster_of, metadata_request};
 use super::list_offsets::{self, Offsets};
 use super::{Call, Cluster, Kafka, Sizes, Topic, check, only};
 use crate::Error;
@@ -23,18 +23,18 @@ pub struct BrokerClient<'a> {
 }
 
 impl BrokerClient<'_> {
-    pub(super) async fn call<C: Call>(&self, request: &C) -> Result<C::Answer, Error> {
+    pub(super) async fn call<C: Call>(&self, request: &C) -> Result<C::Reply, Error> {
         self.kafka.call(&self.address, request).await
     }
 
     /// The cluster with these topics, or with all. A missing or forbidden topic has no partitions.
     pub async fn cluster(&self, topics: Option<&[&str]>) -> Result<Cluster, Error> {
-        cluster_of(self.call(&question(topics, false)).await?, false)
+        cluster_of(self.call(&metadata_request(topics, false)).await?, false)
     }
 
     /// One topic, which must exist.
     pub async fn topic(&self, name: &str) -> Result<Topic, Error> {
-        only(cluster_of(self.call(&question(Some(&[name]), false)).await?, true)?.topics, name)
+        only(cluster_of(self.call(&metadata_request(Some(&[name]), false)).await?, true)?.topics, name)
     }
 
     /// The offsets at `timestamp` of those `partitions` that the broker leads. They must be grouped by topic.

@@ -19,12 +19,12 @@ impl Kafka {
             timeout_ms: self.timeout_ms(),
             ..Default::default()
         };
-        self.persist(|| async {
+        self.with_retries(|| async {
             let address = self.controller().await?;
             let response = self.call(&address, &request).await?;
             check(response.error_code, response.error_message.as_ref(), "the cluster")?;
             let unsupported =
-                || Error::unfit(&address, "this command requires Zoolog 0.3.0 or later on the server");
+                || Error::incompatible(&address, "this command requires Zoolog 0.3.0 or later on the server");
             Some(response.report_json).filter(|json| !json.is_empty()).ok_or_else(unsupported)
         })
         .await

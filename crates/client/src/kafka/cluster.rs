@@ -93,7 +93,7 @@ impl Kafka {
     /// # Errors
     /// No broker responds.
     pub async fn cluster(&self) -> Result<Cluster, Error> {
-        self.persist(|| self.look(None, false)).await
+        self.with_retries(|| self.fetch_metadata(None, false)).await
     }
 
     /// The cluster with these topics.
@@ -101,14 +101,18 @@ impl Kafka {
     /// # Errors
     /// No broker responds, or one of the topics is missing or forbidden.
     pub async fn cluster_with(&self, topics: &[&str]) -> Result<Cluster, Error> {
-        self.persist(|| self.look(Some(topics), false)).await
+        self.with_retries(|| self.fetch_metadata(Some(topics), false)).await
     }
 
     /// Fetches metadata once. `creates` allows the broker to auto-create missing topics.
-    pub(super) async fn look(&self, topics: Option<&[&str]>, creates: bool) -> Result<Cluster, Error> {
-        let cluster = cluster_of(self.call_any(&question(topics, creates)).await?, topics.is_some());
+    pub(super) async fn fetch_metadata(
+        &self,
+        topics: Option<&[&str]>,
+        creates: bool,
+    ) -> Result<Cluster, Error> {
+        let cluster = cluster_of(self.call_any(&metadata_request(topics, creates)).await?, topics.is_some());
         let mut known = self.known.lock();
-        known.has_answered = true;
+        known.has_responded = true;
         for broker in cluster.iter().flat_map(|cluster| &cluster.brokers) {
             if !known.servers.contains(&broker.address) {
                 known.servers.push(broker.address.clone());
@@ -119,7 +123,7 @@ impl Kafka {
 
     /// The address for administrative requests.
     pub(super) async fn controller(&self) -> Result<Address, Error> {
-        let cluster = self.look(Some(&[]), false).await?;
+        let cluster = self.fetch_metadata(Some(&[]), false).await?;
         cluster.address_of(cluster.controller).cloned().ok_or_else(|| Error::Kafka {
             subject: "the cluster".to_owned(),
             code: ErrorCode::NOT_CONTROLLER,
@@ -128,7 +132,7 @@ impl Kafka {
     }
 }
 
-pub(super) fn question(topics: Option<&[&str]>, creates: bool) -> MetadataRequest {
+pub(super) fn metadata_request(topics: Option<&[&str]>, creates: bool) -> MetadataRequest {
     let named = |name: &&str| MetadataRequestTopic { name: Some((*name).into()), ..Default::default() };
     MetadataRequest {
         topics: topics.map(|names| names.iter().map(named).collect()),
@@ -138,9 +142,9 @@ pub(super) fn question(topics: Option<&[&str]>, creates: bool) -> MetadataReques
 }
 
 /// Converts a response. `are_named` means that the topics were requested by name, so a topic's error fails the call.
-pub(super) fn cluster_of(answer: MetadataResponse, are_named: bool) -> Result<Cluster, Error> {
-    let mut topics = Vec::with_capacity(answer.topics.len());
-    for topic in answer.topics {
+pub(super) fn cluster_of(response: MetadataResponse, are_named: bool) -> Result<Cluster, Error> {
+    let mut topics = Vec::with_capacity(response.topics.len());
+    for topic in response.topics {
         let name = topic.name.as_deref().unwrap_or_default();
         match topic.error_code {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION if are_named => {
@@ -152,14 +156,19 @@ pub(super) fn cluster_of(answer: MetadataResponse, are_named: bool) -> Result<Cl
         topics.push(topic_of(topic));
     }
     topics.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-    let brokers = answer.brokers.into_iter().map(|broker| Broker {
+    let brokers = response.brokers.into_iter().map(|broker| Broker {
         id: broker.node_id,
         address: address(&broker.host, broker.port),
         rack: broker.rack.map(String::from),
     });
     let mut brokers: Vec<Broker> = brokers.collect();
     brokers.sort_unstable_by_key(|broker| broker.id);
-    Ok(Cluster { id: answer.cluster_id.map(String::from), controller: answer.controller_id, brokers, topics })
+    Ok(Cluster {
+        id: response.cluster_id.map(String::from),
+        controller: response.controller_id,
+        brokers,
+        topics,
+    })
 }
 
 fn topic_of(topic: MetadataResponseTopic) -> Topic {

@@ -93,7 +93,7 @@ impl Kafka {
     /// # Errors
     /// The resource does not exist, or this client may not see them.
     pub async fn settings(&self, of: Resource<'_>) -> Result<Vec<Setting>, Error> {
-        self.persist(|| async { self.at(self.keeper(of).await?).settings(of, false).await }).await
+        self.with_retries(|| async { self.at(self.config_broker(of).await?).settings(of, false).await }).await
     }
 
     /// Sets keys, all or none. A key without a value gets its default back.
@@ -105,13 +105,16 @@ impl Kafka {
         of: Resource<'_>,
         changes: &[(String, Option<String>)],
     ) -> Result<(), Error> {
-        self.persist(|| async { self.at(self.keeper(of).await?).change_settings(of, changes).await }).await
+        self.with_retries(|| async {
+            self.at(self.config_broker(of).await?).change_settings(of, changes).await
+        })
+        .await
     }
 
     /// The broker to query, because each broker knows only its own settings.
-    async fn keeper(&self, of: Resource<'_>) -> Result<Address, Error> {
+    async fn config_broker(&self, of: Resource<'_>) -> Result<Address, Error> {
         let (Resource::Broker(id) | Resource::Loggers(id)) = of else { return self.controller().await };
-        let cluster = self.look(Some(&[]), false).await?;
+        let cluster = self.fetch_metadata(Some(&[]), false).await?;
         cluster.address_of(id).cloned().ok_or_else(|| Error::Missing(format!("running node {id}")))
     }
 }

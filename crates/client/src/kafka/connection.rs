@@ -17,10 +17,10 @@ pub trait Call: Message {
     /// The highest version that is used. Later ones have other fields, mostly ids in place of names.
     const VERSION_MAX: i16;
     /// The response type.
-    type Answer;
+    type Reply;
 
     /// Extracts the response, if it has this type.
-    fn answer(response: Response) -> Option<Self::Answer>;
+    fn from_response(response: Response) -> Option<Self::Reply>;
 }
 
 macro_rules! calls {
@@ -28,10 +28,10 @@ macro_rules! calls {
         impl Call for $request {
             const API: ApiKey = ApiKey::$api;
             const VERSION_MAX: i16 = $version;
-            type Answer = $response;
+            type Reply = $response;
 
-            fn answer(response: Response) -> Option<$response> {
-                if let Response::$api(answer) = response { Some(answer) } else { None }
+            fn from_response(response: Response) -> Option<$response> {
+                if let Response::$api(reply) = response { Some(reply) } else { None }
             }
         }
     )+};
@@ -124,39 +124,44 @@ impl Connection {
         (version >= theirs.min_version && C::VERSIONS.contains(version)).then_some(version)
     }
 
-    pub(super) async fn call<C: Call>(&mut self, request: &C) -> Result<C::Answer, Error> {
+    pub(super) async fn call<C: Call>(&mut self, request: &C) -> Result<C::Reply, Error> {
         let Some(version) = self.version::<C>() else {
             let reason = format!("the server supports no compatible version of {}", C::API.name());
-            return Err(Error::unfit(&self.link.to, reason));
+            return Err(Error::incompatible(&self.link.to, reason));
         };
         self.exchange(request, version).await
     }
 
-    pub(super) async fn exchange<C: Call>(&mut self, request: &C, version: i16) -> Result<C::Answer, Error> {
+    pub(super) async fn exchange<C: Call>(&mut self, request: &C, version: i16) -> Result<C::Reply, Error> {
         self.last_id = self.last_id.wrapping_add(1);
         let client_id = Some(Str::from_static(self.client_id));
         let header = RequestHeader { api: C::API, version, correlation_id: self.last_id, client_id };
-        let chunks = encode_request(&header, request)
-            .map_err(|error| Error::unfit(&self.link.to, format!("the request cannot be sent: {error}")))?;
+        let chunks = encode_request(&header, request).map_err(|error| {
+            Error::incompatible(&self.link.to, format!("the request cannot be sent: {error}"))
+        })?;
         chunks.iter().for_each(|chunk| self.link.outbox().extend_from_slice(chunk));
         let frame = self.link.receive(self.time_limit).await?;
         let decoded = decode_response(C::API, version, frame).ok().filter(|(id, _)| *id == self.last_id);
-        decoded.and_then(|(_, response)| C::answer(response)).ok_or_else(|| {
-            Error::unfit(&self.link.to, format!("invalid response to {}; check the port", C::API.name()))
+        decoded.and_then(|(_, response)| C::from_response(response)).ok_or_else(|| {
+            Error::incompatible(
+                &self.link.to,
+                format!("invalid response to {}; check the port", C::API.name()),
+            )
         })
     }
 
     async fn log_in(&mut self, login: &KafkaLogin) -> Result<(), Error> {
         let to = self.link.to.clone();
-        let refused =
-            |reason: &str| Error::unfit(&to, format!("authentication failed for {}: {reason}", login.name));
+        let refused = |reason: &str| {
+            Error::incompatible(&to, format!("authentication failed for {}: {reason}", login.name))
+        };
         let mechanism = Str::from_static(login.mechanism.name());
-        let greeted = self.call(&SaslHandshakeRequest { mechanism }).await?;
-        match greeted.error_code {
+        let handshake = self.call(&SaslHandshakeRequest { mechanism }).await?;
+        match handshake.error_code {
             ErrorCode::NONE => {}
             ErrorCode::ILLEGAL_SASL_STATE => return Err(refused("this listener does not use SASL")),
             _ => {
-                let offered = greeted.mechanisms.join(", ");
+                let offered = handshake.mechanisms.join(", ");
                 return Err(refused(&format!("the server offers {offered}, not {}", login.mechanism)));
             }
         }
@@ -165,11 +170,13 @@ impl Connection {
         let (mut exchange, first) = SaslClient::new(login.mechanism, &login.name, &login.password, &random);
         let mut next = Some(first);
         while let Some(token) = next {
-            let answer = self.call(&SaslAuthenticateRequest { auth_bytes: token.into() }).await?;
-            if answer.error_code.is_error() {
-                return Err(refused(answer.error_message.as_deref().unwrap_or(answer.error_code.message())));
+            let response = self.call(&SaslAuthenticateRequest { auth_bytes: token.into() }).await?;
+            if response.error_code.is_error() {
+                return Err(refused(
+                    response.error_message.as_deref().unwrap_or(response.error_code.message()),
+                ));
             }
-            next = exchange.step(&answer.auth_bytes).map_err(|error| refused(&error.to_string()))?;
+            next = exchange.step(&response.auth_bytes).map_err(|error| refused(&error.to_string()))?;
         }
         Ok(())
     }

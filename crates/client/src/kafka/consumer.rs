@@ -38,7 +38,8 @@ pub struct GroupMember {
 impl GroupMember {
     /// A member that has not joined yet.
     pub fn new(kafka: &Kafka, group: &str, topic: &str) -> GroupMember {
-        let (kafka, group, topic) = (kafka.apart(kafka.client_id), group.to_owned(), topic.to_owned());
+        let (kafka, group, topic) =
+            (kafka.with_own_connections(kafka.client_id), group.to_owned(), topic.to_owned());
         GroupMember { kafka, group, topic, id: Str::default(), generation: -1, counts: BTreeMap::new() }
     }
 
@@ -50,7 +51,7 @@ impl GroupMember {
                 Err(Error::Kafka { code: ErrorCode::MEMBER_ID_REQUIRED, .. }) => {}
                 Err(Error::Kafka { code: ErrorCode::UNKNOWN_MEMBER_ID, .. }) => self.id = Str::default(),
                 Err(error) if requires_rejoin(&error) => failing_since = None,
-                Err(error) if error.may_pass() => {
+                Err(error) if error.is_retriable() => {
                     if failing_since.get_or_insert_with(tokio::time::Instant::now).elapsed()
                         > self.kafka.access.timeout
                     {
@@ -68,7 +69,7 @@ impl GroupMember {
         // The response is delayed until all members have rejoined.
         let kafka = self
             .kafka
-            .apart(self.kafka.client_id)
+            .with_own_connections(self.kafka.client_id)
             .with_timeout(REBALANCE_TIMEOUT + self.kafka.access.timeout);
         let subscription =
             ConsumerProtocolSubscription { topics: vec![(&self.topic).into()], ..Default::default() };
@@ -145,7 +146,7 @@ impl GroupMember {
 
     /// Sends heartbeats until the member must rejoin. It has its own connections, so it can run on another runtime.
     pub async fn heartbeat(mut self) -> Result<(), Error> {
-        self.kafka = self.kafka.apart(self.kafka.client_id);
+        self.kafka = self.kafka.with_own_connections(self.kafka.client_id);
         let request = HeartbeatRequest {
             group_id: (&self.group).into(),
             generation_id: self.generation,
@@ -155,7 +156,7 @@ impl GroupMember {
         loop {
             for _ in 0..HEARTBEATS_PER_REFRESH {
                 tokio::time::sleep(HEARTBEAT_INTERVAL).await;
-                let sent = self.kafka.persist(|| async {
+                let sent = self.kafka.with_retries(|| async {
                     self.check(
                         self.kafka
                             .call(&self.kafka.coordinator(&self.group).await?, &request)
@@ -185,7 +186,7 @@ impl GroupMember {
             ((self.topic.clone(), partition), Committed { offset, ..Committed::default() })
         };
         let offsets = offsets.iter().map(entry).collect();
-        let committed = self.kafka.persist(|| async {
+        let committed = self.kafka.with_retries(|| async {
             let coordinator = self.kafka.at(self.kafka.coordinator(&self.group).await?);
             coordinator.commit_as(&self.group, &self.id, self.generation, &offsets).await
         });

@@ -76,8 +76,8 @@ impl Kafka {
     /// # Errors
     /// One of the brokers does not respond.
     pub async fn groups(&self) -> Result<Vec<ListedGroup>, Error> {
-        self.persist(|| async {
-            let brokers = self.look(Some(&[]), false).await?.brokers.into_iter();
+        self.with_retries(|| async {
+            let brokers = self.fetch_metadata(Some(&[]), false).await?.brokers.into_iter();
             let lists = brokers.map(|broker| async move { self.at(broker.address).groups(broker.id).await });
             let mut groups = try_join_all(lists).await?.concat();
             groups.sort_by(|one, other| one.name.cmp(&other.name));
@@ -91,7 +91,7 @@ impl Kafka {
     /// # Errors
     /// There is no such group, or its coordinator does not respond.
     pub async fn group(&self, name: &str) -> Result<Group, Error> {
-        self.persist(|| async {
+        self.with_retries(|| async {
             let coordinator = self.coordinator(name).await?;
             match self.consumer_group(&coordinator, name).await? {
                 Some(group) => Ok(group),
@@ -131,11 +131,11 @@ impl Kafka {
     /// Its coordinator does not respond, or returns an error.
     pub async fn committed(&self, group: &str) -> Result<BTreeMap<(String, i32), Committed>, Error> {
         let request = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
-        self.persist(|| async {
-            let answer = self.call(&self.coordinator(group).await?, &request).await?;
-            check_group(answer.error_code, group)?;
+        self.with_retries(|| async {
+            let response = self.call(&self.coordinator(group).await?, &request).await?;
+            check_group(response.error_code, group)?;
             let mut all = BTreeMap::new();
-            for topic in answer.topics {
+            for topic in response.topics {
                 for found in topic.partitions {
                     check_group(found.error_code, group)?;
                     let metadata = found.metadata.map(String::from).unwrap_or_default();
@@ -159,7 +159,8 @@ impl Kafka {
         group: &str,
         offsets: &BTreeMap<(String, i32), Committed>,
     ) -> Result<(), Error> {
-        self.persist(|| async { self.at(self.coordinator(group).await?).commit(group, offsets).await }).await
+        self.with_retries(|| async { self.at(self.coordinator(group).await?).commit(group, offsets).await })
+            .await
     }
 
     /// Deletes a group without members, and its offsets.
@@ -167,7 +168,8 @@ impl Kafka {
     /// # Errors
     /// There is no such group, it has members, or its coordinator does not respond.
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
-        self.persist(|| async { self.at(self.coordinator(group).await?).delete_group(group).await }).await
+        self.with_retries(|| async { self.at(self.coordinator(group).await?).delete_group(group).await })
+            .await
     }
 
     /// The address of a group's coordinator. The lookup is not retried.
@@ -189,7 +191,7 @@ impl Kafka {
     async fn find_coordinator(&self, key: &str, key_type: i8, noun: &str) -> Result<Address, Error> {
         let request = FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() };
         let found = self.call_any(&request).await?;
-        self.known.lock().has_answered = true;
+        self.known.lock().has_responded = true;
         check(found.error_code, found.error_message.as_ref(), format_args!("{noun} {key}"))?;
         Ok(address(&found.host, found.port))
     }
@@ -198,9 +200,9 @@ impl Kafka {
 impl BrokerClient<'_> {
     /// The groups that this broker, whose ID is `id`, coordinates.
     pub async fn groups(&self, id: i32) -> Result<Vec<ListedGroup>, Error> {
-        let answer = self.call(&ListGroupsRequest::default()).await?;
-        check(answer.error_code, None, format_args!("the groups of node {id}"))?;
-        let groups = answer.groups.into_iter().map(|group| ListedGroup {
+        let response = self.call(&ListGroupsRequest::default()).await?;
+        check(response.error_code, None, format_args!("the groups of node {id}"))?;
+        let groups = response.groups.into_iter().map(|group| ListedGroup {
             name: group.group_id.into(),
             kind: if group.group_type.is_empty() { CLASSIC.into() } else { group.group_type.to_lowercase() },
             state: group.group_state.into(),
@@ -294,16 +296,16 @@ impl BrokerClient<'_> {
             topics: topics.collect(),
             ..Default::default()
         };
-        let answer = self.call(&request).await?;
-        let mut partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
+        let response = self.call(&request).await?;
+        let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
         partitions.try_for_each(|partition| check_group(partition.error_code, group))
     }
 
     /// Deletes a group without members, and its offsets.
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
         let request = DeleteGroupsRequest { groups_names: vec![group.into()] };
-        let answer = self.call(&request).await?;
-        check_group(only(answer.results, group)?.error_code, group)
+        let response = self.call(&request).await?;
+        check_group(only(response.results, group)?.error_code, group)
     }
 }
 

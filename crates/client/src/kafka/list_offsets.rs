@@ -39,11 +39,11 @@ impl Offsets {
     }
 
     /// Adds the offsets of a response, except those with an error.
-    pub fn take(&mut self, answer: ListOffsetsResponse) {
-        for topic in answer.topics {
-            let told = topic.partitions.iter().filter(|partition| !partition.error_code.is_error());
+    pub fn take(&mut self, response: ListOffsetsResponse) {
+        for topic in response.topics {
+            let listed = topic.partitions.iter().filter(|partition| !partition.error_code.is_error());
             let known = self.0.entry(topic.name.into()).or_default();
-            known.extend(told.map(|partition| (partition.partition_index, partition.offset)));
+            known.extend(listed.map(|partition| (partition.partition_index, partition.offset)));
         }
     }
 

@@ -83,7 +83,7 @@ struct Known {
     servers: Vec<Address>,
     idle: HashMap<Address, Connection>,
     /// Whether the cluster has ever described itself.
-    has_answered: bool,
+    has_responded: bool,
 }
 
 impl Kafka {
@@ -104,9 +104,9 @@ impl Kafka {
     }
 
     /// A client of the same cluster with this client id and its own connections. Concurrent calls need one client each.
-    pub fn apart(&self, client_id: &'static str) -> Kafka {
-        let Known { servers, has_answered, .. } = &*self.known.lock();
-        let known = Known { servers: servers.clone(), idle: HashMap::new(), has_answered: *has_answered };
+    pub fn with_own_connections(&self, client_id: &'static str) -> Kafka {
+        let Known { servers, has_responded, .. } = &*self.known.lock();
+        let known = Known { servers: servers.clone(), idle: HashMap::new(), has_responded: *has_responded };
         Kafka { client_id, known: Arc::new(Mutex::new(known)), ..self.clone() }
     }
 
@@ -130,14 +130,14 @@ impl Kafka {
     ///
     /// # Errors
     /// There is no response. The caller checks the error codes in a response.
-    pub async fn call<C: Call>(&self, to: &Address, request: &C) -> Result<C::Answer, Error> {
+    pub async fn call<C: Call>(&self, to: &Address, request: &C) -> Result<C::Reply, Error> {
         if let Some(carrier) = &self.carrier {
             return transport::call(&**carrier, to, request, C::VERSION_MAX).await;
         }
         let mut connection = self.connection(to).await?;
-        let answer = connection.call(request).await?;
+        let response = connection.call(request).await?;
         self.known.lock().idle.insert(to.clone(), connection);
-        Ok(answer)
+        Ok(response)
     }
 
     /// Like [`Kafka::call`], for a request that needs one particular version.
@@ -146,7 +146,7 @@ impl Kafka {
         to: &Address,
         request: &C,
         version: i16,
-    ) -> Result<C::Answer, Error> {
+    ) -> Result<C::Reply, Error> {
         if let Some(carrier) = &self.carrier {
             return transport::call(&**carrier, to, request, version).await;
         }
@@ -160,7 +160,7 @@ impl Kafka {
     ///
     /// # Errors
     /// None responds. The error is that of the first broker.
-    pub async fn call_any<C: Call>(&self, request: &C) -> Result<C::Answer, Error> {
+    pub async fn call_any<C: Call>(&self, request: &C) -> Result<C::Reply, Error> {
         let mut servers = self.known.lock().servers.clone();
         loop {
             // Only connection attempts overlap, so a request is never in progress on two brokers.
@@ -170,7 +170,7 @@ impl Kafka {
                     self.known.lock().servers.sort_by_key(|other| *other != server);
                     return Ok(response);
                 }
-                Err(error) if error.may_pass() && !servers.is_empty() => {}
+                Err(error) if error.is_retriable() && !servers.is_empty() => {}
                 Err(error) => return Err(error),
             }
         }
@@ -193,7 +193,7 @@ impl Kafka {
         &self,
         request: impl AsyncFn(BrokerClient<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        self.persist(|| async { request(self.at(self.controller().await?)).await }).await
+        self.with_retries(|| async { request(self.at(self.controller().await?)).await }).await
     }
 
     /// Whether a broker supports a request.
@@ -211,7 +211,7 @@ impl Kafka {
     ///
     /// # Errors
     /// That of the last try.
-    pub async fn persist<T, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T, Error>
+    pub async fn with_retries<T, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
@@ -219,7 +219,7 @@ impl Kafka {
         let mut pause = PAUSE_MIN;
         loop {
             match attempt().await {
-                Err(error) if self.is_worth_waiting_for(&error) && Instant::now() < deadline => {}
+                Err(error) if self.should_retry(&error) && Instant::now() < deadline => {}
                 ended => return ended,
             }
             tokio::time::sleep(pause).await;
@@ -237,8 +237,8 @@ impl Kafka {
         let _shown_or_not = tokio::time::timeout(self.access.timeout, waiting).await;
     }
 
-    fn is_worth_waiting_for(&self, error: &Error) -> bool {
-        error.may_pass() && (matches!(error, Error::Kafka { .. }) || self.known.lock().has_answered)
+    fn should_retry(&self, error: &Error) -> bool {
+        error.is_retriable() && (matches!(error, Error::Kafka { .. }) || self.known.lock().has_responded)
     }
 
     async fn connection(&self, to: &Address) -> Result<Connection, Error> {

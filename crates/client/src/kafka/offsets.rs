@@ -39,7 +39,9 @@ impl Kafka {
         moment: OffsetSpec,
         isolation: Isolation,
     ) -> Result<BTreeMap<i32, i64>, Error> {
-        let at = |timestamp| self.persist(move || self.ask_leaders(topic, partitions, timestamp, isolation));
+        let at = |timestamp| {
+            self.with_retries(move || self.query_leaders(topic, partitions, timestamp, isolation))
+        };
         match moment {
             OffsetSpec::Start => at(-2).await,
             OffsetSpec::End => at(-1).await,
@@ -52,14 +54,14 @@ impl Kafka {
         }
     }
 
-    async fn ask_leaders(
+    async fn query_leaders(
         &self,
         topic: &str,
         partitions: &[i32],
         timestamp: i64,
         isolation: Isolation,
     ) -> Result<BTreeMap<i32, i64>, Error> {
-        let cluster = self.look(Some(&[topic]), false).await?;
+        let cluster = self.fetch_metadata(Some(&[topic]), false).await?;
         let mut shares: BTreeMap<&Address, Vec<_>> = BTreeMap::new();
         for &partition_index in partitions {
             shares.entry(cluster.leader(topic, partition_index)?).or_default().push((topic, partition_index));
@@ -72,8 +74,8 @@ impl Kafka {
             self.call(leader, &request).await
         });
         let mut offsets = BTreeMap::new();
-        let answers = try_join_all(calls).await?;
-        for found in answers.into_iter().flat_map(|answer| answer.topics).flat_map(|it| it.partitions) {
+        let responses = try_join_all(calls).await?;
+        for found in responses.into_iter().flat_map(|response| response.topics).flat_map(|it| it.partitions) {
             check(found.error_code, None, format_args!("partition {topic}-{}", found.partition_index))?;
             offsets.insert(found.partition_index, found.offset);
         }

@@ -51,7 +51,7 @@ impl Kafka {
     /// # Errors
     /// It has no leader, or this client may not see it.
     pub async fn quorum(&self) -> Result<Option<Quorum>, Error> {
-        self.persist(|| async {
+        self.with_retries(|| async {
             let broker = self.controller().await?;
             if !self.offers::<DescribeQuorumRequest>(&broker).await? {
                 return Ok(None);
@@ -77,7 +77,7 @@ impl Kafka {
             }],
             ..Default::default()
         };
-        self.persist(|| async {
+        self.with_retries(|| async {
             let done = self.call_any(&request).await?;
             check(done.error_code, done.error_message.as_ref(), format_args!("node {}", node.id))
         })
@@ -94,7 +94,7 @@ impl Kafka {
             voter_id: node.id,
             voter_directory_id: node.directory,
         };
-        self.persist(|| async {
+        self.with_retries(|| async {
             let done = self.call_any(&request).await?;
             check(done.error_code, done.error_message.as_ref(), format_args!("node {}", node.id))
         })
@@ -106,7 +106,7 @@ impl Kafka {
     /// # Errors
     /// The cluster rejects the request.
     pub async fn unregister(&self, id: i32) -> Result<(), Error> {
-        self.persist(|| async {
+        self.with_retries(|| async {
             let done = self.call_any(&UnregisterBrokerRequest { broker_id: id }).await?;
             if done.error_code == kafka_wire::ErrorCode::BROKER_ID_NOT_REGISTERED {
                 return Err(Error::Missing(format!("node {id}")));
@@ -123,9 +123,9 @@ impl BrokerClient<'_> {
         let partitions = vec![DescribeQuorumRequestPartitionData { partition_index: 0 }];
         let topics = vec![DescribeQuorumRequestTopicData { topic_name: METADATA_TOPIC.into(), partitions }];
         let request = DescribeQuorumRequest { topics };
-        let answer = self.call(&request).await?;
-        check(answer.error_code, answer.error_message.as_ref(), SUBJECT)?;
-        let log = only(only(answer.topics, SUBJECT)?.partitions, SUBJECT)?;
+        let response = self.call(&request).await?;
+        check(response.error_code, response.error_message.as_ref(), SUBJECT)?;
+        let log = only(only(response.topics, SUBJECT)?.partitions, SUBJECT)?;
         check(log.error_code, log.error_message.as_ref(), SUBJECT)?;
         // The leader is caught up at the time of the response, by its own clock.
         let now = log.current_voters.iter().map(|state| state.last_caught_up_timestamp).max().unwrap_or(0);
@@ -141,7 +141,7 @@ impl BrokerClient<'_> {
         };
         let voters = log.current_voters.iter().map(|state| replica(state, true));
         let replicas = voters.chain(log.observers.iter().map(|state| replica(state, false))).collect();
-        let listener = answer.nodes.iter().find_map(|node| Some(node.listeners.first()?.name.to_string()));
+        let listener = response.nodes.iter().find_map(|node| Some(node.listeners.first()?.name.to_string()));
         Ok(Quorum { leader: log.leader_id, epoch: log.leader_epoch, replicas, listener })
     }
 }

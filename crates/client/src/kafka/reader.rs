@@ -46,13 +46,13 @@ pub struct Fetched {
 #[derive(Debug)]
 struct Cursor {
     span: Span,
-    is_asked_for: bool,
+    is_requested: bool,
     /// When its leader last returned data or a successful empty response.
     served: Instant,
 }
 
 /// A completed fetch: its leader, its partitions and its result.
-type Answered = (Address, Vec<i32>, Result<FetchResponse, Error>);
+type FetchOutcome = (Address, Vec<i32>, Result<FetchResponse, Error>);
 
 /// Reads partitions of one topic.
 pub struct Reader {
@@ -64,12 +64,12 @@ pub struct Reader {
     /// None when a leader has turned out to be wrong.
     cluster: Option<Cluster>,
     busy: BTreeSet<Address>,
-    under_way: FuturesUnordered<BoxFuture<'static, Answered>>,
+    under_way: FuturesUnordered<BoxFuture<'static, FetchOutcome>>,
     arrived: VecDeque<Fetched>,
     /// When the last batches were returned to the caller. The caller's time does not count towards the leaders' timeout.
     left: Instant,
     /// The last retriable error.
-    trouble: Option<Error>,
+    last_error: Option<Error>,
     rounds: usize,
 }
 
@@ -83,14 +83,14 @@ impl Reader {
             topic: topic.to_owned(),
             isolation,
             cursors: spans
-                .map(|(at, span)| (at, Cursor { span, is_asked_for: false, served: now }))
+                .map(|(at, span)| (at, Cursor { span, is_requested: false, served: now }))
                 .collect(),
             cluster: None,
             busy: BTreeSet::new(),
             under_way: FuturesUnordered::new(),
             arrived: VecDeque::new(),
             left: now,
-            trouble: None,
+            last_error: None,
             rounds: 0,
         }
     }
@@ -113,25 +113,25 @@ impl Reader {
         while self.arrived.is_empty() && !self.cursors.is_empty() {
             self.check_time_limit()?;
             if self.cluster.is_none() {
-                if self.trouble.is_some() {
+                if self.last_error.is_some() {
                     tokio::time::sleep(PAUSE_MAX / 5).await;
                 }
                 self.cluster = Some(self.kafka.cluster_with(&[&self.topic]).await?);
             }
-            self.ask()?;
-            let Some((leader, partitions, answer)) = self.under_way.next().await else { continue };
+            self.send_fetches()?;
+            let Some((leader, partitions, response)) = self.under_way.next().await else { continue };
             self.busy.remove(&leader);
             for partition in partitions {
-                self.cursors.entry(partition).and_modify(|cursor| cursor.is_asked_for = false);
+                self.cursors.entry(partition).and_modify(|cursor| cursor.is_requested = false);
             }
-            let answer = answer.and_then(|it| check(it.error_code, None, &leader).map(|()| it.responses));
-            match answer {
+            let response = response.and_then(|it| check(it.error_code, None, &leader).map(|()| it.responses));
+            match response {
                 Ok(topics) => {
                     for data in topics.into_iter().flat_map(|topic| topic.partitions) {
-                        self.take(data).or_else(|error| self.bear(error))?;
+                        self.take(data).or_else(|error| self.tolerate_retriable(error))?;
                     }
                 }
-                Err(error) => self.bear(error)?,
+                Err(error) => self.tolerate_retriable(error)?,
             }
         }
         Ok(())
@@ -139,9 +139,9 @@ impl Reader {
 
     fn check_time_limit(&mut self) -> Result<(), Error> {
         let is_late = |cursor: &Cursor| cursor.served.elapsed() > self.kafka.access.timeout;
-        let late = self.cursors.iter().find(|(_, cursor)| !cursor.is_asked_for && is_late(cursor));
+        let late = self.cursors.iter().find(|(_, cursor)| !cursor.is_requested && is_late(cursor));
         let Some((partition, cursor)) = late else { return Ok(()) };
-        Err(self.trouble.take().unwrap_or_else(|| Error::Kafka {
+        Err(self.last_error.take().unwrap_or_else(|| Error::Kafka {
             subject: format!("partition {}-{partition}", self.topic),
             code: ErrorCode::REQUEST_TIMED_OUT,
             message: Some(format!("the leader returned no records at offset {}", cursor.span.from)),
@@ -149,24 +149,24 @@ impl Reader {
     }
 
     /// Records a retriable error. Any other error ends the read.
-    fn bear(&mut self, error: Error) -> Result<(), Error> {
-        if !error.may_pass() {
+    fn tolerate_retriable(&mut self, error: Error) -> Result<(), Error> {
+        if !error.is_retriable() {
             return Err(error);
         }
-        (self.cluster, self.trouble) = (None, Some(error));
+        (self.cluster, self.last_error) = (None, Some(error));
         Ok(())
     }
 
     /// Sends a fetch to each leader that has none.
-    fn ask(&mut self) -> Result<(), Error> {
+    fn send_fetches(&mut self) -> Result<(), Error> {
         let Some(cluster) = &self.cluster else { return Ok(()) };
         let mut shares: BTreeMap<Address, Vec<FetchPartition>> = BTreeMap::new();
         let mut leaderless = None;
-        for (&partition, cursor) in self.cursors.iter_mut().filter(|(_, cursor)| !cursor.is_asked_for) {
+        for (&partition, cursor) in self.cursors.iter_mut().filter(|(_, cursor)| !cursor.is_requested) {
             match cluster.leader(&self.topic, partition) {
                 Ok(leader) if self.busy.contains(leader) => {}
                 Ok(leader) => {
-                    cursor.is_asked_for = true;
+                    cursor.is_requested = true;
                     shares.entry(leader.clone()).or_default().push(FetchPartition {
                         partition,
                         fetch_offset: cursor.span.from,
@@ -184,11 +184,11 @@ impl Reader {
             self.send(leader, partitions);
         }
         self.rounds += 1;
-        leaderless.map_or(Ok(()), |error| self.bear(error))
+        leaderless.map_or(Ok(()), |error| self.tolerate_retriable(error))
     }
 
     fn send(&mut self, leader: Address, partitions: Vec<FetchPartition>) {
-        let asked = partitions.iter().map(|it| it.partition).collect();
+        let requested = partitions.iter().map(|it| it.partition).collect();
         let request = FetchRequest {
             max_wait_ms: WAIT_MS,
             min_bytes: 1,
@@ -200,8 +200,8 @@ impl Reader {
         self.busy.insert(leader.clone());
         let kafka = self.kafka.clone();
         let fetching = async move {
-            let answer = kafka.call(&leader, &request).await;
-            (leader, asked, answer)
+            let response = kafka.call(&leader, &request).await;
+            (leader, requested, response)
         };
         self.under_way.push(fetching.boxed());
     }

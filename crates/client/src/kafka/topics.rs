@@ -1,7 +1,7 @@
 //! Creates, grows and deletes topics.
 //!
 //! Invariant: when one of these returns, every responsive broker shows the change, so that the next command sees it.
-use super::cluster::{cluster_of, question};
+use super::cluster::{cluster_of, metadata_request};
 use super::{BrokerClient, Kafka, Topic, check, only};
 use crate::Error;
 use kafka_wire::ErrorCode;
@@ -28,7 +28,7 @@ impl Kafka {
     /// # Errors
     /// It exists, or the cluster rejects it.
     pub async fn create_topic(&self, new: &NewTopic) -> Result<(), Error> {
-        self.persist(|| async { self.at(self.controller().await?).create_topic(new).await }).await?;
+        self.with_retries(|| async { self.at(self.controller().await?).create_topic(new).await }).await?;
         self.settle(&new.name, |topic| topic.is_some()).await;
         Ok(())
     }
@@ -38,7 +38,8 @@ impl Kafka {
     /// # Errors
     /// There is no such topic, or it has as many or more.
     pub async fn grow_topic(&self, name: &str, count: i32) -> Result<(), Error> {
-        self.persist(|| async { self.at(self.controller().await?).grow_topic(name, count).await }).await?;
+        self.with_retries(|| async { self.at(self.controller().await?).grow_topic(name, count).await })
+            .await?;
         self.settle(name, |topic| topic.is_some_and(|it| it.partitions.len() >= count as usize)).await;
         Ok(())
     }
@@ -48,21 +49,21 @@ impl Kafka {
     /// # Errors
     /// There is no such topic, or the cluster rejects the request.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
-        self.persist(|| async { self.at(self.controller().await?).delete_topic(name).await }).await?;
+        self.with_retries(|| async { self.at(self.controller().await?).delete_topic(name).await }).await?;
         self.settle(name, |topic| topic.is_none()).await;
         Ok(())
     }
 
     /// Waits until the brokers show the change. It has already been made, so failures here are ignored.
     async fn settle(&self, name: &str, is_shown: impl Fn(Option<&Topic>) -> bool) {
-        let Ok(cluster) = self.look(Some(&[]), false).await else { return };
-        let question = question(Some(&[name]), false);
+        let Ok(cluster) = self.fetch_metadata(Some(&[]), false).await else { return };
+        let request = metadata_request(Some(&[name]), false);
         for broker in &cluster.brokers {
             self.await_change(|| async {
-                match cluster_of(self.call(&broker.address, &question).await?, true) {
+                match cluster_of(self.call(&broker.address, &request).await?, true) {
                     Ok(theirs) => Ok(is_shown(theirs.topics.first())),
                     Err(Error::Missing(_)) => Ok(is_shown(None)),
-                    Err(error) => Ok(!error.may_pass()),
+                    Err(error) => Ok(!error.is_retriable()),
                 }
             })
             .await;

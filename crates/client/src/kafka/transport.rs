@@ -23,11 +23,11 @@ pub(super) async fn call<C: Call>(
     to: &Address,
     request: &C,
     version: i16,
-) -> Result<C::Answer, Error> {
+) -> Result<C::Reply, Error> {
     let header = RequestHeader { api: C::API, version, correlation_id: 0, client_id: None };
     let chunks = encode_request(&header, request)
-        .map_err(|error| Error::unfit(to, format!("the request cannot be sent: {error}")))?;
+        .map_err(|error| Error::incompatible(to, format!("the request cannot be sent: {error}")))?;
     let frame = carrier.carry(to, Bytes::from(chunks.concat()).slice(SIZE_BYTES..)).await?;
-    let answer = decode_response(C::API, version, frame).ok().and_then(|(_, it)| C::answer(it));
-    answer.ok_or_else(|| Error::unfit(to, format!("invalid response to {}", C::API.name())))
+    let response = decode_response(C::API, version, frame).ok().and_then(|(_, it)| C::from_response(it));
+    response.ok_or_else(|| Error::incompatible(to, format!("invalid response to {}", C::API.name())))
 }

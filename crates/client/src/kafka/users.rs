@@ -31,7 +31,7 @@ impl BrokerClient<'_> {
             check(result.error_code, result.error_message.as_ref(), format_args!("user {}", result.user))?;
             for info in result.credential_infos {
                 let mechanism = ScramMechanism::from_code(info.mechanism).ok_or_else(|| {
-                    Error::unfit(&self.address, "the response has an unknown SCRAM mechanism")
+                    Error::incompatible(&self.address, "the response has an unknown SCRAM mechanism")
                 })?;
                 users.push(ScramUser {
                     name: result.user.to_string(),
@@ -58,7 +58,7 @@ impl BrokerClient<'_> {
         let mut random = [0; 32];
         SystemRandom.fill(&mut random);
         // A salt in any other format than that of unknown users would reveal that this user exists.
-        let salt = ScramCredential::made_up_salt(*mechanism, name, &random);
+        let salt = ScramCredential::mock_salt(*mechanism, name, &random);
         let upsertions = vec![ScramCredentialUpsertion {
             name: name.into(),
             mechanism: mechanism.code(),

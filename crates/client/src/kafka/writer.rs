@@ -62,14 +62,14 @@ impl Writer {
         let mut looks = 0;
         let cluster = loop {
             looks += 1;
-            match kafka.persist(|| async { kafka.look(Some(&[topic]), true).await }).await {
+            match kafka.with_retries(|| async { kafka.fetch_metadata(Some(&[topic]), true).await }).await {
                 Err(Error::Missing(_)) if looks < NEW_TOPIC_ATTEMPTS => {
                     tokio::time::sleep(super::PAUSE_MAX / 2).await
                 }
                 found => break found?,
             }
         };
-        let producer = kafka.persist(|| async {
+        let producer = kafka.with_retries(|| async {
             let given = kafka.call_any(&InitProducerIdRequest::default()).await?;
             check(given.error_code, None, format_args!("a producer for the topic {topic}"))?;
             Ok((given.producer_id, given.producer_epoch))
@@ -114,9 +114,9 @@ impl Writer {
             let leader = self.cluster.leader(&self.topic, partition).ok();
             by_leader.entry(leader).or_default().push(Share { partition, records, written: 0 });
         }
-        let mut lots: Vec<Vec<Share<'_>>> = by_leader.into_values().collect();
-        let ended = join_all(lots.iter_mut().map(|shares| self.write_shares(shares))).await;
-        for share in lots.iter().flatten() {
+        let mut batches: Vec<Vec<Share<'_>>> = by_leader.into_values().collect();
+        let ended = join_all(batches.iter_mut().map(|shares| self.write_shares(shares))).await;
+        for share in batches.iter().flatten() {
             self.sequences.insert(share.partition, self.sequence(share));
             self.written += share.written as u64;
         }
@@ -161,11 +161,11 @@ impl Writer {
         newer: &mut Option<Cluster>,
     ) -> Result<(), Error> {
         match self.produce(newer.as_ref().unwrap_or(&self.cluster), partition, request).await {
-            Err(error) if error.may_pass() => {}
+            Err(error) if error.is_retriable() => {}
             ended => return ended,
         }
-        let again = self.kafka.persist(|| async {
-            let cluster = self.kafka.look(Some(&[&self.topic]), false).await?;
+        let again = self.kafka.with_retries(|| async {
+            let cluster = self.kafka.fetch_metadata(Some(&[&self.topic]), false).await?;
             self.produce(&cluster, partition, request).await.map(|()| cluster)
         });
         *newer = Some(again.await?);
@@ -179,10 +179,10 @@ impl Writer {
         request: &ProduceRequest,
     ) -> Result<(), Error> {
         let subject = format!("partition {}-{partition}", self.topic);
-        let answer = self.kafka.call(cluster.leader(&self.topic, partition)?, request).await?;
-        let answer = only(only(answer.responses, &subject)?.partition_responses, &subject)?;
-        let of_record = answer.record_errors.iter().find_map(|it| it.batch_index_error_message.as_ref());
-        check(answer.error_code, of_record.or(answer.error_message.as_ref()), &subject)
+        let response = self.kafka.call(cluster.leader(&self.topic, partition)?, request).await?;
+        let response = only(only(response.responses, &subject)?.partition_responses, &subject)?;
+        let of_record = response.record_errors.iter().find_map(|it| it.batch_index_error_message.as_ref());
+        check(response.error_code, of_record.or(response.error_message.as_ref()), &subject)
     }
 
     /// The request for the next `count` records of a share.

@@ -77,7 +77,7 @@ impl Servers {
                 match client.at(broker.address.clone()).settings(Resource::Broker(broker.id), false).await {
                     Ok(settings) => settings,
                     Err(error) => {
-                        failure = Some(error).filter(Error::may_pass);
+                        failure = Some(error).filter(Error::is_retriable);
                         continue;
                     }
                 };

@@ -7,7 +7,7 @@ use jute::{Acl, DataResponse, PathRequest, Request, Response};
 impl ZooKeeper {
     /// Waits until the server has caught up with its leader, and returns the highest zxid that this session has seen.
     pub async fn synced_zxid(&mut self) -> Result<i64, Error> {
-        self.call(&Request::Sync(PathRequest { path: self.outside("/") }), "/").await?;
+        self.call(&Request::Sync(PathRequest { path: self.server_path("/") }), "/").await?;
         Ok(self.last_zxid)
     }
 
@@ -15,11 +15,11 @@ impl ZooKeeper {
     pub async fn contents(&mut self, paths: &[String]) -> Result<Vec<(DataResponse, Vec<Acl>)>, Error> {
         let data = self.call_each(paths, |this, path| Request::GetData(this.unwatched(path))).await?;
         let acls = self
-            .call_each(paths, |this, path| Request::GetAcl(PathRequest { path: this.outside(path) }))
+            .call_each(paths, |this, path| Request::GetAcl(PathRequest { path: this.server_path(path) }))
             .await?;
         let contents = data.into_iter().zip(acls).map(|(data, acl)| match (data?, acl?) {
             (Response::GetData(data), Response::GetAcl(response)) => Ok((data, response.acl)),
-            _ => Err(self.strange()),
+            _ => Err(self.invalid_response()),
         });
         contents.collect()
     }

@@ -48,7 +48,7 @@ mod tests {
             let Ok(Step::Continue(challenge)) = server.step(b"", &passwords) else { panic!("a challenge") };
             let (response, proof) = respond(&challenge, name, &given.into()).expect("a response");
             let step = server.step(response.as_bytes(), &passwords);
-            let is_proven = matches!(step, Ok(Step::Done(login)) if login.answer == proof.as_bytes());
+            let is_proven = matches!(step, Ok(Step::Done(login)) if login.response == proof.as_bytes());
             assert_eq!(is_proven, known == given, "{name}");
         }
         assert_eq!(respond(b"", "bob", &"a".into()), None);

@@ -16,29 +16,35 @@ impl ZooKeeper {
     /// The connection is lost, or the server does not support the request.
     pub async fn history(&mut self, request: &HistoryRequest) -> Result<HistoryResponse, Error> {
         let path = &*request.path;
-        let accident = request.accident.clone().map(|it| Accident { path: self.outside(&it.path), ..it });
+        let accident = request.accident.clone().map(|it| Accident { path: self.server_path(&it.path), ..it });
         let names_accident = accident.is_some();
         let request = Request::History(Box::new(HistoryRequest {
-            path: self.outside(path),
+            path: self.server_path(path),
             accident,
             ..request.clone()
         }));
         let (xid, deadline) = (self.send(&request), Instant::now() + RESPONSE_TIMEOUT.max(self.time_limit));
         let interval = self.ping_interval.min(self.time_limit / 2);
         loop {
-            match timeout(interval, self.answer(xid, &request, path)).await {
+            match timeout(interval, self.receive_response(xid, &request, path)).await {
                 Ok(Ok(Response::History(mut response))) => {
                     for entry in &mut response.entries {
                         entry.path = self.within(&entry.path).into();
                     }
                     return Ok(*response);
                 }
-                Ok(Ok(_)) => return Err(self.strange()),
+                Ok(Ok(_)) => return Err(self.invalid_response()),
                 Ok(Err(Error::ZooKeeper { code: ErrorCode::Unimplemented, .. })) => {
-                    return Err(Error::unfit(&self.link.to, "znode history requires Zoolog 0.2.0 or later"));
+                    return Err(Error::incompatible(
+                        &self.link.to,
+                        "znode history requires Zoolog 0.2.0 or later",
+                    ));
                 }
                 Ok(Err(Error::ZooKeeper { code: ErrorCode::MarshallingError, .. })) if names_accident => {
-                    return Err(Error::unfit(&self.link.to, "undo --last requires Zoolog 0.3.0 or later"));
+                    return Err(Error::incompatible(
+                        &self.link.to,
+                        "undo --last requires Zoolog 0.3.0 or later",
+                    ));
                 }
                 Ok(Err(error)) => return Err(error),
                 Err(_) if Instant::now() > deadline => {

@@ -76,7 +76,7 @@ pub struct ZooKeeper {
     time_limit: Duration,
     ping_interval: Duration,
     last_sent: Instant,
-    last_heard: Instant,
+    last_received: Instant,
     last_xid: i32,
     events: VecDeque<Event>,
 }
@@ -149,8 +149,8 @@ impl ZooKeeper {
         let granted = ConnectResponse::decode(&mut link.receive(access.timeout).await?).ok();
         let granted =
             granted.filter(|granted| granted.timeout_ms > 0).ok_or_else(|| match request.session_id {
-                0 => Error::unfit(to, "the server did not create a session; check the port"),
-                _ => Error::unfit(to, "the session has expired"),
+                0 => Error::incompatible(to, "the server did not create a session; check the port"),
+                _ => Error::incompatible(to, "the session has expired"),
             })?;
         let mut session = ZooKeeper {
             link,
@@ -162,13 +162,13 @@ impl ZooKeeper {
             time_limit: access.timeout,
             ping_interval: Duration::from_millis(granted.timeout_ms.unsigned_abs().div_ceil(3).into()),
             last_sent: Instant::now(),
-            last_heard: Instant::now(),
+            last_received: Instant::now(),
             last_xid: 0,
             events: VecDeque::new(),
         };
         if let Some(login) = &access.login {
             session.log_in(login).await.map_err(|error| match error {
-                Error::ZooKeeper { code, .. } => Error::unfit(
+                Error::ZooKeeper { code, .. } => Error::incompatible(
                     to,
                     format!(
                         "authentication failed for {}: rejected by the server ({})",
@@ -191,7 +191,7 @@ impl ZooKeeper {
         let challenge = self.sasl(Vec::new()).await?;
         let to = self.link.to.clone();
         let refused =
-            |reason| Error::unfit(&to, format!("authentication failed for {}: {reason}", login.name));
+            |reason| Error::incompatible(&to, format!("authentication failed for {}: {reason}", login.name));
         let (response, proof) = digest_md5::respond(&challenge, &login.name, &login.password)
             .ok_or_else(|| refused("the server does not support DIGEST-MD5"))?;
         if self.sasl(response.into_bytes()).await? != proof.as_bytes() {
@@ -202,13 +202,13 @@ impl ZooKeeper {
 
     async fn sasl(&mut self, token: Vec<u8>) -> Result<Bytes, Error> {
         match self.call(&Request::Sasl(SaslToken { token: Some(token.into()) }), "/").await? {
-            Response::Sasl(answer) => Ok(answer.token.unwrap_or_default()),
-            _ => Err(self.strange()),
+            Response::Sasl(response) => Ok(response.token.unwrap_or_default()),
+            _ => Err(self.invalid_response()),
         }
     }
 
     /// The server's ID, which is the first byte of the session IDs that it creates.
-    pub fn server_number(&self) -> i32 {
+    pub fn server_id(&self) -> i32 {
         i32::from(self.id.to_be_bytes()[0])
     }
 
@@ -224,7 +224,7 @@ impl ZooKeeper {
             let silence = self.ping_interval * 2;
             match tokio::time::timeout_at(self.last_sent + self.ping_interval, self.receive(silence)).await {
                 Ok(reply) => drop(reply?),
-                Err(_) if self.last_heard + silence < self.last_sent => {
+                Err(_) if self.last_received + silence < self.last_sent => {
                     return Err(self.link.lost("the server does not respond to pings"));
                 }
                 Err(_) => drop(self.send(&Request::Ping)),
@@ -240,7 +240,7 @@ impl ZooKeeper {
     /// Sends a request and waits for its response. `path` is used in errors.
     async fn call(&mut self, request: &Request, path: &str) -> Result<Response, Error> {
         let xid = self.send(request);
-        self.answer(xid, request, path).await
+        self.receive_response(xid, request, path).await
     }
 
     fn send(&mut self, request: &Request) -> i32 {
@@ -261,7 +261,7 @@ impl ZooKeeper {
     }
 
     /// Waits for the response to a request. Responses to earlier, abandoned requests are skipped.
-    async fn answer(&mut self, xid: i32, request: &Request, path: &str) -> Result<Response, Error> {
+    async fn receive_response(&mut self, xid: i32, request: &Request, path: &str) -> Result<Response, Error> {
         loop {
             let (header, mut body) = self.receive(self.time_limit).await?;
             if header.xid != xid {
@@ -269,7 +269,7 @@ impl ZooKeeper {
             }
             return match ErrorCode::from_code(header.err).unwrap_or(ErrorCode::SystemError) {
                 ErrorCode::Ok => {
-                    Response::decode(request.op_code().code(), &mut body).map_err(|_| self.strange())
+                    Response::decode(request.op_code().code(), &mut body).map_err(|_| self.invalid_response())
                 }
                 ErrorCode::ConnectionLoss | ErrorCode::SessionExpired | ErrorCode::SessionMoved => {
                     Err(self.link.lost("the session is closed"))
@@ -282,12 +282,12 @@ impl ZooKeeper {
     /// Receives the next frame. If it is an event, also queues it.
     async fn receive(&mut self, time_limit: Duration) -> Result<(ReplyHeader, Bytes), Error> {
         let mut frame = self.link.receive(time_limit).await?;
-        self.last_heard = Instant::now();
-        let header = ReplyHeader::decode(&mut frame).map_err(|_| self.strange())?;
+        self.last_received = Instant::now();
+        let header = ReplyHeader::decode(&mut frame).map_err(|_| self.invalid_response())?;
         self.last_zxid = self.last_zxid.max(header.zxid);
         if header.xid == xid::WATCH_EVENT {
-            let event = WatcherEvent::decode(&mut frame).map_err(|_| self.strange())?;
-            let kind = EventType::from_code(event.event_type).ok_or_else(|| self.strange())?;
+            let event = WatcherEvent::decode(&mut frame).map_err(|_| self.invalid_response())?;
+            let kind = EventType::from_code(event.event_type).ok_or_else(|| self.invalid_response())?;
             if self.events.len() >= EVENTS_MAX {
                 return Err(self.link.lost(format!("more than {EVENTS_MAX} watch events are queued")));
             }
@@ -303,13 +303,13 @@ impl ZooKeeper {
     }
 
     /// Adds the chroot to a user path.
-    fn outside(&self, path: &str) -> jute::Text {
+    fn server_path(&self, path: &str) -> jute::Text {
         let is_chroot = path == "/" && !self.chroot.is_empty();
         format!("{}{}", self.chroot, if is_chroot { "" } else { path }).into()
     }
 
-    fn strange(&self) -> Error {
-        Error::unfit(&self.link.to, "invalid ZooKeeper response")
+    fn invalid_response(&self) -> Error {
+        Error::incompatible(&self.link.to, "invalid ZooKeeper response")
     }
 }
 
@@ -317,13 +317,13 @@ impl ZooKeeper {
 ///
 /// # Errors
 /// It can't be reached.
-pub async fn four_letters(
+pub async fn four_letter_command(
     to: &Address,
     access: &Access<ZooKeeperLogin>,
     word: &str,
 ) -> Result<String, Error> {
     let mut link = Link::open(to, access).await?;
     link.outbox().extend_from_slice(word.as_bytes());
-    let said = link.receive_all(COMMAND_RESPONSE_BYTES_MAX, access.timeout).await?;
-    Ok(String::from_utf8_lossy(&said).into_owned())
+    let output = link.receive_all(COMMAND_RESPONSE_BYTES_MAX, access.timeout).await?;
+    Ok(String::from_utf8_lossy(&output).into_owned())
 }

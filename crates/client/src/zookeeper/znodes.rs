@@ -47,15 +47,15 @@ impl ZooKeeper {
     pub async fn get(&mut self, path: &str) -> Result<(Option<Bytes>, Stat), Error> {
         match self.call(&Request::GetData(self.unwatched(path)), path).await? {
             Response::GetData(found) => Ok((found.data, found.stat)),
-            _ => Err(self.strange()),
+            _ => Err(self.invalid_response()),
         }
     }
 
     /// A znode's ACL.
     pub async fn acl(&mut self, path: &str) -> Result<Vec<Acl>, Error> {
-        match self.call(&Request::GetAcl(PathRequest { path: self.outside(path) }), path).await? {
+        match self.call(&Request::GetAcl(PathRequest { path: self.server_path(path) }), path).await? {
             Response::GetAcl(found) => Ok(found.acl),
-            _ => Err(self.strange()),
+            _ => Err(self.invalid_response()),
         }
     }
 
@@ -64,48 +64,49 @@ impl ZooKeeper {
         &mut self,
         paths: &[String],
     ) -> Result<Vec<Result<(Vec<String>, Stat), Error>>, Error> {
-        let answers = self.call_each(paths, |this, path| Request::GetChildren2(this.unwatched(path))).await?;
+        let responses =
+            self.call_each(paths, |this, path| Request::GetChildren2(this.unwatched(path))).await?;
         let listed = |response| {
-            let Response::GetChildren2(found) = response else { return Err(self.strange()) };
+            let Response::GetChildren2(found) = response else { return Err(self.invalid_response()) };
             let mut names: Vec<String> = found.children.iter().map(ToString::to_string).collect();
             names.sort_unstable();
             Ok((names, found.stat))
         };
-        Ok(answers.into_iter().map(|answer| answer.and_then(listed)).collect())
+        Ok(responses.into_iter().map(|reply| reply.and_then(listed)).collect())
     }
 
     /// The stat of each znode, or why the server has rejected it.
     pub async fn stats(&mut self, paths: &[String]) -> Result<Vec<Result<Stat, Error>>, Error> {
-        let answers = self.call_each(paths, |this, path| Request::Exists(this.unwatched(path))).await?;
+        let responses = self.call_each(paths, |this, path| Request::Exists(this.unwatched(path))).await?;
         let stat = |response| match response {
             Response::Exists(found) => Ok(found.stat),
-            _ => Err(self.strange()),
+            _ => Err(self.invalid_response()),
         };
-        Ok(answers.into_iter().map(|answer| answer.and_then(stat)).collect())
+        Ok(responses.into_iter().map(|reply| reply.and_then(stat)).collect())
     }
 
     /// Sets a znode's data, if it has this version.
     pub async fn set(&mut self, path: &str, data: Bytes, version: Option<i32>) -> Result<Stat, Error> {
         let request =
-            SetDataRequest { path: self.outside(path), data: Some(data), version: version.unwrap_or(-1) };
+            SetDataRequest { path: self.server_path(path), data: Some(data), version: version.unwrap_or(-1) };
         match self.call(&Request::SetData(request), path).await? {
             Response::SetData(done) => Ok(done.stat),
-            _ => Err(self.strange()),
+            _ => Err(self.invalid_response()),
         }
     }
 
     /// Sets a znode's ACL.
     pub async fn set_acl(&mut self, path: &str, acl: Vec<Acl>) -> Result<Stat, Error> {
-        let request = SetAclRequest { path: self.outside(path), acl, version: -1 };
+        let request = SetAclRequest { path: self.server_path(path), acl, version: -1 };
         match self.call(&Request::SetAcl(request), path).await? {
             Response::SetAcl(done) => Ok(done.stat),
-            _ => Err(self.strange()),
+            _ => Err(self.invalid_response()),
         }
     }
 
     /// Creates a znode and returns its actual path.
     pub async fn create(&mut self, at: &str, new: NewZnode) -> Result<String, Error> {
-        let (NewZnode { data, acl, kind, is_sequential }, path) = (new, self.outside(at));
+        let (NewZnode { data, acl, kind, is_sequential }, path) = (new, self.server_path(at));
         let numbered = i32::from(is_sequential);
         let request = match kind {
             Kind::Persistent => Request::Create(CreateRequest { path, data, acl, flags: 2 * numbered }),
@@ -118,7 +119,7 @@ impl ZooKeeper {
         match self.call(&request, at).await? {
             Response::Create(done) => Ok(self.within(&done.path)),
             Response::CreateContainer(done) | Response::CreateTtl(done) => Ok(self.within(&done.path)),
-            _ => Err(self.strange()),
+            _ => Err(self.invalid_response()),
         }
     }
 
@@ -130,20 +131,20 @@ impl ZooKeeper {
     ) -> Result<Vec<Result<(), Error>>, Error> {
         let version = version.unwrap_or(-1);
         let request = |this: &Self, path: &str| {
-            Request::Delete(PathVersionRequest { path: this.outside(path), version })
+            Request::Delete(PathVersionRequest { path: this.server_path(path), version })
         };
-        Ok(self.call_each(paths, request).await?.into_iter().map(|answer| answer.map(drop)).collect())
+        Ok(self.call_each(paths, request).await?.into_iter().map(|response| response.map(drop)).collect())
     }
 
     /// Watches a path for as long as the session lives, with the list of its children or else with everything below it. It need not exist.
     pub async fn watch(&mut self, path: &str, is_recursive: bool) -> Result<(), Error> {
         let mode = if is_recursive { AddWatchMode::PersistentRecursive } else { AddWatchMode::Persistent };
-        let request = AddWatchRequest { path: self.outside(path), mode: mode.code() };
+        let request = AddWatchRequest { path: self.server_path(path), mode: mode.code() };
         self.call(&Request::AddWatch(request), path).await.map(drop)
     }
 
     pub(super) fn unwatched(&self, path: &str) -> PathWatchRequest {
-        PathWatchRequest { path: self.outside(path), watch: false }
+        PathWatchRequest { path: self.server_path(path), watch: false }
     }
 
     pub(super) async fn call_each(
@@ -151,17 +152,17 @@ impl ZooKeeper {
         paths: &[String],
         request: impl Fn(&Self, &str) -> Request,
     ) -> Result<Vec<Result<Response, Error>>, Error> {
-        let mut answers = Vec::with_capacity(paths.len());
+        let mut responses = Vec::with_capacity(paths.len());
         for window in paths.chunks(WINDOW) {
             let requests: Vec<Request> = window.iter().map(|path| request(self, path)).collect();
             let xids: Vec<i32> = requests.iter().map(|request| self.send(request)).collect();
             for ((xid, request), path) in xids.into_iter().zip(&requests).zip(window) {
-                match self.answer(xid, request, path).await {
-                    answer @ (Ok(_) | Err(Error::ZooKeeper { .. })) => answers.push(answer),
+                match self.receive_response(xid, request, path).await {
+                    response @ (Ok(_) | Err(Error::ZooKeeper { .. })) => responses.push(response),
                     Err(error) => return Err(error),
                 }
             }
         }
-        Ok(answers)
+        Ok(responses)
     }
 }

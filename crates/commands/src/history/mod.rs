@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::output::{Output, note, put_bytes};
 use crate::target::Context;
 use crate::{acl, time, znodes};
-use client::zookeeper::{child_of, four_letters};
+use client::zookeeper::{child_of, four_letter_command};
 use client::{Access, ZooKeeperLogin};
 use jute::ErrorCode;
 use jute::history::{Entry, HistoryRequest, HistoryResponse, Operation, ZnodeState};
@@ -59,7 +59,7 @@ fn check_complete(response: &HistoryResponse, out: &mut Output) -> Result<(), Fa
             "the result is too large and was truncated; select a smaller subtree".to_owned(),
         ));
     }
-    if response.failures == 0 { Ok(()) } else { Err(Failure::Told(1)) }
+    if response.failures == 0 { Ok(()) } else { Err(Failure::Reported(1)) }
 }
 
 fn entry_json(entry: &Entry) -> Value {
@@ -122,6 +122,6 @@ pub(crate) async fn oldest_time(
     version: Option<&str>,
 ) -> Option<String> {
     version.filter(|version| version.contains("zoolog"))?;
-    let response = four_letters(server, access, "hist").await.ok()?;
+    let response = four_letter_command(server, access, "hist").await.ok()?;
     response.lines().find_map(|line| line.strip_prefix("oldest_time_ms: ")?.parse().ok()).map(time::format)
 }

@@ -37,19 +37,19 @@ pub(crate) async fn run(context: &mut Context) -> Result<(), Failure> {
         return Err(Failure::Usage("already in the shell".to_owned()));
     }
     context.is_shell = true;
-    if terminal::is_there() {
-        converse(context).await;
+    if terminal::is_interactive() {
+        run_interactive(context).await;
         return Ok(());
     }
-    until_interrupted(follow_script(context)).await.unwrap_or(Err(Failure::Told(INTERRUPTED)))
+    until_interrupted(follow_script(context)).await.unwrap_or(Err(Failure::Reported(INTERRUPTED)))
 }
 
-async fn converse(context: &mut Context) {
+async fn run_interactive(context: &mut Context) {
     prompt("`help` lists the commands, Tab completes, Ctrl-D exits.\n");
     let mut editor = Editor::default();
     while let Some(line) = typed_line(&mut editor, context).await.filter(|line| !is_end(line)) {
-        if let Some(Err(failure)) = until_interrupted(obey(&line, context)).await {
-            failure.tell();
+        if let Some(Err(failure)) = until_interrupted(execute_line(&line, context)).await {
+            failure.report();
         }
     }
 }
@@ -57,7 +57,7 @@ async fn converse(context: &mut Context) {
 async fn follow_script(context: &mut Context) -> Result<(), Failure> {
     let lines = Arc::new(Mutex::new(Lines::new(std::io::stdin())));
     while let Some(line) = scripted_line(lines.clone(), context).await?.filter(|line| !is_end(line)) {
-        obey(&line, context).await?;
+        execute_line(&line, context).await?;
     }
     Ok(())
 }
@@ -66,7 +66,7 @@ fn is_end(line: &str) -> bool {
     matches!(line.trim(), "exit" | "quit")
 }
 
-async fn obey(line: &str, context: &mut Context) -> Result<(), Failure> {
+async fn execute_line(line: &str, context: &mut Context) -> Result<(), Failure> {
     let words = words::split(line).map_err(|reason| Failure::Usage(reason.to_owned()))?;
     if words.is_empty() {
         return Ok(());
@@ -76,7 +76,7 @@ async fn obey(line: &str, context: &mut Context) -> Result<(), Failure> {
         Ok(line) => line.verb,
         Err(error) => {
             error.print()?;
-            return if error.use_stderr() { Err(Failure::Told(2)) } else { Ok(()) };
+            return if error.use_stderr() { Err(Failure::Reported(2)) } else { Ok(()) };
         }
     };
     if verb.target().is_some_and(|target| *target != Target::default())
@@ -87,11 +87,11 @@ async fn obey(line: &str, context: &mut Context) -> Result<(), Failure> {
         ));
     }
     if verb.uses_session() {
-        return verb.carry_out(context).await;
+        return verb.execute(context).await;
     }
     // The command gets a context without the session, which is kept alive beside it.
     let mut parked = Parked { session: context.session.take(), context };
-    beside(&mut parked.session, verb.carry_out(parked.context)).await
+    beside(&mut parked.session, verb.execute(parked.context)).await
 }
 
 /// Returns the session to the context, even if Ctrl-C interrupts the command.
@@ -130,7 +130,7 @@ async fn scripted_line(
 }
 
 async fn typed_line(editor: &mut Editor, context: &mut Context) -> Option<String> {
-    let _keys = RawMode::one_by_one().ok()?;
+    let _keys = RawMode::enable_raw_mode().ok()?;
     loop {
         prompt(&editor.drawing(terminal::columns()));
         let key =

@@ -34,9 +34,9 @@ thread_local! {
 }
 
 /// The text that is not parsed yet.
-struct Rest(String);
+struct Unparsed(String);
 
-impl Rest {
+impl Unparsed {
     /// Removes the first match of a case-insensitive pattern and returns its groups. Those that did not match are empty.
     fn cut<const N: usize>(&mut self, pattern: &str) -> Option<[String; N]> {
         let compile = || {
@@ -60,7 +60,7 @@ impl Rest {
 
 /// Returns milliseconds since 1970, and whether the text has a zone.
 pub(super) fn parse(text: &str, now_ms: i64, local: &LocalZone) -> Result<(i64, bool), String> {
-    let mut rest = Rest(text.replace(char::is_whitespace, " "));
+    let mut rest = Unparsed(text.replace(char::is_whitespace, " "));
     if !rest.0.is_ascii() {
         return Err(EXPECTED.to_owned());
     }
@@ -83,7 +83,7 @@ pub(super) fn parse(text: &str, now_ms: i64, local: &LocalZone) -> Result<(i64, 
         date = cut_date_with_month_name(&mut rest);
     }
     for word in rest.0.split([' ', ',', '[', ']']).filter(|word| !word.is_empty()) {
-        if REDUNDANT.iter().any(|it| is_short_for(word, it)) {
+        if REDUNDANT.iter().any(|it| is_abbreviation_of(word, it)) {
             continue;
         }
         let is_name = word.bytes().all(|byte| byte.is_ascii_alphabetic() || matches!(byte, b'/' | b'_'));
@@ -118,17 +118,17 @@ fn number(digits: &str) -> i64 {
     digits.parse().unwrap_or(0)
 }
 
-fn is_short_for(word: &str, name: &str) -> bool {
+fn is_abbreviation_of(word: &str, name: &str) -> bool {
     word.len() >= name.len().min(3)
         && name.get(..word.len()).is_some_and(|start| start.eq_ignore_ascii_case(word))
 }
 
 fn month_named(word: &str) -> Option<i64> {
-    (1..).zip(MONTHS).find(|(_, name)| is_short_for(word, name)).map(|(month, _)| month)
+    (1..).zip(MONTHS).find(|(_, name)| is_abbreviation_of(word, name)).map(|(month, _)| month)
 }
 
 /// Cuts a date whose parts are joined by punctuation, so that they cannot be mistaken for a time or an offset.
-fn cut_numeric_date(rest: &mut Rest) -> Result<Option<Day>, String> {
+fn cut_numeric_date(rest: &mut Unparsed) -> Result<Option<Day>, String> {
     let iso = rest
         .cut(r"\b(\d{4,5})[-/.](\d\d?)[-/.](\d\d?)(?:[T_]|\b)")
         .or_else(|| rest.cut(r"\b(\d{4})(\d\d)(\d\d)T"));
@@ -151,7 +151,7 @@ fn cut_numeric_date(rest: &mut Rest) -> Result<Option<Day>, String> {
 }
 
 /// Returns milliseconds since midnight.
-fn cut_time_of_day(rest: &mut Rest, has_date: bool) -> Result<Option<i64>, String> {
+fn cut_time_of_day(rest: &mut Unparsed, has_date: bool) -> Result<Option<i64>, String> {
     // ISO 8601 also allows `083000` and `08`.
     let compact =
         has_date.then(|| rest.cut(r"^ (\d\d)(\d\d)?(\d\d)?(?:[.,](\d+))?()(Z|[+-][\d:]+)?$")).flatten();
@@ -173,7 +173,7 @@ fn cut_time_of_day(rest: &mut Rest, has_date: bool) -> Result<Option<i64>, Strin
     Ok(Some(hour * HOUR_MS + minute * MINUTE_MS + second * 1000 + number(&format!("{fraction:0<3}")[..3])))
 }
 
-fn cut_date_with_month_name(rest: &mut Rest) -> Option<Day> {
+fn cut_date_with_month_name(rest: &mut Unparsed) -> Option<Day> {
     let name =
         rest.0.split(|c: char| !c.is_ascii_alphabetic()).find(|word| month_named(word).is_some())?.to_owned();
     let [day] = rest

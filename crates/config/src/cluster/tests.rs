@@ -58,7 +58,7 @@ fn without_peers_a_node_is_standalone() {
     ];
     for pairs in own_ways {
         let config = resolved(pairs);
-        assert!(config.cluster.is_alone(), "{pairs:?}");
+        assert!(config.cluster.is_standalone(), "{pairs:?}");
         assert!(config.cluster.voters.is_empty() && config.cluster.bootstrap.is_empty(), "{pairs:?}");
         assert!(config.cluster.members.is_empty() && !listeners(&config).iter().any(|l| l.contains("2888")));
     }
@@ -68,14 +68,14 @@ fn without_peers_a_node_is_standalone() {
 fn a_server_that_may_not_be_standalone_leads_an_ensemble_of_one() {
     let (line, never) = (("server.7", "a:2888:3888;2181"), ("standaloneEnabled", "false"));
     let config = resolved(&[line, never]);
-    assert!(!config.cluster.is_alone() && config.node_id == 7);
+    assert!(!config.cluster.is_standalone() && config.node_id == 7);
     assert_eq!(
         (voters(&config), listeners(&config)[1].as_str()),
         (vec!["7@a:2888".to_owned()], "CONTROLLER://a:2888")
     );
     assert_eq!(config.cluster.members.to_string(), "server.7=a:2888:3888:participant;0.0.0.0:2181\n");
     let without_line = resolved(&[never]);
-    assert!(without_line.cluster.is_alone());
+    assert!(without_line.cluster.is_standalone());
     assert!(without_line.warnings.iter().any(|warning| warning.to_string().contains("a server.N entry")));
 }
 
@@ -94,7 +94,7 @@ fn with_reconfig_the_server_entries_only_bootstrap_an_ensemble() {
 #[test]
 fn server_entries_make_a_cluster() {
     let config = resolved(&[&THREE[..], &[("node.id", "2")]].concat());
-    assert!(!config.cluster.is_alone() && config.cluster.bootstrap.is_empty());
+    assert!(!config.cluster.is_standalone() && config.cluster.bootstrap.is_empty());
     assert_eq!(voters(&config), ["1@a:2888", "2@b:2888", "3@[::1]:2888"]);
     assert!(config.cluster.auto_join, "a voter that lost its disk comes back as one");
     assert_eq!(config.cluster.host(), Some("b"));
@@ -232,12 +232,12 @@ fn observers_have_server_entries_too() {
 #[test]
 fn a_joining_node_bootstraps_from_all_known_nodes() {
     let config = resolve(&[("node.id", "4")], &["a:9092", "b:9092", "a:9092"]).expect("it joins");
-    assert!(voters(&config).is_empty() && !config.cluster.auto_join && !config.cluster.is_alone());
+    assert!(voters(&config).is_empty() && !config.cluster.auto_join && !config.cluster.is_standalone());
     assert_eq!(config.cluster.bootstrap.len(), 2);
     let config = resolve(&[&THREE[..], &[("node.id", "2")]].concat(), &["a:2888"]).expect("it joins");
     assert!(voters(&config).is_empty() && config.cluster.auto_join);
-    let asked: Vec<String> = config.cluster.bootstrap.iter().map(ToString::to_string).collect();
-    assert_eq!(asked, ["a:2888", "[::1]:2888"]);
+    let requested: Vec<String> = config.cluster.bootstrap.iter().map(ToString::to_string).collect();
+    assert_eq!(requested, ["a:2888", "[::1]:2888"]);
     let bootstrap = resolved(&[
         ("node.id", "4"),
         ("controller.quorum.bootstrap.servers", "a:9093,b:9093"),
@@ -313,7 +313,7 @@ fn a_node_identifies_itself_by_its_advertised_controller_listener() {
         ("advertised.listeners", "PLAINTEXT://192.0.2.7:9092,CONTROLLER://192.0.2.7:9093"),
         ("controller.listener.names", "CONTROLLER"),
     ]);
-    assert!(config.cluster.is_alone(), "{:?}", config.cluster.bootstrap);
+    assert!(config.cluster.is_standalone(), "{:?}", config.cluster.bootstrap);
 }
 
 #[test]

@@ -2,9 +2,9 @@
 //!
 //! Invariants: a broker never runs standalone instead of joining, because several brokers would then form separate clusters. It
 //! keeps its ID unless a server in the ensemble has the same one.
-use crate::sources::{ConfigSources, LONE_PEER_PORT, Variable};
+use crate::sources::{ConfigSources, STANDALONE_PEER_PORT, Variable};
 use client::Access;
-use client::zookeeper::{Ensemble, ZooKeeper, four_letters};
+use client::zookeeper::{Ensemble, ZooKeeper, four_letter_command};
 use net::{Address, is_unspecified};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -47,47 +47,47 @@ pub(super) async fn join(connect: &str, given: &mut ConfigSources) -> Result<(),
     let deadline = Instant::now() + TIMEOUT;
     tracing::info!("{VARIABLE} is {connect}; this node will join that cluster when it is ready");
     let servers = loop {
-        let mut trouble = String::new();
+        let mut last_error = String::new();
         let mut found = None;
         for server in &ensemble.servers {
-            match ask(server).await {
-                Err(error) if error.may_pass() => trouble = error.to_string(),
-                answer => found = found.or(Some(answer)),
+            match query_servers(server).await {
+                Err(error) if error.is_retriable() => last_error = error.to_string(),
+                response => found = found.or(Some(response)),
             }
         }
         match found {
-            Some(answer) => break answer.map_err(|error| format!("{VARIABLE}: {error}"))?,
+            Some(response) => break response.map_err(|error| format!("{VARIABLE}: {error}"))?,
             None if Instant::now() >= deadline => {
-                return Err(format!("{VARIABLE}: after {TIMEOUT:?}, {trouble}"));
+                return Err(format!("{VARIABLE}: after {TIMEOUT:?}, {last_error}"));
             }
             None => tokio::time::sleep(PAUSE).await,
         }
     };
-    choose_number(&servers.numbers, given);
+    choose_node_id(&servers.numbers, given);
     given.join = servers.addresses;
     Ok(())
 }
 
-async fn ask(server: &Address) -> Result<Servers, client::Error> {
+async fn query_servers(server: &Address) -> Result<Servers, client::Error> {
     let access = Access { timeout: Duration::from_secs(5), ..Access::default() };
-    let said = four_letters(server, &access, "srvr").await?;
+    let output = four_letter_command(server, &access, "srvr").await?;
     let not_yet =
         || client::Error::Lost { to: server.clone(), reason: "it is not serving requests yet".to_owned() };
-    let version = said.lines().find(|line| line.starts_with("Zookeeper version")).ok_or_else(not_yet)?;
+    let version = output.lines().find(|line| line.starts_with("Zookeeper version")).ok_or_else(not_yet)?;
     if !version.contains("zoolog") {
         let reason = "the server is Apache ZooKeeper, which a node cannot join; use the Zoolog image for that container too";
-        return Err(client::Error::Unfit { to: server.clone(), reason: reason.to_owned() });
+        return Err(client::Error::Incompatible { to: server.clone(), reason: reason.to_owned() });
     }
-    let is = |mode: &str| said.lines().any(|line| line.strip_prefix("Mode: ") == Some(mode));
+    let is = |mode: &str| output.lines().any(|line| line.strip_prefix("Mode: ") == Some(mode));
     let alone = Ensemble { servers: vec![server.clone()], chroot: String::new() };
     let mut session = ZooKeeper::connect(&alone, &access).await?;
     // A standalone server has no server entries, and may not allow reading them.
     let lines = if is("standalone") { Ok(String::new()) } else { members(&mut session, is("leader")).await };
-    let number = session.server_number();
+    let number = session.server_id();
     session.close().await;
     let lines = lines?;
     if is("standalone") || lines.is_empty() && is("leader") {
-        let address = Address { host: server.host.clone(), port: LONE_PEER_PORT };
+        let address = Address { host: server.host.clone(), port: STANDALONE_PEER_PORT };
         return Ok(Servers { numbers: vec![number], addresses: vec![address] });
     }
     let servers = servers_of(&lines, number, &server.host);
@@ -124,11 +124,11 @@ fn servers_of(lines: &str, own: i32, host: &str) -> Servers {
 }
 
 /// Avoids an ID collision: brokers and ZooKeeper servers have separate ID spaces, but nodes share one.
-fn choose_number(taken: &[i32], given: &mut ConfigSources) {
+fn choose_node_id(taken: &[i32], given: &mut ConfigSources) {
     let is_number = |variable: &Variable| variable.key == "broker.id" || variable.key == "node.id";
-    let wished =
+    let preferred =
         given.variables.iter().filter(|it| is_number(it)).find_map(|it| it.value.parse::<i32>().ok());
-    let number = match wished.filter(|number| *number >= 0) {
+    let number = match preferred.filter(|number| *number >= 0) {
         Some(number) if !taken.contains(&number) => return,
         Some(number) => {
             let other = number.saturating_add(NUMBER_SHIFT);
@@ -149,24 +149,24 @@ mod tests {
     fn the_servers_are_reached_at_the_addresses_of_their_entries() {
         let lines = "server.1=0.0.0.0:2888:3888:participant;0.0.0.0:2181\nserver.2=[::2]:2889:3888:observer\n\
                      server.3=0.0.0.0:2890:3888:participant\nversion=0";
-        let told = |servers: Servers| {
+        let advertised = |servers: Servers| {
             (servers.numbers, servers.addresses.iter().map(ToString::to_string).collect::<Vec<_>>())
         };
         assert_eq!(
-            told(servers_of(lines, 1, "zoo1")),
+            advertised(servers_of(lines, 1, "zoo1")),
             (vec![1, 2, 3], vec!["zoo1:2888".into(), "[::2]:2889".into()])
         );
-        assert_eq!(told(servers_of("", 0, "zoo")), (vec![], vec![]));
+        assert_eq!(advertised(servers_of("", 0, "zoo")), (vec![], vec![]));
     }
 
     #[test]
     fn a_broker_keeps_its_id_unless_it_is_taken() {
-        for (wished, number) in [("4", "4"), ("2", "1002"), ("-1", "1001")] {
+        for (preferred, number) in [("4", "4"), ("2", "1002"), ("-1", "1001")] {
             let mut given = ConfigSources {
-                variables: vec![Variable::new("KAFKA_BROKER_ID", "broker.id", wished)],
+                variables: vec![Variable::new("KAFKA_BROKER_ID", "broker.id", preferred)],
                 ..ConfigSources::default()
             };
-            choose_number(&[1, 2, 3], &mut given);
+            choose_node_id(&[1, 2, 3], &mut given);
             assert_eq!(given.variables.iter().map(|it| &*it.value).collect::<Vec<_>>(), [number]);
         }
     }

@@ -57,8 +57,9 @@ pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Resu
 
 /// Whether any variable concerns authentication, TLS or ACLs. A mounted configuration file is assumed to, without being read.
 pub(super) fn may_be_secured(container: &Container<'_>) -> bool {
-    let speaks = |text: &str| ["SASL", "SSL", "AUTHORIZER"].iter().any(|word| text.contains(word));
-    container.has(FILE) || container.all("KAFKA_").any(|(name, _, value)| speaks(name) || speaks(value))
+    let mentions_security = |text: &str| ["SASL", "SSL", "AUTHORIZER"].iter().any(|word| text.contains(word));
+    container.has(FILE)
+        || container.all("KAFKA_").any(|(name, _, value)| mentions_security(name) || mentions_security(value))
 }
 
 /// One underscore is a dot, two are an underscore, three a dash.
@@ -67,9 +68,9 @@ fn key_of(name: &str) -> String {
 }
 
 fn on_every_address(advertised: &str) -> String {
-    let listener = |told: &str| match (told.split_once("://"), told.rsplit_once(':')) {
+    let listener = |reported: &str| match (reported.split_once("://"), reported.rsplit_once(':')) {
         (Some((name, _)), Some((_, port))) => format!("{}://0.0.0.0:{}", name.trim(), port.trim()),
-        _ => told.to_owned(),
+        _ => reported.to_owned(),
     };
     advertised.split(',').map(listener).collect::<Vec<_>>().join(",")
 }

@@ -52,11 +52,12 @@ pub(super) fn read(container: &Container<'_>, given: &mut ConfigSources) -> Resu
         default("tickTime", if container.all("ZOOKEEPER_").next().is_some() { "3000" } else { "2000" });
     }
     // A standalone server takes no ID, so that the first broker can keep its own.
-    let is_alone = !has_file && !given.variables.iter().any(|variable| variable.key.starts_with("server."));
+    let is_standalone =
+        !has_file && !given.variables.iter().any(|variable| variable.key.starts_with("server."));
     let has_myid = Path::new(container.get("ZOO_DATA_DIR").unwrap_or(&data)).join("myid").exists();
     let number =
         ["ZOO_MY_ID", "ZOOKEEPER_SERVER_ID"].into_iter().find_map(|name| Some((name, container.get(name)?)));
-    if !is_alone && !has_myid {
+    if !is_standalone && !has_myid {
         let (name, number) = number.unwrap_or(("ZOO_MY_ID", "1"));
         given.variables.push(Variable::new(name, "node.id", number));
     }

@@ -6,7 +6,7 @@ use super::AdminError;
 use crate::controller::Controller;
 use crate::layout;
 use crate::reconcile::create;
-use crate::registration::create_quietly;
+use crate::registration::create_if_absent;
 use crate::view::ClusterView;
 use bytes::Bytes;
 use ensemble::{Coordinator, CoordinatorError, Write};
@@ -37,7 +37,7 @@ impl Controller {
         for AclBinding { pattern, entry } in &bindings {
             wanted.entry(pattern).or_default().push(entry);
         }
-        if let Err(error) = self.see_all_acls().await {
+        if let Err(error) = self.sync_acls().await {
             return vec![Err(error); bindings.len()];
         }
         let mut changes = Vec::new();
@@ -103,13 +103,13 @@ impl Controller {
     }
 
     /// Syncs this node's tree, so that it includes changes made through other nodes.
-    async fn see_all_acls(&self) -> Result<(), AdminError> {
+    async fn sync_acls(&self) -> Result<(), AdminError> {
         Ok(self.coordinator()?.sync().await?)
     }
 
     /// The patterns that have a znode and match any of the filters.
     async fn acl_patterns(&self, filters: &[AclBindingFilter]) -> Result<Vec<ResourcePattern>, AdminError> {
-        self.see_all_acls().await?;
+        self.sync_acls().await?;
         let coordinator = self.coordinator()?;
         let mut patterns = Vec::new();
         for parent in layout::acl_parents() {
@@ -195,7 +195,7 @@ fn in_order(mut entries: Vec<AccessControlEntry>) -> Entries {
 /// Creates the missing ancestors of a znode.
 async fn create_parents(coordinator: &dyn Coordinator, path: &str) -> Result<(), CoordinatorError> {
     for (at, _) in path.match_indices('/').skip(1) {
-        create_quietly(coordinator, &path[..at], None).await?;
+        create_if_absent(coordinator, &path[..at], None).await?;
     }
     Ok(())
 }

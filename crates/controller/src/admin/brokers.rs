@@ -73,7 +73,7 @@ impl Controller {
             let view = self.view();
             let none = || AdminError::Unavailable("the cluster has no controller yet".to_owned());
             let guarded =
-                FencedSession::by_present_controller(coordinator.clone()).await?.ok_or_else(none)?;
+                FencedSession::under_current_controller(coordinator.clone()).await?.ok_or_else(none)?;
             let done = guarded
                 .as_of(&view)
                 .rewrite_assignment(ensemble::ZNODES_TOPIC, |assignment| {

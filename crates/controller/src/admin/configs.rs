@@ -2,7 +2,7 @@
 use super::AdminError;
 use crate::config::{
     Alteration, AlteredResource, ConfigEntry, ConfigMap, DescribedResource, alter_incrementally, describe,
-    idle_overrides, replace_all,
+    ineffective_overrides, replace_all,
 };
 use crate::controller::Controller;
 use crate::layout::{self, ConfigChange, ConfigEntity, DEFAULT_ENTITY};
@@ -108,7 +108,7 @@ impl Controller {
             if let Some(topic) = disabled {
                 crate::tiering::discard_remaining(&*coordinator, topic).await?;
             }
-            tell_of_idle(kind, &entity, current, &wanted);
+            warn_of_ineffective(kind, &entity, current, &wanted);
             // A later change may overwrite this one before the view shows it.
             let is_passed = |now: &ConfigMap| *now != *shown && *now != *current;
             let is_shown = |now: &ConfigMap| *now == wanted || is_passed(now);
@@ -195,8 +195,8 @@ fn subscription(view: &ClusterView, name: &str) -> Result<Arc<ConfigMap>, AdminE
 }
 
 /// Logs settings that were accepted but have no effect, because the response cannot carry a warning.
-pub(super) fn tell_of_idle(kind: AlteredResource, entity: &str, before: &ConfigMap, now: &ConfigMap) {
-    for warning in idle_overrides(kind, before, now) {
+pub(super) fn warn_of_ineffective(kind: AlteredResource, entity: &str, before: &ConfigMap, now: &ConfigMap) {
+    for warning in ineffective_overrides(kind, before, now) {
         tracing::warn!("settings of {entity}: {warning}");
     }
 }

@@ -6,7 +6,7 @@ use super::AdminError;
 use super::configs::notification;
 use crate::controller::Controller;
 use crate::layout::{self, ConfigEntity, UsersSecret};
-use crate::reconcile::create_closed;
+use crate::reconcile::create_protected;
 use base::Random;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use security::sasl::ScramMechanism;
@@ -37,7 +37,7 @@ impl Controller {
         let path = layout::config_path(&entity);
         loop {
             if coordinator.get(layout::USERS).await?.is_none_or(|(_, stat)| stat.aversion == 0) {
-                close_users(&*coordinator, random).await?;
+                protect_user_znodes(&*coordinator, random).await?;
             }
             let found = coordinator.get(&path).await?;
             let (mut config, stat) = match found {
@@ -67,7 +67,7 @@ impl Controller {
                     let set = Write::Set { path: path.clone(), data, version: stat.version };
                     Some(close).filter(|_| stat.aversion == 0).into_iter().chain([set]).collect()
                 }
-                None => vec![create_closed(path.clone(), data)],
+                None => vec![create_protected(path.clone(), data)],
             };
             writes.push(notification(&entity));
             match coordinator.multi(writes).await {
@@ -102,7 +102,7 @@ impl Controller {
 
 /// Restricts the ACLs of the users' znodes, and creates the secret from which unknown users' salts are derived. Znodes whose ACL
 /// was set explicitly keep it.
-pub(crate) async fn close_users(
+pub(crate) async fn protect_user_znodes(
     coordinator: &dyn Coordinator,
     random: &dyn Random,
 ) -> Result<(), CoordinatorError> {

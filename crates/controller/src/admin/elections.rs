@@ -40,7 +40,7 @@ impl Controller {
         partitions: Option<Vec<(Arc<str>, Vec<i32>)>>,
         timeout_ms: u64,
     ) -> Result<Vec<ElectionResult>, AdminError> {
-        let asks_for_all = partitions.is_none();
+        let is_for_all = partitions.is_none();
         let mut open: BTreeSet<(Arc<str>, i32)> = match partitions {
             Some(named) => named
                 .into_iter()
@@ -57,7 +57,7 @@ impl Controller {
             let view = self.view();
             let mut states = Vec::new();
             for key in std::mem::take(&mut open) {
-                match judge(&view, kind, &key) {
+                match validate(&view, kind, &key) {
                     Ok(state) => states.push(state),
                     // An election that an earlier attempt wrote is a success, not `ELECTION_NOT_NEEDED`.
                     Err(AdminError::ElectionNotNeeded) if written.contains_key(&key) => {
@@ -101,7 +101,7 @@ impl Controller {
         let unneeded = |result: &Result<(), AdminError>| *result == Err(AdminError::ElectionNotNeeded);
         Ok(results
             .into_iter()
-            .filter(|(_, result)| !(asks_for_all && unneeded(result)))
+            .filter(|(_, result)| !(is_for_all && unneeded(result)))
             .map(|((topic, partition), result)| ElectionResult { topic, partition, result })
             .collect())
     }
@@ -112,7 +112,7 @@ impl Controller {
         states: &[NextState],
     ) -> Result<Done, AdminError> {
         let none = || AdminError::Unavailable("the cluster has no controller yet".to_owned());
-        let guarded = FencedSession::by_present_controller(self.coordinator()?).await?.ok_or_else(none)?;
+        let guarded = FencedSession::under_current_controller(self.coordinator()?).await?.ok_or_else(none)?;
         Ok(guarded.as_of(view).each(states.iter().map(set).collect()).await?)
     }
 }
@@ -124,7 +124,7 @@ fn all_partitions(view: &ClusterView) -> BTreeSet<(Arc<str>, i32)> {
         .collect_btree()
 }
 
-fn judge(view: &ClusterView, kind: ElectionKind, key: &(Arc<str>, i32)) -> Result<NextState, AdminError> {
+fn validate(view: &ClusterView, kind: ElectionKind, key: &(Arc<str>, i32)) -> Result<NextState, AdminError> {
     let (name, index) = key;
     let topic = view.topic(name).ok_or_else(|| AdminError::UnknownTopic(name.to_string()))?;
     let partition =

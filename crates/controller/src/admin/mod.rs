@@ -20,7 +20,7 @@ mod topics;
 
 pub use configs::{ConfigChanges, ConfigResource};
 pub use credentials::CredentialChange;
-pub(crate) use credentials::close_users;
+pub(crate) use credentials::protect_user_znodes;
 pub use elections::{ElectionKind, ElectionResult};
 pub use features::FeatureUpdate;
 pub use names::{collide, validate_topic_name};

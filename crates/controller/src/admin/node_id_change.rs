@@ -29,7 +29,7 @@ const ATTEMPTS_MAX: usize = 100;
 pub type HeldLogs = BTreeMap<String, BTreeMap<i32, Option<Uuid>>>;
 
 /// A partition that is transferred to this broker.
-type Heirloom = (Arc<str>, i32);
+type InheritedPartition = (Arc<str>, i32);
 
 impl Controller {
     /// Replaces the broker `former` in the partitions whose logs this broker holds. Waits for its registration to expire; a live
@@ -56,7 +56,7 @@ impl Controller {
         let mut inherited = BTreeSet::new();
         for _ in 0..ATTEMPTS_MAX {
             let view = self.view();
-            let open = heirlooms(&view, former, held);
+            let open = inherited_partitions(&view, former, held);
             if open.is_empty() {
                 if let Err(error) = self.forget_broker(former, ATTEMPT_WAIT_MS).await {
                     tracing::debug!(%error, "cannot unregister broker {former}");
@@ -65,11 +65,11 @@ impl Controller {
             }
             for of_topic in open.chunk_by(|one, other| one.0 == other.0) {
                 for chunk in of_topic.chunks(WRITES_MAX) {
-                    self.take_place(&view, former, chunk).await?;
+                    self.replace_broker(&view, former, chunk).await?;
                 }
             }
             inherited.extend(open);
-            let shows = |view: &Arc<ClusterView>| heirlooms(view, former, held).is_empty();
+            let shows = |view: &Arc<ClusterView>| inherited_partitions(view, former, held).is_empty();
             match self.wait_until(ATTEMPT_WAIT_MS, shows).await {
                 Ok(()) | Err(AdminError::RequestTimedOut(_)) => {}
                 Err(error) => return Err(error),
@@ -81,11 +81,11 @@ impl Controller {
     }
 
     /// Replaces `former` with this broker's ID in some partitions of a topic. Conflicting writes are retried with the next view.
-    async fn take_place(
+    async fn replace_broker(
         &self,
         view: &Arc<ClusterView>,
         former: i32,
-        partitions: &[Heirloom],
+        partitions: &[InheritedPartition],
     ) -> Result<(), AdminError> {
         let Some(topic_view) = partitions.first().and_then(|(topic, _)| view.topic(topic)) else {
             return Ok(());
@@ -93,18 +93,18 @@ impl Controller {
         let topic = &topic_view.name;
         let none = || AdminError::Unavailable("the cluster has no controller yet".to_owned());
         let guarded =
-            FencedSession::by_present_controller(self.coordinator()?).await?.ok_or_else(none)?.as_of(view);
+            FencedSession::under_current_controller(self.coordinator()?).await?.ok_or_else(none)?.as_of(view);
         let (own, leaving) = (self.node_id(), BTreeSet::new());
         let electorate = ElectionContext { view, leaving: &leaving };
         let rewritten = guarded.rewrite_assignment(topic, |assignment| {
             let (mut states, mut is_changed) = (Vec::new(), false);
             for (_, index) in partitions {
                 let Some(present) = view.partition(topic, *index) else { continue };
-                let judged = assignment_of(present);
-                if Assignment::of(assignment, *index) != judged {
+                let validated = assignment_of(present);
+                if Assignment::of(assignment, *index) != validated {
                     continue;
                 }
-                let next = with_heir(present, former, own);
+                let next = with_successor(present, former, own);
                 assignment_of(&next).put_into(assignment, *index);
                 is_changed = true;
                 if present.partition_epoch >= 0 {
@@ -122,7 +122,7 @@ impl Controller {
 }
 
 /// The partitions that are held here and assigned to `former`.
-fn heirlooms(view: &ClusterView, former: i32, held: &HeldLogs) -> Vec<Heirloom> {
+fn inherited_partitions(view: &ClusterView, former: i32, held: &HeldLogs) -> Vec<InheritedPartition> {
     let mut found = Vec::new();
     for (name, partitions) in held {
         let Some(topic) = view.topic(name).filter(|topic| !view.deleting.contains(&topic.name)) else {
@@ -147,10 +147,10 @@ fn assignment_of(partition: &PartitionView) -> Assignment {
 }
 
 /// The partition with `former` replaced by another broker, also in its recorded state.
-fn with_heir(partition: &PartitionView, former: i32, heir: i32) -> PartitionView {
+fn with_successor(partition: &PartitionView, former: i32, successor: i32) -> PartitionView {
     let renamed = |ids: &[i32]| {
         let mut renamed: Vec<i32> = Vec::with_capacity(ids.len());
-        for id in ids.iter().map(|id| if *id == former { heir } else { *id }) {
+        for id in ids.iter().map(|id| if *id == former { successor } else { *id }) {
             if !renamed.contains(&id) {
                 renamed.push(id);
             }
@@ -158,14 +158,14 @@ fn with_heir(partition: &PartitionView, former: i32, heir: i32) -> PartitionView
         renamed
     };
     let mut evidence = partition.evidence.clone();
-    evidence.rename(former, heir);
+    evidence.rename(former, successor);
     PartitionView {
         evidence,
         replicas: renamed(&partition.replicas),
         adding: renamed(&partition.adding),
         removing: renamed(&partition.removing),
         isr: renamed(&partition.isr),
-        leader: if partition.leader == former { heir } else { partition.leader },
+        leader: if partition.leader == former { successor } else { partition.leader },
         ..partition.clone()
     }
 }

@@ -5,7 +5,7 @@ use crate::executor::delete;
 use crate::layout;
 use crate::placement::NodeState;
 use crate::reconcile::create;
-use crate::registration::create_quietly;
+use crate::registration::create_if_absent;
 use ensemble::Write;
 
 impl Controller {
@@ -27,7 +27,7 @@ impl Controller {
         }
         let stored = Some(state).filter(|state| *state != NodeState::Active);
         if stored.is_some() {
-            create_quietly(&*self.coordinator()?, layout::NODE_STATES, None).await?;
+            create_if_absent(&*self.coordinator()?, layout::NODE_STATES, None).await?;
         }
         self.write_request(layout::node_state_path(id), stored.map(NodeState::name)).await?;
         self.wait_until(timeout_ms, |view| view.placement.states.get(&id) == stored.as_ref()).await

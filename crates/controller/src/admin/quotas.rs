@@ -4,7 +4,7 @@ use crate::config::ConfigMap;
 use crate::controller::Controller;
 use crate::layout::{self, ConfigChange, ConfigEntity};
 use crate::quotas::{QuotaEntity, values_in};
-use crate::reconcile::{create, create_closed};
+use crate::reconcile::{create, create_protected};
 use ensemble::{Coordinator, CoordinatorError, Write};
 use security::quota::{ClientQuotaType, IpQuotas};
 use tree::{CreateMode, TreeError};
@@ -161,7 +161,7 @@ impl Stored {
             return Ok(vec![Write::Set { path, data, version }]);
         }
         // The znode of a user may get a credential later.
-        let create = if self.place.starts_with("users/") { create_closed } else { create };
+        let create = if self.place.starts_with("users/") { create_protected } else { create };
         let mut writes = Vec::new();
         for parent in parents(entity).into_iter().rev() {
             if coordinator.get(&parent).await?.is_none() {
@@ -189,11 +189,11 @@ impl Stored {
         for parent in parents(entity) {
             let others = coordinator.children(&parent).await?.is_some_and(|children| children.len() > 1);
             let Some((data, stat)) = coordinator.get(&parent).await? else { break };
-            let says_something = data.filter(|data| !data.is_empty()).is_some_and(|data| {
+            let has_content = data.filter(|data| !data.is_empty()).is_some_and(|data| {
                 let entity = layout::decode::<ConfigEntity>("configuration", &parent, &data);
                 entity.map_or(true, |entity| !entity.config.is_empty())
             });
-            if others || says_something {
+            if others || has_content {
                 break;
             }
             writes.push(Write::Delete { path: parent, version: stat.version });

@@ -139,19 +139,19 @@ impl Controller {
             let view = self.view();
             let none = || AdminError::Unavailable("the cluster has no controller yet".to_owned());
             let guarded =
-                FencedSession::by_present_controller(coordinator.clone()).await?.ok_or_else(none)?;
+                FencedSession::under_current_controller(coordinator.clone()).await?.ok_or_else(none)?;
             let request = request_without(&*coordinator, &view, topic, wanted).await?;
             let mut results = Vec::new();
             let done = guarded
                 .rewrite_assignment(topic, |assignment| {
                     for one in wanted {
-                        let judged = judge(&view, assignment, one, may_change_factor);
-                        if let Ok(next) = &judged {
+                        let validated = validate(&view, assignment, one, may_change_factor);
+                        if let Ok(next) = &validated {
                             next.clone().put_into(assignment, one.partition);
                         }
-                        results.push((one.partition, judged));
+                        results.push((one.partition, validated));
                     }
-                    results.iter().any(|(_, judged)| judged.is_ok()).then_some(request)
+                    results.iter().any(|(_, validated)| validated.is_ok()).then_some(request)
                 })
                 .await?;
             if done == Done::Settled {
@@ -197,7 +197,7 @@ async fn request_without(
 }
 
 /// The assignment that a partition gets.
-fn judge(
+fn validate(
     view: &ClusterView,
     topic: &TopicAssignment,
     wanted: &WantedReassignment,

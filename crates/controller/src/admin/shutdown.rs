@@ -17,10 +17,10 @@ impl Controller {
         if !self.is_active() {
             return Err(AdminError::NotController);
         }
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let command = Command::ControlledShutdown { broker: broker_id, epoch: broker_epoch, reply };
         let gone = || AdminError::Unavailable("the controller is stopping".to_owned());
         self.shared.commands.try_send(command).map_err(|_| gone())?;
-        answer.await.map_err(|_| gone())?
+        response.await.map_err(|_| gone())?
     }
 }

@@ -2,7 +2,7 @@
 use super::AdminError;
 use crate::controller::Controller;
 use crate::layout;
-use crate::registration::create_quietly;
+use crate::registration::create_if_absent;
 use crate::tokens::DelegationToken;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use log::id::{format_id, random_id};
@@ -27,31 +27,31 @@ impl Controller {
     /// Writes a new token. Its id must be new.
     pub async fn create_token(&self, token: &DelegationToken, timeout_ms: u64) -> Result<(), AdminError> {
         let coordinator = self.coordinator()?;
-        create_quietly(&*coordinator, layout::TOKENS, None).await?;
+        create_if_absent(&*coordinator, layout::TOKENS, None).await?;
         let create = Write::Create {
             path: layout::token_path(&token.id),
             data: Some(token.encode()),
             mode: CreateMode::Persistent,
             acl: Some(AclList::closed()),
         };
-        close_parent(&*coordinator).await?;
+        protect_parent(&*coordinator).await?;
         coordinator.multi(vec![create]).await?;
         self.wait_until(timeout_ms, |view| view.access.token(&token.id).is_some()).await
     }
 
-    /// Applies the change that `judge` returns for the token's current state. `None` if there is no such token.
+    /// Applies the change that `decide` returns for the token's current state. `None` if there is no such token.
     pub async fn change_token<E>(
         &self,
         id: &str,
         timeout_ms: u64,
-        judge: impl Fn(&DelegationToken) -> Result<TokenChange, E> + Send,
+        decide: impl Fn(&DelegationToken) -> Result<TokenChange, E> + Send,
     ) -> Result<Option<Result<TokenChange, E>>, AdminError> {
         let coordinator = self.coordinator()?;
         let path = layout::token_path(id);
         loop {
             let Some((data, stat)) = coordinator.get(&path).await? else { return Ok(None) };
             let Ok(token) = DelegationToken::decode(id, &data.unwrap_or_default()) else { return Ok(None) };
-            let change = match judge(&token) {
+            let change = match decide(&token) {
                 Ok(change) => change,
                 refused => return Ok(Some(refused)),
             };
@@ -82,7 +82,7 @@ impl Controller {
 }
 
 /// Restricts the ACL of the tokens' parent znode, because write access would allow forging a token for any user.
-async fn close_parent(coordinator: &dyn Coordinator) -> Result<(), CoordinatorError> {
+async fn protect_parent(coordinator: &dyn Coordinator) -> Result<(), CoordinatorError> {
     if coordinator.get(layout::TOKENS).await?.is_none_or(|(_, stat)| stat.aversion > 0) {
         return Ok(());
     }

@@ -1,7 +1,7 @@
 //! Creating, deleting and growing topics.
 use super::AdminError;
 use super::assignment::check;
-use super::configs::tell_of_idle;
+use super::configs::warn_of_ineffective;
 use super::names::{collide, validate_topic_name};
 use crate::config::{AlteredResource, ConfigMap, TopicConfig, validate_topic_config};
 use crate::controller::Controller;
@@ -95,7 +95,7 @@ impl Controller {
             Err(error) => return Err(error.into()),
         }
         let entity = format!("topics/{}", topic.name);
-        tell_of_idle(AlteredResource::Topic, &entity, &ConfigMap::new(), &created.overrides);
+        warn_of_ineffective(AlteredResource::Topic, &entity, &ConfigMap::new(), &created.overrides);
         self.wait_until(timeout_ms, |view| {
             view.topic(&topic.name).is_some_and(|topic| {
                 topic.id == id && topic.partitions.iter().all(|partition| partition.leader >= 0)
@@ -125,7 +125,7 @@ impl Controller {
                 "The topic {name} is the znode log and cannot be deleted."
             )));
         }
-        let doomed = topic.id;
+        let to_delete = topic.id;
         let coordinator = self.coordinator()?;
         let is_there = Write::Check { path: layout::topic_path(name), version: -1 };
         match coordinator.multi(vec![is_there, create(layout::delete_topic_path(name), None)]).await {
@@ -138,7 +138,7 @@ impl Controller {
             }
             Err(error) => return Err(error.into()),
         }
-        self.wait_until(timeout_ms, |view| view.topic(name).is_none_or(|topic| topic.id != doomed)).await
+        self.wait_until(timeout_ms, |view| view.topic(name).is_none_or(|topic| topic.id != to_delete)).await
     }
 
     /// Gives a topic more partitions, `count` in all. `assignments` has the replicas of each new one, or nothing.

@@ -7,7 +7,7 @@ use super::{ClusterLevel, LevelRecord, MemberLevel, VERSION};
 use crate::controller::{Controller, Shared};
 use crate::layout::{self, BROKER_IDS, CLUSTER_LEVEL};
 use crate::reconcile::create;
-use crate::registration::create_quietly;
+use crate::registration::create_if_absent;
 use crate::view::ClusterView;
 use ensemble::{Coordinator, CoordinatorError, Write};
 use std::collections::BTreeMap;
@@ -36,7 +36,7 @@ impl Shared {
             let own = MemberLevel { level: supported, version: VERSION.to_owned(), probed_epoch: None };
             let nodes = BTreeMap::from([(self.options.config.node_id, own)]);
             let record = LevelRecord { version: 1, level: supported, nodes };
-            create_quietly(coordinator, CLUSTER_LEVEL, Some(layout::encode(&record))).await?;
+            create_if_absent(coordinator, CLUSTER_LEVEL, Some(layout::encode(&record))).await?;
         }
         // The releases below this level make no such check, and neither does a node that stands in for one in a test.
         if supported < ClusterLevel::ELIGIBLE_LEADERS {

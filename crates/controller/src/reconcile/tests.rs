@@ -72,14 +72,14 @@ fn awaiting(partition: PartitionView) -> PartitionView {
     PartitionView { leader: -1, evidence, state_zxid: AFTER + 1, ..partition }
 }
 
-fn judged(view: &ClusterView) -> Vec<Action> {
-    duties(view, &BTreeSet::new(), &Scope::All)
+fn actions_for(view: &ClusterView) -> Vec<Action> {
+    actions(view, &BTreeSet::new(), &Scope::All)
 }
 
 /// Leader, leader epoch, ISR and recovery state of the only state to be written.
 fn only_state(view: &ClusterView) -> (i32, i32, Vec<i32>, i8) {
-    let duties = judged(view);
-    let [Action::Write(next)] = duties.as_slice() else { panic!("one state is expected: {duties:?}") };
+    let actions = actions_for(view);
+    let [Action::Write(next)] = actions.as_slice() else { panic!("one state is expected: {actions:?}") };
     assert_eq!(next.version, 5);
     assert_eq!(next.state.controller_epoch, 7);
     (next.state.leader, next.state.leader_epoch, next.state.isr.clone(), next.state.leader_recovery_state)
@@ -90,7 +90,7 @@ const THREE: [(i32, i64); 3] = [(0, BEFORE), (1, BEFORE), (2, BEFORE)];
 #[test]
 fn a_consistent_view_needs_no_action() {
     let view = view(&THREE, &[("t", vec![led(1, &[1, 0, 2], &[0, 1, 2]), led(0, &[0], &[0, 1])])]);
-    assert_eq!(judged(&view), []);
+    assert_eq!(actions_for(&view), []);
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn a_live_broker_leads_nothing_that_it_cant_serve() {
         (-1, 4, vec![0], 0),
         "the last ISR member stays recorded"
     );
-    assert_eq!(judged(&view(led(-1, &[0], &[0]))), [], "it waits until the records are back");
+    assert_eq!(actions_for(&view(led(-1, &[0], &[0]))), [], "it waits until the records are back");
 }
 
 #[test]
@@ -132,7 +132,7 @@ fn the_last_in_sync_replicas_stay_on_record() {
     let gone = view(&[(2, BEFORE)], &[("t", vec![led(0, &[0, 1], &[0, 1, 2])])]);
     assert_eq!(only_state(&gone), (-1, 4, vec![0, 1], 0));
     let waiting = view(&[(2, BEFORE)], &[("t", vec![awaiting(led(0, &[0, 1], &[0, 1, 2]))])]);
-    assert_eq!(judged(&waiting), []);
+    assert_eq!(actions_for(&waiting), []);
     let only_log = view(&[(1, AFTER)], &[("t", vec![led(-1, &[1], &[1])])]);
     assert_eq!(only_state(&only_log), (1, 4, vec![1], 0), "there is nothing to compare it with");
 }
@@ -168,8 +168,8 @@ fn a_recovering_leader_stays_marked_when_its_state_is_written() {
 #[test]
 fn a_new_partition_is_led_by_its_first_live_replica() {
     let view = view(&[(1, AFTER), (2, AFTER)], &[("t", vec![PartitionView::unelected(vec![0, 2, 1])])]);
-    let duties = judged(&view);
-    let [Action::Write(next)] = duties.as_slice() else { panic!("{duties:?}") };
+    let actions = actions_for(&view);
+    let [Action::Write(next)] = actions.as_slice() else { panic!("{actions:?}") };
     assert_eq!((next.version, next.state.leader, next.state.leader_epoch), (-1, 2, 0));
     assert_eq!(next.state.isr, [2, 1]);
 }
@@ -178,19 +178,19 @@ fn a_new_partition_is_led_by_its_first_live_replica() {
 fn only_topics_in_scope_are_reconciled() {
     let partitions = vec![led(0, &[0, 1], &[0, 1])];
     let view = view(&[(1, BEFORE)], &[("a", partitions.clone()), ("b", partitions)]);
-    assert_eq!(judged(&view).len(), 2);
+    assert_eq!(actions_for(&view).len(), 2);
     let mut scope = Scope::nothing();
-    assert_eq!(duties(&view, &BTreeSet::new(), &scope), []);
+    assert_eq!(actions(&view, &BTreeSet::new(), &scope), []);
     scope.add("b");
-    let duties = duties(&view, &BTreeSet::new(), &scope);
-    let [Action::Write(next)] = duties.as_slice() else { panic!("{duties:?}") };
+    let actions = actions(&view, &BTreeSet::new(), &scope);
+    let [Action::Write(next)] = actions.as_slice() else { panic!("{actions:?}") };
     assert_eq!(&*next.topic, "b");
 }
 
 #[test]
 fn the_znode_log_is_assigned_to_all_and_in_sync_on_the_live_ones() {
     let alone = view(&THREE, &[("__znodes", vec![led(0, &[0], &[0])])]);
-    assert_eq!(judged(&alone), [Action::AssignZnodes { replicas: vec![0, 1, 2] }]);
+    assert_eq!(actions_for(&alone), [Action::AssignZnodes { replicas: vec![0, 1, 2] }]);
     let assigned = view(&THREE, &[("__znodes", vec![led(0, &[0], &[0, 1, 2])])]);
     assert_eq!(only_state(&assigned), (0, 3, vec![0, 1, 2], 0));
     let gone = view(&THREE[1..], &[("__znodes", vec![led(0, &[0, 1, 2], &[0, 1, 2])])]);
@@ -276,10 +276,10 @@ fn a_departing_broker_leaves_leaderships_and_isrs() {
 #[test]
 fn a_departing_broker_is_elected_only_as_a_last_resort() {
     let view = view(&THREE[..2], &[("t", vec![led(2, &[2, 0, 1], &[0, 1, 2]), led(2, &[2, 0], &[0, 2])])]);
-    let duties = duties(&view, &BTreeSet::from([0]), &Scope::All);
-    let leaders: Vec<_> = duties
+    let actions = actions(&view, &BTreeSet::from([0]), &Scope::All);
+    let leaders: Vec<_> = actions
         .iter()
-        .map(|duty| if let Action::Write(next) = duty { next.state.leader } else { -9 })
+        .map(|action| if let Action::Write(next) = action { next.state.leader } else { -9 })
         .collect();
     assert_eq!(leaders, [1, 0]);
 }
@@ -292,17 +292,21 @@ fn kip_455_a_reassignment_is_complete_when_all_that_stay_are_in_sync() {
         ..led(leader, isr, &[1, 2, 0])
     };
     let under_way = view(&THREE, &[("t", vec![moving(0, &[0, 1])])]);
-    assert_eq!(judged(&under_way), []);
+    assert_eq!(actions_for(&under_way), []);
     let complete = view(&THREE, &[("t", vec![moving(0, &[0, 1, 2])])]);
-    let duties = judged(&complete);
-    let [Action::CompleteReassignments { completions, .. }] = duties.as_slice() else { panic!("{duties:?}") };
+    let actions = actions_for(&complete);
+    let [Action::CompleteReassignments { completions, .. }] = actions.as_slice() else {
+        panic!("{actions:?}")
+    };
     let [completion] = completions.as_slice() else { panic!("{completions:?}") };
     assert_eq!(completion.replicas, [1, 2]);
     let PartitionState { leader, leader_epoch, isr, .. } = &completion.state;
     assert_eq!((*leader, *leader_epoch, isr.as_slice()), (1, 4, &[1, 2][..]), "the leader had to go");
     let stays = view(&THREE, &[("t", vec![moving(2, &[0, 1, 2])])]);
-    let duties = judged(&stays);
-    let [Action::CompleteReassignments { completions, .. }] = duties.as_slice() else { panic!("{duties:?}") };
+    let actions = actions_for(&stays);
+    let [Action::CompleteReassignments { completions, .. }] = actions.as_slice() else {
+        panic!("{actions:?}")
+    };
     assert_eq!((completions[0].state.leader, completions[0].state.leader_epoch), (2, 3));
 }
 
@@ -328,7 +332,9 @@ fn kafka_19975_a_broker_that_is_down_delays_only_a_reassignment_to_fewer_replica
     let completed = |replicas: &[i32], adding: &[i32], removing: &[i32], isr: &[i32]| {
         let partition =
             PartitionView { adding: adding.to_vec(), removing: removing.to_vec(), ..led(1, isr, replicas) };
-        match judged(&view(&[(1, BEFORE), (3, BEFORE), (4, BEFORE)], &[("t", vec![partition])])).as_slice() {
+        match actions_for(&view(&[(1, BEFORE), (3, BEFORE), (4, BEFORE)], &[("t", vec![partition])]))
+            .as_slice()
+        {
             [Action::CompleteReassignments { completions, .. }] => Some(completions[0].state.isr.clone()),
             _ => None,
         }
@@ -343,8 +349,8 @@ fn kafka_19975_a_broker_that_is_down_delays_only_a_reassignment_to_fewer_replica
 fn replicas_that_left_the_assignment_leave_the_isr() {
     let cancelled = view(&THREE, &[("t", vec![led(2, &[2, 0], &[0, 1])])]);
     assert_eq!(only_state(&cancelled), (0, 4, vec![0], 0));
-    let nobody_else = view(&THREE, &[("t", vec![led(2, &[2], &[0, 1])])]);
-    assert_eq!(judged(&nobody_else), [], "the in-sync set is never emptied");
+    let no_other_replica = view(&THREE, &[("t", vec![led(2, &[2], &[0, 1])])]);
+    assert_eq!(actions_for(&no_other_replica), [], "the in-sync set is never emptied");
 }
 
 #[test]
@@ -352,11 +358,11 @@ fn a_written_request_for_preferred_leaders_ends_when_all_are_elected_that_can_be
     let named = |topic: &str| NamedPartition { topic: topic.to_owned(), partition: 0 };
     let mut view = view(&THREE, &[("t", vec![led(1, &[1, 0], &[0, 1])]), ("u", vec![led(1, &[1], &[0, 1])])]);
     view.preferred_election = Some([named("t"), named("u"), named("none")].into());
-    let duties = judged(&view);
-    let [Action::Write(next)] = duties.as_slice() else { panic!("{duties:?}") };
+    let actions = actions_for(&view);
+    let [Action::Write(next)] = actions.as_slice() else { panic!("{actions:?}") };
     assert_eq!((&*next.topic, next.state.leader), ("t", 0));
     view.preferred_election = Some([named("u"), named("none")].into());
-    assert_eq!(judged(&view), [Action::FinishRequest { path: layout::PREFERRED_ELECTION }]);
+    assert_eq!(actions_for(&view), [Action::FinishRequest { path: layout::PREFERRED_ELECTION }]);
 }
 
 #[test]
@@ -369,16 +375,16 @@ fn a_written_request_for_reassignments_lasts_until_they_are_complete() {
     let request = |partition: PartitionView, wanted: &[WantedReplicas]| {
         let mut view = view(&THREE, &[("t", vec![partition])]);
         view.reassignment_request = Some(wanted.into());
-        judged(&view)
+        actions_for(&view)
     };
-    let asked = [wanted("t", &[1, 2]), wanted("none", &[0])];
+    let requested = [wanted("t", &[1, 2]), wanted("none", &[0])];
     let targets = BTreeMap::from([(0, vec![1, 2])]);
     let start = Action::StartReassignments { topic: "t".into(), targets };
-    assert_eq!(request(led(0, &[0, 1], &[0, 1]), &asked), [start]);
+    assert_eq!(request(led(0, &[0, 1], &[0, 1]), &requested), [start]);
     let moving = PartitionView { adding: vec![2], removing: vec![0], ..led(0, &[0, 1], &[1, 2, 0]) };
-    assert_eq!(request(moving, &asked), []);
+    assert_eq!(request(moving, &requested), []);
     let finish = [Action::FinishRequest { path: layout::REASSIGN_PARTITIONS }];
-    assert_eq!(request(led(1, &[1, 2], &[1, 2]), &asked), finish);
+    assert_eq!(request(led(1, &[1, 2], &[1, 2]), &requested), finish);
     for impossible in [vec![], vec![7], vec![1, 1], vec![-1]] {
         assert_eq!(request(led(0, &[0], &[0]), &[wanted("t", &impossible)]), finish, "{impossible:?}");
     }
@@ -403,5 +409,5 @@ fn the_last_entry_wins_if_a_request_lists_a_partition_twice() {
     let moving = PartitionView { adding: vec![2], removing: vec![0], ..led(0, &[0], &[2, 0]) };
     let mut view = view(&THREE, &[("t", vec![moving])]);
     view.reassignment_request = Some([wanted(&[1]), wanted(&[2])].into());
-    assert_eq!(judged(&view), [], "each would undo the other");
+    assert_eq!(actions_for(&view), [], "each would undo the other");
 }

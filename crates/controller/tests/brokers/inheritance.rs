@@ -17,9 +17,9 @@ async fn one_of_several_successors_gets_the_partitions() {
     first.create("u", &[0]).await;
     let before = first.until_partition("t", |partition| partition.leader == 0).await;
     first.die().await;
-    let (heir, late) = (cluster.broker(5).await, cluster.broker(6).await);
-    assert_eq!(heir.controller.inherit(0, &held(&["t", "gone"])).await, Ok(1));
-    let view = heir.controller.view();
+    let (successor, late) = (cluster.broker(5).await, cluster.broker(6).await);
+    assert_eq!(successor.controller.inherit(0, &held(&["t", "gone"])).await, Ok(1));
+    let view = successor.controller.view();
     let t = view.partition("t", 0).expect("it is there");
     assert_eq!((t.replicas.as_slice(), t.leader, t.isr.as_slice()), (&[5][..], 5, &[5][..]));
     assert!(
@@ -35,7 +35,7 @@ async fn one_of_several_successors_gets_the_partitions() {
     assert_eq!(late.controller.inherit(0, &held(&["t"])).await, Ok(0));
     let state: PartitionState = cluster.json(&layout::state_path("t", 0)).await;
     assert_eq!((state.leader, state.isr), (5, vec![5]));
-    let znodes = heir.until_partition("__znodes", |partition| !partition.replicas.contains(&0)).await;
+    let znodes = successor.until_partition("__znodes", |partition| !partition.replicas.contains(&0)).await;
     assert_eq!(znodes.replicas, [5, 6]);
     cluster.stop().await;
 }
@@ -47,8 +47,8 @@ async fn a_successor_catches_up_first_if_others_stayed_in_sync() {
     first.create("t", &[0, 1]).await;
     second.until_partition("t", |partition| partition.isr == [0, 1]).await;
     first.die().await;
-    let heir = cluster.broker(5).await;
-    assert_eq!(heir.controller.inherit(0, &held(&["t"])).await, Ok(1));
+    let successor = cluster.broker(5).await;
+    assert_eq!(successor.controller.inherit(0, &held(&["t"])).await, Ok(1));
     let t = second.until_partition("t", |partition| partition.replicas == [5, 1]).await;
     assert_eq!((t.leader, t.isr), (1, vec![1]));
     cluster.stop().await;
@@ -59,17 +59,17 @@ async fn a_recreated_topic_and_a_live_broker_keep_their_partitions() {
     let cluster = Cluster::start().await;
     let first = cluster.broker(0).await;
     first.create("t", &[0]).await;
-    let heir = cluster.candidate(5, &[("broker.session.timeout.ms", "1000")]);
-    heir.controller.ready().await;
-    assert_eq!(heir.controller.inherit(0, &held(&["t"])).await, Ok(0), "it lives");
+    let successor = cluster.candidate(5, &[("broker.session.timeout.ms", "1000")]);
+    successor.controller.ready().await;
+    assert_eq!(successor.controller.inherit(0, &held(&["t"])).await, Ok(0), "it lives");
     first.die().await;
     let other = BTreeMap::from([(0, Some(uuid::Uuid::from_u128(77)))]);
-    assert_eq!(heir.controller.inherit(0, &HeldLogs::from([("t".to_owned(), other)])).await, Ok(0));
+    assert_eq!(successor.controller.inherit(0, &HeldLogs::from([("t".to_owned(), other)])).await, Ok(0));
     let assignment: TopicAssignment = cluster.json(&layout::topic_path("t")).await;
     assert_eq!(assignment.partitions[&0], [0]);
-    let known = heir.controller.view().topic("t").map(|topic| topic.id);
+    let known = successor.controller.view().topic("t").map(|topic| topic.id);
     let same = BTreeMap::from([(0, known)]);
-    assert_eq!(heir.controller.inherit(0, &HeldLogs::from([("t".to_owned(), same)])).await, Ok(1));
-    heir.until_partition("t", |partition| partition.leader == 5).await;
+    assert_eq!(successor.controller.inherit(0, &HeldLogs::from([("t".to_owned(), same)])).await, Ok(1));
+    successor.until_partition("t", |partition| partition.leader == 5).await;
     cluster.stop().await;
 }

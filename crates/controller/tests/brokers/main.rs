@@ -55,7 +55,7 @@ impl Cluster {
             let (ensemble, held) = (ensemble.clone(), Some(holding.clone()));
             Box::pin(async move {
                 let client = EmbeddedClient::connect(&ensemble, 18_000).await.ok()?;
-                Some(Arc::new(Troubled { client, cut: None, held }) as Arc<dyn Coordinator>)
+                Some(Arc::new(FaultyCoordinator { client, cut: None, held }) as Arc<dyn Coordinator>)
             })
         });
         let (config, _) = BrokerConfig::from_file([("broker.id", "0")]).unwrap();
@@ -463,7 +463,7 @@ async fn a_removed_registration_and_a_removed_controller_come_back() {
 }
 
 /// A session with injected faults.
-struct Troubled {
+struct FaultyCoordinator {
     client: EmbeddedClient,
     /// Makes it report itself closed while the tree still has it.
     cut: Option<tokio::sync::watch::Receiver<bool>>,
@@ -477,7 +477,7 @@ struct Held {
     reached: tokio::sync::Notify,
 }
 
-impl Coordinator for Troubled {
+impl Coordinator for FaultyCoordinator {
     fn session(&self) -> tree::SessionId {
         self.client.session()
     }
@@ -548,7 +548,7 @@ async fn kip_903_an_isr_change_is_fenced_by_broker_epochs() {
     let [first, second] = cluster.brokers().await;
     first.create("t", &[0, 1]).await;
     let before = first.until_partition("t", |partition| partition.isr == [0, 1]).await;
-    let judged = first.controller.view().brokers[&1].epoch;
+    let validated = first.controller.view().brokers[&1].epoch;
     second.die().await;
     let alone = first.until_partition("t", |partition| partition.isr == [0]).await;
     let _second = cluster.broker(1).await;
@@ -564,7 +564,7 @@ async fn kip_903_an_isr_change_is_fenced_by_broker_epochs() {
         recovered: false,
         is_below_min_isr: false,
     };
-    assert_eq!(first.controller.alter_isr(vec![change(judged)]).await, [Err(IsrError::Conflict)]);
+    assert_eq!(first.controller.alter_isr(vec![change(validated)]).await, [Err(IsrError::Conflict)]);
     let now = view.brokers[&1].epoch;
     assert_eq!(first.controller.alter_isr(vec![change(now)]).await, [Ok(alone.partition_epoch + 1)]);
     // An unchanged ISR needs no write, unless an attempt on the old state may be in flight.
@@ -588,7 +588,7 @@ async fn a_new_session_takes_over_the_znodes_of_the_abandoned_one() {
             // Only the first session is ever cut off.
             let is_cut = *cut.borrow();
             let cut = (!is_cut).then_some(cut);
-            Some(Arc::new(Troubled { client, cut, held: None }) as Arc<dyn Coordinator>)
+            Some(Arc::new(FaultyCoordinator { client, cut, held: None }) as Arc<dyn Coordinator>)
         })
     });
     let (config, _) = BrokerConfig::from_file([("broker.id", "4")]).unwrap();
@@ -762,9 +762,10 @@ async fn a_partition_can_be_moved_while_a_replica_that_stays_is_away() {
     first.create("v", &[1, 2]).await;
     let state = first.until_partition("v", |partition| partition.leader == 2).await;
     assert_eq!((state.replicas, state.isr), (vec![1, 2], vec![2]));
-    let nobody = NewTopic { assignments: vec![(0, vec![1])], ..NewTopic::default() };
-    let nobody = NewTopic { name: "w".to_owned(), partitions: -1, replication_factor: -1, ..nobody };
-    let refused = first.controller.create_topic(&nobody, false, TIMEOUT_MS).await;
+    let invalid_topic = NewTopic { assignments: vec![(0, vec![1])], ..NewTopic::default() };
+    let invalid_topic =
+        NewTopic { name: "w".to_owned(), partitions: -1, replication_factor: -1, ..invalid_topic };
+    let refused = first.controller.create_topic(&invalid_topic, false, TIMEOUT_MS).await;
     assert_eq!(refused.map_err(|error| error.code()), Err(39), "one of them must be alive");
     cluster.stop().await;
 }
@@ -828,8 +829,8 @@ async fn a_new_broker_knows_of_topics_with_an_unparsable_znode() {
     let cluster = Cluster::start().await;
     let [first] = cluster.brokers().await;
     first.create("t", &[0]).await;
-    let nonsense = Some(bytes::Bytes::from_static(b"{"));
-    let write = Write::Set { path: layout::topic_path("t"), data: nonsense, version: -1 };
+    let malformed = Some(bytes::Bytes::from_static(b"{"));
+    let write = Write::Set { path: layout::topic_path("t"), data: malformed, version: -1 };
     cluster.client.multi(vec![write]).await.unwrap();
     let late = cluster.broker(1).await;
     assert!(late.controller.view().unreadable.contains("t"));

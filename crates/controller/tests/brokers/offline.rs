@@ -34,8 +34,8 @@ async fn a_replica_that_cant_be_served_is_shown_and_not_elected() {
     let before = second.controller.view().brokers[&0].epoch;
     let session = first.session.lock().take().expect("a session");
     session.close().await;
-    let is_told = |broker: &Arc<BrokerView>| broker.epoch > before && broker.is_offline("t", 0);
-    second.until(|view| view.brokers.get(&0).is_some_and(is_told)).await;
+    let is_updated = |broker: &Arc<BrokerView>| broker.epoch > before && broker.is_offline("t", 0);
+    second.until(|view| view.brokers.get(&0).is_some_and(is_updated)).await;
     cluster.stop().await;
 }
 

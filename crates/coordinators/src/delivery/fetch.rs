@@ -147,7 +147,7 @@ impl<F: Fn(Uuid) -> bool> Round<'_, F> {
         let (member, is_exact) = (self.key.1.clone(), self.wanted.is_exact);
         let batch_size =
             if is_exact || self.wanted.batch_size <= 0 { i64::MAX } else { self.wanted.batch_size.into() };
-        let mut lot = Acquisition {
+        let mut acquisition = Acquisition {
             member,
             batch_size,
             room: self.wanted.max_records.into(),
@@ -163,13 +163,13 @@ impl<F: Fn(Uuid) -> bool> Round<'_, F> {
                 if !(self.may_read)(slot.partition.0) {
                     return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
                 }
-                let is_full = lot.room <= 0 || (room.taken > 0 && room.taken >= room.bytes_max);
-                if is_full { Ok(Default::default()) } else { live.take(&mut lot, &mut room, config) }
+                let is_full = acquisition.room <= 0 || (room.taken > 0 && room.taken >= room.bytes_max);
+                if is_full { Ok(Default::default()) } else { live.take(&mut acquisition, &mut room, config) }
             });
             let (error, records) =
                 taken.map_or_else(|error| (error, Default::default()), |it| (ErrorCode::NONE, it));
-            if error.is_error() || !lot.acquired.is_empty() {
-                let acquired = std::mem::take(&mut lot.acquired);
+            if error.is_error() || !acquisition.acquired.is_empty() {
+                let acquired = std::mem::take(&mut acquisition.acquired);
                 reply
                     .insert(slot.partition, SharedRecords { error, records, acquired, ..Default::default() });
             }

@@ -6,7 +6,7 @@
 //! changes and continues even if no request waits for it. A share partition is unloaded when leadership is
 //! lost, when it is fenced and when it is idle.
 use super::partition::{AcknowledgeType, SharePartition};
-use crate::share::persister::{Persister, is_passing};
+use crate::share::persister::{Persister, is_retriable};
 use crate::share::progress::{NO_START, Progress};
 use crate::share::records::ShareKey;
 use crate::share::spans::Span;
@@ -45,7 +45,7 @@ pub(super) struct LoadedPartition {
     /// Fetches that wait for records to be released, or for room in the in-flight window.
     pub(super) waiters: Waiters,
     /// Wakes the task.
-    pub(super) kick: Notify,
+    pub(super) wakeup: Notify,
     /// Once closed, the error for remaining holders; no error if it was closed for being idle. Changed under the lock of `inner`.
     over: watch::Sender<Option<ErrorCode>>,
 }
@@ -56,7 +56,7 @@ pub(super) struct Inner {
     /// With its state epoch; none until it is loaded.
     loaded: Option<(SharePartition, i32)>,
     /// The number of reload requests, and the value of that counter when the state was last read.
-    doubts: u64,
+    reload_requests: u64,
     cleared: u64,
     /// Acknowledgements that wait for the next write.
     waiting: Vec<oneshot::Sender<Result<(), ErrorCode>>>,
@@ -68,13 +68,13 @@ pub(super) struct Inner {
 impl Inner {
     /// The in-flight records, unless they must be loaded first.
     pub(super) fn ready(&mut self) -> Option<&mut SharePartition> {
-        self.loaded.as_mut().filter(|_| self.cleared == self.doubts).map(|(share, _)| share)
+        self.loaded.as_mut().filter(|_| self.cleared == self.reload_requests).map(|(share, _)| share)
     }
 }
 
 /// What the task does next.
 enum Turn {
-    Load { doubts: u64 },
+    Load { reload_requests: u64 },
     Write { change: Progress, state_epoch: i32, waiting: Vec<oneshot::Sender<Result<(), ErrorCode>>> },
     Sleep(Duration),
 }
@@ -93,9 +93,9 @@ impl LoadedPartition {
             partition,
             store,
             prefetch: Mutex::default(),
-            inner: Mutex::new(Inner { doubts: 1, used_ms, ..Inner::default() }),
+            inner: Mutex::new(Inner { reload_requests: 1, used_ms, ..Inner::default() }),
             waiters: Waiters::default(),
-            kick: Notify::new(),
+            wakeup: Notify::new(),
             over: watch::channel(None).0,
         })
     }
@@ -125,9 +125,9 @@ impl LoadedPartition {
 
     /// Forces a reload of the state before more records are delivered. The start offset can be reset, or the group deleted and
     /// recreated, only while the group is empty, so any later fetch uses a new session.
-    pub(super) fn doubt(&self) {
-        self.inner.lock().doubts += 1;
-        self.kick.notify_one();
+    pub(super) fn request_reload(&self) {
+        self.inner.lock().reload_requests += 1;
+        self.wakeup.notify_one();
     }
 
     /// Applies a member's acknowledgements. Returns `None` if there is no write to wait for.
@@ -148,7 +148,7 @@ impl LoadedPartition {
         let (sender, settled) = oneshot::channel();
         inner.waiting.retain(|sender| !sender.is_closed());
         inner.waiting.push(sender);
-        self.kick.notify_one();
+        self.wakeup.notify_one();
         Ok(Some(settled))
     }
 
@@ -157,7 +157,7 @@ impl LoadedPartition {
         let view = self.partition.view();
         let config = view.group_config(&self.key.group);
         if self.inner.lock().loaded.as_mut().is_some_and(|(share, _)| share.release(member, config)) {
-            self.kick.notify_one();
+            self.wakeup.notify_one();
             self.waiters.changed();
         }
     }
@@ -187,11 +187,11 @@ impl LoadedPartition {
         loop {
             match self.next_turn() {
                 Err(error) => return error,
-                Ok(Turn::Load { doubts }) => {
+                Ok(Turn::Load { reload_requests }) => {
                     // For a session that was opened in the meantime, the state may exist by now.
-                    if let Err(error) = self.load(doubts).await
+                    if let Err(error) = self.load(reload_requests).await
                         && self.recover(error).await
-                        && self.inner.lock().doubts == doubts + 1
+                        && self.inner.lock().reload_requests == reload_requests + 1
                     {
                         return for_member(error);
                     }
@@ -208,7 +208,7 @@ impl LoadedPartition {
                     }
                 }
                 Ok(Turn::Sleep(time)) => {
-                    let _kicked = tokio::time::timeout(time, self.kick.notified()).await;
+                    let _kicked = tokio::time::timeout(time, self.wakeup.notified()).await;
                 }
             }
         }
@@ -219,11 +219,11 @@ impl LoadedPartition {
     async fn recover(&self, error: ErrorCode) -> bool {
         // The high watermark of a new leader is about to catch up.
         let is_early = error == ErrorCode::OFFSET_NOT_AVAILABLE;
-        let lasts = !is_passing(error) && !is_early;
+        let lasts = !is_retriable(error) && !is_early;
         if lasts {
             let mut inner = self.inner.lock();
             inner.loaded = None;
-            inner.doubts += 1;
+            inner.reload_requests += 1;
         }
         if !is_early && for_member(error) != ErrorCode::NOT_LEADER_OR_FOLLOWER {
             let (group, partition) = (&*self.key.group, &self.partition);
@@ -238,14 +238,14 @@ impl LoadedPartition {
         let (view, now_ms) = (self.partition.view(), self.now_ms());
         let config = view.group_config(&self.key.group);
         let mut inner = self.inner.lock();
-        let (doubts, idle_at) = (inner.doubts, inner.used_ms + IDLE_MS);
+        let (reload_requests, idle_at) = (inner.reload_requests, inner.used_ms + IDLE_MS);
         let mut deadline = None;
-        let is_doubted = inner.cleared != doubts;
+        let is_reload_requested = inner.cleared != reload_requests;
         if let Some((share, state_epoch)) = &mut inner.loaded {
             if share.expire(now_ms, config) {
                 self.waiters.changed();
             }
-            if !is_doubted && let Some(change) = share.next_write() {
+            if !is_reload_requested && let Some(change) = share.next_write() {
                 let state_epoch = *state_epoch;
                 return Ok(Turn::Write { change, state_epoch, waiting: std::mem::take(&mut inner.waiting) });
             }
@@ -255,8 +255,8 @@ impl LoadedPartition {
             self.end_locked(&mut inner, ErrorCode::NONE);
             return Err(ErrorCode::NONE);
         }
-        if is_doubted {
-            return Ok(Turn::Load { doubts });
+        if is_reload_requested {
+            return Ok(Turn::Load { reload_requests });
         }
         // They waited for the write that has just ended.
         inner.waiting.drain(..).for_each(|sender| _ = sender.send(Ok(())));
@@ -264,12 +264,12 @@ impl LoadedPartition {
     }
 
     /// Reads the persisted state and resumes from it, unless it is the state that is already loaded.
-    async fn load(&self, doubts: u64) -> Result<(), ErrorCode> {
+    async fn load(&self, reload_requests: u64) -> Result<(), ErrorCode> {
         if self.inner.lock().loaded.is_none() {
             self.store.rewind_if_ahead(&self.key, &self.partition, self.epoch).await?;
         }
         let mut found =
-            self.store.carry_one(&self.key, StateOperation::Read { leader_epoch: self.epoch }).await?;
+            self.store.execute_one(&self.key, StateOperation::Read { leader_epoch: self.epoch }).await?;
         let is_same = |(share, state_epoch): &(SharePartition, i32)| {
             *state_epoch == found.state_epoch && share.written_start() <= found.progress.start
         };
@@ -284,7 +284,7 @@ impl LoadedPartition {
             tracing::warn!(group, %partition, start, end, "a share group's start offset is beyond the log end offset, so the group skips new records; reset it with kafka-share-groups.sh --reset-offsets");
         }
         let mut inner = self.inner.lock();
-        inner.cleared = doubts;
+        inner.cleared = reload_requests;
         if !is_loaded {
             inner.loaded = Some((SharePartition::new(&found.progress), found.state_epoch));
             inner.waiting.drain(..).for_each(|sender| _ = sender.send(Err(ErrorCode::INVALID_RECORD_STATE)));
@@ -317,7 +317,7 @@ impl LoadedPartition {
 
     async fn write(&self, state_epoch: i32, change: Progress) -> Result<(), ErrorCode> {
         let order = StateOperation::Write { state_epoch, leader_epoch: self.epoch, change };
-        self.store.carry_one(&self.key, order).await.map(drop)
+        self.store.execute_one(&self.key, order).await.map(drop)
     }
 }
 
@@ -330,7 +330,7 @@ fn for_member(error: ErrorCode) -> ErrorCode {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
         }
         ErrorCode::NOT_LEADER_OR_FOLLOWER | ErrorCode::KAFKA_STORAGE_ERROR => error,
-        error if is_passing(error) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        error if is_retriable(error) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
         _ => ErrorCode::UNKNOWN_SERVER_ERROR,
     }
 }

@@ -60,12 +60,12 @@ struct Lock {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Slot {
     /// Available again, or finished.
-    Resting(Delivery),
+    Unlocked(Delivery),
     Locked(Lock),
     /// Acknowledged but not yet persisted. `is_sent` is set once it is part of the write in flight.
     Settling {
         lock: Lock,
-        fate: DeliveryState,
+        delivery_state: DeliveryState,
         is_sent: bool,
     },
 }
@@ -74,7 +74,7 @@ enum Slot {
 fn available(slot: Option<&Slot>) -> Option<i16> {
     match slot {
         None => Some(0),
-        Some(Slot::Resting(delivery)) if !delivery.is_done() => Some(delivery.count),
+        Some(Slot::Unlocked(delivery)) if !delivery.is_done() => Some(delivery.count),
         Some(_) => None,
     }
 }
@@ -105,7 +105,7 @@ impl SharePartition {
     pub(crate) fn new(progress: &Progress) -> SharePartition {
         let Progress { start, deliveries } = progress;
         let mut slots = Spans::default();
-        deliveries.iter().for_each(|span| slots.set(span.with(Slot::Resting(span.value))));
+        deliveries.iter().for_each(|span| slots.set(span.with(Slot::Unlocked(span.value))));
         let mut partition =
             SharePartition { start: *start, slots, unwritten: Progress::at(*start), written_start: *start };
         partition.advance();
@@ -135,66 +135,66 @@ impl SharePartition {
         end.max(self.start.saturating_add(i64::from(config.share_partition_max_record_locks)))
     }
 
-    /// Locks the available records of the batch from `first` to `last` for a member, within its limits. Returns false if `lot`
-    /// must not get more records of this partition.
+    /// Locks the available records of the batch from `first` to `last` for a member, within its limits. Returns false if
+    /// `acquisition` must not get more records of this partition.
     pub(crate) fn acquire(
         &mut self,
         (first, last): (i64, i64),
-        lot: &mut Acquisition,
+        acquisition: &mut Acquisition,
         config: &GroupConfig,
         now_ms: u64,
     ) -> bool {
         let window_end = self.window_end(config);
-        let is_welcome = lot.room > 0 && first.max(self.start) < window_end;
-        if !is_welcome {
+        let can_acquire = acquisition.room > 0 && first.max(self.start) < window_end;
+        if !can_acquire {
             return false;
         }
         for span in self.slots.cover(first.max(self.start), last) {
             let Some(count) = available(span.value.as_ref()) else { continue };
             if returned(count, config) == DeliveryState::Archived {
                 // The limit was lowered since.
-                self.rest(span.with(Delivery { fate: DeliveryState::Archived, count }));
+                self.set_unlocked(span.with(Delivery { delivery_state: DeliveryState::Archived, count }));
                 self.advance();
                 continue;
             }
-            let careful = careful_lot(span.offsets(), count, config);
-            let mut most = careful.unwrap_or(span.offsets());
-            if lot.is_exact {
-                most = most.min(lot.room).min(window_end - span.first);
+            let batch_limit = redelivery_limit(span.offsets(), count, config);
+            let mut most = batch_limit.unwrap_or(span.offsets());
+            if acquisition.is_exact {
+                most = most.min(acquisition.room).min(window_end - span.first);
             }
-            if most <= 0 || (careful.is_some() && !lot.acquired.is_empty()) {
+            if most <= 0 || (batch_limit.is_some() && !acquisition.acquired.is_empty()) {
                 return false;
             }
             self.lock(
                 Span { first: span.first, last: span.first + most - 1, value: count + 1 },
                 span.first == first,
-                lot,
+                acquisition,
                 until(now_ms, config),
             );
-            if careful.is_some() || most < span.offsets() {
+            if batch_limit.is_some() || most < span.offsets() {
                 return false;
             }
         }
         true
     }
 
-    fn lock(&mut self, span: Span<i16>, begins_batch: bool, lot: &mut Acquisition, until_ms: u64) {
+    fn lock(&mut self, span: Span<i16>, begins_batch: bool, acquisition: &mut Acquisition, until_ms: u64) {
         let Span { first, last, value: count } = span;
-        self.slots.set(span.with(Slot::Locked(Lock { member: lot.member.clone(), until_ms, count })));
-        lot.room -= span.offsets();
+        self.slots.set(span.with(Slot::Locked(Lock { member: acquisition.member.clone(), until_ms, count })));
+        acquisition.room -= span.offsets();
         let is_full =
-            |range: &AcquiredRecords| begins_batch && range.last - range.first + 1 >= lot.batch_size;
-        match lot.acquired.last_mut().filter(|before| !is_full(before)) {
+            |range: &AcquiredRecords| begins_batch && range.last - range.first + 1 >= acquisition.batch_size;
+        match acquisition.acquired.last_mut().filter(|before| !is_full(before)) {
             Some(before) if before.last + 1 == first && before.delivery_count == count => before.last = last,
-            _ => lot.acquired.push(AcquiredRecords { first, last, delivery_count: count }),
+            _ => acquisition.acquired.push(AcquiredRecords { first, last, delivery_count: count }),
         }
     }
 
     /// Marks the available offsets from `first` to `last` as finished: they are compacted away, aborted, or markers.
-    pub(crate) fn pass_over(&mut self, first: i64, last: i64) {
+    pub(crate) fn skip_range(&mut self, first: i64, last: i64) {
         for span in self.slots.cover(first.max(self.start), last) {
             if let Some(count) = available(span.value.as_ref()) {
-                self.rest(span.with(Delivery { fate: DeliveryState::Archived, count }));
+                self.set_unlocked(span.with(Delivery { delivery_state: DeliveryState::Archived, count }));
             }
         }
         self.advance();
@@ -230,7 +230,7 @@ impl SharePartition {
                     Some(Slot::Locked(lock)) if *lock.member == *member => lock.clone(),
                     _ => return Err(ErrorCode::INVALID_RECORD_STATE),
                 };
-                let fate = match verdict.value {
+                let delivery_state = match verdict.value {
                     AcknowledgeType::Accept => DeliveryState::Acknowledged,
                     AcknowledgeType::Gap | AcknowledgeType::Reject => DeliveryState::Archived,
                     AcknowledgeType::Release => returned(lock.count, config),
@@ -240,7 +240,7 @@ impl SharePartition {
                         continue;
                     }
                 };
-                changes.push(span.with(Slot::Settling { lock, fate, is_sent: false }));
+                changes.push(span.with(Slot::Settling { lock, delivery_state, is_sent: false }));
             }
         }
         // Acknowledging a record before the start offset succeeds, so the start offset must be durable first.
@@ -253,25 +253,25 @@ impl SharePartition {
 
     /// Releases the records whose locks have expired. Returns whether there were any.
     pub(crate) fn expire(&mut self, now_ms: u64, config: &GroupConfig) -> bool {
-        self.take_back(|lock| lock.until_ms <= now_ms, config)
+        self.release_locks(|lock| lock.until_ms <= now_ms, config)
     }
 
     /// Releases the records of a member that has left. Returns whether there were any.
     pub(crate) fn release(&mut self, member: &str, config: &GroupConfig) -> bool {
-        self.take_back(|lock| *lock.member == *member, config)
+        self.release_locks(|lock| *lock.member == *member, config)
     }
 
-    fn take_back(&mut self, is_meant: impl Fn(&Lock) -> bool, config: &GroupConfig) -> bool {
-        let meant = self.slots.iter().filter_map(|span| match &span.value {
+    fn release_locks(&mut self, is_meant: impl Fn(&Lock) -> bool, config: &GroupConfig) -> bool {
+        let matching = self.slots.iter().filter_map(|span| match &span.value {
             Slot::Locked(lock) if is_meant(lock) => {
-                Some(span.with(Delivery { fate: returned(lock.count, config), count: lock.count }))
+                Some(span.with(Delivery { delivery_state: returned(lock.count, config), count: lock.count }))
             }
             _ => None,
         });
-        let meant: Vec<_> = meant.collect();
-        meant.iter().for_each(|span| self.rest(*span));
+        let matching: Vec<_> = matching.collect();
+        matching.iter().for_each(|span| self.set_unlocked(*span));
         self.advance();
-        !meant.is_empty()
+        !matching.is_empty()
     }
 
     /// When the next lock expires.
@@ -293,9 +293,9 @@ impl SharePartition {
         let mut start = self.start;
         for span in self.slots.iter() {
             let is_done = match &span.value {
-                Slot::Resting(delivery) => delivery.is_done(),
+                Slot::Unlocked(delivery) => delivery.is_done(),
                 Slot::Locked(_) => false,
-                Slot::Settling { fate, .. } => *fate != DeliveryState::Available,
+                Slot::Settling { delivery_state, .. } => *delivery_state != DeliveryState::Available,
             };
             if span.first > start || !is_done {
                 break;
@@ -305,9 +305,9 @@ impl SharePartition {
         let mut write = Progress::at(start);
         write.merge(&std::mem::replace(&mut self.unwritten, Progress::at(self.start)));
         let settles = self.slots.change(|span| {
-            let Slot::Settling { lock, fate, .. } = &span.value else { return None };
-            write.note(span.with(Delivery { fate: *fate, count: lock.count }));
-            Some(Slot::Settling { lock: lock.clone(), fate: *fate, is_sent: true })
+            let Slot::Settling { lock, delivery_state, .. } = &span.value else { return None };
+            write.note(span.with(Delivery { delivery_state: *delivery_state, count: lock.count }));
+            Some(Slot::Settling { lock: lock.clone(), delivery_state: *delivery_state, is_sent: true })
         });
         let is_news = settles || start > self.written_start || write.deliveries.iter().next().is_some();
         is_news.then_some(write)
@@ -316,8 +316,8 @@ impl SharePartition {
     /// Applies the outcome of a write.
     pub(crate) fn written(&mut self, write: &Progress, is_written: bool) {
         self.slots.change(|span| match &span.value {
-            Slot::Settling { lock, fate, is_sent: true } if is_written => {
-                Some(Slot::Resting(Delivery { fate: *fate, count: lock.count }))
+            Slot::Settling { lock, delivery_state, is_sent: true } if is_written => {
+                Some(Slot::Unlocked(Delivery { delivery_state: *delivery_state, count: lock.count }))
             }
             Slot::Settling { lock, is_sent: true, .. } => Some(Slot::Locked(lock.clone())),
             _ => None,
@@ -327,21 +327,21 @@ impl SharePartition {
             return self.advance();
         }
         for span in self.slots.iter() {
-            if let Slot::Resting(delivery) = span.value {
+            if let Slot::Unlocked(delivery) = span.value {
                 self.unwritten.note(span.with(delivery));
             }
         }
     }
 
-    fn rest(&mut self, span: Span<Delivery>) {
-        self.slots.set(span.with(Slot::Resting(span.value)));
+    fn set_unlocked(&mut self, span: Span<Delivery>) {
+        self.slots.set(span.with(Slot::Unlocked(span.value)));
         self.unwritten.note(span);
     }
 
     /// Advances the start offset past the finished records.
     fn advance(&mut self) {
         for span in self.slots.iter() {
-            if span.first > self.start || !matches!(span.value, Slot::Resting(done) if done.is_done()) {
+            if span.first > self.start || !matches!(span.value, Slot::Unlocked(done) if done.is_done()) {
                 break;
             }
             self.start = span.last + 1;
@@ -358,7 +358,7 @@ fn until(now_ms: u64, config: &GroupConfig) -> u64 {
 /// Limits how many of `offsets` records are acquired together if their delivery count suggests that one of them crashes
 /// consumers. The limit shrinks with each delivery, and is one for the last attempt, so that good records are not archived with
 /// the bad one. `None` if no limit applies.
-fn careful_lot(offsets: i64, count: i16, config: &GroupConfig) -> Option<i64> {
+fn redelivery_limit(offsets: i64, count: i16, config: &GroupConfig) -> Option<i64> {
     let (count, limit) = (i32::from(count), config.share_delivery_count_limit);
     let suspect_from = ((limit + 1) / 2).max(2);
     (count >= suspect_from).then(|| match count + 1 >= limit {

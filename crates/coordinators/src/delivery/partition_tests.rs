@@ -37,19 +37,24 @@ impl Bench {
 
     /// Returns the acquired ranges as first offset, last offset and delivery count.
     fn fetch(&mut self, member: &str, room: i64, is_exact: bool) -> Vec<(i64, i64, i16)> {
-        let mut lot =
+        let mut acquisition =
             Acquisition { member: member.into(), room, is_exact, batch_size: i64::MAX, acquired: Vec::new() };
         while let Some(next) = self.partition.next_offset(&self.config).filter(|next| *next < self.log_end) {
             let first = next - next % BATCH;
-            if !self.partition.acquire((first, first + BATCH - 1), &mut lot, &self.config, self.now_ms) {
+            if !self.partition.acquire(
+                (first, first + BATCH - 1),
+                &mut acquisition,
+                &self.config,
+                self.now_ms,
+            ) {
                 break;
             }
         }
         let shown = |AcquiredRecords { first, last, delivery_count }| (first, last, delivery_count);
-        lot.acquired.into_iter().map(shown).collect()
+        acquisition.acquired.into_iter().map(shown).collect()
     }
 
-    fn say(
+    fn acknowledge(
         &mut self,
         member: &str,
         first: i64,
@@ -90,7 +95,7 @@ fn each_acknowledge_type_takes_effect_once_persisted() {
         (4, AcknowledgeType::Reject),
         (6, AcknowledgeType::Gap),
     ] {
-        assert_eq!(bench.say("a", first, first + 1, verdict), Ok(true));
+        assert_eq!(bench.acknowledge("a", first, first + 1, verdict), Ok(true));
     }
     bench.wait(LOCK_MS);
     assert_eq!(bench.fetch("b", 8, false), [], "no lock runs out while its record settles");
@@ -104,10 +109,13 @@ fn a_member_acknowledges_only_its_own_records_and_atomically() {
     let mut bench = Bench::new(16);
     bench.fetch("a", 8, false);
     bench.fetch("b", 8, false);
-    assert_eq!(bench.say("a", 16, i64::MAX - 1, AcknowledgeType::Accept), Err(ErrorCode::INVALID_REQUEST));
+    assert_eq!(
+        bench.acknowledge("a", 16, i64::MAX - 1, AcknowledgeType::Accept),
+        Err(ErrorCode::INVALID_REQUEST)
+    );
     for (first, last) in [(8, 8), (0, 8)] {
         assert_eq!(
-            bench.say("a", first, last, AcknowledgeType::Accept),
+            bench.acknowledge("a", first, last, AcknowledgeType::Accept),
             Err(ErrorCode::INVALID_RECORD_STATE)
         );
     }
@@ -119,7 +127,7 @@ fn a_renewed_lock_lasts_longer() {
     let mut bench = Bench::new(8);
     bench.fetch("a", 8, false);
     bench.wait(LOCK_MS - 1);
-    assert_eq!(bench.say("a", 0, 3, AcknowledgeType::Renew), Ok(false));
+    assert_eq!(bench.acknowledge("a", 0, 3, AcknowledgeType::Renew), Ok(false));
     bench.wait(1);
     assert_eq!(bench.partition.deadline(), Some(2 * LOCK_MS - 1));
     assert_eq!(bench.fetch("b", 8, false), [(4, 7, 2)]);
@@ -129,11 +137,11 @@ fn a_renewed_lock_lasts_longer() {
 fn a_write_that_fails_leaves_the_records_with_their_member() {
     let mut bench = Bench::new(8);
     bench.fetch("a", 8, false);
-    bench.say("a", 0, 7, AcknowledgeType::Accept).unwrap();
+    bench.acknowledge("a", 0, 7, AcknowledgeType::Accept).unwrap();
     let write = bench.partition.next_write().unwrap();
     bench.partition.written(&write, false);
     assert_eq!(bench.fetch("b", 8, false), []);
-    assert_eq!(bench.say("a", 0, 7, AcknowledgeType::Release), Ok(true));
+    assert_eq!(bench.acknowledge("a", 0, 7, AcknowledgeType::Release), Ok(true));
 }
 
 #[test]
@@ -146,7 +154,7 @@ fn a_poison_record_is_archived_without_its_neighbours() {
             assert_eq!(count, tries);
             bench.wait(LOCK_MS);
         } else {
-            bench.say("a", first, last, AcknowledgeType::Accept).unwrap();
+            bench.acknowledge("a", first, last, AcknowledgeType::Accept).unwrap();
             accepted.extend(first..=last);
         }
         bench.write();
@@ -159,7 +167,7 @@ fn no_more_records_are_in_flight_than_the_group_allows() {
     let mut bench = Bench::new(64);
     bench.config.share_partition_max_record_locks = 20;
     assert_eq!(bench.fetch("a", 500, true), [(0, 19, 1)]);
-    bench.say("a", 1, 19, AcknowledgeType::Accept).unwrap();
+    bench.acknowledge("a", 1, 19, AcknowledgeType::Accept).unwrap();
     bench.write();
     assert_eq!(bench.fetch("b", 500, false), [], "the oldest record holds the others up");
     bench.partition.release("a", &bench.config);
@@ -170,9 +178,9 @@ fn no_more_records_are_in_flight_than_the_group_allows() {
 fn offsets_missing_from_the_log_are_skipped() {
     let mut bench = Bench::new(1 << 50);
     bench.fetch("a", 8, false);
-    bench.partition.pass_over(4, (1 << 40) - 1);
+    bench.partition.skip_range(4, (1 << 40) - 1);
     bench.partition.follow_log_start(6);
-    assert_eq!(bench.say("a", 0, 7, AcknowledgeType::Accept), Ok(true));
+    assert_eq!(bench.acknowledge("a", 0, 7, AcknowledgeType::Accept), Ok(true));
     bench.write();
     assert_eq!(bench.stored, Progress::at(1 << 40));
 }
@@ -185,7 +193,7 @@ enum Event {
         is_exact: bool,
     },
     /// A member acknowledges some of the records that it has ever acquired.
-    Say {
+    Acknowledge {
         member: usize,
         which: usize,
         count: i64,
@@ -209,7 +217,7 @@ fn event() -> impl Strategy<Value = Event> {
     prop_oneof![
         5 => (0..3usize, 1..12i64, any::<bool>()).prop_map(|(member, room, is_exact)| Event::Fetch { member, room, is_exact }),
         8 => (0..3usize, 0..12usize, 1..5i64, verdict)
-            .prop_map(|(member, which, count, verdict)| Event::Say { member, which, count, verdict }),
+            .prop_map(|(member, which, count, verdict)| Event::Acknowledge { member, which, count, verdict }),
         4 => Just(Event::BeginWrite),
         4 => prop::bool::weighted(0.7).prop_map(|is_confirmed| Event::EndWrite { is_confirmed }),
         1 => Just(Event::LateWrite),
@@ -221,23 +229,23 @@ fn event() -> impl Strategy<Value = Event> {
 
 /// What the members have received and acknowledged.
 #[derive(Default)]
-struct Witness {
+struct ObservedHistory {
     got: [Vec<i64>; 3],
     /// The holder of each record, and when its lock expires.
     holders: BTreeMap<i64, (usize, u64)>,
     deliveries: BTreeMap<i64, i32>,
     /// Records that a member accepted or rejected, whether or not it received a response.
-    spoken: BTreeSet<i64>,
+    acknowledged: BTreeSet<i64>,
     /// Acknowledgements that wait for the next write, that are in the write in flight, and that were confirmed.
     waiting: Vec<i64>,
     sent: Vec<i64>,
     confirmed: BTreeSet<i64>,
 }
 
-impl Witness {
+impl ObservedHistory {
     fn fetch(&mut self, bench: &mut Bench, member: usize, room: i64, is_exact: bool) -> Vec<i64> {
-        let lot = bench.fetch(&member.to_string(), room, is_exact);
-        let offsets: Vec<i64> = lot.iter().flat_map(|(first, last, _)| *first..=*last).collect();
+        let acquisition = bench.fetch(&member.to_string(), room, is_exact);
+        let offsets: Vec<i64> = acquisition.iter().flat_map(|(first, last, _)| *first..=*last).collect();
         assert!(!is_exact || offsets.len() as i64 <= room);
         for offset in &offsets {
             assert!(!self.confirmed.contains(offset), "{offset} is delivered after it was done with");
@@ -249,8 +257,15 @@ impl Witness {
         offsets
     }
 
-    fn say(&mut self, bench: &mut Bench, member: usize, first: i64, last: i64, verdict: AcknowledgeType) {
-        let Ok(needs_write) = bench.say(&member.to_string(), first, last, verdict) else { return };
+    fn acknowledge(
+        &mut self,
+        bench: &mut Bench,
+        member: usize,
+        first: i64,
+        last: i64,
+        verdict: AcknowledgeType,
+    ) {
+        let Ok(needs_write) = bench.acknowledge(&member.to_string(), first, last, verdict) else { return };
         let offsets = first..=last;
         match verdict {
             AcknowledgeType::Release => self.holders.retain(|offset, _| !offsets.contains(offset)),
@@ -258,7 +273,7 @@ impl Witness {
                 self.holders.extend(offsets.map(|offset| (offset, (member, bench.now_ms + LOCK_MS))))
             }
             _ if needs_write => {
-                self.spoken.extend(offsets.clone());
+                self.acknowledged.extend(offsets.clone());
                 self.waiting.extend(offsets);
             }
             _ => self.confirmed.extend(offsets),
@@ -271,15 +286,15 @@ proptest! {
 
     #[test]
     fn no_record_is_lost_or_delivered_after_it_was_accepted(events in prop::collection::vec(event(), 0..150)) {
-        let (mut bench, mut witness) = (Bench::new(6 * BATCH), Witness::default());
+        let (mut bench, mut witness) = (Bench::new(6 * BATCH), ObservedHistory::default());
         bench.config.share_partition_max_record_locks = 20;
         let (mut under_way, mut late) = (None, Vec::new());
         for event in events {
             match event {
                 Event::Fetch { member, room, is_exact } => drop(witness.fetch(&mut bench, member, room, is_exact)),
-                Event::Say { member, which, count, verdict } => {
+                Event::Acknowledge { member, which, count, verdict } => {
                     if let Some(first) = witness.got[member].iter().rev().nth(which).copied() {
-                        witness.say(&mut bench, member, first, first + count - 1, verdict);
+                        witness.acknowledge(&mut bench, member, first, first + count - 1, verdict);
                     }
                 }
                 Event::BeginWrite if under_way.is_none() => {
@@ -316,14 +331,14 @@ proptest! {
         bench.partition = SharePartition::new(&bench.stored);
         witness.holders.clear();
         while let offsets @ [_, ..] = &witness.fetch(&mut bench, 0, 500, false)[..] {
-            offsets.iter().for_each(|offset| witness.say(&mut bench, 0, *offset, *offset, AcknowledgeType::Accept));
+            offsets.iter().for_each(|offset| witness.acknowledge(&mut bench, 0, *offset, *offset, AcknowledgeType::Accept));
             bench.write();
         }
         bench.write();
         prop_assert_eq!(&bench.stored, &Progress::at(bench.log_end));
         for offset in 0..bench.log_end {
             let is_given_up = witness.deliveries.get(&offset) >= Some(&bench.config.share_delivery_count_limit);
-            prop_assert!(witness.spoken.contains(&offset) || is_given_up, "{} is lost", offset);
+            prop_assert!(witness.acknowledged.contains(&offset) || is_given_up, "{} is lost", offset);
         }
     }
 }

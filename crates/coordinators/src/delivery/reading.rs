@@ -64,43 +64,44 @@ impl LoadedPartition {
     /// Why the log cannot be read, if nothing was acquired before that.
     pub(super) fn take(
         self: &Arc<Self>,
-        lot: &mut Acquisition,
+        acquisition: &mut Acquisition,
         room: &mut FetchBudget,
         config: &GroupConfig,
     ) -> Result<Records, ErrorCode> {
         let mut inner = self.inner.lock();
-        let (record_bytes, wanted) = (inner.record_bytes, lot.room);
+        let (record_bytes, wanted) = (inner.record_bytes, acquisition.room);
         let Some(share) = inner.ready() else { return Ok(Records::EMPTY) };
         let (deadline, mut records) = (share.deadline(), Records::EMPTY);
-        let mut goes_on = true;
+        let mut should_continue = true;
         for _ in 0..READS_MAX {
-            let likely = record_bytes.saturating_mul(usize::try_from(lot.room).unwrap_or(0));
+            let likely = record_bytes.saturating_mul(usize::try_from(acquisition.room).unwrap_or(0));
             let read = match self.read_next(share, likely.clamp(READ_BYTES.0, READ_BYTES.1), config) {
                 Err(error) if records.is_empty() => return Err(error),
                 read => read.unwrap_or_default(),
             };
-            let shared =
-                read.map_or(Ok(false), |read| self.share_out(share, read, (lot, room), &mut records, config));
-            goes_on = match shared {
+            let shared = read.map_or(Ok(false), |read| {
+                self.acquire_batches(share, read, (acquisition, room), &mut records, config)
+            });
+            should_continue = match shared {
                 Err(error) if records.is_empty() => return Err(error),
                 // The next fetch starts at the corrupt batch and reports it.
                 shared => shared.unwrap_or(false),
             };
-            if !goes_on {
+            if !should_continue {
                 break;
             }
         }
         // Wake the task for an earlier lock deadline. Skipped offsets are persisted at once, unless an acknowledgement will
         // follow.
         if share.deadline() != deadline || (records.is_empty() && share.has_unwritten()) {
-            self.kick.notify_one();
+            self.wakeup.notify_one();
         }
-        if goes_on {
+        if should_continue {
             self.waiters.changed();
         }
-        if let Ok(taken @ 1..) = usize::try_from(wanted - lot.room) {
+        if let Ok(taken @ 1..) = usize::try_from(wanted - acquisition.room) {
             inner.record_bytes = records.len() / taken + 1;
-            self.partition.traffic().gave(records.len());
+            self.partition.traffic().record_fetched(records.len());
         }
         Ok(records)
     }
@@ -165,11 +166,11 @@ impl LoadedPartition {
     }
 
     /// Acquires records from the batches that were read at `next`. Returns whether the fetch wants more.
-    fn share_out(
+    fn acquire_batches(
         &self,
         share: &mut SharePartition,
         (mut next, read): (i64, PartitionRead),
-        (lot, room): (&mut Acquisition, &mut FetchBudget),
+        (acquisition, room): (&mut Acquisition, &mut FetchBudget),
         records: &mut Records,
         config: &GroupConfig,
     ) -> Result<bool, ErrorCode> {
@@ -181,22 +182,23 @@ impl LoadedPartition {
             let header = batch.header();
             let whole = bytes.slice(position..position + batch.size());
             position += batch.size();
-            share.pass_over(next, header.base_offset - 1);
+            share.skip_range(next, header.base_offset - 1);
             next = header.next_offset();
             if aborted.hides(header) || header.record_count == 0 {
-                share.pass_over(header.base_offset, header.last_offset());
+                share.skip_range(header.base_offset, header.last_offset());
                 continue;
             }
             if !room.has(whole.len()) {
                 return Ok(false);
             }
-            let before = lot.room;
-            let goes_on = share.acquire((header.base_offset, header.last_offset()), lot, config, now_ms);
-            if lot.room < before {
+            let before = acquisition.room;
+            let should_continue =
+                share.acquire((header.base_offset, header.last_offset()), acquisition, config, now_ms);
+            if acquisition.room < before {
                 room.taken += whole.len();
                 records.push(whole);
             }
-            if !goes_on || lot.room <= 0 {
+            if !should_continue || acquisition.room <= 0 {
                 return Ok(false);
             }
         }

@@ -84,20 +84,20 @@ impl Drop for ShareConnection {
 pub struct Shares {
     pub(crate) store: Arc<Persister>,
     /// None once the node has stopped.
-    lives: Mutex<Option<BTreeMap<ShareKey, Arc<LoadedPartition>>>>,
+    partitions: Mutex<Option<BTreeMap<ShareKey, Arc<LoadedPartition>>>>,
     pub(super) sessions: Mutex<Sessions>,
     connections: AtomicU64,
 }
 
 impl Shares {
     pub(crate) fn new(store: Arc<Persister>) -> Arc<Shares> {
-        let (lives, sessions) = (Mutex::new(Some(BTreeMap::new())), Mutex::default());
-        Arc::new(Shares { store, lives, sessions, connections: AtomicU64::new(0) })
+        let (partitions, sessions) = (Mutex::new(Some(BTreeMap::new())), Mutex::default());
+        Arc::new(Shares { store, partitions, sessions, connections: AtomicU64::new(0) })
     }
 
     /// Closes all share partitions. Waiters fail with `NOT_LEADER_OR_FOLLOWER`.
     pub(crate) fn close(&self) {
-        let lives = self.lives.lock().take().unwrap_or_default();
+        let lives = self.partitions.lock().take().unwrap_or_default();
         lives.values().for_each(|live| live.end(ErrorCode::NOT_LEADER_OR_FOLLOWER));
         self.store.shards.close();
     }
@@ -197,7 +197,7 @@ impl Shares {
         let view = self.store.partitions.view();
         let mut sessions = self.sessions.lock();
         match request.epoch {
-            OPENING if request.partitions.values().any(|said| !said.is_empty()) => {
+            OPENING if request.partitions.values().any(|acknowledgements| !acknowledgements.is_empty()) => {
                 Err(ErrorCode::INVALID_REQUEST)
             }
             OPENING => sessions.open(key, connection.number, &view),
@@ -213,17 +213,20 @@ impl Shares {
         may_read: &impl Fn(Uuid) -> bool,
     ) -> Vec<Acknowledging> {
         let view = self.store.partitions.view();
-        let begin = |partition: PartitionId, said: &[Acknowledgement]| {
-            let verdicts = verdicts(said, request.is_renewal, view.group_config(&request.group))?;
+        let begin = |partition: PartitionId, acknowledgements: &[Acknowledgement]| {
+            let verdicts = verdicts(acknowledgements, request.is_renewal, view.group_config(&request.group))?;
             let led = self.led(partition, may_read)?;
             let key = ShareKey { group: request.group.clone(), partition };
-            let live = self.lives.lock().as_ref().and_then(|lives| lives.get(&key).cloned());
+            let live = self.partitions.lock().as_ref().and_then(|lives| lives.get(&key).cloned());
             // Locks do not survive a leader change.
             let live = live.filter(|live| live.serves(&led)).ok_or(ErrorCode::INVALID_RECORD_STATE)?;
             live.acknowledge(&request.member, &verdicts)
         };
-        let speaking = request.partitions.iter().filter(|(_, said)| !said.is_empty());
-        let begun = speaking.map(|(partition, said)| (*partition, begin(*partition, said))).collect();
+        let acknowledging =
+            request.partitions.iter().filter(|(_, acknowledgements)| !acknowledgements.is_empty());
+        let begun = acknowledging
+            .map(|(partition, acknowledgements)| (*partition, begin(*partition, acknowledgements)))
+            .collect();
         if request.epoch == CLOSING {
             self.release(&(request.group.clone(), request.member.clone()));
         }
@@ -254,11 +257,11 @@ impl Shares {
         may_read: &impl Fn(Uuid) -> bool,
     ) -> Result<Arc<LoadedPartition>, ErrorCode> {
         let partition = self.led(key.partition, may_read)?;
-        let mut lives = self.lives.lock();
+        let mut lives = self.partitions.lock();
         let lives = lives.as_mut().ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
         if let Some(live) = lives.get(&key).filter(|live| live.serves(&partition)) {
             if is_new {
-                live.doubt();
+                live.request_reload();
             }
             return Ok(live.clone());
         }
@@ -269,7 +272,7 @@ impl Shares {
         let (shares, running) = (self.clone(), live.clone());
         base::spawn(async move {
             running.run().await;
-            if let Some(lives) = &mut *shares.lives.lock()
+            if let Some(lives) = &mut *shares.partitions.lock()
                 && lives.get(&running.key).is_some_and(|live| Arc::ptr_eq(live, &running))
             {
                 lives.remove(&running.key);
@@ -282,7 +285,7 @@ impl Shares {
     fn release(&self, (group, member): &SessionKey) {
         let key = |partition| ShareKey { group: group.clone(), partition };
         let of_group = key((Uuid::nil(), i32::MIN))..=key((Uuid::max(), i32::MAX));
-        let lives = self.lives.lock();
+        let lives = self.partitions.lock();
         let all = lives.iter().flat_map(|lives| lives.range(of_group.clone()));
         let all: Vec<Arc<LoadedPartition>> = all.map(|(_, live)| live.clone()).collect();
         drop(lives);
@@ -311,12 +314,12 @@ async fn settle(begun: Vec<Acknowledging>, mut reply: Reply) -> Reply {
 /// INVALID_REQUEST unless they ascend and have one type, or one for each offset; INVALID_RECORD_STATE for an offset that ends one range and
 /// begins the next, or a renewal that the group doesn't allow.
 fn verdicts(
-    said: &[Acknowledgement],
+    acknowledgements: &[Acknowledgement],
     is_renewal: bool,
     config: &GroupConfig,
 ) -> Result<Vec<Span<AcknowledgeType>>, ErrorCode> {
     let mut verdicts: Vec<Span<AcknowledgeType>> = Vec::new();
-    for Acknowledgement { first, last, types } in said {
+    for Acknowledgement { first, last, types } in acknowledgements {
         let free_from = verdicts.last().map_or(0, |before| before.last);
         let is_range = free_from <= *first && first <= last && *last < i64::MAX;
         if !is_range || (types.len() != 1 && types.len() as i64 != last - first + 1) {

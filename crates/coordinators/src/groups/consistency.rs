@@ -26,13 +26,13 @@ const WARNINGS_MAX: usize = 100;
 /// How many reported offsets are remembered, so that they are not reported again.
 const REPORTED_MAX: usize = 10_000;
 /// How many partitions one request names.
-const QUESTIONS_MAX: usize = 10_000;
+const QUERIES_MAX: usize = 10_000;
 
 /// A committed offset: group, topic, partition, offset.
 type Commit = (Arc<str>, Arc<str>, i32, i64);
 
 /// Commits by the leader of their partition and by the topic, the partition and the leader epoch whose end bounds them.
-type Questions = BTreeMap<i32, BTreeMap<(Arc<str>, i32, i32), Vec<Commit>>>;
+type EpochQueries = BTreeMap<i32, BTreeMap<(Arc<str>, i32, i32), Vec<Commit>>>;
 
 impl Groups {
     /// How many committed offsets this broker has found beyond the end of their partition.
@@ -80,7 +80,7 @@ impl Groups {
             return Ok(());
         }
         let (groups, view) = (self.clone(), view.clone());
-        let collected = self.world.workers.blocking(move || groups.questions(&view, &changed)).await;
+        let collected = self.world.workers.blocking(move || groups.epoch_queries(&view, &changed)).await;
         let (mut outcome, mut found) = (Ok(()), 0);
         for (leader, questions) in collected.map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?? {
             let question =
@@ -89,7 +89,7 @@ impl Groups {
                 };
             let (wanted, commits): (Vec<_>, Vec<_>) = questions.into_iter().map(question).unzip();
             let mut ends = Vec::with_capacity(wanted.len());
-            for chunk in wanted.chunks(QUESTIONS_MAX) {
+            for chunk in wanted.chunks(QUERIES_MAX) {
                 ends.extend(epoch_ends(&self.partitions, &self.share_store.brokers, leader, chunk).await);
             }
             for (end, commits) in ends.into_iter().zip(commits) {
@@ -123,9 +123,13 @@ impl Groups {
     }
 
     /// The commits to be checked: those in changed topics, or all if groups have changed coordinators.
-    fn questions(&self, view: &ClusterView, changed: &BTreeSet<Arc<str>>) -> Result<Questions, ErrorCode> {
+    fn epoch_queries(
+        &self,
+        view: &ClusterView,
+        changed: &BTreeSet<Arc<str>>,
+    ) -> Result<EpochQueries, ErrorCode> {
         let checks_all = changed.contains(OFFSETS_TOPIC);
-        let mut questions = Questions::new();
+        let mut questions = EpochQueries::new();
         self.shards.visit(|entry| {
             for (topic, index, value) in entry.offsets.iter() {
                 let is_due = value.offset > 0 && (checks_all || changed.contains(topic));

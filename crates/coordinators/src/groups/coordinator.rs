@@ -44,9 +44,10 @@ impl Groups {
         share_store: Arc<Persister>,
     ) -> Arc<Groups> {
         let store = share_store.clone();
-        let errands: TaskRunner<Entry> =
-            Arc::new(move |shard, id, chores| Box::pin(super::share::tend(shard, store.clone(), id, chores)));
-        let shards = Shards::new(world.clone(), partitions.clone(), topics, errands);
+        let task_runner: TaskRunner<Entry> = Arc::new(move |shard, id, state_tasks| {
+            Box::pin(super::share::run_state_tasks(shard, store.clone(), id, state_tasks))
+        });
+        let shards = Shards::new(world.clone(), partitions.clone(), topics, task_runner);
         Arc::new(Groups { world, partitions, shards, share_store, beyond_log_end: Counter::default() })
     }
 
@@ -96,8 +97,8 @@ impl Groups {
 
     /// JoinGroup. Returns when the join phase completes, or at once if no rebalance is needed.
     pub async fn join(&self, request: JoinRequest) -> JoinReply {
-        let asked_as = request.member_id.clone();
-        self.try_join(request).await.unwrap_or_else(|error| JoinReply::refused(asked_as, error))
+        let requested_member_id = request.member_id.clone();
+        self.try_join(request).await.unwrap_or_else(|error| JoinReply::refused(requested_member_id, error))
     }
 
     async fn try_join(&self, mut request: JoinRequest) -> Result<JoinReply, ErrorCode> {
@@ -111,7 +112,7 @@ impl Groups {
             if !allowed.contains(&request.session_timeout_ms) {
                 return Err(ErrorCode::INVALID_SESSION_TIMEOUT);
             }
-            entry.make_way_for_classic(effects);
+            entry.delete_for_classic_join(effects);
             Ok(())
         });
         checked?.at_once()?;
@@ -126,10 +127,10 @@ impl Groups {
         decide: impl FnOnce(&mut Entry, &Context<'_>, &mut Effects<Entry>) -> Result<Reply<T>, ErrorCode>,
     ) -> Result<T, ErrorCode> {
         let mut is_decided = false;
-        let answer = self.shards.step(group_id, |entry, context, effects| {
+        let response = self.shards.step(group_id, |entry, context, effects| {
             decide(entry, context, effects).inspect(|reply| is_decided = matches!(reply, Reply::Decided(_)))
         })?;
-        match if is_decided { answer.committed().await?? } else { answer.at_once()? } {
+        match if is_decided { response.committed().await?? } else { response.at_once()? } {
             Reply::Decided(reply) => Ok(reply),
             Reply::Parked(reply) => reply.await.map_err(|_| ErrorCode::NOT_COORDINATOR),
         }
@@ -164,21 +165,23 @@ impl Groups {
 
     /// Heartbeat. While the groups are being loaded every member is taken to be alive.
     pub fn heartbeat(&self, request: &HeartbeatRequest) -> ErrorCode {
-        let beaten = named(&request.group_id).and_then(|group_id| {
+        let result = named(&request.group_id).and_then(|group_id| {
             self.shards.step(group_id, |entry, context, _| entry.heartbeat(request, context))
         });
-        match beaten {
-            Ok(answer) => answer.at_once(),
+        match result {
+            Ok(response) => response.at_once(),
             Err(ErrorCode::COORDINATOR_LOAD_IN_PROGRESS) => ErrorCode::NONE,
             Err(error) => error,
         }
     }
 
     /// LeaveGroup of one or more members.
-    pub async fn leave(&self, group_id: Arc<str>, leavers: Vec<LeavingMember>) -> LeaveReply {
+    pub async fn leave(&self, group_id: Arc<str>, leaving_members: Vec<LeavingMember>) -> LeaveReply {
         let left = async {
             self.shards
-                .ask(named(&group_id)?, |entry, context, effects| entry.leave(leavers, context, effects))
+                .execute(named(&group_id)?, |entry, context, effects| {
+                    entry.leave(leaving_members, context, effects)
+                })
                 .await
         };
         match left.await {
@@ -191,7 +194,7 @@ impl Groups {
     pub async fn commit(&self, request: CommitRequest) -> Vec<ErrorCode> {
         let (group_id, count) = (request.group_id.clone(), request.offsets.len());
         let committed =
-            self.shards.ask(&group_id, |entry, context, effects| entry.commit(request, context, effects));
+            self.shards.execute(&group_id, |entry, context, effects| entry.commit(request, context, effects));
         committed.await.unwrap_or_else(|error| vec![error; count])
     }
 
@@ -213,7 +216,7 @@ impl Groups {
         request: OffsetFetchRequest,
     ) -> Result<Vec<FetchedOffset>, ErrorCode> {
         let group_id = request.group_id.clone();
-        let fetched = self.shards.ask(&group_id, |entry, _, _| {
+        let fetched = self.shards.execute(&group_id, |entry, _, _| {
             member.map_or(Ok(()), |(id, epoch)| entry.kind.admit_fetch(id, epoch))?;
             Ok(entry.fetch_offsets(request))
         });
@@ -235,7 +238,7 @@ impl Groups {
         partitions: Vec<(Arc<str>, i32)>,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
         self.shards
-            .ask(named(&group_id)?, |entry, _, effects| entry.delete_offsets(&partitions, effects))
+            .execute(named(&group_id)?, |entry, _, effects| entry.delete_offsets(&partitions, effects))
             .await
     }
 
@@ -249,7 +252,7 @@ impl Groups {
             entry.check_exists(ErrorCode::GROUP_ID_NOT_FOUND)?;
             entry.kind.describe()
         });
-        described.and_then(|answer| answer.at_once()).unwrap_or_else(|error| DescribedGroup {
+        described.and_then(|response| response.at_once()).unwrap_or_else(|error| DescribedGroup {
             group_id: group_id.clone(),
             error,
             state: if error == ErrorCode::GROUP_ID_NOT_FOUND { State::Dead.name() } else { "" },
@@ -298,8 +301,8 @@ impl Groups {
             started.push(self.delete_share_states(group_id).await.and_then(|()| delete(group_id)));
         }
         let mut errors = Vec::with_capacity(started.len());
-        for answer in started {
-            let deleted = async { answer?.committed().await? };
+        for response in started {
+            let deleted = async { response?.committed().await? };
             errors.push(deleted.await.err().unwrap_or(ErrorCode::NONE));
         }
         errors

@@ -25,15 +25,15 @@ pub(crate) struct Entry {
     pub(super) offsets: Offsets,
     /// Whether a member has joined or an offset was committed since the group was last deleted. The group then exists until it
     /// expires, even without offsets.
-    pub(super) is_founded: bool,
+    pub(super) is_created: bool,
 }
 
 impl Machine for Entry {
     const TOPIC: &'static str = OFFSETS_TOPIC;
 
     type Record = GroupRecord;
-    type Then = AfterCommit;
-    type Errand = share::StateTasks;
+    type OnCommit = AfterCommit;
+    type Task = share::StateTasks;
 
     fn topic(config: &BrokerConfig) -> StateTopic {
         let settings = &config.offsets;
@@ -56,7 +56,7 @@ impl Machine for Entry {
     }
 
     fn new(id: Arc<str>, now: Now) -> Entry {
-        Entry { kind: Kind::new(id.clone(), now), id, offsets: Offsets::default(), is_founded: false }
+        Entry { kind: Kind::new(id.clone(), now), id, offsets: Offsets::default(), is_created: false }
     }
 
     fn handle(&mut self, event: Event<AfterCommit>, context: &Context<'_>, effects: &mut Effects<Entry>) {
@@ -69,7 +69,7 @@ impl Machine for Entry {
                 let mut group = Group::from_value(group_id, value, origin.now);
                 group.renew_all(origin.now);
                 self.kind = Kind::Classic(Classic::new(group));
-                self.is_founded = true;
+                self.is_created = true;
             }
             GroupRecord::Group { value: None, .. } => {
                 if matches!(self.kind, Kind::Classic(_)) {
@@ -77,14 +77,14 @@ impl Machine for Entry {
                 }
             }
             GroupRecord::Consumer(_, record) => {
-                self.is_founded |= !record.is_tombstone();
+                self.is_created |= !record.is_tombstone();
                 self.kind.apply_consumer(record);
                 if matches!(&self.kind, Kind::Consumer(group) if group.is_vacant()) {
                     self.end(origin.now);
                 }
             }
             GroupRecord::Streams(_, record) => {
-                self.is_founded |= !record.is_tombstone();
+                self.is_created |= !record.is_tombstone();
                 self.kind.apply_streams(record);
                 if matches!(&self.kind, Kind::Streams(group) if group.is_vacant()) {
                     self.end(origin.now);
@@ -92,7 +92,7 @@ impl Machine for Entry {
             }
             GroupRecord::Share(_, record) => share::apply(self, record, origin.now),
             GroupRecord::Offset { topic, partition, value, .. } => {
-                self.is_founded |= value.is_some();
+                self.is_created |= value.is_some();
                 self.offsets.apply(topic, partition, value, origin);
             }
         }
@@ -107,7 +107,7 @@ impl Machine for Entry {
     }
 
     fn is_vacant(&self) -> bool {
-        !self.is_founded && self.offsets.is_empty()
+        !self.is_created && self.offsets.is_empty()
     }
 }
 
@@ -115,7 +115,7 @@ impl Entry {
     /// Handles the removal of the last membership record.
     fn end(&mut self, now: Now) {
         self.kind = Kind::new(self.id.clone(), now);
-        self.is_founded = false;
+        self.is_created = false;
     }
 
     /// Rejects a request for a group that does not exist.
@@ -231,7 +231,7 @@ impl Entry {
         let retention_ms = i64::from(context.view.broker_config.offsets.retention_minutes) * 60_000;
         let (records, all) = self.offsets.expired(&self.id, &self.kind, context.now.wall, retention_ms);
         effects.records.extend(records);
-        if all && self.kind.is_deserted() {
+        if all && self.kind.is_vacant() {
             self.record_end(effects);
         }
     }

@@ -40,11 +40,11 @@ impl Groups {
         let mut matched = None;
         loop {
             let beat = Heartbeat { request: &request, client, matched: matched.as_ref() };
-            let beaten = self.shards.ask(&group_id, |entry, context, effects| {
+            let result = self.shards.execute(&group_id, |entry, context, effects| {
                 Ok(entry.consumer_heartbeat(beat, context, effects))
             });
-            match beaten.await?? {
-                HeartbeatResult::Answered(response) => return Ok(response),
+            match result.await?? {
+                HeartbeatResult::Responded(response) => return Ok(response),
                 HeartbeatResult::Unmatched(pattern) => {
                     matched = Some(Matched::find(pattern, &self.partitions.view(), &may_describe).await?);
                 }
@@ -66,10 +66,10 @@ impl Groups {
         self.check_heartbeat("streams", view.features.streams_version, &view, &request.group_id, exists)?;
         streams::validate(request)?;
         let group_id = Arc::from(&*request.group_id);
-        let beaten = self.shards.ask(&group_id, |entry, context, effects| {
+        let result = self.shards.execute(&group_id, |entry, context, effects| {
             Ok(entry.streams_heartbeat(request, client, context, effects))
         });
-        beaten.await?
+        result.await?
     }
 
     /// One group of ConsumerGroupDescribe, without its id.
@@ -84,7 +84,7 @@ impl Groups {
         check_offered("consumer", view.features.group_version, &view)?;
         self.look_at(group_id, |entry, context| match &entry.kind {
             Kind::Consumer(group) => Ok(group.describe(context)),
-            _ => Err(entry.is_no("consumer")),
+            _ => Err(entry.wrong_type_error("consumer")),
         })
     }
 
@@ -100,7 +100,7 @@ impl Groups {
         check_offered("streams", view.features.streams_version, &view)?;
         self.look_at(group_id, |entry, context| match &mut entry.kind {
             Kind::Streams(group) => Ok(group.describe(context.view)),
-            _ => Err(entry.is_no("streams")),
+            _ => Err(entry.wrong_type_error("streams")),
         })
     }
 
@@ -128,12 +128,12 @@ impl Groups {
     fn look_at<T>(
         &self,
         group_id: &str,
-        look: impl FnOnce(&mut Entry, &Context<'_>) -> Result<T, Refusal>,
+        inspect: impl FnOnce(&mut Entry, &Context<'_>) -> Result<T, Refusal>,
     ) -> Result<T, Refusal> {
         if group_id.is_empty() {
             return Err(ErrorCode::INVALID_GROUP_ID.into());
         }
-        self.shards.step(&Arc::from(group_id), |entry, context, _| look(entry, context))?.at_once()
+        self.shards.step(&Arc::from(group_id), |entry, context, _| inspect(entry, context))?.at_once()
     }
 }
 
@@ -164,27 +164,27 @@ impl Entry {
         let classic = match &mut self.kind {
             Kind::Consumer(group) => {
                 let mut draft = Draft::of(&mut **group);
-                let beaten = draft.heartbeat(beat, context)?;
-                if matches!(beaten, HeartbeatResult::Answered(_)) {
+                let result = draft.heartbeat(beat, context)?;
+                if matches!(result, HeartbeatResult::Responded(_)) {
                     record_consumers(&self.id, draft, context, effects);
                 }
-                return Ok(beaten);
+                return Ok(result);
             }
             Kind::Classic(classic) if beat.request.member_epoch == JOINING => classic,
-            _ => return Err(self.is_no("consumer")),
+            _ => return Err(self.wrong_type_error("consumer")),
         };
-        let mut heir = ConsumerGroup::default();
-        let mut draft = Draft::of(&mut heir);
+        let mut converted = ConsumerGroup::default();
+        let mut draft = Draft::of(&mut converted);
         if !classic.group.members.is_empty() {
             draft.upgrade(&classic.group, context.view)?;
         }
-        let beaten = draft.heartbeat(beat, context)?;
-        if matches!(beaten, HeartbeatResult::Answered(_)) {
-            classic.step(context, effects, |group, now, _, moves| group.send_back(now, moves));
+        let result = draft.heartbeat(beat, context)?;
+        if matches!(result, HeartbeatResult::Responded(_)) {
+            classic.step(context, effects, |group, now, _, moves| group.require_rejoin(now, moves));
             self.record_classic_end(effects);
             record_consumers(&self.id, draft, context, effects);
         }
-        Ok(beaten)
+        Ok(result)
     }
 
     /// Handles a streams heartbeat. Joining an empty classic group converts it to a streams group.
@@ -195,18 +195,18 @@ impl Entry {
         context: &Context<'_>,
         effects: &mut Effects<Entry>,
     ) -> Result<StreamsReply, Refusal> {
-        let mut heir = StreamsGroup::default();
-        let (group, is_heir) = match &mut self.kind {
+        let mut converted = StreamsGroup::default();
+        let (group, is_converted) = match &mut self.kind {
             Kind::Streams(group) => (&mut **group, false),
             Kind::Classic(classic) if request.member_epoch == JOINING && classic.group.members.is_empty() => {
-                (&mut heir, true)
+                (&mut converted, true)
             }
-            _ => return Err(self.is_no("streams")),
+            _ => return Err(self.wrong_type_error("streams")),
         };
         let mut draft = Draft::of(group);
         let reply = draft.heartbeat(request, client, context)?;
         let records = draft.finish();
-        if is_heir {
+        if is_converted {
             self.record_classic_end(effects);
         }
         effects
@@ -216,12 +216,12 @@ impl Entry {
     }
 
     fn record_classic_end(&self, effects: &mut Effects<Entry>) {
-        if self.is_founded {
+        if self.is_created {
             self.record_end(effects);
         }
     }
 
-    fn is_no(&self, kind: &str) -> Refusal {
+    fn wrong_type_error(&self, kind: &str) -> Refusal {
         let message = match self.is_vacant() {
             true => format!("Group {} not found.", self.id),
             false => format!("Group {} is not a {kind} group.", self.id),

@@ -164,7 +164,7 @@ impl Kind {
             Kind::Share(group) => group.validate_delete(),
             Kind::Classic(classic) => classic.group.validate_delete(),
             Kind::Consumer(_) | Kind::Streams(_) => {
-                self.is_deserted().then_some(()).ok_or(ErrorCode::NON_EMPTY_GROUP)
+                self.is_vacant().then_some(()).ok_or(ErrorCode::NON_EMPTY_GROUP)
             }
         }
     }
@@ -180,7 +180,7 @@ impl Kind {
     }
 
     /// Whether it has no members and expects none.
-    pub(super) fn is_deserted(&self) -> bool {
+    pub(super) fn is_vacant(&self) -> bool {
         match self {
             // A share group never expires and is never replaced, because its state records which records are still unprocessed.
             Kind::Share(_) => false,

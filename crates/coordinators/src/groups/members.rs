@@ -22,8 +22,8 @@ pub(super) enum Reply<T> {
 
 impl Entry {
     /// Ends a consumer or streams group without members, so that a classic member can join under its id.
-    pub(super) fn make_way_for_classic(&self, effects: &mut Effects<Entry>) {
-        if matches!(self.kind, Kind::Consumer(_) | Kind::Streams(_)) && self.kind.is_deserted() {
+    pub(super) fn delete_for_classic_join(&self, effects: &mut Effects<Entry>) {
+        if matches!(self.kind, Kind::Consumer(_) | Kind::Streams(_)) && self.kind.is_vacant() {
             self.record_end(effects);
         }
     }
@@ -42,7 +42,7 @@ impl Entry {
         }
         match &mut self.kind {
             Kind::Classic(classic) => {
-                self.is_founded = true;
+                self.is_created = true;
                 let reply = classic.join(request, fresh_id, context, effects);
                 if is_fresh && effects.notes.is_empty() {
                     // The group is recorded from its first member on, so that it is listed after a restart.
@@ -91,17 +91,17 @@ impl Entry {
     /// LeaveGroup of one or more members.
     pub(super) fn leave(
         &mut self,
-        leavers: Vec<LeavingMember>,
+        leaving_members: Vec<LeavingMember>,
         context: &Context<'_>,
         effects: &mut Effects<Entry>,
     ) -> Result<Vec<(LeavingMember, ErrorCode)>, ErrorCode> {
         match &mut self.kind {
             Kind::Classic(classic) => Ok(classic.step(context, effects, |group, now, limits, moves| {
-                group.leave(now, limits, leavers, moves)
+                group.leave(now, limits, leaving_members, moves)
             })),
             Kind::Consumer(group) => {
                 let mut draft = Draft::of(&mut **group);
-                let results = draft.dismiss(leavers, context);
+                let results = draft.handle_leave(leaving_members, context);
                 record_consumers(&self.id, draft, context, effects);
                 Ok(results)
             }

@@ -233,7 +233,7 @@ mod tests {
         }
     }
 
-    fn again(record: &GroupRecord) -> GroupRecord {
+    fn round_trip(record: &GroupRecord) -> GroupRecord {
         let encoded = record.encode().expect("short strings");
         GroupRecord::decode(&encoded.key, encoded.value.as_deref()).expect("own bytes").expect("a known kind")
     }
@@ -275,7 +275,7 @@ mod tests {
         let tombstone =
             GroupRecord::Offset { group_id: "".into(), topic: "t".into(), partition: 0, value: None };
         for record in [group, offset(None), offset(Some(123)), tombstone] {
-            assert_eq!(again(&record), record);
+            assert_eq!(round_trip(&record), record);
         }
     }
 

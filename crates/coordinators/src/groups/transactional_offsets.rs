@@ -24,7 +24,7 @@ impl Groups {
         within: OpenTransaction,
     ) -> Result<Vec<ErrorCode>, ErrorCode> {
         let group_id = request.group_id.clone();
-        let staged = self.shards.ask(&group_id, |entry, context, effects| {
+        let staged = self.shards.execute(&group_id, |entry, context, effects| {
             effects.within = Some(within);
             entry.stage(request, context, effects)
         });

@@ -61,7 +61,7 @@ macro_rules! batches {
             .map(|span| $module::StateBatch {
                 first_offset: span.first,
                 last_offset: span.last,
-                delivery_state: span.value.fate as i8,
+                delivery_state: span.value.delivery_state as i8,
                 delivery_count: span.value.count,
             })
             .collect()
@@ -95,9 +95,9 @@ macro_rules! served {
 
             fn orders(&self) -> StateOperations {
                 let orders = self.topics.iter().flat_map(|topic| {
-                    topic.partitions.iter().map(|asked| {
-                        let $it = asked;
-                        ((topic.topic_id, asked.partition), $order)
+                    topic.partitions.iter().map(|requested| {
+                        let $it = requested;
+                        ((topic.topic_id, requested.partition), $order)
                     })
                 });
                 StateOperations { group: Arc::from(&*self.group_id), orders: orders.collect() }

@@ -59,7 +59,7 @@ pub(crate) struct Persister {
 }
 
 /// Whether an error is retriable. Another node may not know a new partition yet.
-pub(crate) fn is_passing(error: ErrorCode) -> bool {
+pub(crate) fn is_retriable(error: ErrorCode) -> bool {
     matches!(
         error,
         ErrorCode::COORDINATOR_NOT_AVAILABLE
@@ -76,8 +76,8 @@ impl Persister {
         topics: Arc<dyn InternalTopics>,
         brokers: Brokers,
     ) -> Arc<Persister> {
-        let errands: TaskRunner<ShareState> = Arc::new(|_, _, errand| match errand {});
-        let shards = Shards::new(world.clone(), partitions.clone(), topics, errands);
+        let task_runner: TaskRunner<ShareState> = Arc::new(|_, _, task| match task {});
+        let shards = Shards::new(world.clone(), partitions.clone(), topics, task_runner);
         Arc::new(Persister {
             world,
             partitions,
@@ -106,16 +106,18 @@ impl Persister {
     ) -> Vec<Outcome> {
         let begin = |(partition, order): &(PartitionId, StateOperation)| {
             let key = ShareKey { group: group.clone(), partition: *partition };
-            self.shards.step(&key.text(), |state, context, effects| state.obey(&key, order, context, effects))
+            self.shards.step(&key.text(), |state, context, effects| {
+                state.apply_operation(&key, order, context, effects)
+            })
         };
         let begun: Vec<_> = orders.iter().map(begin).collect();
         let mut outcomes = Vec::with_capacity(begun.len());
         let mut is_stuck = false;
-        for answer in begun {
+        for response in begun {
             // One timeout is enough for a request: the others have waited as long.
-            let outcome = match answer {
+            let outcome = match response {
                 Ok(_) if is_stuck => Err(ErrorCode::COORDINATOR_NOT_AVAILABLE),
-                Ok(answer) => answer.committed().await.inspect_err(|error| {
+                Ok(response) => response.committed().await.inspect_err(|error| {
                     is_stuck = *error == ErrorCode::COORDINATOR_NOT_AVAILABLE;
                 }),
                 Err(error) => Err(error),
@@ -147,7 +149,7 @@ impl Persister {
             }
             let view = self.partitions.view();
             orders.retain(|(partition @ (topic, index), _)| {
-                matches!(outcomes.get(partition), Some(Err(error)) if is_passing(*error))
+                matches!(outcomes.get(partition), Some(Err(error)) if is_retriable(*error))
                     && view.topic_by_id(*topic).is_some_and(|topic| topic.partition(*index).is_some())
             });
             if orders.is_empty() || self.world.clock.monotonic_ms() >= until_ms {
@@ -159,7 +161,7 @@ impl Persister {
     }
 
     /// The same for a single operation.
-    pub(crate) async fn carry_one(self: &Arc<Self>, key: &ShareKey, order: StateOperation) -> Outcome {
+    pub(crate) async fn execute_one(self: &Arc<Self>, key: &ShareKey, order: StateOperation) -> Outcome {
         let mut outcomes = self.carry(&key.group, vec![(key.partition, order)]).await;
         outcomes.remove(&key.partition).unwrap_or(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE))
     }
@@ -222,8 +224,8 @@ impl Persister {
         let line = group.bytes().fold(0, u8::wrapping_add);
         let response = self.brokers.call(node, Lane::ShareState, line.into(), request).await;
         let outcomes = response.as_ref().map(calls::outcomes).unwrap_or_default();
-        let unanswered = Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
-        orders.iter().map(|(partition, _)| outcomes.get(partition).unwrap_or(&unanswered).clone()).collect()
+        let unavailable = Err(ErrorCode::COORDINATOR_NOT_AVAILABLE);
+        orders.iter().map(|(partition, _)| outcomes.get(partition).unwrap_or(&unavailable).clone()).collect()
     }
 
     fn write_timeout(&self) -> Duration {
@@ -272,8 +274,14 @@ impl Persister {
             {
                 ends.insert(id, listed.offset);
             } else if let Some(partition) = topic.partition(partition_index) {
-                let asked = ListOffsetsPartition { partition_index, timestamp: LATEST, ..Default::default() };
-                by_leader.entry(partition.leader).or_default().entry(&topic.name).or_default().push(asked);
+                let requested =
+                    ListOffsetsPartition { partition_index, timestamp: LATEST, ..Default::default() };
+                by_leader
+                    .entry(partition.leader)
+                    .or_default()
+                    .entry(&topic.name)
+                    .or_default()
+                    .push(requested);
             }
         }
         for (leader, topics) in by_leader {
@@ -294,14 +302,14 @@ impl Persister {
     }
 
     /// Prunes the logs that this node leads at `share.coordinator.state.topic.prune.interval.ms`, until the future is dropped.
-    pub(crate) async fn keep_short(self: Arc<Self>) {
+    pub(crate) async fn run_pruning(self: Arc<Self>) {
         loop {
             let interval_ms = self.partitions.view().broker_config.share.prune_interval_ms;
             tokio::time::sleep(Duration::from_millis(interval_ms.unsigned_abs().into())).await;
             let count = self.partitions.view().topic(STATE_TOPIC).map_or(0, |topic| topic.partitions.len());
             for index in (0..).take(count) {
                 match self.prune(index).await {
-                    Err(error) if !is_passing(error) => {
+                    Err(error) if !is_retriable(error) => {
                         tracing::warn!(index, %error, "cannot prune a partition of {STATE_TOPIC}; retrying later");
                     }
                     _ => {}

@@ -21,32 +21,32 @@ pub(crate) enum DeliveryState {
 /// A record's delivery state and delivery count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Delivery {
-    pub(crate) fate: DeliveryState,
+    pub(crate) delivery_state: DeliveryState,
     pub(crate) count: i16,
 }
 
 impl Delivery {
     /// Whether the record is never delivered again.
     pub(crate) fn is_done(self) -> bool {
-        self.fate != DeliveryState::Available
+        self.delivery_state != DeliveryState::Available
     }
 
     /// Orders deliveries so that later stages are greater.
     fn rank(self) -> (bool, i16, DeliveryState) {
-        (self.is_done(), self.count, self.fate)
+        (self.is_done(), self.count, self.delivery_state)
     }
 }
 
 impl Span<Delivery> {
     /// Converts a batch from a request or record; none if its offsets are not a valid range.
     pub(crate) fn from_wire(first: i64, last: i64, state: i8, count: i16) -> Option<Span<Delivery>> {
-        let fate = match state {
+        let delivery_state = match state {
             2 => DeliveryState::Acknowledged,
             // 3 is Kafka's transient archiving state.
             3 | 4 => DeliveryState::Archived,
             _ => DeliveryState::Available,
         };
-        let value = Delivery { fate, count };
+        let value = Delivery { delivery_state, count };
         (0 <= first && first <= last && last < i64::MAX).then_some(Span { first, last, value })
     }
 }

@@ -156,7 +156,7 @@ fn batches(progress: &Progress) -> Vec<StateBatch> {
     let batches = progress.deliveries.iter().map(|span| StateBatch {
         first_offset: span.first,
         last_offset: span.last,
-        delivery_state: span.value.fate as i8,
+        delivery_state: span.value.delivery_state as i8,
         delivery_count: span.value.count,
     });
     batches.collect()

@@ -28,14 +28,14 @@ impl Persister {
             return Ok(());
         }
         let StateResult { state_epoch, progress, .. } =
-            self.carry_one(key, StateOperation::Read { leader_epoch: ANY_EPOCH }).await?;
+            self.execute_one(key, StateOperation::Read { leader_epoch: ANY_EPOCH }).await?;
         let is_delivered_beyond =
             progress.deliveries.iter().next_back().is_some_and(|span| span.last >= inherited_end);
         if progress.start <= inherited_end && !is_delivered_beyond {
             return Ok(());
         }
         // Queried second, so that the progress above is known to come from a former leader.
-        if !(0..epoch).contains(&self.carry_one(key, StateOperation::Summarize).await?.leader_epoch) {
+        if !(0..epoch).contains(&self.execute_one(key, StateOperation::Summarize).await?.leader_epoch) {
             return Ok(());
         }
         let (group, start) = (&*key.group, progress.start);
@@ -51,7 +51,7 @@ impl Persister {
             return Ok(());
         }
         let new_start = start.min(inherited_end);
-        self.carry_one(key, StateOperation::Initialize { state_epoch, start: new_start }).await?;
+        self.execute_one(key, StateOperation::Initialize { state_epoch, start: new_start }).await?;
         self.inconsistent.add(1);
         tracing::warn!(
             group, %partition, start, new_start,

@@ -83,8 +83,8 @@ impl Machine for ShareState {
     const TOPIC: &'static str = STATE_TOPIC;
 
     type Record = StateRecord;
-    type Then = Infallible;
-    type Errand = Infallible;
+    type OnCommit = Infallible;
+    type Task = Infallible;
 
     fn topic(config: &BrokerConfig) -> StateTopic {
         let settings = &config.share;
@@ -148,7 +148,7 @@ impl ShareState {
     /// # Errors
     /// `UNKNOWN_TOPIC_OR_PARTITION` for a partition that there isn't, `INVALID_REQUEST` before the state is
     /// initialized, `FENCED_LEADER_EPOCH` and `FENCED_STATE_EPOCH` for old epochs.
-    pub(crate) fn obey(
+    pub(crate) fn apply_operation(
         &self,
         key: &ShareKey,
         order: &StateOperation,

@@ -64,13 +64,13 @@ impl Bench {
         decided
     }
 
-    fn obey(&mut self, order: &StateOperation) -> Result<StateResult, ErrorCode> {
+    fn apply_operation(&mut self, order: &StateOperation) -> Result<StateResult, ErrorCode> {
         let key = ShareKey { group: "a:b".into(), partition: (Uuid::from_u128(7), 0) };
-        self.step(|state, context, effects| state.obey(&key, order, context, effects))
+        self.step(|state, context, effects| state.apply_operation(&key, order, context, effects))
     }
 
     fn read(&mut self) -> Result<StateResult, ErrorCode> {
-        self.obey(&StateOperation::Read { leader_epoch: ANY_EPOCH })
+        self.apply_operation(&StateOperation::Read { leader_epoch: ANY_EPOCH })
     }
 
     fn tidy(&mut self, is_long: bool) {
@@ -95,21 +95,24 @@ fn write(state_epoch: i32, leader_epoch: i32, start: i64) -> StateOperation {
 #[test]
 fn only_the_newest_leader_writes_and_only_what_it_has_read() {
     let mut bench = Bench::new();
-    assert_eq!(bench.obey(&write(0, 0, 1)), Err(ErrorCode::INVALID_REQUEST));
-    bench.obey(&StateOperation::Initialize { state_epoch: 3, start: NO_START }).unwrap();
-    bench.obey(&StateOperation::Read { leader_epoch: 5 }).unwrap();
-    assert_eq!(bench.obey(&write(3, 4, 9)), Err(ErrorCode::FENCED_LEADER_EPOCH));
-    assert_eq!(bench.obey(&StateOperation::Read { leader_epoch: 4 }), Err(ErrorCode::FENCED_LEADER_EPOCH));
-    bench.obey(&write(3, 5, 7)).unwrap();
-    bench.obey(&StateOperation::Initialize { state_epoch: 4, start: NO_START }).unwrap();
+    assert_eq!(bench.apply_operation(&write(0, 0, 1)), Err(ErrorCode::INVALID_REQUEST));
+    bench.apply_operation(&StateOperation::Initialize { state_epoch: 3, start: NO_START }).unwrap();
+    bench.apply_operation(&StateOperation::Read { leader_epoch: 5 }).unwrap();
+    assert_eq!(bench.apply_operation(&write(3, 4, 9)), Err(ErrorCode::FENCED_LEADER_EPOCH));
+    assert_eq!(
+        bench.apply_operation(&StateOperation::Read { leader_epoch: 4 }),
+        Err(ErrorCode::FENCED_LEADER_EPOCH)
+    );
+    bench.apply_operation(&write(3, 5, 7)).unwrap();
+    bench.apply_operation(&StateOperation::Initialize { state_epoch: 4, start: NO_START }).unwrap();
     assert_eq!(bench.read().unwrap().progress.start, 7, "a repeated initialization changes nothing");
     assert_eq!(
-        bench.obey(&StateOperation::Initialize { state_epoch: 2, start: 0 }),
+        bench.apply_operation(&StateOperation::Initialize { state_epoch: 2, start: 0 }),
         Err(ErrorCode::FENCED_STATE_EPOCH)
     );
-    bench.obey(&StateOperation::Initialize { state_epoch: 4, start: 2 }).unwrap();
-    assert_eq!(bench.obey(&write(3, 5, 9)), Err(ErrorCode::FENCED_STATE_EPOCH));
-    assert_eq!(bench.obey(&write(4, 4, 9)), Err(ErrorCode::FENCED_LEADER_EPOCH));
+    bench.apply_operation(&StateOperation::Initialize { state_epoch: 4, start: 2 }).unwrap();
+    assert_eq!(bench.apply_operation(&write(3, 5, 9)), Err(ErrorCode::FENCED_STATE_EPOCH));
+    assert_eq!(bench.apply_operation(&write(4, 4, 9)), Err(ErrorCode::FENCED_LEADER_EPOCH));
     assert_eq!(bench.read().unwrap().progress.start, 2);
 }
 
@@ -120,16 +123,16 @@ fn a_leader_does_not_write_the_progress_of_a_deleted_group_into_a_new_one() {
     for order in
         [&begin, &StateOperation::Read { leader_epoch: 0 }, &write(1, 0, 7), &StateOperation::Delete, &begin]
     {
-        bench.obey(order).unwrap();
+        bench.apply_operation(order).unwrap();
     }
-    assert_eq!(bench.obey(&write(1, 0, 8)), Err(ErrorCode::FENCED_STATE_EPOCH));
+    assert_eq!(bench.apply_operation(&write(1, 0, 8)), Err(ErrorCode::FENCED_STATE_EPOCH));
     assert_eq!(bench.read().unwrap().progress.start, NO_START);
 }
 
 #[test]
 fn a_cold_state_is_rewritten_if_that_helps_and_removed_with_its_topic() {
     let mut bench = Bench::new();
-    bench.obey(&StateOperation::Initialize { state_epoch: 1, start: 0 }).unwrap();
+    bench.apply_operation(&StateOperation::Initialize { state_epoch: 1, start: 0 }).unwrap();
     bench.tidy(true);
     bench.now.monotonic += 300_000;
     bench.tidy(false);
@@ -168,7 +171,7 @@ proptest! {
     ) {
         let mut bench = Bench::new();
         for (order, start) in orders {
-            let _refused = bench.obey(&order);
+            let _refused = bench.apply_operation(&order);
             let needed = bench.state.snapshot_offset().map_or(bench.log.len(), |offset| offset as usize);
             prop_assert!(bench.log.len() - needed <= 5, "updates are not bounded");
             let mut loaded = bench.loaded_from(start.index(needed + 1));

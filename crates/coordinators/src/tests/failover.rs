@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Creates internal topics with the requested replication factor.
-struct Maker(Arc<Shared>);
+struct TopicCreatorStub(Arc<Shared>);
 
-impl InternalTopics for Maker {
+impl InternalTopics for TopicCreatorStub {
     fn create(&self, topic: NewTopic) -> Created<'_> {
         Box::pin(async move {
             let configs: Vec<(&str, &str)> =
@@ -58,7 +58,7 @@ async fn groups_move_with_their_partition_and_commits_wait_for_the_isr() {
     let cluster = TestCluster::start(3, &offsets).await;
     let mut groups = BTreeMap::new();
     for id in 1..=3 {
-        groups.insert(id, start_groups(&cluster.broker(id), Maker(cluster.shared.clone())).await);
+        groups.insert(id, start_groups(&cluster.broker(id), TopicCreatorStub(cluster.shared.clone())).await);
     }
     cluster.create(&[1, 2, 3], &[]).await;
     assert_eq!(groups[&2].find("g").await, Ok(1));
@@ -97,7 +97,7 @@ async fn without_a_lease_a_broker_is_not_a_coordinator() {
     let settings = [("offsets.topic.num.partitions", "1"), ("offsets.topic.replication.factor", "1")];
     let cluster = TestCluster::start(2, &settings).await;
     let broker = cluster.broker(1);
-    let groups = start_groups(&broker, Maker(cluster.shared.clone())).await;
+    let groups = start_groups(&broker, TopicCreatorStub(cluster.shared.clone())).await;
     let broker_epoch = broker.applied().borrow().brokers[&1].epoch;
     let leases =
         tokio::sync::watch::Sender::new(Lease::Until { broker_epoch, until_ms: cluster.now_ms() + 5_000 });

@@ -77,9 +77,9 @@ fn offset_fetch(partitions: Option<&[(&str, i32)]>) -> OffsetFetchRequest {
 /// One member joins after `MEMBER_ID_REQUIRED`, becomes the leader and is assigned everything.
 async fn stable_member(node: &Node) -> (JoinReply, SyncReply) {
     let groups = node.groups();
-    let told = groups.join(join_request("", None)).await;
-    assert_eq!(told.error, ErrorCode::MEMBER_ID_REQUIRED);
-    let joined = groups.join(join_request(&told.member_id, None)).await;
+    let first_reply = groups.join(join_request("", None)).await;
+    assert_eq!(first_reply.error, ErrorCode::MEMBER_ID_REQUIRED);
+    let joined = groups.join(join_request(&first_reply.member_id, None)).await;
     assert_eq!((joined.error, &joined.leader), (ErrorCode::NONE, &joined.member_id));
     let all = vec![(joined.member_id.clone(), Bytes::from_static(b"everything"))];
     let synced = groups.sync(sync_request(&joined, all)).await;
@@ -313,8 +313,8 @@ async fn kafka_2_32_commits_without_a_group_are_accepted_even_with_an_empty_id()
     assert_eq!(groups.commit(of_a_generation.clone()).await, [ErrorCode::GROUP_ID_NOT_FOUND]);
     of_a_generation.knows_group_id_not_found = false;
     assert_eq!(groups.commit(of_a_generation).await, [ErrorCode::ILLEGAL_GENERATION]);
-    let nobody = JoinRequest { group_id: "".into(), ..join_request("", None) };
-    assert_eq!(groups.join(nobody).await.error, ErrorCode::INVALID_GROUP_ID);
+    let without_group = JoinRequest { group_id: "".into(), ..join_request("", None) };
+    assert_eq!(groups.join(without_group).await.error, ErrorCode::INVALID_GROUP_ID);
 }
 
 #[tokio::test(start_paused = true)]

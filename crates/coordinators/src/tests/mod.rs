@@ -20,9 +20,9 @@ impl ProducerIdBlocks for Ids {
 }
 
 /// Creates topics by publishing a view that has them, as a controller would.
-struct Maker(Arc<Cluster>);
+struct TopicCreatorStub(Arc<Cluster>);
 
-impl InternalTopics for Maker {
+impl InternalTopics for TopicCreatorStub {
     fn create(&self, topic: NewTopic) -> Created<'_> {
         Box::pin(async move {
             let configs: Vec<(&str, &str)> =
@@ -49,7 +49,7 @@ struct Node {
 impl Node {
     async fn start(setup: &Setup) -> Node {
         let fixture = setup.start().await;
-        let groups = start_groups(&fixture.broker, Maker(setup.cluster.clone())).await;
+        let groups = start_groups(&fixture.broker, TopicCreatorStub(setup.cluster.clone())).await;
         Node { fixture, groups }
     }
 

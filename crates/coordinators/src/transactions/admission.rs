@@ -91,15 +91,15 @@ impl Transactions {
         };
         let mut guards: Vec<_> = candidates.iter().map(guard).collect();
         let joining = if within.is_v2 { Joining::Add } else { Joining::Verify };
-        let asks =
+        let requests =
             within.is_v2 || self.partitions.view().broker_config.transactions.partition_verification_enable;
         let (names, guarded): (Vec<PartitionName>, Vec<_>) = (candidates.iter().zip(&mut guards))
             .filter(|(_, guard)| matches!(guard, Ok(Some(_))))
             .map(|(one, guard)| ((one.partition.topic().clone(), one.partition.index()), guard))
             .unzip();
-        if asks && !names.is_empty() {
-            let answers = self.ask_coordinator(&within.id, producer, &names, joining).await;
-            for (guard, error) in guarded.into_iter().zip(answers).filter(|(_, error)| error.is_error()) {
+        if requests && !names.is_empty() {
+            let responses = self.call_coordinator(&within.id, producer, &names, joining).await;
+            for (guard, error) in guarded.into_iter().zip(responses).filter(|(_, error)| error.is_error()) {
                 *guard = Err(for_partition(error));
             }
         }
@@ -112,7 +112,7 @@ impl Transactions {
     }
 
     /// A result for each partition, in order.
-    async fn ask_coordinator(
+    async fn call_coordinator(
         &self,
         id: &Arc<str>,
         producer: Producer,
@@ -139,23 +139,23 @@ impl Transactions {
             topics: topics.collect(),
         };
         let request = AddPartitionsToTxnRequest { transactions: vec![transaction], ..Default::default() };
-        let answer = self.markers.brokers.call(coordinator, Lane::Coordinator, line, request.into()).await;
-        let Ok(Response::AddPartitionsToTxn(response)) = answer else {
+        let reply = self.markers.brokers.call(coordinator, Lane::Coordinator, line, request.into()).await;
+        let Ok(Response::AddPartitionsToTxn(response)) = reply else {
             return vec![ErrorCode::NETWORK_EXCEPTION; names.len()];
         };
         if response.error_code.is_error() {
             // The transport has logged the rejection and its fix.
             return vec![ErrorCode::INVALID_TXN_STATE; names.len()];
         }
-        let mut told = HashMap::new();
+        let mut reported = HashMap::new();
         for topic in response.results_by_transaction.iter().flat_map(|result| &result.topic_results) {
             let results = topic.results_by_partition.iter();
-            told.extend(
+            reported.extend(
                 results.map(|one| ((topic.name.as_str(), one.partition_index), one.partition_error_code)),
             );
         }
-        let told = |(topic, index): &PartitionName| told.get(&(&**topic, *index)).copied();
-        names.iter().map(|name| told(name).unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR)).collect()
+        let reported = |(topic, index): &PartitionName| reported.get(&(&**topic, *index)).copied();
+        names.iter().map(|name| reported(name).unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR)).collect()
     }
 }
 

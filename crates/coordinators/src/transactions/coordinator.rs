@@ -50,9 +50,9 @@ impl Transactions {
         let markers =
             Arc::new(Markers { partitions: partitions.clone(), groups, brokers, workers: world.workers });
         let carrier = markers.clone();
-        let errands: TaskRunner<Transaction> =
+        let task_runner: TaskRunner<Transaction> =
             Arc::new(move |shard, id, decision| Box::pin(carrier.clone().deliver(shard, id, decision)));
-        let shards = Shards::new(world.clone(), partitions.clone(), topics, errands);
+        let shards = Shards::new(world.clone(), partitions.clone(), topics, task_runner);
         Arc::new(Transactions {
             world,
             partitions,
@@ -214,7 +214,9 @@ impl Transactions {
     /// `TRANSACTIONAL_ID_NOT_FOUND` for an unknown id, and the coordinator's own.
     pub async fn describe(&self, id: &Arc<str>) -> Result<Status, ErrorCode> {
         check_id(id)?;
-        self.shards.ask(id, |it, _, _| it.status.clone().ok_or(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND)).await
+        self.shards
+            .execute(id, |it, _, _| it.status.clone().ok_or(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND))
+            .await
     }
 
     /// ListTransactions: the ids that this node coordinates and whose status is wanted, in their order.
@@ -259,7 +261,7 @@ impl Transactions {
         loop {
             match self
                 .shards
-                .ask(id, |it, context, effects| Ok(decide(it, fresh_id, context, effects)))
+                .execute(id, |it, context, effects| Ok(decide(it, fresh_id, context, effects)))
                 .await?
             {
                 Ok(result) => return Ok(result),

@@ -62,7 +62,7 @@ impl Markers {
         };
         let named = topics.iter().flat_map(|(topic, all)| all.iter().map(|index| (topic.clone(), *index)));
         let mut left: Vec<PartitionName> = named.collect();
-        let (mut pause, mut complain_at) = (PAUSE_MIN, Instant::now() + WARNING_INTERVAL);
+        let (mut pause, mut warn_at) = (PAUSE_MIN, Instant::now() + WARNING_INTERVAL);
         loop {
             let mut failed = self.send(marker, left, shard.partition().index()).await;
             // A partition that knows a later epoch of the producer has seen the end of this transaction.
@@ -78,14 +78,12 @@ impl Markers {
             {
                 return;
             }
-            if let Some(((topic, partition), error)) =
-                failed.first().filter(|_| Instant::now() >= complain_at)
-            {
+            if let Some(((topic, partition), error)) = failed.first().filter(|_| Instant::now() >= warn_at) {
                 tracing::warn!(
                     transactional_id = &*id, topic = &**topic, partition, %error,
                     "cannot write a transaction marker, so the transaction stays open; check the partition's leader and ISR"
                 );
-                complain_at = Instant::now() + WARNING_INTERVAL;
+                warn_at = Instant::now() + WARNING_INTERVAL;
             }
             left = failed.into_iter().map(|(name, _)| name).collect();
             tokio::time::sleep(pause).await;
@@ -113,7 +111,7 @@ impl Markers {
             let errors = match leader {
                 ..0 => vec![ErrorCode::LEADER_NOT_AVAILABLE; names.len()],
                 _ if self.brokers.is_own(leader) => self.write(marker, &names).await,
-                _ => self.ask(leader, marker, &names, line).await,
+                _ => self.send_marker(leader, marker, &names, line).await,
             };
             names.into_iter().zip(errors).filter(|(_, error)| error.is_error())
         });
@@ -121,7 +119,13 @@ impl Markers {
     }
 
     /// Sends a marker to another broker. Returns a result for each partition, in order.
-    async fn ask(&self, leader: i32, marker: Marker, names: &[PartitionName], line: i32) -> Vec<ErrorCode> {
+    async fn send_marker(
+        &self,
+        leader: i32,
+        marker: Marker,
+        names: &[PartitionName],
+        line: i32,
+    ) -> Vec<ErrorCode> {
         let topics = names.chunk_by(|left, right| left.0 == right.0).map(|names| WritableTxnMarkerTopic {
             name: Str::from(&*names[0].0),
             partition_indexes: names.iter().map(|(_, index)| *index).collect(),
@@ -141,17 +145,17 @@ impl Markers {
         else {
             return vec![ErrorCode::NETWORK_EXCEPTION; names.len()];
         };
-        let mut told = HashMap::new();
+        let mut results = HashMap::new();
         for topic in response.markers.iter().flat_map(|marker| &marker.topics) {
-            told.extend(
+            results.extend(
                 topic
                     .partitions
                     .iter()
                     .map(|one| ((topic.name.as_str(), one.partition_index), one.error_code)),
             );
         }
-        let told = |(topic, index): &PartitionName| told.get(&(&**topic, *index)).copied();
-        names.iter().map(|name| told(name).unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR)).collect()
+        let results = |(topic, index): &PartitionName| results.get(&(&**topic, *index)).copied();
+        names.iter().map(|name| results(name).unwrap_or(ErrorCode::UNKNOWN_SERVER_ERROR)).collect()
     }
 
     /// Writes a marker into partitions that this node leads and waits for their replicas; a result for each, in order.

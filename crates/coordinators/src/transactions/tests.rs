@@ -13,7 +13,7 @@ const FENCED: ErrorCode = ErrorCode::PRODUCER_FENCED;
 const INVALID: ErrorCode = ErrorCode::INVALID_TXN_STATE;
 const ENDING: ErrorCode = ErrorCode::CONCURRENT_TRANSACTIONS;
 
-struct Story {
+struct Fixture {
     transaction: Transaction,
     view: ClusterView,
     now: Now,
@@ -22,11 +22,11 @@ struct Story {
     ids: i64,
 }
 
-impl Story {
-    fn new() -> Story {
+impl Fixture {
+    fn new() -> Fixture {
         let now = Now { monotonic: 0, wall: 1_000_000 };
         let transaction = Transaction::new("tx".into(), now);
-        Story {
+        Fixture {
             transaction,
             view: ClusterView::default(),
             now,
@@ -37,11 +37,11 @@ impl Story {
     }
 
     /// A fixture whose producer has this epoch.
-    fn at_epoch(epoch: i16) -> (Story, Producer) {
-        let mut story = Story::new();
-        let producer = Producer { epoch, ..story.init(None).expect("a new id") };
-        story.transaction.status.as_mut().expect("it is known").producer = producer;
-        (story, producer)
+    fn at_epoch(epoch: i16) -> (Fixture, Producer) {
+        let mut fixture = Fixture::new();
+        let producer = Producer { epoch, ..fixture.init(None).expect("a new id") };
+        fixture.transaction.status.as_mut().expect("it is known").producer = producer;
+        (fixture, producer)
     }
 
     fn step<T>(
@@ -55,12 +55,12 @@ impl Story {
             self.log.push(record.encode().expect("short strings"));
             self.transaction.apply(record, RecordPosition { offset: 0, producer_id: None, now: self.now });
         }
-        self.decisions.extend(effects.errands);
+        self.decisions.extend(effects.tasks);
         result
     }
 
     /// Runs an operation as the coordinator does, but without waiting for markers.
-    fn ask<T>(
+    fn execute<T>(
         &mut self,
         decide: impl Fn(
             &mut Transaction,
@@ -84,17 +84,18 @@ impl Story {
     }
 
     fn init(&mut self, known: Option<Producer>) -> Result<Producer, ErrorCode> {
-        self.ask(|it, fresh_id, context, effects| it.init(known, TIMEOUT_MS, fresh_id, context, effects))
+        self.execute(|it, fresh_id, context, effects| it.init(known, TIMEOUT_MS, fresh_id, context, effects))
     }
 
     fn join(&mut self, producer: Producer, index: i32, joining: Joining) -> ErrorCode {
         let names = [("t".into(), index)];
-        let joined = self.ask(|it, _, context, effects| it.join(producer, &names, joining, context, effects));
+        let joined =
+            self.execute(|it, _, context, effects| it.join(producer, &names, joining, context, effects));
         joined.map_or_else(|error| error, |errors| errors[0])
     }
 
     fn end(&mut self, producer: Producer, commits: bool, is_v2: bool) -> Result<Producer, ErrorCode> {
-        self.ask(|it, fresh_id, context, effects| match is_v2 {
+        self.execute(|it, fresh_id, context, effects| match is_v2 {
             true => it.end_v2(producer, commits, fresh_id, context, effects),
             false => it.end_v1(producer, commits, context, effects),
         })
@@ -136,123 +137,123 @@ fn after(producer: Producer) -> Producer {
 
 #[test]
 fn version_1_keeps_its_epoch_and_accepts_a_retried_end() {
-    let (mut story, producer) = Story::at_epoch(0);
-    assert_eq!(story.end(producer, false, false), Err(INVALID), "nothing has begun");
-    assert_eq!(story.join(producer, 0, Joining::Verify), ErrorCode::TRANSACTION_ABORTABLE);
-    assert_eq!(story.join(producer, 0, Joining::Announce), ErrorCode::NONE);
-    let written = story.log.len();
-    assert_eq!(story.join(producer, 0, Joining::Announce), ErrorCode::NONE);
-    assert_eq!(story.join(producer, 0, Joining::Verify), ErrorCode::NONE);
-    assert_eq!(story.log.len(), written, "a known partition costs no record");
-    assert_eq!(story.end(producer, true, false), Ok(producer));
-    assert_eq!(story.join(producer, 0, Joining::Verify), ENDING);
-    assert_eq!(story.deliver(), Some((0, true)));
-    assert_eq!(story.join(producer, 0, Joining::Verify), ErrorCode::TRANSACTION_ABORTABLE, "a late batch");
+    let (mut fixture, producer) = Fixture::at_epoch(0);
+    assert_eq!(fixture.end(producer, false, false), Err(INVALID), "nothing has begun");
+    assert_eq!(fixture.join(producer, 0, Joining::Verify), ErrorCode::TRANSACTION_ABORTABLE);
+    assert_eq!(fixture.join(producer, 0, Joining::Announce), ErrorCode::NONE);
+    let written = fixture.log.len();
+    assert_eq!(fixture.join(producer, 0, Joining::Announce), ErrorCode::NONE);
+    assert_eq!(fixture.join(producer, 0, Joining::Verify), ErrorCode::NONE);
+    assert_eq!(fixture.log.len(), written, "a known partition costs no record");
+    assert_eq!(fixture.end(producer, true, false), Ok(producer));
+    assert_eq!(fixture.join(producer, 0, Joining::Verify), ENDING);
+    assert_eq!(fixture.deliver(), Some((0, true)));
+    assert_eq!(fixture.join(producer, 0, Joining::Verify), ErrorCode::TRANSACTION_ABORTABLE, "a late batch");
     assert_eq!(
-        (story.end(producer, true, false), story.end(producer, false, false)),
+        (fixture.end(producer, true, false), fixture.end(producer, false, false)),
         (Ok(producer), Err(INVALID))
     );
     assert_eq!(
-        story.join(Producer { id: 7, epoch: 0 }, 0, Joining::Announce),
+        fixture.join(Producer { id: 7, epoch: 0 }, 0, Joining::Announce),
         ErrorCode::INVALID_PRODUCER_ID_MAPPING
     );
 }
 
 #[test]
 fn version_2_bumps_the_epoch_and_distinguishes_a_retry_from_the_next_transaction() {
-    let (mut story, first) = Story::at_epoch(0);
-    assert_eq!(story.join(first, 0, Joining::Add), ErrorCode::NONE);
-    assert_eq!(story.end(first, true, true), Ok(after(first)));
-    assert_eq!(story.deliver(), Some((1, true)));
-    story.fail_over();
+    let (mut fixture, first) = Fixture::at_epoch(0);
+    assert_eq!(fixture.join(first, 0, Joining::Add), ErrorCode::NONE);
+    assert_eq!(fixture.end(first, true, true), Ok(after(first)));
+    assert_eq!(fixture.deliver(), Some((1, true)));
+    fixture.fail_over();
     assert_eq!(
-        (story.end(first, true, true), story.end(first, false, true)),
+        (fixture.end(first, true, true), fixture.end(first, false, true)),
         (Ok(after(first)), Err(INVALID))
     );
-    assert_eq!(story.join(first, 0, Joining::Add), FENCED, "a late batch");
-    assert_eq!(story.end(after(first), true, true), Err(INVALID), "nothing to commit");
-    assert_eq!(story.end(after(first), false, true), Ok(after(after(first))), "nothing to abort is fine");
-    assert_eq!(story.deliver(), Some((2, false)));
-    assert_eq!(story.end(first, false, true), Err(FENCED));
+    assert_eq!(fixture.join(first, 0, Joining::Add), FENCED, "a late batch");
+    assert_eq!(fixture.end(after(first), true, true), Err(INVALID), "nothing to commit");
+    assert_eq!(fixture.end(after(first), false, true), Ok(after(after(first))), "nothing to abort is fine");
+    assert_eq!(fixture.deliver(), Some((2, false)));
+    assert_eq!(fixture.end(first, false, true), Err(FENCED));
 }
 
 #[test]
 fn a_new_producer_aborts_what_is_open_and_the_old_one_can_do_nothing() {
-    let (mut story, old) = Story::at_epoch(0);
-    story.join(old, 0, Joining::Announce);
-    assert_eq!(story.init(None), Err(ENDING));
-    assert_eq!(story.deliver(), Some((1, false)));
-    assert_eq!(story.init(Some(old)), Err(FENCED), "not even before the new one is back");
-    let new = story.init(None).expect("the abort is through");
+    let (mut fixture, old) = Fixture::at_epoch(0);
+    fixture.join(old, 0, Joining::Announce);
+    assert_eq!(fixture.init(None), Err(ENDING));
+    assert_eq!(fixture.deliver(), Some((1, false)));
+    assert_eq!(fixture.init(Some(old)), Err(FENCED), "not even before the new one is back");
+    let new = fixture.init(None).expect("the abort is through");
     assert_eq!(new, Producer { epoch: 2, ..old });
-    story.join(new, 0, Joining::Announce);
-    assert_eq!((story.init(Some(old)), story.end(old, true, false)), (Err(FENCED), Err(FENCED)));
-    assert_eq!(story.state(), Some(TransactionState::Ongoing), "the old one has harmed nothing");
+    fixture.join(new, 0, Joining::Announce);
+    assert_eq!((fixture.init(Some(old)), fixture.end(old, true, false)), (Err(FENCED), Err(FENCED)));
+    assert_eq!(fixture.state(), Some(TransactionState::Ongoing), "the old one has harmed nothing");
 }
 
 #[test]
 fn a_retried_epoch_bump_gets_the_same_response() {
-    let (mut story, producer) = Story::at_epoch(0);
-    story.join(producer, 0, Joining::Announce);
-    assert_eq!(story.init(Some(producer)), Err(ENDING));
-    story.deliver();
-    assert_eq!([story.init(Some(producer)), story.init(Some(producer))], [Ok(after(producer)); 2]);
+    let (mut fixture, producer) = Fixture::at_epoch(0);
+    fixture.join(producer, 0, Joining::Announce);
+    assert_eq!(fixture.init(Some(producer)), Err(ENDING));
+    fixture.deliver();
+    assert_eq!([fixture.init(Some(producer)), fixture.init(Some(producer))], [Ok(after(producer)); 2]);
 }
 
 #[test]
 fn a_late_transaction_is_aborted_under_a_new_epoch() {
-    let (mut story, producer) = Story::at_epoch(0);
-    story.join(producer, 0, Joining::Announce);
-    story.pass(TIMEOUT_MS.into());
-    story.join(producer, 1, Joining::Announce);
-    assert_eq!(story.deliver(), None, "its time counts from its first partition");
-    story.pass(1);
-    assert_eq!(story.deliver(), Some((1, false)));
-    assert_eq!(story.end(producer, true, false), Err(FENCED));
-    assert_eq!(story.init(Some(producer)), Ok(after(producer)), "no other producer has replaced it");
+    let (mut fixture, producer) = Fixture::at_epoch(0);
+    fixture.join(producer, 0, Joining::Announce);
+    fixture.pass(TIMEOUT_MS.into());
+    fixture.join(producer, 1, Joining::Announce);
+    assert_eq!(fixture.deliver(), None, "its time counts from its first partition");
+    fixture.pass(1);
+    assert_eq!(fixture.deliver(), Some((1, false)));
+    assert_eq!(fixture.end(producer, true, false), Err(FENCED));
+    assert_eq!(fixture.init(Some(producer)), Ok(after(producer)), "no other producer has replaced it");
 }
 
 #[test]
 fn an_idle_id_is_forgotten_after_a_week() {
-    let (mut story, producer) = Story::at_epoch(0);
-    story.pass(7 * 24 * 3_600_000 - 1);
-    assert_eq!(story.state(), Some(TransactionState::Empty));
-    story.pass(1);
-    assert_eq!(story.log.last().map(|record| record.value.clone()), Some(None));
-    assert_eq!(story.join(producer, 0, Joining::Add), ErrorCode::INVALID_PRODUCER_ID_MAPPING);
+    let (mut fixture, producer) = Fixture::at_epoch(0);
+    fixture.pass(7 * 24 * 3_600_000 - 1);
+    assert_eq!(fixture.state(), Some(TransactionState::Empty));
+    fixture.pass(1);
+    assert_eq!(fixture.log.last().map(|record| record.value.clone()), Some(None));
+    assert_eq!(fixture.join(producer, 0, Joining::Add), ErrorCode::INVALID_PRODUCER_ID_MAPPING);
 }
 
 #[test]
 fn used_up_epochs_lead_to_a_new_id() {
-    let (mut story, last) = Story::at_epoch(EPOCH_MAX);
+    let (mut fixture, last) = Fixture::at_epoch(EPOCH_MAX);
     let next = Producer { id: last.id + 1, epoch: 0 };
-    assert_eq!([story.init(Some(last)), story.init(Some(last))], [Ok(next); 2]);
+    assert_eq!([fixture.init(Some(last)), fixture.init(Some(last))], [Ok(next); 2]);
 
-    let (mut story, last) = Story::at_epoch(EPOCH_MAX);
-    story.join(last, 0, Joining::Add);
-    assert_eq!(story.end(last, true, true), Ok(next));
-    story.fail_over();
-    assert_eq!(story.deliver(), Some((i16::MAX, true)));
-    assert_eq!(story.end(last, true, true), Ok(next), "a repetition");
-    assert_eq!(story.join(next, 0, Joining::Add), ErrorCode::NONE);
+    let (mut fixture, last) = Fixture::at_epoch(EPOCH_MAX);
+    fixture.join(last, 0, Joining::Add);
+    assert_eq!(fixture.end(last, true, true), Ok(next));
+    fixture.fail_over();
+    assert_eq!(fixture.deliver(), Some((i16::MAX, true)));
+    assert_eq!(fixture.end(last, true, true), Ok(next), "a repetition");
+    assert_eq!(fixture.join(next, 0, Joining::Add), ErrorCode::NONE);
 
-    let (mut story, last) = Story::at_epoch(EPOCH_MAX);
-    story.join(last, 0, Joining::Add);
-    story.pass(i64::from(TIMEOUT_MS) + 1);
-    assert_eq!(story.deliver(), Some((i16::MAX, false)));
+    let (mut fixture, last) = Fixture::at_epoch(EPOCH_MAX);
+    fixture.join(last, 0, Joining::Add);
+    fixture.pass(i64::from(TIMEOUT_MS) + 1);
+    assert_eq!(fixture.deliver(), Some((i16::MAX, false)));
     assert_eq!(
-        (story.end(last, false, true), story.join(after(last), 0, Joining::Add)),
+        (fixture.end(last, false, true), fixture.join(after(last), 0, Joining::Add)),
         (Err(FENCED), FENCED)
     );
-    assert_eq!(story.init(Some(last)), Ok(next));
+    assert_eq!(fixture.init(Some(last)), Ok(next));
 }
 
 #[test]
 fn records_have_kafkas_own_schemas() {
-    let (mut story, producer) = Story::at_epoch(3);
-    story.view.features.transaction_version = 0;
-    story.join(producer, 7, Joining::Announce);
-    let Encoded { key, value } = story.log.pop().expect("a record");
+    let (mut fixture, producer) = Fixture::at_epoch(3);
+    fixture.view.features.transaction_version = 0;
+    fixture.join(producer, 7, Joining::Announce);
+    let Encoded { key, value } = fixture.log.pop().expect("a record");
     assert_eq!(&key[..], b"\0\0\0\x02tx");
     let time = &1_000_000i64.to_be_bytes()[..];
     let head = &b"\0\0\0\0\0\0\0\0\0\x65\0\x03\0\0\xea\x60\x01\0\0\0\x01\0\x01t\0\0\0\x01\0\0\0\x07"[..];
@@ -270,37 +271,37 @@ proptest! {
         level in 0..=2i16,
         steps in prop::collection::vec((0..9u8, 0..3usize, any::<bool>()), 1..60),
     ) {
-        let (mut story, first) = Story::at_epoch(first_epoch);
-        story.view.features.transaction_version = level;
-        story.join(first, 0, Joining::Announce);
+        let (mut fixture, first) = Fixture::at_epoch(first_epoch);
+        fixture.view.features.transaction_version = level;
+        fixture.join(first, 0, Joining::Announce);
         let mut lives = vec![first];
         for (step, age, flag) in steps {
             let producer = lives[lives.len().saturating_sub(1 + age)];
             let given = match step {
-                0 => story.init(flag.then_some(producer)).ok(),
+                0 => fixture.init(flag.then_some(producer)).ok(),
                 1 | 2 => {
-                    story.join(producer, age as i32, if flag { Joining::Add } else { Joining::Announce });
+                    fixture.join(producer, age as i32, if flag { Joining::Add } else { Joining::Announce });
                     None
                 }
                 3 | 4 => {
-                    let decided = story.decisions.len();
-                    let next = story.end(producer, flag, step == 4).ok();
-                    prop_assert!(story.decisions.len() == decided || lives.last() == Some(&producer));
+                    let decided = fixture.decisions.len();
+                    let next = fixture.end(producer, flag, step == 4).ok();
+                    prop_assert!(fixture.decisions.len() == decided || lives.last() == Some(&producer));
                     next
                 }
-                5 | 6 => story.deliver().and(None),
+                5 | 6 => fixture.deliver().and(None),
                 7 => {
-                    story.pass(40_000);
+                    fixture.pass(40_000);
                     None
                 }
                 _ => {
-                    let live: (Option<Status>, _) = (story.transaction.status.clone(), std::mem::take(&mut story.decisions));
-                    story.fail_over();
-                    prop_assert_eq!((&story.transaction.status, &story.decisions), (&live.0, &live.1));
+                    let live: (Option<Status>, _) = (fixture.transaction.status.clone(), std::mem::take(&mut fixture.decisions));
+                    fixture.fail_over();
+                    prop_assert_eq!((&fixture.transaction.status, &fixture.decisions), (&live.0, &live.1));
                     None
                 }
             };
-            prop_assert!(story.decisions.len() <= 1 && given.is_none_or(|given| given.epoch <= EPOCH_MAX));
+            prop_assert!(fixture.decisions.len() <= 1 && given.is_none_or(|given| given.epoch <= EPOCH_MAX));
             lives.extend(given.filter(|given| !lives.contains(given)));
         }
     }
@@ -308,14 +309,14 @@ proptest! {
 
 #[test]
 fn a_transaction_times_out_at_a_coordinator_whose_wall_clock_is_behind() {
-    let (mut story, producer) = Story::at_epoch(0);
-    story.join(producer, 0, Joining::Add);
-    story.now.wall -= 900_000;
-    story.fail_over();
-    story.now.monotonic += u64::from(TIMEOUT_MS.unsigned_abs());
-    story.pass(0);
-    assert_eq!(story.state(), Some(TransactionState::Ongoing));
-    story.now.monotonic += 1;
-    story.pass(0);
-    assert_eq!(story.deliver(), Some((1, false)));
+    let (mut fixture, producer) = Fixture::at_epoch(0);
+    fixture.join(producer, 0, Joining::Add);
+    fixture.now.wall -= 900_000;
+    fixture.fail_over();
+    fixture.now.monotonic += u64::from(TIMEOUT_MS.unsigned_abs());
+    fixture.pass(0);
+    assert_eq!(fixture.state(), Some(TransactionState::Ongoing));
+    fixture.now.monotonic += 1;
+    fixture.pass(0);
+    assert_eq!(fixture.deliver(), Some((1, false)));
 }

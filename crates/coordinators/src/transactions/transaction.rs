@@ -73,8 +73,8 @@ impl Machine for Transaction {
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
 
     type Record = TransactionRecord;
-    type Then = Infallible;
-    type Errand = Decision;
+    type OnCommit = Infallible;
+    type Task = Decision;
 
     fn topic(config: &BrokerConfig) -> StateTopic {
         let settings = &config.transactions;
@@ -104,7 +104,7 @@ impl Machine for Transaction {
     fn handle(&mut self, event: Event<Infallible>, _: &Context<'_>, effects: &mut Effects<Transaction>) {
         if let Event::Loaded = event {
             // It is unknown which markers the previous coordinator has written.
-            effects.errands.extend(self.status.as_ref().and_then(decision));
+            effects.tasks.extend(self.status.as_ref().and_then(decision));
         }
     }
 
@@ -337,7 +337,7 @@ impl Transaction {
             matches!(status.state, TransactionState::PrepareCommit | TransactionState::PrepareAbort);
         let earliest = previous.map_or(i64::MIN, |it| it.updated_at.saturating_add(is_decision.into()));
         let status = Status { updated_at: context.now.wall.max(earliest), ..status };
-        effects.errands.extend(decision(&status));
+        effects.tasks.extend(decision(&status));
         // The non-flexible format has no fields for the state of version 2.
         let is_flexible = status.is_v2 || context.view.features.transaction_version >= 1;
         let previous_id = status.previous_id.filter(|_| is_flexible);

@@ -24,9 +24,9 @@ impl AclHorizon {
 
     /// Parses the output of [`fmt::Display`].
     pub(crate) fn parse(text: &str) -> Option<AclHorizon> {
-        let (secret, told) = text.split_once(',')?;
+        let (secret, logged) = text.split_once(',')?;
         let secret_below = secret.strip_prefix("secret-below=")?.parse().ok()?;
-        Some(AclHorizon { secret_below, told_from: told.strip_prefix("told-from=")?.parse().ok()? })
+        Some(AclHorizon { secret_below, told_from: logged.strip_prefix("told-from=")?.parse().ok()? })
     }
 }
 

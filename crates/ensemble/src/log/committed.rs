@@ -8,15 +8,15 @@ use quorum::LogOffset;
 use std::io;
 use std::path::Path;
 
-const NOTE: &str = ".zoolog_committed";
+const CHECKPOINT_FILE: &str = ".zoolog_committed";
 /// The temporary file for a new checkpoint.
-const NEW_NOTE: &str = ".zoolog_committed.tmp";
+const CHECKPOINT_TEMP_FILE: &str = ".zoolog_committed.tmp";
 /// The file holds two numbers, each written twice so that corruption is detected.
-const NOTE_BYTES_MAX: u64 = 64;
+const CHECKPOINT_BYTES_MAX: u64 = 64;
 
 /// Records the end of the committed entries and the epoch of the last one.
 pub(crate) fn note(disk: &dyn Disk, dir: &Path, end: LogOffset) -> io::Result<()> {
-    let (new, note) = (dir.join(NEW_NOTE), dir.join(NOTE));
+    let (new, note) = (dir.join(CHECKPOINT_TEMP_FILE), dir.join(CHECKPOINT_FILE));
     let text = format!("{} {}\n", end.offset, end.epoch).repeat(2);
     disk.open(&new, OpenMode::Truncate)?.write_all_at(text.as_bytes(), 0)?;
     disk.rename(&new, &note)
@@ -24,7 +24,7 @@ pub(crate) fn note(disk: &dyn Disk, dir: &Path, end: LogOffset) -> io::Result<()
 
 /// Reads the checkpoint, if an intact one exists.
 pub(crate) fn noted(disk: &dyn Disk, dir: &Path) -> Option<LogOffset> {
-    let content = disk.read_file(&dir.join(NOTE), NOTE_BYTES_MAX).ok()?;
+    let content = disk.read_file(&dir.join(CHECKPOINT_FILE), CHECKPOINT_BYTES_MAX).ok()?;
     let (first, second) = content.split_at(content.len() / 2);
     let text = std::str::from_utf8(first).ok().filter(|_| first == second)?;
     let (offset, epoch) = text.strip_suffix('\n')?.split_once(' ')?;
@@ -38,19 +38,19 @@ mod tests {
 
     #[test]
     fn a_torn_or_corrupt_checkpoint_is_ignored() {
-        let folder = tempfile::tempdir().unwrap();
+        let directory = tempfile::tempdir().unwrap();
         let world = World::system();
-        let (disk, dir) = (&*world.disk, folder.path());
+        let (disk, dir) = (&*world.disk, directory.path());
         assert_eq!(noted(disk, dir), None);
         note(disk, dir, LogOffset::new(1_234, 56)).unwrap();
         assert_eq!(noted(disk, dir), Some(LogOffset::new(1_234, 56)));
-        let whole = std::fs::read(dir.join(NOTE)).unwrap();
+        let whole = std::fs::read(dir.join(CHECKPOINT_FILE)).unwrap();
         for at in 0..whole.len() {
-            std::fs::write(dir.join(NOTE), &whole[..at]).unwrap();
+            std::fs::write(dir.join(CHECKPOINT_FILE), &whole[..at]).unwrap();
             assert_eq!(noted(disk, dir), None, "{at} bytes");
             let mut flipped = whole.clone();
             flipped[at] ^= 1;
-            std::fs::write(dir.join(NOTE), flipped).unwrap();
+            std::fs::write(dir.join(CHECKPOINT_FILE), flipped).unwrap();
             assert_eq!(noted(disk, dir), None, "byte {at} has lost a bit");
         }
     }

@@ -42,7 +42,7 @@ pub(crate) enum RecoveryAction {
 }
 
 /// Decides how to recover a log, before any file is modified. An error means that the node must not start.
-pub(crate) fn judge(
+pub(crate) fn assess(
     examined: &Examined,
     known: &Known<'_>,
     is_only_voter: IsOnlyVoter<'_>,
@@ -56,10 +56,10 @@ pub(crate) fn judge(
     let read = |error: LogError| io::Error::other(error);
     examined.read_before(covered, |batch| newest(&mut before, batch)).map_err(read)?;
     let mut last = before.clone();
-    let behind = examined.read_behind(|batch| newest(&mut last, batch)).map_err(read)?;
-    let is_alone = |set: &Option<(i64, VoterSet)>| is_only_voter(set.as_ref().map(|(_, set)| set));
+    let behind = examined.read_after_damage(|batch| newest(&mut last, batch)).map_err(read)?;
+    let has_one_voter = |set: &Option<(i64, VoterSet)>| is_only_voter(set.as_ref().map(|(_, set)| set));
     // After truncation the quorum uses the voter set before the corruption, but the one after it is the actual membership.
-    if !is_alone(&before) && !is_alone(&last) {
+    if !has_one_voter(&before) && !has_one_voter(&last) {
         return Ok(RecoveryAction::Fetch);
     }
     let is_lost = known.flushed > end.max(covered) || (end < covered && behind.next_offset > covered);

@@ -43,7 +43,7 @@ pub(crate) struct Entry {
     /// The forwarded request that caused it; `None` if it was submitted on the leader.
     pub(crate) origin: Option<Origin>,
     /// The number of private znodes whose ACL is recorded although it is not needed to apply the transaction.
-    pub(crate) acls_told: usize,
+    pub(crate) acls_logged: usize,
 }
 
 /// Reusable encoding buffers. Transactions are encoded on one thread and freed on another, which would cost the allocator more
@@ -265,7 +265,7 @@ pub(crate) fn decode_txn(batch: &Batch, memory: &mut DecodeMemory) -> Result<Opt
         session: None,
         changes: Changes::with_capacity(header.record_count.clamp(0, CHANGES_AHEAD_MAX) as usize),
     };
-    let (mut origin, mut acls_told) = (None, 0);
+    let (mut origin, mut acls_logged) = (None, 0);
     // Decompressed records are in the scratch buffer, which is reused, so they cannot be shared.
     let shared = (header.codec() == Some(Codec::None)).then_some(batch.body());
     for record in batch.records(scratch).map_err(unreadable)? {
@@ -282,10 +282,10 @@ pub(crate) fn decode_txn(batch: &Batch, memory: &mut DecodeMemory) -> Result<Opt
         }
         let change = fields.change()?;
         let carries_acl = matches!(change, Change::Create { .. } | Change::SetAcl { .. });
-        acls_told += usize::from(fields.acl.is_some() && !carries_acl);
+        acls_logged += usize::from(fields.acl.is_some() && !carries_acl);
         txn.changes.push(change);
     }
-    Ok(Some(Entry { txn, origin, acls_told }))
+    Ok(Some(Entry { txn, origin, acls_logged }))
 }
 
 /// A reusable buffer for building the headers of one record.
@@ -651,7 +651,7 @@ mod tests {
         let read = decode_txn(&batch, &mut DecodeMemory::default())
             .expect("it can be read")
             .expect("it is no control batch");
-        assert_eq!((read.txn, read.origin, read.acls_told), (txn, origin, without.len()));
+        assert_eq!((read.txn, read.origin, read.acls_logged), (txn, origin, without.len()));
     }
 
     #[test]

@@ -602,7 +602,7 @@ mod tests {
 
     #[test]
     fn large_znodes_are_split_into_small_batches_to_bound_memory() {
-        let folder = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a directory");
         let secrecy = AclHorizon { secret_below: 5, told_from: 2 };
         let summary = Summary {
             records: 3,
@@ -612,7 +612,7 @@ mod tests {
             secrecy,
             epochs: EpochHistory::default(),
         };
-        let mut writer = SnapshotWriter::create(&SystemDisk, folder.path(), LogOffset::new(10, 1), &summary)
+        let mut writer = SnapshotWriter::create(&SystemDisk, dir.path(), LogOffset::new(10, 1), &summary)
             .expect("a new snapshot");
         let (data, acl) = (vec![b'x'; BATCH_BYTES / 2], AclList::open());
         let view = |path, last_offset| {

@@ -23,24 +23,24 @@ const HIDDEN: &[u8] = b"hidden";
 
 /// A reader's permissions under an ACL.
 #[derive(Clone, Copy)]
-struct Rights {
+struct Permissions {
     reads: bool,
     administers: bool,
     has_digests: bool,
 }
 
-impl Rights {
-    const ALL: Rights = Rights { reads: true, administers: true, has_digests: false };
+impl Permissions {
+    const ALL: Permissions = Permissions { reads: true, administers: true, has_digests: false };
 
     /// Whether the ACL's digests must be masked for a reader that has the permissions `now` on the live znode.
-    fn masks(self, now: Rights) -> bool {
+    fn masks(self, now: Permissions) -> bool {
         self.has_digests && !(self.administers && now.administers)
     }
 }
 
 /// The znode that the path of a record has now.
-pub(crate) struct Living {
-    rights: Rights,
+pub(crate) struct CurrentZnode {
+    permissions: Permissions,
     stat: RawStat,
     last_offset: i64,
 }
@@ -52,12 +52,12 @@ struct Reader<'a> {
     /// Records before this offset may lack their ACL.
     told_from: i64,
     /// The reader's permissions for each ACL seen so far, keyed by the ACL's text.
-    rights: HashMap<String, Rights>,
+    permissions: HashMap<String, Permissions>,
 }
 
 /// How a record is filtered.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fate {
+enum Disposition {
     Keep,
     /// Its digests are masked.
     Mask,
@@ -67,11 +67,11 @@ enum Fate {
 }
 
 /// A record that has been evaluated independently of the rest of its transaction.
-struct Judged<'a> {
+struct ClassifiedRecord<'a> {
     record: RecordView<'a>,
-    fate: Fate,
+    disposition: Disposition,
     /// What the ACLs of its path allow since then.
-    now: Rights,
+    now: Permissions,
     /// Whether the record shows that the reader could not read the znode before it. A znode that it creates counts as unreadable
     /// before.
     was_closed: bool,
@@ -80,7 +80,7 @@ struct Judged<'a> {
 }
 
 /// The result of filtering a batch.
-enum Shown {
+enum FilteredBatch {
     Whole,
     Part(Batch),
     Nothing,
@@ -114,7 +114,7 @@ impl<'a> View<'a> {
             several => several.concat().into(),
         };
         View {
-            reader: Reader { auth, options, told_from, rights: HashMap::new() },
+            reader: Reader { auth, options, told_from, permissions: HashMap::new() },
             scratch: Scratch::new(),
             source,
             at: 0,
@@ -135,13 +135,17 @@ impl<'a> View<'a> {
     }
 
     /// The existing znode, if any, for each record of a batch. A later change of the tree has its own record.
-    pub(crate) fn look_up(&mut self, batch: &Batch, tree: &Tree) -> Result<Vec<Option<Living>>, RecordFault> {
+    pub(crate) fn look_up(
+        &mut self,
+        batch: &Batch,
+        tree: &Tree,
+    ) -> Result<Vec<Option<CurrentZnode>>, RecordFault> {
         let (header, mut found) = (batch.header(), Vec::new());
         for record in batch.records(&mut self.scratch).map_err(|error| fault(header, &error))? {
             let key = record.map_err(|error| fault(header, &error))?.key;
             let node = key.and_then(|key| tree.get(str::from_utf8(key).ok()?));
-            found.push(node.map(|node| Living {
-                rights: self.reader.rights_under(node.acl()),
+            found.push(node.map(|node| CurrentZnode {
+                permissions: self.reader.permissions_under(node.acl()),
                 stat: node.raw_stat(),
                 last_offset: node.last_offset(),
             }));
@@ -153,20 +157,20 @@ impl<'a> View<'a> {
     pub(crate) fn advance(
         &mut self,
         batch: &Batch,
-        living: &[Option<Living>],
+        living: &[Option<CurrentZnode>],
         last_acls: &LastAcls,
     ) -> Result<(), RecordFault> {
         let shown = self.reader.look_at(batch, living, last_acls, &mut self.scratch)?;
         let (from, to) = (self.at, self.at + batch.size());
         self.at = to;
         match shown {
-            Shown::Whole => self.end_hidden()?,
-            Shown::Part(part) => {
+            FilteredBatch::Whole => self.end_hidden()?,
+            FilteredBatch::Part(part) => {
                 self.end_kept(from, to);
                 self.end_hidden()?;
                 self.shown.push(part.to_bytes());
             }
-            Shown::Nothing => {
+            FilteredBatch::Nothing => {
                 self.end_kept(from, to);
                 self.hide(*batch.header())?;
             }
@@ -220,96 +224,96 @@ impl Reader<'_> {
     fn look_at(
         &mut self,
         batch: &Batch,
-        living: &[Option<Living>],
+        living: &[Option<CurrentZnode>],
         last_acls: &LastAcls,
         scratch: &mut Scratch,
-    ) -> Result<Shown, RecordFault> {
+    ) -> Result<FilteredBatch, RecordFault> {
         let header = batch.header();
         if header.is_control() {
-            return Ok(Shown::Whole);
+            return Ok(FilteredBatch::Whole);
         }
         let mut records = Vec::new();
         for (record, living) in batch.records(scratch).map_err(|error| fault(header, &error))?.zip(living) {
             let record = record.map_err(|error| fault(header, &error))?;
-            records.push(self.judge(header.base_offset, record, living.as_ref(), last_acls)?);
+            records.push(self.classify(header.base_offset, record, living.as_ref(), last_acls)?);
         }
-        judge_together(&mut records);
-        if records.iter().all(|judged| judged.fate == Fate::Keep) {
-            return Ok(Shown::Whole);
+        classify_together(&mut records);
+        if records.iter().all(|classified| classified.disposition == Disposition::Keep) {
+            return Ok(FilteredBatch::Whole);
         }
         if !batch.crc_is_valid() {
             return Err(fault(header, &"the batch has a wrong checksum"));
         }
-        if records.iter().all(|judged| judged.fate == Fate::Hide) {
-            return Ok(Shown::Nothing);
+        if records.iter().all(|classified| classified.disposition == Disposition::Hide) {
+            return Ok(FilteredBatch::Nothing);
         }
         let mut builder = BatchBuilder::in_place_of(header);
-        for Judged { record, fate, now, .. } in &records {
-            match fate {
-                Fate::Keep => builder.append_view(record),
-                Fate::Mask => self.append_masked(&mut builder, record, *now)?,
-                Fate::Withdraw => append_tombstone(&mut builder, record),
-                Fate::Hide => Ok(()),
+        for ClassifiedRecord { record, disposition, now, .. } in &records {
+            match disposition {
+                Disposition::Keep => builder.append_view(record),
+                Disposition::Mask => self.append_masked(&mut builder, record, *now)?,
+                Disposition::Withdraw => append_tombstone(&mut builder, record),
+                Disposition::Hide => Ok(()),
             }
             .map_err(|error| fault(header, &error))?;
         }
-        builder.build().map(Shown::Part).map_err(|error| fault(header, &error))
+        builder.build().map(FilteredBatch::Part).map_err(|error| fault(header, &error))
     }
 
     /// Evaluates one record of the transaction `zxid` independently of the others.
-    fn judge<'r>(
+    fn classify<'r>(
         &mut self,
         zxid: i64,
         record: RecordView<'r>,
-        living: Option<&Living>,
+        living: Option<&CurrentZnode>,
         last_acls: &LastAcls,
-    ) -> Result<Judged<'r>, RecordFault> {
+    ) -> Result<ClassifiedRecord<'r>, RecordFault> {
         let fields = &Fields::of(&record)?;
         if !fields.key.starts_with('/') {
             // Nothing in a session's record is secret.
-            return Ok(Judged {
+            return Ok(ClassifiedRecord {
                 record,
-                fate: Fate::Keep,
-                now: Rights::ALL,
+                disposition: Disposition::Keep,
+                now: Permissions::ALL,
                 was_closed: false,
                 is_closed: false,
             });
         }
-        let mut now = living.map_or(Rights::ALL, |node| node.rights);
+        let mut now = living.map_or(Permissions::ALL, |node| node.permissions);
         for acl in last_acls.deleted_after(fields.key, fields.offset) {
-            let last = self.rights_by(acl, fields)?;
+            let last = self.permissions_by(acl, fields)?;
             now.reads &= last.reads;
             now.administers &= last.administers;
         }
         let carries_acl = matches!(fields.op, "create" | "setacl" | "node");
         let then = match fields.acl {
-            Some(text) => Some(self.rights_by(text, fields)?),
-            None if carries_acl || fields.offset >= self.told_from => Some(Rights::ALL),
+            Some(text) => Some(self.permissions_by(text, fields)?),
+            None if carries_acl || fields.offset >= self.told_from => Some(Permissions::ALL),
             None => None,
         };
-        let before = fields.acl_before.map(|text| self.rights_by(text, fields)).transpose()?;
-        let keep = match [then, before].into_iter().flatten().any(|rights| rights.masks(now)) {
-            true => Fate::Mask,
-            false => Fate::Keep,
+        let before = fields.acl_before.map(|text| self.permissions_by(text, fields)).transpose()?;
+        let keep = match [then, before].into_iter().flatten().any(|permissions| permissions.masks(now)) {
+            true => Disposition::Mask,
+            false => Disposition::Keep,
         };
-        let reads_then = then.map(|rights| rights.reads);
-        let fate = match (fields.op, reads_then) {
+        let reads_then = then.map(|permissions| permissions.reads);
+        let disposition = match (fields.op, reads_then) {
             // A reader that could read the znode must see its deletion.
-            ("delete", Some(false)) => Fate::Hide,
+            ("delete", Some(false)) => Disposition::Hide,
             ("delete", _) => keep,
             (_, Some(true)) if now.reads => keep,
             // If the previous ACL was not recorded, any reader may have the old value.
-            ("setacl", Some(false)) if before.is_none_or(|before| before.reads) => Fate::Withdraw,
+            ("setacl", Some(false)) if before.is_none_or(|before| before.reads) => Disposition::Withdraw,
             // In the head this is the newest record about it.
-            ("node", Some(false)) if fields.stat()?.aversion > 0 => Fate::Withdraw,
+            ("node", Some(false)) if fields.stat()?.aversion > 0 => Disposition::Withdraw,
             (_, None) if now.reads => {
                 // The record has no ACL. The live znode's ACL applies if it has not changed since.
                 let is_same = living.is_some_and(|node| {
                     node.last_offset == fields.offset || (node.stat.czxid.0 < zxid && node.stat.aversion <= 0)
                 });
-                if is_same { keep } else { Fate::Hide }
+                if is_same { keep } else { Disposition::Hide }
             }
-            _ => Fate::Hide,
+            _ => Disposition::Hide,
         };
         let is_closed = reads_then == Some(false);
         let was_closed = match fields.op {
@@ -318,28 +322,28 @@ impl Reader<'_> {
             "node" => false,
             _ => is_closed,
         };
-        Ok(Judged { record, fate, now, was_closed, is_closed })
+        Ok(ClassifiedRecord { record, disposition, now, was_closed, is_closed })
     }
 
-    fn rights_under(&self, acl: &AclList) -> Rights {
+    fn permissions_under(&self, acl: &AclList) -> Permissions {
         if acl.is_open() {
-            return Rights::ALL;
+            return Permissions::ALL;
         }
         let may = |perm| tree::permits(acl, self.auth, perm, self.options);
-        Rights {
+        Permissions {
             reads: may(Perms::READ),
             administers: may(Perms::ADMIN),
             has_digests: acl.entries().iter().any(|entry| &*entry.id.scheme == "digest"),
         }
     }
 
-    fn rights_by(&mut self, text: &str, fields: &Fields<'_>) -> Result<Rights, RecordFault> {
-        if let Some(known) = self.rights.get(text) {
+    fn permissions_by(&mut self, text: &str, fields: &Fields<'_>) -> Result<Permissions, RecordFault> {
+        if let Some(known) = self.permissions.get(text) {
             return Ok(*known);
         }
-        let rights = self.rights_under(&parse_acl(text).map_err(|what| fields.fault(what))?);
-        self.rights.insert(text.to_owned(), rights);
-        Ok(rights)
+        let permissions = self.permissions_under(&parse_acl(text).map_err(|what| fields.fault(what))?);
+        self.permissions.insert(text.to_owned(), permissions);
+        Ok(permissions)
     }
 
     /// Appends a record, masking the digests that the reader may not see.
@@ -347,11 +351,11 @@ impl Reader<'_> {
         &mut self,
         builder: &mut BatchBuilder,
         record: &RecordView<'_>,
-        now: Rights,
+        now: Permissions,
     ) -> Result<Result<(), log::builder::BuildError>, RecordFault> {
         let fields = Fields::of(record)?;
         let masked = |reader: &mut Self, text: Option<&str>| match text {
-            Some(text) if reader.rights_by(text, &fields)?.masks(now) => {
+            Some(text) if reader.permissions_by(text, &fields)?.masks(now) => {
                 let acl = parse_acl(text).map_err(|what| fields.fault(what))?;
                 Ok(Some(AclText(&tree::masked(&acl)).to_string()))
             }
@@ -375,7 +379,7 @@ impl Reader<'_> {
 }
 
 /// The records of one znode within a transaction, from the first up to its deletion or the last.
-struct Life {
+struct ZnodeLifetime {
     was_closed: bool,
     is_made: bool,
     is_gone: bool,
@@ -383,7 +387,7 @@ struct Life {
     closed_at: Option<usize>,
 }
 
-impl Life {
+impl ZnodeLifetime {
     /// Whether the reader already had the znode, or could read it throughout the transaction.
     fn is_open_throughout(&self) -> bool {
         self.closed_at.is_none() && (self.is_made || !self.was_closed)
@@ -393,48 +397,48 @@ impl Life {
 /// Evaluates the records of one transaction together, because its intermediate states were never visible. A znode that the
 /// transaction later restricts or deletes is not exposed by its earlier records, and a reader is not notified of the removal of a
 /// znode that it never saw.
-fn judge_together(records: &mut [Judged<'_>]) {
+fn classify_together(records: &mut [ClassifiedRecord<'_>]) {
     if records.len() < 2 || !records.iter().any(|it| it.is_closed || (it.was_closed && !is_creation(it))) {
         return;
     }
     let (mut lives, mut current) = (Vec::new(), HashMap::new());
     let mut life_of = Vec::with_capacity(records.len());
-    for (at, judged) in records.iter().enumerate() {
-        let life = *current.entry(judged.record.key).or_insert_with(|| {
-            let (was_closed, is_made) = (judged.was_closed, is_creation(judged));
-            lives.push(Life { was_closed, is_made, is_gone: false, closed_at: None });
+    for (at, classified) in records.iter().enumerate() {
+        let life = *current.entry(classified.record.key).or_insert_with(|| {
+            let (was_closed, is_made) = (classified.was_closed, is_creation(classified));
+            lives.push(ZnodeLifetime { was_closed, is_made, is_gone: false, closed_at: None });
             lives.len() - 1
         });
         life_of.push(life);
-        if judged.is_closed {
+        if classified.is_closed {
             lives[life].closed_at = Some(at);
         }
-        if judged.record.value.is_none() {
+        if classified.record.value.is_none() {
             lives[life].is_gone = true;
-            current.remove(&judged.record.key);
+            current.remove(&classified.record.key);
         }
     }
-    for (at, (judged, life)) in records.iter_mut().zip(life_of).enumerate() {
+    for (at, (classified, life)) in records.iter_mut().zip(life_of).enumerate() {
         let life = &lives[life];
-        let is_hidden = match judged.fate {
-            Fate::Hide => true,
-            Fate::Withdraw => life.was_closed,
-            Fate::Keep | Fate::Mask if judged.record.value.is_none() => {
+        let is_hidden = match classified.disposition {
+            Disposition::Hide => true,
+            Disposition::Withdraw => life.was_closed,
+            Disposition::Keep | Disposition::Mask if classified.record.value.is_none() => {
                 life.was_closed && !life.is_open_throughout()
             }
-            Fate::Keep | Fate::Mask => {
+            Disposition::Keep | Disposition::Mask => {
                 life.closed_at.is_some_and(|closed_at| at < closed_at)
                     || (life.is_gone && !life.is_open_throughout())
             }
         };
         if is_hidden {
-            judged.fate = Fate::Hide;
+            classified.disposition = Disposition::Hide;
         }
     }
 }
 
-fn is_creation(judged: &Judged<'_>) -> bool {
-    judged.record.header(b"op") == Some(Some(b"create"))
+fn is_creation(classified: &ClassifiedRecord<'_>) -> bool {
+    classified.record.header(b"op") == Some(Some(b"create"))
 }
 
 /// Appends a tombstone for a znode that the reader may no longer read. It keeps its index in the transaction, which determines

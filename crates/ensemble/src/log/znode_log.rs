@@ -124,7 +124,7 @@ impl ZnodeLog {
         }
         let was_damaged = disk.exists(&dir.join(DAMAGE_MARK));
         let snapshot = snapshots.last().map(|snapshot| &**snapshot);
-        let verdict = corruption::judge(
+        let verdict = corruption::assess(
             &examined,
             &Known { disk, dir: &dir, snapshot, flushed, was_damaged },
             is_only_voter,
@@ -572,8 +572,8 @@ impl ZnodeLog {
     }
 
     /// Deletes the files whose deletion delay has passed.
-    pub(crate) fn remove_doomed_files(&self) -> Result<(), LogError> {
-        self.log.remove_doomed_files()
+    pub(crate) fn remove_deleted_files(&self) -> Result<(), LogError> {
+        self.log.remove_deleted_files()
     }
 }
 
@@ -704,8 +704,8 @@ mod tests {
     use crate::log::AclHorizon;
     use tree::Zxid;
 
-    fn open(folder: &Path) -> ZnodeLog {
-        ZnodeLog::open(World::system(), folder, 1 << 20, 100, &|_| false, None).unwrap()
+    fn open(dir: &Path) -> ZnodeLog {
+        ZnodeLog::open(World::system(), dir, 1 << 20, 100, &|_| false, None).unwrap()
     }
 
     #[test]
@@ -716,14 +716,14 @@ mod tests {
             log.append_control(epoch, vec![record]).unwrap();
             log.flush().unwrap();
         };
-        let folder = tempfile::tempdir().unwrap();
-        let log = open(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let log = open(dir.path());
         (1..=3).for_each(|epoch| begin(&log, epoch));
         log.set_high_watermark(2);
         log.note_flushed().unwrap();
         log.close().unwrap();
         drop(log);
-        let log = open(folder.path());
+        let log = open(dir.path());
         assert_eq!((log.committed(), log.end()), (2, 3), "the last entry may never be committed");
         log.truncate_to(1).unwrap();
         assert_eq!(log.committed(), 1);
@@ -731,13 +731,13 @@ mod tests {
         (4..=5).for_each(|epoch| begin(&log, epoch));
         log.close().unwrap();
         drop(log);
-        assert_eq!(open(folder.path()).committed(), 0, "the note is of an entry that was cut off");
+        assert_eq!(open(dir.path()).committed(), 0, "the note is of an entry that was cut off");
     }
 
     #[test]
     fn replaced_snapshots_are_left_for_the_caller_to_remove() {
-        let folder = tempfile::tempdir().unwrap();
-        let log = ZnodeLog::open(World::system(), folder.path(), 1 << 20, 100, &|_| true, None).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let log = ZnodeLog::open(World::system(), dir.path(), 1 << 20, 100, &|_| true, None).unwrap();
         let secrecy = AclHorizon::default();
         let summary = Summary {
             records: 0,

@@ -4,11 +4,11 @@
 //! voter set changes before the member list, so the list never contains a voter that has no vote. An
 //! interrupted request can be repeated, and the list shows its progress.
 use crate::core::Core;
-use crate::members::config_znode::{List, tell_alone};
+use crate::members::config_znode::{List, publish_locked};
 use crate::members::votes::{Step, Votes};
 use crate::members::{Member, Members, Role};
 use crate::replica::LISTENER;
-use crate::serve::ask_quorum;
+use crate::serve::call_quorum;
 use base::CollectBTree as _;
 use jute::{ErrorCode, ReconfigRequest};
 use quorum::message::{self, AddVoterRequest, NameVoterRequest, RemoveVoterRequest};
@@ -65,13 +65,13 @@ pub(crate) async fn change(
     core: &Arc<Core>,
     epoch: i32,
     auth: &[AuthId],
-    asked: &ReconfigRequest,
+    request: &ReconfigRequest,
 ) -> Result<Zxid, ReconfigError> {
     let Some(membership) = core.config.membership.as_ref().filter(|membership| membership.by_reconfig) else {
         return refuse(ErrorCode::ReconfigDisabled);
     };
     let started = Millis(core.world.clock.monotonic_ms());
-    if membership.standalone && votes(core, Millis(0))?.is_alone() {
+    if membership.standalone && votes(core, Millis(0))?.has_one_replica() {
         return refuse(ErrorCode::Unimplemented);
     }
     if auth != [AuthId::superuser()] && core.is_migrating() {
@@ -80,14 +80,14 @@ pub(crate) async fn change(
     }
     let Ok(_only) = core.changing.reconfig.try_lock() else { return refuse(ErrorCode::ReconfigInProgress) };
     let _writing = core.changing.list.lock().await;
-    if !tell_alone(core, epoch).await {
+    if !publish_locked(core, epoch).await {
         return Err(ReconfigError::Unknown);
     }
     let Some(List { actual, version, .. }) = List::of(core) else { return Err(ReconfigError::Unknown) };
-    if asked.config_id != ANY_CONFIG && asked.config_id != version {
+    if request.config_id != ANY_CONFIG && request.config_id != version {
         return refuse(ErrorCode::BadVersion);
     }
-    let wanted = match actual.changed(asked) {
+    let wanted = match actual.changed(request) {
         Ok(wanted) => wanted,
         Err(reason) => {
             tracing::warn!(reason, "reconfig rejected");
@@ -110,12 +110,12 @@ pub(crate) async fn change(
         return refuse(ErrorCode::NoAuth);
     }
     // Only a pending reconfig has its own version. ZooKeeper ignores one that a client sends.
-    let text = asked.new_members.as_ref().filter(|_| is_internal);
+    let text = request.new_members.as_ref().filter(|_| is_internal);
     let version_min = text.map_or(0, |text| Members::read(text.as_bytes()).1);
-    let changed = carry_out(core, epoch, &wanted, version_min, started).await;
+    let changed = execute(core, epoch, &wanted, version_min, started).await;
     if changed.is_err() {
         // If there is a new leader, it updates the znode too.
-        tell_alone(core, epoch).await;
+        publish_locked(core, epoch).await;
     }
     changed
 }
@@ -148,7 +148,7 @@ fn may_write(core: &Core, auth: &[AuthId]) -> bool {
 }
 
 /// Changes the voters one at a time, and then the member list.
-async fn carry_out(
+async fn execute(
     core: &Arc<Core>,
     epoch: i32,
     wanted: &Members,
@@ -166,7 +166,7 @@ async fn carry_out(
         if step == Step::Remove(core.replica.own()) && listed.is_none() {
             listed = Some(list(core, epoch, wanted, version_min).await?);
         }
-        let changed = match ask_quorum(core, request(step, wanted)).await {
+        let changed = match call_quorum(core, request(step, wanted)).await {
             Some(message::Response::AddVoter(changed) | message::Response::RemoveVoter(changed)) => changed,
             _ => return Err(ReconfigError::Unknown),
         };

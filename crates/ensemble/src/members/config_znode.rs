@@ -33,29 +33,30 @@ impl List {
             false => Members::actual(voters, named, &shown),
         };
         // As in ZooKeeper, the znode stays empty on a server that has always been standalone.
-        let is_alone = voters.len() == 1 && named.is_empty() && shown.is_empty();
-        let is_told = znode.is_some_and(|node| node.stat().version == CONFIG_VERSION);
-        let is_due = !is_alone && (!is_told || actual.to_string() != shown.to_string());
+        let is_standalone = voters.len() == 1 && named.is_empty() && shown.is_empty();
+        let is_published = znode.is_some_and(|node| node.stat().version == CONFIG_VERSION);
+        let is_due = !is_standalone && (!is_published || actual.to_string() != shown.to_string());
         List { actual, version, is_due }
     }
 }
 
 /// Updates the znode to the actual membership, as the leader of `epoch`. Returns false if this must be retried.
-pub(crate) async fn tell(core: &Arc<Core>, epoch: i32) -> bool {
+pub(crate) async fn publish(core: &Arc<Core>, epoch: i32) -> bool {
     let _writing = core.changing.list.lock().await;
-    tell_alone(core, epoch).await
+    publish_locked(core, epoch).await
 }
 
 /// Updates the znode for a caller that already holds the list lock.
-pub(crate) async fn tell_alone(core: &Arc<Core>, epoch: i32) -> bool {
+pub(crate) async fn publish_locked(core: &Arc<Core>, epoch: i32) -> bool {
     let Some(List { actual, version, .. }) = List::of(core).filter(|list| list.is_due) else { return true };
     let text = actual.to_string();
     let version_min =
         core.config.membership.as_ref().filter(|_| version == 0).map_or(0, |it| it.first_version);
-    let told = core.decide(epoch, &Request::Configure { members: text.as_str().into(), version_min }).await;
-    if told.is_ok() {
+    let outcome =
+        core.decide(epoch, &Request::Configure { members: text.as_str().into(), version_min }).await;
+    if outcome.is_ok() {
         let members = text.trim_end().replace('\n', ", ");
         tracing::info!(members, "ensemble membership changed");
     }
-    told.is_ok()
+    outcome.is_ok()
 }

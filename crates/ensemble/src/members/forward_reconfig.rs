@@ -26,8 +26,8 @@ const UNKNOWN: i32 = 1;
 impl Ensemble {
     /// Changes the members of the ensemble, as ZooKeeper's operation reconfig does. Returns once this node's `/zookeeper/config` shows them, and
     /// its configuration files too.
-    pub async fn reconfigure(&self, auth: &[AuthId], asked: &ReconfigRequest) -> Result<(), ReconfigError> {
-        self.commit_reconfig(auth, asked).await?;
+    pub async fn reconfigure(&self, auth: &[AuthId], request: &ReconfigRequest) -> Result<(), ReconfigError> {
+        self.commit_reconfig(auth, request).await?;
         self.until_membership_applied().await;
         Ok(())
     }
@@ -45,19 +45,19 @@ impl Ensemble {
             return Err(ReconfigError::Refused(ErrorCode::Unimplemented));
         }
         let new_members = Some(format!("{members}version={next_version:x}").as_str().into());
-        let asked = ReconfigRequest { new_members, config_id: version, ..ReconfigRequest::default() };
-        self.commit_reconfig(&[AuthId::superuser()], &asked).await
+        let request = ReconfigRequest { new_members, config_id: version, ..ReconfigRequest::default() };
+        self.commit_reconfig(&[AuthId::superuser()], &request).await
     }
 
-    async fn commit_reconfig(&self, auth: &[AuthId], asked: &ReconfigRequest) -> Result<(), ReconfigError> {
+    async fn commit_reconfig(&self, auth: &[AuthId], request: &ReconfigRequest) -> Result<(), ReconfigError> {
         if let Err(reason) = self.cluster_level().require(ClusterLevel::TRANSACTIONS, "Reconfigs") {
             tracing::warn!("reconfig rejected. {reason}");
             return Err(ReconfigError::Refused(ErrorCode::Unimplemented));
         }
         let core = &self.core;
         let zxid = match core.order.leading() {
-            Some(epoch) => change(core, epoch, auth, asked).await?,
-            None => ask_leader(core, auth, asked).await?,
+            Some(epoch) => change(core, epoch, auth, request).await?,
+            None => forward_to_leader(core, auth, request).await?,
         };
         let (mut applied, mut stopping) = (core.state.subscribe(), core.stopping());
         let shown = applied.wait_for(|end| *end > zxid.0);
@@ -74,15 +74,16 @@ impl Ensemble {
     /// Removes a permanently lost server from the member list, in an ensemble whose membership is managed by reconfig.
     pub async fn dismiss(&self, id: i32) -> Result<(), ReconfigError> {
         let leaving_servers = Some(id.to_string().as_str().into());
-        let asked = ReconfigRequest { leaving_servers, config_id: ANY_CONFIG, ..ReconfigRequest::default() };
-        self.reconfigure(&[AuthId::superuser()], &asked).await
+        let request =
+            ReconfigRequest { leaving_servers, config_id: ANY_CONFIG, ..ReconfigRequest::default() };
+        self.reconfigure(&[AuthId::superuser()], &request).await
     }
 }
 
-async fn ask_leader(
+async fn forward_to_leader(
     core: &Arc<Core>,
     auth: &[AuthId],
-    asked: &ReconfigRequest,
+    request: &ReconfigRequest,
 ) -> Result<Zxid, ReconfigError> {
     let (leader, leader_epoch) = core.order.following().ok_or(ReconfigError::Unknown)?;
     let address = core.replica.address_of(leader).ok_or(ReconfigError::Unknown)?;
@@ -92,14 +93,14 @@ async fn ask_leader(
         node_id: own.node,
         incarnation: own.incarnation,
         leader_epoch,
-        reconfigs: vec![encode(auth, asked)],
+        reconfigs: vec![encode(auth, request)],
         supported_level: core.config.supported_level.0,
         ..Default::default()
     };
     let request_data = kafka_wire::encode_prefixed(&message, VERSION).map_err(|_| ReconfigError::Unknown)?;
     let envelope = Request::Envelope(EnvelopeRequest { request_data, ..Default::default() });
-    let calling = core.replica.forward_alone(&address, VERSION, envelope, TIMEOUT);
-    let answer = match calling.ok_or(ReconfigError::Unknown)?.await {
+    let calling = core.replica.forward_on_own_lane(&address, VERSION, envelope, TIMEOUT);
+    let response = match calling.ok_or(ReconfigError::Unknown)?.await {
         Ok(Response::Envelope(EnvelopeResponse { response_data: Some(data), .. })) => data,
         Ok(_) => return Err(ReconfigError::Unknown),
         Err(error) => {
@@ -107,9 +108,9 @@ async fn ask_leader(
             return Err(ReconfigError::Unknown);
         }
     };
-    let (_, answer) =
-        kafka_wire::decode_prefixed::<ForwardedResults>(answer).map_err(|_| ReconfigError::Unknown)?;
-    match answer.verdicts.first() {
+    let (_, response) =
+        kafka_wire::decode_prefixed::<ForwardedResults>(response).map_err(|_| ReconfigError::Unknown)?;
+    match response.verdicts.first() {
         Some(verdict) if verdict.error == DONE => Ok(Zxid(verdict.position)),
         Some(verdict) => {
             Err(ErrorCode::from_code(verdict.error).map_or(ReconfigError::Unknown, ReconfigError::Refused))
@@ -120,9 +121,9 @@ async fn ask_leader(
 }
 
 /// Executes a forwarded reconfig as the leader of `epoch`.
-pub(crate) async fn serve(core: &Arc<Core>, epoch: i32, asked: ForwardedReconfig) -> ForwardedResults {
-    let changed = match decode(asked) {
-        Some((auth, asked)) => change(core, epoch, &auth, &asked).await,
+pub(crate) async fn serve(core: &Arc<Core>, epoch: i32, request: ForwardedReconfig) -> ForwardedResults {
+    let changed = match decode(request) {
+        Some((auth, request)) => change(core, epoch, &auth, &request).await,
         None => Err(ReconfigError::Refused(ErrorCode::MarshallingError)),
     };
     let verdict = match changed {
@@ -133,7 +134,7 @@ pub(crate) async fn serve(core: &Arc<Core>, epoch: i32, asked: ForwardedReconfig
     ForwardedResults { verdicts: vec![verdict], ..Default::default() }
 }
 
-fn encode(auth: &[AuthId], asked: &ReconfigRequest) -> ForwardedReconfig {
+fn encode(auth: &[AuthId], request: &ReconfigRequest) -> ForwardedReconfig {
     let id = |id: &AuthId| ForwardedId {
         scheme: Bytes::copy_from_slice(id.scheme.as_bytes()),
         id: Bytes::copy_from_slice(id.id.as_bytes()),
@@ -141,10 +142,10 @@ fn encode(auth: &[AuthId], asked: &ReconfigRequest) -> ForwardedReconfig {
     let text = |text: &Option<Text>| text.clone().map(Text::into_bytes);
     ForwardedReconfig {
         auth: auth.iter().map(id).collect(),
-        joining: text(&asked.joining_servers),
-        leaving: text(&asked.leaving_servers),
-        new_members: text(&asked.new_members),
-        config_id: asked.config_id,
+        joining: text(&request.joining_servers),
+        leaving: text(&request.leaving_servers),
+        new_members: text(&request.new_members),
+        config_id: request.config_id,
     }
 }
 
@@ -152,13 +153,13 @@ fn encode(auth: &[AuthId], asked: &ReconfigRequest) -> ForwardedReconfig {
 fn decode(wire: ForwardedReconfig) -> Option<(Vec<AuthId>, ReconfigRequest)> {
     let str = |wire: &Bytes| std::str::from_utf8(wire).ok().map(str::to_owned);
     let id = |id: &ForwardedId| Some(AuthId::new(&str(&id.scheme)?, &str(&id.id)?));
-    let asked = ReconfigRequest {
+    let request = ReconfigRequest {
         joining_servers: wire.joining.map(Text::from_bytes),
         leaving_servers: wire.leaving.map(Text::from_bytes),
         new_members: wire.new_members.map(Text::from_bytes),
         config_id: wire.config_id,
     };
-    Some((wire.auth.iter().map(id).collect::<Option<_>>()?, asked))
+    Some((wire.auth.iter().map(id).collect::<Option<_>>()?, request))
 }
 
 #[cfg(test)]
@@ -168,14 +169,14 @@ mod tests {
     #[test]
     fn a_forwarded_reconfig_round_trips() {
         let auth = vec![AuthId::superuser(), AuthId::new("ip", "::1")];
-        let asked = ReconfigRequest {
+        let request = ReconfigRequest {
             joining_servers: Some("server.4=d:1:2;3".into()),
             leaving_servers: None,
             new_members: Some("".into()),
             config_id: -1,
         };
-        assert_eq!(decode(encode(&auth, &asked)), Some((auth, asked.clone())));
-        let nobody = ForwardedId { scheme: Bytes::from_static(b"\xff"), id: Bytes::new() };
-        assert_eq!(decode(ForwardedReconfig { auth: vec![nobody], ..encode(&[], &asked) }), None);
+        assert_eq!(decode(encode(&auth, &request)), Some((auth, request.clone())));
+        let anonymous = ForwardedId { scheme: Bytes::from_static(b"\xff"), id: Bytes::new() };
+        assert_eq!(decode(ForwardedReconfig { auth: vec![anonymous], ..encode(&[], &request) }), None);
     }
 }

@@ -69,8 +69,9 @@ impl Members {
         let voter = |voter: &Voter| {
             let (id, mut member) = known(voter, named, shown)?;
             // A server's own entry may have a wildcard address, which is useless to clients.
-            if let Some(told) = voter.endpoints.first().filter(|_| is_unspecified(&member.address.host)) {
-                member.address.host.clone_from(&told.host);
+            if let Some(advertised) = voter.endpoints.first().filter(|_| is_unspecified(&member.address.host))
+            {
+                member.address.host.clone_from(&advertised.host);
             }
             Some((id, member))
         };
@@ -94,8 +95,8 @@ fn known(voter: &Voter, first: &Members, second: &Members) -> Option<(i32, Membe
     if let Some(member) = first.get(id).or_else(|| second.get(id)) {
         return Some((id, Member { role: Role::Participant, ..member.clone() }));
     }
-    let told = voter.endpoints.first()?;
-    Some((id, Member::at(Address { host: told.host.clone(), port: told.port })))
+    let advertised = voter.endpoints.first()?;
+    Some((id, Member::at(Address { host: advertised.host.clone(), port: advertised.port })))
 }
 
 #[cfg(test)]

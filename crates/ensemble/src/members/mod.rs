@@ -26,7 +26,7 @@ mod watch;
 
 pub use apply_reconfig::ReconfigError;
 pub(crate) use apply_reconfig::ReconfigState;
-pub(crate) use config_znode::tell;
+pub(crate) use config_znode::publish;
 pub(crate) use forward_reconfig::serve;
 pub use list::Members;
 pub use member::{Member, Role};

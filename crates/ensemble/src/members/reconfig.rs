@@ -7,16 +7,16 @@ use net::{Address, is_loopback, is_unspecified};
 
 impl Members {
     /// Returns the requested members, or the reason why they are invalid.
-    pub(crate) fn changed(&self, asked: &ReconfigRequest) -> Result<Members, String> {
-        if let Some(all) = &asked.new_members {
-            return Members::anew(all);
+    pub(crate) fn changed(&self, request: &ReconfigRequest) -> Result<Members, String> {
+        if let Some(all) = &request.new_members {
+            return Members::from_full_list(all);
         }
         let mut members = self.clone();
-        for id in each(asked.leaving_servers.as_deref()) {
+        for id in each(request.leaving_servers.as_deref()) {
             let id: i64 = id.parse().map_err(|_| format!("invalid server ID {id:?}"))?;
             members.0.retain(|member, _| i64::from(*member) != id);
         }
-        for line in each(asked.joining_servers.as_deref()) {
+        for line in each(request.joining_servers.as_deref()) {
             let (id, member) = parse_line(line)?;
             if member.client_port.is_none() {
                 return Err(format!("{line} has no client port; expected host:port:electionPort;clientPort"));
@@ -29,7 +29,7 @@ impl Members {
     }
 
     /// Parses the complete member list of a non-incremental reconfig.
-    fn anew(text: &str) -> Result<Members, String> {
+    fn from_full_list(text: &str) -> Result<Members, String> {
         let lines = text.split([',', '\n']).map(str::trim);
         let lines = lines.filter(|line| !line.is_empty() && !line.starts_with(['#', '!']));
         let mut members = Members::default();
@@ -77,8 +77,8 @@ fn places(member: &Member) -> Vec<Address> {
     let host = &member.address.host;
     let client = member.client_host.as_ref().zip(member.client_port);
     let all = [(host, member.address.port)].into_iter().chain(client);
-    let tells = |(host, _): &(&String, u16)| !is_unspecified(host) && !is_loopback(host);
-    all.filter(tells).map(|(host, port)| Address { host: host.clone(), port }).collect()
+    let is_routable = |(host, _): &(&String, u16)| !is_unspecified(host) && !is_loopback(host);
+    all.filter(is_routable).map(|(host, port)| Address { host: host.clone(), port }).collect()
 }
 
 #[cfg(test)]
@@ -90,18 +90,18 @@ mod tests {
 
     fn changed(joining: &str, leaving: &str) -> Result<String, String> {
         let text = |text: &str| (!text.is_empty()).then(|| text.into());
-        let asked = ReconfigRequest {
+        let request = ReconfigRequest {
             joining_servers: text(joining),
             leaving_servers: text(leaving),
             new_members: None,
             config_id: -1,
         };
-        Members::read(THREE.as_bytes()).0.changed(&asked).map(|members| members.to_string())
+        Members::read(THREE.as_bytes()).0.changed(&request).map(|members| members.to_string())
     }
 
-    fn anew(text: &str) -> Result<String, String> {
-        let asked = ReconfigRequest { new_members: Some(text.into()), ..ReconfigRequest::default() };
-        Members::read(THREE.as_bytes()).0.changed(&asked).map(|members| members.to_string())
+    fn from_full_list(text: &str) -> Result<String, String> {
+        let request = ReconfigRequest { new_members: Some(text.into()), ..ReconfigRequest::default() };
+        Members::read(THREE.as_bytes()).0.changed(&request).map(|members| members.to_string())
     }
 
     #[test]
@@ -120,9 +120,9 @@ mod tests {
     #[test]
     fn the_whole_member_list_can_be_replaced() {
         let two = "server.1=a:1:2:participant\nserver.2=b:1:2:observer\n";
-        assert_eq!(anew("server.1=a:1:2,server.2=b:1:2:observer").as_deref(), Ok(two));
-        assert_eq!(anew(&format!("# mine\n\n{two}version=100000003")).as_deref(), Ok(two));
-        assert!(anew("group.1=1:2").is_err() && anew("tickTime=5").is_err());
+        assert_eq!(from_full_list("server.1=a:1:2,server.2=b:1:2:observer").as_deref(), Ok(two));
+        assert_eq!(from_full_list(&format!("# mine\n\n{two}version=100000003")).as_deref(), Ok(two));
+        assert!(from_full_list("group.1=1:2").is_err() && from_full_list("tickTime=5").is_err());
     }
 
     #[test]

@@ -42,7 +42,7 @@ impl Votes {
     }
 
     /// Whether the leader is the only replica.
-    pub(crate) fn is_alone(&self) -> bool {
+    pub(crate) fn has_one_replica(&self) -> bool {
         self.voters.len() == 1 && self.others.is_empty()
     }
 

@@ -34,16 +34,17 @@ impl Order {
         recipients: &Recipients,
     ) -> Result<(i64, Option<i64>), String> {
         let mut sequencer = self.sequencer.lock();
-        recipients.are_few.set(sequencer.is_calm());
+        recipients.is_lightly_loaded.set(sequencer.is_lightly_loaded());
         let mut writing = state.write(recipients);
         let mut room = APPLIED_AT_ONCE_MAX;
         loop {
             // Always drain the responses that have no transaction; otherwise they would wait until the next commit.
             let until = if room > 0 { target } else { writing.applied_end };
-            let next = sequencer.pop_ready(writing.applied_end, until, |moment| self.is_sure_of(moment));
+            let next = sequencer
+                .pop_ready(writing.applied_end, until, |moment| self.is_leadership_confirmed_at(moment));
             let Some(Waiting { work, done, .. }) = next else { break };
             match work {
-                Work::Answer(result, _) => {
+                Work::Reply(result, _) => {
                     if let Some(done) = done {
                         complete(done, &writing.view(), result);
                     }
@@ -64,11 +65,11 @@ impl Order {
         if let Some(epoch) = sequencer.epoch() {
             writing.set_epoch(epoch);
         }
-        if !self.place.is_alone {
+        if !self.context.is_standalone {
             self.measures.commits.add((APPLIED_AT_ONCE_MAX - room) as u64);
         }
         sequencer.applied_through(writing.tree.last_zxid());
-        answer_forwards(&mut sequencer, &writing);
+        complete_forwards(&mut sequencer, &writing);
         Ok((writing.applied_end, sequencer.next_txn().map(|zxid| zxid.0)))
     }
 
@@ -140,7 +141,7 @@ impl Order {
     ) -> Result<(), Halt> {
         loop {
             let followed = self.follow_some(state, to, upcoming, recipients);
-            recipients.tell();
+            recipients.notify();
             if !followed? {
                 return Ok(());
             }
@@ -156,7 +157,7 @@ impl Order {
         recipients: &Recipients,
     ) -> Result<bool, Halt> {
         let mut sequencer = self.sequencer.lock();
-        recipients.are_few.set(sequencer.is_calm());
+        recipients.is_lightly_loaded.set(sequencer.is_lightly_loaded());
         let mut writing = state.write(recipients);
         // Completing a request also runs the reads after it, which can add watches.
         let is_observed = sequencer.outstanding() > 0 || writing.has_watches();
@@ -174,7 +175,7 @@ impl Order {
             }
             writing.set_epoch(*epoch);
             upcoming.advance();
-            answer_forwards(&mut sequencer, &writing);
+            complete_forwards(&mut sequencer, &writing);
         }
         self.resume(&mut sequencer, writing.applied_epoch);
         Ok(true)
@@ -188,10 +189,11 @@ impl Order {
         entry: &Entry,
         is_observed: bool,
     ) -> Result<(), Halt> {
-        let Entry { txn, origin, acls_told } = entry;
-        let own = self.place.own;
-        let asked = origin.filter(|it| it.node == own.node && it.incarnation == own.incarnation);
-        let matched = asked.map_or(Matched::Nobody, |origin| sequencer.forwards.matched(origin.number));
+        let Entry { txn, origin, acls_logged } = entry;
+        let own = self.context.own;
+        let own_origin = origin.filter(|it| it.node == own.node && it.incarnation == own.incarnation);
+        let matched =
+            own_origin.map_or(Matched::NoWaiter, |origin| sequencer.forwards.matched(origin.number));
         if let Matched::NotYet = matched {
             return Err(Halt::Undecided);
         }
@@ -203,7 +205,7 @@ impl Order {
             waiting = Some((done, plan));
         }
         writing.apply(txn, is_observed || waiting.is_some()).map_err(Halt::Failed)?;
-        writing.note_acls_told(*acls_told);
+        writing.note_acls_logged(*acls_logged);
         if let Some((done, plan)) = waiting {
             let result = plan.map(|plan| results_of(&plan, txn, writing.stats()));
             let result = result.ok_or(Refusal::NotServing);
@@ -215,7 +217,7 @@ impl Order {
 }
 
 /// Completes the forwarded requests whose results are due.
-fn answer_forwards(sequencer: &mut Sequencer, writing: &Writing<'_>) {
+fn complete_forwards(sequencer: &mut Sequencer, writing: &Writing<'_>) {
     while let Some(due) = sequencer.forwards.pop_due(writing.applied_end) {
         complete(due.done, &writing.view(), due.result);
     }

@@ -21,8 +21,8 @@ pub(crate) struct Forwarded {
     /// The number of the first request.
     pub(crate) first: i64,
     /// The sessions that were active on the sending node.
-    pub(crate) heard_of: Vec<SessionId>,
-    pub(crate) asks: Vec<LeaderRequest>,
+    pub(crate) touched_sessions: Vec<SessionId>,
+    pub(crate) requests: Vec<LeaderRequest>,
 }
 
 /// Why a whole batch was rejected.
@@ -37,12 +37,12 @@ pub(crate) enum ForwardRejection {
 
 impl Order {
     /// Validates and sequences a batch of forwarded requests, in order.
-    pub(crate) fn judge_forwarded(
+    pub(crate) fn decide_forwarded(
         &self,
         state: &State,
         forwarded: Forwarded,
     ) -> Result<Vec<LeaderDecision>, ForwardRejection> {
-        let Forwarded { owner, leader_epoch, after, first, heard_of, asks } = forwarded;
+        let Forwarded { owner, leader_epoch, after, first, touched_sessions, requests } = forwarded;
         let origin = |number| Origin { node: owner.node, incarnation: owner.incarnation, number };
         let mut sequencer = self.sequencer.lock();
         if sequencer.epoch() != Some(leader_epoch) {
@@ -52,13 +52,13 @@ impl Order {
             // Accepting these would mark the missing earlier requests as seen. The sender resends all of them.
             return Err(ForwardRejection::Gap);
         }
-        state.heard_of(heard_of, owner);
+        state.touch_sessions(touched_sessions, owner);
         let (reading, time_ms) = (state.read(), self.clock.wall_ms());
-        let mut verdicts = Vec::with_capacity(asks.len());
-        for (number, ask) in (first..).zip(&asks) {
+        let mut verdicts = Vec::with_capacity(requests.len());
+        for (number, request) in (first..).zip(&requests) {
             let origin = origin(number);
-            let verdict = match sequencer.is_first_sight(origin) {
-                true => self.judge_ask(&mut sequencer, state, &reading.tree, time_ms, origin, ask),
+            let verdict = match sequencer.mark_seen(origin) {
+                true => self.decide_request(&mut sequencer, state, &reading.tree, time_ms, origin, request),
                 false => Ok(LeaderDecision::Seen { position: sequencer.next_offset() }),
             };
             verdicts.push(verdict.map_err(ForwardRejection::Failed)?);
@@ -66,45 +66,46 @@ impl Order {
         Ok(verdicts)
     }
 
-    fn judge_ask(
+    fn decide_request(
         &self,
         sequencer: &mut Sequencer,
         state: &State,
         tree: &Tree,
         time_ms: i64,
         origin: Origin,
-        ask: &LeaderRequest,
+        leader_request: &LeaderRequest,
     ) -> Result<LeaderDecision, String> {
         let owner = Owner { node: origin.node, incarnation: origin.incarnation };
         let position = sequencer.next_offset();
-        match ask {
+        match leader_request {
             LeaderRequest::Sync => {
                 sequencer.note_sync(state.announced());
-                Ok(LeaderDecision::Answer { position, result: Ok(Vec::new()) })
+                Ok(LeaderDecision::Reply { position, result: Ok(Vec::new()) })
             }
             LeaderRequest::Attach { session, password_sha256 } => {
                 self.measures.revalidations.add(1);
-                let result = attach_elsewhere(sequencer, state, tree, *session, password_sha256, owner);
-                Ok(LeaderDecision::Answer { position, result })
+                let result = attach_remote(sequencer, state, tree, *session, password_sha256, owner);
+                Ok(LeaderDecision::Reply { position, result })
             }
             LeaderRequest::Write { session, auth, request } => {
                 if let Some(session) = *session
                     && !state.claim(session, owner)
                 {
-                    return Ok(LeaderDecision::Answer { position, result: Err(Refusal::SessionMoved) });
+                    return Ok(LeaderDecision::Reply { position, result: Err(Refusal::SessionMoved) });
                 }
                 if let Request::CloseSession { id } = request {
                     state.mark_closing(*id);
                 }
-                let asker = Requester { session: *session, auth, time_ms, options: &self.place.options };
-                sequencer.submit_forwarded(tree, &asker, request, origin)
+                let requester =
+                    Requester { session: *session, auth, time_ms, options: &self.context.options };
+                sequencer.submit_forwarded(tree, &requester, request, origin)
             }
         }
     }
 }
 
 /// Moves a session to a connection on another node. A connection on this node loses it.
-fn attach_elsewhere(
+fn attach_remote(
     sequencer: &Sequencer,
     state: &State,
     tree: &Tree,
@@ -121,6 +122,6 @@ fn attach_elsewhere(
         // The session's creation is committed but not yet applied here; the client retries.
         None => return Err(Refusal::NotServing),
     }
-    state.attach_elsewhere(session, owner);
+    state.attach_remote(session, owner);
     Ok(Vec::new())
 }

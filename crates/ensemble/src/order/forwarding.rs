@@ -7,8 +7,13 @@ use std::sync::atomic::Ordering;
 
 impl Order {
     /// Takes the requests that are due to be sent; see `Forwards::take_due`.
-    pub(crate) fn take_due(&self, asked: Option<i32>, most: usize, most_bytes: usize) -> Option<Outgoing> {
-        self.sequencer.lock().forwards.take_due(asked, most, most_bytes)
+    pub(crate) fn take_due(
+        &self,
+        requested_epoch: Option<i32>,
+        most: usize,
+        most_bytes: usize,
+    ) -> Option<Outgoing> {
+        self.sequencer.lock().forwards.take_due(requested_epoch, most, most_bytes)
     }
 
     /// Schedules requests for resending after they got no response although the leader has not changed. Each item is a leader
@@ -40,6 +45,6 @@ impl Order {
             complete(due.done, &reading.view(), due.result);
         }
         drop(reading);
-        self.ask_to_serve(&mut sequencer);
+        self.request_to_serve(&mut sequencer);
     }
 }

@@ -6,7 +6,7 @@
 //! Invariants: numbers increase without gaps in submission order; requests complete in that order; a request is sent to a new
 //! leader only after the log of the new epoch has shown that it was not executed; a leader's result is delivered only after the
 //! state on which it is based has been applied here.
-use crate::order::requests::{LeaderDecision, LeaderRequest, encode_asks};
+use crate::order::requests::{LeaderDecision, LeaderRequest, encode_leader_requests};
 use crate::state::{Completion, OpResult, Refusal};
 use kafka_wire::messages::forwarded::ForwardedWrite;
 use std::collections::VecDeque;
@@ -21,7 +21,7 @@ const GATHERED: i64 = 32;
 
 /// A forwarded request that has not completed.
 struct Forward {
-    ask: LeaderRequest,
+    request: LeaderRequest,
     done: Completion,
     verdict: Option<LeaderDecision>,
 }
@@ -53,7 +53,7 @@ pub(crate) struct Due {
 pub(crate) struct Outgoing {
     pub(crate) leader_epoch: i32,
     pub(crate) first: i64,
-    pub(crate) asks: Vec<ForwardedWrite>,
+    pub(crate) requests: Vec<ForwardedWrite>,
 }
 
 /// The result of matching a logged transaction of this node with the queue.
@@ -61,7 +61,7 @@ pub(crate) enum Matched {
     /// The leader's result for this request or an earlier one is still in flight, and must arrive first.
     NotYet,
     /// No request is waiting for it.
-    Nobody,
+    NoWaiter,
     /// The earlier requests to complete first, this request's completion, and the plan for computing its results, unless that was
     /// lost with a leader.
     Waiting(Vec<Due>, Completion, Option<Plan>),
@@ -86,11 +86,11 @@ impl Forwards {
     }
 
     /// Queues a request, or returns its completion if the queue is full.
-    pub(crate) fn push(&mut self, ask: LeaderRequest, done: Completion) -> Result<(), Completion> {
+    pub(crate) fn push(&mut self, request: LeaderRequest, done: Completion) -> Result<(), Completion> {
         if self.waiting.len() >= WAITING_MAX {
             return Err(done);
         }
-        self.waiting.push_back(Forward { ask, done, verdict: None });
+        self.waiting.push_back(Forward { request, done, verdict: None });
         Ok(())
     }
 
@@ -116,11 +116,11 @@ impl Forwards {
     /// Requests that are held back become due with that response, or when [`Forwards::is_due`] returns true.
     pub(crate) fn take_due(
         &mut self,
-        asked: Option<i32>,
+        requested_epoch: Option<i32>,
         most: usize,
         most_bytes: usize,
     ) -> Option<Outgoing> {
-        self.gathering = asked.is_some() && asked == self.leader_epoch;
+        self.gathering = requested_epoch.is_some() && requested_epoch == self.leader_epoch;
         if self.is_due() { self.take_unsent(most, most_bytes) } else { None }
     }
 
@@ -135,20 +135,20 @@ impl Forwards {
     fn take_unsent(&mut self, most: usize, most_bytes: usize) -> Option<Outgoing> {
         let leader_epoch = self.leader_epoch?;
         let from = usize::try_from(self.unsent - self.first).ok()?;
-        let unsent = self.waiting.iter().skip(from).take(most).map(|forward| &forward.ask);
+        let unsent = self.waiting.iter().skip(from).take(most).map(|forward| &forward.request);
         let mut bytes = 0;
-        let fits = |ask: &&LeaderRequest| {
-            bytes += ask.weight();
+        let fits = |request: &&LeaderRequest| {
+            bytes += request.weight();
             bytes <= most_bytes
         };
         let count = unsent.clone().take_while(fits).count().max(1);
-        let asks = encode_asks(unsent.take(count));
-        if asks.is_empty() {
+        let requests = encode_leader_requests(unsent.take(count));
+        if requests.is_empty() {
             return None;
         }
         let first = self.unsent;
-        self.unsent += asks.len() as i64;
-        Some(Outgoing { leader_epoch, first, asks })
+        self.unsent += requests.len() as i64;
+        Some(Outgoing { leader_epoch, first, requests })
     }
 
     /// The epoch of the leader to which requests are sent.
@@ -184,7 +184,7 @@ impl Forwards {
             return None;
         }
         let result = match &self.waiting.front()?.verdict {
-            Some(LeaderDecision::Answer { position, result }) if *position <= applied_end => result.clone(),
+            Some(LeaderDecision::Reply { position, result }) if *position <= applied_end => result.clone(),
             // Had it been logged before this position, applying its transaction would have removed it from the queue. It was
             // therefore rejected, but the reason is lost.
             Some(LeaderDecision::Seen { position }) if *position <= applied_end => Err(Refusal::NotServing),
@@ -196,9 +196,9 @@ impl Forwards {
 
     /// Handles a logged transaction that shows that this node's request `number` was executed.
     pub(crate) fn matched(&mut self, number: i64) -> Matched {
-        let Ok(index) = usize::try_from(number - self.first) else { return Matched::Nobody };
+        let Ok(index) = usize::try_from(number - self.first) else { return Matched::NoWaiter };
         if index >= self.waiting.len() {
-            return Matched::Nobody;
+            return Matched::NoWaiter;
         }
         let known = |forward: &Forward| forward.verdict.is_some();
         if !self.cut_off && !self.waiting.iter().take(index + 1).all(known) {
@@ -209,14 +209,14 @@ impl Forwards {
         for _ in 0..index {
             if let Some(Forward { done, verdict, .. }) = self.pop() {
                 let result = match verdict {
-                    Some(LeaderDecision::Answer { result, .. }) => result,
+                    Some(LeaderDecision::Reply { result, .. }) => result,
                     _ => Err(Refusal::NotServing),
                 };
                 due.push(Due { done, result });
             }
         }
         match self.pop() {
-            None => Matched::Nobody,
+            None => Matched::NoWaiter,
             Some(Forward { done, verdict, .. }) => {
                 let plan = match verdict {
                     Some(LeaderDecision::Sequenced { plan, .. }) => Some(plan),
@@ -241,7 +241,7 @@ impl Forwards {
         self.leader_epoch = None;
         let mut all = Vec::with_capacity(self.waiting.len());
         while let Some(forward) = self.pop() {
-            all.push((forward.ask, forward.done));
+            all.push((forward.request, forward.done));
         }
         all
     }
@@ -271,8 +271,8 @@ mod tests {
         LeaderDecision::Sequenced { zxid: Zxid(zxid), plan: [Planned::Check].into() }
     }
 
-    fn answer(position: i64) -> LeaderDecision {
-        LeaderDecision::Answer { position, result: Ok(Vec::new()) }
+    fn decision(position: i64) -> LeaderDecision {
+        LeaderDecision::Reply { position, result: Ok(Vec::new()) }
     }
 
     #[test]
@@ -281,7 +281,7 @@ mod tests {
         assert!(forwards.take_unsent(10, 1 << 20).is_none());
         forwards.resume(4);
         let outgoing = forwards.take_unsent(2, 1 << 20).unwrap();
-        assert_eq!((outgoing.leader_epoch, outgoing.first, outgoing.asks.len()), (4, 1, 2));
+        assert_eq!((outgoing.leader_epoch, outgoing.first, outgoing.requests.len()), (4, 1, 2));
         assert_eq!(forwards.take_unsent(2, 1 << 20).unwrap().first, 3);
         assert!(forwards.take_unsent(2, 1 << 20).is_none() && !forwards.is_due());
     }
@@ -291,7 +291,7 @@ mod tests {
         let mut forwards = forwards(1);
         forwards.resume(4);
         assert!(forwards.is_due());
-        assert_eq!(forwards.take_due(None, 100, 1 << 20).unwrap().asks.len(), 1);
+        assert_eq!(forwards.take_due(None, 100, 1 << 20).unwrap().requests.len(), 1);
         assert!(forwards.take_due(Some(4), 100, 1 << 20).is_none());
         for _ in 1..GATHERED {
             assert!(forwards.push(LeaderRequest::Sync, Box::new(|_, _| {})).is_ok());
@@ -303,7 +303,7 @@ mod tests {
             assert!(forwards.push(LeaderRequest::Sync, Box::new(|_, _| {})).is_ok());
         }
         assert!(forwards.is_due(), "there are enough of them");
-        assert_eq!(forwards.take_due(Some(4), 100, 1 << 20).unwrap().asks.len() as i64, GATHERED);
+        assert_eq!(forwards.take_due(Some(4), 100, 1 << 20).unwrap().requests.len() as i64, GATHERED);
     }
 
     #[test]
@@ -313,12 +313,12 @@ mod tests {
         forwards.take_unsent(2, 1 << 20);
         assert!(!forwards.decide(1, 2, vec![sequenced(10)]), "the tree has not come so far");
         assert!(matches!(forwards.matched(2), Matched::NotYet), "the first is undecided");
-        assert!(forwards.decide(1, 1, vec![answer(10)]), "the tree waits for it");
+        assert!(forwards.decide(1, 1, vec![decision(10)]), "the tree waits for it");
         assert!(forwards.pop_due(9).is_none(), "what it rests on is not applied");
         let Matched::Waiting(due, _, plan) = forwards.matched(2) else { panic!("both are decided") };
         assert_eq!((due.len(), plan), (1, Some([Planned::Check].into())));
         assert_eq!(forwards.len(), 0);
-        assert!(matches!(forwards.matched(2), Matched::Nobody), "it completes only once");
+        assert!(matches!(forwards.matched(2), Matched::NoWaiter), "it completes only once");
     }
 
     #[test]
@@ -326,7 +326,7 @@ mod tests {
         let mut forwards = forwards(1);
         forwards.resume(1);
         forwards.take_unsent(1, 1 << 20);
-        forwards.decide(1, 1, vec![answer(10)]);
+        forwards.decide(1, 1, vec![decision(10)]);
         assert!(forwards.pop_due(9).is_none());
         assert!(forwards.pop_due(10).is_some());
     }
@@ -336,14 +336,14 @@ mod tests {
         let mut forwards = forwards(3);
         forwards.resume(1);
         forwards.take_unsent(3, 1 << 20);
-        forwards.decide(1, 1, vec![sequenced(10), answer(11), sequenced(11)]);
+        forwards.decide(1, 1, vec![sequenced(10), decision(11), sequenced(11)]);
         forwards.pause();
         let Matched::Waiting(due, _, plan) = forwards.matched(1) else { panic!("it is in the log") };
         assert_eq!((due.len(), plan.is_some()), (0, true));
         assert!(forwards.pop_due(11).is_none(), "its ground may never be committed");
         forwards.resume(2);
         let outgoing = forwards.take_unsent(10, 1 << 20).unwrap();
-        assert_eq!((outgoing.leader_epoch, outgoing.first, outgoing.asks.len()), (2, 2, 2));
+        assert_eq!((outgoing.leader_epoch, outgoing.first, outgoing.requests.len()), (2, 2, 2));
     }
 
     #[test]
@@ -381,13 +381,13 @@ mod tests {
             let data = Some(bytes::Bytes::from(vec![0; size]));
             let op = tree::Op::SetData { path: "/a".into(), data, version: -1 };
             let request = tree::Request::Op(op);
-            let ask = LeaderRequest::Write { session: None, auth: Default::default(), request };
-            assert!(forwards.push(ask, Box::new(|_, _| {})).is_ok());
+            let leader_request = LeaderRequest::Write { session: None, auth: Default::default(), request };
+            assert!(forwards.push(leader_request, Box::new(|_, _| {})).is_ok());
         }
         forwards.resume(1);
         let mut sizes = Vec::new();
         while let Some(outgoing) = forwards.take_unsent(10, 2_000) {
-            sizes.push(outgoing.asks.len());
+            sizes.push(outgoing.requests.len());
         }
         assert_eq!(sizes, [2, 1, 1, 1]);
     }

@@ -15,20 +15,20 @@ use std::sync::atomic::Ordering;
 
 impl Order {
     /// Returns `None` if this node is certainly the only leader now; otherwise the current time, to pass to
-    /// [`Order::is_sure_of`].
-    pub(in crate::order) fn unsure_since(&self) -> Option<u64> {
+    /// [`Order::is_leadership_confirmed_at`].
+    pub(in crate::order) fn leadership_unconfirmed_since(&self) -> Option<u64> {
         let led_ms = self.led_ms.load(Ordering::SeqCst);
         // A sole voter does not need to read the clock.
         if led_ms == u64::MAX {
             return None;
         }
         let now_ms = self.clock.monotonic_ms();
-        (led_ms == 0 || now_ms >= led_ms + self.place.kept_ms).then_some(now_ms)
+        (led_ms == 0 || now_ms >= led_ms + self.context.kept_ms).then_some(now_ms)
     }
 
     /// Whether it has been confirmed that no other node was the leader at `moment_ms`.
-    pub(in crate::order) fn is_sure_of(&self, moment_ms: u64) -> bool {
-        self.led_ms.load(Ordering::SeqCst) > moment_ms || self.unsure_since().is_none()
+    pub(in crate::order) fn is_leadership_confirmed_at(&self, moment_ms: u64) -> bool {
+        self.led_ms.load(Ordering::SeqCst) > moment_ms || self.leadership_unconfirmed_since().is_none()
     }
 
     /// Records the latest time at which this node is known to have been the only leader, and wakes the waiters.
@@ -37,9 +37,9 @@ impl Order {
         if before_ms == moment_ms {
             return;
         }
-        let somebody_may_wait = self.unsure_since().is_some();
+        let may_have_waiters = self.leadership_unconfirmed_since().is_some();
         self.led_ms.store(moment_ms, Ordering::SeqCst);
-        if somebody_may_wait {
+        if may_have_waiters {
             self.wakes.decided();
             self.renewed.notify_waiters();
         }
@@ -47,8 +47,10 @@ impl Order {
 
     /// Waits for confirmation that no other node was the leader when this was called. Returns false if this node is no longer the
     /// leader of `epoch`.
-    pub(crate) async fn until_sure(&self, epoch: i32) -> bool {
-        let Some(since_ms) = self.unsure_since() else { return self.leading() == Some(epoch) };
+    pub(crate) async fn wait_for_leadership_confirmation(&self, epoch: i32) -> bool {
+        let Some(since_ms) = self.leadership_unconfirmed_since() else {
+            return self.leading() == Some(epoch);
+        };
         let mut leading = self.subscribe_leading();
         loop {
             // Register before checking, so that no renewal is missed.
@@ -56,7 +58,7 @@ impl Order {
             if *leading.borrow_and_update() != Some(epoch) {
                 return false;
             }
-            if self.is_sure_of(since_ms) {
+            if self.is_leadership_confirmed_at(since_ms) {
                 return true;
             }
             tokio::select! {

@@ -24,7 +24,7 @@ mod submission;
 pub(crate) use completion::Halt;
 pub(crate) use forwarded::{ForwardRejection, Forwarded};
 pub(crate) use forwards::Outgoing;
-pub(crate) use requests::{LeaderDecision, decode_asks, decode_verdict, encode_verdict};
+pub(crate) use requests::{LeaderDecision, decode_leader_requests, decode_verdict, encode_verdict};
 pub(crate) use service::Service;
 
 use crate::log::ApplyQueue;
@@ -39,11 +39,11 @@ use std::sync::atomic::AtomicU64;
 use tokio::sync::{Notify, watch};
 
 /// This node's identity and validation options.
-pub(crate) struct Place {
+pub(crate) struct OrderContext {
     /// The node ID and incarnation that other nodes see.
     pub(crate) own: Owner,
     /// Whether the node is standalone.
-    pub(crate) is_alone: bool,
+    pub(crate) is_standalone: bool,
     pub(crate) options: tree::Options,
     /// The minimum time for which a voter stays with its leader after the last contact.
     pub(crate) kept_ms: u64,
@@ -52,7 +52,7 @@ pub(crate) struct Place {
 /// Orders the writes on this node.
 pub(crate) struct Order {
     clock: Arc<dyn Clock>,
-    place: Place,
+    context: OrderContext,
     wakes: Arc<Wakeups>,
     measures: Arc<Metrics>,
     /// The log entries to apply next, for entries that another node sequenced.
@@ -78,14 +78,14 @@ pub(crate) struct Order {
 impl Order {
     pub(crate) fn new(
         clock: Arc<dyn Clock>,
-        place: Place,
+        context: OrderContext,
         wakes: Arc<Wakeups>,
         measures: Arc<Metrics>,
     ) -> Order {
         Order {
             contact_ms: AtomicU64::new(clock.monotonic_ms()),
             clock,
-            place,
+            context,
             wakes,
             measures,
             upcoming: Mutex::default(),
@@ -102,7 +102,7 @@ impl Order {
 
     /// This node's ID and incarnation.
     pub(crate) fn own(&self) -> Owner {
-        self.place.own
+        self.context.own
     }
 
     /// This node's metrics.
@@ -126,8 +126,8 @@ impl Order {
     }
 
     /// Whether few requests have been in flight for a while.
-    pub(crate) fn is_calm(&self) -> bool {
-        self.sequencer.lock().is_calm()
+    pub(crate) fn is_lightly_loaded(&self) -> bool {
+        self.sequencer.lock().is_lightly_loaded()
     }
 
     /// Whether anything is queued for the log.
@@ -151,7 +151,7 @@ impl Order {
 
     /// Lets the quorum append its control records. Queued batches already have offsets and must go first, so they are passed to
     /// `append`, which returns the new log end offset.
-    pub(crate) fn interject<E>(
+    pub(crate) fn append_control_records<E>(
         &self,
         append: impl FnOnce(Option<(i32, Vec<Batch>)>) -> Result<i64, E>,
     ) -> Result<(), E> {

@@ -84,7 +84,7 @@ pub(crate) enum LeaderDecision {
         plan: Plan,
     },
     /// There is nothing to log. The response may be sent once everything below `position` is applied.
-    Answer {
+    Reply {
         /// The end offset of the state that the request was validated against.
         position: i64,
         /// The result.
@@ -121,7 +121,7 @@ const TRY_REMOVE: i8 = 12;
 const REMOVE_RECURSIVE: i8 = 13;
 
 const SEQUENCED: i8 = 0;
-const ANSWER: i8 = 1;
+const REPLY: i8 = 1;
 const SEEN: i8 = 2;
 
 /// Marks a request without a session. Session IDs are never 0.
@@ -135,15 +135,15 @@ const NOT_SERVING: i32 = 1;
 const TEXTS_BYTES: usize = 1 << 10;
 
 /// Converts requests to their wire format.
-pub(in crate::order) fn encode_asks<'a>(
-    asks: impl IntoIterator<Item = &'a LeaderRequest>,
+pub(in crate::order) fn encode_leader_requests<'a>(
+    requests: impl IntoIterator<Item = &'a LeaderRequest>,
 ) -> Vec<ForwardedWrite> {
     let mut texts = BytesMut::new();
-    asks.into_iter().map(|ask| encode_ask(ask, &mut texts)).collect()
+    requests.into_iter().map(|request| encode_leader_request(request, &mut texts)).collect()
 }
 
-fn encode_ask(ask: &LeaderRequest, texts: &mut BytesMut) -> ForwardedWrite {
-    match ask {
+fn encode_leader_request(leader_request: &LeaderRequest, texts: &mut BytesMut) -> ForwardedWrite {
+    match leader_request {
         LeaderRequest::Sync => ForwardedWrite { kind: SYNC, ..Default::default() },
         LeaderRequest::Attach { session, password_sha256 } => ForwardedWrite {
             kind: ATTACH,
@@ -219,18 +219,18 @@ fn wrap_extensions(wire: &mut ForwardedWrite) {
 }
 
 /// Decodes forwarded requests. Returns `None` if any is malformed.
-pub(crate) fn decode_asks(mut wire: Vec<ForwardedWrite>) -> Option<Vec<LeaderRequest>> {
+pub(crate) fn decode_leader_requests(mut wire: Vec<ForwardedWrite>) -> Option<Vec<LeaderRequest>> {
     let mut auth = Identities::default();
-    let mut asks = Vec::with_capacity(wire.len());
-    for ask in &mut wire {
+    let mut requests = Vec::with_capacity(wire.len());
+    for request in &mut wire {
         // Consecutive requests usually come from the same connection.
-        if !are_the_same(&ask.auth, &auth) {
+        if !are_the_same(&request.auth, &auth) {
             let id = |id: &ForwardedId| Some(AuthId::new(text(&id.scheme)?, text(&id.id)?));
-            auth = Arc::new(ask.auth.iter().map(id).collect::<Option<_>>()?);
+            auth = Arc::new(request.auth.iter().map(id).collect::<Option<_>>()?);
         }
-        asks.push(decode_ask(ask, &auth)?);
+        requests.push(decode_leader_request(request, &auth)?);
     }
-    Some(asks)
+    Some(requests)
 }
 
 fn are_the_same(wire: &[ForwardedId], ids: &[AuthId]) -> bool {
@@ -238,7 +238,7 @@ fn are_the_same(wire: &[ForwardedId], ids: &[AuthId]) -> bool {
     wire.eq(ids.iter().map(|id| (id.scheme.as_bytes(), id.id.as_bytes())))
 }
 
-fn decode_ask(wire: &mut ForwardedWrite, auth: &Identities) -> Option<LeaderRequest> {
+fn decode_leader_request(wire: &mut ForwardedWrite, auth: &Identities) -> Option<LeaderRequest> {
     let session = (wire.session != NO_SESSION).then_some(SessionId(wire.session));
     let digest = |bytes: &Bytes| PasswordDigest::try_from(&bytes[..]).ok();
     if wire.kind == WRITE_OP && wire.ops.len() > 1 {
@@ -411,8 +411,8 @@ pub(crate) fn encode_verdict(verdict: &LeaderDecision) -> ForwardedResult {
         LeaderDecision::Seen { position } => {
             ForwardedResult { kind: SEEN, position: *position, ..Default::default() }
         }
-        LeaderDecision::Answer { position, result } => {
-            let wire = ForwardedResult { kind: ANSWER, position: *position, ..Default::default() };
+        LeaderDecision::Reply { position, result } => {
+            let wire = ForwardedResult { kind: REPLY, position: *position, ..Default::default() };
             match result {
                 Ok(results) => ForwardedResult {
                     error: GRANTED,
@@ -440,7 +440,7 @@ pub(crate) fn decode_verdict(wire: &ForwardedResult) -> Option<LeaderDecision> {
             Some(LeaderDecision::Sequenced { zxid: Zxid(position), plan: plan? })
         }
         SEEN => Some(LeaderDecision::Seen { position }),
-        ANSWER => {
+        REPLY => {
             let result = match (wire.error, wire.index) {
                 (GRANTED, _) => Ok(wire.plan.iter().map(|_| OpResult::Checked).collect()),
                 (MOVED, -1) => Err(Refusal::SessionMoved),
@@ -450,7 +450,7 @@ pub(crate) fn decode_verdict(wire: &ForwardedResult) -> Option<LeaderDecision> {
                     index: usize::try_from(index).ok()?,
                 })),
             };
-            Some(LeaderDecision::Answer { position, result })
+            Some(LeaderDecision::Reply { position, result })
         }
         _ => None,
     }
@@ -514,7 +514,7 @@ mod tests {
             request,
         };
         let digest = [9; 32];
-        let asks = [
+        let requests = [
             LeaderRequest::Sync,
             LeaderRequest::Attach { session: SessionId(5), password_sha256: digest },
             write(session, Request::Multi((0..9).map(op).collect())),
@@ -524,7 +524,7 @@ mod tests {
             write(None, Request::CloseSession { id: SessionId(6) }),
             write(session, Request::CloseSession { id: SessionId(77) }),
         ];
-        assert_eq!(over_the_wire(&asks), asks);
+        assert_eq!(over_the_wire(&requests), requests);
     }
 
     #[test]
@@ -542,7 +542,11 @@ mod tests {
             let requests = [Request::Multi(vec![op(1), extension.clone()]), Request::Op(extension)]
                 .map(|request| LeaderRequest::Write { session: None, auth: Identities::default(), request });
             assert_eq!(over_the_wire(&requests), requests);
-            assert!(encode_asks(&requests).iter().all(|it| (it.kind, it.ops[0].kind) == (WRITE_OP, CHECK)));
+            assert!(
+                encode_leader_requests(&requests)
+                    .iter()
+                    .all(|it| (it.kind, it.ops[0].kind) == (WRITE_OP, CHECK))
+            );
         }
     }
 
@@ -560,24 +564,25 @@ mod tests {
             vec![],
             vec![long],
         ];
-        let asks = lists.map(|auth| LeaderRequest::Write {
+        let requests = lists.map(|auth| LeaderRequest::Write {
             session: None,
             auth: Arc::new(auth),
             request: Request::Op(op(1)),
         });
-        assert_eq!(over_the_wire(&asks), asks);
+        assert_eq!(over_the_wire(&requests), requests);
     }
 
-    fn over_the_wire(asks: &[LeaderRequest]) -> Vec<LeaderRequest> {
-        let sent = ForwardedWrites { asks: encode_asks(asks), ..Default::default() };
+    fn over_the_wire(requests: &[LeaderRequest]) -> Vec<LeaderRequest> {
+        let sent = ForwardedWrites { requests: encode_leader_requests(requests), ..Default::default() };
         let bytes = kafka_wire::encode_prefixed(&sent, 0).unwrap();
-        decode_asks(kafka_wire::decode_prefixed::<ForwardedWrites>(bytes).unwrap().1.asks).unwrap()
+        decode_leader_requests(kafka_wire::decode_prefixed::<ForwardedWrites>(bytes).unwrap().1.requests)
+            .unwrap()
     }
 
     #[test]
     fn every_decision_round_trips() {
         let refused = |error| Err(Refusal::Tree(Refused { error, index: 2 }));
-        let answer = |result| LeaderDecision::Answer { position: 12, result };
+        let response = |result| LeaderDecision::Reply { position: 12, result };
         let verdicts = [
             LeaderDecision::Sequenced {
                 zxid: Zxid(9),
@@ -588,11 +593,11 @@ mod tests {
                 plan: vec![Planned::SetAcl(4), Planned::Delete(5)].into(),
             },
             LeaderDecision::Seen { position: 44 },
-            answer(Ok(vec![OpResult::Checked, OpResult::Checked])),
-            answer(refused(TreeError::NoNode)),
-            answer(refused(TreeError::SessionMoved)),
-            answer(Err(Refusal::SessionMoved)),
-            answer(Err(Refusal::NotServing)),
+            response(Ok(vec![OpResult::Checked, OpResult::Checked])),
+            response(refused(TreeError::NoNode)),
+            response(refused(TreeError::SessionMoved)),
+            response(Err(Refusal::SessionMoved)),
+            response(Err(Refusal::NotServing)),
         ];
         for verdict in verdicts {
             assert_eq!(decode_verdict(&encode_verdict(&verdict)), Some(verdict));

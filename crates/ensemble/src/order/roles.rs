@@ -42,22 +42,22 @@ impl Order {
     pub(crate) fn lead(&self, state: &State, epoch: i32, log_end: i64) -> Result<(), String> {
         let mut sequencer = self.sequencer.lock();
         sequencer.activate(epoch, log_end);
-        self.measures.begins_to_lead(self.clock.monotonic_ms());
+        self.measures.on_become_leader(self.clock.monotonic_ms());
         let former_leader = self.last_leader.lock().take();
-        state.give_time(former_leader.map(|node| (node, self.contact_ms.load(Ordering::Relaxed))));
+        state.renew_all_sessions(former_leader.map(|node| (node, self.contact_ms.load(Ordering::Relaxed))));
         if state.read().tree.get("/").is_none() {
             self.bootstrap(&mut sequencer)?;
         } else {
             self.service.begin();
         }
-        for (ask, done) in sequencer.forwards.take_all() {
-            match ask {
+        for (leader_request, done) in sequencer.forwards.take_all() {
+            match leader_request {
                 LeaderRequest::Write { session, auth, request } => {
-                    self.judge(&mut sequencer, state, session, &auth, &request, done)?;
+                    self.decide(&mut sequencer, state, session, &auth, &request, done)?;
                 }
-                LeaderRequest::Sync => self.answer(&mut sequencer, state, Ok(Vec::new()), done),
+                LeaderRequest::Sync => self.respond(&mut sequencer, state, Ok(Vec::new()), done),
                 LeaderRequest::Attach { session, .. } => {
-                    self.attach_here(&mut sequencer, state, session, done)
+                    self.attach_local(&mut sequencer, state, session, done)
                 }
             }
         }
@@ -78,11 +78,11 @@ impl Order {
         sequencer.submit_resolved(Tree::bootstrap_changes(), self.clock.wall_ms(), done)
     }
 
-    /// Steps down and fails all writes that this node sequenced, because their outcome is unknown. `heard_ms` is the last contact
-    /// with a majority, from which the lease of this node's clients is measured.
-    pub(crate) fn stop_leading(&self, state: &State, heard_ms: u64) {
+    /// Steps down and fails all writes that this node sequenced, because their outcome is unknown. `last_contact_ms` is the last
+    /// contact with a majority, from which the lease of this node's clients is measured.
+    pub(crate) fn stop_leading(&self, state: &State, last_contact_ms: u64) {
         *self.elected.lock() = None;
-        self.contact_ms.store(heard_ms, Ordering::Relaxed);
+        self.contact_ms.store(last_contact_ms, Ordering::Relaxed);
         self.leading.send_replace(None);
         {
             // Hold the lock, so that these clients cannot submit further writes before they are notified.
@@ -116,21 +116,21 @@ impl Order {
             return;
         }
         sequencer.forwards.resume(epoch);
-        self.ask_to_serve(sequencer);
+        self.request_to_serve(sequencer);
         self.wakes.forward();
     }
 
     /// Sends a sync, so that serving resumes once the tree has caught up with the leader. Does nothing if the node is serving or
     /// such a sync is pending.
-    pub(in crate::order) fn ask_to_serve(&self, sequencer: &mut Sequencer) {
-        if !self.service.begins_to_ask() {
+    pub(in crate::order) fn request_to_serve(&self, sequencer: &mut Sequencer) {
+        if !self.service.try_begin_request() {
             return;
         }
         let service = self.service.clone();
-        let done: Completion = Box::new(move |outcome, _| service.asked(outcome.result.is_ok()));
+        let done: Completion = Box::new(move |outcome, _| service.finish_request(outcome.result.is_ok()));
         // A full queue drains as responses arrive, and this is retried then.
         if sequencer.forwards.push(LeaderRequest::Sync, done).is_err() {
-            self.service.asked(false);
+            self.service.finish_request(false);
         }
         self.wakes.forward();
     }
@@ -152,7 +152,7 @@ impl Order {
     }
 
     /// An upper bound on the time since the leader last heard from this node, in milliseconds.
-    pub(crate) fn silent_for(&self) -> u64 {
+    pub(crate) fn ms_since_leader_contact(&self) -> u64 {
         self.clock.monotonic_ms().saturating_sub(self.contact_ms.load(Ordering::Relaxed))
     }
 }

@@ -40,7 +40,7 @@ pub(crate) struct Sequencer {
     encoding: EncodeMemory,
     waiting: VecDeque<Waiting>,
     /// The peak number of in-flight requests, which decays each time it is read.
-    lately_outstanding: usize,
+    recent_outstanding: usize,
     /// The last request number from each incarnation of another node, during this leadership.
     seen: HashMap<(i32, i64), i64>,
     /// The distinct offsets that `sync` requests are waiting for the tree to reach.
@@ -64,7 +64,7 @@ pub(crate) enum Work {
     Txn(Txn, Plan),
     /// Nothing to log: a rejection, a multi with only checks, or a sync. Includes the time for which leadership must still be
     /// confirmed, if any.
-    Answer(Result<Vec<OpResult>, Refusal>, Option<u64>),
+    Reply(Result<Vec<OpResult>, Refusal>, Option<u64>),
 }
 
 /// The origin and time of a write.
@@ -80,9 +80,9 @@ pub(crate) struct Requester<'a> {
     clippy::large_enum_variant,
     reason = "it is taken apart at once, and a box would cost every write an allocation"
 )]
-enum Judged {
+enum Decision {
     Txn(i32, Prepared),
-    Answer(Result<Vec<OpResult>, Refusal>),
+    Reply(Result<Vec<OpResult>, Refusal>),
 }
 
 impl Sequencer {
@@ -94,7 +94,7 @@ impl Sequencer {
             queue: Vec::new(),
             encoding: EncodeMemory::default(),
             waiting: VecDeque::new(),
-            lately_outstanding: 0,
+            recent_outstanding: 0,
             seen: HashMap::new(),
             syncs: VecDeque::new(),
             forwards: Forwards::new(),
@@ -119,10 +119,10 @@ impl Sequencer {
     /// Whether few requests have been in flight for a while, in which case waking other threads costs more than the work itself.
     /// Call it once per committed group. Clients that send a batch and wait for its responses cause short idle gaps. Those are
     /// ignored, because the groups would otherwise break into smaller, more expensive ones.
-    pub(crate) fn is_calm(&mut self) -> bool {
-        let faded = self.lately_outstanding - self.lately_outstanding / LOAD_DECAY;
-        self.lately_outstanding = faded.max(self.outstanding());
-        self.lately_outstanding <= LOW_LOAD_MAX
+    pub(crate) fn is_lightly_loaded(&mut self) -> bool {
+        let faded = self.recent_outstanding - self.recent_outstanding / LOAD_DECAY;
+        self.recent_outstanding = faded.max(self.outstanding());
+        self.recent_outstanding <= LOW_LOAD_MAX
     }
 
     /// Starts to accept writes at `next_offset`. The tree must contain everything below it.
@@ -158,17 +158,17 @@ impl Sequencer {
     }
 
     /// Validates a request and queues its transaction. A result without a transaction is returned, for
-    /// [`Sequencer::answer_later`].
+    /// [`Sequencer::respond_later`].
     pub(crate) fn submit(
         &mut self,
         tree: &Tree,
-        asker: &Requester<'_>,
+        requester: &Requester<'_>,
         request: &Request,
         done: Completion,
     ) -> Submitted {
-        match self.judge(tree, asker, request) {
-            Judged::Answer(result) => Submitted::Answer(result, done),
-            Judged::Txn(epoch, prepared) => match self.queue_txn(epoch, prepared, Some(done), None) {
+        match self.decide(tree, requester, request) {
+            Decision::Reply(result) => Submitted::Reply(result, done),
+            Decision::Txn(epoch, prepared) => match self.queue_txn(epoch, prepared, Some(done), None) {
                 Ok(()) => Submitted::Queued,
                 // The front ends limit requests to far less than the 2 GiB of a batch. Only closing a session with tens of
                 // millions of ephemerals gets here, and the changes prepared for it cannot be undone.
@@ -182,13 +182,13 @@ impl Sequencer {
     pub(crate) fn submit_forwarded(
         &mut self,
         tree: &Tree,
-        asker: &Requester<'_>,
+        requester: &Requester<'_>,
         request: &Request,
         origin: Origin,
     ) -> Result<LeaderDecision, String> {
-        match self.judge(tree, asker, request) {
-            Judged::Answer(result) => Ok(LeaderDecision::Answer { position: self.next_offset, result }),
-            Judged::Txn(epoch, mut prepared) => {
+        match self.decide(tree, requester, request) {
+            Decision::Reply(result) => Ok(LeaderDecision::Reply { position: self.next_offset, result }),
+            Decision::Txn(epoch, mut prepared) => {
                 // The results are not needed on this node.
                 let verdict = LeaderDecision::Sequenced {
                     zxid: prepared.txn.zxid,
@@ -201,7 +201,7 @@ impl Sequencer {
     }
 
     /// Records that a forwarded request was accepted. Returns false for a duplicate.
-    pub(crate) fn is_first_sight(&mut self, origin: Origin) -> bool {
+    pub(crate) fn mark_seen(&mut self, origin: Origin) -> bool {
         if self.seen.len() >= ORIGINS_MAX {
             self.seen.clear();
         }
@@ -212,28 +212,28 @@ impl Sequencer {
     }
 
     /// Whether a forwarded request was already accepted. Number 0 means no request.
-    pub(crate) fn has_seen(&self, ask: Origin) -> bool {
-        let last = self.seen.get(&(ask.node, ask.incarnation)).copied().unwrap_or(0);
-        ask.number <= last
+    pub(crate) fn has_seen(&self, origin: Origin) -> bool {
+        let last = self.seen.get(&(origin.node, origin.incarnation)).copied().unwrap_or(0);
+        origin.number <= last
     }
 
-    fn judge(&mut self, tree: &Tree, asker: &Requester<'_>, request: &Request) -> Judged {
+    fn decide(&mut self, tree: &Tree, requester: &Requester<'_>, request: &Request) -> Decision {
         let Some(epoch) = self.epoch else {
-            return Judged::Answer(Err(Refusal::NotServing));
+            return Decision::Reply(Err(Refusal::NotServing));
         };
         let context = Context {
-            session: asker.session,
-            auth: asker.auth,
-            time_ms: asker.time_ms,
+            session: requester.session,
+            auth: requester.auth,
+            time_ms: requester.time_ms,
             zxid: Zxid(self.next_offset),
-            options: asker.options,
+            options: requester.options,
         };
         match tree::prepare(tree, &mut self.pending, &context, request) {
-            Err(refused) => Judged::Answer(Err(Refusal::Tree(refused))),
+            Err(refused) => Decision::Reply(Err(Refusal::Tree(refused))),
             Ok(prepared) if prepared.txn.changes.is_empty() => {
-                Judged::Answer(Ok(results_of(&prepared.plan, &prepared.txn, &[])))
+                Decision::Reply(Ok(results_of(&prepared.plan, &prepared.txn, &[])))
             }
-            Ok(prepared) => Judged::Txn(epoch, prepared),
+            Ok(prepared) => Decision::Txn(epoch, prepared),
         }
     }
 
@@ -267,7 +267,7 @@ impl Sequencer {
 
     /// Responds once everything now in flight is applied. If `unsure` is set, it also waits until leadership is confirmed. A
     /// result that can be sent immediately is returned.
-    pub(crate) fn answer_later(
+    pub(crate) fn respond_later(
         &mut self,
         result: Result<Vec<OpResult>, Refusal>,
         done: Completion,
@@ -277,7 +277,7 @@ impl Sequencer {
             return Some((result, done));
         }
         let position = self.next_offset;
-        self.waiting.push_back(Waiting { position, work: Work::Answer(result, unsure), done: Some(done) });
+        self.waiting.push_back(Waiting { position, work: Work::Reply(result, unsure), done: Some(done) });
         None
     }
 
@@ -309,26 +309,26 @@ impl Sequencer {
     pub(crate) fn next_txn(&self) -> Option<Zxid> {
         self.waiting.iter().find_map(|waiting| match &waiting.work {
             Work::Txn(txn, _) => Some(txn.zxid),
-            Work::Answer(..) => None,
+            Work::Reply(..) => None,
         })
     }
 
     /// Takes the next request if it can be applied or completed now. The tree ends at `applied_end`, and `committed` is the high
     /// watermark. A result that awaits confirmation of leadership is released once a later entry is committed, or once
-    /// `is_sure_of` confirms its time.
+    /// `is_leadership_confirmed_at` confirms its time.
     pub(crate) fn pop_ready(
         &mut self,
         applied_end: i64,
         committed: i64,
-        is_sure_of: impl FnOnce(u64) -> bool,
+        is_leadership_confirmed_at: impl FnOnce(u64) -> bool,
     ) -> Option<Waiting> {
         let ready = match self.waiting.front()? {
             Waiting { work: Work::Txn(txn, _), position, .. } => {
                 txn.zxid.0 == applied_end && *position <= committed
             }
-            Waiting { work: Work::Answer(_, unsure), position, .. } => {
+            Waiting { work: Work::Reply(_, unsure), position, .. } => {
                 *position <= applied_end
-                    && unsure.is_none_or(|moment| committed > *position || is_sure_of(moment))
+                    && unsure.is_none_or(|moment| committed > *position || is_leadership_confirmed_at(moment))
             }
         };
         if ready { self.waiting.pop_front() } else { None }
@@ -350,7 +350,7 @@ pub(crate) enum Submitted {
     /// The request is pending, and the writer may have work.
     Queued,
     /// There is nothing to log, and this is the result.
-    Answer(Result<Vec<OpResult>, Refusal>, Completion),
+    Reply(Result<Vec<OpResult>, Refusal>, Completion),
     /// The node must stop.
     Fatal(String),
 }
@@ -377,7 +377,7 @@ mod tests {
     use super::*;
 
     fn submit(sequencer: &mut Sequencer, requests: usize) {
-        let waiting = |_| Waiting { position: 0, work: Work::Answer(Ok(Vec::new()), None), done: None };
+        let waiting = |_| Waiting { position: 0, work: Work::Reply(Ok(Vec::new()), None), done: None };
         sequencer.waiting.extend((0..requests).map(waiting));
     }
 
@@ -385,13 +385,13 @@ mod tests {
     fn low_load_is_detected_after_a_while_but_not_between_two_groups() {
         let mut sequencer = Sequencer::new();
         submit(&mut sequencer, LOW_LOAD_MAX);
-        assert!(sequencer.is_calm());
+        assert!(sequencer.is_lightly_loaded());
         submit(&mut sequencer, 1_000);
-        assert!(!sequencer.is_calm());
+        assert!(!sequencer.is_lightly_loaded());
         sequencer.waiting.clear();
-        assert!(!sequencer.is_calm(), "the next group is on its way");
-        assert!((0..100).any(|_| sequencer.is_calm()), "calm comes back");
-        assert!(sequencer.is_calm());
+        assert!(!sequencer.is_lightly_loaded(), "the next group is on its way");
+        assert!((0..100).any(|_| sequencer.is_lightly_loaded()), "calm comes back");
+        assert!(sequencer.is_lightly_loaded());
     }
 
     #[test]
@@ -408,12 +408,12 @@ mod tests {
     #[test]
     fn a_result_waits_until_leadership_is_confirmed() {
         let mut sequencer = Sequencer::new();
-        let mut ask = || {
-            let sent = sequencer.answer_later(Ok(Vec::new()), Box::new(|_, _| {}), Some(70));
+        let mut request = || {
+            let sent = sequencer.respond_later(Ok(Vec::new()), Box::new(|_, _| {}), Some(70));
             assert!(sent.is_none() && sequencer.pop_ready(0, 0, |_| false).is_none());
             sequencer.waiting.len()
         };
-        assert_eq!((ask(), ask()), (1, 2));
+        assert_eq!((request(), request()), (1, 2));
         assert!(sequencer.pop_ready(0, 0, |moment| moment == 70).is_some());
         assert!(sequencer.pop_ready(0, 1, |_| false).is_some(), "a later entry is committed");
     }

@@ -8,14 +8,14 @@ use tokio::sync::watch;
 pub(crate) struct Service {
     serving: watch::Sender<bool>,
     /// A sync with the leader is pending, after which this node can serve.
-    is_asked: AtomicBool,
+    is_requested: AtomicBool,
     is_over: AtomicBool,
 }
 
 impl Service {
     pub(crate) fn new() -> Service {
-        let (is_asked, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
-        Service { serving: watch::Sender::new(false), is_asked, is_over }
+        let (is_requested, is_over) = (AtomicBool::new(false), AtomicBool::new(false));
+        Service { serving: watch::Sender::new(false), is_requested, is_over }
     }
 
     /// Whether clients are served.
@@ -51,13 +51,13 @@ impl Service {
     }
 
     /// Marks a sync with the leader as pending. Returns false if this node is serving or one is already pending.
-    pub(crate) fn begins_to_ask(&self) -> bool {
-        !self.is_on() && !self.is_asked.swap(true, Ordering::AcqRel)
+    pub(crate) fn try_begin_request(&self) -> bool {
+        !self.is_on() && !self.is_requested.swap(true, Ordering::AcqRel)
     }
 
     /// Completes the pending sync. `is_granted` means that the tree has caught up with the leader.
-    pub(crate) fn asked(&self, is_granted: bool) {
-        self.is_asked.store(false, Ordering::Release);
+    pub(crate) fn finish_request(&self, is_granted: bool) {
+        self.is_requested.store(false, Ordering::Release);
         if is_granted {
             self.begin();
         }

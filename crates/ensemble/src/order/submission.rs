@@ -26,10 +26,10 @@ impl Order {
     ) -> Result<bool, String> {
         let mut sequencer = self.sequencer.lock();
         if sequencer.epoch().is_some() {
-            return self.judge(&mut sequencer, state, session, auth, &request, done);
+            return self.decide(&mut sequencer, state, session, auth, &request, done);
         }
-        let ask = LeaderRequest::Write { session, auth: Arc::new(auth.to_vec()), request };
-        self.ask_leader(&mut sequencer, state, ask, done);
+        let leader_request = LeaderRequest::Write { session, auth: Arc::new(auth.to_vec()), request };
+        self.forward_to_leader(&mut sequencer, state, leader_request, done);
         Ok(false)
     }
 
@@ -46,12 +46,12 @@ impl Order {
         let mut sequencer = self.sequencer.lock();
         let writer = || state.writer(session, connection);
         if sequencer.epoch().is_some() {
-            let asker = writer().map(|session| self.asker(session, auth));
+            let requester = writer().map(|session| self.requester(session, auth));
             let (reading, mut has_queued) = (state.read(), false);
             for (request, done) in writes {
-                match &asker {
-                    Ok(asker) => {
-                        has_queued |= self.judge_at(&mut sequencer, &reading, asker, &request, done)?
+                match &requester {
+                    Ok(requester) => {
+                        has_queued |= self.decide_at(&mut sequencer, &reading, requester, &request, done)?
                     }
                     Err(refusal) => complete(done, &reading.view(), Err(*refusal)),
                 }
@@ -62,8 +62,8 @@ impl Order {
         for (request, done) in writes {
             match writer() {
                 Ok(session) => {
-                    let ask = LeaderRequest::Write { session, auth: auth.clone(), request };
-                    self.ask_leader(&mut sequencer, state, ask, done);
+                    let leader_request = LeaderRequest::Write { session, auth: auth.clone(), request };
+                    self.forward_to_leader(&mut sequencer, state, leader_request, done);
                 }
                 Err(refusal) => complete(done, &state.read().view(), Err(refusal)),
             }
@@ -84,11 +84,11 @@ impl Order {
         if sequencer.epoch() != Some(epoch) {
             return Ok(false);
         }
-        self.judge(&mut sequencer, state, None, &[], request, done)
+        self.decide(&mut sequencer, state, None, &[], request, done)
     }
 
     /// Validates and sequences a write on the leader.
-    pub(in crate::order) fn judge(
+    pub(in crate::order) fn decide(
         &self,
         sequencer: &mut Sequencer,
         state: &State,
@@ -97,26 +97,26 @@ impl Order {
         request: &Request,
         done: Completion,
     ) -> Result<bool, String> {
-        self.judge_at(sequencer, &state.read(), &self.asker(session, auth), request, done)
+        self.decide_at(sequencer, &state.read(), &self.requester(session, auth), request, done)
     }
 
     /// A requester with the current time.
-    fn asker<'a>(&'a self, session: Option<SessionId>, auth: &'a [AuthId]) -> Requester<'a> {
-        Requester { session, auth, time_ms: self.clock.wall_ms(), options: &self.place.options }
+    fn requester<'a>(&'a self, session: Option<SessionId>, auth: &'a [AuthId]) -> Requester<'a> {
+        Requester { session, auth, time_ms: self.clock.wall_ms(), options: &self.context.options }
     }
 
-    fn judge_at(
+    fn decide_at(
         &self,
         sequencer: &mut Sequencer,
         reading: &Reading<'_>,
-        asker: &Requester<'_>,
+        requester: &Requester<'_>,
         request: &Request,
         done: Completion,
     ) -> Result<bool, String> {
-        match sequencer.submit(&reading.tree, asker, request, done) {
+        match sequencer.submit(&reading.tree, requester, request, done) {
             Submitted::Queued => Ok(true),
-            Submitted::Answer(result, done) => {
-                self.answer_at(sequencer, reading, result, done);
+            Submitted::Reply(result, done) => {
+                self.respond_at(sequencer, reading, result, done);
                 Ok(false)
             }
             Submitted::Fatal(reason) => Err(reason),
@@ -124,10 +124,16 @@ impl Order {
     }
 
     /// Queues a request for the leader. A standalone node has no leader to wait for.
-    fn ask_leader(&self, sequencer: &mut Sequencer, state: &State, ask: LeaderRequest, done: Completion) {
-        let refused = match self.place.is_alone || self.service.is_over() {
+    fn forward_to_leader(
+        &self,
+        sequencer: &mut Sequencer,
+        state: &State,
+        request: LeaderRequest,
+        done: Completion,
+    ) {
+        let refused = match self.context.is_standalone || self.service.is_over() {
             true => Some(done),
-            false => sequencer.forwards.push(ask, done).err(),
+            false => sequencer.forwards.push(request, done).err(),
         };
         match refused {
             None if sequencer.forwards.is_due() => self.wakes.forward(),
@@ -140,10 +146,10 @@ impl Order {
     pub(crate) fn sync(&self, state: &State, done: Completion) {
         let mut sequencer = self.sequencer.lock();
         match sequencer.epoch() {
-            None => self.ask_leader(&mut sequencer, state, LeaderRequest::Sync, done),
+            None => self.forward_to_leader(&mut sequencer, state, LeaderRequest::Sync, done),
             Some(_) => {
                 sequencer.note_sync(state.announced());
-                self.answer(&mut sequencer, state, Ok(Vec::new()), done);
+                self.respond(&mut sequencer, state, Ok(Vec::new()), done);
             }
         }
     }
@@ -158,18 +164,18 @@ impl Order {
     ) {
         let mut sequencer = self.sequencer.lock();
         match sequencer.epoch() {
-            None => self.ask_leader(
+            None => self.forward_to_leader(
                 &mut sequencer,
                 state,
                 LeaderRequest::Attach { session, password_sha256 },
                 done,
             ),
-            Some(_) => self.attach_here(&mut sequencer, state, session, done),
+            Some(_) => self.attach_local(&mut sequencer, state, session, done),
         }
     }
 
     /// On the leader, decides whether a session may be attached to a local connection.
-    pub(in crate::order) fn attach_here(
+    pub(in crate::order) fn attach_local(
         &self,
         sequencer: &mut Sequencer,
         state: &State,
@@ -178,28 +184,30 @@ impl Order {
     ) {
         let is_open = sequencer.session_open(&state.read().tree, session);
         let result = if is_open { Ok(Vec::new()) } else { Err(expired()) };
-        self.answer(sequencer, state, result, done);
+        self.respond(sequencer, state, result, done);
     }
 
     /// Completes a request that has no transaction, after everything in flight and once leadership is confirmed.
-    pub(in crate::order) fn answer(
+    pub(in crate::order) fn respond(
         &self,
         sequencer: &mut Sequencer,
         state: &State,
         result: Result<Vec<OpResult>, Refusal>,
         done: Completion,
     ) {
-        self.answer_at(sequencer, &state.read(), result, done);
+        self.respond_at(sequencer, &state.read(), result, done);
     }
 
-    fn answer_at(
+    fn respond_at(
         &self,
         sequencer: &mut Sequencer,
         reading: &Reading<'_>,
         result: Result<Vec<OpResult>, Refusal>,
         done: Completion,
     ) {
-        if let Some((result, done)) = sequencer.answer_later(result, done, self.unsure_since()) {
+        if let Some((result, done)) =
+            sequencer.respond_later(result, done, self.leadership_unconfirmed_since())
+        {
             complete(done, &reading.view(), result);
         }
     }

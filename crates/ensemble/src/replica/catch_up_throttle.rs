@@ -28,7 +28,7 @@ const GAIN_MIN: u64 = 2;
 
 /// A completed fetch.
 #[derive(Clone, Copy)]
-pub(crate) struct Answered {
+pub(crate) struct FetchProgress {
     /// This node's log end offset when it sent the fetch.
     pub(crate) end: i64,
     /// The number of entries received.
@@ -52,8 +52,8 @@ impl CatchUpThrottle {
     }
 
     /// How many milliseconds to pause before processing a response. `now_ms` is monotonic.
-    fn rest_ms(&mut self, answered: Answered, far_behind: u64, now_ms: u64) -> u64 {
-        let Answered { end, entries, high_watermark } = answered;
+    fn pause_ms(&mut self, progress: FetchProgress, far_behind: u64, now_ms: u64) -> u64 {
+        let FetchProgress { end, entries, high_watermark } = progress;
         let behind = u64::try_from(high_watermark.saturating_sub(end)).unwrap_or(0);
         if behind < far_behind || entries == 0 {
             self.last = None;
@@ -66,8 +66,8 @@ impl CatchUpThrottle {
             return 0;
         }
         let worked = now_ms.saturating_sub(resumed_ms);
-        let felt = worked.saturating_mul(written).saturating_mul(FULL_THROTTLE_SHARE) / entries;
-        (felt.min(worked) / PAUSE_SHARE).min(PAUSE_MAX_MS)
+        let impact = worked.saturating_mul(written).saturating_mul(FULL_THROTTLE_SHARE) / entries;
+        (impact.min(worked) / PAUSE_SHARE).min(PAUSE_MAX_MS)
     }
 }
 
@@ -79,18 +79,22 @@ impl Replica {
 
     /// Delays processing of a fetch response until the tree has caught up with the log, as reported by `applied`, and the pause
     /// for live writes is over.
-    pub(super) async fn make_way(&self, answered: Answered, applied: impl FnOnce() -> watch::Receiver<i64>) {
+    pub(super) async fn throttle(
+        &self,
+        progress: FetchProgress,
+        applied: impl FnOnce() -> watch::Receiver<i64>,
+    ) {
         let timeout_ms = self.cluster.fetch_timeout_ms.min(self.cluster.request_timeout_ms);
         let longest_ms = PAUSE_MAX_MS.min(timeout_ms / TIMEOUT_SHARE);
-        let behind = answered.high_watermark.saturating_sub(answered.end);
+        let behind = progress.high_watermark.saturating_sub(progress.end);
         if u64::try_from(behind).is_ok_and(|behind| behind >= self.far_behind) {
             let mut applied = applied();
-            let caught_up = applied.wait_for(|applied| *applied >= answered.end);
+            let caught_up = applied.wait_for(|applied| *applied >= progress.end);
             // A tree that is blocked on something else must not stall the log.
             let _late = tokio::time::timeout(Duration::from_millis(longest_ms), caught_up).await;
         }
         let clock = &self.world.clock;
-        let rest = self.pace.lock().rest_ms(answered, self.far_behind, clock.monotonic_ms());
+        let rest = self.pace.lock().pause_ms(progress, self.far_behind, clock.monotonic_ms());
         if rest == 0 {
             return;
         }
@@ -107,44 +111,56 @@ mod tests {
 
     const FAR: u64 = 1_000;
 
-    fn answered(end: i64, entries: u64, high_watermark: i64) -> Answered {
-        Answered { end, entries, high_watermark }
+    fn fetch_progress(end: i64, entries: u64, high_watermark: i64) -> FetchProgress {
+        FetchProgress { end, entries, high_watermark }
     }
 
     #[test]
     fn a_node_pauses_for_a_quarter_of_its_time_while_the_cluster_writes() {
         let mut pace = CatchUpThrottle::default();
-        assert_eq!(pace.rest_ms(answered(0, 100, 10_000), FAR, 5_000), 0, "nothing was done yet");
-        assert_eq!(pace.rest_ms(answered(100, 100, 10_020), FAR, 5_080), 20);
+        assert_eq!(pace.pause_ms(fetch_progress(0, 100, 10_000), FAR, 5_000), 0, "nothing was done yet");
+        assert_eq!(pace.pause_ms(fetch_progress(100, 100, 10_020), FAR, 5_080), 20);
         assert!(pace.is_far_behind());
-        assert_eq!(pace.rest_ms(answered(200, 100, 10_040), FAR, 15_000), PAUSE_MAX_MS, "no rest is long");
+        assert_eq!(
+            pace.pause_ms(fetch_progress(200, 100, 10_040), FAR, 15_000),
+            PAUSE_MAX_MS,
+            "no rest is long"
+        );
     }
 
     #[test]
     fn no_pause_when_the_cluster_writes_little_or_nothing() {
         let mut pace = CatchUpThrottle::default();
-        pace.rest_ms(answered(0, 1_000, 10_000), FAR, 0);
-        assert_eq!(pace.rest_ms(answered(1_000, 1_000, 10_000), FAR, 100), 0);
-        let for_a_few = pace.rest_ms(answered(2_000, 1_000, 10_050), FAR, 200);
+        pace.pause_ms(fetch_progress(0, 1_000, 10_000), FAR, 0);
+        assert_eq!(pace.pause_ms(fetch_progress(1_000, 1_000, 10_000), FAR, 100), 0);
+        let for_a_few = pace.pause_ms(fetch_progress(2_000, 1_000, 10_050), FAR, 200);
         assert_eq!(for_a_few, 10, "others write a twentieth of what comes, which is 0.4 of what is felt");
     }
 
     #[test]
     fn no_pause_when_the_node_would_barely_catch_up() {
         let mut pace = CatchUpThrottle::default();
-        pace.rest_ms(answered(0, 100, 10_000), FAR, 0);
-        assert_eq!(pace.rest_ms(answered(100, 100, 10_060), FAR, 80), 0);
-        assert_eq!(pace.rest_ms(answered(200, 100, 10_110), FAR, 160), 20);
+        pace.pause_ms(fetch_progress(0, 100, 10_000), FAR, 0);
+        assert_eq!(pace.pause_ms(fetch_progress(100, 100, 10_060), FAR, 80), 0);
+        assert_eq!(pace.pause_ms(fetch_progress(200, 100, 10_110), FAR, 160), 20);
     }
 
     #[test]
     fn a_node_that_is_needed_or_nearly_caught_up_never_pauses() {
         let mut pace = CatchUpThrottle::default();
-        pace.rest_ms(answered(0, 100, 10_000), FAR, 0);
-        assert_eq!(pace.rest_ms(answered(9_001, 100, 10_000), FAR, 50), 0, "less than far behind");
+        pace.pause_ms(fetch_progress(0, 100, 10_000), FAR, 0);
+        assert_eq!(pace.pause_ms(fetch_progress(9_001, 100, 10_000), FAR, 50), 0, "less than far behind");
         assert!(!pace.is_far_behind());
-        assert_eq!(pace.rest_ms(answered(9_101, 100, 10_110), FAR, 100), 0);
-        assert_eq!(pace.rest_ms(answered(20_000, 100, 10_110), FAR, 150), 0, "others are behind this node");
-        assert_eq!(pace.rest_ms(answered(0, 100, 50_000), FAR, 200), 0, "what went before counts no more");
+        assert_eq!(pace.pause_ms(fetch_progress(9_101, 100, 10_110), FAR, 100), 0);
+        assert_eq!(
+            pace.pause_ms(fetch_progress(20_000, 100, 10_110), FAR, 150),
+            0,
+            "others are behind this node"
+        );
+        assert_eq!(
+            pace.pause_ms(fetch_progress(0, 100, 50_000), FAR, 200),
+            0,
+            "what went before counts no more"
+        );
     }
 }

@@ -62,17 +62,17 @@ impl QuorumDriver<'_> {
     /// operator has chosen this node's history.
     pub(crate) fn examine(
         &mut self,
-        asked: &mut QuorumRequest,
+        request: &mut QuorumRequest,
         has_timeline: impl FnOnce() -> bool,
     ) -> Result<Option<Correction>, ErrorCode> {
         let Some(epoch) = self.consensus.leading else { return Ok(None) };
-        let message::Request::Fetch(fetch) = &mut asked.request else {
+        let message::Request::Fetch(fetch) = &mut request.request else {
             // An only voter would win the next epoch at once, and the other ensemble would follow it.
-            let is_rejected = self.replica.notes_second_ensemble(&self.consensus, &asked.request, epoch);
+            let is_rejected = self.replica.notes_second_ensemble(&self.consensus, &request.request, epoch);
             return if is_rejected { Err(ErrorCode::INCONSISTENT_CLUSTER_ID) } else { Ok(None) };
         };
         // Nodes without a broker have no cluster ID. A node that elected itself must not replace the data of another ensemble.
-        if let Some(identity) = &asked.identity
+        if let Some(identity) = &request.identity
             && self.quorum().voters().len() == 1
             && self.log.epoch_history().is_unrelated_to(&identity.epochs)
             && !has_timeline()
@@ -83,7 +83,7 @@ impl QuorumDriver<'_> {
             // An observer starts no election, so it could never follow voters that were all reverted.
             self.take(Event::EpochSeen(fetch.current_leader_epoch));
         }
-        let Some(identity) = &asked.identity else { return Ok(None) };
+        let Some(identity) = &request.identity else { return Ok(None) };
         let end = LogOffset::new(fetch.fetch_offset, fetch.last_fetched_epoch);
         let Some(divergence) = self.log.divergence(identity, end) else { return Ok(None) };
         // The quorum rejects this position, and still applies its other rules to the fetcher.

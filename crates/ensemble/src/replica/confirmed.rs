@@ -7,14 +7,14 @@ use quorum::{ReplicaId, VoterSet};
 /// The responses that voters are known to have received from this leader.
 #[derive(Default)]
 pub(super) struct Confirmed {
-    voters: Vec<Heard>,
+    voters: Vec<Contact>,
 }
 
 /// The state of one voter.
-struct Heard {
+struct Contact {
     replica: ReplicaId,
     /// When the last response was sent, in monotonic milliseconds.
-    answered_ms: u64,
+    responded_ms: u64,
     /// When the last response that the voter is known to have received was sent; 0 if there is none.
     known_ms: u64,
 }
@@ -22,18 +22,18 @@ struct Heard {
 impl Confirmed {
     /// Records a fetch, which proves that the voter received the last response.
     pub(super) fn fetches(&mut self, replica: ReplicaId) {
-        if let Some(heard) = self.voters.iter_mut().find(|heard| heard.replica == replica) {
-            heard.known_ms = heard.answered_ms;
+        if let Some(contact) = self.voters.iter_mut().find(|contact| contact.replica == replica) {
+            contact.known_ms = contact.responded_ms;
         }
     }
 
     /// Records that a response is sent to a voter.
-    pub(super) fn answered(&mut self, replica: ReplicaId, now_ms: u64) {
-        match self.voters.iter_mut().find(|heard| heard.replica.id == replica.id) {
-            Some(heard) if heard.replica == replica => heard.answered_ms = now_ms,
+    pub(super) fn on_response_sent(&mut self, replica: ReplicaId, now_ms: u64) {
+        match self.voters.iter_mut().find(|contact| contact.replica.id == replica.id) {
+            Some(contact) if contact.replica == replica => contact.responded_ms = now_ms,
             // The node restarted with another disk, so what it received earlier does not count.
-            Some(heard) => *heard = Heard { replica, answered_ms: now_ms, known_ms: 0 },
-            None => self.voters.push(Heard { replica, answered_ms: now_ms, known_ms: 0 }),
+            Some(contact) => *contact = Contact { replica, responded_ms: now_ms, known_ms: 0 },
+            None => self.voters.push(Contact { replica, responded_ms: now_ms, known_ms: 0 }),
         }
     }
 
@@ -44,12 +44,12 @@ impl Confirmed {
         if others == 0 {
             return u64::MAX;
         }
-        let counts = |heard: &&Heard| voters.contains(heard.replica) && heard.replica != local;
-        let known = |heard: &Heard| heard.known_ms;
+        let counts = |contact: &&Contact| voters.contains(contact.replica) && contact.replica != local;
+        let known = |contact: &Contact| contact.known_ms;
         let times = self.voters.iter().filter(counts).map(known);
         // Find the latest time that enough voters have confirmed.
         let is_shared = |time: &u64| {
-            self.voters.iter().filter(counts).filter(|heard| heard.known_ms >= *time).count() >= others
+            self.voters.iter().filter(counts).filter(|contact| contact.known_ms >= *time).count() >= others
         };
         times.filter(is_shared).max().unwrap_or(0)
     }
@@ -78,10 +78,10 @@ mod tests {
     fn a_response_counts_once_the_next_fetch_shows_that_it_arrived() {
         let (voters, mut confirmed) = (voters(1..=3), Confirmed::default());
         confirmed.fetches(replica(2));
-        confirmed.answered(replica(2), 100);
+        confirmed.on_response_sent(replica(2), 100);
         assert_eq!(confirmed.at(&voters, replica(1)), 0, "it may be lost");
         confirmed.fetches(replica(2));
-        confirmed.answered(replica(2), 150);
+        confirmed.on_response_sent(replica(2), 150);
         assert_eq!(confirmed.at(&voters, replica(1)), 100);
     }
 
@@ -89,12 +89,12 @@ mod tests {
     fn five_voters_need_confirmation_from_two_others() {
         let (voters, mut confirmed) = (voters(1..=5), Confirmed::default());
         for (id, at) in [(2, 300), (9, 900), (3, 100), (4, 200)] {
-            confirmed.answered(replica(id), at);
+            confirmed.on_response_sent(replica(id), at);
             confirmed.fetches(replica(id));
         }
         assert_eq!(confirmed.at(&voters, replica(1)), 200, "9 has no vote");
         let emptied = ReplicaId::new(2, Uuid::from_u128(77));
-        confirmed.answered(emptied, 400);
+        confirmed.on_response_sent(emptied, 400);
         assert_eq!(confirmed.at(&voters, replica(1)), 100, "2 has lost its disk");
     }
 }

@@ -24,12 +24,12 @@ pub(crate) enum QuorumUpdate {
     /// This node was elected. Its tree is complete once it has passed `start_offset`.
     Leads { epoch: i32, start_offset: i64 },
     /// This node lost its leadership.
-    LostLead,
+    LostLeadership,
     /// There is another leader, or none.
     Follows { leader: Option<i32>, epoch: i32 },
     /// The quorum has records of its own for the log; see [`QuorumDriver::append_control`].
-    Interjects { epoch: i32, records: Vec<ControlRecord> },
-    /// A request leaves; what comes of it is for [`QuorumDriver::heard`].
+    AppendControl { epoch: i32, records: Vec<ControlRecord> },
+    /// A request leaves; what comes of it is for [`QuorumDriver::on_call_ended`].
     Calls(Call),
     /// A complete snapshot arrived that will replace the log and the tree. The quorum waits for `SnapshotInstalled` or
     /// `SnapshotRejected`.
@@ -110,7 +110,7 @@ impl<'a> QuorumDriver<'a> {
     pub(crate) fn proceed(&mut self) -> Result<Option<QuorumUpdate>, String> {
         loop {
             while let Some(action) = self.actions.next() {
-                if let Some(news) = self.carry_out(action)? {
+                if let Some(news) = self.execute(action)? {
                     return Ok(Some(news));
                 }
             }
@@ -120,7 +120,7 @@ impl<'a> QuorumDriver<'a> {
         }
     }
 
-    fn carry_out(&mut self, action: Action) -> Result<Option<QuorumUpdate>, String> {
+    fn execute(&mut self, action: Action) -> Result<Option<QuorumUpdate>, String> {
         let consensus = &mut *self.consensus;
         match action {
             Action::PersistVote(vote) => {
@@ -137,7 +137,7 @@ impl<'a> QuorumDriver<'a> {
                     .map_err(|error| format!("storing the vote in {}: {error}", path.display()))?;
             }
             Action::AppendControl { epoch, records } => {
-                return Ok(Some(QuorumUpdate::Interjects { epoch, records }));
+                return Ok(Some(QuorumUpdate::AppendControl { epoch, records }));
             }
             Action::AppendFetched { .. } => {
                 let batches = std::mem::take(&mut self.received.batches);
@@ -186,7 +186,7 @@ impl<'a> QuorumDriver<'a> {
             }
             Action::LostLeadership { .. } => {
                 consensus.leading = None;
-                return Ok(Some(QuorumUpdate::LostLead));
+                return Ok(Some(QuorumUpdate::LostLeadership));
             }
             Action::LeaderChanged { leader, epoch } => {
                 consensus.links.leader_known(leader);
@@ -215,18 +215,18 @@ impl<'a> QuorumDriver<'a> {
                 }
             }
             Action::Reply { correlation, response } => {
-                if let Some(Waiting { answer, fetcher }) = consensus.replies.remove(&correlation) {
+                if let Some(Waiting { reply, fetcher }) = consensus.replies.remove(&correlation) {
                     if let (Some(fetcher), Response::Fetch(fetch)) = (fetcher, &response)
                         && fetch.error == ErrorCode::None
                     {
                         let by_snapshot = fetch.snapshot_id.is_some();
-                        consensus.learners.answered(fetcher, by_snapshot, &self.replica.measures);
+                        consensus.learners.on_response_sent(fetcher, by_snapshot, &self.replica.measures);
                         if consensus.quorum.voters().contains(fetcher) {
-                            consensus.confirmed.answered(fetcher, self.now.0);
+                            consensus.confirmed.on_response_sent(fetcher, self.now.0);
                         }
                     }
                     // The peer's connection may have ended.
-                    let _gone = answer.send(response);
+                    let _gone = reply.send(response);
                 }
             }
         }
@@ -280,9 +280,9 @@ impl<'a> QuorumDriver<'a> {
 
     /// Resigns leadership. The receiver completes when the other nodes have been notified.
     pub(crate) fn shut_down(&mut self) -> oneshot::Receiver<()> {
-        let (send, told) = oneshot::channel();
+        let (send, stopped) = oneshot::channel();
         self.consensus.shutdown = Some(send);
         self.take(Event::Shutdown);
-        told
+        stopped
     }
 }

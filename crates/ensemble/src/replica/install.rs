@@ -37,7 +37,7 @@ impl Consensus {
 }
 
 /// Verifies a received snapshot and renames it to its final name. Returns `None` if it is unusable and must be fetched again.
-pub(crate) fn judge(
+pub(crate) fn verify_snapshot(
     world: &World,
     receiver: &SnapshotReceiver,
 ) -> Result<Option<(SnapshotFile, Restored)>, String> {

@@ -13,7 +13,7 @@ pub(super) struct Learners {
 
 impl Learners {
     /// Records that a node received log entries or was directed to a snapshot.
-    pub(super) fn answered(&mut self, replica: ReplicaId, by_snapshot: bool, measures: &Metrics) {
+    pub(super) fn on_response_sent(&mut self, replica: ReplicaId, by_snapshot: bool, measures: &Metrics) {
         let is_new = !self.known.contains(&replica);
         match (by_snapshot, is_new) {
             (true, _) => measures.caught_up_by_snapshot.add(1),
@@ -38,7 +38,11 @@ mod tests {
     fn a_node_counts_once_by_log_and_each_time_by_snapshot() {
         let (mut learners, measures) = (Learners::default(), Metrics::default());
         for (id, by_snapshot) in [(2, false), (2, false), (3, true), (3, false), (3, false), (2, true)] {
-            learners.answered(ReplicaId::new(id, Uuid::from_u128(id as u128)), by_snapshot, &measures);
+            learners.on_response_sent(
+                ReplicaId::new(id, Uuid::from_u128(id as u128)),
+                by_snapshot,
+                &measures,
+            );
         }
         assert_eq!((measures.caught_up_by_log.count(), measures.caught_up_by_snapshot.count()), (1, 2));
     }

@@ -3,7 +3,7 @@
 //! Invariant: every request from the core ends in exactly one response or failure.
 use crate::config::ClusterConfig;
 use crate::log::ZnodeLog;
-use crate::replica::catch_up_throttle::Answered;
+use crate::replica::catch_up_throttle::FetchProgress;
 use crate::replica::driver::{QuorumDriver, Received};
 use crate::replica::wire::{self, QuorumResponse};
 use crate::replica::{Consensus, Replica, comparison};
@@ -21,9 +21,9 @@ const DISCOVERED_ADDRESSES_MAX: usize = 64;
 
 /// Whether another voter is reachable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Presence {
+pub enum Reachability {
     /// It responds, or has not been contacted yet.
-    Answers,
+    Reachable,
     /// It did not respond to the last request.
     Silent,
     /// Its data belongs to another cluster.
@@ -38,21 +38,21 @@ pub struct OtherVoter {
     /// Its address, if known.
     pub address: Option<Address>,
     /// Whether it is reachable.
-    pub presence: Presence,
+    pub reachability: Reachability,
 }
 
 /// The addresses and reachability of the other nodes.
 #[derive(Default)]
 pub(crate) struct Links {
     /// Addresses of leaders that are in no voter set yet, learned from responses or from a leader's first request.
-    learnt: HashMap<i32, Address>,
+    discovered: HashMap<i32, Address>,
     /// Addresses at which a request failed, and whether the connection was refused. Another known address of the node is tried
     /// next.
     silent: HashMap<(i32, Address), bool>,
     /// The peers that did not respond to the last request.
-    mute: BTreeSet<Peer>,
+    unresponsive: BTreeSet<Peer>,
     /// The peers that reported another cluster ID since this process started.
-    strangers: BTreeSet<Peer>,
+    other_cluster: BTreeSet<Peer>,
     /// Whether this process has ever had a leader, which proves that it is in the right cluster.
     settled: bool,
 }
@@ -62,10 +62,10 @@ impl Links {
     /// is reported again.
     pub(crate) fn learn(&mut self, endpoints: impl IntoIterator<Item = (i32, Address)>) {
         for (node, address) in endpoints {
-            if self.learnt.len() >= DISCOVERED_ADDRESSES_MAX {
-                self.learnt.clear();
+            if self.discovered.len() >= DISCOVERED_ADDRESSES_MAX {
+                self.discovered.clear();
             }
-            self.learnt.insert(node, address);
+            self.discovered.insert(node, address);
         }
     }
 
@@ -78,7 +78,7 @@ impl Links {
     }
 
     /// Makes all known addresses of a node eligible again.
-    fn begin_again(&mut self, node: i32) {
+    fn reset_addresses(&mut self, node: i32) {
         self.silent.retain(|(silent, _), _| *silent != node);
     }
 
@@ -86,25 +86,25 @@ impl Links {
     pub(crate) fn leader_known(&mut self, leader: Option<i32>) {
         if leader.is_some() {
             self.settled = true;
-            self.strangers.clear();
+            self.other_cluster.clear();
         }
     }
 
     /// Records whether a request to a peer got a response.
-    fn note(&mut self, peer: Peer, has_answered: bool) {
-        match has_answered {
-            true => self.mute.remove(&peer),
-            false => self.mute.insert(peer),
+    fn note(&mut self, peer: Peer, has_responded: bool) {
+        match has_responded {
+            true => self.unresponsive.remove(&peer),
+            false => self.unresponsive.insert(peer),
         };
     }
 
     /// The reachability of another node.
-    fn presence(&self, id: i32) -> Presence {
+    fn reachability(&self, id: i32) -> Reachability {
         let peer = Peer::Node(id);
-        if self.strangers.contains(&peer) {
-            return Presence::OtherCluster;
+        if self.other_cluster.contains(&peer) {
+            return Reachability::OtherCluster;
         }
-        if self.mute.contains(&peer) { Presence::Silent } else { Presence::Answers }
+        if self.unresponsive.contains(&peer) { Reachability::Silent } else { Reachability::Reachable }
     }
 }
 
@@ -120,14 +120,14 @@ impl Consensus {
     /// The next address to try for a node. Tries each in turn, and starts over when all have failed.
     fn address_to_try(&mut self, cluster: &ClusterConfig, id: i32) -> Option<Address> {
         if self.untried(cluster, id).is_none() {
-            self.links.begin_again(id);
+            self.links.reset_addresses(id);
         }
         self.node_address(cluster, id)
     }
 
     /// Records a refused connection. Returns whether the node may be at another address, including one that only timed out, where
     /// its process may still be alive.
-    fn may_be_elsewhere(&mut self, cluster: &ClusterConfig, id: i32, at: &Address) -> bool {
+    fn may_have_other_address(&mut self, cluster: &ClusterConfig, id: i32, at: &Address) -> bool {
         self.links.missed(id, at, true);
         self.known(cluster, id).any(|address| self.links.silent.get(&(id, address)) != Some(&true))
     }
@@ -140,10 +140,14 @@ impl Consensus {
     /// The known addresses of a node, starting with the one in the local configuration.
     fn known(&self, cluster: &ClusterConfig, id: i32) -> impl Iterator<Item = Address> {
         let configured = cluster.places().find(|(node, _)| *node == id);
-        let told = self.quorum.voters().get(id).and_then(|voter| voter.endpoints.first());
-        let told = told.map(|endpoint| Address { host: endpoint.host.clone(), port: endpoint.port });
-        let known =
-            [configured.map(|(_, address)| address.clone()), told, self.links.learnt.get(&id).cloned()];
+        let advertised = self.quorum.voters().get(id).and_then(|voter| voter.endpoints.first());
+        let advertised =
+            advertised.map(|endpoint| Address { host: endpoint.host.clone(), port: endpoint.port });
+        let known = [
+            configured.map(|(_, address)| address.clone()),
+            advertised,
+            self.links.discovered.get(&id).cloned(),
+        ];
         known.into_iter().flatten()
     }
 
@@ -155,19 +159,19 @@ impl Consensus {
 
 /// A response and the log entries that it contains.
 struct Taken {
-    answer: QuorumResponse,
+    response: QuorumResponse,
     /// `None` if a batch is corrupt.
     batches: Option<Vec<Batch>>,
 }
 
 impl Taken {
     /// Verifies the entries of a response. A snapshot is verified once it is complete.
-    fn of(mut answer: QuorumResponse) -> Taken {
-        let batches = match answer.response {
-            Response::Fetch(_) => whole_batches(&std::mem::replace(&mut answer.records, Records::EMPTY)),
+    fn of(mut response: QuorumResponse) -> Taken {
+        let batches = match response.response {
+            Response::Fetch(_) => whole_batches(&std::mem::replace(&mut response.records, Records::EMPTY)),
             _ => Some(Vec::new()),
         };
-        Taken { answer, batches }
+        Taken { response, batches }
     }
 }
 
@@ -184,7 +188,7 @@ pub(crate) struct Ended {
     to: Peer,
     at: Address,
     correlation: u64,
-    answer: Result<Result<Taken, ErrorCode>, CallError>,
+    response: Result<Result<Taken, ErrorCode>, CallError>,
 }
 
 impl Call {
@@ -196,19 +200,19 @@ impl Call {
         applied: impl FnOnce() -> watch::Receiver<i64>,
     ) -> Ended {
         let Call { to, at, correlation, calling } = self;
-        let answer = calling.await.map(wire::parse_response).map(|parsed| parsed.map(Taken::of));
-        if let Ok(Ok(Taken { answer, batches: Some(batches) })) = &answer
-            && let Response::Fetch(fetch) = &answer.response
+        let response = calling.await.map(wire::parse_response).map(|parsed| parsed.map(Taken::of));
+        if let Ok(Ok(Taken { response, batches: Some(batches) })) = &response
+            && let Response::Fetch(fetch) = &response.response
         {
             let (end, entries) = match range_of(batches) {
                 Some(range) => (range.base_offset, range.end_offset - range.base_offset),
                 None => (log.end(), 0),
             };
             let entries = u64::try_from(entries).unwrap_or(0);
-            let answered = Answered { end, entries, high_watermark: fetch.high_watermark };
-            replica.make_way(answered, applied).await;
+            let progress = FetchProgress { end, entries, high_watermark: fetch.high_watermark };
+            replica.throttle(progress, applied).await;
         }
-        Ended { to, at, correlation, answer }
+        Ended { to, at, correlation, response }
     }
 }
 
@@ -257,7 +261,7 @@ impl Replica {
         let known = |id| OtherVoter {
             id,
             address: consensus.node_address(&self.cluster, id),
-            presence: consensus.links.presence(id),
+            reachability: consensus.links.reachability(id),
         };
         others.map(known).collect()
     }
@@ -274,8 +278,8 @@ impl Replica {
 
     /// Whether other nodes may connect to this one on one of these ports, because it advertises the port or their logs contain
     /// it.
-    pub(crate) fn is_looked_for_at(&self, ports: &[u16]) -> bool {
-        if self.cluster.advertised.as_ref().is_some_and(|told| ports.contains(&told.port)) {
+    pub(crate) fn is_advertised_at(&self, ports: &[u16]) -> bool {
+        if self.cluster.advertised.as_ref().is_some_and(|advertised| ports.contains(&advertised.port)) {
             return true;
         }
         let consensus = self.consensus.lock();
@@ -295,7 +299,7 @@ impl Replica {
     }
 
     /// Sends a potentially slow envelope separately, so that it delays no forwarded request. Returns `None` on a standalone node.
-    pub(crate) fn forward_alone(
+    pub(crate) fn forward_on_own_lane(
         &self,
         to: &Address,
         version: i16,
@@ -314,12 +318,12 @@ impl Replica {
     }
 
     /// Records a refused connection. Returns whether the node may be at another address.
-    pub(crate) fn may_be_elsewhere(&self, node: i32, at: &Address) -> bool {
-        self.consensus.lock().may_be_elsewhere(&self.cluster, node, at)
+    pub(crate) fn may_have_other_address(&self, node: i32, at: &Address) -> bool {
+        self.consensus.lock().may_have_other_address(&self.cluster, node, at)
     }
 
     /// Handles a top-level error from another node. Returns an error if this node is in the wrong cluster.
-    fn refused_as_a_whole(
+    fn on_peer_rejection(
         &self,
         consensus: &mut Consensus,
         peer: Peer,
@@ -331,12 +335,12 @@ impl Replica {
         }
         let own = self.cluster_id().unwrap_or_default();
         let links = &mut consensus.links;
-        if links.strangers.insert(peer) {
+        if links.other_cluster.insert(peer) {
             tracing::warn!(?peer, cluster = own, "a peer has a different cluster ID");
         }
         let voters = consensus.quorum.voters();
         let needed = if voters.is_empty() { 1 } else { voters.majority() };
-        if links.settled || links.strangers.len() < needed {
+        if links.settled || links.other_cluster.len() < needed {
             return Ok(());
         }
         Err(format!(
@@ -348,30 +352,30 @@ impl Replica {
 
 impl QuorumDriver<'_> {
     /// Converts the result of a request into an event for the quorum.
-    pub(crate) fn heard(&mut self, ended: Ended) -> Result<Event, String> {
-        let Ended { to, at, correlation, answer } = ended;
+    pub(crate) fn on_call_ended(&mut self, ended: Ended) -> Result<Event, String> {
+        let Ended { to, at, correlation, response } = ended;
         let consensus = &mut *self.consensus;
-        consensus.links.note(to, answer.is_ok());
-        match (to, &answer) {
+        consensus.links.note(to, response.is_ok());
+        match (to, &response) {
             (Peer::Node(id), Err(CallError::Refused(at))) => consensus.links.missed(id, at, true),
             (Peer::Node(id), Err(CallError::Lost { to: at, .. })) => consensus.links.missed(id, at, false),
             // Its process may have exited, which the next request will show, or another process has taken the address.
-            (Peer::Node(id), Err(CallError::Closed(_)) | Ok(Err(_))) => consensus.links.begin_again(id),
+            (Peer::Node(id), Err(CallError::Closed(_)) | Ok(Err(_))) => consensus.links.reset_addresses(id),
             _ => {}
         }
-        if !matches!(answer, Ok(Ok(_))) {
+        if !matches!(response, Ok(Ok(_))) {
             // The peer may return as an older copy of itself.
             consensus.compared_with = None;
         }
         let failed = |failure| Event::RequestFailed { to, correlation, failure };
-        let (mut answer, batches) = match answer {
-            Ok(Ok(Taken { answer, batches: Some(batches) })) => (answer, batches),
+        let (mut response, batches) = match response {
+            Ok(Ok(Taken { response, batches: Some(batches) })) => (response, batches),
             Ok(Ok(Taken { batches: None, .. })) => {
                 tracing::warn!(?to, "fetched corrupt batches of __znodes; retrying");
                 return Ok(failed(Failure::Lost));
             }
             Ok(Err(error)) => {
-                self.replica.refused_as_a_whole(consensus, to, error)?;
+                self.replica.on_peer_rejection(consensus, to, error)?;
                 return Ok(failed(Failure::Lost));
             }
             Err(CallError::Refused(_)) => return Ok(failed(Failure::Refused)),
@@ -380,8 +384,8 @@ impl QuorumDriver<'_> {
                 return Ok(failed(Failure::Lost));
             }
         };
-        consensus.links.learn(answer.endpoints);
-        if let (Peer::Node(id), Response::Fetch(fetch)) = (to, &answer.response)
+        consensus.links.learn(response.endpoints);
+        if let (Peer::Node(id), Response::Fetch(fetch)) = (to, &response.response)
             && fetch.error == quorum::message::ErrorCode::NotLeaderOrFollower
             && fetch.leader.id == Some(id)
         {
@@ -389,12 +393,12 @@ impl QuorumDriver<'_> {
             // contains its peer address.
             consensus.links.missed(id, &at, false);
         }
-        if let Response::Fetch(fetch) = &mut answer.response {
+        if let Response::Fetch(fetch) = &mut response.response {
             fetch.records = range_of(&batches);
             self.examine_response(to, fetch);
         }
-        self.received = Received { batches, piece: answer.records, has_fork: answer.has_fork };
-        Ok(Event::Response { from: to, correlation, response: answer.response })
+        self.received = Received { batches, piece: response.records, has_fork: response.has_fork };
+        Ok(Event::Response { from: to, correlation, response: response.response })
     }
 }
 
@@ -458,11 +462,11 @@ mod tests {
         let mut turn = replica.turn(&log);
         turn.consensus.links.learn([(2, at(2))]);
         let silence = CallError::Lost { to: at(1), reason: "the request timed out".to_owned() };
-        let ended = Ended { to: Peer::Node(2), at: at(1), correlation: u64::MAX, answer: Err(silence) };
-        turn.heard(ended).unwrap();
+        let ended = Ended { to: Peer::Node(2), at: at(1), correlation: u64::MAX, response: Err(silence) };
+        turn.on_call_ended(ended).unwrap();
         drop(turn);
-        assert!(replica.may_be_elsewhere(2, &at(2)), "its process may live where it is silent");
-        assert!(!replica.may_be_elsewhere(2, &at(1)), "it is refused everywhere");
+        assert!(replica.may_have_other_address(2, &at(2)), "its process may live where it is silent");
+        assert!(!replica.may_have_other_address(2, &at(1)), "it is refused everywhere");
     }
 
     #[test]
@@ -480,8 +484,8 @@ mod tests {
         let mut links = Links::default();
         for node in 0..10_000 {
             links.learn([(node, Address { host: "nowhere".to_owned(), port: 1 })]);
-            assert!(links.learnt.len() <= DISCOVERED_ADDRESSES_MAX);
-            assert!(links.learnt.contains_key(&node), "the newest is known");
+            assert!(links.discovered.len() <= DISCOVERED_ADDRESSES_MAX);
+            assert!(links.discovered.contains_key(&node), "the newest is known");
         }
     }
 }

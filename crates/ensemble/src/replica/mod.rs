@@ -23,11 +23,11 @@ mod wire;
 
 pub(crate) use comparison::Correction;
 pub(crate) use driver::{QuorumDriver, QuorumUpdate};
-pub(crate) use install::judge;
+pub(crate) use install::verify_snapshot;
 pub(crate) use links::Call;
-pub use links::{OtherVoter, Presence};
+pub use links::{OtherVoter, Reachability};
 pub(crate) use serving::QuorumRequest;
-pub(crate) use wire::{LISTENER, Refuser};
+pub(crate) use wire::{ErrorResponder, LISTENER};
 
 use crate::config::{ClusterConfig, EnsembleConfig};
 use crate::log::{SnapshotReceiver, ZnodeLog};
@@ -97,7 +97,7 @@ struct Consensus {
 
 /// A request that awaits the core's response.
 struct Waiting {
-    answer: oneshot::Sender<Response>,
+    reply: oneshot::Sender<Response>,
     /// The fetching replica, if the request is a fetch.
     fetcher: Option<ReplicaId>,
 }
@@ -112,7 +112,7 @@ pub(crate) struct QuorumStatus {
 
 impl Replica {
     /// Reads this node's last vote from the log directory. Returns `None` on the first start.
-    pub(crate) fn recall_vote(disk: &dyn Disk, dir: &Path) -> io::Result<Option<VoteState>> {
+    pub(crate) fn load_vote(disk: &dyn Disk, dir: &Path) -> io::Result<Option<VoteState>> {
         vote_file::load(disk, &dir.join(vote_file::NAME))
     }
 
@@ -175,7 +175,7 @@ impl Replica {
     }
 
     /// Whether the node is standalone.
-    pub(crate) fn is_alone(&self) -> bool {
+    pub(crate) fn is_standalone(&self) -> bool {
         self.peers.is_none()
     }
 
@@ -195,8 +195,8 @@ impl Replica {
     }
 
     /// Whether all voters must agree on a leader.
-    pub(crate) fn needs_everybody(&self) -> bool {
-        self.consensus.lock().quorum.needs_everybody()
+    pub(crate) fn needs_all_voters(&self) -> bool {
+        self.consensus.lock().quorum.needs_all_voters()
     }
 
     /// When this node was last in contact with an active leader, including itself, in monotonic milliseconds; `None` if it never
@@ -216,7 +216,7 @@ impl Replica {
     }
 
     /// Wakes the timer task because the node is stopping.
-    pub(crate) fn stir(&self) {
+    pub(crate) fn wake_all(&self) {
         self.timer.send_modify(|_| {});
     }
 

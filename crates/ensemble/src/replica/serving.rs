@@ -3,7 +3,7 @@
 //! Invariant: the records in a response were read during the leader epoch that the response reports.
 use crate::log::{LogIdentity, ZnodeLog};
 use crate::replica::driver::QuorumDriver;
-use crate::replica::{Consensus, Refuser, Replica, Waiting, comparison, wire};
+use crate::replica::{Consensus, ErrorResponder, Replica, Waiting, comparison, wire};
 use kafka_wire::{ErrorCode, Records, Request, Response};
 use quorum::{Event, Millis, message};
 use tokio::sync::oneshot;
@@ -52,12 +52,12 @@ impl Replica {
     }
 
     /// Rejects a request. The response to Vote or Fetch, which a node sends to discover its cluster, includes the current leader.
-    pub(crate) fn turn_away(&self, request: Request, version: i16) -> Response {
-        let refuser = Refuser::of(&request);
+    pub(crate) fn reject_non_peer(&self, request: Request, version: i16) -> Response {
+        let refuser = ErrorResponder::of(&request);
         if !matches!(request, Request::Vote(_) | Request::Fetch(_)) {
             return refuser.with(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
         }
-        let asked = match self.parse(request) {
+        let parsed = match self.parse(request) {
             Ok(QuorumRequest { request, .. }) => request,
             Err(error) => return refuser.with(error),
         };
@@ -66,7 +66,7 @@ impl Replica {
             (message::CurrentLeader { id: quorum.leader(), epoch: quorum.epoch() }, quorum.voters().clone())
         };
         let error = message::ErrorCode::NotLeaderOrFollower;
-        let answer = match asked {
+        let response = match parsed {
             message::Request::Vote(_) => message::Response::Vote(message::VoteResponse {
                 error,
                 leader,
@@ -84,7 +84,7 @@ impl Replica {
                 records: None,
             }),
         };
-        wire::response(version, answer, Records::EMPTY, &voters, |at: Millis| at.0 as i64)
+        wire::response(version, response, Records::EMPTY, &voters, |at: Millis| at.0 as i64)
     }
 
     /// Adds the records to a quorum response. If that fails, the response carries the error.
@@ -92,17 +92,17 @@ impl Replica {
         &self,
         log: &ZnodeLog,
         version: i16,
-        answer: message::Response,
+        response: message::Response,
         room: u32,
     ) -> Result<Response, ErrorCode> {
-        let records = self.read_for(log, &answer, room).map_err(|error| {
+        let records = self.read_for(log, &response, room).map_err(|error| {
             tracing::error!(%error, "__znodes can't be read for another node");
             ErrorCode::KAFKA_STORAGE_ERROR
         })?;
         let records = records.ok_or(ErrorCode::NOT_LEADER_OR_FOLLOWER)?;
         let voters = self.consensus.lock().quorum.voters().clone();
         let ago = self.world.clock.wall_ms() - self.world.clock.monotonic_ms() as i64;
-        Ok(wire::response(version, answer, records, &voters, |at: Millis| ago + at.0 as i64))
+        Ok(wire::response(version, response, records, &voters, |at: Millis| ago + at.0 as i64))
     }
 
     /// Reads the records that a response refers to. Returns `None` if its leader epoch has ended.
@@ -139,14 +139,17 @@ impl Replica {
 impl QuorumDriver<'_> {
     /// Converts a request into a quorum event and a receiver for the response. The sender is dropped when the node stops or
     /// installs a snapshot.
-    pub(crate) fn asked(&mut self, asked: QuorumRequest) -> (Event, oneshot::Receiver<message::Response>) {
-        let (send, answer) = oneshot::channel();
+    pub(crate) fn request_event(
+        &mut self,
+        request: QuorumRequest,
+    ) -> (Event, oneshot::Receiver<message::Response>) {
+        let (send, receiver) = oneshot::channel();
         let consensus = &mut *self.consensus;
-        consensus.links.learn(asked.leader);
+        consensus.links.learn(request.leader);
         let correlation = consensus.next_correlation;
         consensus.next_correlation += 1;
-        consensus.forget_the_gone();
-        let fetcher = match &asked.request {
+        consensus.remove_disconnected();
+        let fetcher = match &request.request {
             message::Request::Fetch(fetch) => {
                 if consensus.leading == Some(fetch.current_leader_epoch) {
                     consensus.confirmed.fetches(fetch.replica);
@@ -155,17 +158,17 @@ impl QuorumDriver<'_> {
             }
             _ => None,
         };
-        consensus.replies.insert(correlation, Waiting { answer: send, fetcher });
-        (Event::Request { correlation, request: asked.request }, answer)
+        consensus.replies.insert(correlation, Waiting { reply: send, fetcher });
+        (Event::Request { correlation, request: request.request }, receiver)
     }
 }
 
 impl Consensus {
     /// Drops pending requests whose connections have closed, so that they do not accumulate.
-    fn forget_the_gone(&mut self) {
-        const OFTEN: u64 = 1_024;
-        if self.next_correlation.is_multiple_of(OFTEN) {
-            self.replies.retain(|_, waiting| !waiting.answer.is_closed());
+    fn remove_disconnected(&mut self) {
+        const CLEANUP_INTERVAL: u64 = 1_024;
+        if self.next_correlation.is_multiple_of(CLEANUP_INTERVAL) {
+            self.replies.retain(|_, waiting| !waiting.reply.is_closed());
         }
     }
 }

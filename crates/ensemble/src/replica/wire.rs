@@ -428,7 +428,7 @@ pub(crate) fn response(
         core::Response::DescribeQuorum(describe) => {
             let mut described = describe_response(&describe, voters, moments);
             if version < DESCRIBE_VERSION {
-                forget_what_is_new(&mut described);
+                clear_newer_fields(&mut described);
             }
             Response::DescribeQuorum(described)
         }
@@ -557,7 +557,7 @@ fn describe_response(
 }
 
 /// Removes the fields that older versions of DescribeQuorum lack.
-fn forget_what_is_new(described: &mut DescribeQuorumResponse) {
+fn clear_newer_fields(described: &mut DescribeQuorumResponse) {
     described.nodes.clear();
     for partition in described.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
         for replica in partition.current_voters.iter_mut().chain(&mut partition.observers) {
@@ -578,7 +578,7 @@ pub(crate) struct QuorumResponse {
 /// fetched records is left unset: the caller parses the batches.
 pub(crate) fn parse_response(response: Response) -> Result<QuorumResponse, ErrorCode> {
     let malformed = ErrorCode::UNKNOWN_SERVER_ERROR;
-    let answer = |response| QuorumResponse {
+    let reply = |response| QuorumResponse {
         response,
         records: Records::EMPTY,
         endpoints: Vec::new(),
@@ -599,12 +599,12 @@ pub(crate) fn parse_response(response: Response) -> Result<QuorumResponse, Error
             let endpoints = endpoints
                 .map(|node| (node.node_id, net::Address { host: node.host.to_string(), port: node.port }))
                 .collect();
-            Ok(QuorumResponse { endpoints, ..answer(response) })
+            Ok(QuorumResponse { endpoints, ..reply(response) })
         }
         Response::BeginQuorumEpoch(message) => {
             refuse(message.error_code)?;
             let it = only(message.topics).and_then(|topic| only(topic.partitions)).ok_or(malformed)?;
-            Ok(answer(core::Response::BeginQuorumEpoch(core::QuorumEpochResponse {
+            Ok(reply(core::Response::BeginQuorumEpoch(core::QuorumEpochResponse {
                 error: core::ErrorCode::from_code(it.error_code.0),
                 leader: current_leader(it.leader_id, it.leader_epoch),
             })))
@@ -612,7 +612,7 @@ pub(crate) fn parse_response(response: Response) -> Result<QuorumResponse, Error
         Response::EndQuorumEpoch(message) => {
             refuse(message.error_code)?;
             let it = only(message.topics).and_then(|topic| only(topic.partitions)).ok_or(malformed)?;
-            Ok(answer(core::Response::EndQuorumEpoch(core::QuorumEpochResponse {
+            Ok(reply(core::Response::EndQuorumEpoch(core::QuorumEpochResponse {
                 error: core::ErrorCode::from_code(it.error_code.0),
                 leader: current_leader(it.leader_id, it.leader_epoch),
             })))
@@ -620,16 +620,16 @@ pub(crate) fn parse_response(response: Response) -> Result<QuorumResponse, Error
         Response::Fetch(message) => parse_fetch_response(message).ok_or(malformed)?,
         Response::FetchSnapshot(message) => parse_fetch_snapshot_response(message).ok_or(malformed)?,
         Response::AddRaftVoter(message) => {
-            Ok(answer(core::Response::AddVoter(membership(message.error_code, message.error_message))))
+            Ok(reply(core::Response::AddVoter(membership(message.error_code, message.error_message))))
         }
         Response::RemoveRaftVoter(message) => {
-            Ok(answer(core::Response::RemoveVoter(membership(message.error_code, message.error_message))))
+            Ok(reply(core::Response::RemoveVoter(membership(message.error_code, message.error_message))))
         }
         Response::UpdateRaftVoter(message) => {
             let mut response = membership(message.error_code, None);
             let leader = message.current_leader;
             response.leader = current_leader(leader.leader_id, leader.leader_epoch.max(0));
-            Ok(answer(core::Response::UpdateVoter(response)))
+            Ok(reply(core::Response::UpdateVoter(response)))
         }
         _ => Err(malformed),
     }
@@ -703,12 +703,12 @@ fn parse_fetch_snapshot_response(
 }
 
 /// Builds the top-level error response for a request.
-pub(crate) struct Refuser(ApiKey);
+pub(crate) struct ErrorResponder(ApiKey);
 
-impl Refuser {
+impl ErrorResponder {
     /// Creates one for this request.
-    pub(crate) fn of(request: &Request) -> Refuser {
-        Refuser(request.api())
+    pub(crate) fn of(request: &Request) -> ErrorResponder {
+        ErrorResponder(request.api())
     }
 
     /// The response with this error.
@@ -765,8 +765,8 @@ mod tests {
         let frame = sent.to_frame(&header).expect("it can be encoded").concat();
         let (header, mut decoder) =
             kafka_wire::read_request(bytes::Bytes::from(frame).slice(4..)).expect("a frame");
-        let heard = Request::decode(header.api, header.version, &mut decoder).expect("a request");
-        assert_eq!(leader_named_in(&heard), Some((3, address)));
+        let decoded = Request::decode(header.api, header.version, &mut decoder).expect("a request");
+        assert_eq!(leader_named_in(&decoded), Some((3, address)));
     }
 
     #[test]
@@ -784,7 +784,7 @@ mod tests {
         };
         let voters = VoterSet::new([leader]);
         let sent = response(VOTE_VERSION, core::Response::Vote(refusal), Records::EMPTY, &voters, |_| 0);
-        let heard = parse_response(sent).expect("a response");
-        assert_eq!(heard.endpoints, [(3, net::Address { host: "node3".to_owned(), port: 9092 })]);
+        let decoded = parse_response(sent).expect("a response");
+        assert_eq!(decoded.endpoints, [(3, net::Address { host: "node3".to_owned(), port: 9092 })]);
     }
 }

@@ -14,7 +14,7 @@ impl State {
     }
 
     /// Opens a local session.
-    pub(crate) fn open_here(
+    pub(crate) fn open_local(
         &self,
         id: SessionId,
         timeout_ms: i32,
@@ -29,7 +29,7 @@ impl State {
     }
 
     /// Attaches a connection to a local session. Returns `None` if there is no such session with this password.
-    pub(crate) fn attach_here(
+    pub(crate) fn attach_local(
         &self,
         id: SessionId,
         timeout_ms: i32,
@@ -85,8 +85,8 @@ impl State {
     }
 
     /// Records that a session moved to another node, and closes its connection on this node.
-    pub(crate) fn attach_elsewhere(&self, id: SessionId, owner: Owner) {
-        let lost = self.sessions.lock().attach_elsewhere(id, owner, self.clock.monotonic_ms());
+    pub(crate) fn attach_remote(&self, id: SessionId, owner: Owner) {
+        let lost = self.sessions.lock().attach_remote(id, owner, self.clock.monotonic_ms());
         lost.into_iter().for_each(|lost| self.end_connection(&lost));
     }
 
@@ -119,27 +119,27 @@ impl State {
     }
 
     /// Cancels an upgrade from [`State::upgrade`] that is not known to have succeeded.
-    pub(crate) fn keep_here(&self, id: SessionId) {
+    pub(crate) fn cancel_upgrade(&self, id: SessionId) {
         if let Some(local) = &mut self.sessions.lock().local {
             local.keep(id);
         }
     }
 
     /// Closes a local session. Returns false if there is no such session.
-    pub(crate) fn end_here(&self, id: SessionId) -> bool {
+    pub(crate) fn end_local_session(&self, id: SessionId) -> bool {
         let ended = self.sessions.lock().local.as_mut().and_then(|local| local.end(id));
         let is_local = ended.is_some();
         ended.flatten().into_iter().for_each(|attachment| self.watches.lock().forget(attachment.watcher));
         is_local
     }
 
-    /// Closes the expired local sessions. If the process was paused (`stood_still`), it could receive no heartbeats, so none
+    /// Closes the expired local sessions. If the process was paused (`was_paused`), it could receive no heartbeats, so none
     /// expire.
-    pub(crate) fn expire_here(&self, stood_still: bool) {
+    pub(crate) fn expire_local_sessions(&self, was_paused: bool) {
         let now_ms = self.clock.monotonic_ms();
         let expired = match &mut self.sessions.lock().local {
             None => return,
-            Some(local) if stood_still => return local.excuse(now_ms),
+            Some(local) if was_paused => return local.extend_after_pause(now_ms),
             Some(local) => local.expire(now_ms),
         };
         for (id, attachment) in expired {
@@ -159,11 +159,11 @@ impl State {
     }
 
     /// Records activity on these sessions, as reported by another node.
-    pub(crate) fn heard_of(&self, sessions: impl IntoIterator<Item = SessionId>, owner: Owner) {
+    pub(crate) fn touch_sessions(&self, sessions: impl IntoIterator<Item = SessionId>, owner: Owner) {
         let now = self.clock.monotonic_ms();
         let mut tracked = self.sessions.lock();
         for id in sessions {
-            tracked.heard_of(id, owner, now);
+            tracked.touch_sessions(id, owner, now);
         }
     }
 
@@ -173,8 +173,8 @@ impl State {
     }
 
     /// The locally connected sessions that were active since the last call.
-    pub(crate) fn take_heard_of(&self) -> Vec<SessionId> {
-        self.sessions.lock().take_heard_of(self.clock.monotonic_ms())
+    pub(crate) fn take_touched_sessions(&self) -> Vec<SessionId> {
+        self.sessions.lock().take_touched_sessions(self.clock.monotonic_ms())
     }
 
     /// Makes the next report include all sessions, because the leader changed or may have missed reports.
@@ -189,22 +189,22 @@ impl State {
 
     /// Resets the timeout of every session when this node becomes the leader. The former leader's internal sessions are timed
     /// from this node's last contact with it. `former_leader` has its ID and that time.
-    pub(crate) fn give_time(&self, former_leader: Option<(i32, u64)>) {
+    pub(crate) fn renew_all_sessions(&self, former_leader: Option<(i32, u64)>) {
         let (mut sessions, now_ms) = (self.sessions.lock(), self.clock.monotonic_ms());
-        sessions.give_time(now_ms);
+        sessions.renew_all_sessions(now_ms);
         if let Some((node, contact_ms)) = former_leader {
             sessions.count_from(node, contact_ms, now_ms);
         }
     }
 
-    /// The sessions of other nodes whose timeout has passed; they are marked as closing. If this node `stood_still`, they get a new timeout.
-    pub(crate) fn expired_of_nodes(&self, stood_still: bool) -> Vec<SessionId> {
-        self.sessions.lock().expired_of_nodes(self.clock.monotonic_ms(), stood_still)
+    /// The sessions of other nodes whose timeout has passed; they are marked as closing. If this node `was_paused`, they get a new timeout.
+    pub(crate) fn expired_of_nodes(&self, was_paused: bool) -> Vec<SessionId> {
+        self.sessions.lock().expired_of_nodes(self.clock.monotonic_ms(), was_paused)
     }
 
     /// Resets all session timeouts after a process pause, during which no heartbeats could arrive.
-    pub(crate) fn excuse(&self) {
-        self.sessions.lock().excuse(self.clock.monotonic_ms());
+    pub(crate) fn extend_after_pause(&self) {
+        self.sessions.lock().extend_after_pause(self.clock.monotonic_ms());
     }
 
     /// Returns the expired sessions and marks them as closing.
@@ -228,7 +228,7 @@ impl State {
     }
 
     /// Notifies connections that this node cannot serve them, except for the sessions that `stays` selects.
-    pub(crate) fn let_clients_go(&self, stays: impl Fn(SessionId) -> bool) {
+    pub(crate) fn disconnect_clients(&self, stays: impl Fn(SessionId) -> bool) {
         let sessions = self.sessions.lock();
         let local = sessions.local.iter().flat_map(|local| local.tracked().attachments());
         for (id, attachment) in sessions.attachments().chain(local) {
@@ -249,7 +249,7 @@ impl State {
     }
 
     /// The watch table.
-    pub(crate) fn with_watches<R>(&self, look: impl FnOnce(&Watches) -> R) -> R {
-        look(&self.watches.lock())
+    pub(crate) fn with_watches<R>(&self, inspect: impl FnOnce(&Watches) -> R) -> R {
+        inspect(&self.watches.lock())
     }
 }

@@ -100,8 +100,8 @@ impl LocalSessions {
     }
 
     /// Resets all timeouts after a process pause, during which no heartbeats could arrive.
-    pub(crate) fn excuse(&mut self, now_ms: u64) {
-        self.tracked.excuse(now_ms);
+    pub(crate) fn extend_after_pause(&mut self, now_ms: u64) {
+        self.tracked.extend_after_pause(now_ms);
     }
 
     /// The number of local sessions.

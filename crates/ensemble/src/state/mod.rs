@@ -101,14 +101,14 @@ pub(crate) struct Rules {
     /// The options for the ACL checks on watch events.
     pub(crate) options: tree::Options,
     /// Whether new sessions are local until they need an upgrade.
-    pub(crate) keeps_sessions: bool,
+    pub(crate) uses_local_sessions: bool,
 }
 
 /// The tree, the watches and the sessions.
 pub(crate) struct State {
     clock: Arc<dyn Clock>,
     options: tree::Options,
-    pub(crate) keeps_sessions: bool,
+    pub(crate) uses_local_sessions: bool,
     /// The level of the brokers, on a node that has one.
     pub(crate) cluster_level: Mutex<ClusterLevel>,
     /// Its holder must not wait for the tree.
@@ -121,11 +121,11 @@ pub(crate) struct State {
     /// Changes with the voters and with `/zookeeper/config`.
     membership: watch::Sender<()>,
     applied_count: AtomicU64,
-    left_behind: OnceLock<LeftBehind>,
+    left_behind: OnceLock<EphemeralListener>,
 }
 
 /// A callback for each ephemeral znode that is deleted with its session. It is called on the leader, under the tree lock.
-pub type LeftBehind = Box<dyn Fn(SessionId, &str) + Send + Sync>;
+pub type EphemeralListener = Box<dyn Fn(SessionId, &str) + Send + Sync>;
 
 /// Statistics of the tree and its clients.
 pub(crate) struct StateStats {
@@ -148,7 +148,7 @@ impl State {
         let Restored { tree, end, voters, secrecy } = restored;
         let mut sessions = Sessions::new(rules.tick_ms);
         sessions.lease_ms = rules.lease_ms;
-        sessions.local = rules.keeps_sessions.then(|| Box::new(LocalSessions::new(rules.tick_ms)));
+        sessions.local = rules.uses_local_sessions.then(|| Box::new(LocalSessions::new(rules.tick_ms)));
         sessions.reset(timeouts(&tree), clock.monotonic_ms());
         let (applied_end, applied_epoch) = (end.offset, end.epoch);
         let applied = Applied::default();
@@ -156,7 +156,7 @@ impl State {
         State {
             clock,
             options: rules.options,
-            keeps_sessions: rules.keeps_sessions,
+            uses_local_sessions: rules.uses_local_sessions,
             cluster_level: Mutex::new(ClusterLevel::LATEST),
             last_acls: Mutex::default(),
             shared: RwLock::new(shared),
@@ -170,17 +170,17 @@ impl State {
     }
 
     /// Sets the callback for ephemeral znodes that are deleted with their sessions. Only the first call has an effect.
-    pub(crate) fn tell_left_behind(&self, tell: LeftBehind) {
+    pub(crate) fn on_ephemeral_removed(&self, listener: EphemeralListener) {
         // A node has one ZooKeeper front end, which calls this once.
-        let _taken = self.left_behind.set(tell);
+        let _taken = self.left_behind.set(listener);
     }
 
     /// Reports the ephemeral znodes that a session's closing transaction deleted.
     pub(crate) fn session_left(&self, id: SessionId, txn: &Txn) {
-        let Some(tell) = self.left_behind.get() else { return };
+        let Some(listener) = self.left_behind.get() else { return };
         for change in &txn.changes {
             if let Change::Delete { path } = change {
-                tell(id, path);
+                listener(id, path);
             }
         }
     }
@@ -220,7 +220,7 @@ impl State {
     }
 
     /// Wakes all tasks that wait for the tree, because the node is stopping.
-    pub(crate) fn stir(&self) {
+    pub(crate) fn wake_all(&self) {
         self.applied.send_modify(|_| {});
     }
 

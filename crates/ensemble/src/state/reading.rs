@@ -60,14 +60,14 @@ pub struct ReadView<'a> {
 pub(crate) struct Recipients {
     waiting: RefCell<Vec<Arc<dyn Recipient>>>,
     /// Whether so few requests are in flight that waking tasks would cost more than sending the responses directly.
-    pub(crate) are_few: Cell<bool>,
+    pub(crate) is_lightly_loaded: Cell<bool>,
 }
 
 impl Recipients {
     /// Notifies the recipients. No lock may be held.
-    pub(crate) fn tell(&self) {
+    pub(crate) fn notify(&self) {
         for recipient in self.waiting.borrow_mut().drain(..) {
-            match self.are_few.get() {
+            match self.is_lightly_loaded.get() {
                 true => recipient.deliver(),
                 false => recipient.wake(),
             }
@@ -86,7 +86,7 @@ impl<'a> ReadView<'a> {
 
     /// Notifies a recipient of its new responses, if possible after the tree lock is released, because its client's next request
     /// would block on the lock.
-    pub fn tell(&self, recipient: Arc<dyn Recipient>) {
+    pub fn notify(&self, recipient: Arc<dyn Recipient>) {
         match self.recipients {
             Some(recipients) => recipients.waiting.borrow_mut().push(recipient),
             None => recipient.wake(),

@@ -31,13 +31,13 @@ pub(crate) struct Attachment {
 }
 
 /// The owner of a session.
-enum Voice {
+enum SessionHolder {
     /// No known owner.
     None,
     /// A connection of this node.
-    Here(Attachment),
+    Local(Attachment),
     /// Another node, as far as the leader knows.
-    Elsewhere(Owner),
+    Remote(Owner),
 }
 
 struct Tracked {
@@ -49,22 +49,22 @@ struct Tracked {
     bucket_ms: u64,
     /// The last activity from any source but the attached connection, which tracks its own.
     touched_ms: u64,
-    voice: Voice,
+    holder: SessionHolder,
     /// The last activity that was reported to the leader.
     reported_ms: u64,
 }
 
 impl Tracked {
     fn attachment(&self) -> Option<&Attachment> {
-        match &self.voice {
-            Voice::Here(attachment) => Some(attachment),
-            Voice::None | Voice::Elsewhere(_) => None,
+        match &self.holder {
+            SessionHolder::Local(attachment) => Some(attachment),
+            SessionHolder::None | SessionHolder::Remote(_) => None,
         }
     }
 
     /// The time of the session's last activity.
-    fn heard_ms(&self) -> u64 {
-        self.touched_ms.max(self.attachment().map_or(0, |attachment| attachment.subscriber.heard_ms()))
+    fn last_contact_ms(&self) -> u64 {
+        self.touched_ms.max(self.attachment().map_or(0, |attachment| attachment.subscriber.last_contact_ms()))
     }
 
     /// Records activity at `now_ms` (monotonic).
@@ -73,9 +73,9 @@ impl Tracked {
     }
 
     /// Changes the session's owner, keeping the last activity of the previous connection.
-    fn give_voice(&mut self, voice: Voice) -> Option<Attachment> {
-        self.touched_ms = self.heard_ms();
-        std::mem::replace(&mut self.voice, voice).into_attachment()
+    fn set_holder(&mut self, holder: SessionHolder) -> Option<Attachment> {
+        self.touched_ms = self.last_contact_ms();
+        std::mem::replace(&mut self.holder, holder).into_attachment()
     }
 
     fn is_attached_to(&self, watcher: WatcherId) -> bool {
@@ -87,9 +87,9 @@ impl Tracked {
     /// short timeouts.
     fn time_limit_ms(&self, lease_ms: u64) -> u64 {
         let timeout_ms = self.timeout_ms();
-        match self.voice {
-            Voice::Elsewhere(_) => timeout_ms.max(timeout_ms / 3 + lease_ms),
-            Voice::None | Voice::Here(_) => timeout_ms,
+        match self.holder {
+            SessionHolder::Remote(_) => timeout_ms.max(timeout_ms / 3 + lease_ms),
+            SessionHolder::None | SessionHolder::Local(_) => timeout_ms,
         }
     }
 
@@ -98,11 +98,11 @@ impl Tracked {
     }
 }
 
-impl Voice {
+impl SessionHolder {
     fn into_attachment(self) -> Option<Attachment> {
         match self {
-            Voice::Here(attachment) => Some(attachment),
-            Voice::None | Voice::Elsewhere(_) => None,
+            SessionHolder::Local(attachment) => Some(attachment),
+            SessionHolder::None | SessionHolder::Remote(_) => None,
         }
     }
 }
@@ -154,7 +154,7 @@ impl Sessions {
             has_left: false,
             bucket_ms,
             touched_ms: now_ms,
-            voice: attachment.map_or(Voice::None, Voice::Here),
+            holder: attachment.map_or(SessionHolder::None, SessionHolder::Local),
             reported_ms: 0,
         };
         self.tracked.insert(id, tracked);
@@ -189,12 +189,12 @@ impl Sessions {
     }
 
     /// Resets the timeout of every session, because a new leader knows neither their last activity nor their owners.
-    pub(crate) fn give_time(&mut self, now_ms: u64) {
+    pub(crate) fn renew_all_sessions(&mut self, now_ms: u64) {
         self.buckets.clear();
         for (id, tracked) in self.tracked.iter_mut() {
             tracked.touch(now_ms);
-            if let Voice::Elsewhere(_) = tracked.voice {
-                tracked.voice = Voice::None;
+            if let SessionHolder::Remote(_) = tracked.holder {
+                tracked.holder = SessionHolder::None;
             }
             tracked.closing = false;
             tracked.bucket_ms = ((now_ms + tracked.timeout_ms()) / self.tick_ms + 1) * self.tick_ms;
@@ -204,25 +204,25 @@ impl Sessions {
 
     /// Lets a node's own sessions count as last heard of at an earlier time. At least half of their timeout is left, because the node may
     /// have been in contact with others for longer than with this one.
-    pub(crate) fn count_from(&mut self, node: i32, heard_ms: u64, now_ms: u64) {
+    pub(crate) fn count_from(&mut self, node: i32, last_contact_ms: u64, now_ms: u64) {
         for id in self.of_nodes.get(&node).into_iter().flatten() {
             if let Some(tracked) = self.tracked.get_mut(id) {
                 let half_ms = tracked.timeout_ms().max(self.tick_ms) / 2;
-                tracked.touched_ms = heard_ms.clamp(now_ms.saturating_sub(half_ms), now_ms);
+                tracked.touched_ms = last_contact_ms.clamp(now_ms.saturating_sub(half_ms), now_ms);
             }
         }
     }
 
     /// The sessions of other nodes whose timeout has passed, without the rounding to ticks: partitions wait for these to fail over. They are
-    /// marked as closing. If this node `stood_still`, they get a new timeout instead. A timeout is at least a tick, which has four heartbeats.
-    pub(crate) fn expired_of_nodes(&mut self, now_ms: u64, stood_still: bool) -> Vec<SessionId> {
+    /// marked as closing. If this node `was_paused`, they get a new timeout instead. A timeout is at least a tick, which has four heartbeats.
+    pub(crate) fn expired_of_nodes(&mut self, now_ms: u64, was_paused: bool) -> Vec<SessionId> {
         let mut expired = Vec::new();
         for id in self.of_nodes.values().flatten() {
             let is_open = |tracked: &&mut Tracked| !tracked.closing && tracked.attachment().is_none();
             let Some(tracked) = self.tracked.get_mut(id).filter(is_open) else { continue };
-            if stood_still {
+            if was_paused {
                 tracked.touch(now_ms);
-            } else if tracked.heard_ms() + tracked.timeout_ms().max(self.tick_ms) <= now_ms {
+            } else if tracked.last_contact_ms() + tracked.timeout_ms().max(self.tick_ms) <= now_ms {
                 tracked.closing = true;
                 expired.push(*id);
             }
@@ -231,7 +231,7 @@ impl Sessions {
     }
 
     /// Resets all timeouts after a process pause, during which no heartbeats could arrive.
-    pub(crate) fn excuse(&mut self, now_ms: u64) {
+    pub(crate) fn extend_after_pause(&mut self, now_ms: u64) {
         for tracked in self.tracked.values_mut() {
             tracked.touch(now_ms);
         }
@@ -246,7 +246,7 @@ impl Sessions {
 
     /// Records activity reported by another node. It keeps the session alive regardless of the owner: ownership is checked only
     /// for writes, as in ZooKeeper (`LearnerHandler`).
-    pub(crate) fn heard_of(&mut self, id: SessionId, owner: Owner, now_ms: u64) {
+    pub(crate) fn touch_sessions(&mut self, id: SessionId, owner: Owner, now_ms: u64) {
         self.claim(id, owner);
         self.touch(id, now_ms);
     }
@@ -262,11 +262,11 @@ impl Sessions {
     /// (`SessionTrackerImpl.checkSession`).
     pub(crate) fn claim(&mut self, id: SessionId, owner: Owner) -> bool {
         match self.tracked.get_mut(&id) {
-            Some(tracked) => match tracked.voice {
-                Voice::Here(_) => false,
-                Voice::Elsewhere(known) => known == owner,
-                Voice::None => {
-                    tracked.voice = Voice::Elsewhere(owner);
+            Some(tracked) => match tracked.holder {
+                SessionHolder::Local(_) => false,
+                SessionHolder::Remote(known) => known == owner,
+                SessionHolder::None => {
+                    tracked.holder = SessionHolder::Remote(owner);
                     true
                 }
             },
@@ -277,33 +277,28 @@ impl Sessions {
     }
 
     /// Records that another node attached a connection to a session. A local connection loses the session.
-    pub(crate) fn attach_elsewhere(
-        &mut self,
-        id: SessionId,
-        owner: Owner,
-        now_ms: u64,
-    ) -> Option<Attachment> {
+    pub(crate) fn attach_remote(&mut self, id: SessionId, owner: Owner, now_ms: u64) -> Option<Attachment> {
         let tracked = self.tracked.get_mut(&id)?;
         tracked.touch(now_ms);
-        tracked.give_voice(Voice::Elsewhere(owner))
+        tracked.set_holder(SessionHolder::Remote(owner))
     }
 
     /// The sessions, connected here now or recently, that were active since the last call.
-    pub(crate) fn take_heard_of(&mut self, now_ms: u64) -> Vec<SessionId> {
-        let mut heard = Vec::new();
+    pub(crate) fn take_touched_sessions(&mut self, now_ms: u64) -> Vec<SessionId> {
+        let mut touched = Vec::new();
         for (id, tracked) in self.tracked.iter_mut() {
             if !std::mem::take(&mut tracked.has_left) && tracked.attachment().is_none() {
                 continue;
             }
-            let heard_ms = tracked.heard_ms();
+            let last_contact_ms = tracked.last_contact_ms();
             // A session that was inactive for a whole timeout is left out, even from a full report.
-            if heard_ms > tracked.reported_ms && heard_ms + tracked.timeout_ms() > now_ms {
-                tracked.reported_ms = heard_ms;
-                heard.push(*id);
+            if last_contact_ms > tracked.reported_ms && last_contact_ms + tracked.timeout_ms() > now_ms {
+                tracked.reported_ms = last_contact_ms;
+                touched.push(*id);
             }
         }
-        heard.sort_unstable();
-        heard
+        touched.sort_unstable();
+        touched
     }
 
     /// Makes the next report include all connected sessions, because the leader changed.
@@ -320,7 +315,7 @@ impl Sessions {
         self.buckets.clear();
         self.of_nodes.clear();
         for (_, tracked) in self.tracked.drain() {
-            if let Voice::Here(attachment) = tracked.voice {
+            if let SessionHolder::Local(attachment) = tracked.holder {
                 attachment.subscriber.closed(Closed::NodeStopping);
             }
         }
@@ -346,14 +341,14 @@ impl Sessions {
         // The leader confirmed that the session is open, so any proposal to close it was lost.
         tracked.closing = false;
         tracked.reported_ms = 0;
-        Some(tracked.give_voice(Voice::Here(to)))
+        Some(tracked.set_holder(SessionHolder::Local(to)))
     }
 
     /// Forgets the connection, if the session is still attached to it.
     pub(crate) fn detach(&mut self, id: SessionId, watcher: WatcherId) {
         match (self.tracked.get_mut(&id), &mut self.local) {
             (Some(tracked), _) if tracked.is_attached_to(watcher) => {
-                tracked.give_voice(Voice::None);
+                tracked.set_holder(SessionHolder::None);
                 tracked.has_left = true;
             }
             (None, Some(local)) => local.detach(id, watcher),
@@ -374,7 +369,7 @@ impl Sessions {
     /// Detaches and returns the session's local connection, if it has one.
     pub(crate) fn take_attachment(&mut self, id: SessionId) -> Option<Attachment> {
         let tracked = self.tracked.get_mut(&id).filter(|tracked| tracked.attachment().is_some())?;
-        tracked.give_voice(Voice::None)
+        tracked.set_holder(SessionHolder::None)
     }
 
     /// Records that a closeSession is proposed, after which no connection can attach to the session.
@@ -405,7 +400,7 @@ impl Sessions {
             }
         }
         self.leave_bucket(id, tracked.bucket_ms);
-        tracked.voice.into_attachment()
+        tracked.holder.into_attachment()
     }
 
     /// Returns the expired sessions and marks them as closing. Sessions with recent activity move to a later bucket.
@@ -416,7 +411,7 @@ impl Sessions {
         {
             for id in entry.remove() {
                 let Some(tracked) = self.tracked.get_mut(&id) else { continue };
-                let deadline = tracked.heard_ms() + tracked.time_limit_ms(self.lease_ms);
+                let deadline = tracked.last_contact_ms() + tracked.time_limit_ms(self.lease_ms);
                 let bucket_ms = (deadline / self.tick_ms + 1) * self.tick_ms;
                 if bucket_ms <= now_ms && !tracked.closing {
                     tracked.closing = true;
@@ -485,11 +480,11 @@ mod tests {
         let (before, now_at) = (Owner { node: 2, incarnation: 1 }, Owner { node: 3, incarnation: 1 });
         let mut sessions = Sessions::new(100);
         sessions.track(SessionId(1), 200, 0);
-        sessions.attach_elsewhere(SessionId(1), now_at, 0);
+        sessions.attach_remote(SessionId(1), now_at, 0);
         // An attach request that was sent earlier but arrived later.
-        sessions.attach_elsewhere(SessionId(1), before, 10);
+        sessions.attach_remote(SessionId(1), before, 10);
         for now in (50..2_000).step_by(50) {
-            sessions.heard_of(SessionId(1), now_at, now);
+            sessions.touch_sessions(SessionId(1), now_at, now);
             assert!(sessions.expired(now).is_empty(), "at {now}");
         }
     }
@@ -506,14 +501,14 @@ mod tests {
     }
 
     /// A connection whose client was last active at this time.
-    struct Heard(AtomicU64);
+    struct Contact(AtomicU64);
 
-    impl Subscriber for Heard {
+    impl Subscriber for Contact {
         fn identities(&self) -> Identities {
             Identities::default()
         }
 
-        fn heard_ms(&self) -> u64 {
+        fn last_contact_ms(&self) -> u64 {
             self.0.load(Ordering::Relaxed)
         }
 
@@ -526,14 +521,14 @@ mod tests {
     fn activity_on_a_connection_counts_after_it_closes() {
         let mut sessions = Sessions::new(100);
         sessions.track(SessionId(1), 200, 0);
-        let heard = Arc::new(Heard(AtomicU64::new(0)));
-        let attachment = Attachment { watcher: WatcherId(1), subscriber: heard.clone() };
+        let contact = Arc::new(Contact(AtomicU64::new(0)));
+        let attachment = Attachment { watcher: WatcherId(1), subscriber: contact.clone() };
         assert!(sessions.attach(SessionId(1), attachment, 0).is_some_and(|before| before.is_none()));
-        heard.0.store(1_000, Ordering::Relaxed);
+        contact.0.store(1_000, Ordering::Relaxed);
         assert!(sessions.expired(1_100).is_empty());
-        assert_eq!(sessions.take_heard_of(1_100), [SessionId(1)]);
-        assert!(sessions.take_heard_of(1_100).is_empty(), "nothing new");
-        heard.0.store(1_150, Ordering::Relaxed);
+        assert_eq!(sessions.take_touched_sessions(1_100), [SessionId(1)]);
+        assert!(sessions.take_touched_sessions(1_100).is_empty(), "nothing new");
+        contact.0.store(1_150, Ordering::Relaxed);
         sessions.detach(SessionId(1), WatcherId(1));
         assert!(sessions.expired(1_300).is_empty(), "1150 + 200, rounded up to 1400");
         assert_eq!(sessions.expired(1_400), [SessionId(1)]);
@@ -543,14 +538,14 @@ mod tests {
     fn the_last_activity_of_a_closed_connection_is_reported() {
         let mut sessions = Sessions::new(100);
         sessions.track(SessionId(1), 1_000, 0);
-        let heard = Arc::new(Heard(AtomicU64::new(0)));
-        let attachment = Attachment { watcher: WatcherId(1), subscriber: heard.clone() };
+        let contact = Arc::new(Contact(AtomicU64::new(0)));
+        let attachment = Attachment { watcher: WatcherId(1), subscriber: contact.clone() };
         assert!(sessions.attach(SessionId(1), attachment, 10).is_some());
-        assert_eq!(sessions.take_heard_of(20), [SessionId(1)]);
-        heard.0.store(300, Ordering::Relaxed);
+        assert_eq!(sessions.take_touched_sessions(20), [SessionId(1)]);
+        contact.0.store(300, Ordering::Relaxed);
         sessions.detach(SessionId(1), WatcherId(1));
-        assert_eq!(sessions.take_heard_of(310), [SessionId(1)]);
-        assert!(sessions.take_heard_of(320).is_empty(), "nothing new");
+        assert_eq!(sessions.take_touched_sessions(310), [SessionId(1)]);
+        assert!(sessions.take_touched_sessions(320).is_empty(), "nothing new");
     }
 
     #[test]
@@ -558,7 +553,7 @@ mod tests {
         let [former, follower] = [1, 2].map(|node| crate::state::own_session_id(node, 1));
         let mut sessions = Sessions::new(2_000);
         [former, follower].into_iter().for_each(|id| sessions.track(id, 6_000, 0));
-        sessions.give_time(12_500);
+        sessions.renew_all_sessions(12_500);
         sessions.count_from(1, 10_000, 12_500);
         assert_eq!(sessions.expired_of_nodes(15_999, false), []);
         assert_eq!(sessions.expired_of_nodes(16_000, false), [former]);
@@ -570,13 +565,13 @@ mod tests {
     fn a_session_inactive_for_its_timeout_is_not_reported_again() {
         let mut sessions = Sessions::new(100);
         sessions.track(SessionId(1), 200, 0);
-        let subscriber = Arc::new(Heard(AtomicU64::new(50)));
+        let subscriber = Arc::new(Contact(AtomicU64::new(50)));
         assert!(sessions.attach(SessionId(1), Attachment { watcher: WatcherId(1), subscriber }, 0).is_some());
-        assert_eq!(sessions.take_heard_of(60), [SessionId(1)]);
+        assert_eq!(sessions.take_touched_sessions(60), [SessionId(1)]);
         sessions.forget_reports();
-        assert_eq!(sessions.take_heard_of(100), [SessionId(1)], "the leader may not have got it");
+        assert_eq!(sessions.take_touched_sessions(100), [SessionId(1)], "the leader may not have got it");
         sessions.forget_reports();
-        assert!(sessions.take_heard_of(260).is_empty());
+        assert!(sessions.take_touched_sessions(260).is_empty());
     }
 
     #[test]
@@ -584,7 +579,7 @@ mod tests {
         let mut sessions = Sessions::new(100);
         sessions.lease_ms = 190;
         sessions.track(SessionId(1), 200, 0);
-        sessions.heard_of(SessionId(1), Owner { node: 2, incarnation: 1 }, 60);
+        sessions.touch_sessions(SessionId(1), Owner { node: 2, incarnation: 1 }, 60);
         assert!(sessions.expired(300).is_empty(), "60 + 66 + 190, rounded up to 400");
         assert_eq!(sessions.expired(400), [SessionId(1)]);
     }
@@ -593,7 +588,7 @@ mod tests {
     fn a_changed_timeout_starts_now_and_keeps_the_connection() {
         let mut sessions = Sessions::new(100);
         sessions.track(SessionId(1), 200, 0);
-        let subscriber = Arc::new(Heard(AtomicU64::new(0)));
+        let subscriber = Arc::new(Contact(AtomicU64::new(0)));
         assert!(sessions.attach(SessionId(1), Attachment { watcher: WatcherId(1), subscriber }, 0).is_some());
         sessions.track(SessionId(1), 1_000, 0);
         assert_eq!(sessions.may_write(SessionId(1), WatcherId(1)), Ok(()));

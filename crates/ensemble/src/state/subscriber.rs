@@ -53,7 +53,7 @@ pub trait Subscriber: Send + Sync {
     fn identities(&self) -> Identities;
     /// The time of the client's last activity, in monotonic milliseconds. Must be a plain memory read. An implementation that
     /// does not track it calls [`crate::Session::touch`] instead.
-    fn heard_ms(&self) -> u64 {
+    fn last_contact_ms(&self) -> u64 {
         0
     }
     /// Whether its client is still served. Once the outcome of a write is lost, no later request may take effect.

@@ -50,7 +50,7 @@ impl<'a> Writing<'a> {
         let Shared { tree, applied, .. } = &mut *self.shared;
         applied.clear();
         let result = if is_observed { tree.apply(txn, applied) } else { tree.replay(txn, applied) };
-        result.map_err(|misfit| misfit.to_string())?;
+        result.map_err(|mismatch| mismatch.to_string())?;
         self.shared.applied_end = txn.last_offset() + 1;
         if self.shared.applied.secret.all > 0 {
             self.shared.secrecy.secret_below = self.shared.applied_end;
@@ -65,8 +65,8 @@ impl<'a> Writing<'a> {
     }
 
     /// Records for how many non-public znodes the last transaction logged the ACL. A leader of version 0.1.0 logs none.
-    pub(crate) fn note_acls_told(&mut self, told: usize) {
-        if self.shared.applied.secret.without_acl > told {
+    pub(crate) fn note_acls_logged(&mut self, logged: usize) {
+        if self.shared.applied.secret.without_acl > logged {
             self.shared.secrecy.told_from = self.shared.applied_end;
         }
     }

@@ -17,13 +17,13 @@ pub(crate) async fn run(core: Arc<Core>) {
     while !core.stopped() {
         interval.tick().await;
         let now = core.world.clock.monotonic_ms();
-        let stood_still = now.saturating_sub(looked_ms) > STALL_TICKS * tick_ms;
+        let was_paused = now.saturating_sub(looked_ms) > STALL_TICKS * tick_ms;
         looked_ms = now;
-        core.state.expire_here(stood_still);
+        core.state.expire_local_sessions(was_paused);
         let Some(epoch) = core.order.leading() else { continue };
-        if stood_still {
+        if was_paused {
             // A paused process could not receive heartbeats.
-            core.state.excuse();
+            core.state.extend_after_pause();
         }
         for id in core.state.expired() {
             tracing::info!(session = %id, "the session expired");

@@ -30,7 +30,7 @@ const REPORTS_PER_HEARTBEAT: u64 = 4;
 const VERSION: i16 = 0;
 
 /// An in-flight envelope.
-struct Flight {
+struct InFlightEnvelope {
     leader_epoch: i32,
     first: i64,
     count: usize,
@@ -42,12 +42,12 @@ struct Flight {
 
 /// Forwards until stopped.
 pub(crate) async fn run(core: Arc<Core>) {
-    let mut flights: VecDeque<Flight> = VecDeque::new();
+    let mut flights: VecDeque<InFlightEnvelope> = VecDeque::new();
     let mut pause_until = tokio::time::Instant::now();
     let mut is_near = false;
-    let mut heartbeat = tokio::time::interval(Duration::from_millis(lease::look_ms(&core.config)));
+    let mut heartbeat = tokio::time::interval(Duration::from_millis(lease::check_interval_ms(&core.config)));
     heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut reports = Reports::new(lease::look_ms(&core.config) / REPORTS_PER_HEARTBEAT);
+    let mut reports = Reports::new(lease::check_interval_ms(&core.config) / REPORTS_PER_HEARTBEAT);
     let mut stopping = core.stopping();
     loop {
         if core.stopped() {
@@ -64,8 +64,8 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
         let may_send = tokio::time::Instant::now() >= pause_until;
         while may_send && flights.len() < IN_FLIGHT_MAX {
-            let asked = flights.back().filter(|_| is_near).map(|last| last.leader_epoch);
-            let due = core.order.take_due(asked, FORWARDED_REQUESTS_MAX, BYTES_MAX);
+            let requested_epoch = flights.back().filter(|_| is_near).map(|last| last.leader_epoch);
+            let due = core.order.take_due(requested_epoch, FORWARDED_REQUESTS_MAX, BYTES_MAX);
             let Some(outgoing) = due else { break };
             let after = last_sent(&flights, outgoing.leader_epoch);
             let Some(flight) = send(&core, &mut reports, outgoing, after) else {
@@ -85,15 +85,15 @@ pub(crate) async fn run(core: Arc<Core>) {
                 // The leader could otherwise mistake the node that has the ID for the duplicate, and stop it.
                 let following = core.order.following().filter(|_| !core.replica.is_id_taken());
                 if let Some((_, leader_epoch)) = following.filter(|_| flights.len() < IN_FLIGHT_MAX) {
-                    let nothing = Outgoing { leader_epoch, first: 0, asks: Vec::new() };
+                    let nothing = Outgoing { leader_epoch, first: 0, requests: Vec::new() };
                     flights.extend(send(&core, &mut reports, nothing, 0));
                 }
             }
-            answer = next_answer(&core, &mut flights) => {
+            response = next_response(&core, &mut flights) => {
                 let now_ms = core.world.clock.monotonic_ms();
-                is_near = answer.as_ref().is_some_and(|(flight, _)| now_ms - flight.sent_ms <= NEAR_MS);
-                if let Some((flight, answer)) = answer
-                    && !settle(&core, &flight, answer)
+                is_near = response.as_ref().is_some_and(|(flight, _)| now_ms - flight.sent_ms <= NEAR_MS);
+                if let Some((flight, response)) = response
+                    && !settle(&core, &flight, response)
                 {
                     reports.make_due();
                     // Later envelopes on the same connection are lost too, even if this one was only a heartbeat.
@@ -109,14 +109,14 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 /// The response to the oldest envelope. Never completes while none is in flight.
-async fn next_answer(
+async fn next_response(
     core: &Core,
-    flights: &mut VecDeque<Flight>,
-) -> Option<(Flight, Option<ForwardedResults>)> {
+    flights: &mut VecDeque<InFlightEnvelope>,
+) -> Option<(InFlightEnvelope, Option<ForwardedResults>)> {
     let Some(oldest) = flights.front_mut() else { return std::future::pending().await };
-    let answer = (&mut oldest.calling).await;
+    let response = (&mut oldest.calling).await;
     let flight = flights.pop_front()?;
-    let verdicts = match answer {
+    let verdicts = match response {
         Ok(Response::Envelope(envelope)) if !envelope.error_code.is_error() => envelope
             .response_data
             .and_then(|data| kafka_wire::decode_prefixed::<ForwardedResults>(data).ok())
@@ -139,38 +139,39 @@ async fn next_answer(
 }
 
 /// The number of the last request in flight to an epoch's leader; 0 if there is none.
-fn last_sent(flights: &VecDeque<Flight>, leader_epoch: i32) -> i64 {
+fn last_sent(flights: &VecDeque<InFlightEnvelope>, leader_epoch: i32) -> i64 {
     let last = flights.iter().rfind(|flight| flight.count > 0 && flight.leader_epoch == leader_epoch);
     last.map_or(0, |flight| flight.first + flight.count as i64 - 1)
 }
 
 /// Sends an envelope that the leader may accept only after request number `after`. Returns `None` if the leader has changed or
 /// its address is unknown.
-fn send(core: &Arc<Core>, reports: &mut Reports, outgoing: Outgoing, after: i64) -> Option<Flight> {
-    let Outgoing { leader_epoch, first, asks } = outgoing;
+fn send(core: &Arc<Core>, reports: &mut Reports, outgoing: Outgoing, after: i64) -> Option<InFlightEnvelope> {
+    let Outgoing { leader_epoch, first, requests } = outgoing;
     let leader = core.order.following().filter(|(_, epoch)| *epoch == leader_epoch);
     let Some(address) = leader.and_then(|(leader, _)| core.replica.address_of(leader)) else {
-        if !asks.is_empty() {
+        if !requests.is_empty() {
             core.order.send_again([(leader_epoch, first)]);
         }
         return None;
     };
     let sent_ms = core.world.clock.monotonic_ms();
-    let (heard_of, reported_ms) = reports.next(leader_epoch, sent_ms, || core.state.take_heard_of());
+    let (touched_sessions, reported_ms) =
+        reports.next(leader_epoch, sent_ms, || core.state.take_touched_sessions());
     let own = core.order.own();
     let message = ForwardedWrites {
         cluster_id: core.replica.cluster_id().as_deref().map(Str::from),
         node_id: own.node,
         incarnation: own.incarnation,
         leader_epoch,
-        heard_of: heard_of.into_iter().map(|session| session.0).collect(),
+        touched_sessions: touched_sessions.into_iter().map(|session| session.0).collect(),
         first_seq: first,
         after_seq: after,
-        asks,
+        requests,
         reconfigs: Vec::new(),
         supported_level: core.config.supported_level.0,
     };
-    let count = message.asks.len();
+    let count = message.requests.len();
     let data = match kafka_wire::encode_prefixed(&message, VERSION) {
         Ok(data) => data,
         Err(error) => {
@@ -181,16 +182,16 @@ fn send(core: &Arc<Core>, reports: &mut Reports, outgoing: Outgoing, after: i64)
     };
     let envelope = Request::Envelope(EnvelopeRequest { request_data: data, ..Default::default() });
     let calling = core.replica.forward(&address, VERSION, envelope)?;
-    Some(Flight { leader_epoch, first, count, sent_ms, reported_ms, calling })
+    Some(InFlightEnvelope { leader_epoch, first, count, sent_ms, reported_ms, calling })
 }
 
 /// Handles the response to an envelope. Returns false if there is none.
-fn settle(core: &Arc<Core>, flight: &Flight, answer: Option<ForwardedResults>) -> bool {
-    if let Some(response) = &answer {
+fn settle(core: &Arc<Core>, flight: &InFlightEnvelope, reply: Option<ForwardedResults>) -> bool {
+    if let Some(response) = &reply {
         core.levels.report_leader(response.supported_level);
     }
     let verdicts: Option<Vec<LeaderDecision>> =
-        answer.and_then(|answer| answer.verdicts.iter().map(decode_verdict).collect());
+        reply.and_then(|reply| reply.verdicts.iter().map(decode_verdict).collect());
     let Some(verdicts) = verdicts else {
         if flight.count > 0 {
             core.order.send_again([(flight.leader_epoch, flight.first)]);

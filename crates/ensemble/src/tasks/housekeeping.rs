@@ -97,7 +97,7 @@ pub(crate) async fn settle(core: Arc<Core>) {
         let clearing = core.clone();
         let cleared = core.world.workers.blocking(move || {
             clearing.log.forget_tail(SETTLED_MS);
-            clearing.world.workers.give_memory_back();
+            clearing.world.workers.trim_memory();
         });
         if let Err(error) = cleared.await {
             tracing::warn!(%error, "cannot release unused memory");

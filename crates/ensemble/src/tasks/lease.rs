@@ -16,36 +16,36 @@ fn time_limit_ms(config: &EnsembleConfig) -> u64 {
 }
 
 /// How often a node checks its lease, which is also the maximum interval between its session reports to the leader.
-pub(crate) fn look_ms(config: &EnsembleConfig) -> u64 {
+pub(crate) fn check_interval_ms(config: &EnsembleConfig) -> u64 {
     (config.tick_ms / 4).max(1)
 }
 
 /// The maximum time for which a node serves its clients after its last session report reached the leader.
 pub(crate) fn lease_ms(config: &EnsembleConfig) -> u64 {
-    time_limit_ms(config) + 2 * look_ms(config)
+    time_limit_ms(config) + 2 * check_interval_ms(config)
 }
 
 /// Checks the lease until stopped.
 pub(crate) async fn run(core: Arc<Core>) {
     let time_limit = time_limit_ms(&core.config);
-    let mut interval = tokio::time::interval(Duration::from_millis(look_ms(&core.config)));
+    let mut interval = tokio::time::interval(Duration::from_millis(check_interval_ms(&core.config)));
     while !core.stopped() {
         interval.tick().await;
         if core.order.leading().is_some() || !core.order.service().is_on() {
             continue;
         }
         // Read this second: a leader that steps down records its last contact before it publishes the change.
-        let silent_for = core.order.silent_for();
-        if silent_for <= time_limit {
+        let ms_since_leader_contact = core.order.ms_since_leader_contact();
+        if ms_since_leader_contact <= time_limit {
             continue;
         }
         tracing::warn!(
-            silent_for,
+            silent_for = ms_since_leader_contact,
             "no contact with a quorum leader within the timeout; disconnecting clients"
         );
         core.order.service().pause();
         core.order.give_up(&core.state);
         // Internal sessions are notified when they end, and have no remote client that could act on stale state meanwhile.
-        core.state.let_clients_go(|session| opened_by(session) == Some(core.config.node_id));
+        core.state.disconnect_clients(|session| opened_by(session) == Some(core.config.node_id));
     }
 }

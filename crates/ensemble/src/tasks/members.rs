@@ -15,7 +15,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         voters.borrow_and_update();
         let epoch = *leading.borrow_and_update();
         if let Some(epoch) = epoch
-            && !members::tell(&core, epoch).await
+            && !members::publish(&core, epoch).await
         {
             tokio::time::sleep(PAUSE).await;
             continue;

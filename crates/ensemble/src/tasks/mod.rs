@@ -62,7 +62,7 @@ pub(crate) fn start(core: &Arc<Core>) -> io::Result<(Vec<Worker>, Vec<JoinHandle
         base::spawn(retention::run(core.clone())),
         base::spawn(members::run(core.clone())),
     ];
-    if !core.replica.is_alone() {
+    if !core.replica.is_standalone() {
         tasks.push(base::spawn(forwarder::run(core.clone())));
         tasks.push(base::spawn(lease::run(core.clone())));
         tasks.push(base::spawn(probes::run(core.clone())));

@@ -18,7 +18,7 @@ const STALL_MS: u64 = 1_000;
 #[derive(Default)]
 struct Known {
     /// The nodes with a probe in flight.
-    asked: BTreeSet<i32>,
+    in_flight: BTreeSet<i32>,
     /// The nodes considered dead because they refused a connection, with the epoch. An entry is removed when the node responds.
     refusing: BTreeMap<i32, i32>,
 }
@@ -34,9 +34,9 @@ pub(crate) async fn run(core: Arc<Core>) {
         let Ok(Some(epoch)) = led else { return };
         let now_ms = core.world.clock.monotonic_ms();
         let before = looked.replace((epoch, now_ms));
-        let stood_still =
+        let was_paused =
             before.is_some_and(|(led, at_ms)| led == epoch && now_ms.saturating_sub(at_ms) > STALL_MS);
-        for id in core.state.expired_of_nodes(stood_still) {
+        for id in core.state.expired_of_nodes(was_paused) {
             tracing::info!(session = %id, "the session of a node expired");
             core.submit_in_epoch(epoch, &Request::CloseSession { id });
         }
@@ -49,16 +49,16 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 /// Sends a request that any live node responds to, unless a probe is already in flight.
 fn probe(core: &Arc<Core>, known: &Arc<Mutex<Known>>, node: i32, epoch: i32) {
-    if node == core.config.node_id || known.lock().asked.contains(&node) {
+    if node == core.config.node_id || known.lock().in_flight.contains(&node) {
         return;
     }
     let Some(calling) = core.replica.probe(node) else { return };
-    known.lock().asked.insert(node);
+    known.lock().in_flight.insert(node);
     let (core, known) = (core.clone(), known.clone());
     base::spawn(async move {
-        let answer = calling.await;
-        known.lock().asked.remove(&node);
-        let at = match answer {
+        let response = calling.await;
+        known.lock().in_flight.remove(&node);
+        let at = match response {
             Err(CallError::Refused(at)) => at,
             Err(_) => return,
             Ok(_) => {
@@ -66,7 +66,7 @@ fn probe(core: &Arc<Core>, known: &Arc<Mutex<Known>>, node: i32, epoch: i32) {
                 return;
             }
         };
-        if core.replica.may_be_elsewhere(node, &at) || core.order.leading() != Some(epoch) {
+        if core.replica.may_have_other_address(node, &at) || core.order.leading() != Some(epoch) {
             return;
         }
         // A node that opened a session since the last refusal is alive, and something else, such as a firewall, refuses the

@@ -5,14 +5,14 @@
 /// The reports of one forwarder.
 pub(super) struct Reports {
     /// The minimum interval between reports.
-    rest_ms: u64,
+    interval_ms: u64,
     /// The leader epoch and the time of the last report.
     last: Option<(i32, u64)>,
 }
 
 impl Reports {
-    pub(super) fn new(rest_ms: u64) -> Reports {
-        Reports { rest_ms, last: None }
+    pub(super) fn new(interval_ms: u64) -> Reports {
+        Reports { interval_ms, last: None }
     }
 
     /// Forces a report in the next envelope.
@@ -26,15 +26,15 @@ impl Reports {
         &mut self,
         leader_epoch: i32,
         now_ms: u64,
-        heard_of: impl FnOnce() -> Vec<T>,
+        touched_sessions: impl FnOnce() -> Vec<T>,
     ) -> (Vec<T>, u64) {
         match self.last {
-            Some((epoch, at_ms)) if epoch == leader_epoch && now_ms < at_ms + self.rest_ms => {
+            Some((epoch, at_ms)) if epoch == leader_epoch && now_ms < at_ms + self.interval_ms => {
                 (Vec::new(), at_ms)
             }
             _ => {
                 self.last = Some((leader_epoch, now_ms));
-                (heard_of(), now_ms)
+                (touched_sessions(), now_ms)
             }
         }
     }
@@ -46,12 +46,12 @@ mod tests {
 
     #[test]
     fn an_envelope_without_a_report_does_not_extend_the_lease() {
-        let (mut reports, heard) = (Reports::new(100), || vec![7]);
-        assert_eq!(reports.next(1, 10, heard), (vec![7], 10));
-        assert_eq!(reports.next(1, 109, heard), (vec![], 10));
-        assert_eq!(reports.next(1, 110, heard), (vec![7], 110));
-        assert_eq!(reports.next(2, 111, heard), (vec![7], 111), "another leader");
+        let (mut reports, touched) = (Reports::new(100), || vec![7]);
+        assert_eq!(reports.next(1, 10, touched), (vec![7], 10));
+        assert_eq!(reports.next(1, 109, touched), (vec![], 10));
+        assert_eq!(reports.next(1, 110, touched), (vec![7], 110));
+        assert_eq!(reports.next(2, 111, touched), (vec![7], 111), "another leader");
         reports.make_due();
-        assert_eq!(reports.next(2, 112, heard), (vec![7], 112));
+        assert_eq!(reports.next(2, 112, touched), (vec![7], 112));
     }
 }

@@ -48,7 +48,7 @@ pub(super) async fn run(core: Arc<Core>) {
             && !core.replica.is_far_behind()
             && (missing_txns, missing_bytes) == (0, 0);
         let written = if is_due {
-            core.write_alone(|| {
+            core.with_snapshot_lock(|| {
                 if is_large {
                     core.log.roll().map_err(|error| error.to_string())?;
                 }
@@ -113,7 +113,7 @@ fn stream_snapshot(core: &Core, begun: &mut Begun) -> std::io::Result<()> {
         .map_err(std::io::Error::other)?
     {
         writer.write_batch()?;
-        if core.gives_up_snapshots() {
+        if core.should_abort_snapshot() {
             return Err(std::io::Error::other("the node is stopping or installing a snapshot"));
         }
     }
@@ -125,5 +125,5 @@ fn stream_snapshot(core: &Core, begun: &mut Begun) -> std::io::Result<()> {
     tracing::info!(end, records, bytes = file.size, "wrote a snapshot of __znodes");
     core.log.add_snapshot(file, core.config.snapshots_kept)?;
     super::retention::enforce(core);
-    core.log.remove_doomed_files().map_err(std::io::Error::other)
+    core.log.remove_deleted_files().map_err(std::io::Error::other)
 }

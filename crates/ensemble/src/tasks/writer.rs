@@ -26,8 +26,8 @@ pub(crate) async fn run(core: Arc<Core>) {
 fn write_all(core: &Arc<Core>) -> Result<(), String> {
     while append_awaited(core)? {
         core.timed_fsync(|| core.log.flush()).map_err(|error| error.to_string())?;
-        core.wakes.seeing_to(|| core.step(Event::Flushed))?;
-        core.apply_if_calm()?;
+        core.wakes.with_inline_apply(|| core.step(Event::Flushed))?;
+        core.apply_if_lightly_loaded()?;
     }
     Ok(())
 }

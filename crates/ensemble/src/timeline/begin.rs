@@ -38,7 +38,7 @@ fn replace_log(
     tree: Tree,
     cause: TimelineCause,
 ) -> io::Result<Timeline> {
-    let vote = Replica::recall_vote(&*world.disk, &config.dir.join(DIR))?.unwrap_or_default();
+    let vote = Replica::load_vote(&*world.disk, &config.dir.join(DIR))?.unwrap_or_default();
     let (end, snapshot) = (LogView::end(&log), log.newest_snapshot_file());
     let written_ms = log.last_written_ms()?.or(snapshot.map(|it| it.time_ms));
     let used = Used {

@@ -5,7 +5,7 @@ use crate::seen::Seen;
 use bytes::Bytes;
 use ensemble::{
     Closed, ConnectError, ConnectParams, Connected, Coordinator, EmbeddedClient, Ensemble, EnsembleConfig,
-    Identities, Mode, OpResult, Outcome, Presence, Refusal, Session, Subscriber, WatchEvent, WatchKind,
+    Identities, Mode, OpResult, Outcome, Reachability, Refusal, Session, Subscriber, WatchEvent, WatchKind,
     Write, ZnodeTopic,
 };
 use kafka_wire::messages::EnvelopeRequest;
@@ -50,12 +50,12 @@ fn set(path: &str, data: &str) -> Request {
 }
 
 fn submit(session: &Session, request: Request) -> oneshot::Receiver<Outcome> {
-    let (send, answer) = oneshot::channel();
+    let (send, receiver) = oneshot::channel();
     let done = Box::new(move |outcome, _: &ensemble::ReadView<'_>| {
         let _ = send.send(outcome);
     });
     session.submit(&[], request, done);
-    answer
+    receiver
 }
 
 async fn write(session: &Session, request: Request) -> Result<(Zxid, Vec<OpResult>), Refusal> {
@@ -81,7 +81,7 @@ pub(crate) fn data(node: &Ensemble, path: &str) -> Option<String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_accepts_and_serves_writes() {
     let cluster = Cluster::start(3).await;
-    all_take_writes_and_show_them(&cluster).await;
+    assert_all_serve_writes(&cluster).await;
     cluster.stop().await;
 }
 
@@ -89,7 +89,7 @@ async fn every_node_accepts_and_serves_writes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_accepts_writes_without_shortcuts() {
     let mut cluster = Cluster::start_with(3, |config| config.shortcuts = false).await;
-    all_take_writes_and_show_them(&cluster).await;
+    assert_all_serve_writes(&cluster).await;
     let leader = cluster.leader();
     cluster.kill(leader).await;
     let (connected, _) = connect(cluster.nodes().next().unwrap()).await;
@@ -97,7 +97,7 @@ async fn every_node_accepts_writes_without_shortcuts() {
     cluster.stop().await;
 }
 
-async fn all_take_writes_and_show_them(cluster: &Cluster) {
+async fn assert_all_serve_writes(cluster: &Cluster) {
     let modes: Vec<Mode> = cluster.nodes().map(|node| node.status().mode).collect();
     assert_eq!(modes.iter().filter(|mode| **mode == Mode::Leader).count(), 1);
     assert_eq!(modes.iter().filter(|mode| **mode == Mode::Follower).count(), 2);
@@ -186,26 +186,26 @@ async fn forwarded_requests_after_a_gap_wait_for_the_missing_ones() {
     let (node_id, incarnation, leader_epoch) = (77, 5, leader.status().epoch);
     let forward = async |first_seq, after_seq| {
         let sync = ForwardedWrite { kind: 4, ..Default::default() };
-        let asks = ForwardedWrites {
+        let requests = ForwardedWrites {
             node_id,
             incarnation,
             leader_epoch,
             first_seq,
             after_seq,
-            asks: vec![sync],
+            requests: vec![sync],
             ..Default::default()
         };
-        let request_data = kafka_wire::encode_prefixed(&asks, 0).unwrap();
+        let request_data = kafka_wire::encode_prefixed(&requests, 0).unwrap();
         let envelope = EnvelopeRequest { request_data, ..Default::default() };
         let Response::Envelope(response) = leader.serve_peer(envelope.into(), 0).await else { panic!() };
         let verdicts = response.response_data.ok_or(response.error_code)?;
         let (_, verdicts) = kafka_wire::decode_prefixed::<ForwardedResults>(verdicts).unwrap();
         Ok(verdicts.verdicts[0].kind)
     };
-    const ANSWER: i8 = 1;
+    const REPLY: i8 = 1;
     assert_eq!(forward(2, 1).await, Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER));
-    assert_eq!(forward(1, 0).await, Ok(ANSWER), "it doesn't count as seen");
-    assert_eq!(forward(2, 1).await, Ok(ANSWER));
+    assert_eq!(forward(1, 0).await, Ok(REPLY), "it doesn't count as seen");
+    assert_eq!(forward(2, 1).await, Ok(REPLY));
     cluster.stop().await;
 }
 
@@ -216,7 +216,7 @@ async fn a_follower_completes_a_pipeline_in_order_with_each_response_right_after
     let (connected, seen) = connect(&follower).await;
     write(&connected.session, create("/p", "0", CreateMode::Persistent)).await.unwrap();
     follower.read(|view| view.watch(connected.session.watcher(), "/p", WatchKind::Recursive));
-    let (send, mut answers) = tokio::sync::mpsc::unbounded_channel();
+    let (send, mut responses) = tokio::sync::mpsc::unbounded_channel();
     for n in 1..=500 {
         let send = send.clone();
         let request = if n % 5 == 0 {
@@ -231,8 +231,8 @@ async fn a_follower_completes_a_pipeline_in_order_with_each_response_right_after
         connected.session.submit(&[], request, done);
     }
     for n in 1..=500 {
-        let (answered, ok, shown) = answers.recv().await.unwrap();
-        assert_eq!((answered, ok), (n, n % 5 != 0));
+        let (response, ok, shown) = responses.recv().await.unwrap();
+        assert_eq!((response, ok), (n, n % 5 != 0));
         let last_set = if n % 5 == 0 { n - 1 } else { n };
         assert_eq!(shown, last_set.to_string(), "the response immediately follows the transaction");
     }
@@ -392,9 +392,9 @@ async fn a_node_that_was_offline_catches_up_by_log_or_by_snapshot() {
     let (connected, _) = connect(&leader).await;
     for n in 0..3_000 {
         let request = create(&format!("/n{n}"), "some data to fill the log with", CreateMode::Persistent);
-        let answer = submit(&connected.session, request);
+        let response = submit(&connected.session, request);
         if n % 100 == 99 {
-            answer.await.unwrap().result.unwrap();
+            response.await.unwrap().result.unwrap();
         }
     }
     eventually(|| leader.read(|view| view.tree().get("/n2999").is_some())).await;
@@ -793,13 +793,13 @@ async fn an_unresponsive_leader_only_delays_the_clients_of_other_nodes() {
         sync(&connected.session).await;
     }
     cluster.cut_off(silent);
-    let answers: Vec<_> = clients
+    let responses: Vec<_> = clients
         .iter()
         .enumerate()
         .map(|(n, (it, _))| submit(&it.session, create(&format!("/n{n}"), "", CreateMode::Persistent)))
         .collect();
-    for answer in answers {
-        answer.await.unwrap().result.expect("it waited for the next leader");
+    for response in responses {
+        response.await.unwrap().result.expect("it waited for the next leader");
     }
     assert!(clients.iter().all(|(_, seen)| seen.closed.lock().unwrap().is_empty()));
     cluster.heal(silent);
@@ -825,9 +825,9 @@ async fn a_consumer_may_be_a_moment_ahead_of_a_nodes_tree() {
 
 /// A client that is disconnected at its first lost response, as the front end does.
 #[derive(Default)]
-struct LetGo(AtomicBool);
+struct ClosingSubscriber(AtomicBool);
 
-impl Subscriber for LetGo {
+impl Subscriber for ClosingSubscriber {
     fn identities(&self) -> Identities {
         Identities::default()
     }
@@ -849,7 +849,7 @@ async fn zk_3_6_nothing_sent_after_a_lost_write_is_executed() {
     let node = cluster.node(old).clone();
     let (other, _) = connect(&node).await;
     write(&other.session, create("/s", "", CreateMode::Persistent)).await.unwrap();
-    let client = Arc::new(LetGo::default());
+    let client = Arc::new(ClosingSubscriber::default());
     let params = ConnectParams {
         session: SessionId(0),
         password: vec![0; 16],
@@ -864,9 +864,9 @@ async fn zk_3_6_nothing_sent_after_a_lost_write_is_executed() {
     }
     let mut sent = 0;
     while client.is_served() {
-        let told = client.clone();
+        let observed = client.clone();
         let done = Box::new(move |outcome: Outcome, _: &ensemble::ReadView<'_>| {
-            told.0.fetch_or(outcome.result.is_err(), Ordering::SeqCst);
+            observed.0.fetch_or(outcome.result.is_err(), Ordering::SeqCst);
         });
         connected.session.submit(&[], create(&format!("/s/{sent:07}"), "", CreateMode::Persistent), done);
         sent += 1;
@@ -919,13 +919,16 @@ async fn a_node_without_a_majority_reports_the_missing_voters() {
     }
     let missing = |node: &Ensemble| {
         let others = node.election_status().others.into_iter();
-        others.filter(|voter| voter.presence == Presence::Silent).map(|voter| voter.id).collect::<Vec<_>>()
+        others
+            .filter(|voter| voter.reachability == Reachability::Silent)
+            .map(|voter| voter.id)
+            .collect::<Vec<_>>()
     };
     let ids: Vec<i32> = others.iter().map(|index| *index as i32 + 1).collect();
     eventually(|| missing(cluster.node(last)) == ids).await;
     let election_status = cluster.node(last).election_status();
     assert!(
-        election_status.has_data && !election_status.needs_everybody && !election_status.lacks_data,
+        election_status.has_data && !election_status.needs_all_voters && !election_status.lacks_data,
         "{election_status:?}"
     );
     cluster.restart(others[0]).await;

@@ -42,12 +42,12 @@ async fn first_missing(client: &EmbeddedClient, znodes: usize) -> usize {
     missing.unwrap_or(znodes)
 }
 
-fn folder(config: &EnsembleConfig) -> PathBuf {
+fn log_dir(config: &EnsembleConfig) -> PathBuf {
     config.dir.join("__znodes-0")
 }
 
 fn segment(config: &EnsembleConfig) -> PathBuf {
-    folder(config).join("00000000000000000000.log")
+    log_dir(config).join("00000000000000000000.log")
 }
 
 /// Every file with its content.
@@ -81,7 +81,7 @@ async fn corruption_before_a_complete_snapshot_is_harmless() {
     let config = config(dir.path(), 40);
     fill(&config, 100).await;
     flip(&segment(&config), place(&config, "/n5"));
-    let damaged = files(&folder(&config));
+    let damaged = files(&log_dir(&config));
     for round in 0..2 {
         let (node, client) = serving(&config).await;
         assert_eq!(first_missing(&client, 100).await, 100);
@@ -114,14 +114,14 @@ async fn corruption_after_the_newest_snapshot_prevents_startup_until_it_is_repai
     fill(&config, 50).await;
     let position = place(&config, "/n20");
     flip(&segment(&config), position);
-    let before = files(&folder(&config));
+    let before = files(&log_dir(&config));
     for _ in 0..2 {
         let text = refusal(&config);
         let file = segment(&config).display().to_string();
         for part in [&file, "at byte", "at offset", "intact transactions follow", "Nothing was changed"] {
             assert!(text.contains(part), "{part:?} is missing in: {text}");
         }
-        assert!(files(&folder(&config)) == before, "a file has changed");
+        assert!(files(&log_dir(&config)) == before, "a file has changed");
     }
     flip(&segment(&config), position);
     let (node, client) = serving(&config).await;
@@ -149,7 +149,7 @@ async fn an_operator_can_accept_a_loss() {
         node.stop().await.unwrap();
         assert!(!acceptance.exists(), "it holds once");
     }
-    let aside = folder(&config).join("00000000000000000000.log.damaged");
+    let aside = log_dir(&config).join("00000000000000000000.log.damaged");
     assert!(std::fs::read(aside).unwrap() == damaged, "what was cut off is kept");
 }
 
@@ -159,13 +159,13 @@ async fn corruption_after_the_recorded_flush_offset_is_truncated_and_kept() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(dir.path(), u64::MAX >> 1);
     fill(&config, 50).await;
-    std::fs::remove_file(folder(&config).join(".zoolog_flushed")).unwrap();
+    std::fs::remove_file(log_dir(&config).join(".zoolog_flushed")).unwrap();
     flip(&segment(&config), place(&config, "/n20"));
     let damaged = std::fs::read(segment(&config)).unwrap();
     let (node, client) = serving(&config).await;
     assert_eq!(first_missing(&client, 50).await, 20);
     node.stop().await.unwrap();
-    assert!(std::fs::read(folder(&config).join("00000000000000000000.log.damaged")).unwrap() == damaged);
+    assert!(std::fs::read(log_dir(&config).join("00000000000000000000.log.damaged")).unwrap() == damaged);
 }
 
 /// For any bit flipped after shutdown, either everything is served, or nothing is changed and everything is served once the bit
@@ -175,12 +175,12 @@ async fn no_flipped_bit_destroys_data() {
     let dir = tempfile::tempdir().unwrap();
     let config = config(dir.path(), 25);
     fill(&config, 60).await;
-    let whole = files(&folder(&config));
+    let whole = files(&log_dir(&config));
     let mut outcomes = [0, 0];
     for (path, content) in &whole {
         for at in (0..content.len()).step_by(content.len() / 9 + 1) {
             flip(path, at);
-            let before = files(&folder(&config));
+            let before = files(&log_dir(&config));
             let started = RunningEnsemble::start(World::system(), config.clone(), None);
             outcomes[usize::from(started.is_ok())] += 1;
             match started {
@@ -192,13 +192,13 @@ async fn no_flipped_bit_destroys_data() {
                 }
                 Err(error) => {
                     assert!(
-                        files(&folder(&config)) == before,
+                        files(&log_dir(&config)) == before,
                         "byte {at} of {path:?} changed files: {error}"
                     );
                 }
             }
-            std::fs::remove_dir_all(folder(&config)).unwrap();
-            std::fs::create_dir(folder(&config)).unwrap();
+            std::fs::remove_dir_all(log_dir(&config)).unwrap();
+            std::fs::create_dir(log_dir(&config)).unwrap();
             whole.iter().for_each(|(path, content)| std::fs::write(path, content).unwrap());
         }
     }

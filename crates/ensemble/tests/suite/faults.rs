@@ -100,8 +100,8 @@ async fn a_snapshot_that_runs_out_of_space_frees_what_it_wrote() {
     node.ensemble().serving().await.unwrap();
     let client = EmbeddedClient::connect(node.ensemble(), 10_000).await.unwrap();
     let unfinished = || {
-        let folder = std::fs::read_dir(dir.path().join("__znodes-0")).unwrap();
-        folder
+        let directory = std::fs::read_dir(dir.path().join("__znodes-0")).unwrap();
+        directory
             .filter(|entry| entry.as_ref().unwrap().path().extension().is_some_and(|it| it == "part"))
             .count()
     };
@@ -116,9 +116,9 @@ async fn a_snapshot_that_runs_out_of_space_frees_what_it_wrote() {
 
 /// The snapshots of a node that is down, oldest first.
 fn snapshots(dir: &Path) -> Vec<PathBuf> {
-    let folder = std::fs::read_dir(dir.join("__znodes-0")).unwrap().map(|entry| entry.unwrap().path());
+    let directory = std::fs::read_dir(dir.join("__znodes-0")).unwrap().map(|entry| entry.unwrap().path());
     let mut found: Vec<_> =
-        folder.filter(|path| path.extension().is_some_and(|ending| ending == "checkpoint")).collect();
+        directory.filter(|path| path.extension().is_some_and(|ending| ending == "checkpoint")).collect();
     found.sort();
     found
 }

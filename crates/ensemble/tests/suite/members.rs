@@ -71,12 +71,12 @@ async fn the_znode_lists_the_voters_however_they_were_changed() {
         eventually(|| members(node) == Some(left.clone())).await;
     }
     assert_eq!(seen.events.lock().unwrap().len(), 1, "the watch fires once");
-    let told = data(cluster.node(at), CONFIG);
+    let observed = data(cluster.node(at), CONFIG);
     let leader = cluster.leader();
     cluster.stop_node(leader).await;
     cluster.restart(leader).await;
     connect(cluster.node(at)).await;
-    assert_eq!(data(cluster.node(at), CONFIG), told, "another leader has nothing to add");
+    assert_eq!(data(cluster.node(at), CONFIG), observed, "another leader has nothing to add");
     cluster.stop().await;
 }
 
@@ -101,12 +101,12 @@ fn change(joining: &str, leaving: &str) -> ReconfigRequest {
     ReconfigRequest { joining_servers, leaving_servers, new_members: None, config_id: -1 }
 }
 
-fn anew(members: &str) -> ReconfigRequest {
+fn full_list(members: &str) -> ReconfigRequest {
     ReconfigRequest { new_members: Some(members.into()), ..change("", "") }
 }
 
-async fn reconfigure(node: &Ensemble, asked: ReconfigRequest) -> Result<(), ReconfigError> {
-    node.reconfigure(&[AuthId::superuser()], &asked).await
+async fn reconfigure(node: &Ensemble, request: ReconfigRequest) -> Result<(), ReconfigError> {
+    node.reconfigure(&[AuthId::superuser()], &request).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -122,10 +122,10 @@ async fn a_rejected_reconfig_changes_nothing() {
     for node in [cluster.follower(), cluster.leader_node()] {
         let outdated = ReconfigRequest { config_id: 1, ..change("nonsense", "") };
         assert_eq!(reconfigure(&node, outdated).await, refused(ZooKeeperError::BadVersion));
-        for bad in [change("nonsense", ""), change("", "1,2"), anew("server.4=node:4:3888:observer")] {
+        for bad in [change("nonsense", ""), change("", "1,2"), full_list("server.4=node:4:3888:observer")] {
             assert_eq!(node.reconfigure(&[], &bad).await, refused(ZooKeeperError::BadArguments), "{bad:?}");
         }
-        let absent = anew("server.1=node:1:3888,server.8=node:8:3888,server.9=node:9:3888");
+        let absent = full_list("server.1=node:1:3888,server.8=node:8:3888,server.9=node:9:3888");
         assert_eq!(node.reconfigure(&[], &absent).await, refused(ZooKeeperError::NewConfigNoQuorum));
         assert_eq!(node.reconfigure(&[], &change("", "4")).await, refused(ZooKeeperError::NoAuth));
         assert_eq!((data(&node, CONFIG), node.status().voters), (before.clone(), 3));
@@ -136,25 +136,25 @@ async fn a_rejected_reconfig_changes_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reconfig_changes_the_voters_through_any_node() {
     let mut cluster = by_reconfig().await;
-    let (asked, leader) = (cluster.follower(), cluster.leader() as i32 + 1);
-    let own = asked.config().node_id;
+    let (request, leader) = (cluster.follower(), cluster.leader() as i32 + 1);
+    let own = request.config().node_id;
     let third = (1..=3).find(|id| ![own, leader].contains(id)).expect("there are three");
     let joining = change("server.4=node:4:3888:participant;2184", &third.to_string());
-    reconfigure(&asked, joining).await.expect("it is done");
+    reconfigure(&request, joining).await.expect("it is done");
     let mut left = vec![own, leader, 4];
     left.sort_unstable();
-    assert_eq!(members(&asked), Some(left.clone()), "the requesting node sees it at once");
+    assert_eq!(members(&request), Some(left.clone()), "the requesting node sees it at once");
     eventually(|| cluster.node(3).status().mode == Mode::Follower).await;
     eventually(|| cluster.node(third as usize - 1).status().mode == Mode::Observer).await;
 
     // The leader is no exception.
     let three = change("server.9=node:9:3888:observer;2189", &leader.to_string());
-    reconfigure(&asked, three).await.expect("it is done");
+    reconfigure(&request, three).await.expect("it is done");
     left.retain(|id| *id != leader);
     left.push(-9);
-    assert_eq!(members(&asked), Some(left.clone()));
+    assert_eq!(members(&request), Some(left.clone()));
     eventually(|| {
-        asked.status().voters == 2 && cluster.node(leader as usize - 1).status().mode == Mode::Observer
+        request.status().voters == 2 && cluster.node(leader as usize - 1).status().mode == Mode::Observer
     })
     .await;
 
@@ -187,9 +187,9 @@ async fn reconfig_and_kafkas_tools_change_the_same_voter_set() {
 async fn a_server_that_has_not_started_yet_can_become_a_voter() {
     let mut cluster = by_reconfig().await;
     cluster.stop_node(3).await;
-    let asked = cluster.follower();
-    reconfigure(&asked, change("server.4=node:4:3888;2184", "")).await.expect("three of four are there");
-    assert_eq!((members(&asked), asked.status().voters), (Some(vec![1, 2, 3, 4]), 4));
+    let request = cluster.follower();
+    reconfigure(&request, change("server.4=node:4:3888;2184", "")).await.expect("three of four are there");
+    assert_eq!((members(&request), request.status().voters), (Some(vec![1, 2, 3, 4]), 4));
     cluster.restart(3).await;
     eventually(|| cluster.node(3).status().mode == Mode::Follower).await;
     cluster.stop().await;

@@ -51,19 +51,19 @@ impl Transport for Wire {
             let refused = CallError::Refused(to.clone());
             return Box::pin(async move { Err(refused) });
         }
-        let (send, answer) = oneshot::channel();
+        let (send, receiver) = oneshot::channel();
         let key = (self.from, to.port, lane);
         let target = wires.up[&to.port].clone();
         let queue = wires.lanes.entry(key).or_insert_with(|| serve(target));
         let _ = queue.send((over_the_wire(&request, version), version, send));
         let (wires, to, from) = (self.wires.clone(), to.port, self.from);
         Box::pin(async move {
-            let answered = tokio::time::timeout(timeout, answer).await;
+            let reply = tokio::time::timeout(timeout, receiver).await;
             let cut = {
                 let wires = wires.lock().unwrap();
                 wires.cut.contains(&to) || wires.cut.contains(&from)
             };
-            match answered {
+            match reply {
                 Ok(Ok(response)) if !cut => Ok(response),
                 _ => Err(lost),
             }
@@ -87,9 +87,9 @@ fn back_over_the_wire(response: &Response, version: i16) -> Response {
 fn serve(target: Ensemble) -> mpsc::UnboundedSender<Call> {
     let (queue, mut calls) = mpsc::unbounded_channel::<Call>();
     tokio::spawn(async move {
-        while let Some((request, version, answer)) = calls.recv().await {
+        while let Some((request, version, reply)) = calls.recv().await {
             let response = target.serve_peer(request, version).await;
-            let _ = answer.send(back_over_the_wire(&response, version));
+            let _ = reply.send(back_over_the_wire(&response, version));
         }
     });
     queue
@@ -219,7 +219,7 @@ impl Cluster {
     /// `zoolog recover` on a node that is down.
     pub(crate) fn recover(&self, index: usize) -> Timeline {
         let data = ForcedQuorum::open(base::World::system(), self.members[index].config.clone()).unwrap();
-        data.found_quorum(TimelineCause::Recover).unwrap()
+        data.force_quorum(TimelineCause::Recover).unwrap()
     }
 
     /// The committed offset that a node would know after a crash.
@@ -290,12 +290,12 @@ impl Cluster {
 
     /// Kills a node after it has recorded its flushed offset, and flips a bit in the middle of its log.
     pub(crate) async fn flip_a_bit_of_the_log(&mut self, index: usize) {
-        let folder = self.members[index].config.dir.join("__znodes-0");
-        let noted = folder.join(".zoolog_flushed");
+        let dir = self.members[index].config.dir.join("__znodes-0");
+        let noted = dir.join(".zoolog_flushed");
         eventually(|| std::fs::read_to_string(&noted).is_ok_and(|text| text.parse::<i64>().unwrap() > 100))
             .await;
         self.kill(index).await;
-        let segment = folder.join("00000000000000000000.log");
+        let segment = dir.join("00000000000000000000.log");
         let mut content = std::fs::read(&segment).unwrap();
         // The batches are followed by preallocated zeros.
         let middle = content.iter().rposition(|byte| *byte != 0).unwrap() / 2;
@@ -322,8 +322,8 @@ impl Cluster {
 
     /// Where the newest snapshot of a node ends; 0 without one.
     pub(crate) fn newest_snapshot(&self, index: usize) -> i64 {
-        let folder = std::fs::read_dir(self.members[index].config.dir.join("__znodes-0")).unwrap();
-        let names = folder.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        let dir = std::fs::read_dir(self.members[index].config.dir.join("__znodes-0")).unwrap();
+        let names = dir.map(|entry| entry.unwrap().file_name().into_string().unwrap());
         let ends = names.filter(|name| name.ends_with(".checkpoint")).map(|name| name[..20].parse().unwrap());
         ends.max().unwrap_or(0)
     }

@@ -276,9 +276,9 @@ async fn zk_3_18_and_3_19_attach_moves_a_session_and_requires_its_password() {
     let second = node.ensemble().connect(again, Arc::new(Seen::default())).await.unwrap();
     assert_eq!(second.session.id(), first.session.id());
     assert_eq!(seen_first.closed.lock().unwrap().as_slice(), [Closed::Moved]);
-    let (send, answer) = tokio::sync::oneshot::channel();
+    let (send, response) = tokio::sync::oneshot::channel();
     first.session.submit_multi(&[], Vec::new(), Box::new(move |outcome, _| drop(send.send(outcome))));
-    assert_eq!(answer.await.unwrap().result, Err(ensemble::Refusal::SessionMoved));
+    assert_eq!(response.await.unwrap().result, Err(ensemble::Refusal::SessionMoved));
     node.stop().await.unwrap();
 }
 
@@ -301,7 +301,7 @@ async fn zk_3_7_events_precede_the_response_to_the_write_that_caused_them() {
     let watcher = connected.session.watcher();
     node.ensemble().read(|view| view.watch(watcher, "/w", WatchKind::Data));
     let observed = seen.clone();
-    let (send, answer) = tokio::sync::oneshot::channel();
+    let (send, response) = tokio::sync::oneshot::channel();
     let request = Request::Op(tree::Op::Create(tree::Create {
         path: "/w".into(),
         data: None,
@@ -314,7 +314,7 @@ async fn zk_3_7_events_precede_the_response_to_the_write_that_caused_them() {
         request,
         Box::new(move |outcome, _| drop(send.send((outcome.zxid, observed.events.lock().unwrap().clone())))),
     );
-    let (zxid, events) = answer.await.unwrap();
+    let (zxid, events) = response.await.unwrap();
     assert_eq!(events.len(), 1);
     assert_eq!(events[0].zxid, Some(zxid));
     node.stop().await.unwrap();
@@ -358,8 +358,8 @@ async fn a_rejected_multi_reports_the_path_that_failed() {
 #[tokio::test]
 async fn all_rejections_are_delivered_when_they_exceed_one_round() {
     const REFUSED: usize = 1_000;
-    let folder = tempfile::tempdir().expect("a directory");
-    let node = start(config(folder.path())).await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = start(config(dir.path())).await;
     // Use a long timeout: the session's expiry would be another transaction, which would release the rejections anyway.
     let (connected, _) = connect(node.ensemble(), 40_000).await;
     // The rejections wait for this in-flight write, which is slow to write. Nothing is written after it.
@@ -419,9 +419,9 @@ async fn sessions_survive_a_pause_of_the_node() {
 }
 
 /// A clock that starts at the same wall-clock time on every boot.
-struct WithoutBattery(base::SystemClock);
+struct ResettingClock(base::SystemClock);
 
-impl base::Clock for WithoutBattery {
+impl base::Clock for ResettingClock {
     fn wall_ms(&self) -> i64 {
         946_684_800_000
     }
@@ -438,7 +438,7 @@ async fn a_clock_that_was_set_back_gives_no_client_the_session_of_another() {
     let dir = tempfile::tempdir().unwrap();
     let mut ids = std::collections::BTreeSet::new();
     for run in 1..=3 {
-        let clock = Arc::new(WithoutBattery(base::SystemClock::new()));
+        let clock = Arc::new(ResettingClock(base::SystemClock::new()));
         let world = World { clock, ..World::system() };
         let node = RunningEnsemble::start(world, config(dir.path()), None).expect("the node starts");
         node.ensemble().serving().await.expect("the node is serving requests");
@@ -460,20 +460,20 @@ async fn votes_without_data(begins_empty: bool) -> bool {
     config.begins_empty = begins_empty;
     config.cluster.voters = vec![voter(1), voter(2)];
     let node = RunningEnsemble::start(World::system(), config, None).expect("the node starts");
-    let asked = VoteRequestPartitionData {
+    let requested = VoteRequestPartitionData {
         replica_epoch: 1,
         replica_id: 2,
         replica_directory_id: uuid::Uuid::from_u128(8),
         pre_vote: true,
         ..Default::default()
     };
-    let topic = VoteRequestTopicData { topic_name: "__cluster_metadata".into(), partitions: vec![asked] };
+    let topic = VoteRequestTopicData { topic_name: "__cluster_metadata".into(), partitions: vec![requested] };
     let request = VoteRequest { voter_id: 1, topics: vec![topic], ..Default::default() };
-    let Response::Vote(answer) = node.ensemble().serve_peer(request.into(), 2).await else {
+    let Response::Vote(response) = node.ensemble().serve_peer(request.into(), 2).await else {
         panic!("a vote")
     };
     node.stop().await.unwrap();
-    answer.topics[0].partitions[0].vote_granted
+    response.topics[0].partitions[0].vote_granted
 }
 
 #[tokio::test(flavor = "multi_thread")]

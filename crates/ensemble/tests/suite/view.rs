@@ -54,9 +54,9 @@ fn may_read(acl: &AclList, auth: &[AuthId]) -> bool {
 }
 
 /// A seeded random number generator (SplitMix64).
-struct Dice(u64);
+struct Rng(u64);
 
-impl Dice {
+impl Rng {
     fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -78,7 +78,7 @@ struct Mirror {
 
 impl Mirror {
     /// Reads once and returns the records; `None` at the end of the topic.
-    fn read(&mut self, topic: &ZnodeTopic, auth: &[AuthId], max_bytes: usize) -> Option<Vec<Got>> {
+    fn read(&mut self, topic: &ZnodeTopic, auth: &[AuthId], max_bytes: usize) -> Option<Vec<ReceivedRecord>> {
         let read = topic.read_as(auth, self.position, max_bytes, true).expect("the topic can be read");
         if read.chunks.is_empty() {
             return None;
@@ -105,20 +105,20 @@ impl Mirror {
                 let text =
                     |value: Option<&[u8]>| String::from_utf8_lossy(value.unwrap_or_default()).into_owned();
                 let headers = record.headers().map(|it| (text(Some(it.key)), text(it.value)));
-                got.push(Got { offset: record.offset, key, value, headers: headers.collect() });
+                got.push(ReceivedRecord { offset: record.offset, key, value, headers: headers.collect() });
             }
         }
         Some(got)
     }
 
-    fn read_all(&mut self, topic: &ZnodeTopic, auth: &[AuthId]) -> Vec<Got> {
+    fn read_all(&mut self, topic: &ZnodeTopic, auth: &[AuthId]) -> Vec<ReceivedRecord> {
         std::iter::from_fn(|| self.read(topic, auth, 1 << 20)).flatten().collect()
     }
 }
 
 /// A record that a client received.
 #[derive(Debug)]
-struct Got {
+struct ReceivedRecord {
     offset: i64,
     key: String,
     value: Option<Vec<u8>>,
@@ -147,17 +147,17 @@ fn readable(ensemble: &Ensemble, auth: &[AuthId]) -> BTreeMap<String, Vec<u8>> {
 const PATHS: [&str; 7] = ["/a", "/a/b", "/a/b/c", "/d", "/q", "/q/x", "/q/y"];
 
 /// A client that reads the topic several times, and everything that it was allowed to read from the tree at some point.
-struct Somebody {
+struct TestUser {
     auth: Vec<AuthId>,
     mirrors: Vec<Mirror>,
     paths: BTreeSet<String>,
     values: BTreeSet<Vec<u8>>,
 }
 
-impl Somebody {
-    fn new(auth: &[AuthId]) -> Somebody {
+impl TestUser {
+    fn new(auth: &[AuthId]) -> TestUser {
         let (paths, values) = (BTreeSet::new(), BTreeSet::new());
-        Somebody { auth: auth.to_vec(), mirrors: vec![Mirror::default(); 3], paths, values }
+        TestUser { auth: auth.to_vec(), mirrors: vec![Mirror::default(); 3], paths, values }
     }
 
     fn look_at(&mut self, ensemble: &Ensemble) {
@@ -191,7 +191,7 @@ impl Somebody {
     }
 
     /// `knows_names` is whether the client may see deletions of znodes that it could never read.
-    fn check(&self, ensemble: &Ensemble, got: &[Got], knows_names: bool) {
+    fn check(&self, ensemble: &Ensemble, got: &[ReceivedRecord], knows_names: bool) {
         for record in got {
             let is_closed = |acl: &AclList| !may_read(acl, &self.auth);
             let is_closed = ensemble
@@ -211,10 +211,10 @@ impl Somebody {
 
 /// A history of random changes, with several clients reading at random points.
 struct History {
-    dice: Dice,
+    rng: Rng,
     values: u64,
     acls: Vec<AclList>,
-    readers: Vec<Somebody>,
+    readers: Vec<TestUser>,
 }
 
 impl History {
@@ -229,7 +229,7 @@ impl History {
             vec![at([192, 168, 0, 9]), Id::superuser()],
         ];
         History {
-            dice: Dice(seed),
+            rng: Rng(seed),
             values: 0,
             acls: vec![
                 AclList::open(),
@@ -240,15 +240,15 @@ impl History {
                 acl(&[("world", "anyone", "cdwa"), near]),
                 acl(&[owner, ("world", "anyone", "r")]),
             ],
-            readers: readers.iter().map(|auth| Somebody::new(auth)).collect(),
+            readers: readers.iter().map(|auth| TestUser::new(auth)).collect(),
         }
     }
 
     fn op(&mut self) -> Op {
-        let path = *self.dice.one_of(&PATHS);
+        let path = *self.rng.one_of(&PATHS);
         self.values += 1;
-        let (value, acl) = (format!("value {}", self.values), self.dice.one_of(&self.acls).clone());
-        match self.dice.below(10) {
+        let (value, acl) = (format!("value {}", self.values), self.rng.one_of(&self.acls).clone());
+        match self.rng.below(10) {
             0..=3 => create(path, &value, acl),
             4..=5 => set(path, &value),
             6..=7 => set_acl(path, acl),
@@ -258,7 +258,7 @@ impl History {
 
     /// Runs one transaction. Many are rejected, which is also a valid step.
     async fn change(&mut self, ensemble: &Ensemble) {
-        let ops: Vec<Op> = (0..1 + self.dice.below(3)).map(|_| self.op()).collect();
+        let ops: Vec<Op> = (0..1 + self.rng.below(3)).map(|_| self.op()).collect();
         let acls = ensemble.read(|view| {
             let acl_of = |path: &&str| Some(((*path).to_owned(), view.tree().get(path)?.acl().clone()));
             PATHS.iter().filter_map(acl_of).collect()
@@ -270,13 +270,13 @@ impl History {
     }
 
     /// Makes this many changes, and occasionally lets the readers advance.
-    async fn go_on(&mut self, ensemble: &Ensemble, steps: usize, knows_names: bool) {
+    async fn run_steps(&mut self, ensemble: &Ensemble, steps: usize, knows_names: bool) {
         let topic = ZnodeTopic::new(ensemble);
         for _ in 0..steps {
             self.change(ensemble).await;
-            let reader = self.dice.below(self.readers.len());
-            let (mirror, max_bytes) = (self.dice.below(3), 1 << self.dice.below(14));
-            let Somebody { auth, mirrors, .. } = &mut self.readers[reader];
+            let reader = self.rng.below(self.readers.len());
+            let (mirror, max_bytes) = (self.rng.below(3), 1 << self.rng.below(14));
+            let TestUser { auth, mirrors, .. } = &mut self.readers[reader];
             let got = mirrors[mirror].read(&topic, auth, max_bytes).unwrap_or_default();
             self.readers[reader].check(ensemble, &got, knows_names);
         }
@@ -316,10 +316,10 @@ async fn a_view_matches_get_data_for_the_same_reader() {
         let mut history = History::new(seed);
         let node = start(whole(dir.path())).await;
         begin(node.ensemble()).await;
-        history.go_on(node.ensemble(), 150, false).await;
+        history.run_steps(node.ensemble(), 150, false).await;
         node.stop().await.unwrap();
         let node = start(whole(dir.path())).await;
-        history.go_on(node.ensemble(), 50, false).await;
+        history.run_steps(node.ensemble(), 50, false).await;
         node.stop().await.unwrap();
     }
 }
@@ -405,7 +405,7 @@ async fn a_directory_from_the_first_release_is_filtered_too() {
         let mut history = History::new(seed);
         let node = start(whole(dir.path())).await;
         begin(node.ensemble()).await;
-        history.go_on(node.ensemble(), 150, false).await;
+        history.run_steps(node.ensemble(), 150, false).await;
         // Part of it is still unread when the node is upgraded.
         for _ in 0..30 {
             history.change(node.ensemble()).await;
@@ -413,7 +413,7 @@ async fn a_directory_from_the_first_release_is_filtered_too() {
         node.stop().await.unwrap();
         age(dir.path());
         let node = start(whole(dir.path())).await;
-        history.go_on(node.ensemble(), 50, true).await;
+        history.run_steps(node.ensemble(), 50, true).await;
         node.stop().await.unwrap();
     }
 }
@@ -451,19 +451,19 @@ async fn a_client_that_loses_access_gets_a_tombstone_and_others_get_the_data() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(config(dir.path())).await;
     let (ensemble, topic) = (node.ensemble(), ZnodeTopic::new(node.ensemble()));
-    let (ann, nobody) = (digest_id(b"ann:1"), Vec::new());
+    let (ann, anonymous) = (digest_id(b"ann:1"), Vec::new());
     let owned = acl(&[("digest", &ann.id, "cdrwa")]);
     let shared = acl(&[("digest", &ann.id, "cdrwa"), ("world", "anyone", "r")]);
     assert!(run(ensemble, vec![create("/a", "1", AclList::open()), create("/b", "2", shared)]).await);
     let mut mirror = Mirror::default();
-    let got = mirror.read_all(&topic, &nobody);
+    let got = mirror.read_all(&topic, &anonymous);
     let shown = got.iter().find(|record| record.key == "/b").expect("it is world-readable");
     assert_eq!(shown.headers["acl"], "digest:ann:x:cdrwa,world:anyone:r", "as getACL shows it");
     let from = topic.high_watermark();
     let ops = vec![set("/b", "3"), set_acl("/a", owned.clone()), create("/a/c", "4", owned), set("/b", "5")];
     assert!(run(ensemble, ops).await);
     assert!(run(ensemble, vec![set("/a", "6")]).await && run(ensemble, vec![set("/a/c", "7")]).await);
-    let got = mirror.read_all(&topic, &nobody);
+    let got = mirror.read_all(&topic, &anonymous);
     let brief: Vec<_> = got.iter().map(|it| (it.offset - from, &*it.key, it.value.as_deref())).collect();
     assert_eq!(brief, [(0, "/b", Some(&b"3"[..])), (1, "/a", None), (3, "/b", Some(b"5"))]);
     let (op, index) = (&got[1].headers["op"], &got[1].headers["index"]);
@@ -475,7 +475,7 @@ async fn a_client_that_loses_access_gets_a_tombstone_and_others_get_the_data() {
     let own = batches(&[ann]);
     let own: Vec<_> = own.iter().map(|it| (it.header().base_offset, it.header().record_count)).collect();
     assert_eq!(own, [(from, 4), (from + 4, 1), (from + 5, 1)]);
-    let seen = batches(&nobody);
+    let seen = batches(&anonymous);
     let seen: Vec<_> = seen.iter().map(|it| it.header()).collect();
     assert_eq!(seen.iter().map(|it| it.record_count).collect::<Vec<_>>(), [3, 0], "two hidden ones are one");
     assert_eq!(seen.iter().map(|it| it.next_offset()).collect::<Vec<_>>(), [from + 4, from + 6]);

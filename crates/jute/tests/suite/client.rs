@@ -47,7 +47,7 @@ fn open_acl() -> Vec<Acl> {
 }
 
 /// The response to a request, or the error.
-fn answer(request: &Request) -> Result<Response, ErrorCode> {
+fn respond(request: &Request) -> Result<Response, ErrorCode> {
     let path = |path: &Text| PathResponse { path: path.clone() };
     let path_stat = |path: &Text| PathStatResponse { path: path.clone(), stat: stat() };
     let children = vec![Text::from("one"), Text::from("zwei-ü")];
@@ -178,14 +178,14 @@ async fn serve(mut socket: TcpStream, requests: &mpsc::UnboundedSender<Request>)
             Request::GetData(read) if read.watch => Some(read.path.clone()),
             _ => None,
         };
-        let answer = answer(&request);
+        let reply = respond(&request);
         // The test may have seen enough and be gone.
         drop(requests.send(request));
         if dropped {
             return;
         }
         zxid += 1;
-        send(&mut socket, |out| match answer {
+        send(&mut socket, |out| match reply {
             Ok(response) => {
                 ReplyHeader { xid: header.xid, zxid, err: 0 }.encode(out);
                 response.encode(out);

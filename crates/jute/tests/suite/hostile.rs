@@ -4,7 +4,7 @@
 use bytes::{Bytes, BytesMut};
 use jute::*;
 
-use crate::memory::asked_during;
+use crate::memory::allocated_during;
 use crate::samples::{Sample, Source, every_request, every_response};
 
 /// What a decoder may allocate per byte of a frame. The smallest element, an empty string of 4 bytes, becomes a `Text` of 32
@@ -13,7 +13,7 @@ const BYTES_PER_BYTE: usize = 64;
 /// What it may allocate for any frame, such as the initial capacity of a multi's vector.
 const BYTES_FIXED: usize = 4096;
 
-const LIES: [i32; 8] = [-1, -2, i32::MIN, i32::MAX, 0x00ff_ffff, 0x7fff_0000, 1, 0];
+const BAD_LENGTHS: [i32; 8] = [-1, -2, i32::MIN, i32::MAX, 0x00ff_ffff, 0x7fff_0000, 1, 0];
 
 /// Decodes the bytes as the given opcode, and returns whether that succeeded.
 type Decode = fn(i32, &mut Bytes) -> bool;
@@ -48,10 +48,10 @@ fn corpus() -> Vec<(Decode, i32, Bytes)> {
 fn decode_bounded(decode: Decode, op: i32, bytes: &Bytes) -> bool {
     let mut input = bytes.clone();
     let mut decoded = false;
-    let asked = asked_during(|| decoded = decode(op, &mut input));
+    let allocated = allocated_during(|| decoded = decode(op, &mut input));
     assert!(
-        asked <= bytes.len() * BYTES_PER_BYTE + BYTES_FIXED,
-        "{asked} bytes for a frame of {}",
+        allocated <= bytes.len() * BYTES_PER_BYTE + BYTES_FIXED,
+        "{allocated} bytes for a frame of {}",
         bytes.len()
     );
     decoded
@@ -75,9 +75,9 @@ fn no_record_decodes_from_less_than_all_its_bytes() {
 fn false_lengths_allocate_bounded_memory() {
     for (decode, op, bytes) in corpus() {
         for place in 0..bytes.len().saturating_sub(3) {
-            for lie in LIES {
+            for bad_length in BAD_LENGTHS {
                 let mut forged = BytesMut::from(&bytes[..]);
-                forged[place..place + 4].copy_from_slice(&lie.to_be_bytes());
+                forged[place..place + 4].copy_from_slice(&bad_length.to_be_bytes());
                 decode_bounded(decode, op, &forged.freeze());
             }
         }
@@ -92,7 +92,7 @@ fn random_bytes_allocate_bounded_memory() {
         let op = OpCode::ALL[source.below(OpCode::ALL.len())].code();
         decode_bounded(as_request, op, &noise);
         decode_bounded(as_response, op, &noise);
-        let connect = asked_during(|| drop(ConnectRequest::decode(&mut noise.clone())));
+        let connect = allocated_during(|| drop(ConnectRequest::decode(&mut noise.clone())));
         assert!(connect <= BYTES_FIXED);
     }
 }

@@ -7,7 +7,7 @@ use std::cell::Cell;
 struct Counting;
 
 thread_local! {
-    static ASKED: Cell<usize> = const { Cell::new(0) };
+    static ALLOCATED: Cell<usize> = const { Cell::new(0) };
 }
 
 #[global_allocator]
@@ -16,7 +16,7 @@ static ALLOCATOR: Counting = Counting;
 // SAFETY: every call goes to the system's allocator as it came; counting allocates nothing.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        ASKED.set(ASKED.get() + layout.size());
+        ALLOCATED.set(ALLOCATED.get() + layout.size());
         // SAFETY: the caller keeps the contract of `alloc`.
         unsafe { System.alloc(layout) }
     }
@@ -28,8 +28,8 @@ unsafe impl GlobalAlloc for Counting {
 }
 
 /// The bytes that this thread allocates during `work`, freed or not.
-pub(crate) fn asked_during(work: impl FnOnce()) -> usize {
-    let before = ASKED.get();
+pub(crate) fn allocated_during(work: impl FnOnce()) -> usize {
+    let before = ALLOCATED.get();
     work();
-    ASKED.get() - before
+    ALLOCATED.get() - before
 }

@@ -11,9 +11,9 @@ messages! {
         node_id: i32 [0+];
         incarnation: i64 [0+];
         leader_epoch: i32 [0+];
-        heard_of: Vec<i64> [0+];
+        touched_sessions: Vec<i64> [0+];
         first_seq: i64 [0+];
-        asks: Vec<ForwardedWrite> [0+];
+        requests: Vec<ForwardedWrite> [0+];
         after_seq: i64 [0+] tag 0 [0+];
         reconfigs: Vec<ForwardedReconfig> [0+] tag 1 [0+];
         supported_level: i16 [0+] tag 2 [0+];

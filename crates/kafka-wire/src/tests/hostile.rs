@@ -54,7 +54,7 @@ fn decode_bounded<T>(
 }
 
 /// What is written over every position of a valid message.
-const LIES: &[&[u8]] = &[
+const BAD_LENGTHS: &[&[u8]] = &[
     &[0x7f, 0xff, 0xff, 0xff],
     &[0xff, 0xff, 0xff, 0xff],
     &[0xff, 0xff, 0xff, 0xfe],
@@ -83,12 +83,12 @@ fn attack<T>(bytes: &Bytes, what: &str, decode: impl Fn(&mut Decoder) -> Result<
         assert!(result.is_err(), "{what} decodes although cut after {cut} of {} bytes", bytes.len());
     }
     for at in 0..bytes.len() {
-        for lie in LIES {
-            let mut lying = BytesMut::from(&bytes[..]);
-            let end = bytes.len().min(at + lie.len());
-            lying[at..end].copy_from_slice(&lie[..end - at]);
+        for bad_length in BAD_LENGTHS {
+            let mut corrupted = BytesMut::from(&bytes[..]);
+            let end = bytes.len().min(at + bad_length.len());
+            corrupted[at..end].copy_from_slice(&bad_length[..end - at]);
             // A change inside a string or a number may still decode. It only must not cause harm.
-            let _ = decode_bounded(lying.freeze(), what, &decode);
+            let _ = decode_bounded(corrupted.freeze(), what, &decode);
         }
     }
 }

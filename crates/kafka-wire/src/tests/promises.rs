@@ -236,11 +236,11 @@ fn a_tagged_field_has_to_fill_its_size() {
     let bytes = whole(|e| request.encode(e, 12)).to_vec();
     // The request ends with the count 1, tag 0, size 4 and the compact string.
     let size = bytes.len() - 5;
-    for lie in [3, 5] {
-        let mut lying = bytes.clone();
-        lying[size] = lie;
-        lying.push(0);
-        assert!(decode_request(ApiKey::Fetch, 12, Bytes::from(lying)).is_err(), "size {lie}");
+    for bad_length in [3, 5] {
+        let mut corrupted = bytes.clone();
+        corrupted[size] = bad_length;
+        corrupted.push(0);
+        assert!(decode_request(ApiKey::Fetch, 12, Bytes::from(corrupted)).is_err(), "size {bad_length}");
     }
 }
 

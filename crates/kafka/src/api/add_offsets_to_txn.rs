@@ -14,11 +14,11 @@ pub(super) async fn handle(call: &Call<'_>, request: AddOffsetsToTxnRequest) -> 
 }
 
 async fn add(call: &Call<'_>, request: &AddOffsetsToTxnRequest) -> ErrorCode {
-    let (rights, coordinators) = (call.rights(), &call.frontend.node.coordinators);
-    if !rights.on_transactional_id(AclOperation::Write, &request.transactional_id) {
+    let (permissions, coordinators) = (call.permissions(), &call.frontend.node.coordinators);
+    if !permissions.on_transactional_id(AclOperation::Write, &request.transactional_id) {
         return ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
     }
-    if !rights.on_group(AclOperation::Read, &request.group_id) {
+    if !permissions.on_group(AclOperation::Read, &request.group_id) {
         return ErrorCode::GROUP_AUTHORIZATION_FAILED;
     }
     // Clients look up the group coordinator only afterwards, so the topic may not exist yet.

@@ -25,7 +25,7 @@ pub(super) async fn handle(
         let results = to_wire(call, request.v3_and_below_topics, errors);
         return AddPartitionsToTxnResponse { results_by_topic_v3_and_below: results, ..Default::default() };
     }
-    if !call.rights().on_cluster(AclOperation::ClusterAction) {
+    if !call.permissions().on_cluster(AclOperation::ClusterAction) {
         return AddPartitionsToTxnResponse {
             error_code: ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
             ..Default::default()
@@ -47,22 +47,22 @@ pub(super) async fn handle(
 
 /// Handles a client's request and returns one result per partition, in order. If one partition is rejected, none is added.
 async fn announce(call: &Call<'_>, request: &AddPartitionsToTxnRequest) -> Vec<ErrorCode> {
-    let (rights, topics) = (call.rights(), &request.v3_and_below_topics);
+    let (permissions, topics) = (call.permissions(), &request.v3_and_below_topics);
     let names = names(topics);
-    if !rights.on_transactional_id(AclOperation::Write, &request.v3_and_below_transactional_id) {
+    if !permissions.on_transactional_id(AclOperation::Write, &request.v3_and_below_transactional_id) {
         return vec![ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED; names.len()];
     }
-    let judged = topics.iter().flat_map(|topic| {
+    let validated = topics.iter().flat_map(|topic| {
         let is_open = !is_internal_topic(&topic.name) || &*topic.name == ZNODES_TOPIC;
-        let error = match is_open && rights.on_topic(AclOperation::Write, &topic.name) {
+        let error = match is_open && permissions.on_topic(AclOperation::Write, &topic.name) {
             true => ErrorCode::OPERATION_NOT_ATTEMPTED,
             false => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
         };
         topic.partitions.iter().map(move |_| error)
     });
-    let judged: Vec<ErrorCode> = judged.collect();
-    if judged.contains(&ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
-        return judged;
+    let validated: Vec<ErrorCode> = validated.collect();
+    if validated.contains(&ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
+        return validated;
     }
     let id = Arc::from(&*request.v3_and_below_transactional_id);
     let producer =

@@ -35,7 +35,7 @@ pub(super) async fn handle(call: &Call<'_>, request: AlterConfigsRequest) -> Alt
 
 async fn replace(call: &Call<'_>, wanted: &AlterConfigsResource, validate_only: bool) -> Result<(), Failure> {
     let (kind, name) = (wanted.resource_type, &wanted.resource_name);
-    config_resources::check(&call.rights(), AclOperation::AlterConfigs, kind, name)?;
+    config_resources::check(&call.permissions(), AclOperation::AlterConfigs, kind, name)?;
     let resource = config_resources::from_wire(kind, name)?;
     let pairs: Vec<(&str, Option<&str>)> =
         wanted.configs.iter().map(|config| (&*config.name, config.value.as_deref())).collect();

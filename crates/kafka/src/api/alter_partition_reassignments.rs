@@ -36,7 +36,7 @@ pub(super) async fn handle(
         })
     });
     let may_change_factor = request.allow_replication_factor_change;
-    let answer = AlterPartitionReassignmentsResponse {
+    let response = AlterPartitionReassignmentsResponse {
         allow_replication_factor_change: may_change_factor,
         ..Default::default()
     };
@@ -51,7 +51,7 @@ pub(super) async fn handle(
             return AlterPartitionReassignmentsResponse {
                 error_code: failure.code,
                 error_message: failure.message,
-                ..answer
+                ..response
             };
         }
     };
@@ -75,7 +75,7 @@ pub(super) async fn handle(
             .collect(),
         name: topic.name,
     });
-    AlterPartitionReassignmentsResponse { responses: responses.collect(), ..answer }
+    AlterPartitionReassignmentsResponse { responses: responses.collect(), ..response }
 }
 
 /// Reports the failure at the top level and for each partition, as Kafka does.

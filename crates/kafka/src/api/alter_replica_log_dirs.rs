@@ -13,12 +13,12 @@ pub(super) async fn handle(
     call: &Call<'_>,
     request: AlterReplicaLogDirsRequest,
 ) -> AlterReplicaLogDirsResponse {
-    answer(request, |topic, partition, folder| {
+    respond(request, |topic, partition, dir| {
         // Tools retry REPLICA_NOT_AVAILABLE, but only the configuration can move the znode log.
         if &**topic == ensemble::ZNODES_TOPIC {
             return ErrorCode::INVALID_REPLICA_ASSIGNMENT;
         }
-        call.frontend.node.broker.move_replica(topic, partition, folder).err().unwrap_or(ErrorCode::NONE)
+        call.frontend.node.broker.move_replica(topic, partition, dir).err().unwrap_or(ErrorCode::NONE)
     })
 }
 
@@ -27,11 +27,11 @@ pub(super) fn refused(
     request: AlterReplicaLogDirsRequest,
     failure: Failure,
 ) -> AlterReplicaLogDirsResponse {
-    answer(request, |_, _, _| failure.code)
+    respond(request, |_, _, _| failure.code)
 }
 
 /// Builds the response from the outcome for each topic, partition and directory.
-fn answer(
+fn respond(
     request: AlterReplicaLogDirsRequest,
     outcome: impl Fn(&Arc<str>, i32, &Str) -> ErrorCode,
 ) -> AlterReplicaLogDirsResponse {

@@ -24,10 +24,10 @@ pub(super) async fn handle(
 
 async fn alter(call: &Call<'_>, request: AlterShareGroupOffsetsRequest) -> Result<Vec<Topic>, Failure> {
     let group = share::group(call, AclOperation::Read, &request.group_id)?;
-    let (view, rights) = (call.view(), call.rights());
+    let (view, permissions) = (call.view(), call.permissions());
     let (mut topics, mut starts) = (Vec::new(), BTreeMap::new());
     for topic in request.topics {
-        let known = match rights.on_topic(AclOperation::Read, &topic.topic_name) {
+        let known = match permissions.on_topic(AclOperation::Read, &topic.topic_name) {
             true => view.topic(&topic.topic_name).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
             false => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
         };

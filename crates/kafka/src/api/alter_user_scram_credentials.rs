@@ -18,7 +18,7 @@ use std::collections::HashMap;
 /// How long to wait for a change to become visible on this node.
 const TIMEOUT_MS: u64 = 30_000;
 /// The maximum number of users whose credentials are written concurrently.
-const UNDER_WAY_MAX: usize = 16;
+const IN_FLIGHT_MAX: usize = 16;
 
 /// The requested changes for one user.
 #[derive(Default)]
@@ -75,7 +75,7 @@ pub(super) async fn handle(
             error_message: failure.and_then(|failure| failure.message),
         }
     });
-    let results = altered.buffered(UNDER_WAY_MAX).collect().await;
+    let results = altered.buffered(IN_FLIGHT_MAX).collect().await;
     AlterUserScramCredentialsResponse { results, ..Default::default() }
 }
 

@@ -11,12 +11,12 @@ const LEVEL_ZERO_SINCE: i16 = 4;
 
 pub(super) async fn handle(call: &Call<'_>, request: ApiVersionsRequest) -> ApiVersionsResponse {
     call.peer.software.note(&request);
-    answer(call.version, &request, Some(call.frontend.node.controller.view().features))
+    respond(call.version, &request, Some(call.frontend.node.controller.view().features))
 }
 
 /// Builds the response, which is the same for all clients, authenticated or not. Feature levels are unknown until the node serves
 /// clients.
-pub(crate) fn answer(
+pub(crate) fn respond(
     version: i16,
     request: &ApiVersionsRequest,
     features: Option<Features>,
@@ -89,10 +89,10 @@ mod tests {
 
     #[test]
     fn kafka_2_1_an_unknown_version_gets_the_supported_versions() {
-        let answer = unsupported();
-        assert_eq!(answer.error_code, ErrorCode::UNSUPPORTED_VERSION);
+        let response = unsupported();
+        assert_eq!(response.error_code, ErrorCode::UNSUPPORTED_VERSION);
         let ranges: Vec<_> =
-            answer.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
+            response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
         assert_eq!(ranges, [(18, 0, 4)]);
     }
 

@@ -32,16 +32,16 @@ pub(super) fn from_wire(resource_type: i8, name: &str) -> Result<ConfigResource,
 /// Authorizes an operation on a resource's configuration. Broker and client configurations require a permission on the cluster.
 /// Unknown resource types are rejected elsewhere.
 pub(super) fn check(
-    rights: &Permissions<'_>,
+    permissions: &Permissions<'_>,
     operation: AclOperation,
     resource_type: i8,
     name: &str,
 ) -> Result<(), Failure> {
     let (is_allowed, error) = match resource_type {
-        TOPIC => (rights.on_topic(operation, name), ErrorCode::TOPIC_AUTHORIZATION_FAILED),
-        GROUP => (rights.on_group(operation, name), ErrorCode::GROUP_AUTHORIZATION_FAILED),
+        TOPIC => (permissions.on_topic(operation, name), ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+        GROUP => (permissions.on_group(operation, name), ErrorCode::GROUP_AUTHORIZATION_FAILED),
         BROKER | BROKER_LOGGER | CLIENT_METRICS => {
-            (rights.on_cluster(operation), ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
+            (permissions.on_cluster(operation), ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
         }
         _ => return Ok(()),
     };

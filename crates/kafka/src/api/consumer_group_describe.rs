@@ -14,7 +14,7 @@ pub(super) async fn handle(
     let groups = request.group_ids.into_iter().map(|group_id| match describe(call, &group_id) {
         Ok(group) => DescribedGroup {
             authorized_operations: operations::on_group(
-                &call.rights(),
+                &call.permissions(),
                 request.include_authorized_operations,
                 &group_id,
             ),
@@ -32,12 +32,12 @@ pub(super) async fn handle(
 }
 
 fn describe(call: &Call<'_>, group_id: &str) -> Result<DescribedGroup, Failure> {
-    let rights = call.rights();
-    if !rights.on_group(AclOperation::Describe, group_id) {
+    let permissions = call.permissions();
+    if !permissions.on_group(AclOperation::Describe, group_id) {
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
     }
     let group = call.frontend.node.coordinators.groups().describe_consumer_group(group_id)?;
-    if !topics(&group).all(|name| rights.on_topic(AclOperation::Describe, name)) {
+    if !topics(&group).all(|name| permissions.on_topic(AclOperation::Describe, name)) {
         let reason = "The group has topics that the client may not describe.";
         return Err(Failure::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, reason));
     }

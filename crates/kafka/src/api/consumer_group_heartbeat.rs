@@ -24,15 +24,15 @@ async fn beat(
     call: &Call<'_>,
     request: ConsumerGroupHeartbeatRequest,
 ) -> Result<ConsumerGroupHeartbeatResponse, Failure> {
-    let rights = call.rights();
-    if !rights.on_group(AclOperation::Read, &request.group_id) {
+    let permissions = call.permissions();
+    if !permissions.on_group(AclOperation::Read, &request.group_id) {
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
     }
     if !request
         .subscribed_topic_names
         .iter()
         .flatten()
-        .all(|name| rights.on_topic(AclOperation::Describe, name))
+        .all(|name| permissions.on_topic(AclOperation::Describe, name))
     {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
     }
@@ -40,7 +40,7 @@ async fn beat(
         return Err(Failure::new(ErrorCode::INVALID_REQUEST, "MemberId can't be empty."));
     }
     let client = Client { id: call.client_id(), host: &call.peer.host };
-    let rights = rights.quietly();
-    let may_describe = |name: &str| rights.on_topic(AclOperation::Describe, name);
+    let permissions = permissions.without_denial_log();
+    let may_describe = |name: &str| permissions.on_topic(AclOperation::Describe, name);
     Ok(call.frontend.node.coordinators.groups().consumer_heartbeat(request, client, may_describe).await?)
 }

@@ -10,7 +10,7 @@ use kafka_wire::messages::{CreateAclsRequest, CreateAclsResponse};
 use security::authorizer::AclBinding;
 
 pub(super) async fn handle(call: &Call<'_>, request: CreateAclsRequest) -> CreateAclsResponse {
-    if !call.rights().are_limited() {
+    if !call.permissions().are_limited() {
         return refused(call, request, Failure::from(NO_AUTHORIZER));
     }
     let wanted: Vec<_> =

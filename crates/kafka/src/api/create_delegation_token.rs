@@ -36,7 +36,7 @@ async fn create(
         [principal_type, name] => user(principal_type, name)?,
     };
     if owner != requester
-        && !call.rights().on_tokens(AclOperation::CreateTokens, ResourceType::User, &owner.to_string())
+        && !call.permissions().on_tokens(AclOperation::CreateTokens, ResourceType::User, &owner.to_string())
     {
         return Err(ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED);
     }

@@ -20,16 +20,16 @@ pub(super) async fn handle(call: &Call<'_>, request: CreatePartitionsRequest) ->
     for topic in &request.topics {
         *times.entry(topic.name.clone()).or_default() += 1;
     }
-    let rights = call.rights();
+    let permissions = call.permissions();
     let mut mutations = call.mutations(STRICT_SINCE);
-    let mut answered = HashSet::new();
+    let mut seen = HashSet::new();
     let mut results = Vec::with_capacity(times.len());
     for topic in request.topics {
-        if !answered.insert(topic.name.clone()) {
+        if !seen.insert(topic.name.clone()) {
             continue;
         }
         let grown = match times.get(&topic.name) {
-            Some(1) if !rights.on_topic(AclOperation::Alter, &topic.name) => {
+            Some(1) if !permissions.on_topic(AclOperation::Alter, &topic.name) => {
                 Err(Failure::from(ErrorCode::TOPIC_AUTHORIZATION_FAILED))
             }
             Some(1) => {

@@ -36,7 +36,7 @@ pub(super) async fn handle(call: &Call<'_>, request: CreateTopicsRequest) -> Cre
     for topic in &request.topics {
         *times.entry(topic.name.clone()).or_default() += 1;
     }
-    let rights = call.rights();
+    let permissions = call.permissions();
     let mut mutations = call.mutations(STRICT_SINCE);
     let (timeout_ms, validate_only) = (time_limit_ms(request.timeout_ms), request.validate_only);
     let mut entries_left = ENTRIES_MAX;
@@ -50,9 +50,9 @@ pub(super) async fn handle(call: &Call<'_>, request: CreateTopicsRequest) -> Cre
                 wanted.next_if(|next| !admitted.iter().any(|(name, _)| collide(name, &next.name)))
         {
             let name = topic.name.clone();
-            let judged = match times.remove(&name) {
+            let validated = match times.remove(&name) {
                 None => continue,
-                Some(1) if !rights.on_cluster_or_topic(AclOperation::Create, &name) => {
+                Some(1) if !permissions.on_cluster_or_topic(AclOperation::Create, &name) => {
                     Err(Failure::from(ErrorCode::TOPIC_AUTHORIZATION_FAILED))
                 }
                 Some(1) => admit(call, topic, validate_only, &mut mutations).await,
@@ -60,13 +60,13 @@ pub(super) async fn handle(call: &Call<'_>, request: CreateTopicsRequest) -> Cre
                     Err(Failure::new(ErrorCode::INVALID_REQUEST, "Found multiple entries for this topic."))
                 }
             };
-            admitted.push((name, judged));
+            admitted.push((name, validated));
         }
-        let creating = admitted.into_iter().map(|(name, judged)| async move {
-            (name, create(call, judged, validate_only, timeout_ms).await)
+        let creating = admitted.into_iter().map(|(name, validated)| async move {
+            (name, create(call, validated, validate_only, timeout_ms).await)
         });
         for (name, created) in join_all(creating).await {
-            let is_open = rights.quietly().on_topic(AclOperation::DescribeConfigs, &name);
+            let is_open = permissions.without_denial_log().on_topic(AclOperation::DescribeConfigs, &name);
             topics.push(match created {
                 Ok(created) if !is_open => without_settings(name, &created),
                 created => to_wire(call, name, created, &mut entries_left),

@@ -10,7 +10,7 @@ use kafka_wire::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use security::authorizer::{AclBinding, AclBindingFilter};
 
 pub(super) async fn handle(call: &Call<'_>, request: DeleteAclsRequest) -> DeleteAclsResponse {
-    if !call.rights().are_limited() {
+    if !call.permissions().are_limited() {
         return refused(call, request, Failure::from(NO_AUTHORIZER));
     }
     let wanted: Vec<_> = request.filters.iter().map(to_domain).collect();

@@ -7,9 +7,9 @@ use security::authorizer::AclOperation;
 use std::sync::Arc;
 
 pub(super) async fn handle(call: &Call<'_>, mut request: DeleteGroupsRequest) -> DeleteGroupsResponse {
-    let refused = call
-        .rights()
-        .take_refused(&mut request.groups_names, |rights, id| rights.on_group(AclOperation::Delete, id));
+    let refused = call.permissions().take_refused(&mut request.groups_names, |permissions, id| {
+        permissions.on_group(AclOperation::Delete, id)
+    });
     let ids: Vec<Arc<str>> = request.groups_names.iter().map(|id| Arc::from(&**id)).collect();
     let errors = call.frontend.node.coordinators.groups().delete(&ids).await;
     let refused = refused.into_iter().map(|id| (id, ErrorCode::GROUP_AUTHORIZATION_FAILED));

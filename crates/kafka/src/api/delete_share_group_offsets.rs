@@ -22,8 +22,8 @@ pub(super) async fn handle(
 async fn delete(call: &Call<'_>, mut request: DeleteShareGroupOffsetsRequest) -> Result<Vec<Topic>, Failure> {
     let group = share::group(call, AclOperation::Delete, &request.group_id)?;
     keep_first(&mut request.topics, |topic| topic.topic_name.clone());
-    let (view, rights) = (call.view(), call.rights());
-    let find = |name: &Str| match rights.on_topic(AclOperation::Read, name) {
+    let (view, permissions) = (call.view(), call.permissions());
+    let find = |name: &Str| match permissions.on_topic(AclOperation::Read, name) {
         true => view.topic(name).map(|topic| topic.id).ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION),
         false => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
     };

@@ -30,7 +30,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DeleteTopicsRequest) -> Del
             request.topic_names.into_iter().map(named).collect()
         }
     };
-    let (view, rights) = (call.view(), call.rights());
+    let (view, permissions) = (call.view(), call.permissions());
     // A topic that is listed twice is rejected: the request is ambiguous, and deletion cannot be undone.
     let mut counts: HashMap<(Option<Str>, Uuid), usize> = HashMap::new();
     for DeleteTopicState { name, topic_id } in &wanted {
@@ -41,7 +41,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DeleteTopicsRequest) -> Del
     for DeleteTopicState { name, topic_id } in wanted {
         let Some(count) = counts.remove(&(name.clone(), topic_id)) else { continue };
         let resolved = match count {
-            1 => resolve(&view, &rights, name.clone(), topic_id),
+            1 => resolve(&view, &permissions, name.clone(), topic_id),
             _ if topic_id.is_nil() => Err(Failure::new(ErrorCode::INVALID_REQUEST, "Duplicate topic name.")),
             _ => Err(Failure::new(ErrorCode::INVALID_REQUEST, "Duplicate topic id.")),
         };
@@ -76,17 +76,17 @@ pub(super) async fn handle(call: &Call<'_>, request: DeleteTopicsRequest) -> Del
 /// did not supply.
 fn resolve(
     view: &ClusterView,
-    rights: &Permissions<'_>,
+    permissions: &Permissions<'_>,
     name: Option<Str>,
     topic_id: Uuid,
 ) -> Result<(Str, Option<Uuid>), Failure> {
     let closed = || Failure::from(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
-    let is_open = |name: &str| rights.on_cluster_or_topic(AclOperation::Delete, name);
+    let is_open = |name: &str| permissions.on_cluster_or_topic(AclOperation::Delete, name);
     match (name, topic_id.is_nil()) {
         (Some(name), true) => {
             if is_open(&name) {
                 Ok((name, None))
-            } else if view.topic(&name).is_none() && rights.on_topic(AclOperation::Describe, &name) {
+            } else if view.topic(&name).is_none() && permissions.on_topic(AclOperation::Describe, &name) {
                 Err(Failure::from(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION))
             } else {
                 Err(closed())
@@ -114,11 +114,11 @@ async fn delete(
 ) -> Result<(), Failure> {
     let (name, id) = admitted?;
     let name = name.as_str();
-    let doomed = id.or_else(|| call.view().topic(name).map(|topic| topic.id));
+    let to_delete = id.or_else(|| call.view().topic(name).map(|topic| topic.id));
     match call.frontend.node.controller.delete_topic(name, id, timeout_ms).await {
         Ok(()) => {
             let gone =
-                |view: &Arc<ClusterView>| view.topic(name).is_none_or(|topic| Some(topic.id) != doomed);
+                |view: &Arc<ClusterView>| view.topic(name).is_none_or(|topic| Some(topic.id) != to_delete);
             call.frontend.wait_for_view(Duration::from_millis(timeout_ms), gone).await;
             Ok(())
         }

@@ -8,7 +8,7 @@ use kafka_wire::messages::{DescribeAclsRequest, DescribeAclsResponse};
 use security::authorizer::ResourcePattern;
 
 pub(super) async fn handle(call: &Call<'_>, request: DescribeAclsRequest) -> DescribeAclsResponse {
-    if !call.rights().are_limited() {
+    if !call.permissions().are_limited() {
         return refused(call, request, Failure::from(NO_AUTHORIZER));
     }
     let wanted = filter(

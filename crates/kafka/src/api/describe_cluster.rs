@@ -14,13 +14,16 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeClusterRequest) -> 
     match request.endpoint_type {
         BROKERS => {}
         CONTROLLERS if is_controller_endpoint(call) => {
-            let rights = call.rights();
+            let permissions = call.permissions();
             return DescribeClusterResponse {
                 cluster_authorized_operations: operations::on_cluster(
-                    &rights,
+                    &permissions,
                     request.include_cluster_authorized_operations,
                 ),
-                ..describe_controllers(&call.frontend.ensemble, rights.on_cluster(AclOperation::Describe))
+                ..describe_controllers(
+                    &call.frontend.ensemble,
+                    permissions.on_cluster(AclOperation::Describe),
+                )
             };
         }
         CONTROLLERS => {
@@ -53,7 +56,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeClusterRequest) -> 
             .chain(fenced)
             .collect(),
         cluster_authorized_operations: operations::on_cluster(
-            &call.rights(),
+            &call.permissions(),
             request.include_cluster_authorized_operations,
         ),
         ..if request.include_levels { levels(call) } else { DescribeClusterResponse::default() }
@@ -86,7 +89,7 @@ async fn fenced_brokers(call: &Call<'_>, view: &ClusterView) -> Vec<DescribeClus
 
 /// A response with only the fields requested by `include_levels`. They require DESCRIBE on the cluster.
 fn levels(call: &Call<'_>) -> DescribeClusterResponse {
-    if !call.rights().quietly().on_cluster(AclOperation::Describe) {
+    if !call.permissions().without_denial_log().on_cluster(AclOperation::Describe) {
         return DescribeClusterResponse::default();
     }
     let (view, cluster) = (call.view(), &call.frontend.ensemble.config().cluster);

@@ -16,7 +16,8 @@ const ENTRIES_MAX: usize = 500_000;
 pub(super) async fn handle(call: &Call<'_>, mut request: DescribeConfigsRequest) -> DescribeConfigsResponse {
     keep_first(&mut request.resources, |resource| (resource.resource_type, resource.resource_name.clone()));
     let mut left = ENTRIES_MAX;
-    let shown = Shown { synonyms: request.include_synonyms, documentation: request.include_documentation };
+    let shown =
+        DescribeOptions { synonyms: request.include_synonyms, documentation: request.include_documentation };
     let results = request.resources.into_iter().map(|resource| match entries(call, &resource, &mut left) {
         Ok(entries) => DescribeConfigsResult {
             resource_type: resource.resource_type,
@@ -37,7 +38,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: DescribeConfigsRequest)
 
 /// What to include besides the values.
 #[derive(Clone, Copy)]
-struct Shown {
+struct DescribeOptions {
     synonyms: bool,
     documentation: bool,
 }
@@ -52,9 +53,9 @@ fn entries(
         let reason = format!("The response would exceed {ENTRIES_MAX} settings; request fewer resources.");
         return Err(Failure::new(ErrorCode::INVALID_REQUEST, reason));
     }
-    let rights = call.rights();
+    let permissions = call.permissions();
     config_resources::check(
-        &rights,
+        &permissions,
         AclOperation::DescribeConfigs,
         wanted.resource_type,
         &wanted.resource_name,
@@ -73,7 +74,7 @@ fn entries(
     Ok(entries)
 }
 
-fn to_wire(entry: ConfigEntry, shown: Shown) -> DescribeConfigsResourceResult {
+fn to_wire(entry: ConfigEntry, shown: DescribeOptions) -> DescribeConfigsResourceResult {
     let synonyms = if shown.synonyms { entry.synonyms } else { Vec::new() };
     DescribeConfigsResourceResult {
         name: Str::from(entry.name),

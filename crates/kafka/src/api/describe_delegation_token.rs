@@ -20,7 +20,7 @@ pub(super) async fn handle(
     };
     // Kafka's tool sends an empty list of owners to describe the caller's own tokens.
     let owners = request.owners.filter(|owners| !owners.is_empty());
-    let is_asked_for = |token: &DelegationToken| {
+    let is_requested = |token: &DelegationToken| {
         owners.as_ref().is_none_or(|owners| {
             owners.iter().any(|owner| {
                 let is_it = |it: &Principal| {
@@ -31,13 +31,17 @@ pub(super) async fn handle(
         })
     };
     let view = call.frontend.node.controller.view();
-    let tokens = view.access.tokens().filter(|token| is_asked_for(token));
-    let (subject, rights) = (&call.peer.subject, call.rights().quietly());
+    let tokens = view.access.tokens().filter(|token| is_requested(token));
+    let (subject, permissions) = (&call.peer.subject, call.permissions().without_denial_log());
     let tokens = tokens.filter(|token| {
         may_change(subject, token)
             || token.requester == *subject.principal()
-            || rights.on_tokens(AclOperation::Describe, ResourceType::DelegationToken, &token.id)
-            || rights.on_tokens(AclOperation::DescribeTokens, ResourceType::User, &token.owner.to_string())
+            || permissions.on_tokens(AclOperation::Describe, ResourceType::DelegationToken, &token.id)
+            || permissions.on_tokens(
+                AclOperation::DescribeTokens,
+                ResourceType::User,
+                &token.owner.to_string(),
+            )
     });
     let tokens = tokens.map(|token| described(token, &settings.secret)).collect();
     DescribeDelegationTokenResponse { tokens, ..Default::default() }

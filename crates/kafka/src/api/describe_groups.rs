@@ -13,9 +13,9 @@ const NOT_FOUND_SINCE: i16 = 6;
 
 pub(super) async fn handle(call: &Call<'_>, mut request: DescribeGroupsRequest) -> DescribeGroupsResponse {
     keep_first(&mut request.groups, Str::clone);
-    let rights = call.rights();
-    let refused = rights
-        .take_refused(&mut request.groups, |rights, id| rights.on_group(AclOperation::Describe, id))
+    let permissions = call.permissions();
+    let refused = permissions
+        .take_refused(&mut request.groups, |permissions, id| permissions.on_group(AclOperation::Describe, id))
         .into_iter()
         .map(|group_id| DescribedGroup {
             error_code: ErrorCode::GROUP_AUTHORIZATION_FAILED,
@@ -27,7 +27,7 @@ pub(super) async fn handle(call: &Call<'_>, mut request: DescribeGroupsRequest) 
     let groups = groups.into_iter().map(|group| {
         let mut group = to_wire(call.version, group);
         let is_shown = request.include_authorized_operations && !group.error_code.is_error();
-        group.authorized_operations = operations::on_group(&rights, is_shown, &group.group_id);
+        group.authorized_operations = operations::on_group(&permissions, is_shown, &group.group_id);
         group
     });
     DescribeGroupsResponse { groups: groups.chain(refused).collect(), ..Default::default() }

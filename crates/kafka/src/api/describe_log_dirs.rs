@@ -21,7 +21,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeLogDirsRequest) -> 
         None => true,
         Some(wanted) => wanted.get(topic).is_some_and(|partitions| partitions.contains(&partition)),
     };
-    let folders = call.frontend.node.broker.describe_log_dirs(&is_wanted);
+    let dirs = call.frontend.node.broker.describe_log_dirs(&is_wanted);
     let reserves =
         call.frontend.node.world.disk.reserves().iter().filter(|_| request.include_data_directories);
     let mut remote_logs =
@@ -38,7 +38,7 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeLogDirsRequest) -> 
         backup_age_ms: bucket.backup_age_ms.and_then(|ms| ms.try_into().ok()).unwrap_or(-1),
         problems: problems.iter().map(node_problem).collect(),
         remote_logs: remote_logs.iter().map(remote_log).collect(),
-        results: folders.into_iter().map(to_wire).collect(),
+        results: dirs.into_iter().map(to_wire).collect(),
         data_directories: reserves.filter_map(|reserve| data_directory(reserve)).collect(),
         ..Default::default()
     }
@@ -85,13 +85,13 @@ fn by_topic(wanted: Vec<DescribableLogDirTopic>) -> HashMap<Str, HashSet<i32>> {
     by_topic
 }
 
-fn to_wire(folder: LogDirDescription) -> DescribeLogDirsResult {
-    let replicas = folder.replicas.into_iter().map(|replica| (replica.topic.clone(), partition(&replica)));
+fn to_wire(dir: LogDirDescription) -> DescribeLogDirsResult {
+    let replicas = dir.replicas.into_iter().map(|replica| (replica.topic.clone(), partition(&replica)));
     DescribeLogDirsResult {
-        error_code: folder.error,
-        log_dir: Str::from(folder.path),
-        total_bytes: folder.total_bytes,
-        usable_bytes: folder.usable_bytes,
+        error_code: dir.error,
+        log_dir: Str::from(dir.path),
+        total_bytes: dir.total_bytes,
+        usable_bytes: dir.usable_bytes,
         topics: topics::group(replicas, |name, partitions| DescribeLogDirsTopic {
             name: Str::from(&*name),
             partitions,

@@ -11,14 +11,14 @@ pub(super) async fn handle(
     call: &Call<'_>,
     mut request: DescribeProducersRequest,
 ) -> DescribeProducersResponse {
-    let rights = call.rights();
+    let permissions = call.permissions();
     // A partition takes four bytes in the request but lists all its producers in the response, so duplicates are dropped.
     keep_first(&mut request.topics, |topic| topic.name.clone());
     let topics = request.topics.into_iter().map(|mut topic| {
         keep_first(&mut topic.partition_indexes, |index| *index);
         let refusal = if controller::admin::validate_topic_name(&topic.name).is_err() {
             Err(ErrorCode::INVALID_TOPIC_EXCEPTION)
-        } else if !rights.on_topic(AclOperation::Read, &topic.name) {
+        } else if !permissions.on_topic(AclOperation::Read, &topic.name) {
             Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED)
         } else {
             Ok(())

@@ -43,12 +43,12 @@ async fn describe_all(call: &Call<'_>, id: &str) -> Result<Vec<Topic>, Failure> 
     let group = share::group(call, AclOperation::Describe, id)?;
     let offsets = call.frontend.node.coordinators.groups().share_offsets(&group, None).await;
     let offsets = offsets.map_err(|error| share::failure(error, id))?;
-    let (view, rights) = (call.view(), call.rights().quietly());
+    let (view, permissions) = (call.view(), call.permissions().without_denial_log());
     let partitions = offsets.into_iter().map(|((topic, index), offset)| (topic, to_wire(index, offset)));
     let topics = share::by_topic(partitions).filter_map(|(topic_id, partitions)| {
         let topic = view
             .topic_by_id(topic_id)
-            .filter(|topic| rights.on_topic(AclOperation::Describe, &topic.name))?;
+            .filter(|topic| permissions.on_topic(AclOperation::Describe, &topic.name))?;
         Some(Topic { topic_name: Str::from(&*topic.name), topic_id, partitions })
     });
     Ok(topics.collect())
@@ -60,9 +60,9 @@ async fn describe_some(
     mut wanted: Vec<WantedTopic>,
 ) -> Result<Vec<Topic>, Failure> {
     let group = share::group(call, AclOperation::Describe, id)?;
-    let (view, rights) = (call.view(), call.rights());
-    let refused = rights.take_refused(&mut wanted, |rights, topic| {
-        rights.on_topic(AclOperation::Describe, &topic.topic_name)
+    let (view, permissions) = (call.view(), call.permissions());
+    let refused = permissions.take_refused(&mut wanted, |permissions, topic| {
+        permissions.on_topic(AclOperation::Describe, &topic.topic_name)
     });
     let known = |topic: &WantedTopic, index: i32| -> Option<PartitionId> {
         view.topic(&topic.topic_name)

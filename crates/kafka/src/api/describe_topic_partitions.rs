@@ -23,8 +23,10 @@ pub(super) async fn handle(
     let limit = request.response_partition_limit.min(configured).max(1).unsigned_abs() as usize;
     let wants_all = request.topics.is_empty();
     let start = request.cursor.as_ref().map_or("", |cursor| cursor.topic_name.as_str());
-    let rights = call.rights();
-    let is_shown = |name: &&str| *name >= start && rights.quietly().on_topic(AclOperation::Describe, name);
+    let permissions = call.permissions();
+    let is_shown = |name: &&str| {
+        *name >= start && permissions.without_denial_log().on_topic(AclOperation::Describe, name)
+    };
     let wanted: BTreeSet<&str> = match wants_all {
         true => view.topics.keys().map(|name| &**name).filter(is_shown).collect_btree(),
         false => request
@@ -46,7 +48,7 @@ pub(super) async fn handle(
             Some(cursor) if cursor.topic_name == *name => cursor.partition_index,
             _ => 0,
         };
-        if !wants_all && !rights.on_topic(AclOperation::Describe, name) {
+        if !wants_all && !permissions.on_topic(AclOperation::Describe, name) {
             page.topics.push(refused(name, ErrorCode::TOPIC_AUTHORIZATION_FAILED));
             continue;
         }
@@ -126,7 +128,7 @@ impl Page<'_> {
             topic_id: topic.id,
             is_internal: topic.is_internal(self.wants_all),
             partitions,
-            topic_authorized_operations: operations::on_topic(&self.call.rights(), true, &topic.name),
+            topic_authorized_operations: operations::on_topic(&self.call.permissions(), true, &topic.name),
             ..Default::default()
         });
     }

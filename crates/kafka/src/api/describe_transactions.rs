@@ -22,15 +22,15 @@ pub(super) async fn handle(
 }
 
 async fn describe(call: &Call<'_>, id: &str) -> Result<TransactionState, ErrorCode> {
-    let rights = call.rights();
-    if !rights.on_transactional_id(AclOperation::Describe, id) {
+    let permissions = call.permissions();
+    if !permissions.on_transactional_id(AclOperation::Describe, id) {
         return Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }
     let status = call.frontend.node.coordinators.transactions().describe(&Arc::from(id)).await?;
     let shown = status
         .topics
         .into_iter()
-        .filter(|(topic, _)| rights.quietly().on_topic(AclOperation::Describe, topic));
+        .filter(|(topic, _)| permissions.without_denial_log().on_topic(AclOperation::Describe, topic));
     let topics = shown
         .map(|(topic, all)| TopicData { topic: Str::from(&*topic), partitions: all.into_iter().collect() });
     Ok(TransactionState {

@@ -16,7 +16,7 @@ pub(super) async fn handle(call: &Call<'_>, request: EndTxnRequest) -> EndTxnRes
         is_v2: call.version >= TRANSACTIONS_V2_SINCE,
     };
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
-    let ended = match call.rights().on_transactional_id(AclOperation::Write, &within.id) {
+    let ended = match call.permissions().on_transactional_id(AclOperation::Write, &within.id) {
         true => {
             call.frontend.node.coordinators.transactions().end(&within, producer, request.committed).await
         }

@@ -34,11 +34,11 @@ pub(super) async fn handle(call: &Call<'_>, request: FetchRequest) -> FetchRespo
         return FetchResponse { error_code: ErrorCode::INCONSISTENT_CLUSTER_ID, ..Default::default() };
     }
     let is_replica = replica(call.version, &request).is_some();
-    let rights = call.rights();
-    if is_replica && !rights.on_cluster(AclOperation::ClusterAction) {
+    let permissions = call.permissions();
+    if is_replica && !permissions.on_cluster(AclOperation::ClusterAction) {
         return refuse(request);
     }
-    let readable = Readable::new(call, &rights, is_replica);
+    let readable = Readable::new(call, &permissions, is_replica);
     let view = call.view();
     let (mut request, quotas) = (to_domain(call, &view, request), &call.frontend.quotas);
     if !is_replica {
@@ -65,8 +65,8 @@ pub(super) async fn handle(call: &Call<'_>, request: FetchRequest) -> FetchRespo
         Box::pin(confirm_out_of_range(call, &view, &mut reply.partitions)).await;
     }
     // Permissions that were revoked while the fetch was waiting apply to its response.
-    let now = call.rights();
-    if !now.are_as(&rights) {
+    let now = call.permissions();
+    if !now.have_same_acls(&permissions) {
         let is_replica = is_replica && now.on_cluster(AclOperation::ClusterAction);
         let readable = Readable::new(call, &now, is_replica);
         for partition in &mut reply.partitions {
@@ -150,7 +150,7 @@ fn refuse(request: FetchRequest) -> FetchResponse {
 /// The topics that a request may read. Each topic is checked once, regardless of its partition count, and not at all if ACLs are
 /// not enforced.
 struct Readable<'a> {
-    rights: &'a Permissions<'a>,
+    permissions: &'a Permissions<'a>,
     looked_up: Option<LookedUp>,
 }
 
@@ -160,10 +160,10 @@ struct LookedUp {
 }
 
 impl<'a> Readable<'a> {
-    fn new(call: &Call<'_>, rights: &'a Permissions<'a>, may_read_all: bool) -> Readable<'a> {
-        let is_limited = rights.are_limited() && !may_read_all;
+    fn new(call: &Call<'_>, permissions: &'a Permissions<'a>, may_read_all: bool) -> Readable<'a> {
+        let is_limited = permissions.are_limited() && !may_read_all;
         let looked_up = is_limited.then(|| LookedUp { view: call.view(), known: Mutex::default() });
-        Readable { rights, looked_up }
+        Readable { permissions, looked_up }
     }
 
     /// Whether the topic may be read. Unknown topic IDs pass, because the broker reports the error for them.
@@ -177,7 +177,7 @@ impl<'a> Readable<'a> {
             },
         };
         let mut known = known.lock();
-        *known.entry(key.clone()).or_insert_with(|| self.rights.on_topic(AclOperation::Read, name))
+        *known.entry(key.clone()).or_insert_with(|| self.permissions.on_topic(AclOperation::Read, name))
     }
 }
 

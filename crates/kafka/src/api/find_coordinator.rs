@@ -39,20 +39,20 @@ pub(super) async fn handle(call: &Call<'_>, mut request: FindCoordinatorRequest)
 }
 
 async fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<NodeAddress, Failure> {
-    let (rights, coordinators) = (call.rights(), &call.frontend.node.coordinators);
+    let (permissions, coordinators) = (call.permissions(), &call.frontend.node.coordinators);
     let require_level = |features| {
         let allowed = call.view().level.require(ClusterLevel::TRANSACTIONS, features);
         allowed.map_err(|reason| Failure::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, reason))
     };
     let id = match key_type {
-        GROUP if rights.on_group(AclOperation::Describe, key) => coordinators.groups().find(key).await?,
+        GROUP if permissions.on_group(AclOperation::Describe, key) => coordinators.groups().find(key).await?,
         GROUP => return Err(Failure::from(ErrorCode::GROUP_AUTHORIZATION_FAILED)),
-        TRANSACTION if rights.on_transactional_id(AclOperation::Describe, key) => {
+        TRANSACTION if permissions.on_transactional_id(AclOperation::Describe, key) => {
             require_level("Transactions")?;
             coordinators.transactions().find(key).await?
         }
         TRANSACTION => return Err(Failure::from(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)),
-        SHARE if rights.on_cluster(AclOperation::ClusterAction) => {
+        SHARE if permissions.on_cluster(AclOperation::ClusterAction) => {
             require_level("Share groups")?;
             coordinators.shares().find(key).await?
         }

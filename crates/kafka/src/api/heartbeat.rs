@@ -6,7 +6,7 @@ use security::authorizer::AclOperation;
 use std::sync::Arc;
 
 pub(super) async fn handle(call: &Call<'_>, request: HeartbeatRequest) -> HeartbeatResponse {
-    if !call.rights().on_group(AclOperation::Read, &request.group_id) {
+    if !call.permissions().on_group(AclOperation::Read, &request.group_id) {
         let error_code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
         return HeartbeatResponse { error_code, ..Default::default() };
     }

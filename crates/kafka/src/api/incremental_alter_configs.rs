@@ -35,7 +35,7 @@ pub(super) async fn handle(
 
 async fn alter(call: &Call<'_>, wanted: &AlterConfigsResource, validate_only: bool) -> Result<(), Failure> {
     let (kind, name) = (wanted.resource_type, &wanted.resource_name);
-    config_resources::check(&call.rights(), AclOperation::AlterConfigs, kind, name)?;
+    config_resources::check(&call.permissions(), AclOperation::AlterConfigs, kind, name)?;
     let mut changes = Vec::with_capacity(wanted.configs.len());
     for config in &wanted.configs {
         let operation = AlterOperation::from_code(config.config_operation).ok_or_else(|| {

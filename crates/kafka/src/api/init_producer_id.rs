@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 pub(super) async fn handle(call: &Call<'_>, request: InitProducerIdRequest) -> InitProducerIdResponse {
     let given = async {
-        check(&call.rights(), request.transactional_id.as_deref())?;
+        check(&call.permissions(), request.transactional_id.as_deref())?;
         let request = InitProducerId {
             transactional_id: request.transactional_id.as_deref().map(Arc::from),
             transaction_timeout_ms: request.transaction_timeout_ms,
@@ -33,14 +33,15 @@ pub(super) async fn handle(call: &Call<'_>, request: InitProducerIdRequest) -> I
 }
 
 /// Authorizes the request. Write access to any topic is sufficient for an idempotent producer (KIP-679).
-fn check(rights: &Permissions<'_>, transactional_id: Option<&str>) -> Result<(), ErrorCode> {
+fn check(permissions: &Permissions<'_>, transactional_id: Option<&str>) -> Result<(), ErrorCode> {
     let (is_allowed, error) = match transactional_id {
         Some(id) => (
-            rights.on_transactional_id(AclOperation::Write, id),
+            permissions.on_transactional_id(AclOperation::Write, id),
             ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
         ),
         None => (
-            rights.on_any_topic(AclOperation::Write) || rights.on_cluster(AclOperation::IdempotentWrite),
+            permissions.on_any_topic(AclOperation::Write)
+                || permissions.on_cluster(AclOperation::IdempotentWrite),
             ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
         ),
     };

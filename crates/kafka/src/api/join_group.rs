@@ -18,7 +18,7 @@ const NULL_PROTOCOL_SINCE: i16 = 7;
 const SKIP_ASSIGNMENT_SINCE: i16 = 9;
 
 pub(super) async fn handle(call: &Call<'_>, request: JoinGroupRequest) -> JoinGroupResponse {
-    if !call.rights().on_group(AclOperation::Read, &request.group_id) {
+    if !call.permissions().on_group(AclOperation::Read, &request.group_id) {
         return JoinGroupResponse {
             error_code: ErrorCode::GROUP_AUTHORIZATION_FAILED,
             protocol_name: no_protocol(call.version),

@@ -11,11 +11,11 @@ use std::sync::Arc;
 const BATCHED_SINCE: i16 = 3;
 
 pub(super) async fn handle(call: &Call<'_>, request: LeaveGroupRequest) -> LeaveGroupResponse {
-    if !call.rights().on_group(AclOperation::Read, &request.group_id) {
+    if !call.permissions().on_group(AclOperation::Read, &request.group_id) {
         let error_code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
         return LeaveGroupResponse { error_code, ..Default::default() };
     }
-    let leavers = match call.version < BATCHED_SINCE {
+    let leaving_members = match call.version < BATCHED_SINCE {
         true => vec![LeavingMember { member_id: Arc::from(&*request.member_id), instance_id: None }],
         false => request
             .members
@@ -26,7 +26,8 @@ pub(super) async fn handle(call: &Call<'_>, request: LeaveGroupRequest) -> Leave
             })
             .collect(),
     };
-    let reply = call.frontend.node.coordinators.groups().leave(Arc::from(&*request.group_id), leavers).await;
+    let reply =
+        call.frontend.node.coordinators.groups().leave(Arc::from(&*request.group_id), leaving_members).await;
     to_wire(call.version, reply)
 }
 

@@ -11,9 +11,9 @@ pub(super) async fn handle(call: &Call<'_>, request: ListGroupsRequest) -> ListG
     match call.frontend.node.coordinators.groups().list(&states, &types) {
         Err(error_code) => ListGroupsResponse { error_code, ..Default::default() },
         Ok(mut groups) => {
-            let rights = call.rights().quietly();
-            if !rights.on_cluster(AclOperation::Describe) {
-                groups.retain(|group| rights.on_group(AclOperation::Describe, &group.group_id));
+            let permissions = call.permissions().without_denial_log();
+            if !permissions.on_cluster(AclOperation::Describe) {
+                groups.retain(|group| permissions.on_group(AclOperation::Describe, &group.group_id));
             }
             let groups = groups.into_iter().map(|group| ListedGroup {
                 group_id: Str::from(&*group.group_id),

@@ -30,11 +30,11 @@ fn list(call: &Call<'_>, request: &ListTransactionsRequest) -> Result<Vec<Transa
             && (request.duration_filter < 0
                 || now.saturating_sub(status.started_at) > request.duration_filter)
     };
-    let rights = call.rights().quietly();
+    let permissions = call.permissions().without_denial_log();
     let listed =
         call.frontend.node.coordinators.transactions().list(passes)?.into_iter().filter(|(id, _)| {
             pattern.as_ref().is_none_or(|pattern| pattern.matches(id))
-                && rights.on_transactional_id(AclOperation::Describe, id)
+                && permissions.on_transactional_id(AclOperation::Describe, id)
         });
     let states = listed.map(|(id, status)| TransactionState {
         transactional_id: Str::from(&*id),

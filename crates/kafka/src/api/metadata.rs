@@ -40,7 +40,7 @@ const SUCCESSOR_MS: u64 = 500;
 const UNSERVED_MS: u64 = 1_000;
 
 pub(super) async fn handle(call: &Call<'_>, request: MetadataRequest) -> HandlerResult {
-    match should_ask_elsewhere(call) {
+    match should_redirect_client(call) {
         true => HandlerResult::Close("the broker has no lease, and the client should ask another one"),
         false => HandlerResult::Response(respond(call, request).await.into()),
     }
@@ -50,7 +50,7 @@ pub(super) async fn handle(call: &Call<'_>, request: MetadataRequest) -> Handler
 ///
 /// Leaving this broker out of the response would also send the client elsewhere. But librdkafka then forgets the broker, and if all listed
 /// ones are down, it may wait for `metadata.recovery.rebootstrap.trigger.ms` (five minutes) before it uses its bootstrap servers.
-fn should_ask_elsewhere(call: &Call<'_>) -> bool {
+fn should_redirect_client(call: &Call<'_>) -> bool {
     let (node, Some(since_ms)) = (&call.frontend.node, &call.peer.unserved_since_ms) else { return false };
     if node.broker.partitions().lease().serves_any_partition() || call.view().brokers.len() < 2 {
         since_ms.store(u64::MAX, Ordering::Relaxed);
@@ -69,21 +69,22 @@ async fn respond(call: &Call<'_>, request: MetadataRequest) -> MetadataResponse 
         tokio::time::sleep(Duration::from_millis(FAILURE_DETECTION_WAIT_MS)).await;
         await_successors(call, request.topics.as_deref().filter(|_| !wants_all)).await;
     }
-    let (view, rights) = (call.view(), call.rights());
-    let mut answer = if wants_all {
-        let rights = rights.quietly();
-        let shown = view.topics.values().filter(|topic| rights.on_topic(AclOperation::Describe, &topic.name));
+    let (view, permissions) = (call.view(), call.permissions());
+    let mut response = if wants_all {
+        let permissions = permissions.without_denial_log();
+        let shown =
+            view.topics.values().filter(|topic| permissions.on_topic(AclOperation::Describe, &topic.name));
         shown.map(|topic| describe(call, &view, topic, true)).collect()
     } else {
         named(call, &view, request.topics.unwrap_or_default(), request.allow_auto_topic_creation).await
     };
-    for topic in &mut answer {
-        let asked = request.include_topic_authorized_operations && !topic.error_code.is_error();
+    for topic in &mut response {
+        let is_requested = request.include_topic_authorized_operations && !topic.error_code.is_error();
         let name = topic.name.as_deref().unwrap_or_default();
-        topic.topic_authorized_operations = operations::on_topic(&rights, asked, name);
+        topic.topic_authorized_operations = operations::on_topic(&permissions, is_requested, name);
     }
     let (broker, own) = (&call.frontend.node.broker, call.frontend.node.controller.node_id());
-    let mut brokers = nodes::all_of_late(&view, &broker.just_departed(), &call.peer.listener);
+    let mut brokers = nodes::all_including_departed(&view, &broker.just_departed(), &call.peer.listener);
     if brokers.iter().all(|node| node.id != own) {
         // Its registration has ended, but it may be the only listed broker that the client can reach.
         brokers.extend(nodes::own(call));
@@ -101,9 +102,9 @@ async fn respond(call: &Call<'_>, request: MetadataRequest) -> MetadataResponse 
             .collect(),
         cluster_id: Some(Str::from(&*view.cluster_id)),
         controller_id: controller.unwrap_or(-1),
-        topics: answer,
+        topics: response,
         cluster_authorized_operations: operations::on_cluster(
-            &rights,
+            &permissions,
             request.include_cluster_authorized_operations,
         ),
         ..Default::default()
@@ -114,10 +115,11 @@ async fn respond(call: &Call<'_>, request: MetadataRequest) -> MetadataResponse 
 /// retrying.
 async fn await_successors(call: &Call<'_>, wanted: Option<&[MetadataRequestTopic]>) {
     let broker = &call.frontend.node.broker;
-    let is_led =
-        |topic: &TopicView| !topic.partitions.iter().any(|partition| broker.has_just_gone(partition.leader));
+    let is_led = |topic: &TopicView| {
+        !topic.partitions.iter().any(|partition| broker.has_recently_departed(partition.leader))
+    };
     let all_led = |view: &Arc<ClusterView>| match wanted {
-        _ if !broker.misses_another() => true,
+        _ if !broker.has_recent_departure() => true,
         None => view.topics.values().all(|topic| is_led(topic)),
         Some(wanted) => wanted.iter().all(|topic| {
             let known = match &topic.name {
@@ -139,16 +141,16 @@ async fn named(
     may_create: bool,
 ) -> Vec<MetadataResponseTopic> {
     let may_create = may_create && view.broker_config.topics.auto_create_enable;
-    let rights = call.rights();
+    let permissions = call.permissions();
     let closed = ErrorCode::TOPIC_AUTHORIZATION_FAILED;
     let mut seen = HashSet::new();
-    let mut answer = Vec::with_capacity(wanted.len());
+    let mut response = Vec::with_capacity(wanted.len());
     for MetadataRequestTopic { topic_id, name } in wanted {
         if !seen.insert((topic_id, name.clone())) {
             continue;
         }
-        answer.push(match (topic_id.is_nil(), name) {
-            (true, Some(name)) if !rights.on_topic(AclOperation::Describe, &name) => {
+        response.push(match (topic_id.is_nil(), name) {
+            (true, Some(name)) if !permissions.on_topic(AclOperation::Describe, &name) => {
                 refused(closed, Some(name), topic_id)
             }
             (true, Some(name)) => match view.topic(&name) {
@@ -156,7 +158,7 @@ async fn named(
                 None => missing(call, view, name, may_create).await,
             },
             (false, _) if call.version >= BY_ID_SINCE => match view.topic_by_id(topic_id) {
-                Some(topic) if !rights.on_topic(AclOperation::Describe, &topic.name) => {
+                Some(topic) if !permissions.on_topic(AclOperation::Describe, &topic.name) => {
                     refused(closed, None, topic_id)
                 }
                 Some(topic) => describe(call, view, topic, false),
@@ -172,7 +174,7 @@ async fn named(
             }
         });
     }
-    answer
+    response
 }
 
 /// The result for a topic that does not exist. Auto-creates it if that is allowed.
@@ -181,7 +183,7 @@ async fn missing(call: &Call<'_>, view: &ClusterView, name: Str, may_create: boo
         Err(error) => code(&error),
         // The topic may have been created since this broker lost contact with the quorum.
         Ok(()) if !call.frontend.node.broker.has_lease() => ErrorCode::LEADER_NOT_AVAILABLE,
-        Ok(()) if may_create && !call.rights().on_cluster_or_topic(AclOperation::Create, &name) => {
+        Ok(()) if may_create && !call.permissions().on_cluster_or_topic(AclOperation::Create, &name) => {
             ErrorCode::TOPIC_AUTHORIZATION_FAILED
         }
         Ok(()) if may_create => create(call, topics::name(view, &name)).await,
@@ -309,7 +311,7 @@ pub(super) fn leader_error(
     match broker {
         None => ErrorCode::LEADER_NOT_AVAILABLE,
         // A client directed to the failed broker would refresh its metadata only after a delay. With no leader, it retries soon.
-        Some(_) if call.frontend.node.broker.has_just_gone(leader) => ErrorCode::LEADER_NOT_AVAILABLE,
+        Some(_) if call.frontend.node.broker.has_recently_departed(leader) => ErrorCode::LEADER_NOT_AVAILABLE,
         Some(broker) if broker.endpoint(&call.peer.listener).is_some() => ErrorCode::NONE,
         Some(_) if call.version < LISTENER_NOT_FOUND_SINCE => ErrorCode::LEADER_NOT_AVAILABLE,
         Some(_) => ErrorCode::LISTENER_NOT_FOUND,

@@ -88,7 +88,7 @@ mod update_features;
 mod write_txn_markers;
 
 pub use api_versions::advertised as served_apis;
-pub(crate) use api_versions::answer as versions;
+pub(crate) use api_versions::respond as versions;
 
 use crate::access::Permissions;
 use crate::errors::Failure;
@@ -149,8 +149,8 @@ impl<'a> Call<'a> {
     }
 
     /// The client's current permissions.
-    fn rights(&self) -> Permissions<'a> {
-        self.frontend.rights(self.peer, self.api).with_client_id(&self.client_id)
+    fn permissions(&self) -> Permissions<'a> {
+        self.frontend.permissions(self.peer, self.api).with_client_id(&self.client_id)
     }
 
     /// Removes and returns the topics on which `operation` is denied. `named` returns a topic's name and ID, of which a request
@@ -161,14 +161,14 @@ impl<'a> Call<'a> {
         topics: &mut Vec<T>,
         named: impl Fn(&T) -> (&str, Uuid),
     ) -> Vec<T> {
-        let rights = self.rights();
-        if !rights.are_limited() {
+        let permissions = self.permissions();
+        if !permissions.are_limited() {
             return Vec::new();
         }
         let view = self.view();
-        rights.take_refused(topics, |rights, topic| match named(topic) {
-            (name, id) if id.is_nil() => name.is_empty() || rights.on_topic(operation, name),
-            (_, id) => view.topic_by_id(id).is_none_or(|topic| rights.on_topic(operation, &topic.name)),
+        permissions.take_refused(topics, |permissions, topic| match named(topic) {
+            (name, id) if id.is_nil() => name.is_empty() || permissions.on_topic(operation, name),
+            (_, id) => view.topic_by_id(id).is_none_or(|topic| permissions.on_topic(operation, &topic.name)),
         })
     }
 }
@@ -179,7 +179,7 @@ pub(crate) enum HandlerResult {
     /// Send this response.
     Response(Response),
     /// Send no response (acks=0), and mute the connection for this many milliseconds.
-    Silence(i32),
+    NoResponse(i32),
     /// Close the connection, because there is no other way to report the error.
     Close(&'static str),
 }
@@ -266,17 +266,17 @@ pub(crate) fn can_be_abandoned(api: ApiKey) -> bool {
     matches!(api, ApiKey::Fetch | ApiKey::ShareFetch | ApiKey::JoinGroup | ApiKey::SyncGroup)
 }
 
-/// Lists the served APIs: `Name: Right => module` for handlers that always respond, and `Name: Right => module, answers` for
-/// those that return a `HandlerResult`.
+/// Lists the served APIs: `Name: Right => module` for handlers that always respond, and `Name: Right => module, returns_result`
+/// for those that return a `HandlerResult`.
 ///
-/// `Right` is the operation that must be allowed on the cluster. The module's `refused` function builds the response for
+/// `Permission` is the operation that must be allowed on the cluster. The module's `refused` function builds the response for
 /// unauthorized clients. `Items` marks handlers that authorize each topic, group or other resource in the request, and
-/// `Everybody` marks APIs that require no permission.
+/// `Unrestricted` marks APIs that require no permission.
 macro_rules! served {
     (@check Items, $name:ident, $module:ident, $call:ident, $request:ident) => {};
-    (@check Everybody, $name:ident, $module:ident, $call:ident, $request:ident) => {};
+    (@check Unrestricted, $name:ident, $module:ident, $call:ident, $request:ident) => {};
     (@check $operation:ident, $name:ident, $module:ident, $call:ident, $request:ident) => {
-        if !$call.rights().on_cluster(AclOperation::$operation) {
+        if !$call.permissions().on_cluster(AclOperation::$operation) {
             let failure = Failure::from(ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
             return HandlerResult::Response(Response::$name($module::refused(&$call, $request, failure)));
         }
@@ -284,13 +284,13 @@ macro_rules! served {
             return HandlerResult::Response(Response::$name($module::refused(&$call, $request, failure)));
         }
     };
-    (@answer $name:ident, $module:ident, $call:ident, $request:ident) => {
+    (@respond $name:ident, $module:ident, $call:ident, $request:ident) => {
         HandlerResult::Response(Response::$name($module::handle(&$call, $request).await))
     };
-    (@answer $name:ident, $module:ident, $call:ident, $request:ident, answers) => {
+    (@respond $name:ident, $module:ident, $call:ident, $request:ident, returns_result) => {
         $module::handle(&$call, $request).await
     };
-    ($( $name:ident: $right:ident => $module:ident $(, $answers:ident)? ; )+) => {
+    ($( $name:ident: $right:ident => $module:ident $(, $returns_result:ident)? ; )+) => {
         /// The APIs that have a handler, in the order of their keys.
         const SERVED: &[ApiKey] = &[$( ApiKey::$name, )+];
 
@@ -300,7 +300,7 @@ macro_rules! served {
                 $(
                     Request::$name(request) => Box::pin(async move {
                         served!(@check $right, $name, $module, call, request);
-                        served!(@answer $name, $module, call, request $(, $answers)?)
+                        served!(@respond $name, $module, call, request $(, $returns_result)?)
                     }),
                 )+
                 _ => Box::pin(async { HandlerResult::Close("the API is not served") }),
@@ -313,10 +313,10 @@ macro_rules! served {
 const INTERNAL: &[ApiKey] = &[ApiKey::ControlledShutdown];
 
 served! {
-    Produce: Items => produce, answers;
+    Produce: Items => produce, returns_result;
     Fetch: Items => fetch;
     ListOffsets: Items => list_offsets;
-    Metadata: Items => metadata, answers;
+    Metadata: Items => metadata, returns_result;
     ControlledShutdown: ClusterAction => controlled_shutdown;
     OffsetCommit: Items => offset_commit;
     OffsetFetch: Items => offset_fetch;
@@ -327,8 +327,8 @@ served! {
     SyncGroup: Items => sync_group;
     DescribeGroups: Items => describe_groups;
     ListGroups: Items => list_groups;
-    SaslHandshake: Everybody => sasl_handshake;
-    ApiVersions: Everybody => api_versions;
+    SaslHandshake: Unrestricted => sasl_handshake;
+    ApiVersions: Unrestricted => api_versions;
     CreateTopics: Items => create_topics;
     DeleteTopics: Items => delete_topics;
     DeleteRecords: Items => delete_records;
@@ -346,7 +346,7 @@ served! {
     AlterConfigs: Items => alter_configs;
     AlterReplicaLogDirs: Alter => alter_replica_log_dirs;
     DescribeLogDirs: Describe => describe_log_dirs;
-    SaslAuthenticate: Everybody => sasl_authenticate;
+    SaslAuthenticate: Unrestricted => sasl_authenticate;
     CreatePartitions: Items => create_partitions;
     CreateDelegationToken: Items => create_delegation_token;
     RenewDelegationToken: Items => renew_delegation_token;
@@ -363,15 +363,15 @@ served! {
     DescribeUserScramCredentials: Describe => describe_user_scram_credentials;
     AlterUserScramCredentials: Alter => alter_user_scram_credentials;
     UpdateFeatures: Alter => update_features;
-    DescribeCluster: Everybody => describe_cluster;
+    DescribeCluster: Unrestricted => describe_cluster;
     DescribeProducers: Items => describe_producers;
     UnregisterBroker: Alter => unregister_broker;
     DescribeTransactions: Items => describe_transactions;
     ListTransactions: Items => list_transactions;
     ConsumerGroupHeartbeat: Items => consumer_group_heartbeat;
     ConsumerGroupDescribe: Items => consumer_group_describe;
-    GetTelemetrySubscriptions: Everybody => get_telemetry_subscriptions;
-    PushTelemetry: Everybody => push_telemetry;
+    GetTelemetrySubscriptions: Unrestricted => get_telemetry_subscriptions;
+    PushTelemetry: Unrestricted => push_telemetry;
     ListConfigResources: DescribeConfigs => list_config_resources;
     DescribeTopicPartitions: Items => describe_topic_partitions;
     ShareGroupHeartbeat: Items => share_group_heartbeat;

@@ -20,7 +20,7 @@ pub(super) fn all(view: &ClusterView, listener: &str) -> Vec<NodeAddress> {
 }
 
 /// Like `all`, but also includes brokers that have just left and not returned.
-pub(super) fn all_of_late(
+pub(super) fn all_including_departed(
     view: &ClusterView,
     departed: &[Arc<BrokerView>],
     listener: &str,

@@ -18,7 +18,7 @@ const GROUP_ID_NOT_FOUND_SINCE: i16 = 9;
 const BY_ID_SINCE: i16 = 10;
 
 pub(super) async fn handle(call: &Call<'_>, mut request: OffsetCommitRequest) -> OffsetCommitResponse {
-    if !call.rights().on_group(AclOperation::Read, &request.group_id) {
+    if !call.permissions().on_group(AclOperation::Read, &request.group_id) {
         let topics = refuse(request.topics, ErrorCode::GROUP_AUTHORIZATION_FAILED);
         return OffsetCommitResponse { topics: topics.collect(), ..Default::default() };
     }

@@ -7,7 +7,7 @@ use security::authorizer::AclOperation;
 use std::sync::Arc;
 
 pub(super) async fn handle(call: &Call<'_>, mut request: OffsetDeleteRequest) -> OffsetDeleteResponse {
-    if !call.rights().on_group(AclOperation::Delete, &request.group_id) {
+    if !call.permissions().on_group(AclOperation::Delete, &request.group_id) {
         let error_code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
         return OffsetDeleteResponse { error_code, ..Default::default() };
     }

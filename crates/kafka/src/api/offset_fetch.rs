@@ -100,16 +100,16 @@ async fn fetch(
     partitions: Option<Vec<(Arc<str>, i32)>>,
     require_stable: bool,
 ) -> Result<Vec<FetchedOffset>, ErrorCode> {
-    let rights = call.rights();
-    if !rights.on_group(AclOperation::Describe, group_id) {
+    let permissions = call.permissions();
+    if !permissions.on_group(AclOperation::Describe, group_id) {
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED);
     }
     let wants_all = partitions.is_none();
     let request = GroupRequest { group_id: Arc::from(group_id), partitions, require_stable };
     let mut offsets = call.frontend.node.coordinators.groups().fetch_offsets_as(member, request).await?;
-    if wants_all && rights.are_limited() {
-        let rights = rights.quietly();
-        offsets.retain(|offset| rights.on_topic(AclOperation::Describe, &offset.topic));
+    if wants_all && permissions.are_limited() {
+        let permissions = permissions.without_denial_log();
+        offsets.retain(|offset| permissions.on_topic(AclOperation::Describe, &offset.topic));
     }
     Ok(offsets)
 }

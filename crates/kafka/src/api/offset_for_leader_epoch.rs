@@ -10,11 +10,13 @@ pub(super) async fn handle(
     call: &Call<'_>,
     mut request: OffsetForLeaderEpochRequest,
 ) -> OffsetForLeaderEpochResponse {
-    let rights = call.rights();
+    let permissions = call.permissions();
     // Brokers also send this request, for any partition that they replicate.
-    let closed = match rights.are_limited() && !rights.quietly().on_cluster(AclOperation::ClusterAction) {
-        true => rights.take_refused(&mut request.topics, |rights, topic| {
-            rights.on_topic(AclOperation::Describe, &topic.topic)
+    let closed = match permissions.are_limited()
+        && !permissions.without_denial_log().on_cluster(AclOperation::ClusterAction)
+    {
+        true => permissions.take_refused(&mut request.topics, |permissions, topic| {
+            permissions.on_topic(AclOperation::Describe, &topic.topic)
         }),
         false => Vec::new(),
     };

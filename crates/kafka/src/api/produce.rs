@@ -59,7 +59,7 @@ pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> HandlerR
         }
         Err(error) => refuse_all(&admitted.request, error),
     };
-    admitted.answer(call, results)
+    admitted.respond(call, results)
 }
 
 /// Whether the request has a topic with schema validation. It uses the controller's view, which is never older than a partition.
@@ -130,14 +130,14 @@ pub(crate) fn handle_together<'a>(
                 Ok(production) => production.replies().await,
                 Err(error) => refuse_all(&one.request, error),
             };
-            one.answer(&call, results)
+            one.respond(&call, results)
         }
     })
 }
 
 impl Admitted {
     fn new(call: &Call<'_>, mut request: ProduceRequest) -> Admitted {
-        let may_transact = |id: &Str| call.rights().on_transactional_id(AclOperation::Write, id);
+        let may_transact = |id: &Str| call.permissions().on_transactional_id(AclOperation::Write, id);
         if partitions(&request).any(is_transactional)
             && !request.transactional_id.as_ref().is_some_and(may_transact)
         {
@@ -157,7 +157,7 @@ impl Admitted {
     }
 
     /// Builds the response, given one result for each partition that remains in the request.
-    fn answer(self, call: &Call<'_>, results: Vec<ProducedPartition>) -> HandlerResult {
+    fn respond(self, call: &Call<'_>, results: Vec<ProducedPartition>) -> HandlerResult {
         let Admitted { request, closed, .. } = self;
         let bytes =
             || partitions(&request).filter_map(|partition| partition.records.as_ref()).map(Bytes::len).sum();
@@ -166,7 +166,7 @@ impl Admitted {
             return match !closed.is_empty() || results.iter().any(|result| result.error.is_error()) {
                 // With acks=0, closing the connection is the only way to report the failure.
                 true => HandlerResult::Close("a Produce request with acks=0 failed"),
-                false => HandlerResult::Silence(wait_ms),
+                false => HandlerResult::NoResponse(wait_ms),
             };
         }
         let mut response = to_wire(call, request, results);

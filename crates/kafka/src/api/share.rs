@@ -15,7 +15,7 @@ const MEMBER_ID_BYTES_MAX: usize = 36;
 
 /// The request's group ID, if share groups are enabled and the operation is authorized.
 pub(super) fn group(call: &Call<'_>, operation: AclOperation, id: &str) -> Result<Arc<str>, Failure> {
-    if !call.rights().on_group(operation, id) {
+    if !call.permissions().on_group(operation, id) {
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
     }
     let view = call.view();
@@ -63,9 +63,12 @@ pub(super) fn message(error: ErrorCode) -> Option<Str> {
 
 /// Whether the client may currently read a topic. Unknown topic IDs pass, because the broker reports the error for them.
 pub(super) fn may_read(call: &Call<'_>, topic: Uuid) -> bool {
-    let rights = call.rights();
-    !rights.are_limited()
-        || call.view().topic_by_id(topic).is_none_or(|topic| rights.on_topic(AclOperation::Read, &topic.name))
+    let permissions = call.permissions();
+    !permissions.are_limited()
+        || call
+            .view()
+            .topic_by_id(topic)
+            .is_none_or(|topic| permissions.on_topic(AclOperation::Read, &topic.name))
 }
 
 /// The leaders to which a response redirects the client (KIP-951).
@@ -81,9 +84,9 @@ impl<'a> Leaders<'a> {
     }
 
     /// A partition's leader and leader epoch if the client contacted the wrong node, otherwise -1 for both.
-    pub(super) fn of(&mut self, (topic, index): PartitionId, answered: &SharedRecords) -> (i32, i32) {
+    pub(super) fn of(&mut self, (topic, index): PartitionId, shared: &SharedRecords) -> (i32, i32) {
         let leader = |error| nodes::leader(self.call, self.view, error, None, &TopicKey::Id(topic), index);
-        let found = leader(answered.error).or_else(|| leader(answered.acknowledge_error));
+        let found = leader(shared.error).or_else(|| leader(shared.acknowledge_error));
         self.named.extend(found.map(|(leader, _)| leader));
         found.unwrap_or((-1, -1))
     }
@@ -110,14 +113,17 @@ macro_rules! share_request {
         let mut partitions = std::collections::BTreeMap::<_, Vec<_>>::new();
         for topic in $request.topics {
             for partition in topic.partitions {
-                let said = partition.acknowledgement_batches.into_iter().map(|batch| {
+                let acknowledgements = partition.acknowledgement_batches.into_iter().map(|batch| {
                     coordinators::delivery::Acknowledgement {
                         first: batch.first_offset,
                         last: batch.last_offset,
                         types: batch.acknowledge_types,
                     }
                 });
-                partitions.entry((topic.topic_id, partition.partition_index)).or_default().extend(said);
+                partitions
+                    .entry((topic.topic_id, partition.partition_index))
+                    .or_default()
+                    .extend(acknowledgements);
             }
         }
         let (epoch, is_renewal) = ($request.share_session_epoch, $request.is_renew_ack);

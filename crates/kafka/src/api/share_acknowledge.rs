@@ -30,12 +30,12 @@ async fn acknowledge(
         .await?;
     let view = call.view();
     let mut leaders = Leaders::new(call, &view);
-    let partitions = reply.into_iter().map(|(id, answered)| {
-        let (leader_id, leader_epoch) = leaders.of(id, &answered);
+    let partitions = reply.into_iter().map(|(id, shared)| {
+        let (leader_id, leader_epoch) = leaders.of(id, &shared);
         let partition = PartitionData {
             partition_index: id.1,
-            error_code: answered.acknowledge_error,
-            error_message: share::message(answered.acknowledge_error),
+            error_code: shared.acknowledge_error,
+            error_message: share::message(shared.acknowledge_error),
             current_leader: LeaderIdAndEpoch { leader_id, leader_epoch },
         };
         (id.0, partition)

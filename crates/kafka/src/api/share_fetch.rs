@@ -33,7 +33,7 @@ async fn fetch(call: &Call<'_>, request: ShareFetchRequest) -> Result<ShareFetch
     let throttle_time_ms = call.frontend.quotas.acquired(call.client(), bytes);
     let view = call.view();
     let mut leaders = Leaders::new(call, &view);
-    let partitions = reply.into_iter().map(|(id, answered)| (id.0, to_wire(id, answered, &mut leaders)));
+    let partitions = reply.into_iter().map(|(id, shared)| (id.0, to_wire(id, shared, &mut leaders)));
     let topic = |(topic_id, partitions)| ShareFetchableTopicResponse { topic_id, partitions };
     let responses = share::by_topic(partitions).map(topic).collect();
     let endpoints = leaders.addresses(&call.peer.listener);
@@ -79,21 +79,21 @@ fn wanted(call: &Call<'_>, request: &ShareFetchRequest) -> Result<ShareFetch, Fa
     })
 }
 
-fn to_wire(id: PartitionId, answered: SharedRecords, leaders: &mut Leaders<'_>) -> PartitionData {
-    let (leader_id, leader_epoch) = leaders.of(id, &answered);
-    let acquired = answered.acquired.iter().map(|acquired| AcquiredRecords {
+fn to_wire(id: PartitionId, shared: SharedRecords, leaders: &mut Leaders<'_>) -> PartitionData {
+    let (leader_id, leader_epoch) = leaders.of(id, &shared);
+    let acquired = shared.acquired.iter().map(|acquired| AcquiredRecords {
         first_offset: acquired.first,
         last_offset: acquired.last,
         delivery_count: acquired.delivery_count,
     });
     PartitionData {
         partition_index: id.1,
-        error_code: answered.error,
-        error_message: share::message(answered.error),
-        acknowledge_error_code: answered.acknowledge_error,
-        acknowledge_error_message: share::message(answered.acknowledge_error),
+        error_code: shared.error,
+        error_message: share::message(shared.error),
+        acknowledge_error_code: shared.acknowledge_error,
+        acknowledge_error_message: share::message(shared.acknowledge_error),
         current_leader: LeaderIdAndEpoch { leader_id, leader_epoch },
         acquired_records: acquired.collect(),
-        records: answered.records,
+        records: shared.records,
     }
 }

@@ -16,7 +16,7 @@ pub(super) async fn handle(
     let groups = request.group_ids.into_iter().map(|group_id| match describe(call, &group_id) {
         Ok(group) => DescribedGroup {
             authorized_operations: operations::on_group(
-                &call.rights(),
+                &call.permissions(),
                 request.include_authorized_operations,
                 &group_id,
             ),
@@ -36,13 +36,13 @@ pub(super) async fn handle(
 fn describe(call: &Call<'_>, id: &str) -> Result<DescribedGroup, Failure> {
     let group_id = share::group(call, AclOperation::Describe, id)?;
     let group = call.frontend.node.coordinators.groups().describe_share_group(&group_id);
-    let (group, view, rights) =
-        (group.map_err(|error| share::failure(error, id))?, call.view(), call.rights());
+    let (group, view, permissions) =
+        (group.map_err(|error| share::failure(error, id))?, call.view(), call.permissions());
     let members: Vec<Member> = group.members.into_iter().map(|member| to_wire(&view, member)).collect();
     let assigned =
         members.iter().flat_map(|member| &member.assignment.topic_partitions).map(|topic| &topic.topic_name);
     let mut named = members.iter().flat_map(|member| &member.subscribed_topic_names).chain(assigned);
-    if !named.all(|name| rights.on_topic(AclOperation::Describe, name)) {
+    if !named.all(|name| permissions.on_topic(AclOperation::Describe, name)) {
         let reason = "The group has topics that the client may not describe.";
         return Err(Failure::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, reason));
     }

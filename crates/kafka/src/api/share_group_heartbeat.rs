@@ -25,8 +25,8 @@ async fn beat(
     request: ShareGroupHeartbeatRequest,
 ) -> Result<ShareGroupHeartbeatResponse, Failure> {
     let group_id = share::group(call, AclOperation::Read, &request.group_id)?;
-    let (rights, names) = (call.rights(), request.subscribed_topic_names.as_deref());
-    if !names.unwrap_or_default().iter().all(|name| rights.on_topic(AclOperation::Describe, name)) {
+    let (permissions, names) = (call.permissions(), request.subscribed_topic_names.as_deref());
+    if !names.unwrap_or_default().iter().all(|name| permissions.on_topic(AclOperation::Describe, name)) {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
     }
     if let Some(reason) = flaw(&request) {

@@ -33,12 +33,12 @@ async fn beat(
     call: &Call<'_>,
     request: StreamsGroupHeartbeatRequest,
 ) -> Result<StreamsGroupHeartbeatResponse, Failure> {
-    let rights = call.rights();
-    if !rights.on_group(AclOperation::Read, &request.group_id) {
+    let permissions = call.permissions();
+    if !permissions.on_group(AclOperation::Read, &request.group_id) {
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
     }
     let subtopologies = request.topology.as_ref().map_or(&[][..], |topology| &topology.subtopologies);
-    if !topology_topics(subtopologies).all(|name| rights.on_topic(AclOperation::Describe, name)) {
+    if !topology_topics(subtopologies).all(|name| permissions.on_topic(AclOperation::Describe, name)) {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
     }
     let client = Client { id: call.client_id(), host: &call.peer.host };
@@ -60,7 +60,7 @@ async fn beat(
 
 /// Creates an internal topic, or returns the reason for the failure.
 async fn create(call: &Call<'_>, wanted: &TopicInfo) -> Result<(), String> {
-    if !call.rights().on_cluster_or_topic(AclOperation::Create, &wanted.name) {
+    if !call.permissions().on_cluster_or_topic(AclOperation::Create, &wanted.name) {
         return Err("Unauthorized to CREATE on the topic".to_owned());
     }
     let setting = |config: &KeyValue| (config.key.to_string(), Some(config.value.to_string()));

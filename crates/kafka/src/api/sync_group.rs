@@ -17,7 +17,7 @@ pub(super) async fn handle(call: &Call<'_>, request: SyncGroupRequest) -> SyncGr
             ..Default::default()
         };
     }
-    if !call.rights().on_group(AclOperation::Read, &request.group_id) {
+    if !call.permissions().on_group(AclOperation::Read, &request.group_id) {
         let error_code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
         return SyncGroupResponse { error_code, ..Default::default() };
     }

@@ -17,7 +17,7 @@ const LOAD_IN_PROGRESS_SINCE: i16 = 2;
 const TRANSACTIONS_V2_SINCE: i16 = 5;
 
 pub(super) async fn handle(call: &Call<'_>, request: TxnOffsetCommitRequest) -> TxnOffsetCommitResponse {
-    let (refused, offsets) = sort_out(call, &request);
+    let (refused, offsets) = validate_offsets(call, &request);
     let mut staged = stage(call, &request, offsets).await.into_iter();
     let mut errors =
         refused.into_iter().map(|refused| match refused.or_else(|| staged.next()).unwrap_or_default() {
@@ -36,19 +36,19 @@ pub(super) async fn handle(call: &Call<'_>, request: TxnOffsetCommitRequest) -> 
 }
 
 /// Returns each partition's error (`None` if it is passed to the coordinator), and the offsets to pass on.
-fn sort_out(
+fn validate_offsets(
     call: &Call<'_>,
     request: &TxnOffsetCommitRequest,
 ) -> (Vec<Option<ErrorCode>>, Vec<OffsetToCommit>) {
-    let (rights, view) = (call.rights(), call.view());
-    let allowed = match rights.on_transactional_id(AclOperation::Write, &request.transactional_id) {
-        true if rights.on_group(AclOperation::Read, &request.group_id) => Ok(()),
+    let (permissions, view) = (call.permissions(), call.view());
+    let allowed = match permissions.on_transactional_id(AclOperation::Write, &request.transactional_id) {
+        true if permissions.on_group(AclOperation::Read, &request.group_id) => Ok(()),
         true => Err(ErrorCode::GROUP_AUTHORIZATION_FAILED),
         false => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
     };
     let (mut refused, mut offsets) = (Vec::new(), Vec::new());
     for topic in &request.topics {
-        let name = allowed.and_then(|()| match rights.on_topic(AclOperation::Read, &topic.name) {
+        let name = allowed.and_then(|()| match permissions.on_topic(AclOperation::Read, &topic.name) {
             true => topics::resolve(&view, false, &topic.name, Default::default()),
             false => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
         });

@@ -13,9 +13,9 @@ use security::authorizer::AclOperation;
 use std::sync::Arc;
 
 pub(super) async fn handle(call: &Call<'_>, request: WriteTxnMarkersRequest) -> WriteTxnMarkersResponse {
-    let rights = call.rights();
-    let is_allowed =
-        rights.quietly().on_cluster(AclOperation::Alter) || rights.on_cluster(AclOperation::ClusterAction);
+    let permissions = call.permissions();
+    let is_allowed = permissions.without_denial_log().on_cluster(AclOperation::Alter)
+        || permissions.on_cluster(AclOperation::ClusterAction);
     let mut markers = Vec::with_capacity(request.markers.len());
     for marker in request.markers {
         let names = marker.topics.iter().flat_map(|topic| {

@@ -55,8 +55,8 @@ impl Connection {
     /// re-authentication, if any. Returns false if the connection was closed or must close.
     pub(super) async fn log_in(&mut self, renewal: Option<Inbound>) -> Result<bool, Fault> {
         let time_limit = LOGIN_TIMEOUT.min(self.idle_time_limit());
-        let talked = tokio::time::timeout(time_limit, self.talk(renewal)).await;
-        let Some(SaslStep { response, then }) = talked.map_err(|_| LoginFault::Slow)?? else {
+        let exchanged = tokio::time::timeout(time_limit, self.run_sasl_exchange(renewal)).await;
+        let Some(SaslStep { response, then }) = exchanged.map_err(|_| LoginFault::Slow)?? else {
             return Ok(false);
         };
         if let SaslNext::Failed(fault) = then {
@@ -83,12 +83,12 @@ impl Connection {
             return false;
         };
         let acceptor = self.acceptor.clone();
-        let served = tokio::time::timeout(LOGIN_TIMEOUT, self.unless_left(acceptor.served())).await;
+        let served = tokio::time::timeout(LOGIN_TIMEOUT, self.unless_closed(acceptor.served())).await;
         served.is_err() || login.is_superseded(&acceptor, &self.peer.listener)
     }
 
     /// Runs the SASL exchange and returns its last step unsent; `None` if the connection was closed or must close before that.
-    async fn talk(&mut self, renewal: Option<Inbound>) -> Result<Option<SaslStep>, Fault> {
+    async fn run_sasl_exchange(&mut self, renewal: Option<Inbound>) -> Result<Option<SaslStep>, Fault> {
         let Some(mut login) = self.login.take() else { return Ok(None) };
         login.refresh(&self.acceptor, &self.peer.listener);
         let registry = Registry { acceptor: &self.acceptor, access: &AccessView::default() };
@@ -106,8 +106,8 @@ impl Connection {
                     self.held.push(in_memory(turn.response));
                     self.flush().await?;
                 }
-                SaslNext::Through(subject) => {
-                    self.peer.become_known(subject.clone());
+                SaslNext::Authenticated(subject) => {
+                    self.peer.set_subject(subject.clone());
                     self.peer.can_be_node |= login.is_node && !self.acceptor.config().access.has_authorizer;
                     self.peer.software.adopt(&mut login.software);
                     self.login = Some(login);
@@ -127,11 +127,12 @@ impl Connection {
         let acceptor = self.acceptor.clone();
         login.refresh(&acceptor, &self.peer.listener);
         let mut access = Arc::default();
-        if login.looks_into_the_tree() {
+        if login.needs_stored_credentials() {
             // Nodes cannot wait for the tree: they must authenticate to elect its leader.
             let has_accounts =
                 acceptor.inter_node.listener(&self.peer.listener).is_some_and(|it| it.has_credentials());
-            if (login.has_client_id || !has_accounts) && self.unless_left(acceptor.served()).await.is_none() {
+            if (login.has_client_id || !has_accounts) && self.unless_closed(acceptor.served()).await.is_none()
+            {
                 return Ok(None);
             }
             access = acceptor
@@ -140,7 +141,7 @@ impl Connection {
                 .unwrap_or_default();
         }
         if let Some(oauth) = login.oauth()
-            && self.unless_left(oauth.ready()).await.is_none()
+            && self.unless_closed(oauth.ready()).await.is_none()
         {
             return Ok(None);
         }

@@ -53,7 +53,7 @@ const LOGIN_UPFRONT_BYTES: usize = 4 << 10;
 /// larger.
 const UPFRONT_BYTES: usize = 2 << 20;
 /// The maximum number of in-flight ensemble requests per connection. A group of forwarded writes is never larger.
-const UNDER_WAY_MAX: usize = 1024;
+const IN_FLIGHT_MAX: usize = 1024;
 
 /// A response up to this size is buffered while more requests are pending.
 const HELD_BYTES_EACH: usize = 4 << 10;
@@ -75,7 +75,7 @@ enum Fault {
     #[error(
         "a request of {size} bytes arrived too slowly while other requests waited for memory (queued.max.request.bytes)"
     )]
-    InTheWay { size: usize },
+    StallsOthers { size: usize },
     #[error(transparent)]
     Unsent(#[from] SendError),
     #[error(transparent)]
@@ -107,9 +107,9 @@ struct Connection {
     /// Whether it has received a request that is not for the ensemble.
     is_client: bool,
     /// Whether ensemble requests are in flight, in which case the connection is not idle.
-    is_waited_for: bool,
+    has_pending_ensemble_requests: bool,
     /// Whether it has received an inter-node request on a client listener.
-    is_turned_away: bool,
+    is_rejected_peer: bool,
     stages: watch::Receiver<Stage>,
     /// The runtime that serves it; none if the node has only one.
     side: Option<Side>,
@@ -164,13 +164,13 @@ struct Arrived {
 
 impl Arrived {
     fn is_for_ensemble(&self) -> bool {
-        quorum::answers(&self.inbound.request, self.inbound.header.version)
+        quorum::handles(&self.inbound.request, self.inbound.header.version)
     }
 }
 
 /// The next event while ensemble requests are in flight.
 enum Step {
-    Answered(Option<Result<Vec<Bytes>, EncodeError>>),
+    Responded(Option<Result<Vec<Bytes>, EncodeError>>),
     Arrived(Option<Box<Arrived>>),
 }
 
@@ -189,7 +189,7 @@ impl Connection {
         let requires_sasl = logins.is_some() && !acceptor.inter_node.sasl_is_optional(&listener);
         // SASL determines the principal, regardless of the certificate.
         let identity = if requires_sasl {
-            Ok((acceptor.listeners.nobody(), false))
+            Ok((acceptor.listeners.anonymous(), false))
         } else {
             acceptor.identify(&stream, &listener)
         };
@@ -217,8 +217,8 @@ impl Connection {
             provisional_tls,
             held: Held::default(),
             is_client: false,
-            is_waited_for: false,
-            is_turned_away: false,
+            has_pending_ensemble_requests: false,
+            is_rejected_peer: false,
             acceptor,
             stream,
             stages,
@@ -242,7 +242,7 @@ impl Connection {
         if self.stream.tls().is_some() {
             // Send the TLS close notification, but do not let an unresponsive client delay shutdown.
             tokio::select! {
-                _said = Box::pin(self.stream.finish()) => {}
+                _finished = Box::pin(self.stream.finish()) => {}
                 _ = cut.wait_for(|stage| *stage == Stage::Cut) => {}
             }
         }
@@ -264,7 +264,7 @@ impl Connection {
         // The futures are boxed, so that an idle connection reserves no space for the largest request or the largest handler.
         let mut next = self.moving.take();
         loop {
-            let answering = {
+            let responding = {
                 let arrived = match next.take() {
                     Some(arrived) => *arrived,
                     None => match self.next_request().await? {
@@ -277,17 +277,17 @@ impl Connection {
                     return Ok(());
                 }
                 match arrived.is_for_ensemble() {
-                    true => Either::Left(Box::pin(self.converse_with_ensemble(arrived))),
+                    true => Either::Left(Box::pin(self.serve_ensemble_requests(arrived))),
                     false if self.may_begin_run(&arrived) => {
-                        Either::Right(Box::pin(self.answer_run(arrived)) as Serving<'_>)
+                        Either::Right(Box::pin(self.handle_run(arrived)) as Serving<'_>)
                     }
-                    false => Either::Right(Box::pin(self.answer_client(arrived)) as Serving<'_>),
+                    false => Either::Right(Box::pin(self.handle_client_request(arrived)) as Serving<'_>),
                 }
             };
-            match answering {
-                Either::Left(conversing) => next = conversing.await?,
-                Either::Right(answering) => {
-                    if !answering.await? {
+            match responding {
+                Either::Left(ensemble_requests) => next = ensemble_requests.await?,
+                Either::Right(responding) => {
+                    if !responding.await? {
                         return Ok(());
                     }
                 }
@@ -296,7 +296,7 @@ impl Connection {
     }
 
     /// Handles a client request. Returns false if the connection must close.
-    async fn answer_client(&mut self, arrived: Arrived) -> Result<bool, Fault> {
+    async fn handle_client_request(&mut self, arrived: Arrived) -> Result<bool, Fault> {
         match self.admit(arrived.inbound.header.api) {
             Admission::Served => {}
             Admission::Renewal => return self.log_in(Some(arrived.inbound)).await,
@@ -320,7 +320,7 @@ impl Connection {
             }
             None => {
                 self.flush().await?;
-                match self.unless_left(acceptor.served()).await {
+                match self.unless_closed(acceptor.served()).await {
                     Some(frontend) if self.admit(inbound.header.api) != Admission::Expired => frontend,
                     _ => return Ok(false),
                 }
@@ -328,14 +328,14 @@ impl Connection {
         };
         self.is_client = true;
         let (outcome, pause) = {
-            let mut answering = pin!(exchange::with_client(&frontend, &self.peer, inbound));
-            match answering.as_mut().now_or_never() {
+            let mut responding = pin!(exchange::with_client(&frontend, &self.peer, inbound));
+            match responding.as_mut().now_or_never() {
                 Some(outcome) => outcome?,
                 None => {
                     let sending = flush(&self.acceptor, &self.stream, &mut self.held);
                     // Poll both together: the handler has started and may hold resources that other clients wait for, while this
                     // client may not be reading.
-                    let both = join(sending, answering);
+                    let both = join(sending, responding);
                     let (sent, outcome) = if can_be_abandoned {
                         // Cancel the request if the client disconnects, or on shutdown, which must not wait for a group's other
                         // members.
@@ -364,18 +364,18 @@ impl Connection {
                     acceptor.meters.spent(meter, Phase::Send, begun_ms, acceptor.world.clock.monotonic_ms());
                 }
             }
-            Outcome::Silence => {}
+            Outcome::NoResponse => {}
             Outcome::End => return Ok(false),
         }
         if !pause.is_zero() {
             self.flush().await?;
-            return Ok(self.rest(pause).await);
+            return Ok(self.pause_reading(pause).await);
         }
         Ok(true)
     }
 
     /// Mutes the connection because the client exceeded a quota. Returns false if the connection must close.
-    async fn rest(&mut self, pause: Duration) -> bool {
+    async fn pause_reading(&mut self, pause: Duration) -> bool {
         // If the client disconnected but left requests behind, such as produces with acks=0, the pause runs to its end.
         let gone = watch_while(&self.stream, &mut self.frames, Frames::is_empty);
         tokio::select! {
@@ -386,7 +386,7 @@ impl Connection {
     }
 
     /// Awaits `future`; `None` if the connection is closed or must close first.
-    async fn unless_left<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
+    async fn unless_closed<T>(&mut self, future: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             output = future => Some(output),
             () = watch_peer(&self.stream, &mut self.frames) => None,
@@ -396,34 +396,34 @@ impl Connection {
 
     /// Serves pipelined ensemble requests, responding in order, until none is in flight. If a client request arrives in between,
     /// it is returned.
-    async fn converse_with_ensemble(&mut self, first: Arrived) -> Result<Option<Box<Arrived>>, Fault> {
+    async fn serve_ensemble_requests(&mut self, first: Arrived) -> Result<Option<Box<Arrived>>, Fault> {
         self.flush().await?;
         if self.admit_to_ensemble(first.inbound.header.api) == Admission::Expired {
             return Err(LoginFault::Expired.into());
         }
         let acceptor = self.acceptor.clone();
         let start = |connection: &mut Connection, Arrived { inbound, share }: Arrived| {
-            let refusal = connection.turns_away(&inbound.header);
+            let refusal = connection.check_ensemble_request(&inbound.header);
             Box::pin(exchange::with_ensemble(acceptor.clone(), inbound, refusal, share))
         };
-        let mut under_way = FuturesOrdered::new();
-        under_way.push_back(start(self, first));
+        let mut in_flight = FuturesOrdered::new();
+        in_flight.push_back(start(self, first));
         let mut next = None;
         loop {
-            self.is_waited_for = !under_way.is_empty();
-            let reads_on = next.is_none() && under_way.len() < UNDER_WAY_MAX;
+            self.has_pending_ensemble_requests = !in_flight.is_empty();
+            let reads_on = next.is_none() && in_flight.len() < IN_FLIGHT_MAX;
             let step = tokio::select! {
                 biased;
-                answered = under_way.next() => Step::Answered(answered),
+                result = in_flight.next() => Step::Responded(result),
                 arrived = self.next_request(), if reads_on => Step::Arrived(arrived?.map(Box::new)),
             };
             match step {
-                Step::Answered(Some(response)) => {
+                Step::Responded(Some(response)) => {
                     let mut chunks = response?;
                     let mut count = 1;
                     // Send other completed responses in the same write.
                     while chunks.len() < WRITE_SLICES
-                        && let Some(Some(response)) = under_way.next().now_or_never()
+                        && let Some(Some(response)) = in_flight.next().now_or_never()
                     {
                         chunks.extend(response?);
                         count += 1;
@@ -432,13 +432,13 @@ impl Connection {
                     self.flush().await?;
                     self.acceptor.counters.requests.fetch_add(count, Relaxed);
                 }
-                Step::Answered(None) => return Ok(next),
+                Step::Responded(None) => return Ok(next),
                 Step::Arrived(Some(arrived))
                     if arrived.is_for_ensemble()
                         && !self.is_misplaced(&arrived)
                         && self.admit_to_ensemble(arrived.inbound.header.api) == Admission::Served =>
                 {
-                    under_way.push_back(start(self, *arrived));
+                    in_flight.push_back(start(self, *arrived));
                 }
                 Step::Arrived(Some(arrived)) => next = Some(arrived),
                 // The peer disconnected or the node is stopping, so pending responses are dropped.
@@ -448,9 +448,9 @@ impl Connection {
     }
 
     /// Why this ensemble request from the peer is rejected, if it is.
-    fn turns_away(&mut self, header: &RequestHeader) -> Option<Refusal> {
+    fn check_ensemble_request(&mut self, header: &RequestHeader) -> Option<Refusal> {
         let (api, refusal) = (header.api, self.acceptor.refusal_of(&self.peer, header));
-        if refusal == Some(Refusal::WrongListener) && !std::mem::replace(&mut self.is_turned_away, true) {
+        if refusal == Some(Refusal::WrongListener) && !std::mem::replace(&mut self.is_rejected_peer, true) {
             let Peer { remote, listener, subject, .. } = &self.peer;
             tracing::info!(%remote, user = %subject.principal(), %listener, %api, "rejected an inter-node request on a client listener");
         }
@@ -488,8 +488,8 @@ impl Connection {
                 }
             }
             let time_limit = self.time_limit();
-            if self.is_in_the_way() {
-                return Err(Fault::InTheWay { size: self.frames.partial_size().unwrap_or(0) });
+            if self.is_stalling_others() {
+                return Err(Fault::StallsOthers { size: self.frames.partial_size().unwrap_or(0) });
             }
             let wait = if self.arriving.share.is_some() {
                 time_limit.min(ARRIVAL_CHECK_INTERVAL)
@@ -530,29 +530,29 @@ impl Connection {
         if self.has_share() {
             return true;
         }
-        let purse = self.purse();
-        if purse == MemoryPool::Clients && self.acceptor.frontend().is_none() {
+        let memory_pool = self.memory_pool();
+        if memory_pool == MemoryPool::Clients && self.acceptor.frontend().is_none() {
             return false;
         }
         let size = self.frames.partial_size().unwrap_or(0);
-        let Some(share) = self.acceptor.budget.request_at_once(purse, size) else { return false };
+        let Some(share) = self.acceptor.budget.request_at_once(memory_pool, size) else { return false };
         self.arriving = Arriving { share: Some(share), begun_ms: None };
         true
     }
 
     /// Waits for the partial request's share; `None` if the connection must close first.
     async fn share(&mut self) -> Option<RequestShare> {
-        let (acceptor, purse) = (self.acceptor.clone(), self.purse());
+        let (acceptor, memory_pool) = (self.acceptor.clone(), self.memory_pool());
         let size = self.frames.partial_size().unwrap_or(0);
         let api = self.arriving_api();
         let grant = async {
-            if purse == MemoryPool::Clients {
+            if memory_pool == MemoryPool::Clients {
                 // Do not read a request that cannot be served yet.
                 acceptor.served().await;
             }
             let begun_ms = acceptor.world.clock.monotonic_ms();
-            let share = acceptor.budget.request(purse, size).await;
-            if let Some(api) = api.filter(|_| purse == MemoryPool::Clients) {
+            let share = acceptor.budget.request(memory_pool, size).await;
+            if let Some(api) = api.filter(|_| memory_pool == MemoryPool::Clients) {
                 acceptor.meters.spent(
                     Meter::Api(api),
                     Phase::Queue,
@@ -575,9 +575,9 @@ impl Connection {
     }
 
     /// The memory pool for the partial request.
-    fn purse(&self) -> MemoryPool {
+    fn memory_pool(&self) -> MemoryPool {
         match self.arriving_api() {
-            Some(api) if quorum::is_between_nodes(api) && self.acceptor.takes_for_node(&self.peer) => {
+            Some(api) if quorum::is_between_nodes(api) && self.acceptor.accepts_as_node(&self.peer) => {
                 MemoryPool::Nodes
             }
             _ => MemoryPool::Clients,
@@ -588,7 +588,7 @@ impl Connection {
     fn time_limit(&mut self) -> Duration {
         if self.frames.is_empty() {
             self.arriving.begun_ms = None;
-            return if self.is_waited_for { Duration::MAX } else { self.idle_time_limit() };
+            return if self.has_pending_ensemble_requests { Duration::MAX } else { self.idle_time_limit() };
         }
         let now_ms = self.acceptor.world.clock.monotonic_ms();
         let since = *self.arriving.begun_ms.get_or_insert(now_ms);
@@ -596,7 +596,7 @@ impl Connection {
     }
 
     /// Whether other requests are waiting for memory while this one arrives too slowly.
-    fn is_in_the_way(&self) -> bool {
+    fn is_stalling_others(&self) -> bool {
         let Some(begun_ms) = self.arriving.begun_ms.filter(|_| self.arriving.share.is_some()) else {
             return false;
         };
@@ -605,7 +605,7 @@ impl Connection {
         let due = (self.frames.partial_size().unwrap_or(0) as u64).min(ARRIVAL_BYTES_WAITED_FOR);
         u128::from(elapsed_ms) >= ARRIVAL_CHECK_INTERVAL.as_millis()
             && arrived * ARRIVAL_MS_WAITED_FOR < elapsed_ms * due
-            && self.acceptor.budget.is_short(self.purse())
+            && self.acceptor.budget.is_short(self.memory_pool())
     }
 
     /// Reads the available bytes; `None` if there are none.

@@ -86,7 +86,7 @@ impl Connection {
             Side::Broker => {
                 !is_for_broker
                     && quorum::is_for_nodes(arrived.inbound.header.api)
-                    && self.acceptor.takes_for_node(&self.peer)
+                    && self.acceptor.accepts_as_node(&self.peer)
             }
         }
     }

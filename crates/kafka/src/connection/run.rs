@@ -28,21 +28,21 @@ impl Connection {
     }
 
     /// Handles a produce request and those pipelined after it. Returns false if the connection must close.
-    pub(super) async fn answer_run(&mut self, first: Arrived) -> Result<bool, Fault> {
+    pub(super) async fn handle_run(&mut self, first: Arrived) -> Result<bool, Fault> {
         let Some(frontend) = self
             .acceptor
             .frontend()
             .filter(|frontend| exchange::can_join(frontend, &self.peer, &first.inbound))
         else {
-            return Box::pin(self.answer_client(first)).await;
+            return Box::pin(self.handle_client_request(first)).await;
         };
         let mut run = vec![first];
         let behind = self.gather(&frontend, &mut run);
-        if !self.answer_together(&frontend, run).await? {
+        if !self.handle_together(&frontend, run).await? {
             return Ok(false);
         }
         match behind? {
-            Some(alone) => Box::pin(self.answer_client(*alone)).await,
+            Some(alone) => Box::pin(self.handle_client_request(*alone)).await,
             None => Ok(true),
         }
     }
@@ -86,17 +86,17 @@ impl Connection {
         }
     }
 
-    async fn answer_together(&mut self, frontend: &Frontend, run: Vec<Arrived>) -> Result<bool, Fault> {
+    async fn handle_together(&mut self, frontend: &Frontend, run: Vec<Arrived>) -> Result<bool, Fault> {
         self.is_client = true;
         let Connection { acceptor, stream, peer, held, .. } = self;
         let (requests, shares): (Vec<_>, Vec<_>) =
             run.into_iter().map(|one| (one.inbound, one.share)).unzip();
-        for (answering, share) in exchange::with_producer(frontend, peer, requests).zip(shares) {
-            let mut answering = pin!(answering);
-            let outcome = match answering.as_mut().now_or_never() {
+        for (responding, share) in exchange::with_producer(frontend, peer, requests).zip(shares) {
+            let mut responding = pin!(responding);
+            let outcome = match responding.as_mut().now_or_never() {
                 Some(outcome) => outcome?,
                 None => {
-                    let (sent, outcome) = join(flush(acceptor, stream, held), answering).await;
+                    let (sent, outcome) = join(flush(acceptor, stream, held), responding).await;
                     sent?;
                     outcome?
                 }
@@ -105,7 +105,7 @@ impl Connection {
             acceptor.counters.requests.fetch_add(1, Relaxed);
             let is_due = match outcome {
                 Outcome::Respond(pieces) => held.push(pieces),
-                Outcome::Silence => false,
+                Outcome::NoResponse => false,
                 Outcome::End => return Ok(false),
             };
             if is_due {

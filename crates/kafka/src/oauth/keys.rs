@@ -3,7 +3,7 @@
 //! Invariants: one refresh runs at a time, and clients cannot trigger refreshes more often than configured. A failed refresh is
 //! logged and keeps the current keys. An unavailable provider does not delay startup, because the node serves more than this
 //! listener.
-use super::{PREFIX, Said};
+use super::{ListenerOptions, PREFIX};
 use base::{Disk, World};
 use client::http::WebAddress;
 use net::{Password, Store, StoreSource, TlsClient, TlsOptions};
@@ -50,7 +50,7 @@ impl Keys {
     /// The keys at `url`. A file is read immediately. For HTTPS, the login module's `ssl.*` options specify the trusted CAs.
     pub(super) fn new(
         url: &str,
-        said: &Said<'_>,
+        options: &ListenerOptions<'_>,
         module: Option<&LoginModule>,
         disk: &dyn Disk,
     ) -> Result<Keys, String> {
@@ -63,7 +63,7 @@ impl Keys {
             }
             Source::Web(..) => None,
         };
-        let time = |key: &str| Duration::from_millis(said.number(key)).max(PAUSE_MIN);
+        let time = |key: &str| Duration::from_millis(options.number(key)).max(PAUSE_MIN);
         Ok(Keys {
             source,
             known: watch::Sender::new(known),
@@ -77,21 +77,21 @@ impl Keys {
     /// Validates a token with the current keys. An unknown key ID triggers an early refresh.
     pub(super) fn with(
         &self,
-        judge: impl FnOnce(&KeySet) -> Result<Bearer, BadToken>,
+        validate: impl FnOnce(&KeySet) -> Result<Bearer, BadToken>,
     ) -> Result<Bearer, BadToken> {
         let known = self.known.borrow().clone().unwrap_or_default();
-        let judged = judge(&known);
-        if judged == Err(BadToken::UnknownKey) {
+        let validated = validate(&known);
+        if validated == Err(BadToken::UnknownKey) {
             self.missed.notify_one();
         }
-        judged
+        validated
     }
 
     /// Waits until the first load has been attempted.
     pub(super) async fn ready(&self) {
         let mut known = self.known.subscribe();
         // `self` owns the sender, so waiting cannot fail.
-        let _asked = known.wait_for(Option::is_some).await;
+        let _ready = known.wait_for(Option::is_some).await;
     }
 
     /// Refreshes the keys periodically.
@@ -106,12 +106,12 @@ impl Keys {
 
     /// Loads the keys, retrying until it succeeds.
     async fn renew(&self, world: &World) {
-        let (mut pause, mut told) = (self.backoff, None);
+        let (mut pause, mut last_warning) = (self.backoff, None);
         loop {
             let reason = match self.source.read(world).await {
                 Ok(keys) => {
                     let keys = Some(Arc::new(keys));
-                    if self.known.send_replace(keys.clone()) != keys || told.is_some() {
+                    if self.known.send_replace(keys.clone()) != keys || last_warning.is_some() {
                         tracing::info!(source = %self.source, "loaded the OAuth signing keys (JWKS)");
                     }
                     return;
@@ -119,9 +119,9 @@ impl Keys {
                 Err(reason) => reason,
             };
             self.known.send_modify(|known| *known = Some(known.take().unwrap_or_default()));
-            if told.as_ref() != Some(&reason) {
+            if last_warning.as_ref() != Some(&reason) {
                 tracing::error!(source = %self.source, reason, "cannot refresh the OAuth signing keys (JWKS); keeping the previous keys");
-                told = Some(reason);
+                last_warning = Some(reason);
             }
             tokio::time::sleep(pause).await;
             pause = pause.saturating_mul(2).min(self.backoff_max);

@@ -34,12 +34,12 @@ pub(crate) struct OAuth {
 }
 
 /// A listener's `sasl.oauthbearer.*` settings.
-struct Said<'a> {
+struct ListenerOptions<'a> {
     config: &'a BrokerConfig,
     listener: &'a str,
 }
 
-impl Said<'_> {
+impl ListenerOptions<'_> {
     fn value(&self, key: &str) -> Option<ConfigValue> {
         of_mechanism(self.config, self.listener, Method::OAuthBearer, &format!("{PREFIX}{key}"))
     }
@@ -62,21 +62,22 @@ impl OAuth {
         module: Option<&LoginModule>,
         handler: Option<&str>,
     ) -> Result<OAuth, LoginsError> {
-        let said = Said { config: sources.config, listener };
+        let options = ListenerOptions { config: sources.config, listener };
         let refuse = |reason: String| LoginsError::of(listener, Method::OAuthBearer, reason);
-        if let Some(class) = said.text("jwt.validator.class").filter(|it| !VALIDATORS.contains(&it.as_str()))
+        if let Some(class) =
+            options.text("jwt.validator.class").filter(|it| !VALIDATORS.contains(&it.as_str()))
         {
             return Err(refuse(format!(
                 "Java classes can't be loaded; remove {class} from {PREFIX}jwt.validator.class"
             )));
         }
-        match (said.text("jwks.endpoint.url"), handler, module) {
+        match (options.text("jwks.endpoint.url"), handler, module) {
             (Some(_), Some(UNSECURED_HANDLER), _) => Err(refuse(format!(
                 "{PREFIX}jwks.endpoint.url is set, but the callback handler accepts unsigned tokens; remove one of the two"
             ))),
             (Some(url), ..) => {
-                let keys = Keys::new(&url, &said, module, sources.disk).map_err(refuse)?;
-                let rules = signed_rules(&said);
+                let keys = Keys::new(&url, &options, module, sources.disk).map_err(refuse)?;
+                let rules = signed_rules(&options);
                 if rules.audiences.is_empty() {
                     tracing::warn!(
                         listener,
@@ -105,10 +106,10 @@ impl OAuth {
     }
 
     /// Validates a token at `now_ms` and returns its bearer.
-    pub(crate) fn judge(&self, token: &str, now_ms: i64) -> Result<Bearer, BadToken> {
+    pub(crate) fn validate(&self, token: &str, now_ms: i64) -> Result<Bearer, BadToken> {
         match &self.keys {
-            Some(keys) => keys.with(|known| self.rules.judge(token, Signer::Keys(known), now_ms)),
-            None => self.rules.judge(token, Signer::Nobody, now_ms),
+            Some(keys) => keys.with(|known| self.rules.validate(token, Signer::Keys(known), now_ms)),
+            None => self.rules.validate(token, Signer::Unsigned, now_ms),
         }
     }
 
@@ -127,17 +128,17 @@ impl OAuth {
     }
 }
 
-fn signed_rules(said: &Said<'_>) -> TokenRules {
+fn signed_rules(options: &ListenerOptions<'_>) -> TokenRules {
     TokenRules {
-        subject_claim: said.text("sub.claim.name").unwrap_or_default(),
+        subject_claim: options.text("sub.claim.name").unwrap_or_default(),
         scope_claim: String::new(),
         required_scopes: Vec::new(),
-        issuer: said.text("expected.issuer"),
-        audiences: match said.value("expected.audience") {
+        issuer: options.text("expected.issuer"),
+        audiences: match options.value("expected.audience") {
             Some(ConfigValue::List(audiences)) => audiences,
             _ => Vec::new(),
         },
-        skew_ms: said.number("clock.skew.seconds").cast_signed().saturating_mul(1000),
+        skew_ms: options.number("clock.skew.seconds").cast_signed().saturating_mul(1000),
     }
 }
 

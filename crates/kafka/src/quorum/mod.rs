@@ -34,20 +34,20 @@ const METADATA_TOPIC_ID: Uuid = Uuid::from_u128(1);
 const QUORUM_FETCH_SINCE: i16 = 17;
 
 /// Whether the ensemble handles this request.
-pub(crate) fn answers(request: &Request, version: i16) -> bool {
+pub(crate) fn handles(request: &Request, version: i16) -> bool {
     match request {
         Request::Fetch(request) => version >= QUORUM_FETCH_SINCE && is_of_quorum(request),
         other => APIS.contains(&other.api()),
     }
 }
 
-/// Whether only nodes may send this API, given that [`answers`] holds.
+/// Whether only nodes may send this API, given that [`handles`] holds.
 pub(crate) fn is_for_nodes(api: ApiKey) -> bool {
     !CLIENT_APIS.contains(&api)
 }
 
 /// The cluster operation that this API requires; `None` if only nodes may send it.
-pub(crate) fn right(api: ApiKey) -> Option<AclOperation> {
+pub(crate) fn required_operation(api: ApiKey) -> Option<AclOperation> {
     match api {
         ApiKey::DescribeQuorum => Some(AclOperation::Describe),
         ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => Some(AclOperation::Alter),
@@ -55,8 +55,8 @@ pub(crate) fn right(api: ApiKey) -> Option<AclOperation> {
     }
 }
 
-/// Handles a request for which [`answers`] holds.
-pub(crate) async fn answer(
+/// Handles a request for which [`handles`] holds.
+pub(crate) async fn respond(
     ensemble: &Ensemble,
     peers: Option<&Peers>,
     header: &RequestHeader,
@@ -64,7 +64,7 @@ pub(crate) async fn answer(
 ) -> Response {
     match is_for_nodes(header.api) {
         true => ensemble.serve_peer(request, header.version).await,
-        false => tools::answer(ensemble, peers, header, request).await,
+        false => tools::respond(ensemble, peers, header, request).await,
     }
 }
 
@@ -99,13 +99,13 @@ mod tests {
 
     #[test]
     fn only_replica_fetches_of_just_the_quorum_log_go_to_the_ensemble() {
-        assert!(answers(&fetch(2, &[1]), 17));
-        assert!(!answers(&fetch(2, &[1]), 16));
-        assert!(!answers(&fetch(-1, &[1]), 17));
-        assert!(!answers(&fetch(2, &[1, 2]), 17));
-        assert!(!answers(&fetch(2, &[2]), 17));
-        assert!(!answers(&fetch(2, &[]), 17));
-        assert!(answers(&Request::Vote(Default::default()), 0));
-        assert!(!answers(&Request::Metadata(Default::default()), 0));
+        assert!(handles(&fetch(2, &[1]), 17));
+        assert!(!handles(&fetch(2, &[1]), 16));
+        assert!(!handles(&fetch(-1, &[1]), 17));
+        assert!(!handles(&fetch(2, &[1, 2]), 17));
+        assert!(!handles(&fetch(2, &[2]), 17));
+        assert!(!handles(&fetch(2, &[]), 17));
+        assert!(handles(&Request::Vote(Default::default()), 0));
+        assert!(!handles(&Request::Metadata(Default::default()), 0));
     }
 }

@@ -33,7 +33,7 @@ pub(crate) fn has_node_client_id(header: &RequestHeader) -> bool {
 }
 
 /// Handles a request from an admin tool.
-pub(super) async fn answer(
+pub(super) async fn respond(
     ensemble: &Ensemble,
     peers: Option<&Peers>,
     header: &RequestHeader,
@@ -57,7 +57,7 @@ async fn describe(
     version: i16,
 ) -> DescribeQuorumResponse {
     let Some(name) = only_partition(&request) else { return unknown(request) };
-    let mut response = describe_here(ensemble).await;
+    let mut response = describe_local(ensemble).await;
     if let Some(peers) = peers.filter(|_| error_of(&response) == ErrorCode::NOT_LEADER_OR_FOLLOWER)
         && let Some(leader) = leader_of(ensemble)
     {
@@ -99,7 +99,7 @@ fn unknown(request: DescribeQuorumRequest) -> DescribeQuorumResponse {
 }
 
 /// This node's local view of the quorum.
-async fn describe_here(ensemble: &Ensemble) -> DescribeQuorumResponse {
+async fn describe_local(ensemble: &Ensemble) -> DescribeQuorumResponse {
     let question = Request::from(DescribeQuorumRequest::default());
     match ensemble.serve_peer(question, DESCRIBE_VERSION).await {
         Response::DescribeQuorum(response) => response,

@@ -30,12 +30,12 @@ struct Kept<C> {
     /// The size that triggers the next cleanup.
     enough: usize,
     /// The earliest time of the next cleanup, which is slow when there are many counters.
-    looked_through_again_ms: u64,
+    next_cleanup_ms: u64,
 }
 
 impl Counters<Rate> {
     pub(super) fn of_rates(windows: Windows) -> Counters<Rate> {
-        Counters::new(windows, Rate::new, |rate, _, now_ms| rate.is_silent(now_ms))
+        Counters::new(windows, Rate::new, |rate, _, now_ms| rate.is_idle(now_ms))
     }
 }
 
@@ -47,7 +47,7 @@ impl Counters<TokenBucket> {
 
 impl<C> Counters<C> {
     fn new(windows: Windows, create: fn(Windows) -> C, is_over: fn(&C, f64, u64) -> bool) -> Counters<C> {
-        let kept = Kept { counters: HashMap::new(), enough: CLEANUP_THRESHOLD, looked_through_again_ms: 0 };
+        let kept = Kept { counters: HashMap::new(), enough: CLEANUP_THRESHOLD, next_cleanup_ms: 0 };
         Counters { windows, create, is_over, hasher: RandomState::new(), kept: Mutex::new(kept) }
     }
 
@@ -66,10 +66,10 @@ impl<C> Counters<C> {
         let who = self.hasher.hash_one(who);
         let mut kept = self.kept.lock();
         if !kept.counters.contains_key(&who) {
-            if kept.counters.len() >= kept.enough && now_ms >= kept.looked_through_again_ms {
+            if kept.counters.len() >= kept.enough && now_ms >= kept.next_cleanup_ms {
                 kept.counters.retain(|_, (counter, limit)| !(self.is_over)(counter, *limit, now_ms));
                 kept.enough = (2 * kept.counters.len()).clamp(CLEANUP_THRESHOLD, COUNTERS_MAX);
-                kept.looked_through_again_ms = now_ms.saturating_add(self.windows.length_ms);
+                kept.next_cleanup_ms = now_ms.saturating_add(self.windows.length_ms);
             }
             if kept.counters.len() >= COUNTERS_MAX {
                 return None;

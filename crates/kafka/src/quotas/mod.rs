@@ -167,7 +167,7 @@ impl Quotas {
     /// The maximum size of one fetch. A larger one would exceed the quota by itself.
     pub(crate) fn fetch_bytes(&self, client: Client<'_>) -> i32 {
         match self.rule(ClientQuotaType::Consumer, client) {
-            Some(Rule { limit, .. }) => self.rates.windows().most_at_once(limit) as i32,
+            Some(Rule { limit, .. }) => self.rates.windows().max_per_request(limit) as i32,
             None => i32::MAX,
         }
     }
@@ -181,7 +181,7 @@ impl Quotas {
             return Fetched::Given(0);
         };
         let (bytes, now_ms) = (bytes() as f64, self.clock.monotonic_ms());
-        let is_too_large = bytes > self.rates.windows().most_at_once(limit);
+        let is_too_large = bytes > self.rates.windows().max_per_request(limit);
         let fetched = self.rates.with(who, limit, now_ms, |rate| {
             let owed_ms = rate.throttle_ms(limit, now_ms);
             rate.record(bytes, now_ms);
@@ -206,21 +206,22 @@ impl Quotas {
     }
 
     /// Whether this request counts against the request time quota.
-    pub(crate) fn times<'a>(&self, request: &Request, rights: impl FnOnce() -> Permissions<'a>) -> bool {
+    pub(crate) fn times<'a>(&self, request: &Request, permissions: impl FnOnce() -> Permissions<'a>) -> bool {
         self.has(ClientQuotaType::Request)
-            && !(is_of_node(request) && rights().quietly().on_cluster(AclOperation::ClusterAction))
+            && !(is_of_node(request)
+                && permissions().without_denial_log().on_cluster(AclOperation::ClusterAction))
     }
 
     /// Runs a handler and measures the microseconds that threads spend polling it. Time spent waiting is excluded.
-    pub(crate) async fn timed(&self, mut answering: HandlerFuture<'_>) -> (HandlerResult, u64) {
+    pub(crate) async fn timed(&self, mut responding: HandlerFuture<'_>) -> (HandlerResult, u64) {
         let mut spent_us = 0;
-        let answer = std::future::poll_fn(|context| {
+        let response = std::future::poll_fn(|context| {
             let begun_us = self.clock.monotonic_us();
-            let polled = answering.as_mut().poll(context);
+            let polled = responding.as_mut().poll(context);
             spent_us += self.clock.monotonic_us().saturating_sub(begun_us);
             polled
         });
-        (answer.await, spent_us)
+        (response.await, spent_us)
     }
 
     /// Sets the response's throttle time for all quotas combined, and returns how long to mute the connection. `spent_us` is the
@@ -228,13 +229,13 @@ impl Quotas {
     pub(crate) fn settle(
         &self,
         client: Client<'_>,
-        answer: &mut HandlerResult,
+        reply: &mut HandlerResult,
         spent_us: Option<u64>,
     ) -> Duration {
-        let response = match answer {
+        let response = match reply {
             HandlerResult::Response(response) => response,
             // As in Kafka, the request time quota does not apply to requests without a response.
-            HandlerResult::Silence(wait_ms) => return from_wire(*wait_ms),
+            HandlerResult::NoResponse(wait_ms) => return from_wire(*wait_ms),
             HandlerResult::Close(_) => return Duration::ZERO,
         };
         let for_time = spent_us.map_or(0, |spent_us| {

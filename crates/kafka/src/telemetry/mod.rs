@@ -100,7 +100,7 @@ struct Client {
     metrics: ClientMetrics,
     subscription_id: i32,
     /// The earliest times of its next subscription request and its next push.
-    next_ask_ms: u64,
+    next_request_ms: u64,
     next_push_ms: u64,
     has_ended: bool,
     forgotten_ms: u64,
@@ -144,11 +144,11 @@ impl Telemetry {
         }
         let (wanted, now_ms) = (self.wanted(view, who), self.world.clock.monotonic_ms());
         if let Some(client) = self.kept.lock().client(who, &wanted, now_ms) {
-            if now_ms < client.next_ask_ms {
+            if now_ms < client.next_request_ms {
                 return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
             }
             // The first push comes after a random part of the interval.
-            (client.next_ask_ms, client.next_push_ms) = (now_ms + wanted.interval(), now_ms);
+            (client.next_request_ms, client.next_push_ms) = (now_ms + wanted.interval(), now_ms);
         }
         Ok(wanted)
     }
@@ -187,7 +187,7 @@ impl Telemetry {
             return Err(ErrorCode::INVALID_REQUEST);
         }
         // After either of these errors, a client immediately requests its subscription again.
-        let codec = refusal.inspect_err(|_| client.next_ask_ms = now_ms)?;
+        let codec = refusal.inspect_err(|_| client.next_request_ms = now_ms)?;
         if now_ms < client.next_push_ms && !push.is_last {
             return Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED);
         }
@@ -223,11 +223,11 @@ impl Telemetry {
         let port = who.remote.port().to_string();
         let properties = [&id, who.client_id, who.software.0, who.software.1, &address, &port];
         let subscriptions = self.compiled(view);
-        let meant: Vec<_> = subscriptions.iter().filter(|one| one.means(&properties)).collect();
-        let interval_ms = meant.iter().map(|one| one.interval_ms).min();
+        let matching: Vec<_> = subscriptions.iter().filter(|one| one.matches_client(&properties)).collect();
+        let interval_ms = matching.iter().map(|one| one.interval_ms).min();
         let interval_ms = interval_ms.unwrap_or(MetricsSubscription::DEFAULT_INTERVAL_MS);
         let mut prefixes: BTreeSet<&str> =
-            meant.iter().flat_map(|one| &one.prefixes).map(String::as_str).collect_btree();
+            matching.iter().flat_map(|one| &one.prefixes).map(String::as_str).collect_btree();
         if prefixes.contains("*") {
             prefixes = BTreeSet::from(["*"]);
         }
@@ -283,14 +283,14 @@ impl Kept {
             Client {
                 metrics: ClientMetrics { labels, readings: Arc::default() },
                 subscription_id: wanted.subscription_id,
-                next_ask_ms: 0,
+                next_request_ms: 0,
                 next_push_ms: 0,
                 has_ended: false,
                 forgotten_ms: 0,
             }
         });
         if std::mem::replace(&mut client.subscription_id, wanted.subscription_id) != wanted.subscription_id {
-            (client.next_ask_ms, client.next_push_ms) = (0, 0);
+            (client.next_request_ms, client.next_push_ms) = (0, 0);
         }
         if !client.has_ended {
             client.forgotten_ms = now_ms + EXPIRY_MS_MIN.max(3 * wanted.interval());

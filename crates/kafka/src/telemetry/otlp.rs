@@ -26,7 +26,7 @@ const ATTRIBUTES_MAX: usize = 16;
 #[derive(Debug, PartialEq)]
 pub(super) struct Point<'a, 'b> {
     pub(super) name: &'a str,
-    pub(super) nature: MetricKind,
+    pub(super) kind: MetricKind,
     /// The string attributes of the resource, followed by those of the point.
     pub(super) attributes: &'b [Attribute<'a>],
     pub(super) value: f64,
@@ -57,11 +57,11 @@ fn read_metric<'a>(
             _ => {}
         }
     }
-    let mut nature = MetricKind { is_counter: false, is_delta: false };
+    let mut kind = MetricKind { is_counter: false, is_delta: false };
     for field in Fields(points) {
         match field? {
-            (2, Value::Varint(temporality)) => nature.is_delta = temporality == 1,
-            (3, Value::Varint(is_monotonic)) => nature.is_counter = is_monotonic != 0,
+            (2, Value::Varint(temporality)) => kind.is_delta = temporality == 1,
+            (3, Value::Varint(is_monotonic)) => kind.is_counter = is_monotonic != 0,
             _ => {}
         }
     }
@@ -77,7 +77,7 @@ fn read_metric<'a>(
             }
         }
         if let Some(value) = value {
-            visit(Point { name, nature, attributes, value });
+            visit(Point { name, kind, attributes, value });
         }
         attributes.truncate(of_resource);
         Ok(())

@@ -55,8 +55,8 @@ pub(super) fn take_in(
             dropped += 1;
             return;
         };
-        let so_far = before.get(&series).filter(|_| point.nature.is_delta).map_or(0.0, |known| known.value);
-        readings.insert(series, Reading { value: so_far + point.value, is_counter: point.nature.is_counter });
+        let so_far = before.get(&series).filter(|_| point.kind.is_delta).map_or(0.0, |known| known.value);
+        readings.insert(series, Reading { value: so_far + point.value, is_counter: point.kind.is_counter });
     })?;
     Ok((readings, dropped))
 }

@@ -6,9 +6,9 @@ use proptest::prelude::*;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 #[derive(Default)]
-struct HandClock(AtomicU64);
+struct ManualClock(AtomicU64);
 
-impl Clock for HandClock {
+impl Clock for ManualClock {
     fn wall_ms(&self) -> i64 {
         self.monotonic_ms() as i64
     }
@@ -24,13 +24,13 @@ impl Clock for HandClock {
 
 struct Bench {
     telemetry: Telemetry,
-    clock: Arc<HandClock>,
+    clock: Arc<ManualClock>,
     view: ClusterView,
 }
 
 impl Bench {
     fn new(subscriptions: &[&[(&str, &str)]]) -> Bench {
-        let clock = Arc::new(HandClock::default());
+        let clock = Arc::new(ManualClock::default());
         let telemetry = Telemetry::new(World { clock: clock.clone(), ..World::system() });
         let mut bench = Bench { telemetry, clock, view: ClusterView::default() };
         bench.configure(subscriptions);
@@ -48,7 +48,7 @@ impl Bench {
         self.view.client_metrics = Arc::new(named.collect());
     }
 
-    fn ask(&self, id: u128) -> Result<Wanted, ErrorCode> {
+    fn call(&self, id: u128) -> Result<Wanted, ErrorCode> {
         self.telemetry.subscribe(&self.view, client(id))
     }
 
@@ -113,19 +113,19 @@ fn a_client_gets_the_union_of_its_matching_subscriptions() {
         &[("metrics", "d"), ("interval.ms", "100"), ("match", "client_source_port=6")],
         &[("metrics", "e"), ("interval.ms", "no number")],
     ]);
-    let wanted = bench.ask(0).unwrap();
+    let wanted = bench.call(0).unwrap();
     assert_eq!((wanted.prefixes.join(","), wanted.interval_ms), ("a,b,c".to_owned(), 7000));
     let id = wanted.instance_id.as_u128();
-    assert_eq!(bench.ask(id), Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED));
+    assert_eq!(bench.call(id), Err(ErrorCode::THROTTLING_QUOTA_EXCEEDED));
     bench.configure(&[&[("metrics", "a")], ALL]);
     assert_eq!(bench.push(&wanted, 0, &[]), Err(ErrorCode::UNKNOWN_SUBSCRIPTION_ID));
-    assert_eq!(bench.ask(id).unwrap().prefixes, ["*"]);
+    assert_eq!(bench.call(id).unwrap().prefixes, ["*"]);
 }
 
 #[test]
 fn only_subscribed_metrics_are_kept_and_clients_cannot_spoof_labels() {
     let mut bench = Bench::new(&[&[("metrics", "org.apache.kafka.producer."), ("interval.ms", "1000")]]);
-    let wanted = bench.ask(7).unwrap();
+    let wanted = bench.call(7).unwrap();
     let labels = [("node-id", "1"), ("node.id", "2"), ("principal", "root"), ("__name__", "up")];
     let metrics = [
         sum("org.apache.kafka.producer.sent\n", &labels, 1, 2.0),
@@ -144,7 +144,7 @@ fn only_subscribed_metrics_are_kept_and_clients_cannot_spoof_labels() {
     bench.wait(EXPIRY_MS_MIN);
     assert!(bench.telemetry.numbers().clients.is_empty());
     bench.configure(&[]);
-    let wanted = bench.ask(7).unwrap();
+    let wanted = bench.call(7).unwrap();
     assert_eq!(bench.push(&wanted, 0, &metrics.concat()), Ok(()));
     assert!(bench.telemetry.numbers().clients.is_empty());
 }
@@ -152,7 +152,7 @@ fn only_subscribed_metrics_are_kept_and_clients_cannot_spoof_labels() {
 #[test]
 fn pushes_are_rejected_with_kafkas_error_codes() {
     let bench = Bench::new(&[ALL]);
-    let wanted = bench.ask(7).unwrap();
+    let wanted = bench.call(7).unwrap();
     let large = vec![0; (1 << 20) + 1];
     let small = Compression::new(Codec::Zstd).compress(&large).unwrap();
     for (codec, metrics, error) in [
@@ -180,12 +180,12 @@ fn stored_series_are_bounded_and_dropped_points_are_counted() {
     let metrics: Vec<u8> = long.into_iter().chain(many).collect();
     let clients = SERIES_MAX / CLIENT_SERIES_MAX + 1;
     for id in 0..clients {
-        assert_eq!(bench.push(&bench.ask(id as u128 + 2).unwrap(), 0, &metrics), Ok(()));
+        assert_eq!(bench.push(&bench.call(id as u128 + 2).unwrap(), 0, &metrics), Ok(()));
     }
     let numbers = bench.telemetry.numbers();
     assert_eq!(numbers.clients.iter().map(|client| client.readings.len()).sum::<usize>(), SERIES_MAX);
     assert_eq!(numbers.dropped as usize, clients * 2 + CLIENT_SERIES_MAX);
-    (0..CLIENTS_MAX).for_each(|id| drop(bench.ask(id as u128 + 100)));
+    (0..CLIENTS_MAX).for_each(|id| drop(bench.call(id as u128 + 100)));
     assert_eq!(bench.telemetry.numbers().clients.len(), CLIENTS_MAX);
 }
 

@@ -13,7 +13,7 @@ use kafka_wire::messages::{
     DescribeAclsRequest, DescribeLogDirsRequest, MetadataRequest,
 };
 use kafka_wire::{ErrorCode, Str, Uuid};
-use testkit::kafka::{Client, Node, ask, batch};
+use testkit::kafka::{Client, Node, batch, call};
 
 fn topic(name: &str, num_partitions: i32, replication_factor: i16) -> CreatableTopic {
     CreatableTopic { name: Str::from(name), num_partitions, replication_factor, ..Default::default() }
@@ -26,7 +26,7 @@ async fn create(
     validate_only: bool,
 ) -> Vec<CreatableTopicResult> {
     let request = CreateTopicsRequest { topics, timeout_ms: 10_000, validate_only };
-    ask!(client, CreateTopics version, request).topics
+    call!(client, CreateTopics version, request).topics
 }
 
 #[tokio::test]
@@ -55,12 +55,12 @@ async fn every_version_creates_and_deletes() {
         } else {
             request.topics = vec![DeleteTopicState { name: Some(name.clone()), topic_id: Uuid::nil() }];
         }
-        let deleted = ask!(client, DeleteTopics version, request).responses;
+        let deleted = call!(client, DeleteTopics version, request).responses;
         assert_eq!((deleted[0].error_code, deleted[0].name.as_ref()), (ErrorCode::NONE, Some(&name)));
         let produced = client.produce(&name, 0, batch(&["a"])).await;
         assert_eq!(produced.error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     }
-    let all = ask!(client, Metadata 9, MetadataRequest { topics: None, ..Default::default() });
+    let all = call!(client, Metadata 9, MetadataRequest { topics: None, ..Default::default() });
     assert_eq!(all.topics.len(), 1, "only the znode log is left");
     node.stop().await;
 }
@@ -76,11 +76,11 @@ async fn many_topics_in_one_request_get_ordered_results_and_collisions_are_detec
         names.iter().map(|name| (Str::from(name), code(name))).collect::<Vec<_>>()
     };
     let topics = names.iter().map(|name| topic(name, 1, 1)).collect();
-    let created = ask!(client, CreateTopics 7, CreateTopicsRequest { topics, timeout_ms: 120_000, validate_only: false });
+    let created = call!(client, CreateTopics 7, CreateTopicsRequest { topics, timeout_ms: 120_000, validate_only: false });
     let created: Vec<_> = created.topics.into_iter().map(|topic| (topic.name, topic.error_code)).collect();
     assert_eq!(created, expected(ErrorCode::INVALID_TOPIC_EXCEPTION));
     let topic_names = names.iter().map(Str::from).collect();
-    let deleted = ask!(client, DeleteTopics 5, DeleteTopicsRequest { topic_names, timeout_ms: 120_000, ..Default::default() });
+    let deleted = call!(client, DeleteTopics 5, DeleteTopicsRequest { topic_names, timeout_ms: 120_000, ..Default::default() });
     let deleted: Vec<_> = deleted
         .responses
         .into_iter()
@@ -100,18 +100,18 @@ async fn topics_are_deleted_by_id_from_version_6_on() {
         timeout_ms: 10_000,
         ..Default::default()
     };
-    let both = ask!(client, DeleteTopics 6, delete(Some("t"), id)).responses[0].clone();
+    let both = call!(client, DeleteTopics 6, delete(Some("t"), id)).responses[0].clone();
     assert_eq!(both.error_code, ErrorCode::INVALID_REQUEST);
-    let unknown = ask!(client, DeleteTopics 6, delete(None, Uuid::from_u128(3))).responses[0].clone();
+    let unknown = call!(client, DeleteTopics 6, delete(None, Uuid::from_u128(3))).responses[0].clone();
     assert_eq!((unknown.error_code, unknown.name), (ErrorCode::UNKNOWN_TOPIC_ID, None));
-    let deleted = ask!(client, DeleteTopics 6, delete(None, id)).responses[0].clone();
+    let deleted = call!(client, DeleteTopics 6, delete(None, id)).responses[0].clone();
     assert_eq!(
         (deleted.error_code, deleted.name.as_deref(), deleted.topic_id),
         (ErrorCode::NONE, Some("t"), id)
     );
-    let again = ask!(client, DeleteTopics 6, delete(Some("t"), Uuid::nil())).responses[0].clone();
+    let again = call!(client, DeleteTopics 6, delete(Some("t"), Uuid::nil())).responses[0].clone();
     assert_eq!(again.error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-    let log = ask!(client, DeleteTopics 6, delete(Some("__znodes"), Uuid::nil())).responses[0].clone();
+    let log = call!(client, DeleteTopics 6, delete(Some("__znodes"), Uuid::nil())).responses[0].clone();
     assert!(log.error_code.is_error(), "the znode log stays");
     node.stop().await;
 }
@@ -127,7 +127,7 @@ async fn kafka_a_topic_listed_twice_is_not_deleted() {
         ..Default::default()
     };
     for request in [delete(Some("t"), Uuid::nil()), delete(None, id)] {
-        let responses = ask!(client, DeleteTopics 6, request).responses;
+        let responses = call!(client, DeleteTopics 6, request).responses;
         assert_eq!((responses.len(), responses[0].error_code), (1, ErrorCode::INVALID_REQUEST));
     }
     assert!(node.controller.view().topic("t").is_some());
@@ -141,12 +141,12 @@ async fn kafka_acls_are_disabled_without_an_authorizer() {
     let disabled = ErrorCode::SECURITY_DISABLED;
     for version in 1..=3 {
         let all = DescribeAclsRequest { resource_type_filter: 1, operation: 1, ..Default::default() };
-        assert_eq!(ask!(client, DescribeAcls version, all).error_code, disabled);
+        assert_eq!(call!(client, DescribeAcls version, all).error_code, disabled);
         let creations = vec![AclCreation::default(); 2];
-        let created = ask!(client, CreateAcls version, CreateAclsRequest { creations }).results;
+        let created = call!(client, CreateAcls version, CreateAclsRequest { creations }).results;
         assert_eq!(created.iter().map(|one| one.error_code).collect::<Vec<_>>(), [disabled; 2]);
         let filters = vec![DeleteAclsFilter::default()];
-        let deleted = ask!(client, DeleteAcls version, DeleteAclsRequest { filters }).filter_results;
+        let deleted = call!(client, DeleteAcls version, DeleteAclsRequest { filters }).filter_results;
         assert_eq!(deleted.iter().map(|one| one.error_code).collect::<Vec<_>>(), [disabled]);
     }
     node.stop().await;
@@ -160,7 +160,7 @@ async fn deletion_can_be_switched_off() {
     for (version, error) in [(1, ErrorCode::INVALID_REQUEST), (3, ErrorCode::TOPIC_DELETION_DISABLED)] {
         let request =
             DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 1_000, ..Default::default() };
-        assert_eq!(ask!(client, DeleteTopics version, request).responses[0].error_code, error);
+        assert_eq!(call!(client, DeleteTopics version, request).responses[0].error_code, error);
     }
     node.stop().await;
 }
@@ -247,14 +247,14 @@ async fn topics_grow_and_never_shrink() {
         let wanted = CreatePartitionsTopic { name: "t".into(), count, assignments: None };
         let mut request =
             CreatePartitionsRequest { topics: vec![wanted], timeout_ms: 10_000, validate_only: true };
-        let checked = ask!(client, CreatePartitions version, request.clone()).results[0].clone();
+        let checked = call!(client, CreatePartitions version, request.clone()).results[0].clone();
         assert_eq!(checked.error_code, ErrorCode::NONE);
         assert_eq!(
             node.controller.view().topic("t").map(|topic| topic.partitions.len()),
             Some(count as usize - 1)
         );
         request.validate_only = false;
-        let grown = ask!(client, CreatePartitions version, request).results[0].clone();
+        let grown = call!(client, CreatePartitions version, request).results[0].clone();
         assert_eq!(grown.error_code, ErrorCode::NONE);
         assert_eq!(client.produce("t", count - 1, batch(&["a"])).await.error_code, ErrorCode::NONE);
     }
@@ -269,7 +269,7 @@ async fn topics_grow_and_never_shrink() {
         let wanted = CreatePartitionsTopic { name: Str::from(name), count, assignments };
         let request =
             CreatePartitionsRequest { topics: vec![wanted], timeout_ms: 1_000, validate_only: false };
-        let result = ask!(client, CreatePartitions 3, request).results[0].clone();
+        let result = call!(client, CreatePartitions 3, request).results[0].clone();
         assert_eq!(result.error_code, error, "{name} {count}");
         assert!(result.error_message.is_some());
     }
@@ -279,7 +279,7 @@ async fn topics_grow_and_never_shrink() {
         timeout_ms: 1_000,
         validate_only: false,
     };
-    let twice = ask!(client, CreatePartitions 3, request).results;
+    let twice = call!(client, CreatePartitions 3, request).results;
     assert_eq!((twice.len(), twice[0].error_code), (1, ErrorCode::INVALID_REQUEST));
     node.stop().await;
 }
@@ -291,7 +291,7 @@ async fn log_dirs_are_described_in_every_version() {
     client.create_topic("t", 2).await;
     client.produce("t", 1, batch(&["a"])).await;
     for version in 1..=5 {
-        let all = ask!(client, DescribeLogDirs version, DescribeLogDirsRequest { topics: None, ..Default::default() });
+        let all = call!(client, DescribeLogDirs version, DescribeLogDirsRequest { topics: None, ..Default::default() });
         assert_eq!((all.error_code, all.results.len()), (ErrorCode::NONE, 1));
         let topic = all.results[0].topics.iter().find(|topic| &*topic.name == "t").expect("the topic");
         assert_eq!(topic.partitions.len(), 2);
@@ -299,7 +299,7 @@ async fn log_dirs_are_described_in_every_version() {
         let (total, usable) = (all.results[0].total_bytes, all.results[0].usable_bytes);
         assert_eq!((total > 0, usable > 0), (version >= 4, version >= 4));
         let wanted = DescribableLogDirTopic { topic: "t".into(), partitions: vec![0] };
-        let some = ask!(client, DescribeLogDirs version, DescribeLogDirsRequest { topics: Some(vec![wanted]), ..Default::default() });
+        let some = call!(client, DescribeLogDirs version, DescribeLogDirsRequest { topics: Some(vec![wanted]), ..Default::default() });
         assert_eq!((some.results[0].topics.len(), some.results[0].topics[0].partitions.len()), (1, 1));
     }
     node.stop().await;

@@ -12,7 +12,7 @@ use kafka_wire::messages::{
     ListPartitionReassignmentsRequest, MetadataRequest, RemoveRaftVoterRequest,
 };
 use kafka_wire::{ErrorCode, Uuid};
-use testkit::kafka::{Client, Node, ask, batch, produce_request};
+use testkit::kafka::{Client, Node, batch, call, produce_request};
 use testkit::node::Bound;
 use testkit::{TIMEOUT, wait_until};
 
@@ -80,7 +80,7 @@ impl Cluster {
             configs: vec![config],
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 20_000, ..Default::default() };
-        let created = ask!(self.client(1).await, CreateTopics 7, request);
+        let created = call!(self.client(1).await, CreateTopics 7, request);
         let topic = &created.topics[0];
         assert_eq!(topic.error_code, ErrorCode::NONE, "{:?}", topic.error_message);
         self.all_see(|node| leader_of(node, name) == Some(replicas[0])).await;
@@ -102,14 +102,14 @@ fn leader_of(node: &Node, topic: &str) -> Option<i32> {
 
 async fn metadata(client: &mut Client, topic: &str) -> MetadataResponsePartition {
     let topics = vec![MetadataRequestTopic { name: Some(topic.into()), ..Default::default() }];
-    let response = ask!(client, Metadata 12, MetadataRequest { topics: Some(topics), ..Default::default() });
+    let response = call!(client, Metadata 12, MetadataRequest { topics: Some(topics), ..Default::default() });
     response.topics[0].partitions[0].clone()
 }
 
 async fn brokers(client: &mut Client) -> Vec<i32> {
     // Request no topics, because the response would wait for new leaders after a broker failure.
     let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
-    let response = ask!(client, Metadata 12, request);
+    let response = call!(client, Metadata 12, request);
     let mut ids: Vec<i32> = response.brokers.iter().map(|broker| broker.node_id).collect();
     ids.sort_unstable();
     ids
@@ -148,12 +148,12 @@ async fn every_node_reports_the_same_cluster() {
     cluster.create("t", &[2, 3, 1]).await;
     for node in &cluster.nodes {
         let mut client = node.client().await;
-        let all = ask!(client, Metadata 12, MetadataRequest { topics: None, ..Default::default() });
+        let all = call!(client, Metadata 12, MetadataRequest { topics: None, ..Default::default() });
         let brokers: Vec<_> = all.brokers.iter().map(|broker| (broker.node_id, broker.port)).collect();
         let expected: Vec<_> =
             cluster.nodes.iter().map(|node| (node.id, i32::from(node.address.port()))).collect();
         assert_eq!(brokers, expected);
-        let described = ask!(client, DescribeCluster 1, DescribeClusterRequest::default());
+        let described = call!(client, DescribeCluster 1, DescribeClusterRequest::default());
         assert_eq!(described.brokers.len(), 3);
         assert_eq!(described.controller_id, all.controller_id);
         assert!((1..=3).contains(&all.controller_id));
@@ -180,13 +180,13 @@ async fn clients_are_sent_to_the_leader_and_to_the_coordinator() {
     let port = i32::from(cluster.node(2).address.port());
     for elsewhere in [1, 3] {
         let mut client = cluster.client(elsewhere).await;
-        let refused = ask!(client, Produce 10, produce_request("t", 0, -1, batch(&["b"])));
+        let refused = call!(client, Produce 10, produce_request("t", 0, -1, batch(&["b"])));
         let partition = &refused.responses[0].partition_responses[0];
         assert_eq!(partition.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
         assert_eq!(partition.current_leader.leader_id, 2);
         assert_eq!((refused.node_endpoints[0].node_id, refused.node_endpoints[0].port), (2, port));
     }
-    let fetched = ask!(cluster.client(1).await, Fetch 17, fetch(id, None));
+    let fetched = call!(cluster.client(1).await, Fetch 17, fetch(id, None));
     let partition = &fetched.responses[0].partitions[0];
     assert_eq!(partition.error_code, ErrorCode::NOT_LEADER_OR_FOLLOWER);
     assert_eq!((partition.current_leader.leader_id, fetched.node_endpoints[0].port), (2, port));
@@ -195,19 +195,19 @@ async fn clients_are_sent_to_the_leader_and_to_the_coordinator() {
     for node in &cluster.nodes {
         let mut client = node.client().await;
         let find = || FindCoordinatorRequest { key: "group".into(), ..Default::default() };
-        let mut answer = ask!(client, FindCoordinator 3, find());
-        while answer.error_code == ErrorCode::COORDINATOR_NOT_AVAILABLE {
+        let mut response = call!(client, FindCoordinator 3, find());
+        while response.error_code == ErrorCode::COORDINATOR_NOT_AVAILABLE {
             tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            answer = ask!(client, FindCoordinator 3, find());
+            response = call!(client, FindCoordinator 3, find());
         }
-        assert_eq!(answer.error_code, ErrorCode::NONE);
-        found.push(answer.node_id);
+        assert_eq!(response.error_code, ErrorCode::NONE);
+        found.push(response.node_id);
     }
     assert!(found.iter().all(|id| *id == found[0]), "{found:?}");
     let other = cluster.nodes.iter().find(|node| node.id != found[0]).expect("three nodes");
     let heartbeat = HeartbeatRequest { group_id: "group".into(), ..Default::default() };
-    let answer = ask!(other.client().await, Heartbeat 4, heartbeat);
-    assert_eq!(answer.error_code, ErrorCode::NOT_COORDINATOR);
+    let response = call!(other.client().await, Heartbeat 4, heartbeat);
+    assert_eq!(response.error_code, ErrorCode::NOT_COORDINATOR);
     cluster.stop().await;
 }
 
@@ -219,14 +219,14 @@ async fn a_replica_fetch_needs_the_right_cluster_id_and_broker_epoch() {
     let epoch = view.brokers[&2].epoch;
     let mut client = cluster.client(1).await;
     let of_another = FetchRequest { cluster_id: Some("another".into()), ..fetch(id, Some((2, epoch))) };
-    let refused = ask!(client, Fetch 17, of_another.clone());
+    let refused = call!(client, Fetch 17, of_another.clone());
     assert_eq!(refused.error_code, ErrorCode::INCONSISTENT_CLUSTER_ID);
     // The cluster ID is not checked for consumers.
     let consumer = FetchRequest { replica_state: ReplicaState::default(), ..of_another };
-    assert_eq!(ask!(client, Fetch 17, consumer).error_code, ErrorCode::NONE);
+    assert_eq!(call!(client, Fetch 17, consumer).error_code, ErrorCode::NONE);
     let own = Some((&*view.cluster_id).into());
     let stale = FetchRequest { cluster_id: own, ..fetch(id, Some((2, epoch - 1))) };
-    let refused = ask!(client, Fetch 17, stale);
+    let refused = call!(client, Fetch 17, stale);
     assert!(
         refused.error_code.is_error() || refused.responses[0].partitions[0].error_code.is_error(),
         "{refused:?}"
@@ -242,7 +242,7 @@ async fn kafka_2_18_a_follower_gets_the_high_watermark_from_before_its_fetch() {
     let mut client = cluster.client(1).await;
     let produce = kafka_wire::messages::ProduceRequest { ..produce_request("t", 0, 1, batch(&["a"])) };
     assert_eq!(
-        ask!(client, Produce 9, produce).responses[0].partition_responses[0].error_code,
+        call!(client, Produce 9, produce).responses[0].partition_responses[0].error_code,
         ErrorCode::NONE
     );
     let epoch = cluster.node(1).broker.applied().borrow().brokers[&2].epoch;
@@ -250,8 +250,8 @@ async fn kafka_2_18_a_follower_gets_the_high_watermark_from_before_its_fetch() {
     request.topics[0].partitions[0].fetch_offset = 1;
     let mut heard = Vec::new();
     for _ in 0..2 {
-        let answer = ask!(client, Fetch 17, request.clone());
-        heard.push(answer.responses[0].partitions[0].high_watermark);
+        let response = call!(client, Fetch 17, request.clone());
+        heard.push(response.responses[0].partitions[0].high_watermark);
     }
     assert_eq!(heard, [0, 1]);
     cluster.stop().await;
@@ -264,7 +264,7 @@ async fn any_node_describes_the_quorum_and_forwards_changes() {
     for node in &cluster.nodes {
         let mut client = node.client().await;
         for version in 0..=2 {
-            let described = ask!(client, DescribeQuorum version, describe());
+            let described = call!(client, DescribeQuorum version, describe());
             let topic = &described.topics[0];
             assert_eq!((described.error_code, &*topic.topic_name), (ErrorCode::NONE, "__cluster_metadata"));
             let partition = &topic.partitions[0];
@@ -275,7 +275,7 @@ async fn any_node_describes_the_quorum_and_forwards_changes() {
         }
         // Only the leader can report that a voter does not exist.
         let remove = RemoveRaftVoterRequest { voter_id: 99, ..Default::default() };
-        let removed = ask!(client, RemoveRaftVoter 0, remove);
+        let removed = call!(client, RemoveRaftVoter 0, remove);
         assert_eq!(removed.error_code, ErrorCode::VOTER_NOT_FOUND, "{:?}", removed.error_message);
     }
     assert!(leaders.iter().all(|leader| *leader == leaders[0]), "{leaders:?}");
@@ -293,12 +293,12 @@ async fn leaders_move_by_shutdown_and_come_back_by_election() {
     let epoch = cluster.node(1).controller.view().brokers[&2].epoch;
     let request = |broker_epoch| ControlledShutdownRequest { broker_id: 2, broker_epoch };
     let elsewhere = cluster.nodes.iter().find(|node| node.id != controller).expect("three nodes");
-    let refused = ask!(elsewhere.client().await, ControlledShutdown 3, request(epoch));
+    let refused = call!(elsewhere.client().await, ControlledShutdown 3, request(epoch));
     assert_eq!(refused.error_code, ErrorCode::NOT_CONTROLLER);
     let mut client = cluster.client(controller).await;
-    let stale = ask!(client, ControlledShutdown 3, request(epoch - 1));
+    let stale = call!(client, ControlledShutdown 3, request(epoch - 1));
     assert_eq!(stale.error_code, ErrorCode::STALE_BROKER_EPOCH);
-    let moved = ask!(client, ControlledShutdown 3, request(epoch));
+    let moved = call!(client, ControlledShutdown 3, request(epoch));
     assert_eq!((moved.error_code, moved.remaining_partitions), (ErrorCode::NONE, Vec::new()));
     cluster.all_see(|node| leader_of(node, "t") == Some(3)).await;
     let elect = |election_type| ElectLeadersRequest {
@@ -306,7 +306,7 @@ async fn leaders_move_by_shutdown_and_come_back_by_election() {
         topic_partitions: Some(vec![TopicPartitions { topic: "t".into(), partitions: vec![0, 7] }]),
         timeout_ms: 10_000,
     };
-    let elected = ask!(client, ElectLeaders 2, elect(1));
+    let elected = call!(client, ElectLeaders 2, elect(1));
     let results = &elected.replica_election_results[0].partition_result;
     let codes: Vec<_> = results.iter().map(|result| (result.partition_id, result.error_code)).collect();
     assert_eq!(
@@ -314,11 +314,11 @@ async fn leaders_move_by_shutdown_and_come_back_by_election() {
         [(0, ErrorCode::ELECTION_NOT_NEEDED), (7, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)],
         "{results:?}"
     );
-    let unknown_kind = ask!(client, ElectLeaders 2, elect(9));
+    let unknown_kind = call!(client, ElectLeaders 2, elect(9));
     assert_eq!(unknown_kind.error_code, ErrorCode::INVALID_REQUEST);
     let everything = ElectLeadersRequest { timeout_ms: 10_000, ..Default::default() };
     for version in 0..=2 {
-        assert_eq!(ask!(client, ElectLeaders version, everything.clone()).error_code, ErrorCode::NONE);
+        assert_eq!(call!(client, ElectLeaders version, everything.clone()).error_code, ErrorCode::NONE);
     }
     cluster.stop().await;
 }
@@ -339,17 +339,17 @@ async fn replicas_move_from_node_to_node() {
     };
     // Any node accepts the request, not only the controller.
     let mut other = cluster.client(3).await;
-    let altered = ask!(other, AlterPartitionReassignments 1, alter("t", Some(vec![2])));
+    let altered = call!(other, AlterPartitionReassignments 1, alter("t", Some(vec![2])));
     assert_eq!(altered.error_code, ErrorCode::NONE);
     assert_eq!(altered.responses[0].partitions[0].error_code, ErrorCode::NONE);
     cluster.all_see(|node| leader_of(node, "t") == Some(2)).await;
     wait_until(|| cluster.node(3).controller.list_partition_reassignments(None).is_empty()).await;
     let list = ListPartitionReassignmentsRequest { topics: None, ..Default::default() };
-    assert!(ask!(other, ListPartitionReassignments 0, list).topics.is_empty());
+    assert!(call!(other, ListPartitionReassignments 0, list).topics.is_empty());
     assert_eq!(metadata(&mut other, "t").await.replica_nodes, [2]);
-    let refused = ask!(other, AlterPartitionReassignments 0, alter("t", None));
+    let refused = call!(other, AlterPartitionReassignments 0, alter("t", None));
     assert_eq!(refused.responses[0].partitions[0].error_code, ErrorCode::NO_REASSIGNMENT_IN_PROGRESS);
-    let unknown = ask!(other, AlterPartitionReassignments 0, alter("missing", Some(vec![1])));
+    let unknown = call!(other, AlterPartitionReassignments 0, alter("missing", Some(vec![1])));
     assert_eq!(unknown.responses[0].partitions[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     cluster.stop().await;
 }
@@ -387,7 +387,7 @@ async fn a_stopping_node_waits_for_no_replica_and_the_others_notice_it() {
 }
 
 /// Each response waits briefly for the controller, which soon closes the session of a dead process.
-const ANSWERS_WITHOUT_LEADER_MAX: usize = 20;
+const RESPONSES_WITHOUT_LEADER_MAX: usize = 20;
 
 /// A client whose connection breaks queries another node immediately. If that returned the failed broker, the client would retry
 /// only after a delay.
@@ -406,10 +406,10 @@ async fn a_failed_broker_is_immediately_omitted_as_leader() {
     assert_eq!(cluster.client(gone).await.produce("t", 0, batch(&["a"])).await.error_code, ErrorCode::NONE);
     wait_until(|| cluster.node(other).broker.offsets(&key, 0).is_ok_and(|(known, _)| known == 1)).await;
     let position = cluster.nodes.iter().position(|node| node.id == gone).expect("it is there");
-    let rest = cluster.nodes.remove(position).vanish();
-    wait_until(|| cluster.node(other).broker.has_just_gone(gone)).await;
+    let rest = cluster.nodes.remove(position).close_abruptly();
+    wait_until(|| cluster.node(other).broker.has_recently_departed(gone)).await;
     let mut partition = metadata(&mut client, "t").await;
-    for _ in 0..ANSWERS_WITHOUT_LEADER_MAX {
+    for _ in 0..RESPONSES_WITHOUT_LEADER_MAX {
         if partition.leader_id == other {
             break;
         }

@@ -10,7 +10,7 @@ use kafka_wire::messages::{alter_configs as whole, incremental_alter_configs as 
 use kafka_wire::{ErrorCode, Str};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use testkit::kafka::{Client, Node, ask};
+use testkit::kafka::{Client, Node, call};
 
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
@@ -40,7 +40,7 @@ async fn describe(
         include_synonyms: true,
         include_documentation: version >= 3,
     };
-    ask!(client, DescribeConfigs version, request).results[0].clone()
+    call!(client, DescribeConfigs version, request).results[0].clone()
 }
 
 async fn value(client: &mut Client, kind: i8, name: &str, key: &str) -> Option<String> {
@@ -67,7 +67,7 @@ pub(crate) async fn alter(
         configs: configs.collect(),
     };
     let request = IncrementalAlterConfigsRequest { resources: vec![resource], validate_only };
-    let response = ask!(client, IncrementalAlterConfigs 1, request).responses[0].clone();
+    let response = call!(client, IncrementalAlterConfigs 1, request).responses[0].clone();
     assert_eq!(response.error_code.is_error(), response.error_message.is_some());
     response.error_code
 }
@@ -113,7 +113,7 @@ async fn kafka_2_26_every_key_with_source_and_synonyms_in_every_version() {
         }],
         ..Default::default()
     };
-    let plain = ask!(client, DescribeConfigs 4, plain).results[0].clone();
+    let plain = call!(client, DescribeConfigs 4, plain).results[0].clone();
     assert_eq!((plain.configs.len(), plain.configs[0].synonyms.len()), (1, 0));
     assert_eq!(plain.configs[0].documentation, None);
     node.stop().await;
@@ -228,11 +228,11 @@ async fn kafka_2_38_alter_configs_replaces_everything() {
             }],
         };
         let request = AlterConfigsRequest { resources: vec![resource.clone()], validate_only: false };
-        assert_eq!(ask!(client, AlterConfigs version, request).responses[0].error_code, ErrorCode::NONE);
+        assert_eq!(call!(client, AlterConfigs version, request).responses[0].error_code, ErrorCode::NONE);
         assert_eq!(value(&mut client, TOPIC, "t", "retention.bytes").await, Some(bytes));
         assert_eq!(value(&mut client, TOPIC, "t", "retention.ms").await.as_deref(), Some("604800000"));
         let twice = AlterConfigsRequest { resources: vec![resource.clone(), resource], validate_only: false };
-        let twice = ask!(client, AlterConfigs version, twice).responses;
+        let twice = call!(client, AlterConfigs version, twice).responses;
         assert!(twice.iter().all(|response| response.error_code == ErrorCode::INVALID_REQUEST));
     }
     node.stop().await;
@@ -244,23 +244,23 @@ async fn kafka_2_40_config_resources_are_listed_by_type() {
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
     alter(&mut client, GROUP, "g", &[("consumer.session.timeout.ms", SET, Some("50000"))], false).await;
-    let metrics = ask!(client, ListConfigResources 0, ListConfigResourcesRequest::default());
+    let metrics = call!(client, ListConfigResources 0, ListConfigResourcesRequest::default());
     assert_eq!((metrics.error_code, metrics.config_resources.len()), (ErrorCode::NONE, 0));
-    let all = ask!(client, ListConfigResources 1, ListConfigResourcesRequest::default());
+    let all = call!(client, ListConfigResources 1, ListConfigResourcesRequest::default());
     let mut kinds: Vec<_> = all.config_resources.iter().map(|resource| resource.resource_type).collect();
     kinds.dedup();
     assert_eq!(kinds, [TOPIC, BROKER, GROUP, BROKER_LOGGER]);
     let groups =
-        ask!(client, ListConfigResources 1, ListConfigResourcesRequest { resource_types: vec![GROUP] });
+        call!(client, ListConfigResources 1, ListConfigResourcesRequest { resource_types: vec![GROUP] });
     assert_eq!(
         groups.config_resources.iter().map(|resource| &*resource.resource_name).collect::<Vec<_>>(),
         ["g"]
     );
     alter(&mut client, GROUP, "g", &[("consumer.session.timeout.ms", DELETE, None)], false).await;
     let request = ListConfigResourcesRequest { resource_types: vec![GROUP] };
-    assert_eq!(ask!(client, ListConfigResources 1, request).config_resources, []);
+    assert_eq!(call!(client, ListConfigResources 1, request).config_resources, []);
     let unknown =
-        ask!(client, ListConfigResources 1, ListConfigResourcesRequest { resource_types: vec![99] });
+        call!(client, ListConfigResources 1, ListConfigResourcesRequest { resource_types: vec![99] });
     assert_eq!(unknown.error_code, ErrorCode::UNSUPPORTED_VERSION);
     node.stop().await;
 }

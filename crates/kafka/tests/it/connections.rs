@@ -6,7 +6,7 @@ use kafka_wire::messages::{
 use kafka_wire::{ApiKey, ErrorCode, Request, Response, Str};
 use std::time::Duration;
 use testkit::TIMEOUT;
-use testkit::kafka::{Client, Node, ask, batch, produce_request};
+use testkit::kafka::{Client, Node, batch, call, produce_request};
 use testkit::node::Bound;
 use testkit::wait_until;
 use tokio::io::AsyncReadExt;
@@ -44,7 +44,7 @@ async fn kafka_2_1_an_unsupported_api_versions_version_gets_a_version_0_response
         response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version)).collect();
     assert_eq!(ranges, [(18, 0, 4)]);
     // The connection stays open, and the client continues with a supported version.
-    assert_eq!(ask!(client, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
+    assert_eq!(call!(client, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
     node.stop().await;
 }
 
@@ -53,7 +53,7 @@ async fn kafka_2_2_api_versions_has_header_0_and_lists_what_is_served() {
     let node = Node::start().await;
     let mut client = node.client().await;
     for version in 0..=4 {
-        let response = ask!(client, ApiVersions version, if version < 3 { ApiVersionsRequest::default() } else { ping() });
+        let response = call!(client, ApiVersions version, if version < 3 { ApiVersionsRequest::default() } else { ping() });
         assert_eq!(response.error_code, ErrorCode::NONE);
         let produce = response.api_keys.iter().find(|api| api.api_key == 0).expect("Produce");
         assert_eq!((produce.min_version, produce.max_version), (0, 13));
@@ -70,10 +70,10 @@ async fn kafka_2_2_api_versions_has_header_0_and_lists_what_is_served() {
             4 * usize::from(version == 4) + usize::from(version >= 3)
         );
     }
-    let unnamed = ask!(client, ApiVersions 3, ApiVersionsRequest::default());
+    let unnamed = call!(client, ApiVersions 3, ApiVersionsRequest::default());
     assert_eq!(unnamed.error_code, ErrorCode::INVALID_REQUEST);
     // OffsetDelete is never flexible: its response has no tagged section anywhere.
-    let deleted = ask!(client, OffsetDelete 0, kafka_wire::messages::OffsetDeleteRequest::default());
+    let deleted = call!(client, OffsetDelete 0, kafka_wire::messages::OffsetDeleteRequest::default());
     assert!(deleted.error_code.is_error());
     node.stop().await;
 }
@@ -95,7 +95,7 @@ async fn kafka_2_3_unknown_apis_and_versions_close_the_connection() {
         client.write(&header(api, version)).await;
         client.expect_close().await;
     }
-    assert_eq!(ask!(node.client().await, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
+    assert_eq!(call!(node.client().await, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
     assert_eq!(node.stats().faults, 10);
     node.stop().await;
 }
@@ -161,7 +161,7 @@ async fn kafka_2_6_acks_0_has_no_response_and_an_error_closes_the_socket() {
     client.create_topic("t", 1).await;
     client.send(9, &produce_request("t", 0, 0, batch(&["a", "b"])).into()).await;
     // The next response is that of the next request.
-    assert_eq!(ask!(client, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
+    assert_eq!(call!(client, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
     assert_eq!(node.broker.offsets(&broker::TopicKey::Name("t".into()), 0), Ok((2, 0)));
     client.send(9, &produce_request("missing", 0, 0, batch(&["a"])).into()).await;
     client.expect_close().await;
@@ -186,7 +186,7 @@ async fn a_long_poll_ends_on_shutdown() {
     client.create_topic("t", 1).await;
     client.send(11, &long_poll("t", i32::MAX).into()).await;
     let mut idle = node.client().await;
-    assert_eq!(ask!(idle, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
+    assert_eq!(call!(idle, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
     tokio::time::timeout(TIMEOUT, node.stop()).await.expect("the node stops");
     client.expect_close().await;
     idle.expect_close().await;
@@ -203,10 +203,10 @@ async fn an_idle_connection_is_closed_and_one_in_use_is_not() {
     let mut busy = node.client().await;
     for _ in 0..16 {
         tokio::time::sleep(Duration::from_millis(250)).await;
-        assert_eq!(ask!(busy, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
+        assert_eq!(call!(busy, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
     }
     idle.expect_close().await;
-    assert_eq!(ask!(busy, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
+    assert_eq!(call!(busy, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
     node.stop().await;
 }
 
@@ -215,13 +215,13 @@ async fn connections_per_address_are_limited() {
     let node = Node::with(&[("max.connections.per.ip", "2")]).await;
     let mut first = node.client().await;
     let mut second = node.client().await;
-    assert_eq!(ask!(first, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
-    assert_eq!(ask!(second, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
+    assert_eq!(call!(first, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
+    assert_eq!(call!(second, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
     node.client().await.expect_close().await;
     assert_eq!(node.stats().refused, 1);
     drop(first);
     wait_until(|| node.stats().connections == 1).await;
-    assert_eq!(ask!(node.client().await, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
+    assert_eq!(call!(node.client().await, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
     node.stop().await;
 }
 
@@ -229,7 +229,7 @@ async fn connections_per_address_are_limited() {
 async fn at_the_connection_limit_the_next_is_accepted_when_one_closes() {
     let node = Node::with(&[("max.connections", "1")]).await;
     let mut first = node.client().await;
-    assert_eq!(ask!(first, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
+    assert_eq!(call!(first, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
     let mut second = node.client().await;
     let waiting = second.send(4, &ping().into()).await;
     let mut byte = [0];
@@ -292,7 +292,7 @@ async fn a_heartbeat_of_an_unknown_member_gets_a_response_in_all_versions() {
     let mut client: Client = node.client().await;
     for version in 0..=4 {
         let response =
-            ask!(client, Heartbeat version, HeartbeatRequest { group_id: "g".into(), ..Default::default() });
+            call!(client, Heartbeat version, HeartbeatRequest { group_id: "g".into(), ..Default::default() });
         assert!(response.error_code.is_error());
     }
     node.stop().await;
@@ -309,9 +309,9 @@ async fn other_nodes_can_connect_when_clients_reach_the_connection_limit() {
     let for_nodes = bound.address(1);
     let node = bound.open().await.serve().await;
     let mut client = node.client().await;
-    assert_eq!(ask!(client, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
+    assert_eq!(call!(client, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
     let mut peer = Client::connect(for_nodes).await;
-    assert!(ask!(peer, Vote 1, VoteRequest::default()).error_code.is_error());
+    assert!(call!(peer, Vote 1, VoteRequest::default()).error_code.is_error());
     node.stop().await;
 }
 
@@ -319,7 +319,7 @@ async fn other_nodes_can_connect_when_clients_reach_the_connection_limit() {
 async fn a_raised_limit_admits_waiting_connections() {
     let node = Node::with(&[("max.connections", "1")]).await;
     let mut first = node.client().await;
-    assert_eq!(ask!(first, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
+    assert_eq!(call!(first, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
     let mut second = node.client().await;
     let waiting = second.send(4, &ping().into()).await;
     let mut byte = [0];

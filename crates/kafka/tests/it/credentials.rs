@@ -6,7 +6,7 @@ use kafka_wire::messages::describe_user_scram_credentials::UserName;
 use kafka_wire::messages::{AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest};
 use kafka_wire::{Bytes, ErrorCode};
 use security::sasl::{Mechanism, ScramMechanism};
-use testkit::kafka::{Client, Node, ask};
+use testkit::kafka::{Client, Node, call};
 use tree::CreateMode;
 
 const SHA_256: i8 = 1;
@@ -38,7 +38,7 @@ async fn alter(
     upsertions: Vec<ScramCredentialUpsertion>,
 ) -> Vec<(String, ErrorCode)> {
     let request = AlterUserScramCredentialsRequest { deletions, upsertions };
-    let results = ask!(client, AlterUserScramCredentials 0, request).results;
+    let results = call!(client, AlterUserScramCredentials 0, request).results;
     results.iter().map(|result| (result.user.to_string(), result.error_code)).collect()
 }
 
@@ -46,7 +46,7 @@ async fn alter(
 async fn describe(client: &mut Client, users: Option<&[&str]>) -> Vec<(String, ErrorCode, Vec<(i8, i32)>)> {
     let users = users.map(|users| users.iter().map(|name| UserName { name: (*name).into() }).collect());
     let request = DescribeUserScramCredentialsRequest { users };
-    let results = ask!(client, DescribeUserScramCredentials 0, request).results;
+    let results = call!(client, DescribeUserScramCredentials 0, request).results;
     let infos = |result: &kafka_wire::messages::describe_user_scram_credentials::DescribeUserScramCredentialsResult| {
         result.credential_infos.iter().map(|info| (info.mechanism, info.iterations)).collect()
     };
@@ -145,7 +145,7 @@ async fn credential_znodes_are_not_readable_by_others() {
             }
         }
     });
-    let response = ask!(client, Fetch 12, crate::fetching::fetch("__znodes", 0));
+    let response = call!(client, Fetch 12, crate::fetching::fetch("__znodes", 0));
     let records = response.responses[0].partitions[0].records.as_ref().expect("records").to_bytes();
     assert!(!records.windows(10).any(|bytes| bytes == b"stored_key"));
     node.stop().await;

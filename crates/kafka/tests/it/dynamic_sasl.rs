@@ -6,7 +6,7 @@ use kafka_wire::messages::{MetadataRequest, SaslAuthenticateRequest};
 use security::sasl::Mechanism;
 use security::sasl::gssapi::{Context, Service};
 use std::sync::Arc;
-use testkit::kafka::{Client, Node, ask};
+use testkit::kafka::{Client, Node, call};
 use testkit::node::Bound;
 
 const BROKER: i8 = 4;
@@ -115,7 +115,7 @@ async fn dynamic_passwords_hold_after_a_restart_also_for_clients_that_connect_ea
     removed.expect_close().await;
     // Without a SASL_AUTHENTICATION_FAILED, so that the client retries.
     added.expect_close().await;
-    assert_eq!(ask!(peer, Metadata 12, metadata()).brokers.len(), 1);
+    assert_eq!(call!(peer, Metadata 12, metadata()).brokers.len(), 1);
     assert!(accepts(&node, ("eve", "eve-pw")).await);
     assert!(!accepts(&node, ("ann", "ann-pw")).await);
     node.stop().await;

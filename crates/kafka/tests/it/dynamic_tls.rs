@@ -1,8 +1,8 @@
 //! Changing TLS settings at run time with IncrementalAlterConfigs, including the keys that determine a client's principal.
+use crate::authorization::AUTHORIZER;
 use crate::cluster::Cluster;
 use crate::configs::alter;
-use crate::rights::AUTHORIZER;
-use crate::tls::{Office, call};
+use crate::tls::{TestCa, call};
 use controller::config::BrokerConfig;
 use ensemble::{Coordinator, Write};
 use kafka_wire::messages::{ControlledShutdownRequest, EnvelopeRequest, MetadataRequest};
@@ -27,17 +27,17 @@ struct Stores {
     ca: String,
     node: String,
     ann: String,
-    _office: Office,
+    _ca: TestCa,
 }
 
 impl Stores {
     fn new() -> Stores {
-        let office = Office::new();
+        let ca = TestCa::new();
         Stores {
-            ca: office.path("ca").display().to_string(),
-            node: office.sign("node"),
-            ann: office.sign("ann"),
-            _office: office,
+            ca: ca.path("ca").display().to_string(),
+            node: ca.sign("node"),
+            ann: ca.sign("ann"),
+            _ca: ca,
         }
     }
 
@@ -180,8 +180,8 @@ async fn a_replaced_trust_store_holds_after_a_restart_also_for_clients_that_conn
                 .await
                 .expect("the quorum's listener does not wait");
         }
-        let ask = |client| call(client, address, 9, MetadataRequest::default());
-        let (removed, added, node) = tokio::join!(ask(&removed), ask(&added), async {
+        let request = |client| call(client, address, 9, MetadataRequest::default());
+        let (removed, added, node) = tokio::join!(request(&removed), request(&added), async {
             wait_until(|| opened.node.kafka().stats().accepted == 2).await;
             opened.serve().await
         });

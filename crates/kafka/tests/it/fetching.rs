@@ -4,7 +4,7 @@ use kafka_wire::messages::{FetchRequest, FetchResponse};
 use kafka_wire::{ApiKey, ErrorCode, Records, Response, Str, Uuid};
 use std::time::Duration;
 use testkit::TIMEOUT;
-use testkit::kafka::{Client, Node, ask, batch, keyed_batch};
+use testkit::kafka::{Client, Node, batch, call, keyed_batch};
 
 pub(crate) fn fetch(topic: &str, offset: i64) -> FetchRequest {
     let partition =
@@ -50,7 +50,7 @@ async fn every_version_fetches_what_was_produced_byte_by_byte() {
         if version >= 13 {
             request.topics[0].topic_id = id;
         }
-        let response = ask!(client, Fetch version, request);
+        let response = call!(client, Fetch version, request);
         let partition = only(&response);
         assert_eq!((partition.error_code, partition.high_watermark), (ErrorCode::NONE, 1));
         assert_eq!(partition.last_stable_offset, 1);
@@ -77,14 +77,14 @@ async fn kafka_2_10_a_fetch_returns_the_whole_batch_and_the_first_may_exceed_the
         client.produce("t", partition, batch(&["d"])).await;
     }
     // An offset within the first batch gives that batch from its beginning.
-    let response = ask!(client, Fetch 11, fetch("t", 2));
+    let response = call!(client, Fetch 11, fetch("t", 2));
     assert_eq!(base_offsets(&only(&response).records), [0, 3]);
     let mut request = fetch("t", 0);
     request.max_bytes = 1;
     let mut second = request.topics[0].partitions[0].clone();
     second.partition = 1;
     request.topics[0].partitions.push(second);
-    let response = ask!(client, Fetch 11, request);
+    let response = call!(client, Fetch 11, request);
     let partitions = &response.responses[0].partitions;
     assert_eq!(base_offsets(&partitions[0].records), [0]);
     assert_eq!(base_offsets(&partitions[1].records), Vec::<i64>::new());
@@ -106,12 +106,12 @@ async fn kafka_2_11_a_long_poll_completes_on_new_records_or_timeout() {
     assert_eq!(base_offsets(&only(&response).records), [0]);
     request.topics[0].partitions[0].fetch_offset = 1;
     request.max_wait_ms = 30;
-    let response = ask!(client, Fetch 11, request.clone());
+    let response = call!(client, Fetch 11, request.clone());
     assert_eq!((only(&response).error_code, only(&response).high_watermark), (ErrorCode::NONE, 1));
     // An error is returned immediately.
     request.max_wait_ms = 600_000;
     request.topics[0].partitions[0].fetch_offset = 99;
-    let response = tokio::time::timeout(TIMEOUT, async { ask!(client, Fetch 11, request) }).await;
+    let response = tokio::time::timeout(TIMEOUT, async { call!(client, Fetch 11, request) }).await;
     let response = response.expect("at once");
     assert_eq!(only(&response).error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
     assert_eq!(only(&response).high_watermark, -1);
@@ -130,24 +130,24 @@ async fn kafka_2_12_sessions_over_the_wire() {
         more.partition = partition;
         request.topics[0].partitions.push(more);
     }
-    let full = ask!(client, Fetch 12, request);
+    let full = call!(client, Fetch 12, request);
     assert_ne!(full.session_id, 0);
     assert_eq!(full.responses[0].partitions.len(), 3);
     let next =
         |epoch| FetchRequest { session_id: full.session_id, session_epoch: epoch, ..Default::default() };
     // Nothing has changed, so the response is empty.
-    assert_eq!(ask!(client, Fetch 12, next(1)).responses, []);
+    assert_eq!(call!(client, Fetch 12, next(1)).responses, []);
     client.produce("t", 1, batch(&["a"])).await;
-    let news = ask!(client, Fetch 12, next(2));
+    let news = call!(client, Fetch 12, next(2));
     assert_eq!(only(&news).partition_index, 1);
     let mut forget = next(3);
     forget.forgotten_topics_data =
         vec![ForgottenTopic { topic: "t".into(), partitions: vec![1], ..Default::default() }];
-    assert_eq!(ask!(client, Fetch 12, forget).responses, []);
-    assert_eq!(ask!(client, Fetch 12, next(3)).error_code, ErrorCode::INVALID_FETCH_SESSION_EPOCH);
+    assert_eq!(call!(client, Fetch 12, forget).responses, []);
+    assert_eq!(call!(client, Fetch 12, next(3)).error_code, ErrorCode::INVALID_FETCH_SESSION_EPOCH);
     let unknown = FetchRequest { session_id: full.session_id ^ 1, session_epoch: 4, ..Default::default() };
-    assert_eq!(ask!(client, Fetch 12, unknown).error_code, ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
-    assert_eq!(ask!(client, Fetch 13, next(4)).error_code, ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
+    assert_eq!(call!(client, Fetch 12, unknown).error_code, ErrorCode::FETCH_SESSION_ID_NOT_FOUND);
+    assert_eq!(call!(client, Fetch 13, next(4)).error_code, ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
     node.stop().await;
 }
 
@@ -157,9 +157,9 @@ async fn kafka_2_13_fetch_by_id_reports_unknown_ids() {
     let mut client = node.client().await;
     let mut request = fetch("", 0);
     request.topics[0].topic_id = Uuid::from_u128(5);
-    let response = ask!(client, Fetch 13, request);
+    let response = call!(client, Fetch 13, request);
     assert_eq!(only(&response).error_code, ErrorCode::UNKNOWN_TOPIC_ID);
-    let response = ask!(client, Fetch 12, fetch("missing", 0));
+    let response = call!(client, Fetch 12, fetch("missing", 0));
     assert_eq!(only(&response).error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     node.stop().await;
 }
@@ -170,12 +170,12 @@ async fn kafka_2_30_the_last_stable_offset_is_filled_and_the_aborted_list_fits_t
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
     client.produce("t", 0, batch(&["a"])).await;
-    let uncommitted = ask!(client, Fetch 11, fetch("t", 0));
+    let uncommitted = call!(client, Fetch 11, fetch("t", 0));
     assert_eq!(only(&uncommitted).last_stable_offset, 1);
     assert_eq!(only(&uncommitted).aborted_transactions, None);
     let mut request = fetch("t", 0);
     request.isolation_level = 1;
-    let committed = ask!(client, Fetch 11, request);
+    let committed = call!(client, Fetch 11, request);
     assert_eq!(only(&committed).aborted_transactions, Some(Vec::new()));
     node.stop().await;
 }
@@ -193,13 +193,13 @@ async fn kafka_2_17_wrong_leader_epochs_and_diverging_ones() {
     let mut request = fetch("t", 0);
     request.topics[0].partitions[0].current_leader_epoch = epoch + 1;
     assert_eq!(
-        only(&ask!(client, Fetch 16, by_id(&mut client, request.clone()).await)).error_code,
+        only(&call!(client, Fetch 16, by_id(&mut client, request.clone()).await)).error_code,
         ErrorCode::UNKNOWN_LEADER_EPOCH
     );
     request.topics[0].partitions[0].current_leader_epoch = -1;
     request.topics[0].partitions[0].last_fetched_epoch = epoch;
     request.topics[0].partitions[0].fetch_offset = 50;
-    let response = ask!(client, Fetch 12, request);
+    let response = call!(client, Fetch 12, request);
     assert_eq!(only(&response).diverging_epoch.end_offset, 1);
     node.stop().await;
 }
@@ -210,7 +210,7 @@ async fn by_id(client: &mut Client, mut request: FetchRequest) -> FetchRequest {
     let wanted =
         kafka_wire::messages::metadata::MetadataRequestTopic { name: Some(name), ..Default::default() };
     let metadata = kafka_wire::messages::MetadataRequest { topics: Some(vec![wanted]), ..Default::default() };
-    request.topics[0].topic_id = ask!(client, Metadata 12, metadata).topics[0].topic_id;
+    request.topics[0].topic_id = call!(client, Metadata 12, metadata).topics[0].topic_id;
     request
 }
 
@@ -218,12 +218,12 @@ async fn by_id(client: &mut Client, mut request: FetchRequest) -> FetchRequest {
 async fn the_znode_log_is_fetched_like_any_topic() {
     let node = Node::start().await;
     let mut client = node.client().await;
-    let response = ask!(client, Fetch 12, fetch("__znodes", 0));
+    let response = call!(client, Fetch 12, fetch("__znodes", 0));
     assert_eq!(only(&response).error_code, ErrorCode::NONE);
     let offsets = base_offsets(&only(&response).records);
     assert!(offsets.len() > 10 && offsets.is_sorted(), "{offsets:?}");
     let request = by_id(&mut client, fetch("__znodes", 0)).await;
-    let response = ask!(client, Fetch 13, request);
+    let response = call!(client, Fetch 13, request);
     assert_eq!(base_offsets(&only(&response).records), offsets);
     // Writing a znode wakes a consumer at the end.
     let end = only(&response).high_watermark;

@@ -4,7 +4,7 @@ use kafka_wire::messages::{FetchRequest, FetchResponse};
 use kafka_wire::{ApiKey, ErrorCode, Response, Str};
 use std::path::Path;
 use std::time::Duration;
-use testkit::kafka::{Client, Node, ask, batch};
+use testkit::kafka::{Client, Node, batch, call};
 use tokio::io::AsyncReadExt;
 
 const PARTITIONS: i32 = 3;
@@ -43,9 +43,8 @@ async fn fill(client: &mut Client) {
 }
 
 /// The concatenated bytes of a partition's segments, and the number of segments.
-fn segments(folder: &Path, partition: i32) -> (Vec<u8>, usize) {
-    let entries =
-        std::fs::read_dir(folder.join(format!("t-{partition}"))).expect("the partition's directory");
+fn segments(dir: &Path, partition: i32) -> (Vec<u8>, usize) {
+    let entries = std::fs::read_dir(dir.join(format!("t-{partition}"))).expect("the partition's directory");
     let mut paths: Vec<_> = entries.map(|entry| entry.expect("an entry").path()).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
     paths.sort();
@@ -77,13 +76,13 @@ async fn large_fetches_return_the_bytes_of_the_segments() {
     let mut largest = 0;
     while offsets.iter().any(|offset| *offset < end) {
         let before: usize = got.iter().map(Vec::len).sum();
-        let response = ask!(client, Fetch 11, fetch(&offsets));
+        let response = call!(client, Fetch 11, fetch(&offsets));
         take(&response, &mut got, &mut offsets);
         largest = largest.max(got.iter().map(Vec::len).sum::<usize>() - before);
     }
     assert!(largest > 500_000, "several partitions in one response, and not from memory");
     for partition in 0..PARTITIONS {
-        let (bytes, count) = segments(node.folder.path(), partition);
+        let (bytes, count) = segments(node.dir.path(), partition);
         assert!(count > 2, "several segments");
         assert!(got[partition as usize] == bytes, "partition {partition}");
     }
@@ -96,7 +95,7 @@ async fn a_slow_reader_gets_all_of_a_large_fetch() {
     let mut client = node.client().await;
     fill(&mut client).await;
     let offsets = [0; PARTITIONS as usize];
-    let quick = ask!(client, Fetch 11, fetch(&offsets));
+    let quick = call!(client, Fetch 11, fetch(&offsets));
     client.send(11, &fetch(&offsets).into()).await;
     let size = client.stream.read_i32().await.expect("a size") as usize;
     let mut frame = Vec::with_capacity(size);

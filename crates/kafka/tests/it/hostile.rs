@@ -5,11 +5,11 @@ use kafka_wire::messages::{
     ApiVersionsRequest, DescribeConfigsRequest, FetchRequest, FindCoordinatorRequest, MetadataRequest,
 };
 use kafka_wire::{ApiKey, ErrorCode, Request, Str};
-use testkit::kafka::{Node, ask, batch, builder, produce_request};
+use testkit::kafka::{Node, batch, builder, call, produce_request};
 use testkit::wait_until;
 
 async fn expect_alive(node: &Node) {
-    let response = ask!(node.client().await, ApiVersions 0, ApiVersionsRequest::default());
+    let response = call!(node.client().await, ApiVersions 0, ApiVersionsRequest::default());
     assert_eq!(response.error_code, ErrorCode::NONE);
 }
 
@@ -33,13 +33,13 @@ async fn negative_and_huge_sizes_close_the_connection() {
 #[tokio::test]
 async fn other_protocols_are_closed() {
     let node = Node::start().await;
-    for greeting in [
+    for tls_mode in [
         &b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"[..],
         b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
         b"ruok",
     ] {
         let mut client = node.client().await;
-        client.write(greeting).await;
+        client.write(tls_mode).await;
         client.expect_close().await;
     }
     expect_alive(&node).await;
@@ -111,12 +111,12 @@ async fn clients_that_never_send_what_they_claim_take_no_memory_from_others() {
     let node =
         Node::with(&[("socket.request.max.bytes", "50000000"), ("queued.max.request.bytes", "100000000")])
             .await;
-    let mut liars = Vec::new();
+    let mut slow_clients = Vec::new();
     for _ in 0..2 {
-        let mut liar = node.client().await;
+        let mut slow_client = node.client().await;
         // The size, and the first bytes of a produce request.
-        liar.write(&[&50_000_000i32.to_be_bytes()[..], &[0, 0, 0, 9]].concat()).await;
-        liars.push(liar);
+        slow_client.write(&[&50_000_000i32.to_be_bytes()[..], &[0, 0, 0, 9]].concat()).await;
+        slow_clients.push(slow_client);
     }
     // A third large request waits for its share; small ones need none.
     let mut client = node.client().await;
@@ -126,7 +126,7 @@ async fn clients_that_never_send_what_they_claim_take_no_memory_from_others() {
     client.send(9, &produce_request("t", 0, -1, large).into()).await;
     assert_eq!(client.receive(ApiKey::Produce, 9).await.0, 3);
     assert!(node.stats().faults > 0, "a stalled connection is closed to free the memory");
-    drop(liars);
+    drop(slow_clients);
     node.stop().await;
 }
 
@@ -150,7 +150,7 @@ async fn a_slow_reader_holds_one_response_and_affects_no_other_client() {
     // Send a hundred requests without reading. The node responds to the first and then stops reading.
     let pipeline: Vec<u8> = std::iter::repeat_n(frame, 100).flatten().collect();
     slow.write(&pipeline).await;
-    let fetched = ask!(client, Fetch 11, fetch);
+    let fetched = call!(client, Fetch 11, fetch);
     let records = fetched.responses[0].partitions[0].records.as_ref().map(kafka_wire::Records::len);
     assert!(records > Some(9_000_000), "{records:?}");
     expect_alive(&node).await;
@@ -211,7 +211,7 @@ async fn invalid_names_are_rejected_with_an_error() {
             timeout_ms: 1_000,
             ..Default::default()
         };
-        let response = ask!(client, CreateTopics 7, request);
+        let response = call!(client, CreateTopics 7, request);
         assert_eq!(response.topics[0].error_code, ErrorCode::INVALID_TOPIC_EXCEPTION, "{name:?}");
         let produced = client.produce(name, 0, batch(&["a"])).await;
         assert_eq!(produced.error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, "{name:?}");
@@ -222,14 +222,14 @@ async fn invalid_names_are_rejected_with_an_error() {
 #[tokio::test]
 async fn small_requests_cannot_cause_unbounded_responses() {
     let node = Node::start().await;
-    let mut client = node.client().await.patient();
+    let mut client = node.client().await.with_long_timeout();
     let broker = DescribeConfigsResource {
         resource_type: 4,
         resource_name: Str::from(node.controller.node_id().to_string()),
         configuration_keys: None,
     };
     let request = DescribeConfigsRequest { resources: vec![broker; 50_000], ..Default::default() };
-    let response = ask!(client, DescribeConfigs 4, request);
+    let response = call!(client, DescribeConfigs 4, request);
     assert_eq!(response.results.len(), 1, "duplicates get a single result");
     let group = |number: i32| DescribeConfigsResource {
         resource_type: 32,
@@ -238,7 +238,7 @@ async fn small_requests_cannot_cause_unbounded_responses() {
     };
     let request =
         DescribeConfigsRequest { resources: (0..50_000).map(group).collect(), ..Default::default() };
-    let response = ask!(client, DescribeConfigs 4, request);
+    let response = call!(client, DescribeConfigs 4, request);
     let shown: usize = response.results.iter().map(|result| result.configs.len()).sum();
     assert!((500_000..501_000).contains(&shown), "{shown}");
     assert_eq!(response.results.last().map(|result| result.error_code), Some(ErrorCode::INVALID_REQUEST));

@@ -16,7 +16,7 @@ use kafka_wire::messages::{CreatePartitionsRequest, FetchRequest, ListOffsetsReq
 use kafka_wire::{ErrorCode, Records};
 use net::Address;
 use std::time::Duration;
-use testkit::kafka::{Client, Node, ask, batch, produce_request};
+use testkit::kafka::{Client, Node, batch, call, produce_request};
 use testkit::node::Bound;
 use testkit::{TIMEOUT, wait_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -65,7 +65,7 @@ async fn cluster_on(disks: &[Stalls; 3], settings: &[(&str, &str)]) -> Cluster {
 /// The number of batches that one fetch returns for each topic.
 async fn batches(node: &Node, topics: &[&str], max_wait_ms: i32) -> Vec<usize> {
     let topics = topics.iter().flat_map(|topic| fetch(topic, 0).topics).collect();
-    let response = ask!(node.client().await, Fetch 12, FetchRequest { topics, max_wait_ms, ..fetch("", 0) });
+    let response = call!(node.client().await, Fetch 12, FetchRequest { topics, max_wait_ms, ..fetch("", 0) });
     let partitions = response.responses.iter().map(|topic| &topic.partitions[0]);
     let partitions = partitions.inspect(|partition| assert_eq!(partition.error_code, ErrorCode::NONE));
     partitions.map(|it| it.records.as_ref().map_or(0, Records::len) / large().len()).collect()
@@ -125,7 +125,7 @@ async fn a_cold_search_by_timestamp_waits_off_the_serving_thread() {
         let partitions = vec![ListOffsetsPartition { timestamp, ..Default::default() }];
         let topics = vec![ListOffsetsTopic { name: "t".into(), partitions }];
         let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-        ask!(node.client().await, ListOffsets 7, request).topics[0].partitions[0].offset
+        call!(node.client().await, ListOffsets 7, request).topics[0].partitions[0].offset
     };
     let meanwhile = async {
         wait_until(|| disk.stalled() > 0).await;
@@ -208,7 +208,7 @@ async fn a_single_node_with_a_hanging_write_serves_its_other_partitions_and_appl
     // The new partition makes the broker visit the hanging one, usually before the watchdog has found it.
     let topics = vec![CreatePartitionsTopic { name: "t".into(), count: 2, assignments: None }];
     let mut client = node.client().await;
-    ask!(client, CreatePartitions 3, CreatePartitionsRequest { topics, timeout_ms: 0, validate_only: false });
+    call!(client, CreatePartitions 3, CreatePartitionsRequest { topics, timeout_ms: 0, validate_only: false });
     assert_eq!(client.produce("hot", 0, large()).await.error_code, ErrorCode::NONE);
     let leaders = || -> Vec<i32> {
         node.broker.applied().borrow().topic("t").unwrap().partitions.iter().map(|it| it.leader).collect()
@@ -262,7 +262,7 @@ async fn metrics_wait_neither_for_a_commit_nor_for_a_hanging_coordinator() {
         let partitions = vec![OffsetCommitRequestPartition { committed_offset, ..Default::default() }];
         let topics = vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
         let request = OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() };
-        ask!(node.client().await, OffsetCommit 8, request).topics[0].partitions[0].error_code
+        call!(node.client().await, OffsetCommit 8, request).topics[0].partitions[0].error_code
     };
     let loaded = async {
         while commit(1).await != ErrorCode::NONE {
@@ -335,7 +335,7 @@ async fn partitions_that_fsync_are_appended_concurrently_and_are_durable_when_ac
     disks[0].stall(Stall::Writes, "t-0");
     let produce = async {
         for offset in 0..5 {
-            let response = ask!(cluster.client(1).await, Produce 9, request.clone());
+            let response = call!(cluster.client(1).await, Produce 9, request.clone());
             let results = response.responses.iter().map(|topic| &topic.partition_responses[0]);
             assert!(
                 results.map(|it| (it.error_code, it.base_offset)).eq([(ErrorCode::NONE, offset); 3]),

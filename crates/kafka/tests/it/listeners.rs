@@ -7,7 +7,7 @@ use kafka_wire::messages::{
 use kafka_wire::{ErrorCode, Response};
 use net::Address;
 use testkit::TIMEOUT;
-use testkit::kafka::{Client, ask};
+use testkit::kafka::{Client, call};
 use testkit::node::{Bound, Running};
 
 const APART: &[(&str, &str)] = &[
@@ -33,14 +33,14 @@ async fn inter_node_requests_are_rejected_on_client_listeners() {
     let controller = i32::from(at[2].port());
     for listener in [at[0], at[1]] {
         let mut client = Client::connect(listener).await;
-        let described = ask!(client, DescribeQuorum 2, describe());
+        let described = call!(client, DescribeQuorum 2, describe());
         assert_eq!(described.topics[0].partitions[0].leader_id, 1, "tools come here");
-        assert_eq!(ask!(client, Envelope 0, EnvelopeRequest::default()).error_code, REFUSED);
-        assert_eq!(ask!(client, BeginQuorumEpoch 1, BeginQuorumEpochRequest::default()).error_code, REFUSED);
-        assert_eq!(ask!(client, EndQuorumEpoch 1, EndQuorumEpochRequest::default()).error_code, REFUSED);
-        assert_eq!(ask!(client, FetchSnapshot 1, FetchSnapshotRequest::default()).error_code, REFUSED);
-        assert_eq!(ask!(client, UpdateRaftVoter 0, UpdateRaftVoterRequest::default()).error_code, REFUSED);
-        assert!(ask!(client, Vote 2, VoteRequest::default()).error_code.is_error());
+        assert_eq!(call!(client, Envelope 0, EnvelopeRequest::default()).error_code, REFUSED);
+        assert_eq!(call!(client, BeginQuorumEpoch 1, BeginQuorumEpochRequest::default()).error_code, REFUSED);
+        assert_eq!(call!(client, EndQuorumEpoch 1, EndQuorumEpochRequest::default()).error_code, REFUSED);
+        assert_eq!(call!(client, FetchSnapshot 1, FetchSnapshotRequest::default()).error_code, REFUSED);
+        assert_eq!(call!(client, UpdateRaftVoter 0, UpdateRaftVoterRequest::default()).error_code, REFUSED);
+        assert!(call!(client, Vote 2, VoteRequest::default()).error_code.is_error());
         // A node that bootstraps through this listener gets the leader's address and nothing else.
         let mut fetch = quorum_fetch(&mut client, 0).await;
         fetch.topics[0].partitions[0].fetch_offset = 0;
@@ -51,11 +51,11 @@ async fn inter_node_requests_are_rejected_on_client_listeners() {
         let leader = &fetched.node_endpoints[0];
         assert_eq!((partition.current_leader.leader_id, leader.node_id, leader.port), (1, 1, controller));
         let shutdown = ControlledShutdownRequest { broker_id: 77, broker_epoch: 1 };
-        let error = ask!(client, ControlledShutdown 3, shutdown).error_code;
+        let error = call!(client, ControlledShutdown 3, shutdown).error_code;
         assert_ne!(error, REFUSED, "any listener may be another broker's inter-broker listener");
     }
     let mut other = Client::connect(at[2]).await;
-    assert_eq!(ask!(other, Envelope 0, EnvelopeRequest::default()).error_code, ErrorCode::INVALID_REQUEST);
+    assert_eq!(call!(other, Envelope 0, EnvelopeRequest::default()).error_code, ErrorCode::INVALID_REQUEST);
     let mut fetch = quorum_fetch(&mut other, 0).await;
     fetch.topics[0].partitions[0].fetch_offset = 0;
     fetch.topics[0].partitions[0].last_fetched_epoch = 0;

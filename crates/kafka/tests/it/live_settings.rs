@@ -11,7 +11,7 @@ use kafka_wire::messages::*;
 use log::{Codec, Compression, Log, LogConfig};
 use std::sync::Arc;
 use std::time::Duration;
-use testkit::kafka::{Client, Node, ask, batch, keyed_batch};
+use testkit::kafka::{Client, Node, batch, call, keyed_batch};
 use testkit::node::Bound;
 use testkit::{TIMEOUT, wait_until};
 
@@ -59,7 +59,7 @@ async fn set_with(admin: &mut Client, node: &Node, key: &str, value: &str) {
     })
     .await;
     // The connection limits follow in a task of this thread.
-    ask!(admin, ApiVersions 0, ApiVersionsRequest::default());
+    call!(admin, ApiVersions 0, ApiVersionsRequest::default());
 }
 
 pub(crate) async fn set(node: &Node, key: &str, value: &str) {
@@ -140,7 +140,7 @@ async fn a_shorter_backoff_wakes_the_cleaner() {
         client.produce("t", 0, keyed_batch(&[(Some("k"), Some(&value))])).await;
     }
     let mut is_compacted = async || {
-        let fetched = ask!(client, Fetch 11, crate::fetching::fetch("t", 0));
+        let fetched = call!(client, Fetch 11, crate::fetching::fetch("t", 0));
         let records = fetched.responses[0].partitions[0].records.as_ref().unwrap().to_bytes();
         records.starts_with(&1_i64.to_be_bytes())
     };
@@ -155,18 +155,18 @@ async fn connection_limits_apply_to_the_next_connection() {
     let node = Node::with(&[("max.connections", "1")]).await;
     let mut admin = node.client().await;
     set_with(&mut admin, &node, "max.connections", "1000").await;
-    ask!(node.client().await, ApiVersions 0, ApiVersionsRequest::default());
+    call!(node.client().await, ApiVersions 0, ApiVersionsRequest::default());
     set_with(&mut admin, &node, "max.connections.per.ip", "1").await;
     node.client().await.expect_close().await;
     set_with(&mut admin, &node, "max.connections.per.ip.overrides", "127.0.0.1:1000").await;
-    ask!(node.client().await, ApiVersions 0, ApiVersionsRequest::default());
+    call!(node.client().await, ApiVersions 0, ApiVersionsRequest::default());
 
     set_with(&mut admin, &node, "max.connection.creation.rate", "1").await;
     let mut waiting = Vec::new();
     for _ in 0..40 {
         waiting.push(node.client().await);
     }
-    ask!(waiting[0], ApiVersions 0, ApiVersionsRequest::default());
+    call!(waiting[0], ApiVersions 0, ApiVersionsRequest::default());
     assert!(node.stats().accepted < 40, "most connections still wait");
     node.stop().await;
 }
@@ -189,12 +189,12 @@ async fn join(client: &mut Client, kind: &str, member: &str) -> (i32, bool) {
     match kind {
         "consumer" => {
             let request = ConsumerGroupHeartbeatRequest { member_id, ..consumer(kind, &["t"]) };
-            let joined = ask!(client, ConsumerGroupHeartbeat 1, request);
+            let joined = call!(client, ConsumerGroupHeartbeat 1, request);
             (joined.member_epoch, joined.assignment.is_some_and(|it| !it.topic_partitions.is_empty()))
         }
         "streams" => {
             let request = StreamsGroupHeartbeatRequest { member_id, ..application(kind, "t", &[]) };
-            let joined = ask!(client, StreamsGroupHeartbeat 0, request);
+            let joined = call!(client, StreamsGroupHeartbeat 0, request);
             (joined.member_epoch, joined.active_tasks.is_some_and(|it| !it.is_empty()))
         }
         _ => {
@@ -205,7 +205,7 @@ async fn join(client: &mut Client, kind: &str, member: &str) -> (i32, bool) {
                 subscribed_topic_names,
                 ..Default::default()
             };
-            let joined = ask!(client, ShareGroupHeartbeat 1, request);
+            let joined = call!(client, ShareGroupHeartbeat 1, request);
             (joined.member_epoch, joined.assignment.is_some_and(|it| !it.topic_partitions.is_empty()))
         }
     }
@@ -278,7 +278,7 @@ async fn a_higher_rate_completes_a_throttled_reassignment() {
             vec![ReassignablePartition { partition_index: 0, replicas: Some((1..=added).collect()) }];
         let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
         let request = AlterPartitionReassignmentsRequest { timeout_ms: 10_000, topics, ..Default::default() };
-        assert_eq!(ask!(client, AlterPartitionReassignments 1, request).error_code, ErrorCode::NONE);
+        assert_eq!(call!(client, AlterPartitionReassignments 1, request).error_code, ErrorCode::NONE);
         let copied = || log(cluster.node(added)).map_or(0, |log| log.log_end_offset());
         wait_until(|| copied() > 0).await;
         assert!(copied() < 5, "{key}");

@@ -10,7 +10,7 @@ use kafka_wire::{ApiKey, Bytes, ErrorCode, Records, Request, Response};
 use security::sasl::scram::ScramCredential;
 use security::sasl::{Mechanism, RANDOM_BYTES, SaslClient, ScramMechanism};
 use std::time::Duration;
-use testkit::kafka::{Client, Node, ask, batch};
+use testkit::kafka::{Client, Node, batch, call};
 use testkit::{TIMEOUT, wait_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tree::{Acl, AclList, CreateMode, Perms, digest_id};
@@ -49,7 +49,7 @@ pub(crate) async fn handshake(
     mechanism: &str,
 ) -> (ErrorCode, Vec<String>) {
     let request = SaslHandshakeRequest { mechanism: mechanism.into() };
-    let response = ask!(client, SaslHandshake version, request);
+    let response = call!(client, SaslHandshake version, request);
     (response.error_code, response.mechanisms.iter().map(|name| name.to_string()).collect())
 }
 
@@ -59,7 +59,7 @@ pub(crate) async fn authenticate(
     token: &[u8],
 ) -> SaslAuthenticateResponse {
     let request = SaslAuthenticateRequest { auth_bytes: Bytes::copy_from_slice(token) };
-    ask!(client, SaslAuthenticate version, request)
+    call!(client, SaslAuthenticate version, request)
 }
 
 /// Authenticates with a password and returns the last response.
@@ -71,13 +71,13 @@ async fn prove(
 ) -> SaslAuthenticateResponse {
     let (mut machine, mut token) = SaslClient::new(mechanism, name, &password.into(), &[7; RANDOM_BYTES]);
     loop {
-        let answer = authenticate(client, version, &token).await;
-        if answer.error_code.is_error() {
-            return answer;
+        let response = authenticate(client, version, &token).await;
+        if response.error_code.is_error() {
+            return response;
         }
-        match machine.step(&answer.auth_bytes).expect("the server knows the password, too") {
+        match machine.step(&response.auth_bytes).expect("the server knows the password, too") {
             Some(next) => token = next,
-            None => return answer,
+            None => return response,
         }
     }
 }
@@ -97,7 +97,7 @@ fn versions() -> ApiVersionsRequest {
 }
 
 async fn is_served(client: &mut Client) {
-    let metadata = ask!(client, Metadata 12, MetadataRequest { topics: None, ..Default::default() });
+    let metadata = call!(client, Metadata 12, MetadataRequest { topics: None, ..Default::default() });
     assert_eq!(metadata.brokers.len(), 1);
 }
 
@@ -109,19 +109,19 @@ async fn clients_authenticate_with_every_mechanism_and_version() {
         let password = if mechanism == Mechanism::Plain { "ann-pw" } else { "scram-pw" };
         for version in 0..=2 {
             let mut client = node.client().await;
-            assert_eq!(ask!(client, ApiVersions 4, versions()).error_code, ErrorCode::NONE);
+            assert_eq!(call!(client, ApiVersions 4, versions()).error_code, ErrorCode::NONE);
             let (error, mechanisms) = handshake(&mut client, 1, mechanism.name()).await;
             assert_eq!(error, ErrorCode::NONE);
             assert_eq!(mechanisms, ["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]);
-            let answer = prove(&mut client, version, mechanism, ("ann", password)).await;
-            assert_eq!((answer.error_code, answer.session_lifetime_ms), (ErrorCode::NONE, 0));
+            let response = prove(&mut client, version, mechanism, ("ann", password)).await;
+            assert_eq!((response.error_code, response.session_lifetime_ms), (ErrorCode::NONE, 0));
             is_served(&mut client).await;
         }
         for account in [("ann", "wrong"), ("nobody", password)] {
             let mut client = node.client().await;
-            let answer = log_in(&mut client, mechanism, account).await;
-            assert_eq!(answer.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
-            let message = answer.error_message.expect("a reason").to_string();
+            let response = log_in(&mut client, mechanism, account).await;
+            assert_eq!(response.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
+            let message = response.error_message.expect("a reason").to_string();
             assert!(message.contains("invalid credentials") && !message.contains(account.0), "{message}");
             client.expect_close().await;
         }
@@ -217,8 +217,8 @@ async fn out_of_order_or_invalid_sasl_requests_close_the_connection() {
         for token in [&b""[..], b"\0", b"ann-pw", b"\xff\xfe", b"n,,n=ann", b"n,,n=,r=", &long] {
             let mut client = node.client().await;
             assert_eq!(handshake(&mut client, 1, mechanism.name()).await.0, ErrorCode::NONE);
-            let answer = authenticate(&mut client, 2, token).await;
-            assert_eq!(answer.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED, "{mechanism} {token:?}");
+            let response = authenticate(&mut client, 2, token).await;
+            assert_eq!(response.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED, "{mechanism} {token:?}");
             client.expect_close().await;
         }
     }
@@ -265,7 +265,7 @@ async fn handlers_see_the_authenticated_principal() {
     for (account, sees) in [(("ann", "ann-pw"), true), (("bob", "bob-pw"), false)] {
         let mut client = node.client().await;
         log_in(&mut client, Mechanism::Plain, account).await;
-        let response = ask!(client, Fetch 12, fetch("__znodes", 0));
+        let response = call!(client, Fetch 12, fetch("__znodes", 0));
         let records = response.responses[0].partitions[0].records.as_ref().map(Records::to_bytes);
         let records = records.expect("there are znodes that all may read");
         assert_eq!(records.windows(7).any(|bytes| bytes == b"/of-ann"), sees, "{account:?}");
@@ -282,9 +282,9 @@ async fn an_unknown_user_gets_a_stable_salt() {
     for _ in 0..2 {
         let mut client = node.client().await;
         handshake(&mut client, 1, "SCRAM-SHA-256").await;
-        let answer = authenticate(&mut client, 2, b"n,,n=nobody,r=abc").await;
-        assert_eq!(answer.error_code, ErrorCode::NONE);
-        let text = String::from_utf8(answer.auth_bytes.to_vec()).expect("text");
+        let response = authenticate(&mut client, 2, b"n,,n=nobody,r=abc").await;
+        assert_eq!(response.error_code, ErrorCode::NONE);
+        let text = String::from_utf8(response.auth_bytes.to_vec()).expect("text");
         let salt = text.split(",s=").nth(1).expect("a salt").to_owned();
         assert!(salt.ends_with(",i=4096"), "{text}");
         seen.push(salt);
@@ -308,8 +308,8 @@ async fn a_thousand_failed_authentications_do_not_affect_other_clients() {
                 for guess in 0..100 {
                     let mut client = Client::connect(address).await;
                     let password = format!("{guesser}-{guess}");
-                    let answer = log_in(&mut client, Mechanism::Plain, ("ann", &password)).await;
-                    assert_eq!(answer.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
+                    let response = log_in(&mut client, Mechanism::Plain, ("ann", &password)).await;
+                    assert_eq!(response.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
                 }
             })
         })
@@ -355,14 +355,14 @@ async fn an_expiring_session_is_renewed_on_the_same_connection_by_the_same_user(
     let ann = ("ann", "ann-pw");
     for (again, is_renewed) in [(ann, true), (("bob", "bob-pw"), false), (("ann", "wrong"), false)] {
         let mut client = node.client().await;
-        let answer = log_in(&mut client, Mechanism::Plain, ann).await;
-        assert_eq!((answer.error_code, answer.session_lifetime_ms), (ErrorCode::NONE, 3_600_000));
+        let response = log_in(&mut client, Mechanism::Plain, ann).await;
+        assert_eq!((response.error_code, response.session_lifetime_ms), (ErrorCode::NONE, 3_600_000));
         // Re-authentication is illegal until one second after the first authentication.
         while handshake(&mut client, 1, "PLAIN").await.0 == ErrorCode::ILLEGAL_SASL_STATE {
             is_served(&mut client).await;
         }
-        let answer = prove(&mut client, 2, Mechanism::Plain, again).await;
-        assert_eq!(!answer.error_code.is_error(), is_renewed, "{again:?}");
+        let response = prove(&mut client, 2, Mechanism::Plain, again).await;
+        assert_eq!(!response.error_code.is_error(), is_renewed, "{again:?}");
         match is_renewed {
             true => is_served(&mut client).await,
             false => client.expect_close().await,
@@ -375,8 +375,8 @@ async fn an_expiring_session_is_renewed_on_the_same_connection_by_the_same_user(
 async fn an_expired_session_closes_its_connection() {
     let node = start(&[("listener.name.sasl_plaintext.plain.connections.max.reauth.ms", "1")]).await;
     let mut client = node.client().await;
-    let answer = log_in(&mut client, Mechanism::Plain, ("ann", "ann-pw")).await;
-    assert_eq!(answer.session_lifetime_ms, 1);
+    let reply = log_in(&mut client, Mechanism::Plain, ("ann", "ann-pw")).await;
+    assert_eq!(reply.session_lifetime_ms, 1);
     let request: Request = versions().into();
     let frame = client.frame(4, &request);
     loop {

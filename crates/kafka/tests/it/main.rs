@@ -1,6 +1,7 @@
 //! Tests of the Kafka front end over real sockets, with a complete node in a temporary directory. Tests named `kafka_2_<n>_...`
 //! cover the numbered behaviours in docs/compatibility/kafka.md.
 mod admin;
+mod authorization;
 mod cluster;
 mod configs;
 mod connections;
@@ -27,7 +28,6 @@ mod producing;
 mod quotas;
 mod requests;
 mod revoking;
-mod rights;
 mod runs;
 mod share;
 mod share_requests;

@@ -4,7 +4,7 @@ use kafka_wire::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic
 use kafka_wire::messages::{DescribeClusterRequest, DescribeTopicPartitionsRequest, MetadataRequest};
 use kafka_wire::{ErrorCode, Str, Uuid};
 use testkit::TIMEOUT;
-use testkit::kafka::{Client, Node, ask, batch};
+use testkit::kafka::{Client, Node, batch, call};
 
 fn by_name(name: &str) -> MetadataRequestTopic {
     MetadataRequestTopic { name: Some(Str::from(name)), ..Default::default() }
@@ -25,7 +25,7 @@ async fn describe(
         allow_auto_topic_creation: create || version < 4,
         ..Default::default()
     };
-    ask!(client, Metadata version, request).topics
+    call!(client, Metadata version, request).topics
 }
 
 #[tokio::test]
@@ -36,7 +36,7 @@ async fn every_version_shows_brokers_and_topics() {
     for version in 0..=13 {
         let topics = vec![by_name("t")];
         let response =
-            ask!(client, Metadata version, MetadataRequest { topics: Some(topics), ..Default::default() });
+            call!(client, Metadata version, MetadataRequest { topics: Some(topics), ..Default::default() });
         assert_eq!(response.brokers.len(), 1);
         assert_eq!(
             (&*response.brokers[0].host, response.brokers[0].port),
@@ -64,7 +64,7 @@ async fn every_version_shows_brokers_and_topics() {
         include_cluster_authorized_operations: true,
         ..Default::default()
     };
-    let response = ask!(client, Metadata 9, request);
+    let response = call!(client, Metadata 9, request);
     assert_eq!(response.topics[0].topic_authorized_operations, 3576);
     assert_eq!(response.cluster_authorized_operations, 8096);
     node.stop().await;
@@ -76,7 +76,7 @@ async fn kafka_2_25_a_null_topic_list_means_all_and_an_empty_one_none() {
     let mut client = node.client().await;
     client.create_topic("a", 1).await;
     client.create_topic("b", 1).await;
-    let all = ask!(client, Metadata 12, MetadataRequest { topics: None, ..Default::default() });
+    let all = call!(client, Metadata 12, MetadataRequest { topics: None, ..Default::default() });
     let names: Vec<_> = all.topics.iter().filter_map(|topic| topic.name.as_deref()).collect();
     assert_eq!(names, ["__znodes", "a", "b"]);
     let internal: Vec<_> = all.topics.iter().map(|topic| topic.is_internal).collect();
@@ -111,7 +111,7 @@ async fn kafka_2_25_auto_creation_returns_an_error_first() {
     assert_eq!(refused[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
     let first = describe(&mut client, 9, vec![by_name("new")], true).await;
     assert_eq!(first[0].error_code, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
-    let ask_again = async {
+    let retry = async {
         loop {
             let topics = describe(&mut client, 9, vec![by_name("new")], true).await;
             if !topics[0].error_code.is_error() {
@@ -119,7 +119,7 @@ async fn kafka_2_25_auto_creation_returns_an_error_first() {
             }
         }
     };
-    let partitions = tokio::time::timeout(TIMEOUT, ask_again).await.expect("the topic appears");
+    let partitions = tokio::time::timeout(TIMEOUT, retry).await.expect("the topic appears");
     assert_eq!(partitions, 4);
     for (name, error) in [
         ("not a name", ErrorCode::INVALID_TOPIC_EXCEPTION),
@@ -177,7 +177,7 @@ async fn describe_topic_partitions_is_paginated() {
             response_partition_limit: 3,
             cursor,
         };
-        let response = ask!(client, DescribeTopicPartitions 0, request);
+        let response = call!(client, DescribeTopicPartitions 0, request);
         pages += 1;
         for topic in &response.topics {
             assert_eq!(topic.error_code, ErrorCode::NONE);
@@ -200,7 +200,7 @@ async fn describe_topic_partitions_is_paginated() {
         .collect();
     assert_eq!((seen, pages), (expected, 4));
     let unknown = DescribeTopicPartitionsRequest { topics: wanted(&["zz", "no name"]), ..Default::default() };
-    let response = ask!(client, DescribeTopicPartitions 0, unknown);
+    let response = call!(client, DescribeTopicPartitions 0, unknown);
     let errors: Vec<_> = response.topics.iter().map(|topic| topic.error_code).collect();
     assert_eq!(errors, [ErrorCode::INVALID_TOPIC_EXCEPTION, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]);
     let elsewhere = DescribeTopicPartitionsRequest {
@@ -209,10 +209,10 @@ async fn describe_topic_partitions_is_paginated() {
         ..Default::default()
     };
     assert_eq!(
-        ask!(client, DescribeTopicPartitions 0, elsewhere).topics[0].error_code,
+        call!(client, DescribeTopicPartitions 0, elsewhere).topics[0].error_code,
         ErrorCode::INVALID_REQUEST
     );
-    let all = ask!(client, DescribeTopicPartitions 0, DescribeTopicPartitionsRequest::default());
+    let all = call!(client, DescribeTopicPartitions 0, DescribeTopicPartitionsRequest::default());
     assert_eq!(all.topics.len(), 4);
     node.stop().await;
 }
@@ -224,16 +224,16 @@ async fn describe_cluster_shows_brokers_but_no_controllers() {
     for version in 0..=2 {
         let request =
             DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() };
-        let response = ask!(client, DescribeCluster version, request);
+        let response = call!(client, DescribeCluster version, request);
         assert_eq!((response.error_code, response.brokers.len()), (ErrorCode::NONE, 1));
         assert_eq!(response.brokers[0].port, i32::from(node.address.port()));
         assert_eq!(response.controller_id, response.brokers[0].broker_id);
         assert_eq!(response.cluster_authorized_operations, 8096);
     }
     let controllers = DescribeClusterRequest { endpoint_type: 2, ..Default::default() };
-    assert_eq!(ask!(client, DescribeCluster 1, controllers).error_code, ErrorCode::MISMATCHED_ENDPOINT_TYPE);
+    assert_eq!(call!(client, DescribeCluster 1, controllers).error_code, ErrorCode::MISMATCHED_ENDPOINT_TYPE);
     let nothing = DescribeClusterRequest { endpoint_type: 3, ..Default::default() };
-    assert_eq!(ask!(client, DescribeCluster 1, nothing).error_code, ErrorCode::UNSUPPORTED_ENDPOINT_TYPE);
+    assert_eq!(call!(client, DescribeCluster 1, nothing).error_code, ErrorCode::UNSUPPORTED_ENDPOINT_TYPE);
     node.stop().await;
 }
 
@@ -258,7 +258,7 @@ async fn the_znode_log_is_a_topic_with_a_usable_leader_epoch() {
         }],
         ..Default::default()
     };
-    let response = ask!(client, ListOffsets 7, request);
+    let response = call!(client, ListOffsets 7, request);
     assert_eq!(response.topics[0].partitions[0].error_code, ErrorCode::NONE);
     assert!(response.topics[0].partitions[0].offset > 0);
     assert_eq!(client.produce("__znodes", 0, batch(&["no key"])).await.error_code, ErrorCode::INVALID_RECORD);

@@ -1,6 +1,6 @@
 //! Consumer groups and streams groups over the wire: the behaviour that the front end adds to the coordinator.
+use crate::authorization::{AUTHORIZER, TestUser, allow, create};
 use crate::groups::coordinate;
-use crate::rights::{AUTHORIZER, Person, allow, create};
 use kafka_wire::messages::offset_fetch::OffsetFetchRequestGroup;
 use kafka_wire::messages::streams_group_heartbeat::{KeyValue, Subtopology, TopicInfo, Topology};
 use kafka_wire::messages::*;
@@ -8,7 +8,7 @@ use kafka_wire::{ApiKey, ErrorCode, Response, Str};
 use security::authorizer::AclOperation::{Create, Describe, Read};
 use security::authorizer::ResourceType::{Group, Topic};
 use testkit::TIMEOUT;
-use testkit::kafka::{Node, ask};
+use testkit::kafka::{Node, call};
 
 pub(crate) fn consumer(group: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
@@ -54,10 +54,10 @@ async fn a_consumer_group_is_listed_described_and_survives_a_restart() {
     coordinate(&mut client, "g").await;
     let nameless = ConsumerGroupHeartbeatRequest { member_id: Str::default(), ..consumer("g", &["t"]) };
     assert_eq!(
-        ask!(client, ConsumerGroupHeartbeat 1, nameless.clone()).error_code,
+        call!(client, ConsumerGroupHeartbeat 1, nameless.clone()).error_code,
         ErrorCode::INVALID_REQUEST
     );
-    let joined = ask!(client, ConsumerGroupHeartbeat 0, nameless);
+    let joined = call!(client, ConsumerGroupHeartbeat 0, nameless);
     let topics = joined.assignment.unwrap().topic_partitions;
     assert_eq!((topics[0].topic_id, &topics[0].partitions[..]), (id, &[0, 1][..]));
 
@@ -66,15 +66,15 @@ async fn a_consumer_group_is_listed_described_and_survives_a_restart() {
     let mut client = node.client().await;
     coordinate(&mut client, "g").await;
     let request = ConsumerGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
-    let group = ask!(client, ConsumerGroupDescribe 1, request).groups.remove(0);
+    let group = call!(client, ConsumerGroupDescribe 1, request).groups.remove(0);
     let member = &group.members[0];
     assert_eq!((&*group.group_state, &*group.assignor_name, member.member_type), ("Stable", "uniform", 1));
     assert_eq!(
         (Some(&member.member_id), &*member.assignment.topic_partitions[0].topic_name),
         (joined.member_id.as_ref(), "t")
     );
-    let classic = ask!(client, DescribeGroups 6, DescribeGroupsRequest { groups: vec!["g".into()], ..Default::default() });
-    let streams = ask!(client, StreamsGroupDescribe 0, StreamsGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() });
+    let classic = call!(client, DescribeGroups 6, DescribeGroupsRequest { groups: vec!["g".into()], ..Default::default() });
+    let streams = call!(client, StreamsGroupDescribe 0, StreamsGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() });
     assert_eq!(
         [classic.groups[0].error_code, streams.groups[0].error_code],
         [ErrorCode::GROUP_ID_NOT_FOUND; 2]
@@ -88,7 +88,7 @@ async fn a_consumer_group_is_listed_described_and_survives_a_restart() {
             topics: None,
         }];
         assert_eq!(
-            ask!(client, OffsetFetch 9, OffsetFetchRequest { groups, ..Default::default() }).groups[0]
+            call!(client, OffsetFetch 9, OffsetFetchRequest { groups, ..Default::default() }).groups[0]
                 .error_code,
             error
         );
@@ -96,7 +96,7 @@ async fn a_consumer_group_is_listed_described_and_survives_a_restart() {
     let listed = async {
         loop {
             let request = ListGroupsRequest { types_filter: vec!["Consumer".into()], ..Default::default() };
-            if let Some(group) = ask!(client, ListGroups 5, request).groups.pop() {
+            if let Some(group) = call!(client, ListGroups 5, request).groups.pop() {
                 return group;
             }
         }
@@ -111,17 +111,17 @@ async fn protocols_can_be_switched_off() {
     let node = Node::with(&[("group.coordinator.rebalance.protocols", "classic")]).await;
     let mut client = node.client().await;
     let errors = [
-        ask!(client, ConsumerGroupHeartbeat 1, consumer("g", &["t"])).error_code,
-        ask!(client, StreamsGroupHeartbeat 0, application("g", "t", &[])).error_code,
+        call!(client, ConsumerGroupHeartbeat 1, consumer("g", &["t"])).error_code,
+        call!(client, StreamsGroupHeartbeat 0, application("g", "t", &[])).error_code,
     ];
     assert_eq!(errors, [ErrorCode::UNSUPPORTED_VERSION; 2]);
     node.stop().await;
 }
 
 /// A node with the topics `open` and `closed`, where `ann` may use the group `g` and describe `open`.
-async fn guarded() -> (Node, Person, Person) {
+async fn guarded() -> (Node, TestUser, TestUser) {
     let node = Node::with(&[AUTHORIZER, &[("offsets.topic.num.partitions", "1")]].concat()).await;
-    let (admin, ann) = (Person::new(&node, "admin"), Person::new(&node, "ann"));
+    let (admin, ann) = (TestUser::new(&node, "admin"), TestUser::new(&node, "ann"));
     for name in ["open", "closed"] {
         assert_eq!(
             admin.errors(7, crate::requests::about(ApiKey::CreateTopics, name)).await,
@@ -143,7 +143,7 @@ async fn patterns_and_descriptions_include_only_authorized_topics() {
     let (node, admin, ann) = guarded().await;
     let all =
         ConsumerGroupHeartbeatRequest { subscribed_topic_regex: Some(".*".into()), ..consumer("g", &[]) };
-    let Some(Response::ConsumerGroupHeartbeat(joined)) = ann.ask(1, all.into()).await else { panic!() };
+    let Some(Response::ConsumerGroupHeartbeat(joined)) = ann.call(1, all.into()).await else { panic!() };
     let topics: Vec<_> =
         joined.assignment.unwrap().topic_partitions.iter().map(|topic| topic.topic_id).collect();
     assert_eq!(topics, [node.controller.view().topic("open").unwrap().id]);
@@ -174,7 +174,7 @@ async fn internal_topics_are_created_with_the_members_permissions() {
     )
     .await;
     let join = application("g", "open", &["mine", "theirs"]);
-    let Some(Response::StreamsGroupHeartbeat(joined)) = ann.ask(0, join.into()).await else { panic!() };
+    let Some(Response::StreamsGroupHeartbeat(joined)) = ann.call(0, join.into()).await else { panic!() };
     let status = joined.status.unwrap().pop().unwrap();
     assert!(
         status.status_code == 3 && status.status_detail.contains("Creation failed: theirs (Unauthorized"),
@@ -193,7 +193,7 @@ async fn internal_topics_are_created_with_the_members_permissions() {
     let describe = StreamsGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
     assert_eq!(ann.errors(0, describe.clone().into()).await, [ErrorCode::NONE]);
     assert_eq!(
-        Person::new(&node, "bob").errors(0, describe.into()).await,
+        TestUser::new(&node, "bob").errors(0, describe.into()).await,
         [ErrorCode::TOPIC_AUTHORIZATION_FAILED]
     );
     drop((admin, ann));

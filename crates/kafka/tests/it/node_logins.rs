@@ -9,7 +9,7 @@ use kafka_wire::messages::{
 };
 use kafka_wire::{ErrorCode, Response};
 use security::sasl::Mechanism;
-use testkit::kafka::{Client, ask, batch};
+use testkit::kafka::{Client, batch, call};
 use testkit::node::Bound;
 
 const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node-pw \
@@ -33,7 +33,7 @@ async fn nodes_authenticate_and_clients_are_not_treated_as_nodes() {
     let topic =
         CreatableTopic { name: "t".into(), num_partitions: 1, replication_factor: 3, ..Default::default() };
     let create = CreateTopicsRequest { topics: vec![topic], timeout_ms: 20_000, ..Default::default() };
-    assert_eq!(ask!(ann, CreateTopics 7, create).topics[0].error_code, ErrorCode::NONE);
+    assert_eq!(call!(ann, CreateTopics 7, create).topics[0].error_code, ErrorCode::NONE);
     // An acknowledged record is on all replicas, which shows that nodes can fetch from each other.
     let leader =
         |node: &testkit::kafka::Node| node.broker.applied().borrow().partition("t", 0).map(|it| it.leader);
@@ -46,14 +46,14 @@ async fn nodes_authenticate_and_clients_are_not_treated_as_nodes() {
 
     let refused = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
     let shutdown = || ControlledShutdownRequest { broker_id: 77, broker_epoch: 1 };
-    let described = ask!(ann, DescribeQuorum 2, describe());
+    let described = call!(ann, DescribeQuorum 2, describe());
     assert!(described.topics[0].partitions[0].leader_id > 0, "tools come here");
-    assert_eq!(ask!(ann, Envelope 0, EnvelopeRequest::default()).error_code, refused);
-    assert_eq!(ask!(ann, BeginQuorumEpoch 1, BeginQuorumEpochRequest::default()).error_code, refused);
-    assert_eq!(ask!(ann, FetchSnapshot 1, FetchSnapshotRequest::default()).error_code, refused);
-    assert!(ask!(ann, Vote 2, VoteRequest::default()).error_code.is_error());
+    assert_eq!(call!(ann, Envelope 0, EnvelopeRequest::default()).error_code, refused);
+    assert_eq!(call!(ann, BeginQuorumEpoch 1, BeginQuorumEpochRequest::default()).error_code, refused);
+    assert_eq!(call!(ann, FetchSnapshot 1, FetchSnapshotRequest::default()).error_code, refused);
+    assert!(call!(ann, Vote 2, VoteRequest::default()).error_code.is_error());
     // Without an authorizer every principal has ClusterAction, which does not extend to the quorum.
-    assert_ne!(ask!(ann, ControlledShutdown 3, shutdown()).error_code, refused);
+    assert_ne!(call!(ann, ControlledShutdown 3, shutdown()).error_code, refused);
     let mut fetch = quorum_fetch(&mut ann, 0).await;
     fetch.topics[0].partitions[0].fetch_offset = 0;
     let Response::Fetch(fetched) = ann.call(18, fetch.into()).await else { panic!("a fetch") };
@@ -65,8 +65,11 @@ async fn nodes_authenticate_and_clients_are_not_treated_as_nodes() {
         let mut node = cluster.nodes[0].client().await;
         let lifetime_ms = log_in(&mut node, Mechanism::Plain, account).await.session_lifetime_ms;
         assert_eq!(lifetime_ms == 0, account.0 == "node", "nodes authenticate once");
-        assert_eq!(ask!(node, Envelope 0, EnvelopeRequest::default()).error_code, ErrorCode::INVALID_REQUEST);
-        assert_ne!(ask!(node, ControlledShutdown 3, shutdown()).error_code, refused);
+        assert_eq!(
+            call!(node, Envelope 0, EnvelopeRequest::default()).error_code,
+            ErrorCode::INVALID_REQUEST
+        );
+        assert_ne!(call!(node, ControlledShutdown 3, shutdown()).error_code, refused);
     }
     cluster.stop().await;
 }
@@ -83,7 +86,7 @@ async fn only_a_controller_listeners_own_users_are_nodes() {
         ("controller.listener.names", "CONTROLLER"),
         ("sasl.mechanism.controller.protocol", "PLAIN"),
     ];
-    let authorizer = crate::rights::AUTHORIZER[0];
+    let authorizer = crate::authorization::AUTHORIZER[0];
     for (more, account, is_node) in [
         (&[][..], ("ann", "ann-pw"), false),
         (&[own_entry], ("ann", "ann-pw"), true),
@@ -94,7 +97,7 @@ async fn only_a_controller_listeners_own_users_are_nodes() {
         let (controller_listener, node) = (bound.address(0), bound.open().await);
         let mut client = Client::connect(controller_listener).await;
         assert_eq!(log_in(&mut client, Mechanism::Plain, account).await.error_code, ErrorCode::NONE);
-        let error = ask!(client, Envelope 0, EnvelopeRequest::default()).error_code;
+        let error = call!(client, Envelope 0, EnvelopeRequest::default()).error_code;
         assert_eq!(error != ErrorCode::CLUSTER_AUTHORIZATION_FAILED, is_node, "{account:?} with {more:?}");
         node.stop().await;
     }

@@ -1,6 +1,6 @@
 //! OAUTHBEARER authentication: signatures, key sources and token expiry.
 use crate::logins::{authenticate, handshake, start};
-use crate::tls::Office;
+use crate::tls::TestCa;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use base::{Mutex, World};
 use base64::Engine;
@@ -11,7 +11,7 @@ use net::{Store, StoreSource, Stream, TlsOptions, TlsServer};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
-use testkit::kafka::{Client, Node, ask};
+use testkit::kafka::{Client, Node, call};
 use testkit::{TIMEOUT, wait_until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -69,11 +69,11 @@ impl Key {
 
 /// Sends a token after the handshake and returns the last response.
 async fn show(client: &mut Client, token: &str) -> SaslAuthenticateResponse {
-    let answer = authenticate(client, 2, format!("n,,\x01auth=Bearer {token}\x01\x01").as_bytes()).await;
-    if answer.auth_bytes.is_empty() {
-        return answer;
+    let response = authenticate(client, 2, format!("n,,\x01auth=Bearer {token}\x01\x01").as_bytes()).await;
+    if response.auth_bytes.is_empty() {
+        return response;
     }
-    assert!(answer.auth_bytes.starts_with(br#"{"status":"#), "{answer:?}");
+    assert!(response.auth_bytes.starts_with(br#"{"status":"#), "{response:?}");
     authenticate(client, 2, b"\x01").await
 }
 
@@ -81,19 +81,19 @@ async fn show(client: &mut Client, token: &str) -> SaslAuthenticateResponse {
 async fn log_in(node: &Node, token: &str) -> Result<(Client, i64), String> {
     let mut client = node.client().await;
     assert_eq!(handshake(&mut client, 1, "OAUTHBEARER").await.0, ErrorCode::NONE);
-    let answer = show(&mut client, token).await;
-    if answer.error_code == ErrorCode::NONE {
-        return Ok((client, answer.session_lifetime_ms));
+    let response = show(&mut client, token).await;
+    if response.error_code == ErrorCode::NONE {
+        return Ok((client, response.session_lifetime_ms));
     }
-    assert_eq!(answer.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
+    assert_eq!(response.error_code, ErrorCode::SASL_AUTHENTICATION_FAILED);
     client.expect_close().await;
-    Err(answer.error_message.expect("a reason").to_string())
+    Err(response.error_message.expect("a reason").to_string())
 }
 
-async fn who(node: &Node, token: &str) -> Result<String, String> {
+async fn principal_of(node: &Node, token: &str) -> Result<String, String> {
     let (mut client, _) = log_in(node, token).await?;
     let request = CreateDelegationTokenRequest::default();
-    Ok(ask!(client, CreateDelegationToken 2, request).principal_name.to_string())
+    Ok(call!(client, CreateDelegationToken 2, request).principal_name.to_string())
 }
 
 async fn until_taken(node: &Node, token: &str) {
@@ -108,16 +108,16 @@ async fn until_taken(node: &Node, token: &str) {
 /// An HTTP server with a fixed response.
 struct Web {
     port: u16,
-    answer: Mutex<String>,
-    asked: AtomicUsize,
+    response: Mutex<String>,
+    requests: AtomicUsize,
 }
 
 impl Web {
     async fn start(tls: Option<TlsServer>, keys: &str) -> Arc<Web> {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let port = listener.local_addr().expect("its address").port();
-        let web = Arc::new(Web { port, answer: Mutex::default(), asked: AtomicUsize::new(0) });
-        web.say(200, keys);
+        let web = Arc::new(Web { port, response: Mutex::default(), requests: AtomicUsize::new(0) });
+        web.set_response(200, keys);
         let serving = web.clone();
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
@@ -130,30 +130,31 @@ impl Web {
                 while !request.ends_with(b"\r\n\r\n")
                     && stream.read_buf(&mut request).await.is_ok_and(|n| n > 0)
                 {}
-                let answer = serving.answer.lock().clone();
-                serving.asked.fetch_add(1, Relaxed);
+                let response = serving.response.lock().clone();
+                serving.requests.fetch_add(1, Relaxed);
                 // A node that stops doesn't wait for it.
-                let _sent = stream.write_all(answer.as_bytes()).await;
+                let _sent = stream.write_all(response.as_bytes()).await;
             }
         });
         web
     }
 
-    fn say(&self, status: u16, body: &str) {
-        *self.answer.lock() = format!("HTTP/1.1 {status} x\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    fn set_response(&self, status: u16, body: &str) {
+        *self.response.lock() =
+            format!("HTTP/1.1 {status} x\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     }
 
     /// Waits until the node has fetched the current response.
-    async fn heard(&self) {
-        let before = self.asked.load(Relaxed);
-        wait_until(|| self.asked.load(Relaxed) > before + 1).await;
+    async fn wait_until_fetched(&self) {
+        let before = self.requests.load(Relaxed);
+        wait_until(|| self.requests.load(Relaxed) > before + 1).await;
     }
 }
 
 #[tokio::test]
 async fn a_signed_token_sets_the_principal_and_an_unknown_key_triggers_a_refresh() {
-    let (folder, old, new) = (tempfile::tempdir().expect("a directory"), Key::new("old"), Key::new("new"));
-    let file = folder.path().join("keys.json");
+    let (dir, old, new) = (tempfile::tempdir().expect("a directory"), Key::new("old"), Key::new("new"));
+    let file = dir.path().join("keys.json");
     std::fs::write(&file, old.set()).expect("the disk works");
     let handler = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
     let node = start(&[
@@ -171,7 +172,7 @@ async fn a_signed_token_sets_the_principal_and_an_unknown_key_triggers_a_refresh
         claims("7", seconds, &format!(r#","name":"ann","iss":"{iss}","aud":"{aud}""#))
     };
     let good = with(HOUR_S, "us", "log");
-    assert_eq!(who(&node, &old.sign(&good)).await.as_deref(), Ok("ann"));
+    assert_eq!(principal_of(&node, &old.sign(&good)).await.as_deref(), Ok("ann"));
     for (token, why) in [
         (unsigned(&good), "signature"),
         (Key::new("old").sign(&good), "signature"),
@@ -180,12 +181,12 @@ async fn a_signed_token_sets_the_principal_and_an_unknown_key_triggers_a_refresh
         (old.sign(&with(HOUR_S, "them", "log")), "issuer"),
         (old.sign(&with(HOUR_S, "us", "web")), "audience"),
     ] {
-        let told = who(&node, &token).await.expect_err(why);
-        assert!(told.contains(why) && !told.contains(&token), "{told}");
+        let error = principal_of(&node, &token).await.expect_err(why);
+        assert!(error.contains(why) && !error.contains(&token), "{error}");
     }
     std::fs::write(&file, new.set()).expect("the disk works");
     until_taken(&node, &new.sign(&good)).await;
-    who(&node, &old.sign(&good)).await.expect_err("its key is gone");
+    principal_of(&node, &old.sign(&good)).await.expect_err("its key is gone");
     node.stop().await;
 }
 
@@ -193,22 +194,22 @@ async fn a_signed_token_sets_the_principal_and_an_unknown_key_triggers_a_refresh
 async fn keys_are_fetched_over_http_and_kept_while_the_endpoint_fails() {
     let (old, new) = (Key::new("old"), Key::new("new"));
     let web = Web::start(None, "").await;
-    web.say(503, "");
+    web.set_response(503, "");
     let url = format!("http://127.0.0.1:{}/keys", web.port);
     let node =
         start(&[OAUTH, QUICKLY, (URL, &url), ("sasl.oauthbearer.jwks.endpoint.refresh.ms", "20")]).await;
     assert!(log_in(&node, &old.token()).await.is_err(), "it has started without keys");
-    web.say(200, &old.set());
+    web.set_response(200, &old.set());
     until_taken(&node, &old.token()).await;
     let endless = new.set() + &" ".repeat(600_000);
     for (status, body) in [(500, new.set()), (200, "<html>".to_owned()), (200, endless)] {
-        web.say(status, &body);
-        web.heard().await;
+        web.set_response(status, &body);
+        web.wait_until_fetched().await;
         assert!(log_in(&node, &old.token()).await.is_ok(), "{status}");
     }
     // The refresh happens without any client request.
-    web.say(200, &new.set());
-    web.heard().await;
+    web.set_response(200, &new.set());
+    web.wait_until_fetched().await;
     assert!(log_in(&node, &new.token()).await.is_ok());
     assert!(log_in(&node, &old.token()).await.is_err());
     node.stop().await;
@@ -216,13 +217,13 @@ async fn keys_are_fetched_over_http_and_kept_while_the_endpoint_fails() {
 
 #[tokio::test]
 async fn keys_are_fetched_from_a_trusted_tls_server_and_clients_cannot_force_refreshes() {
-    let (office, other, key) = (Office::new(), Office::new(), Key::new("k"));
-    let source = StoreSource::File(office.sign("web").into());
+    let (ca, other, key) = (TestCa::new(), TestCa::new(), Key::new("k"));
+    let source = StoreSource::File(ca.sign("web").into());
     let key_store = Some(Store { setting: "web".to_owned(), source, password: None, key_password: None });
     let tls = TlsServer::open(&TlsOptions { key_store, ..TlsOptions::default() }).expect("a server");
     let web = Web::start(Some(tls), &key.set()).await;
     for (trusted, host, is_taken) in
-        [(&other, "127.0.0.1", false), (&office, "localhost", false), (&office, "127.0.0.1", true)]
+        [(&other, "127.0.0.1", false), (&ca, "localhost", false), (&ca, "127.0.0.1", true)]
     {
         let jaas = format!(r#"{MODULE} ssl.truststore.location="{}";"#, trusted.path("ca").display());
         let url = format!("https://{host}:{}/keys", web.port);
@@ -232,7 +233,7 @@ async fn keys_are_fetched_from_a_trusted_tls_server_and_clients_cannot_force_ref
         for _ in 0..20 {
             assert!(log_in(&node, &Key::new("unknown").token()).await.is_err());
         }
-        assert_eq!(web.asked.load(Relaxed), usize::from(is_taken));
+        assert_eq!(web.requests.load(Relaxed), usize::from(is_taken));
         node.stop().await;
     }
 }
@@ -243,10 +244,12 @@ async fn unsecured_tokens_follow_the_login_module_options() {
         format!(r#"{MODULE} unsecuredLoginStringClaim_sub="node" unsecuredValidatorRequiredScope="a b";"#);
     let node = start(&[OAUTH, SECRET, (JAAS, &jaas)]).await;
     let scoped = |scope: &str| claims("bob", HOUR_S, &format!(r#","scope":{scope}"#));
-    assert_eq!(who(&node, &unsigned(&scoped(r#"["b","a"]"#))).await.as_deref(), Ok("bob"));
-    assert!(who(&node, &unsigned(&scoped(r#""a""#))).await.expect_err("b is missing").contains("scope"));
+    assert_eq!(principal_of(&node, &unsigned(&scoped(r#"["b","a"]"#))).await.as_deref(), Ok("bob"));
     assert!(
-        who(&node, &Key::new("k").sign(&scoped(r#""a b""#)))
+        principal_of(&node, &unsigned(&scoped(r#""a""#))).await.expect_err("b is missing").contains("scope")
+    );
+    assert!(
+        principal_of(&node, &Key::new("k").sign(&scoped(r#""a b""#)))
             .await
             .expect_err("nobody checks it")
             .contains("signed")
@@ -277,9 +280,9 @@ async fn a_session_expires_with_its_token_unless_reauthenticated() {
     };
     let frame = client.frame(12, &MetadataRequest::default().into());
     let closed = async {
-        let mut answers = [0; 4096];
+        let mut responses = [0; 4096];
         while client.stream.write_all(&frame).await.is_ok()
-            && client.stream.read(&mut answers).await.is_ok_and(|n| n > 0)
+            && client.stream.read(&mut responses).await.is_ok_and(|n| n > 0)
         {
             tokio::time::sleep(10 * POLL_INTERVAL).await;
         }

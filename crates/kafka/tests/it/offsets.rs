@@ -6,7 +6,7 @@ use kafka_wire::messages::list_offsets::{
 use kafka_wire::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_wire::messages::{DeleteRecordsRequest, ListOffsetsRequest, OffsetForLeaderEpochRequest};
 use kafka_wire::{ErrorCode, Str};
-use testkit::kafka::{Client, Node, ask, batch};
+use testkit::kafka::{Client, Node, batch, call};
 
 async fn list(
     client: &mut Client,
@@ -19,7 +19,7 @@ async fn list(
         let partition = ListOffsetsPartition { timestamp: *timestamp, ..Default::default() };
         let topics = vec![ListOffsetsTopic { name: Str::from(topic), partitions: vec![partition] }];
         let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-        found.push(ask!(client, ListOffsets version, request).topics[0].partitions[0].clone());
+        found.push(call!(client, ListOffsets version, request).topics[0].partitions[0].clone());
     }
     found
 }
@@ -28,7 +28,7 @@ async fn delete(client: &mut Client, version: i16, topic: &str, offset: i64) -> 
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset }];
     let topics = vec![DeleteRecordsTopic { name: Str::from(topic), partitions }];
     let request = DeleteRecordsRequest { topics, timeout_ms: 1_000 };
-    let result = ask!(client, DeleteRecords version, request).topics[0].partitions[0].clone();
+    let result = call!(client, DeleteRecords version, request).topics[0].partitions[0].clone();
     (result.error_code, result.low_watermark)
 }
 
@@ -64,7 +64,7 @@ async fn a_partition_listed_twice_is_an_invalid_request() {
     let partition = ListOffsetsPartition { timestamp: -1, ..Default::default() };
     let topics = vec![ListOffsetsTopic { name: "t".into(), partitions: vec![partition.clone(), partition] }];
     let response =
-        ask!(client, ListOffsets 7, ListOffsetsRequest { replica_id: -1, topics, ..Default::default() });
+        call!(client, ListOffsets 7, ListOffsetsRequest { replica_id: -1, topics, ..Default::default() });
     for partition in &response.topics[0].partitions {
         assert_eq!(partition.error_code, ErrorCode::INVALID_REQUEST);
     }
@@ -102,7 +102,7 @@ async fn kafka_2_17_offset_for_leader_epoch() {
         };
         let partitions = vec![partition(-1, epoch), partition(epoch + 1, epoch), partition(-1, epoch + 5)];
         let topics = vec![OffsetForLeaderTopic { topic: "t".into(), partitions }];
-        let response = ask!(client, OffsetForLeaderEpoch version, OffsetForLeaderEpochRequest { topics, ..Default::default() });
+        let response = call!(client, OffsetForLeaderEpoch version, OffsetForLeaderEpochRequest { topics, ..Default::default() });
         let ends: Vec<_> = response.topics[0]
             .partitions
             .iter()

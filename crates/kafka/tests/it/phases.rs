@@ -10,7 +10,7 @@ use kafka_wire::messages::{
 use kafka_wire::{ApiKey, Bytes, ErrorCode, Request, RequestHeader, Response, Uuid};
 use std::net::SocketAddr;
 use std::time::Duration;
-use testkit::kafka::{Client, Node, ask, batch, produce_request};
+use testkit::kafka::{Client, Node, batch, call, produce_request};
 use testkit::node::Running;
 use testkit::{TIMEOUT, wait_until};
 use tokio::io::AsyncReadExt;
@@ -45,9 +45,9 @@ async fn other_nodes_are_served_before_clients() {
     waiting.send(4, &ping().into()).await;
     waiting.send(12, &MetadataRequest { topics: None, ..Default::default() }.into()).await;
     let mut node = opened.kafka_client().await;
-    let vote = ask!(node, Vote 1, VoteRequest::default());
+    let vote = call!(node, Vote 1, VoteRequest::default());
     assert!(vote.error_code.is_error(), "{vote:?}");
-    let envelope = ask!(node, Envelope 0, EnvelopeRequest::default());
+    let envelope = call!(node, Envelope 0, EnvelopeRequest::default());
     assert_eq!(envelope.error_code, ErrorCode::INVALID_REQUEST);
     expect_silence(&mut waiting).await;
     // Once the node serves clients, the waiting requests get their responses in order.
@@ -99,7 +99,7 @@ async fn ensemble_and_client_requests_on_one_connection_get_ordered_responses() 
 
 /// A replica's fetch at the end of the quorum's log, which waits for the next write.
 pub(crate) async fn quorum_fetch(client: &mut Client, max_wait_ms: i32) -> FetchRequest {
-    let described = ask!(client, DescribeQuorum 2, describe());
+    let described = call!(client, DescribeQuorum 2, describe());
     let quorum = &described.topics[0].partitions[0];
     let partition = FetchPartition {
         fetch_offset: quorum.high_watermark,
@@ -153,17 +153,17 @@ async fn clients_are_disconnected_before_other_nodes() {
     };
     joining.send(5, &group.into()).await;
     let mut idle = node.client().await;
-    assert_eq!(ask!(idle, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
+    assert_eq!(call!(idle, ApiVersions 4, ping()).error_code, ErrorCode::NONE);
     let mut other = node.client().await;
-    assert_eq!(ask!(other, DescribeQuorum 2, describe()).error_code, ErrorCode::NONE);
+    assert_eq!(call!(other, DescribeQuorum 2, describe()).error_code, ErrorCode::NONE);
     let mut fresh = node.client().await;
     wait_until(|| node.stats().connections == 5).await;
-    node.node.kafka().dismiss_clients();
+    node.node.kafka().disconnect_clients();
     fetching.expect_close().await;
     idle.expect_close().await;
     drop(joining);
     for node in [&mut other, &mut fresh] {
-        assert_eq!(ask!(node, DescribeQuorum 2, describe()).error_code, ErrorCode::NONE);
+        assert_eq!(call!(node, DescribeQuorum 2, describe()).error_code, ErrorCode::NONE);
     }
     // The port is still open, but not for clients.
     let mut late = node.client().await;
@@ -195,8 +195,8 @@ async fn in_process_requests_get_the_same_responses_as_over_a_socket() {
     let remote = SocketAddr::from(([10, 0, 0, 1], 1));
     let way = opened.node.kafka().in_process();
     let client = way.connect(remote, "PLAINTEXT");
-    let answered = client.call(frame(0, EnvelopeRequest::default())).await;
-    let Response::Envelope(envelope) = response(ApiKey::Envelope, 0, answered) else { panic!("an envelope") };
+    let result = client.call(frame(0, EnvelopeRequest::default())).await;
+    let Response::Envelope(envelope) = response(ApiKey::Envelope, 0, result) else { panic!("an envelope") };
     assert_eq!(envelope.error_code, ErrorCode::INVALID_REQUEST);
     let held = client.call(frame(4, ping()));
     tokio::pin!(held);
@@ -219,7 +219,7 @@ async fn in_process_requests_get_the_same_responses_as_over_a_socket() {
     assert_eq!(versions.error_code, ErrorCode::UNSUPPORTED_VERSION);
     // Shutdown cancels a delayed request.
     let parked_call = client.call(frame(11, parked("t", 1)));
-    let (ended, ()) = tokio::join!(parked_call, async { node.node.kafka().dismiss_clients() });
+    let (ended, ()) = tokio::join!(parked_call, async { node.node.kafka().disconnect_clients() });
     assert_eq!(ended, None);
     node.stop().await;
     assert_eq!(client.call(frame(0, EnvelopeRequest::default())).await, None);
@@ -231,7 +231,7 @@ async fn an_abandoned_front_end_closes_immediately() {
     let opened = Running::alone(&[]).await;
     let mut held = opened.kafka_client().await;
     held.send(4, &ping().into()).await;
-    let rest = opened.node.vanish();
+    let rest = opened.node.close_abruptly();
     held.expect_close().await;
     drop(rest);
 }

@@ -1,7 +1,7 @@
 //! Partitions and the coordinators' topics that have kept different parts of their logs, as after a power loss.
 use crate::cluster::Cluster;
 use crate::share::GROUP;
-use crate::transactions::{Writer, aborted_below, committed, find, patiently, stable_offset};
+use crate::transactions::{Writer, aborted_below, committed, find, stable_offset, with_retries};
 use broker::TopicKey;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::create_acls::AclCreation;
@@ -9,7 +9,7 @@ use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCo
 use kafka_wire::messages::{CreateAclsRequest, ListTransactionsRequest, OffsetCommitRequest};
 use std::fs;
 use std::path::Path;
-use testkit::kafka::{Client, Node, ask, batch};
+use testkit::kafka::{Client, Node, batch, call};
 use testkit::wait_until;
 
 const INTERVAL: &str = "transaction.abort.timed.out.transaction.cleanup.interval.ms";
@@ -150,10 +150,10 @@ async fn a_live_transaction_survives_checks_from_another_broker_that_may_not_des
         operation,
         permission_type,
     };
-    let created = ask!(admin, CreateAcls 3, CreateAclsRequest { creations: vec![acl(4, 3), acl(8, 2)] });
+    let created = call!(admin, CreateAcls 3, CreateAclsRequest { creations: vec![acl(4, 3), acl(8, 2)] });
     assert!(created.results.iter().all(|it| it.error_code == ErrorCode::NONE), "{created:?}");
-    patiently(async || {
-        let listed = ask!(admin, ListTransactions 0, ListTransactionsRequest::default()).transaction_states;
+    with_retries(async || {
+        let listed = call!(admin, ListTransactions 0, ListTransactionsRequest::default()).transaction_states;
         (if listed.len() == 2 { ErrorCode::NONE } else { ErrorCode::REQUEST_TIMED_OUT }, ())
     })
     .await;
@@ -194,8 +194,8 @@ async fn committed_offsets_beyond_what_the_partition_kept_are_counted() {
             ..Default::default()
         }];
         let request = OffsetCommitRequest { group_id: group.into(), topics, ..Default::default() };
-        let commit = patiently(async || {
-            (ask!(client, OffsetCommit 8, request.clone()).topics[0].partitions[0].error_code, ())
+        let commit = with_retries(async || {
+            (call!(client, OffsetCommit 8, request.clone()).topics[0].partitions[0].error_code, ())
         });
         assert_eq!(commit.await.0, ErrorCode::NONE);
     }

@@ -3,7 +3,7 @@ use kafka_wire::messages::produce::PartitionProduceData;
 use kafka_wire::messages::{InitProducerIdRequest, ProduceRequest};
 use kafka_wire::{Bytes, ErrorCode, Uuid};
 use log::{BatchBuilder, Codec, Compression};
-use testkit::kafka::{Node, ask, batch, builder, keyed_batch, produce_request};
+use testkit::kafka::{Node, batch, builder, call, keyed_batch, produce_request};
 
 #[tokio::test]
 async fn every_version_produces() {
@@ -16,7 +16,7 @@ async fn every_version_produces() {
             request.topic_data[0].name = "".into();
             request.topic_data[0].topic_id = id;
         }
-        let response = ask!(client, Produce version, request);
+        let response = call!(client, Produce version, request);
         let topic = &response.responses[0];
         let partition = &topic.partition_responses[0];
         assert_eq!((partition.error_code, partition.base_offset), (ErrorCode::NONE, i64::from(version) - 3));
@@ -36,7 +36,7 @@ async fn kafka_2_13_produce_by_id_reports_unknown_ids() {
     let mut client = node.client().await;
     let mut request = produce_request("", 0, -1, batch(&["value"]));
     request.topic_data[0].topic_id = Uuid::from_u128(5);
-    let response = ask!(client, Produce 13, request);
+    let response = call!(client, Produce 13, request);
     assert_eq!(response.responses[0].partition_responses[0].error_code, ErrorCode::UNKNOWN_TOPIC_ID);
     assert_eq!(response.responses[0].topic_id, Uuid::from_u128(5));
     node.stop().await;
@@ -60,11 +60,11 @@ async fn kafka_2_7_exactly_one_valid_batch_per_partition() {
         (version, produce_request("t", 0, -1, batch.to_bytes()))
     };
     let (version, request) = zstd(6);
-    let old = ask!(client, Produce version, request).responses[0].partition_responses[0].error_code;
+    let old = call!(client, Produce version, request).responses[0].partition_responses[0].error_code;
     assert_eq!(old, ErrorCode::UNSUPPORTED_COMPRESSION_TYPE);
     let (version, request) = zstd(7);
     assert_eq!(
-        ask!(client, Produce version, request).responses[0].partition_responses[0].error_code,
+        call!(client, Produce version, request).responses[0].partition_responses[0].error_code,
         ErrorCode::NONE
     );
     node.stop().await;
@@ -101,7 +101,7 @@ async fn acks_other_than_0_1_and_all_are_refused() {
     let node = Node::start().await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
-    let response = ask!(client, Produce 9, produce_request("t", 0, 2, batch(&["a"])));
+    let response = call!(client, Produce 9, produce_request("t", 0, 2, batch(&["a"])));
     let result = &response.responses[0].partition_responses[0];
     assert_eq!((result.error_code, result.base_offset), (ErrorCode::INVALID_REQUIRED_ACKS, -1));
     node.stop().await;
@@ -125,7 +125,7 @@ async fn results_come_in_the_order_of_the_request() {
         topic_data: vec![topic("b", &[0, 1]), topic("missing", &[0]), topic("a", &[1, 0])],
         ..Default::default()
     };
-    let response = ask!(client, Produce 9, request);
+    let response = call!(client, Produce 9, request);
     let seen: Vec<(String, i32, ErrorCode)> = response
         .responses
         .iter()
@@ -152,7 +152,7 @@ async fn kafka_2_15_idempotent_producers_are_deduplicated() {
     client.create_topic("t", 1).await;
     let mut ids = Vec::new();
     for version in 0..=5 {
-        let response = ask!(client, InitProducerId version, InitProducerIdRequest::default());
+        let response = call!(client, InitProducerId version, InitProducerIdRequest::default());
         assert_eq!((response.error_code, response.producer_epoch), (ErrorCode::NONE, 0));
         ids.push(response.producer_id);
     }
@@ -179,7 +179,7 @@ async fn an_incomplete_producer_identity_is_rejected() {
     let node = Node::start().await;
     let mut client = node.client().await;
     let half = InitProducerIdRequest { producer_id: 0, ..Default::default() };
-    assert_eq!(ask!(client, InitProducerId 3, half).error_code, ErrorCode::INVALID_REQUEST);
+    assert_eq!(call!(client, InitProducerId 3, half).error_code, ErrorCode::INVALID_REQUEST);
     node.stop().await;
 }
 
@@ -193,7 +193,7 @@ async fn a_partition_describes_its_producers() {
     client.produce("t", 0, records.to_bytes()).await;
     let topic = |name: &'static str, partition_indexes| TopicRequest { name: name.into(), partition_indexes };
     let topics = vec![topic("t", vec![0, 1, 0]), topic("no name", vec![0])];
-    let response = ask!(client, DescribeProducers 0, DescribeProducersRequest { topics });
+    let response = call!(client, DescribeProducers 0, DescribeProducersRequest { topics });
     let partitions: Vec<_> = response.topics.iter().flat_map(|topic| &topic.partitions).collect();
     let errors: Vec<_> = partitions.iter().map(|partition| partition.error_code).collect();
     assert_eq!(

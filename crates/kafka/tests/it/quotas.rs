@@ -5,7 +5,7 @@ use kafka_wire::messages::alter_client_quotas::{AlterClientQuotasRequestEntryDat
 use kafka_wire::messages::describe_client_quotas::ComponentData;
 use kafka_wire::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 use kafka_wire::{ErrorCode, Str};
-use testkit::kafka::{Client, Node, ask};
+use testkit::kafka::{Client, Node, call};
 use testkit::wait_until;
 use tree::CreateMode;
 
@@ -44,10 +44,10 @@ async fn alter(
     validate_only: bool,
 ) -> (ErrorCode, Option<String>) {
     let request = AlterClientQuotasRequest { entries: vec![entry(entity, ops)], validate_only };
-    let response = ask!(client, AlterClientQuotas 1, request);
-    let answer = &response.entries[0];
-    assert_eq!(answer.entity, entry(entity, ops).entity);
-    (answer.error_code, answer.error_message.as_ref().map(|text| text.to_string()))
+    let response = call!(client, AlterClientQuotas 1, request);
+    let reply = &response.entries[0];
+    assert_eq!(reply.entity, entry(entity, ops).entity);
+    (reply.error_code, reply.error_message.as_ref().map(|text| text.to_string()))
 }
 
 /// Sets one quota.
@@ -67,7 +67,7 @@ async fn describe(
         match_: name.map(Str::from),
     });
     let request = DescribeClientQuotasRequest { components: components.collect(), strict };
-    let response = ask!(client, DescribeClientQuotas 1, request);
+    let response = call!(client, DescribeClientQuotas 1, request);
     assert_eq!(response.error_code.is_error(), response.error_message.is_some());
     let Some(entries) = response.entries else { return Err(response.error_code) };
     let lines = entries.iter().map(|entry| {
@@ -219,7 +219,7 @@ async fn invalid_quotas_are_rejected_with_kafkas_error_codes() {
     }
     let twice = vec![entry(&[ann], &[rate]), entry(&[ann], &[rate]), entry(&[("user", None)], &[rate])];
     let request = AlterClientQuotasRequest { entries: twice, validate_only: false };
-    let codes = ask!(client, AlterClientQuotas 0, request).entries.into_iter().map(|entry| entry.error_code);
+    let codes = call!(client, AlterClientQuotas 0, request).entries.into_iter().map(|entry| entry.error_code);
     let refused = ErrorCode::INVALID_REQUEST;
     assert_eq!(codes.collect::<Vec<_>>(), [refused, refused, ErrorCode::NONE]);
     assert_eq!(alter(&mut client, &[ann], &[rate], true).await, (ErrorCode::NONE, None));

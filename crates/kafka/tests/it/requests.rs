@@ -33,7 +33,7 @@ pub(crate) const GROUP: &str = "billing";
 pub(crate) const TRANSACTION: &str = "payments";
 
 /// A node that does not exist.
-const STRANGER: i32 = 77;
+const UNKNOWN_NODE: i32 = 77;
 /// A cluster that does not exist, so that these requests do not change the voters.
 const ANOTHER_CLUSTER: &str = "another";
 
@@ -76,7 +76,7 @@ fn about_topic(api: ApiKey, version: i16, topic: &str, topic_id: Uuid) -> Reques
             MetadataRequest { topics: Some(topics), ..Default::default() }.into()
         }
         ApiKey::ControlledShutdown => {
-            ControlledShutdownRequest { broker_id: STRANGER, ..Default::default() }.into()
+            ControlledShutdownRequest { broker_id: UNKNOWN_NODE, ..Default::default() }.into()
         }
         ApiKey::CreateTopics => {
             let topics =
@@ -333,19 +333,19 @@ fn about_others(api: ApiKey, version: i16) -> Request {
         ApiKey::DescribeLogDirs => DescribeLogDirsRequest::default().into(),
         ApiKey::ListPartitionReassignments => ListPartitionReassignmentsRequest::default().into(),
         ApiKey::ListConfigResources => ListConfigResourcesRequest::default().into(),
-        ApiKey::UnregisterBroker => UnregisterBrokerRequest { broker_id: STRANGER }.into(),
+        ApiKey::UnregisterBroker => UnregisterBrokerRequest { broker_id: UNKNOWN_NODE }.into(),
         ApiKey::DescribeQuorum => describe().into(),
         ApiKey::UpdateFeatures => UpdateFeaturesRequest::default().into(),
         ApiKey::AddRaftVoter => AddRaftVoterRequest {
             cluster_id: Some(ANOTHER_CLUSTER.into()),
-            voter_id: STRANGER,
+            voter_id: UNKNOWN_NODE,
             voter_directory_id: Uuid::from_u128(7),
             ..Default::default()
         }
         .into(),
         ApiKey::RemoveRaftVoter => RemoveRaftVoterRequest {
             cluster_id: Some(ANOTHER_CLUSTER.into()),
-            voter_id: STRANGER,
+            voter_id: UNKNOWN_NODE,
             voter_directory_id: Uuid::from_u128(7),
         }
         .into(),

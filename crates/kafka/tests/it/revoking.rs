@@ -1,8 +1,8 @@
 //! Three nodes with an authorizer: ACL and password changes made on one node take effect on all.
+use crate::authorization::allow;
 use crate::cluster::Cluster;
 use crate::fetching::fetch;
 use crate::logins::log_in;
-use crate::rights::allow;
 use kafka_wire::messages::create_topics::{CreatableReplicaAssignment, CreatableTopic};
 use kafka_wire::messages::delete_acls::DeleteAclsFilter;
 use kafka_wire::messages::{
@@ -14,7 +14,7 @@ use security::authorizer::AclBindingFilter;
 use security::authorizer::AclOperation::{Read, Write};
 use security::authorizer::ResourceType::{Group, Topic};
 use security::sasl::Mechanism;
-use testkit::kafka::{Client, Node, ask, batch};
+use testkit::kafka::{Client, Node, batch, call};
 use testkit::wait_until;
 
 const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=node password=node \
@@ -54,7 +54,7 @@ async fn create_topics(cluster: &Cluster, root: &mut Client) {
         ..Default::default()
     });
     let request = CreateTopicsRequest { topics: topics.collect(), timeout_ms: 20_000, ..Default::default() };
-    assert!(ask!(root, CreateTopics 7, request).topics.iter().all(|topic| !topic.error_code.is_error()));
+    assert!(call!(root, CreateTopics 7, request).topics.iter().all(|topic| !topic.error_code.is_error()));
     let leads = |node: &Node| {
         node.broker.applied().borrow().partition(&topic(node), 0).is_some_and(|it| it.leader == node.id)
     };
@@ -70,7 +70,7 @@ async fn all_have(cluster: &Cluster, count: usize) {
 }
 
 async fn heartbeat(client: &mut Client) -> ErrorCode {
-    ask!(client, Heartbeat 4, HeartbeatRequest { group_id: "g".into(), ..Default::default() }).error_code
+    call!(client, Heartbeat 4, HeartbeatRequest { group_id: "g".into(), ..Default::default() }).error_code
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -81,7 +81,7 @@ async fn revoked_permissions_apply_on_every_node_to_open_connections_and_delayed
     let creations =
         [(Read, Topic), (Write, Topic), (Read, Group)].map(|right| allow("ann", right, "*")).to_vec();
     assert!(
-        ask!(root, CreateAcls 3, CreateAclsRequest { creations })
+        call!(root, CreateAcls 3, CreateAclsRequest { creations })
             .results
             .iter()
             .all(|it| !it.error_code.is_error())
@@ -93,7 +93,7 @@ async fn revoked_permissions_apply_on_every_node_to_open_connections_and_delayed
         // It is acknowledged once another node has fetched it.
         assert_eq!(writer.produce(&topic(node), 0, batch(&["hers"])).await.error_code, ErrorCode::NONE);
         assert_ne!(heartbeat(&mut writer).await, ErrorCode::GROUP_AUTHORIZATION_FAILED);
-        let allowed = ask!(reader, Fetch 12, fetch(&topic(node), 0));
+        let allowed = call!(reader, Fetch 12, fetch(&topic(node), 0));
         assert!(
             allowed.responses[0].partitions[0].records.as_ref().is_some_and(|records| !records.is_empty())
         );
@@ -111,7 +111,7 @@ async fn revoked_permissions_apply_on_every_node_to_open_connections_and_delayed
         ..Default::default()
     };
     let mut elsewhere = known(&cluster.nodes[1], "root").await;
-    let deleted = ask!(elsewhere, DeleteAcls 3, DeleteAclsRequest { filters: vec![hers] });
+    let deleted = call!(elsewhere, DeleteAcls 3, DeleteAclsRequest { filters: vec![hers] });
     assert_eq!(deleted.filter_results[0].matching_acls.len(), 3);
     // The node that handled the change has already applied it.
     assert_eq!(heartbeat(&mut open[1].1).await, ErrorCode::GROUP_AUTHORIZATION_FAILED);
@@ -128,7 +128,7 @@ async fn revoked_permissions_apply_on_every_node_to_open_connections_and_delayed
         assert!(partition.records.as_ref().is_none_or(|records| records.is_empty()));
         assert_eq!(writer.produce(&topic(node), 0, batch(&["more"])).await.error_code, NO_TOPIC);
         assert_eq!(heartbeat(&mut writer).await, ErrorCode::GROUP_AUTHORIZATION_FAILED);
-        let all = ask!(writer, Metadata 12, MetadataRequest { topics: None, ..Default::default() });
+        let all = call!(writer, Metadata 12, MetadataRequest { topics: None, ..Default::default() });
         assert!(all.topics.is_empty(), "{:?}", all.topics);
     }
     cluster.stop().await;

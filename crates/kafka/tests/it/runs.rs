@@ -1,7 +1,7 @@
 //! Pipelined produce requests.
+use crate::authorization::AUTHORIZER;
 use crate::cluster::{Cluster, fetch};
 use crate::quotas;
-use crate::rights::AUTHORIZER;
 use kafka_wire::messages::create_acls::AclCreation;
 use kafka_wire::messages::produce::PartitionProduceResponse;
 use kafka_wire::messages::{CreateAclsRequest, ProduceRequest};
@@ -9,7 +9,7 @@ use kafka_wire::{ApiKey, Bytes, ErrorCode, Response};
 use log::{BatchBuilder, Codec, Compression};
 use security::authorizer::{AclOperation, AclPermissionType, PatternType, ResourceType};
 use std::io::ErrorKind;
-use testkit::kafka::{Client, Node, ask, batch, builder, keyed_batch, produce_request};
+use testkit::kafka::{Client, Node, batch, builder, call, keyed_batch, produce_request};
 
 const VERSION: i16 = 12;
 
@@ -38,7 +38,7 @@ pub(crate) fn log_end(node: &Node) -> i64 {
     numbers.expect("the node has it").log_end_offset
 }
 
-fn is_silent(client: &Client) -> bool {
+fn is_idle(client: &Client) -> bool {
     client.stream.try_read(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
 }
 
@@ -94,7 +94,7 @@ async fn pipelined_requests_get_the_same_responses_as_single_ones() {
         operation: AclOperation::All as i8,
         permission_type: AclPermissionType::Allow as i8,
     };
-    ask!(client, CreateAcls 3, CreateAclsRequest { creations: vec![of_another] });
+    call!(client, CreateAcls 3, CreateAclsRequest { creations: vec![of_another] });
     let mut outcomes = Vec::new();
     for (topic, at_once) in [("alone", 1), ("together", usize::MAX)] {
         let mut all = Vec::new();
@@ -127,12 +127,12 @@ async fn pipelined_requests_replicate_concurrently_and_do_not_wait_for_later_one
     assert_eq!(log_end(cluster.node(1)), 4);
     let mut follower = cluster.client(1).await;
     let epoch = cluster.node(1).broker.applied().borrow().brokers[&2].epoch;
-    for (copied, answered) in [(2, 1..2), (4, 2..4)] {
-        assert!(is_silent(&client), "nothing is acknowledged that the follower lacks");
+    for (copied, responded) in [(2, 1..2), (4, 2..4)] {
+        assert!(is_idle(&client), "nothing is acknowledged that the follower lacks");
         let mut request = fetch(id, Some((2, epoch)));
         request.topics[0].partitions[0].fetch_offset = copied;
-        ask!(follower, Fetch 17, request);
-        for offset in answered {
+        call!(follower, Fetch 17, request);
+        for offset in responded {
             assert_eq!(result(&mut client).await, (ErrorCode::NONE, offset));
         }
     }
@@ -147,11 +147,15 @@ async fn pipelined_requests_get_responses_whatever_follows_them() {
     let good = produce_request("t", 0, -1, batch(&["a"]));
     let mut without_records = good.clone();
     without_records.topic_data[0].partition_data[0].records = None;
-    let [whole, unanswerable] =
+    let [whole, without_response] =
         [good.clone(), without_records].map(|request| pipeline(&mut client, &[request]));
     let unreadable = [&8_i32.to_be_bytes(), &whole[4..12]].concat();
-    let endings =
-        [(&whole[..whole.len() - 1], false), (&unanswerable, true), (&unreadable, true), (&[0xff; 6], true)];
+    let endings = [
+        (&whole[..whole.len() - 1], false),
+        (&without_response, true),
+        (&unreadable, true),
+        (&[0xff; 6], true),
+    ];
     for ((behind, closes), first) in endings.into_iter().zip((0..).step_by(2)) {
         let mut client = node.client().await;
         let bytes = [&pipeline(&mut client, &[good.clone(), good.clone()]), behind].concat();
@@ -228,6 +232,6 @@ async fn a_client_over_its_quota_is_muted_after_the_first_request() {
     slow.write(&bytes).await;
     assert_eq!(result(&mut slow).await, (ErrorCode::NONE, 0));
     assert_eq!(client.produce("t", 0, batch(&["a"])).await.base_offset, 1);
-    assert!(is_silent(&slow));
+    assert!(is_idle(&slow));
     node.stop().await;
 }

@@ -7,7 +7,7 @@ use kafka_wire::messages::share_fetch::{AcknowledgementBatch, FetchPartition, Fe
 use kafka_wire::messages::*;
 use kafka_wire::{ErrorCode, Str, Uuid};
 use std::time::Duration;
-use testkit::kafka::{Client, Node, ask, batch};
+use testkit::kafka::{Client, Node, batch, call};
 use testkit::{TIMEOUT, wait_until};
 
 const SETTINGS: &[(&str, &str)] = &[
@@ -43,7 +43,7 @@ impl Session {
     }
 
     /// The session's next request, which sends these acknowledgements and fetches nothing.
-    fn request(&mut self, said: &[(i64, i64, &[i8])]) -> ShareFetchRequest {
+    fn request(&mut self, acknowledgements: &[(i64, i64, &[i8])]) -> ShareFetchRequest {
         let batch = |&(first_offset, last_offset, types): &(i64, i64, &[i8])| AcknowledgementBatch {
             first_offset,
             last_offset,
@@ -51,7 +51,7 @@ impl Session {
         };
         let partitions = vec![FetchPartition {
             partition_index: 0,
-            acknowledgement_batches: said.iter().map(batch).collect(),
+            acknowledgement_batches: acknowledgements.iter().map(batch).collect(),
         }];
         self.epoch += 1;
         ShareFetchRequest {
@@ -59,7 +59,7 @@ impl Session {
             member_id: Some(self.member.into()),
             share_session_epoch: self.epoch - 1,
             max_bytes: 0,
-            is_renew_ack: said.iter().any(|(.., types)| types.contains(&RENEW)),
+            is_renew_ack: acknowledgements.iter().any(|(.., types)| types.contains(&RENEW)),
             topics: vec![FetchTopic { topic_id: self.topic_id, partitions }],
             ..Default::default()
         }
@@ -78,12 +78,12 @@ impl Session {
 
     async fn take(&mut self, max_records: i32) -> Acquired {
         let request = self.fetch(max_records);
-        acquired(&ask!(self.client, ShareFetch 2, request))
+        acquired(&call!(self.client, ShareFetch 2, request))
     }
 
-    async fn say(&mut self, said: &[(i64, i64, &[i8])]) -> ErrorCode {
-        let request = self.request(said);
-        let response = ask!(self.client, ShareFetch 2, request);
+    async fn acknowledge(&mut self, acknowledgements: &[(i64, i64, &[i8])]) -> ErrorCode {
+        let request = self.request(acknowledgements);
+        let response = call!(self.client, ShareFetch 2, request);
         assert_eq!(response.error_code, ErrorCode::NONE);
         response.responses[0].partitions[0].acknowledge_error_code
     }
@@ -117,7 +117,7 @@ async fn beat(node: &Node, member_epoch: i32) -> ShareGroupHeartbeatResponse {
         rack_id: None,
         subscribed_topic_names: Some(vec!["t".into()]),
     };
-    ask!(node.client().await, ShareGroupHeartbeat 1, request)
+    call!(node.client().await, ShareGroupHeartbeat 1, request)
 }
 
 /// The node that coordinates the group.
@@ -137,7 +137,7 @@ async fn join(node: &Node) {
 }
 
 /// A node with ten records in two batches, and a group that reads them from the start.
-async fn furnished(settings: &[(&str, &str)]) -> (Node, Uuid) {
+async fn prepared_node(settings: &[(&str, &str)]) -> (Node, Uuid) {
     let node = Node::with(&[SETTINGS, settings].concat()).await;
     let mut client = node.client().await;
     let topic_id = client.create_topic("t", 1).await;
@@ -155,7 +155,7 @@ async fn offsets(node: &Node) -> Result<Vec<(i64, i64)>, ErrorCode> {
         group_id: GROUP.into(),
         topics: None,
     };
-    let response = ask!(node.client().await, DescribeShareGroupOffsets 1, DescribeShareGroupOffsetsRequest { groups: vec![group] });
+    let response = call!(node.client().await, DescribeShareGroupOffsets 1, DescribeShareGroupOffsetsRequest { groups: vec![group] });
     let group = &response.groups[0];
     let offsets = group.topics.iter().flat_map(|topic| &topic.partitions).map(|it| (it.start_offset, it.lag));
     if group.error_code.is_error() { Err(group.error_code) } else { Ok(offsets.collect()) }
@@ -163,12 +163,12 @@ async fn offsets(node: &Node) -> Result<Vec<(i64, i64)>, ErrorCode> {
 
 #[tokio::test]
 async fn kafka_2_41_members_share_a_partition_and_acknowledgements_survive_a_restart() {
-    let (node, topic_id) = furnished(&[]).await;
+    let (node, topic_id) = prepared_node(&[]).await;
     let (mut a, mut b) = (Session::new(&node, "a", topic_id).await, Session::new(&node, "b", topic_id).await);
     assert_eq!(a.take(4).await, [(0, 3, 1)]);
     assert_eq!(b.take(3).await, [(4, 6, 1)]);
-    assert_eq!(a.say(&[(4, 4, &[ACCEPT])]).await, ErrorCode::INVALID_RECORD_STATE);
-    assert_eq!(a.say(&[(0, 1, &[ACCEPT]), (1, 2, &[ACCEPT])]).await, ErrorCode::INVALID_RECORD_STATE);
+    assert_eq!(a.acknowledge(&[(4, 4, &[ACCEPT])]).await, ErrorCode::INVALID_RECORD_STATE);
+    assert_eq!(a.acknowledge(&[(0, 1, &[ACCEPT]), (1, 2, &[ACCEPT])]).await, ErrorCode::INVALID_RECORD_STATE);
     for bad in [
         &[(1, 0, &[ACCEPT][..])][..],
         &[(0, 3, &[ACCEPT; 2])],
@@ -176,10 +176,10 @@ async fn kafka_2_41_members_share_a_partition_and_acknowledgements_survive_a_res
         &[(0, 2, &[ACCEPT]), (1, 3, &[ACCEPT])],
         &[(100, 100, &[ACCEPT])],
     ] {
-        assert_eq!(a.say(bad).await, ErrorCode::INVALID_REQUEST, "{bad:?}");
+        assert_eq!(a.acknowledge(bad).await, ErrorCode::INVALID_REQUEST, "{bad:?}");
     }
-    assert_eq!(a.say(&[(0, 3, &[ACCEPT, RELEASE, REJECT, RENEW])]).await, ErrorCode::NONE);
-    assert_eq!(b.say(&[(5, 6, &[ACCEPT])]).await, ErrorCode::NONE);
+    assert_eq!(a.acknowledge(&[(0, 3, &[ACCEPT, RELEASE, REJECT, RENEW])]).await, ErrorCode::NONE);
+    assert_eq!(b.acknowledge(&[(5, 6, &[ACCEPT])]).await, ErrorCode::NONE);
     assert_eq!(offsets(&node).await, Ok(vec![(1, 6)]));
     let node = node.restart(SETTINGS).await;
     let mut c = Session::new(&node, "c", topic_id).await;
@@ -193,7 +193,7 @@ async fn kafka_2_41_members_share_a_partition_and_acknowledgements_survive_a_res
 
 #[tokio::test]
 async fn a_fetch_waits_for_new_records_for_closed_connections_and_for_locks() {
-    let (node, topic_id) = furnished(&[]).await;
+    let (node, topic_id) = prepared_node(&[]).await;
     let (mut a, mut b) = (Session::new(&node, "a", topic_id).await, Session::new(&node, "b", topic_id).await);
     assert_eq!(a.take(100).await, [(0, 9, 1)]);
     let mut producer = node.client().await;
@@ -204,7 +204,7 @@ async fn a_fetch_waits_for_new_records_for_closed_connections_and_for_locks() {
         &[("share.record.lock.duration.ms", Some("1000")), ("share.renew.acknowledge.enable", Some("false"))],
     )
     .await;
-    assert_eq!(b.say(&[(10, 10, &[RENEW])]).await, ErrorCode::INVALID_RECORD_STATE);
+    assert_eq!(b.acknowledge(&[(10, 10, &[RENEW])]).await, ErrorCode::INVALID_RECORD_STATE);
     let (taken, ()) = tokio::join!(b.take(100), async move { drop(a) });
     assert_eq!(taken, [(0, 9, 2)]);
     assert_eq!(b.take(100).await, [(0, 9, 3)], "the lock has run out");
@@ -231,10 +231,10 @@ async fn a_cold_share_fetch_waits_off_the_serving_thread() {
 
 #[tokio::test]
 async fn a_fetch_waits_for_min_bytes_and_respects_its_limits() {
-    let (node, topic_id) = furnished(&[]).await;
+    let (node, topic_id) = prepared_node(&[]).await;
     let mut a = Session::new(&node, "a", topic_id).await;
     let one_batch = ShareFetchRequest { max_bytes: 1, ..a.fetch(100) };
-    assert_eq!(acquired(&ask!(a.client, ShareFetch 2, one_batch)), [(0, 4, 1)]);
+    assert_eq!(acquired(&call!(a.client, ShareFetch 2, one_batch)), [(0, 4, 1)]);
     let much = ShareFetchRequest { min_bytes: 1000, share_acquire_mode: 0, ..a.fetch(6) };
     a.client.send(1, &much.into()).await;
     assert_eq!(offsets(&node).await, Ok(vec![(0, 10)]));
@@ -251,11 +251,11 @@ async fn a_fetch_waits_for_min_bytes_and_respects_its_limits() {
 #[tokio::test]
 async fn sessions_count_their_requests_and_are_bounded() {
     let (node, topic_id) =
-        furnished(&[("group.share.max.share.sessions", "1"), ("group.share.max.size", "1")]).await;
+        prepared_node(&[("group.share.max.share.sessions", "1"), ("group.share.max.size", "1")]).await;
     let (mut a, mut b) = (Session::new(&node, "a", topic_id).await, Session::new(&node, "b", topic_id).await);
-    let mut refusal = async |epoch, said: &[(i64, i64, &[i8])]| {
-        let request = ShareFetchRequest { share_session_epoch: epoch, ..b.request(said) };
-        ask!(b.client, ShareFetch 2, request).error_code
+    let mut refusal = async |epoch, acknowledgements: &[(i64, i64, &[i8])]| {
+        let request = ShareFetchRequest { share_session_epoch: epoch, ..b.request(acknowledgements) };
+        call!(b.client, ShareFetch 2, request).error_code
     };
     assert_eq!(refusal(0, &[(0, 0, &[ACCEPT])]).await, ErrorCode::INVALID_REQUEST);
     assert_eq!(refusal(1, &[]).await, ErrorCode::SHARE_SESSION_NOT_FOUND);
@@ -273,11 +273,11 @@ async fn sessions_count_their_requests_and_are_bounded() {
     };
     for epoch in [0, 2] {
         assert_eq!(
-            ask!(a.client, ShareAcknowledge 2, acknowledge(epoch)).error_code,
+            call!(a.client, ShareAcknowledge 2, acknowledge(epoch)).error_code,
             ErrorCode::INVALID_SHARE_SESSION_EPOCH
         );
     }
-    let closed = ask!(a.client, ShareAcknowledge 1, acknowledge(-1));
+    let closed = call!(a.client, ShareAcknowledge 1, acknowledge(-1));
     assert_eq!(closed.responses[0].partitions[0].error_code, ErrorCode::NONE);
     b.epoch = 0;
     assert_eq!(b.take(2).await, [(1, 1, 2), (2, 2, 1)]);
@@ -286,10 +286,10 @@ async fn sessions_count_their_requests_and_are_bounded() {
 
 #[tokio::test]
 async fn an_empty_group_is_reset_and_deleted_with_its_state() {
-    let (node, topic_id) = furnished(&[]).await;
+    let (node, topic_id) = prepared_node(&[]).await;
     let (mut admin, mut a) = (node.client().await, Session::new(&node, "a", topic_id).await);
     a.take(100).await;
-    assert_eq!(a.say(&[(0, 9, &[ACCEPT])]).await, ErrorCode::NONE);
+    assert_eq!(a.acknowledge(&[(0, 9, &[ACCEPT])]).await, ErrorCode::NONE);
     let alter = {
         use alter_share_group_offsets::{
             AlterShareGroupOffsetsRequestPartition as Partition, AlterShareGroupOffsetsRequestTopic as Topic,
@@ -302,10 +302,13 @@ async fn an_empty_group_is_reset_and_deleted_with_its_state() {
         }
     };
     let delete = DeleteGroupsRequest { groups_names: vec![GROUP.into()] };
-    assert_eq!(ask!(admin, AlterShareGroupOffsets 0, alter.clone()).error_code, ErrorCode::NON_EMPTY_GROUP);
-    assert_eq!(ask!(admin, DeleteGroups 2, delete.clone()).results[0].error_code, ErrorCode::NON_EMPTY_GROUP);
+    assert_eq!(call!(admin, AlterShareGroupOffsets 0, alter.clone()).error_code, ErrorCode::NON_EMPTY_GROUP);
+    assert_eq!(
+        call!(admin, DeleteGroups 2, delete.clone()).results[0].error_code,
+        ErrorCode::NON_EMPTY_GROUP
+    );
     beat(&node, -1).await;
-    let altered = ask!(admin, AlterShareGroupOffsets 0, alter);
+    let altered = call!(admin, AlterShareGroupOffsets 0, alter);
     let errors: Vec<_> =
         altered.responses[0].partitions.iter().map(|partition| partition.error_code).collect();
     assert_eq!(errors, [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION]);
@@ -319,16 +322,16 @@ async fn an_empty_group_is_reset_and_deleted_with_its_state() {
         vec![delete_share_group_offsets::DeleteShareGroupOffsetsRequestTopic { topic_name: "t".into() }];
     let forget = DeleteShareGroupOffsetsRequest { group_id: GROUP.into(), topics };
     for error in [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION] {
-        assert_eq!(ask!(admin, DeleteShareGroupOffsets 0, forget.clone()).responses[0].error_code, error);
+        assert_eq!(call!(admin, DeleteShareGroupOffsets 0, forget.clone()).responses[0].error_code, error);
     }
     assert_eq!(offsets(&node).await, Ok(Vec::new()));
     for _ in 0..2 {
         join(&node).await;
         let mut c = Session::new(&node, "c", topic_id).await;
         assert_eq!(c.take(100).await, [(0, 9, 1)]);
-        assert_eq!(c.say(&[(0, 9, &[ACCEPT])]).await, ErrorCode::NONE);
+        assert_eq!(c.acknowledge(&[(0, 9, &[ACCEPT])]).await, ErrorCode::NONE);
         beat(&node, -1).await;
-        assert_eq!(ask!(admin, DeleteGroups 2, delete.clone()).results[0].error_code, ErrorCode::NONE);
+        assert_eq!(call!(admin, DeleteGroups 2, delete.clone()).results[0].error_code, ErrorCode::NONE);
         assert_eq!(offsets(&node).await, Err(ErrorCode::GROUP_ID_NOT_FOUND));
     }
     node.stop().await;
@@ -336,9 +339,9 @@ async fn an_empty_group_is_reset_and_deleted_with_its_state() {
 
 #[tokio::test]
 async fn a_share_group_has_no_offsets_of_consumers_and_no_classic_members() {
-    let (node, _) = furnished(&[]).await;
+    let (node, _) = prepared_node(&[]).await;
     let mut client = node.client().await;
-    let listed = ask!(client, ListGroups 5, ListGroupsRequest { types_filter: vec!["Share".into()], ..Default::default() });
+    let listed = call!(client, ListGroups 5, ListGroupsRequest { types_filter: vec!["Share".into()], ..Default::default() });
     assert_eq!(
         listed.groups.iter().map(|it| (&*it.group_id, &*it.group_state)).collect::<Vec<_>>(),
         [(GROUP, "Stable")]
@@ -346,15 +349,15 @@ async fn a_share_group_has_no_offsets_of_consumers_and_no_classic_members() {
     let partitions = vec![offset_commit::OffsetCommitRequestPartition::default()];
     let topics =
         vec![offset_commit::OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
-    let committed = ask!(client, OffsetCommit 9, OffsetCommitRequest { group_id: GROUP.into(), topics, ..Default::default() });
+    let committed = call!(client, OffsetCommit 9, OffsetCommitRequest { group_id: GROUP.into(), topics, ..Default::default() });
     assert_eq!(committed.topics[0].partitions[0].error_code, ErrorCode::GROUP_ID_NOT_FOUND);
     let mut writer = crate::transactions::Writer::new(node.client().await, "tx", true, 60_000).await;
     assert_eq!(writer.stage_offset(&mut client, 1).await, ErrorCode::GROUP_ID_NOT_FOUND);
     let join = JoinGroupRequest { group_id: GROUP.into(), session_timeout_ms: 10_000, ..Default::default() };
-    assert_eq!(ask!(client, JoinGroup 9, join).error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
+    assert_eq!(call!(client, JoinGroup 9, join).error_code, ErrorCode::INCONSISTENT_GROUP_PROTOCOL);
     let group_ids = [GROUP, "missing"].map(Str::from).to_vec();
     let described =
-        ask!(client, ShareGroupDescribe 1, ShareGroupDescribeRequest { group_ids, ..Default::default() });
+        call!(client, ShareGroupDescribe 1, ShareGroupDescribeRequest { group_ids, ..Default::default() });
     assert_eq!(described.groups[0].members[0].assignment.topic_partitions[0].partitions, [0]);
     assert_eq!(described.groups[1].error_code, ErrorCode::GROUP_ID_NOT_FOUND);
     node.stop().await;
@@ -366,7 +369,7 @@ async fn records_cannot_be_acknowledged_after_read_access_is_revoked() {
         ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
         ("allow.everyone.if.no.acl.found", "true"),
     ];
-    let (node, topic_id) = furnished(&open).await;
+    let (node, topic_id) = prepared_node(&open).await;
     let mut a = Session::new(&node, "a", topic_id).await;
     a.take(1).await;
     // The topic's first ACL denies access to all other users.
@@ -379,12 +382,12 @@ async fn records_cannot_be_acknowledged_after_read_access_is_revoked() {
         permission_type: 3,
         ..Default::default()
     };
-    let created = ask!(a.client, CreateAcls 3, CreateAclsRequest { creations: vec![creation] });
+    let created = call!(a.client, CreateAcls 3, CreateAclsRequest { creations: vec![creation] });
     assert_eq!(created.results[0].error_code, ErrorCode::NONE);
-    assert_eq!(a.say(&[(0, 0, &[ACCEPT])]).await, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    assert_eq!(a.acknowledge(&[(0, 0, &[ACCEPT])]).await, ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     let request = ShareGroupDescribeRequest { group_ids: vec![GROUP.into()], ..Default::default() };
     assert_eq!(
-        ask!(a.client, ShareGroupDescribe 1, request).groups[0].error_code,
+        call!(a.client, ShareGroupDescribe 1, request).groups[0].error_code,
         ErrorCode::TOPIC_AUTHORIZATION_FAILED
     );
     assert_eq!(offsets(&node).await, Ok(Vec::new()));
@@ -393,11 +396,11 @@ async fn records_cannot_be_acknowledged_after_read_access_is_revoked() {
 
 #[tokio::test]
 async fn the_state_log_starts_at_the_latest_snapshots() {
-    let (node, topic_id) = furnished(&[("share.coordinator.state.topic.prune.interval.ms", "20")]).await;
+    let (node, topic_id) = prepared_node(&[("share.coordinator.state.topic.prune.interval.ms", "20")]).await;
     let mut a = Session::new(&node, "a", topic_id).await;
     a.take(100).await;
     for offset in 1..9 {
-        assert_eq!(a.say(&[(offset, offset, &[ACCEPT])]).await, ErrorCode::NONE);
+        assert_eq!(a.acknowledge(&[(offset, offset, &[ACCEPT])]).await, ErrorCode::NONE);
     }
     let kept = |index| {
         node.broker.offsets(&broker::TopicKey::Name(STATE.into()), index).map(|(end, start)| end - start)
@@ -420,17 +423,17 @@ async fn a_new_leader_resumes_from_the_previous_leaders_state() {
     join(coordinator(&cluster.nodes).await).await;
     let mut a = Session::new(cluster.node(first), "a", topic_id).await;
     let opening = a.request(&[]);
-    ask!(a.client, ShareFetch 2, opening);
+    call!(a.client, ShareFetch 2, opening);
     // The group starts at the log end offset, and has persisted it before any record is produced.
     while offsets(coordinator(&cluster.nodes).await).await != Ok(vec![(0, 0)]) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     a.client.produce("t", 0, batch(&["x"; 6])).await;
     assert_eq!(a.take(4).await, [(0, 3, 1)]);
-    assert_eq!(a.say(&[(0, 0, &[RELEASE]), (1, 3, &[ACCEPT])]).await, ErrorCode::NONE);
+    assert_eq!(a.acknowledge(&[(0, 0, &[RELEASE]), (1, 3, &[ACCEPT])]).await, ErrorCode::NONE);
     let mut b = Session::new(cluster.node(second), "b", topic_id).await;
     let request = b.fetch(100);
-    let refused = ask!(b.client, ShareFetch 2, request);
+    let refused = call!(b.client, ShareFetch 2, request);
     let partition = &refused.responses[0].partitions[0];
     assert_eq!(
         (partition.error_code, partition.current_leader.leader_id),
@@ -446,16 +449,16 @@ async fn a_new_leader_resumes_from_the_previous_leaders_state() {
         })
         .await;
     assert_eq!(b.take(100).await, [(0, 0, 2), (4, 5, 1)]);
-    assert_eq!(b.say(&[(0, 0, &[ACCEPT]), (4, 5, &[ACCEPT])]).await, ErrorCode::NONE);
+    assert_eq!(b.acknowledge(&[(0, 0, &[ACCEPT]), (4, 5, &[ACCEPT])]).await, ErrorCode::NONE);
     cluster.stop().await;
 }
 
 #[tokio::test]
 async fn a_group_that_was_ahead_of_what_the_partition_kept_skips_no_new_record() {
-    let (node, topic_id) = furnished(&[]).await;
+    let (node, topic_id) = prepared_node(&[]).await;
     let mut a = Session::new(&node, "a", topic_id).await;
     assert_eq!(a.take(100).await, [(0, 9, 1)]);
-    assert_eq!(a.say(&[(0, 9, &[ACCEPT])]).await, ErrorCode::NONE);
+    assert_eq!(a.acknowledge(&[(0, 9, &[ACCEPT])]).await, ErrorCode::NONE);
     let node = lose_power(node, SETTINGS, &[("t-0", 5)]).await;
     assert_eq!(node.client().await.produce("t", 0, batch(&["new"; 2])).await.base_offset, 5);
     assert_eq!(Session::new(&node, "b", topic_id).await.take(100).await, [(5, 6, 1)]);
@@ -466,7 +469,7 @@ async fn a_group_that_was_ahead_of_what_the_partition_kept_skips_no_new_record()
 #[tokio::test]
 async fn a_lost_state_is_initialized_again() {
     let one = [("share.coordinator.state.topic.num.partitions", "1")];
-    let (node, topic_id) = furnished(&one).await;
+    let (node, topic_id) = prepared_node(&one).await;
     let node = lose_power(node, &[SETTINGS, &one].concat(), &[("__share_group_state-0", 0)]).await;
     wait_until(|| node.coordinators.groups().inconsistent_share_states() == 1).await;
     assert_eq!(Session::new(&node, "a", topic_id).await.take(100).await, [(0, 9, 1)]);
@@ -476,10 +479,10 @@ async fn a_lost_state_is_initialized_again() {
 #[tokio::test]
 async fn the_batch_size_splits_acquired_ranges_between_stored_batches() {
     for (batch_size, ranges) in [(1, vec![(0, 4, 1), (5, 9, 1)]), (6, vec![(0, 9, 1)])] {
-        let (node, topic_id) = furnished(&[]).await;
+        let (node, topic_id) = prepared_node(&[]).await;
         let mut member = Session::new(&node, "a", topic_id).await;
         let request = ShareFetchRequest { batch_size, share_acquire_mode: 0, ..member.fetch(100) };
-        assert_eq!(acquired(&ask!(member.client, ShareFetch 2, request)), ranges);
+        assert_eq!(acquired(&call!(member.client, ShareFetch 2, request)), ranges);
         node.stop().await;
     }
 }

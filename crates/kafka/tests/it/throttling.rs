@@ -13,7 +13,7 @@ use kafka_wire::{ErrorCode, Records, Request, Str, Uuid};
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use testkit::kafka::{Client, Node, ask, batch, produce_request};
+use testkit::kafka::{Client, Node, batch, call, produce_request};
 use testkit::node::Bound;
 use testkit::wait_until;
 
@@ -80,7 +80,7 @@ fn wait_ms(bytes: usize, limit: f64, window_ms: f64) -> i32 {
 /// Produces a batch on a new connection and returns the throttle time.
 async fn produce(node: &Node, id: &'static str) -> i32 {
     let mut client = node.client().await.called(id);
-    ask!(client, Produce 9, produce_request("t", 0, -1, batch(&["a"]))).throttle_time_ms
+    call!(client, Produce 9, produce_request("t", 0, -1, batch(&["a"]))).throttle_time_ms
 }
 
 #[tokio::test]
@@ -93,13 +93,13 @@ async fn kafka_2_5_a_producer_gets_its_response_immediately_and_is_then_muted() 
     let size = records.len();
     let request = Request::from(produce_request("t", 0, -1, records));
     let mut slow = node.client().await.called("slow");
-    let produced = ask!(slow, Produce 9, request.clone());
+    let produced = call!(slow, Produce 9, request.clone());
     assert_eq!(produced.responses[0].partition_responses[0].error_code, ErrorCode::NONE);
     assert_eq!(produced.throttle_time_ms, wait_ms(size, 1.0, 10_000.0));
     slow.send(4, &ping()).await;
     // Other clients of the same user are served meanwhile.
     for _ in 0..20 {
-        assert_eq!(ask!(quick, Produce 9, request.clone()).throttle_time_ms, 0);
+        assert_eq!(call!(quick, Produce 9, request.clone()).throttle_time_ms, 0);
     }
     let early = slow.stream.try_read(&mut [0]).map_err(|error| error.kind());
     assert_eq!(early, Err(ErrorKind::WouldBlock), "it has to wait for minutes");
@@ -112,7 +112,7 @@ async fn kafka_2_5_a_producer_gets_its_response_immediately_and_is_then_muted() 
     silent.send(4, &ping()).await;
     let end = || node.broker.offsets(&broker::TopicKey::Name("t".into()), 0).map(|(end, _)| end);
     wait_until(|| end() == Ok(23)).await;
-    assert_eq!(ask!(quick, Produce 9, request.clone()).throttle_time_ms, 0);
+    assert_eq!(call!(quick, Produce 9, request.clone()).throttle_time_ms, 0);
     let early = silent.stream.try_read(&mut [0]).map_err(|error| error.kind());
     assert_eq!(early, Err(ErrorKind::WouldBlock));
     node.stop().await;
@@ -141,7 +141,7 @@ async fn fetch(
         topics: offset.map(topic).into_iter().collect(),
         ..Default::default()
     };
-    ask!(client, Fetch 11, request)
+    call!(client, Fetch 11, request)
 }
 
 fn bytes(response: &FetchResponse) -> usize {
@@ -209,7 +209,7 @@ async fn request_time_is_counted_and_throttles_for_at_most_a_second() {
         let mut client = node.client().await.called(id);
         for _ in 0..2 {
             let Request::ApiVersions(request) = ping() else { panic!("it is one") };
-            assert_eq!(ask!(client, ApiVersions 4, request).throttle_time_ms, wait_ms, "{id}");
+            assert_eq!(call!(client, ApiVersions 4, request).throttle_time_ms, wait_ms, "{id}");
         }
     }
     node.stop().await;
@@ -247,7 +247,7 @@ async fn too_many_partition_mutations_are_rejected_or_throttled() {
         let name = Str::from(name);
         let topic = CreatableTopic { name, num_partitions, replication_factor: 1, ..Default::default() };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only };
-        let created = ask!(node.client().await.called(id), CreateTopics version, request);
+        let created = call!(node.client().await.called(id), CreateTopics version, request);
         (created.topics[0].error_code, created.throttle_time_ms)
     };
     let refused = ErrorCode::THROTTLING_QUOTA_EXCEEDED;
@@ -260,20 +260,20 @@ async fn too_many_partition_mutations_are_rejected_or_throttled() {
         let topic = CreatePartitionsTopic { name: "c".into(), count: 2, assignments: None };
         let request =
             CreatePartitionsRequest { topics: vec![topic], timeout_ms: 10_000, validate_only: false };
-        let grown = ask!(node.client().await.called("busy"), CreatePartitions version, request);
+        let grown = call!(node.client().await.called("busy"), CreatePartitions version, request);
         (grown.results[0].error_code, grown.throttle_time_ms)
     };
     assert_eq!(grow(3).await, (refused, 200));
     let named = vec![DeleteTopicState { name: Some("a".into()), topic_id: Uuid::nil() }];
     let request = DeleteTopicsRequest { topics: named, timeout_ms: 10_000, ..Default::default() };
-    let deleted = ask!(node.client().await.called("busy"), DeleteTopics 6, request);
+    let deleted = call!(node.client().await.called("busy"), DeleteTopics 6, request);
     assert_eq!((deleted.responses[0].error_code, deleted.throttle_time_ms), (refused, 200));
     // Clients that do not support the error are served and throttled.
     assert_eq!(create(5, "busy", "b", 1, false).await, (ErrorCode::NONE, 400));
     assert_eq!(grow(2).await, (ErrorCode::NONE, 600));
     let request =
         DeleteTopicsRequest { topic_names: vec!["a".into()], timeout_ms: 10_000, ..Default::default() };
-    let deleted = ask!(node.client().await.called("busy"), DeleteTopics 4, request);
+    let deleted = call!(node.client().await.called("busy"), DeleteTopics 4, request);
     assert_eq!((deleted.responses[0].error_code, deleted.throttle_time_ms), (ErrorCode::NONE, 1_800));
     clock.advance(1_800);
     assert_eq!(create(7, "busy", "a", 1, false).await, (ErrorCode::NONE, 0));

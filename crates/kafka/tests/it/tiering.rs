@@ -19,7 +19,7 @@ use std::fs;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use testkit::kafka::{Client, Node, ask, batch, builder, keyed_batch};
+use testkit::kafka::{Client, Node, batch, builder, call, keyed_batch};
 use testkit::{wait_until, within};
 
 const TIERED: &[(&str, &str)] = &[("remote.storage.enable", "true"), ("retention.ms", "-1")];
@@ -130,7 +130,7 @@ async fn offload(node: &Node) -> Arc<RemoteLog> {
 }
 
 async fn fetch_once(client: &mut Client, offset: i64) -> PartitionData {
-    ask!(client, Fetch 12, FetchRequest { isolation_level: 1, ..fetch("t", offset) })
+    call!(client, Fetch 12, FetchRequest { isolation_level: 1, ..fetch("t", offset) })
         .responses
         .remove(0)
         .partitions
@@ -171,7 +171,7 @@ async fn list_offset(node: &Node, timestamp: i64) -> Result<i64, ErrorCode> {
         topics: vec![ListOffsetsTopic { name: "t".into(), partitions }],
         ..Default::default()
     };
-    let listed = ask!(node.client().await, ListOffsets 11, request).topics.remove(0).partitions.remove(0);
+    let listed = call!(node.client().await, ListOffsets 11, request).topics.remove(0).partitions.remove(0);
     assert_eq!(listed.offset >= 0, listed.leader_epoch >= 0, "{timestamp}");
     if listed.error_code == ErrorCode::NONE { Ok(listed.offset) } else { Err(listed.error_code) }
 }
@@ -300,7 +300,7 @@ async fn a_failing_bucket_delays_only_remote_reads() {
     client.produce("local", 0, batch(&["a"])).await;
     let both =
         FetchRequest { topics: [fetch("t", 0).topics, fetch("local", 0).topics].concat(), ..fetch("t", 0) };
-    assert_eq!(base_offsets(&ask!(client, Fetch 12, both).responses[1].partitions[0].records), [0]);
+    assert_eq!(base_offsets(&call!(client, Fetch 12, both).responses[1].partitions[0].records), [0]);
     let (data, ()) = tokio::join!(fetch_once(&mut client, 0), async {
         let errors = metrics(&node).fetches.errors;
         wait_until(|| metrics(&node).fetches.errors > errors + 1).await;
@@ -356,7 +356,7 @@ async fn delete_records_retention_and_topic_deletion_remove_objects() {
         name: "t".into(),
         partitions: vec![DeleteRecordsPartition { partition_index: 0, offset: 3 }],
     }];
-    let deleted = ask!(client, DeleteRecords 2, DeleteRecordsRequest { topics, timeout_ms: 30_000 });
+    let deleted = call!(client, DeleteRecords 2, DeleteRecordsRequest { topics, timeout_ms: 30_000 });
     assert_eq!(deleted.topics[0].partitions[0].low_watermark, 3);
     assert_eq!(fetch_once(&mut client, 2).await.error_code, ErrorCode::OFFSET_OUT_OF_RANGE);
     assert_eq!(list_offset(&node, 0).await, Ok(3));
@@ -511,7 +511,7 @@ async fn new_replicas_copy_only_the_tail_and_know_the_producers() {
         let topics = vec![ReassignableTopic { name: "t".into(), partitions }];
         let request = AlterPartitionReassignmentsRequest { timeout_ms: 10_000, topics, ..Default::default() };
         assert_eq!(
-            ask!(first.client().await, AlterPartitionReassignments 1, request).error_code,
+            call!(first.client().await, AlterPartitionReassignments 1, request).error_code,
             ErrorCode::NONE
         );
         let node = cluster.node(target);

@@ -20,20 +20,20 @@ use tokio::runtime::Handle;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A CA, and a directory with the certificates that it has signed.
-pub(crate) struct Office {
+pub(crate) struct TestCa {
     dir: TempDir,
     authority: CertifiedIssuer<'static, KeyPair>,
 }
 
-impl Office {
-    pub(crate) fn new() -> Office {
+impl TestCa {
+    pub(crate) fn new() -> TestCa {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let key = KeyPair::generate().expect("a key");
         let authority = CertifiedIssuer::self_signed(params, key).expect("a certificate");
-        let office = Office { dir: tempfile::tempdir().expect("a directory"), authority };
-        std::fs::write(office.path("ca"), office.authority.pem()).expect("the disk works");
-        office
+        let ca = TestCa { dir: tempfile::tempdir().expect("a directory"), authority };
+        std::fs::write(ca.path("ca"), ca.authority.pem()).expect("the disk works");
+        ca
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -134,8 +134,8 @@ async fn consume(client: &Tcp, to: SocketAddr, bytes: usize) -> Bytes {
 
 #[tokio::test]
 async fn clients_produce_and_consume_over_tls() {
-    let office = Office::new();
-    let key = office.sign("server");
+    let ca = TestCa::new();
+    let key = ca.sign("server");
     let bound = Bound::new(&[
         ("listeners", "PLAINTEXT://127.0.0.1:0,OUT://127.0.0.1:0"),
         ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,OUT:SSL"),
@@ -145,7 +145,7 @@ async fn clients_produce_and_consume_over_tls() {
     .await;
     let (plain, secured) = (bound.address(0), bound.address(1));
     let node = bound.open().await.serve().await;
-    let client = office.client(None);
+    let client = ca.client(None);
     create_topic(&client, secured, 1).await;
     // One that is sent from memory, and one that a plain connection would get from the file.
     let records = [batch(&["small"]), batch(&[&"large".repeat(180_000)])];
@@ -164,12 +164,12 @@ async fn clients_produce_and_consume_over_tls() {
 
 #[tokio::test]
 async fn certificates_determine_which_clients_are_accepted() {
-    let office = Office::new();
-    let key = office.sign("server");
+    let ca = TestCa::new();
+    let key = ca.sign("server");
     for name in ["ann", "bob"] {
-        office.sign(name);
+        ca.sign(name);
     }
-    let trusted = office.path("ca").display().to_string();
+    let trusted = ca.path("ca").display().to_string();
     let node = Node::with(&[
         ("listeners", "SSL://127.0.0.1:0"),
         ("security.inter.broker.protocol", "SSL"),
@@ -181,15 +181,15 @@ async fn certificates_determine_which_clients_are_accepted() {
     ])
     .await;
     for (name, comes_in) in [(Some("ann"), true), (Some("bob"), false), (None, false)] {
-        let asked = call(&office.client(name), node.address, 9, MetadataRequest::default()).await;
-        assert_eq!(asked.is_ok(), comes_in, "{name:?}: {asked:?}");
+        let requested = call(&ca.client(name), node.address, 9, MetadataRequest::default()).await;
+        assert_eq!(requested.is_ok(), comes_in, "{name:?}: {requested:?}");
     }
     // Only nodes may forward requests for other principals.
     for (name, error) in
         [("ann", ErrorCode::CLUSTER_AUTHORIZATION_FAILED), ("server", ErrorCode::INVALID_REQUEST)]
     {
-        let asked = call(&office.client(Some(name)), node.address, 0, EnvelopeRequest::default()).await;
-        let Ok(Response::Envelope(refused)) = asked else { panic!("{asked:?}") };
+        let requested = call(&ca.client(Some(name)), node.address, 0, EnvelopeRequest::default()).await;
+        let Ok(Response::Envelope(refused)) = requested else { panic!("{requested:?}") };
         assert_eq!(refused.error_code, error, "{name}");
     }
     node.stop().await;
@@ -197,11 +197,11 @@ async fn certificates_determine_which_clients_are_accepted() {
 
 #[tokio::test]
 async fn three_nodes_communicate_only_over_tls() {
-    let office = Office::new();
-    let trusted = office.path("ca").display().to_string();
+    let ca = TestCa::new();
+    let trusted = ca.path("ca").display().to_string();
     let mut bound = Vec::new();
     for id in ["1", "2", "3"] {
-        let key = office.sign(&format!("node{id}"));
+        let key = ca.sign(&format!("node{id}"));
         let settings = [
             ("node.id", id),
             ("listeners", "SSL://127.0.0.1:0"),
@@ -232,8 +232,8 @@ async fn three_nodes_communicate_only_over_tls() {
         }
     };
     tokio::time::timeout(TIMEOUT, know_each_other).await.expect("all are registered");
-    office.sign("ann");
-    let client = office.client(Some("ann"));
+    ca.sign("ann");
+    let client = ca.client(Some("ann"));
     // A node that is not the controller forwards the request.
     create_topic(&client, nodes[1].address, 3).await;
     let leader = nodes[1].controller.view().partition("t", 0).expect("it was created").leader;

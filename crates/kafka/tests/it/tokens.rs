@@ -1,6 +1,6 @@
 //! Delegation tokens: creation, use and expiry.
+use crate::authorization::allow;
 use crate::logins::{authenticate, handshake, log_in, start};
-use crate::rights::allow;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use ensemble::Coordinator;
@@ -15,7 +15,7 @@ use kafka_wire::{Bytes, ErrorCode};
 use security::authorizer::{AclOperation, ResourceType};
 use security::sasl::Mechanism;
 use sha2::{Digest, Sha256};
-use testkit::kafka::{Client, Node, ask};
+use testkit::kafka::{Client, Node, call};
 
 const SECRET: (&str, &str) = ("delegation.token.secret.key", "the-clusters-secret");
 const ANN: (&str, &str) = ("ann", "ann-pw");
@@ -43,26 +43,30 @@ async fn create(
         renewers: renewers.collect(),
         max_lifetime_ms: -1,
     };
-    ask!(client, CreateDelegationToken 3, request)
+    call!(client, CreateDelegationToken 3, request)
 }
 
 async fn renew(client: &mut Client, hmac: &Bytes) -> (ErrorCode, i64) {
     let request = RenewDelegationTokenRequest { hmac: hmac.clone(), renew_period_ms: 5_000 };
-    let response = ask!(client, RenewDelegationToken 2, request);
+    let response = call!(client, RenewDelegationToken 2, request);
     (response.error_code, response.expiry_timestamp_ms)
 }
 
 async fn expire(client: &mut Client, hmac: &Bytes, expiry_time_period_ms: i64) -> ErrorCode {
     let request = ExpireDelegationTokenRequest { hmac: hmac.clone(), expiry_time_period_ms };
-    ask!(client, ExpireDelegationToken 2, request).error_code
+    call!(client, ExpireDelegationToken 2, request).error_code
 }
 
 /// The IDs of the tokens that the client can describe.
 async fn described(client: &mut Client) -> Vec<String> {
-    let all = ask!(client, DescribeDelegationToken 3, DescribeDelegationTokenRequest { owners: None });
+    let all = call!(client, DescribeDelegationToken 3, DescribeDelegationTokenRequest { owners: None });
     assert_eq!(all.error_code, ErrorCode::NONE);
-    let of_nobody = DescribeDelegationTokenRequest { owners: Some(Vec::new()) };
-    assert_eq!(ask!(client, DescribeDelegationToken 3, of_nobody), all, "Kafka's tool sends an empty list");
+    let without_owners = DescribeDelegationTokenRequest { owners: Some(Vec::new()) };
+    assert_eq!(
+        call!(client, DescribeDelegationToken 3, without_owners),
+        all,
+        "Kafka's tool sends an empty list"
+    );
     all.tokens.iter().map(|token| token.token_id.to_string()).collect()
 }
 
@@ -112,7 +116,7 @@ async fn a_token_acts_for_its_owner_until_it_is_gone() {
     let (data, _) = node.tree.get(&path).await.expect("a read").expect("the znode");
     assert!(data.expect("data").starts_with(br#"{"version":3,"owner":"User%3Aann""#));
     let mut client = with_token(&node, &id, &hmac).await.expect("it is good");
-    let metadata = ask!(client, Metadata 12, MetadataRequest { topics: None, ..Default::default() });
+    let metadata = call!(client, Metadata 12, MetadataRequest { topics: None, ..Default::default() });
     assert_eq!(metadata.brokers.len(), 1);
     // A client authenticated with a token cannot create tokens.
     let refused = create(&mut client, &[], "").await.error_code;
@@ -137,10 +141,10 @@ async fn a_token_acts_for_its_owner_until_it_is_gone() {
 #[tokio::test]
 async fn tokens_require_authentication_and_belong_to_their_owner() {
     let node = start(&[SECRET, ("super.users", "User:bob")]).await;
-    let mut nobody = Client::connect(node.node.places().kafka[1]).await;
+    let mut anonymous = Client::connect(node.node.places().kafka[1]).await;
     let refused = ErrorCode::DELEGATION_TOKEN_REQUEST_NOT_ALLOWED;
-    assert_eq!(create(&mut nobody, &[], "").await.error_code, refused);
-    assert_eq!(renew(&mut nobody, &Bytes::new()).await.0, refused);
+    assert_eq!(create(&mut anonymous, &[], "").await.error_code, refused);
+    assert_eq!(renew(&mut anonymous, &Bytes::new()).await.0, refused);
     let (mut ann, mut bob) = (known(&node, ANN).await, known(&node, BOB).await);
     let strange = create(&mut ann, &[("Group", "x")], "").await.error_code;
     assert_eq!(strange, ErrorCode::INVALID_PRINCIPAL_TYPE);
@@ -171,7 +175,7 @@ async fn acls_control_creating_and_describing_other_users_tokens() {
     let mut admin = Client::connect(node.node.places().kafka[1]).await;
     let mut give = async |user: &str, operation, resource_type, name: &str| {
         let request = CreateAclsRequest { creations: vec![allow(user, (operation, resource_type), name)] };
-        assert_eq!(ask!(admin, CreateAcls 3, request).results[0].error_code, ErrorCode::NONE);
+        assert_eq!(call!(admin, CreateAcls 3, request).results[0].error_code, ErrorCode::NONE);
     };
     let (mut ann, mut bob) = (known(&node, ANN).await, known(&node, BOB).await);
     let refused = ErrorCode::DELEGATION_TOKEN_AUTHORIZATION_FAILED;

@@ -10,30 +10,30 @@ use kafka_wire::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, T
 use kafka_wire::messages::*;
 use kafka_wire::{Bytes, ErrorCode, Str};
 use std::time::Duration;
-use testkit::kafka::{Client, Node, ask, builder, produce_request};
+use testkit::kafka::{Client, Node, builder, call, produce_request};
 use testkit::{TIMEOUT, wait_until};
 
 const SMALL: &[(&str, &str)] =
     &[("transaction.state.log.num.partitions", "1"), ("offsets.topic.num.partitions", "1")];
 
 /// Repeats `attempt` until its error is not retriable.
-pub(crate) async fn patiently<T>(mut attempt: impl AsyncFnMut() -> (ErrorCode, T)) -> (ErrorCode, T) {
-    let answered = async {
+pub(crate) async fn with_retries<T>(mut attempt: impl AsyncFnMut() -> (ErrorCode, T)) -> (ErrorCode, T) {
+    let result = async {
         loop {
             match attempt().await {
                 (error, _) if error.is_retriable() => tokio::time::sleep(Duration::from_millis(5)).await,
-                answer => return answer,
+                response => return response,
             }
         }
     };
-    tokio::time::timeout(TIMEOUT, answered).await.expect("a response in time")
+    tokio::time::timeout(TIMEOUT, result).await.expect("a response in time")
 }
 
 /// The node ID of the coordinator of a group (0) or a transactional ID (1).
 pub(crate) async fn find(client: &mut Client, key_type: i8, key: &str) -> i32 {
     let request = FindCoordinatorRequest { key: key.into(), key_type, ..Default::default() };
-    let found = patiently(async || {
-        let found = ask!(client, FindCoordinator 3, request.clone());
+    let found = with_retries(async || {
+        let found = call!(client, FindCoordinator 3, request.clone());
         (found.error_code, found.node_id)
     });
     found.await.1
@@ -62,8 +62,8 @@ impl Writer {
             transaction_timeout_ms,
             ..Default::default()
         };
-        let (error, given) = patiently(async || {
-            let given = ask!(coordinator, InitProducerId 5, request.clone());
+        let (error, given) = with_retries(async || {
+            let given = call!(coordinator, InitProducerId 5, request.clone());
             (given.error_code, given)
         })
         .await;
@@ -91,9 +91,9 @@ impl Writer {
             v3_and_below_topics: vec![AddPartitionsToTxnTopic { name: topic.into(), partitions: vec![0] }],
             ..Default::default()
         };
-        let announced = patiently(async || {
-            let answer = ask!(self.coordinator, AddPartitionsToTxn 3, request.clone());
-            (answer.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code, ())
+        let announced = with_retries(async || {
+            let response = call!(self.coordinator, AddPartitionsToTxn 3, request.clone());
+            (response.results_by_topic_v3_and_below[0].results_by_partition[0].partition_error_code, ())
         });
         announced.await.0
     }
@@ -109,13 +109,13 @@ impl Writer {
     pub(crate) async fn send(&mut self, leader: &mut Client, topic: &str) -> (ErrorCode, Option<Str>) {
         let request = self.request(topic, self.sequence);
         let version = if self.is_v2 { 12 } else { 9 };
-        let sent = patiently(async || {
-            let answer = ask!(leader, Produce version, request.clone())
+        let sent = with_retries(async || {
+            let response = call!(leader, Produce version, request.clone())
                 .responses
                 .remove(0)
                 .partition_responses
                 .remove(0);
-            (answer.error_code, answer.error_message)
+            (response.error_code, response.error_message)
         });
         let sent = sent.await;
         self.sequence += i32::from(sent.0 == ErrorCode::NONE);
@@ -142,8 +142,10 @@ impl Writer {
                 producer_epoch,
                 group_id: GROUP.into(),
             };
-            patiently(async || (ask!(self.coordinator, AddOffsetsToTxn 3, request.clone()).error_code, ()))
-                .await;
+            with_retries(async || {
+                (call!(self.coordinator, AddOffsetsToTxn 3, request.clone()).error_code, ())
+            })
+            .await;
         }
         let partitions = vec![TxnOffsetCommitRequestPartition { committed_offset, ..Default::default() }];
         let request = TxnOffsetCommitRequest {
@@ -155,9 +157,9 @@ impl Writer {
             ..Default::default()
         };
         let version = if self.is_v2 { 5 } else { 3 };
-        let staged = patiently(async || {
+        let staged = with_retries(async || {
             (
-                ask!(coordinator, TxnOffsetCommit version, request.clone()).topics[0].partitions[0]
+                call!(coordinator, TxnOffsetCommit version, request.clone()).topics[0].partitions[0]
                     .error_code,
                 (),
             )
@@ -173,8 +175,8 @@ impl Writer {
             committed,
         };
         let version = if self.is_v2 { 5 } else { 3 };
-        let (error, ended) = patiently(async || {
-            let ended = ask!(self.coordinator, EndTxn version, request.clone());
+        let (error, ended) = with_retries(async || {
+            let ended = call!(self.coordinator, EndTxn version, request.clone());
             (ended.error_code, ended)
         })
         .await;
@@ -190,8 +192,8 @@ pub(crate) async fn committed(leader: &mut Client) -> (i64, Vec<i64>) {
     let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
     let topics = vec![FetchTopic { topic: "t".into(), partitions, ..Default::default() }];
     let request = FetchRequest { isolation_level: 1, topics, ..Default::default() };
-    let (_, fetched) = patiently(async || {
-        let fetched = ask!(leader, Fetch 12, request.clone()).responses.remove(0).partitions.remove(0);
+    let (_, fetched) = with_retries(async || {
+        let fetched = call!(leader, Fetch 12, request.clone()).responses.remove(0).partitions.remove(0);
         (fetched.error_code, fetched)
     })
     .await;
@@ -203,7 +205,7 @@ pub(crate) async fn committed(leader: &mut Client) -> (i64, Vec<i64>) {
 
 /// Waits until the last stable offset of `t` reaches `stable`, and returns the first offsets of the aborted transactions.
 pub(crate) async fn aborted_below(leader: &mut Client, stable: i64) -> Vec<i64> {
-    let seen = patiently(async || match committed(leader).await {
+    let seen = with_retries(async || match committed(leader).await {
         (now, aborted) if now >= stable => (ErrorCode::NONE, aborted),
         _ => (ErrorCode::OFFSET_NOT_AVAILABLE, Vec::new()),
     });
@@ -213,18 +215,18 @@ pub(crate) async fn aborted_below(leader: &mut Client, stable: i64) -> Vec<i64> 
 pub(crate) async fn offset(coordinator: &mut Client, require_stable: bool) -> (ErrorCode, i64) {
     let topics = Some(vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }]);
     let request = OffsetFetchRequest { group_id: GROUP.into(), topics, require_stable, ..Default::default() };
-    let fetched = ask!(coordinator, OffsetFetch 7, request);
+    let fetched = call!(coordinator, OffsetFetch 7, request);
     let partition =
         fetched.topics.first().map(|topic| &topic.partitions[0]).filter(|_| !fetched.error_code.is_error());
     partition.map_or((fetched.error_code, -1), |partition| (partition.error_code, partition.committed_offset))
 }
 
 pub(crate) async fn stable_offset(coordinator: &mut Client) -> i64 {
-    patiently(async || offset(coordinator, true).await).await.1
+    with_retries(async || offset(coordinator, true).await).await.1
 }
 
 /// A node with the topic `t` and a coordinator of groups.
-async fn furnished(settings: &[(&str, &str)]) -> (Node, Client) {
+async fn prepared_node(settings: &[(&str, &str)]) -> (Node, Client) {
     let node = Node::with(&[SMALL, settings].concat()).await;
     let mut client = node.client().await;
     client.create_topic("t", 1).await;
@@ -253,7 +255,7 @@ async fn commit_and_abort(writer: &mut Writer, leader: &mut Client, group: &mut 
 
 #[tokio::test]
 async fn kafka_2_31_records_and_offsets_commit_atomically() {
-    let (node, mut leader) = furnished(&[]).await;
+    let (node, mut leader) = prepared_node(&[]).await;
     let mut group = node.client().await;
     for (base, is_v2) in [(0, false), (4, true)] {
         let mut writer = Writer::new(node.client().await, "tx", is_v2, 60_000).await;
@@ -283,7 +285,7 @@ async fn markers_and_verification_requests_reach_other_nodes() {
 
 #[tokio::test]
 async fn a_late_batch_does_not_open_a_hanging_transaction() {
-    let (node, mut leader) = furnished(&[]).await;
+    let (node, mut leader) = prepared_node(&[]).await;
     let mut writer = Writer::new(node.client().await, "tx", false, 60_000).await;
     writer.write(&mut leader, "t").await;
     assert_eq!(writer.end(true).await, ErrorCode::NONE);
@@ -296,7 +298,7 @@ async fn a_late_batch_does_not_open_a_hanging_transaction() {
 #[tokio::test]
 async fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
     for is_v2 in [false, true] {
-        let (node, mut leader) = furnished(&[]).await;
+        let (node, mut leader) = prepared_node(&[]).await;
         let mut old = Writer::new(node.client().await, "tx", is_v2, 60_000).await;
         old.write(&mut leader, "t").await;
         let new = Writer::new(node.client().await, "tx", is_v2, 60_000).await;
@@ -311,7 +313,7 @@ async fn a_new_producer_fences_the_old_one_and_aborts_its_transaction() {
 
 #[tokio::test]
 async fn an_abandoned_transaction_times_out_and_its_id_expires() {
-    let (node, mut leader) = furnished(&[
+    let (node, mut leader) = prepared_node(&[
         ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "20"),
         ("transaction.remove.expired.transaction.cleanup.interval.ms", "20"),
         ("transactional.id.expiration.ms", "1500"),
@@ -321,8 +323,8 @@ async fn an_abandoned_transaction_times_out_and_its_id_expires() {
     writer.write(&mut leader, "t").await;
     assert_eq!(aborted_below(&mut leader, 2).await, [0]);
     let request = DescribeTransactionsRequest { transactional_ids: vec!["tx".into()] };
-    let forgotten = patiently(async || {
-        match ask!(leader, DescribeTransactions 0, request.clone()).transaction_states[0].error_code {
+    let forgotten = with_retries(async || {
+        match call!(leader, DescribeTransactions 0, request.clone()).transaction_states[0].error_code {
             ErrorCode::NONE => (ErrorCode::CONCURRENT_TRANSACTIONS, ()),
             error => (error, ()),
         }
@@ -333,7 +335,7 @@ async fn an_abandoned_transaction_times_out_and_its_id_expires() {
 
 #[tokio::test]
 async fn an_open_transaction_outlives_a_restart() {
-    let (node, mut leader) = furnished(&[]).await;
+    let (node, mut leader) = prepared_node(&[]).await;
     let mut writer = Writer::new(node.client().await, "tx", true, 600_000).await;
     writer.write(&mut leader, "t").await;
     assert_eq!(writer.stage_offset(&mut leader, 7).await, ErrorCode::NONE);
@@ -341,7 +343,7 @@ async fn an_open_transaction_outlives_a_restart() {
     let mut leader = node.client().await;
     writer.coordinator = node.client().await;
     assert_eq!(committed(&mut leader).await.0, 0);
-    assert_eq!(patiently(async || offset(&mut leader, false).await).await, (ErrorCode::NONE, -1));
+    assert_eq!(with_retries(async || offset(&mut leader, false).await).await, (ErrorCode::NONE, -1));
     writer.write(&mut leader, "t").await;
     assert_eq!(writer.end(true).await, ErrorCode::NONE);
     assert_eq!((aborted_below(&mut leader, 3).await, stable_offset(&mut leader).await), (vec![], 7));
@@ -350,12 +352,12 @@ async fn an_open_transaction_outlives_a_restart() {
 
 #[tokio::test]
 async fn transactions_are_listed_by_filters_and_described() {
-    let (node, mut client) = furnished(&[]).await;
+    let (node, mut client) = prepared_node(&[]).await;
     let mut busy = Writer::new(node.client().await, "pay-1", true, 60_000).await;
     let idle = Writer::new(node.client().await, "ship-1", true, 60_000).await;
     busy.write(&mut client, "t").await;
     let mut list = async |request: ListTransactionsRequest| {
-        let listed = ask!(client, ListTransactions 2, request);
+        let listed = call!(client, ListTransactions 2, request);
         let ids: Vec<String> =
             listed.transaction_states.iter().map(|one| one.transactional_id.to_string()).collect();
         (listed.error_code, ids.join(" "), listed.unknown_state_filters.len())
@@ -375,7 +377,7 @@ async fn transactions_are_listed_by_filters_and_described() {
     }
     assert_eq!(list(matching("(")).await.0, ErrorCode::INVALID_REGULAR_EXPRESSION);
     let request = DescribeTransactionsRequest { transactional_ids: vec!["pay-1".into()] };
-    let described = ask!(client, DescribeTransactions 0, request).transaction_states.remove(0);
+    let described = call!(client, DescribeTransactions 0, request).transaction_states.remove(0);
     assert_eq!((&*described.transaction_state, described.producer_id), ("Ongoing", busy.id));
     assert_eq!((&*described.topics[0].topic, &described.topics[0].partitions[..]), ("t", &[0][..]));
     node.stop().await;
@@ -383,7 +385,7 @@ async fn transactions_are_listed_by_filters_and_described() {
 
 #[tokio::test]
 async fn invalid_producer_initialization_is_rejected() {
-    let (node, mut client) = furnished(&[]).await;
+    let (node, mut client) = prepared_node(&[]).await;
     find(&mut client, 1, "tx").await;
     let named = |name: &str, transaction_timeout_ms| InitProducerIdRequest {
         transactional_id: Some(name.into()),
@@ -396,7 +398,7 @@ async fn invalid_producer_initialization_is_rejected() {
         (named("tx", 0), ErrorCode::INVALID_TRANSACTION_TIMEOUT),
         (named("tx", 900_001), ErrorCode::INVALID_TRANSACTION_TIMEOUT),
     ] {
-        assert_eq!(ask!(client, InitProducerId 5, request).error_code, error);
+        assert_eq!(call!(client, InitProducerId 5, request).error_code, error);
     }
     let unnamed: Bytes =
         builder(&[(None, Some("v"))]).producer(1, 0, 0).transactional().build().expect("small").to_bytes();
@@ -409,7 +411,7 @@ async fn invalid_producer_initialization_is_rejected() {
 
 #[tokio::test]
 async fn the_znodes_topic_rejects_transactions_with_a_reason() {
-    let (node, mut client) = furnished(&[]).await;
+    let (node, mut client) = prepared_node(&[]).await;
     for is_v2 in [false, true] {
         let mut writer = Writer::new(node.client().await, "tx", is_v2, 60_000).await;
         assert!(is_v2 || writer.announce("__znodes").await == ErrorCode::NONE);

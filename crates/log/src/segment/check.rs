@@ -75,7 +75,7 @@ impl Segment {
                 Step::End => break,
                 Step::Broken(reason) => reason,
                 Step::Found((position, batch)) => {
-                    match self.judge(&batch, position, checked.next_offset, demands)? {
+                    match self.validate(&batch, position, checked.next_offset, demands)? {
                         None => {
                             self.note_batch(batch.header(), position, demands.index_interval)?;
                             visit(&batch);
@@ -124,7 +124,7 @@ impl Segment {
     }
 
     /// Why a batch can't be part of this segment.
-    fn judge(
+    fn validate(
         &self,
         batch: &Batch,
         position: u64,
@@ -163,12 +163,16 @@ impl Segment {
     }
 
     /// The first valid batch after the unreadable one at `position`, with its position. Its offset is at least `due`.
-    pub(crate) fn whole_behind(&self, position: u64, due: i64) -> Result<Option<(u64, Batch)>, LogError> {
+    pub(crate) fn next_intact_batch(
+        &self,
+        position: u64,
+        due: i64,
+    ) -> Result<Option<(u64, Batch)>, LogError> {
         let length = self.length()?;
         // Usually only the body is corrupt, and the header still gives the position of the next batch.
         let header = BatchHeader::parse(&self.read(position, HEADER_SIZE)?);
         if let Ok(header) = header
-            && let Some(batch) = self.whole_at(position + header.size() as u64, due, length)?
+            && let Some(batch) = self.intact_batch_at(position + header.size() as u64, due, length)?
         {
             return Ok(Some((position + header.size() as u64, batch)));
         }
@@ -186,7 +190,7 @@ impl Segment {
                 if offset < due || !self.covers(offset) {
                     continue;
                 }
-                if let Some(batch) = self.whole_at(start + at as u64, due, length)? {
+                if let Some(batch) = self.intact_batch_at(start + at as u64, due, length)? {
                     return Ok(Some((start + at as u64, batch)));
                 }
             }
@@ -196,7 +200,12 @@ impl Segment {
     }
 
     /// The batch at `position`, if it is complete and valid.
-    pub(crate) fn whole_at(&self, position: u64, due: i64, length: u64) -> Result<Option<Batch>, LogError> {
+    pub(crate) fn intact_batch_at(
+        &self,
+        position: u64,
+        due: i64,
+        length: u64,
+    ) -> Result<Option<Batch>, LogError> {
         let mut scan = BatchScan::new(self.file(), position, length);
         match scan.step().map_err(|error| self.io("reading", error))? {
             Step::Found((_, batch)) => {

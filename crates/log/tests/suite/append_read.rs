@@ -237,7 +237,7 @@ fn appends_reads_and_maintenance_run_concurrently() {
             while log.log_end_offset() < 3 * EACH {
                 log.flush().expect("flush");
                 log.enforce_retention().expect("retention");
-                log.remove_doomed_files().expect("removal");
+                log.remove_deleted_files().expect("removal");
             }
         });
         let reader = scope.spawn(|| {

@@ -175,7 +175,7 @@ fn small_segments_are_merged() {
     assert_eq!(log.segment_offsets().len(), 2, "of {many}");
     let left = records(&log);
     bench.advance(1000);
-    log.remove_doomed_files().expect("due");
+    log.remove_deleted_files().expect("due");
     drop(log);
     assert_eq!(records(&bench.open()), left);
 }
@@ -261,19 +261,19 @@ fn a_log_is_deleted_once_its_compaction_has_ended() {
         while !bench.faults.compactions.is_reached() {
             std::thread::yield_now();
         }
-        let (discarded, heard) = channel();
+        let (discarded, receiver) = channel();
         let log = &log;
         scope.spawn(move || {
             log.discard();
             discarded.send(())
         });
         // Compaction accesses files by name. If the deletion completed now, a new log could reuse these names.
-        let early = heard.recv_timeout(Duration::from_millis(300));
+        let early = receiver.recv_timeout(Duration::from_millis(300));
         drop(release);
         assert_eq!(early, Err(RecvTimeoutError::Timeout));
         let cleaned = cleaning.join().expect("no panic");
         assert!(matches!(cleaned, Err(LogError::Closed { .. })), "{cleaned:?}");
-        assert_eq!(heard.recv(), Ok(()));
+        assert_eq!(receiver.recv(), Ok(()));
     });
 }
 

@@ -160,7 +160,7 @@ fn scanning_modifies_nothing() {
     for trust in [Trust::Flushed, Trust::Nothing { needed_from: 0 }] {
         let examined = Log::examine(options(&bench), trust).expect("it can be read");
         let mut seen = 0;
-        let behind = examined.read_behind(|_| seen += 1).expect("it can be read");
+        let behind = examined.read_after_damage(|_| seen += 1).expect("it can be read");
         assert_eq!(behind.batches, seen);
         if trust != Trust::Flushed {
             let damage = examined.damage().expect("it is found");

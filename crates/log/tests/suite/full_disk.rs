@@ -142,7 +142,7 @@ fn deleting_all_records_on_a_full_disk_frees_the_only_segment_without_delay() {
     append(&log, "first");
     set_usable(&bench, 7 * MIB);
     assert_eq!(log.delete_records_before(1).unwrap(), 1);
-    log.remove_doomed_files().unwrap();
+    log.remove_deleted_files().unwrap();
     assert_eq!((log.size(), log.segment_offsets()), (0, vec![1]));
     assert!(!bench.files().iter().any(|name| name.ends_with(".deleted")), "{:?}", bench.files());
 }
@@ -190,8 +190,8 @@ fn a_partition_behind_a_symbolic_link_is_found_and_deleted() {
     let dir = LogDir::open(bench.world.clone(), bench.dir.path()).unwrap();
     let found = dir.logs().unwrap().remove(0);
     assert_eq!(values(&bench.open()), ["first"]);
-    let deleted = dir.doom_folder(&found.dir, &found.partition).unwrap();
-    assert_eq!(dir.doomed_folders().unwrap(), std::slice::from_ref(&deleted));
-    dir.remove_folder(&deleted).unwrap();
+    let deleted = dir.rename_for_deletion(&found.dir, &found.partition).unwrap();
+    assert_eq!(dir.dirs_pending_deletion().unwrap(), std::slice::from_ref(&deleted));
+    dir.remove_partition_dir(&deleted).unwrap();
     assert!(!target.exists() && std::fs::symlink_metadata(&deleted).is_err());
 }

@@ -131,7 +131,7 @@ fn a_zero_copy_file_detects_truncation_and_survives_other_changes() {
         fill(&log, 10);
         log.advance_high_watermark(log.log_end_offset());
         log.enforce_retention().expect("retention");
-        log.remove_doomed_files().expect("removal");
+        log.remove_deleted_files().expect("removal");
         assert!(log.log_start_offset() > 0);
         assert!(oldest.file.is_intact() && active.file.is_intact(), "only a cut takes something away");
         assert!((bytes_of(&oldest), bytes_of(&active)) == before);

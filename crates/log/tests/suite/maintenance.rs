@@ -52,10 +52,10 @@ fn kafka_2_36_retention_uses_record_time_and_includes_the_active_segment() {
     assert_eq!(log.append(batch(&["next"]), 0, AppendOrigin::Client).expect("append").first_offset, 11);
     // The files stay for file.delete.delay.ms under another name.
     assert!(count_deleted(&bench) > 0);
-    log.remove_doomed_files().expect("not due");
+    log.remove_deleted_files().expect("not due");
     assert!(count_deleted(&bench) > 0);
     bench.advance(1000);
-    log.remove_doomed_files().expect("due");
+    log.remove_deleted_files().expect("due");
     assert_eq!(count_deleted(&bench), 0);
 }
 
@@ -71,16 +71,16 @@ fn appends_continue_while_files_are_removed() {
     bench.advance(1000);
     let release = bench.faults.removals.hold();
     std::thread::scope(|scope| {
-        let removing = scope.spawn(|| log.remove_doomed_files());
+        let removing = scope.spawn(|| log.remove_deleted_files());
         while !bench.faults.removals.is_reached() {
             std::thread::yield_now();
         }
-        let (appended, heard) = std::sync::mpsc::channel();
+        let (appended, receiver) = std::sync::mpsc::channel();
         let log = &log;
         scope.spawn(move || appended.send(log.append(batch(&["next"]), 0, AppendOrigin::Client).is_ok()));
-        let heard = heard.recv_timeout(std::time::Duration::from_secs(30));
+        let receiver = receiver.recv_timeout(std::time::Duration::from_secs(30));
         drop(release);
-        assert_eq!(heard, Ok(true));
+        assert_eq!(receiver, Ok(true));
         removing.join().expect("no panic").expect("removed");
     });
     assert_eq!(count_deleted(&bench), 0);

@@ -28,8 +28,8 @@ fn sent() -> impl Strategy<Value = Sent> {
     let content =
         (prop_oneof![8 => 0..100i64, 1 => 0..3000i64], 1..3, prop_oneof![12 => 0..60usize, 1 => Just(700)]);
     (source, order, content).prop_map(
-        |((producer_id, is_amiss), (epoch, skips), (later_ms, records, record_bytes))| {
-            let is_transactional = (producer_id == TRANSACTING) != is_amiss;
+        |((producer_id, is_invalid), (epoch, skips), (later_ms, records, record_bytes))| {
+            let is_transactional = (producer_id == TRANSACTING) != is_invalid;
             Sent { producer_id, epoch, skips, is_transactional, later_ms, records, record_bytes }
         },
     )

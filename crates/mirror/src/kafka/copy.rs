@@ -34,15 +34,15 @@ impl Copy {
         id: Option<Uuid>,
         known: &(Offsets, Offsets),
     ) -> Result<Copy> {
-        let folder = dir.partition_dir(partition);
+        let directory = dir.partition_dir(partition);
         // The name comes from the source, and must not escape the directory.
-        let named = log::partition_of(&*world.disk, &folder)?.filter(|(named, _)| named == partition);
+        let named = log::partition_of(&*world.disk, &directory)?.filter(|(named, _)| named == partition);
         let (_, own) = named.ok_or_else(|| {
             refused(dir.path(), format!("invalid partition name {partition}"), "Delete that topic.")
         })?;
         if own.is_some() && id.is_some() && own != id {
             return Err(refused(
-                &folder,
+                &directory,
                 "the topic was deleted and recreated in the source cluster",
                 RESTART_ADVICE,
             ));
@@ -76,9 +76,9 @@ impl Copy {
     }
 
     /// The leader's address and the next fetch; none while there is no leader.
-    pub(super) fn question(&mut self, with_epoch: bool) -> Option<(Address, FetchPartition)> {
+    pub(super) fn next_fetch(&mut self, with_epoch: bool) -> Option<(Address, FetchPartition)> {
         self.ends = None;
-        let asked = FetchPartition {
+        let requested = FetchPartition {
             partition: self.log.partition().partition,
             fetch_offset: self.log.log_end_offset(),
             last_fetched_epoch: self
@@ -89,7 +89,7 @@ impl Copy {
             partition_max_bytes: PARTITION_BYTES_MAX,
             ..FetchPartition::default()
         };
-        Some((self.leader.clone()?, asked))
+        Some((self.leader.clone()?, requested))
     }
 
     fn is_empty(&self) -> bool {
@@ -105,7 +105,7 @@ impl Copy {
     ) -> Result<()> {
         let end = self.log.log_end_offset();
         match data.error_code {
-            ErrorCode::OFFSET_OUT_OF_RANGE => return self.begin_anew(kafka).await,
+            ErrorCode::OFFSET_OUT_OF_RANGE => return self.start_over(kafka).await,
             code if code.is_retriable() && code != ErrorCode::CORRUPT_MESSAGE => return Ok(()),
             code => check(code, format_args!("partition {}", self.log.partition()))?,
         }
@@ -132,7 +132,7 @@ impl Copy {
         let own_end = self.log.advance_high_watermark(self.log.log_end_offset());
         if data.log_start_offset > self.log.log_start_offset() {
             self.log.delete_records_before(data.log_start_offset.min(own_end))?;
-            self.log.remove_doomed_files()?;
+            self.log.remove_deleted_files()?;
         }
         self.ends = Some((data.high_watermark, data.last_stable_offset));
         Ok(())
@@ -163,7 +163,7 @@ impl Copy {
     }
 
     /// Restarts the copy, because the source has deleted the next records to copy.
-    async fn begin_anew(&mut self, kafka: &Kafka) -> Result<()> {
+    async fn start_over(&mut self, kafka: &Kafka) -> Result<()> {
         let TopicPartition { topic, partition } = self.log.partition();
         let starts = kafka.offsets(topic, &[*partition], OffsetSpec::Start, Isolation::Uncommitted).await?;
         match starts.get(partition).filter(|start| **start > self.log.log_end_offset()) {

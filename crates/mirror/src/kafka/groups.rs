@@ -17,7 +17,7 @@ use uuid::Uuid;
 pub(super) type Groups = BTreeMap<String, Vec<(TopicPartition, Committed)>>;
 
 /// Fetches the offsets of all groups in the copied partitions.
-pub(super) async fn ask(
+pub(super) async fn fetch(
     kafka: &Kafka,
     copies: &BTreeMap<TopicPartition, Copy>,
     left: &mut Vec<String>,
@@ -58,7 +58,7 @@ pub(super) fn write(
     cluster: &mut Cluster,
 ) -> Result<Vec<Log>> {
     for earlier in dir.logs()?.iter().filter(|found| found.partition.topic == OFFSETS_TOPIC) {
-        dir.remove_folder(&earlier.dir)?;
+        dir.remove_partition_dir(&earlier.dir)?;
     }
     if groups.is_empty() {
         return Ok(Vec::new());

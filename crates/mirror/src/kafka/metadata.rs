@@ -15,7 +15,7 @@ use takeover::examples;
 use takeover::kafka::{Cluster, acl_binding, quota_entity};
 
 /// These are copied even if they are the source's defaults, which may differ from ours.
-const KEEPING: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 /// These refer to the source's brokers, or assume more than one replica.
 const OF_REPLICAS: [&str; 3] = [
     "min.insync.replicas",
@@ -26,7 +26,7 @@ const OF_REPLICAS: [&str; 3] = [
 const ANY: i8 = 1;
 
 /// Adds the settings, ACLs and quotas to a cluster that already has its topics.
-pub(super) async fn ask(
+pub(super) async fn fetch(
     kafka: &Kafka,
     broker: &BrokerConfig,
     cluster: &mut Cluster,
@@ -35,13 +35,14 @@ pub(super) async fn ask(
     let mut unfit = BTreeSet::new();
     for topic in cluster.topics.keys().cloned().collect::<Vec<_>>() {
         for Setting { key, value, source, .. } in kafka.settings(Resource::Topic(&topic)).await? {
-            let Some(value) = value.filter(|_| source != Source::Default || KEEPING.contains(&&*key)) else {
+            let Some(value) = value.filter(|_| source != Source::Default || RETENTION_KEYS.contains(&&*key))
+            else {
                 continue;
             };
             let alone = ConfigMap::from([(key.clone(), value.clone())]);
             if !OF_REPLICAS.contains(&&*key) && validate_topic_config(broker, &alone).is_ok() {
                 cluster.set(format!("topics/{topic}"), key, Some(value));
-            } else if KEEPING.contains(&&*key) {
+            } else if RETENTION_KEYS.contains(&&*key) {
                 return Err(MirrorError::from(Error::Settings(format!(
                     "{key}={value} of the topic {topic} is not supported; change it"
                 ))));
@@ -53,11 +54,11 @@ pub(super) async fn ask(
     left.extend(
         (!unfit.is_empty()).then(|| format!("these topic settings: {}", Vec::from_iter(unfit).join(", "))),
     );
-    for (what, asked) in
+    for (what, requested) in
         [("ACLs", acls(kafka, cluster, left).await), ("quotas", quotas(kafka, cluster).await)]
     {
-        match asked {
-            Err(error) if error.may_pass() => return Err(error.into()),
+        match requested {
+            Err(error) if error.is_retriable() => return Err(error.into()),
             Err(error) => left.push(format!("{what}: {error}")),
             Ok(()) => {}
         }
@@ -88,15 +89,15 @@ async fn acls(
         operation: ANY,
         permission_type: ANY,
     };
-    let answer = kafka.call_any(&request).await?;
-    if answer.error_code != ErrorCode::SECURITY_DISABLED {
+    let response = kafka.call_any(&request).await?;
+    if response.error_code != ErrorCode::SECURITY_DISABLED {
         left.push(
             "any topics and groups that the source's authorizer hides from this user; a super user sees all"
                 .to_owned(),
         );
-        check(answer.error_code, "the source")?;
+        check(response.error_code, "the source")?;
     }
-    let bindings = answer.resources.iter().flat_map(|of| {
+    let bindings = response.resources.iter().flat_map(|of| {
         of.acls.iter().map(move |acl| {
             let codes = [of.resource_type, of.pattern_type, acl.operation, acl.permission_type];
             acl_binding(&of.resource_name, &acl.principal, &acl.host, codes).map_err(Error::Settings)
@@ -107,9 +108,9 @@ async fn acls(
 }
 
 async fn quotas(kafka: &Kafka, cluster: &mut Cluster) -> std::result::Result<(), Error> {
-    let answer = kafka.call_any(&DescribeClientQuotasRequest::default()).await?;
-    check(answer.error_code, "the source")?;
-    for entry in answer.entries.unwrap_or_default() {
+    let response = kafka.call_any(&DescribeClientQuotasRequest::default()).await?;
+    check(response.error_code, "the source")?;
+    for entry in response.entries.unwrap_or_default() {
         let parts = entry
             .entity
             .into_iter()

@@ -36,7 +36,7 @@ use uuid::Uuid;
 const MARK: &str = ".zoolog_import";
 const MARK_BYTES_MAX: u64 = 256;
 /// Topics that a node creates itself. Not every source marks them as internal.
-const MADE_HERE: [&str; 4] =
+const INTERNAL_TOPICS: [&str; 4] =
     [ZNODES_TOPIC, "__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// How long a leader may wait for new records, and how long the source must have been quiet at the end.
 const WAIT_MS: i32 = 500;
@@ -76,16 +76,16 @@ impl Mirror {
     pub async fn open(
         world: World,
         kafka: Kafka,
-        folders: &Directories,
+        dirs: &Directories,
         broker: BrokerConfig,
     ) -> Result<Mirror> {
         let disk = &*world.disk;
         let advice = "An import requires the empty directories of a node that has never run.";
-        let path = folders
+        let path = dirs
             .log_dirs
             .first()
-            .ok_or_else(|| refused(&folders.znodes, "this node is not a broker", advice))?;
-        folders.require_new(disk, advice)?;
+            .ok_or_else(|| refused(&dirs.znodes, "this node is not a broker", advice))?;
+        dirs.require_new(disk, advice)?;
         let versions = kafka.call_any(&ApiVersionsRequest::default()).await?.api_keys;
         let has_epochs = versions
             .iter()
@@ -97,7 +97,7 @@ impl Mirror {
         let dir = LogDir::open(world.clone(), path)?;
         let mark = path.join(MARK);
         if !disk.exists(&mark) {
-            if !Partitions::read(disk, &folders.log_dirs)?.is_empty() {
+            if !Partitions::read(disk, &dirs.log_dirs)?.is_empty() {
                 return Err(refused(path, "log.dirs contains partitions", advice));
             }
             disk.write_file_atomic(&mark, cluster_id.as_bytes()).map_err(failed("writing", &mark))?;
@@ -109,7 +109,7 @@ impl Mirror {
                 advice,
             ));
         }
-        let (znodes, copies, copied) = (folders.znodes.clone(), BTreeMap::new(), Progress::default());
+        let (znodes, copies, copied) = (dirs.znodes.clone(), BTreeMap::new(), Progress::default());
         Ok(Mirror {
             world,
             kafka,
@@ -138,27 +138,27 @@ impl Mirror {
         let now_ms = self.world.clock.monotonic_ms();
         if self.looked_ms.is_none_or(|looked_ms| now_ms - looked_ms >= POLL_INTERVAL_MS) {
             self.save()?;
-            self.look().await?;
+            self.refresh_metadata().await?;
         }
         // Restored only on success. After an error, leaders may have changed.
         let looked_ms = self.looked_ms.take();
         let mut shares: BTreeMap<Address, Vec<(String, FetchPartition)>> = BTreeMap::new();
         for (partition, copy) in &mut self.copies {
-            if let Some((leader, asked)) = copy.question(self.has_epochs) {
-                shares.entry(leader).or_default().push((partition.topic.clone(), asked));
+            if let Some((leader, requested)) = copy.next_fetch(self.has_epochs) {
+                shares.entry(leader).or_default().push((partition.topic.clone(), requested));
             }
         }
         self.rounds += 1;
         let requests: Vec<_> = shares
             .into_iter()
-            .map(|(leader, asked)| (leader, request(asked, self.rounds, max_wait_ms)))
+            .map(|(leader, requested)| (leader, request(requested, self.rounds, max_wait_ms)))
             .collect();
-        for answer in
+        for response in
             join_all(requests.iter().map(|(leader, request)| self.kafka.call(leader, request))).await
         {
-            let answer = answer?;
-            check(answer.error_code, "a fetch")?;
-            for topic in answer.responses {
+            let response = response?;
+            check(response.error_code, "a fetch")?;
+            for topic in response.responses {
                 for data in topic.partitions {
                     if let Some(copy) =
                         self.copies.get_mut(&TopicPartition::new(&*topic.topic, data.partition_index))
@@ -181,7 +181,7 @@ impl Mirror {
     }
 
     /// Refreshes the source's partitions and leaders. The directories of deleted topics stay until a node sets them aside.
-    async fn look(&mut self) -> Result<()> {
+    async fn refresh_metadata(&mut self) -> Result<()> {
         let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
         let MetadataResponse { brokers, topics, cluster_id, .. } = self.kafka.call_any(&request).await?;
         if cluster_id.as_deref() != Some(&*self.cluster_id) {
@@ -201,7 +201,7 @@ impl Mirror {
         );
         let mut before = std::mem::take(&mut self.copies);
         self.unclear = 0;
-        let is_made_here = |name: &str| MADE_HERE.contains(&name);
+        let is_made_here = |name: &str| INTERNAL_TOPICS.contains(&name);
         for topic in topics
             .into_iter()
             .filter(|topic| !topic.is_internal && !topic.name.as_deref().is_some_and(is_made_here))
@@ -268,8 +268,8 @@ impl Mirror {
             self.add_partition(&mut cluster, &copy.log, copy.topic_id, copy.leader_epoch());
         }
         let before = self.ends();
-        metadata::ask(&self.kafka, &self.broker, &mut cluster, &mut left).await?;
-        let committed = groups::ask(&self.kafka, &self.copies, &mut left).await?;
+        metadata::fetch(&self.kafka, &self.broker, &mut cluster, &mut left).await?;
+        let committed = groups::fetch(&self.kafka, &self.copies, &mut left).await?;
         self.looked_ms = None;
         let after = self.round(QUIET_MS).await?;
         let (path, advice) = (self.dir.path(), "Stop the source's clients, and run this again.");
@@ -343,21 +343,21 @@ impl Mirror {
         let write = |part: &std::path::Path| {
             takeover::write_log(&znodes, disk, part, now_ms, 1).map_err(failed("writing", part))
         };
-        files::make_folder(disk, &self.znodes.join(ZNODES_DIR), write)?;
+        files::create_directory(disk, &self.znodes.join(ZNODES_DIR), write)?;
         let mark = self.dir.path().join(MARK);
         Ok(disk.remove_file(&mark).map_err(failed("removing", &mark))?)
     }
 }
 
 /// Builds a fetch. Partitions at the front are served first, so the order rotates with each round.
-fn request(mut asked: Vec<(String, FetchPartition)>, round: usize, max_wait_ms: i32) -> FetchRequest {
-    let first = round % asked.len().max(1);
-    asked.rotate_left(first);
+fn request(mut requested: Vec<(String, FetchPartition)>, round: usize, max_wait_ms: i32) -> FetchRequest {
+    let first = round % requested.len().max(1);
+    requested.rotate_left(first);
     let of_topic = |same: &[(String, FetchPartition)]| FetchTopic {
         topic: (&same[0].0).into(),
         partitions: same.iter().map(|(_, partition)| partition.clone()).collect(),
         ..FetchTopic::default()
     };
-    let topics = asked.chunk_by(|one, next| one.0 == next.0).map(of_topic).collect();
+    let topics = requested.chunk_by(|one, next| one.0 == next.0).map(of_topic).collect();
     FetchRequest { max_wait_ms, min_bytes: 1, max_bytes: FETCH_BYTES_MAX, topics, ..FetchRequest::default() }
 }

@@ -54,7 +54,7 @@ impl ResourceImport<'_> {
 
     fn report_failure(&mut self, what: &str, outcome: Result<(), Error>) -> Result<(), Error> {
         match outcome {
-            Err(error) if !error.may_pass() => self.left.push(format!("{what}: {error}")),
+            Err(error) if !error.is_retriable() => self.left.push(format!("{what}: {error}")),
             other => other?,
         }
         Ok(())

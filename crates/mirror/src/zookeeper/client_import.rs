@@ -69,7 +69,7 @@ pub async fn import_tree(
         let (count, paths) = (counted(ephemerals.len(), "ephemeral znode"), examples(&ephemerals));
         left.push(format!("{count}, whose clients may still be writing to the source: {paths}"));
     }
-    files::make_folder(disk, &target, |directory| {
+    files::create_directory(disk, &target, |directory| {
         files::write(disk, &directory.join(format!("snapshot.{:x}", last.0)), |out| {
             write_snapshot(out, &znodes, last)
         })

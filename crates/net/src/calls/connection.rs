@@ -56,7 +56,7 @@ impl End {
 
 /// An invalid response.
 #[derive(Debug, thiserror::Error)]
-enum BadAnswer {
+enum BadResponse {
     #[error(transparent)]
     Size(#[from] BadSize),
     #[error("the response cannot be read: {0}")]
@@ -64,11 +64,11 @@ enum BadAnswer {
     #[error("received a response with correlation ID {got}, expected {expected}")]
     OutOfOrder { got: i32, expected: i32 },
     #[error("received an unsolicited response")]
-    Unasked,
+    Unsolicited,
 }
 
 /// Serves calls until the connection ends. Returns how it ended and the number of responses received.
-pub(crate) async fn converse(
+pub(crate) async fn run_connection(
     stream: &Stream,
     calls: &mut Calls,
     queue: &mut mpsc::UnboundedReceiver<Queued>,
@@ -99,15 +99,15 @@ struct Connection<'a> {
     /// The number of bytes received.
     arrived: u64,
     /// The response that is overdue but still arriving.
-    late: Option<Late>,
+    late: Option<OverdueResponse>,
 }
 
 /// An overdue response.
-struct Late {
+struct OverdueResponse {
     since: Instant,
     /// The bytes received at the last check, and the time of the next check.
     arrived: u64,
-    look_at: Instant,
+    next_check: Instant,
 }
 
 impl Connection<'_> {
@@ -126,11 +126,12 @@ impl Connection<'_> {
             if let Err(error) = self.write() {
                 return End::of(&error);
             }
-            let again = self.late.as_ref().map(|late| late.look_at);
-            let look_at = calls.look_at().map_or(idle_at, |due| again.map_or(due, |again| due.max(again)));
+            let again = self.late.as_ref().map(|late| late.next_check);
+            let next_check =
+                calls.next_check().map_or(idle_at, |due| again.map_or(due, |again| due.max(again)));
             // A timer that fires early is harmless, so it is not moved for every request.
-            if look_at < timer.deadline() || timer.is_elapsed() {
-                timer.as_mut().reset(look_at);
+            if next_check < timer.deadline() || timer.is_elapsed() {
+                timer.as_mut().reset(next_check);
             }
             let interest = if self.outbox.is_empty() {
                 Interest::READABLE
@@ -157,12 +158,12 @@ impl Connection<'_> {
                 }
                 () = &mut timer => {
                     let now = Instant::now();
-                    if now < look_at {
+                    if now < next_check {
                         continue;
                     }
                     if !calls.is_overdue(now) {
                         self.late = None;
-                    } else if !self.still_arrives(now) {
+                    } else if !self.is_making_progress(now) {
                         return End::Overdue;
                     }
                     if calls.is_empty() && idle_at <= now {
@@ -174,14 +175,14 @@ impl Connection<'_> {
     }
 
     /// Whether the overdue response has started to arrive and is making progress.
-    fn still_arrives(&mut self, now: Instant) -> bool {
+    fn is_making_progress(&mut self, now: Instant) -> bool {
         let before = self.late.take();
         let since = before.as_ref().map_or(now, |late| late.since);
         let stands_still = self.frames.is_empty() || before.is_some_and(|late| late.arrived == self.arrived);
         if stands_still || now >= since + ARRIVAL_MAX {
             return false;
         }
-        self.late = Some(Late { since, arrived: self.arrived, look_at: now + STALL_TIMEOUT });
+        self.late = Some(OverdueResponse { since, arrived: self.arrived, next_check: now + STALL_TIMEOUT });
         true
     }
 
@@ -229,7 +230,7 @@ impl Connection<'_> {
                 Ok(0) => End::Closed,
                 Ok(count) => {
                     self.arrived += count as u64;
-                    match self.answer(calls) {
+                    match self.handle_response(calls) {
                         Ok(()) => continue,
                         Err(error) => End::Broken(error.to_string()),
                     }
@@ -242,19 +243,19 @@ impl Connection<'_> {
     }
 
     /// Delivers the received responses to their callers.
-    fn answer(&mut self, calls: &mut Calls) -> Result<(), BadAnswer> {
+    fn handle_response(&mut self, calls: &mut Calls) -> Result<(), BadResponse> {
         while let Some(frame) = self.frames.next_frame()? {
             let Queued { api, version, correlation_id: expected, .. } =
-                *calls.sent.front().ok_or(BadAnswer::Unasked)?;
+                *calls.sent.front().ok_or(BadResponse::Unsolicited)?;
             let (got, response) = kafka_wire::decode_response(api, version, frame)?;
             if got != expected {
-                return Err(BadAnswer::OutOfOrder { got, expected });
+                return Err(BadResponse::OutOfOrder { got, expected });
             }
             if let Some(call) = calls.sent.pop_front() {
                 self.responses += 1;
-                self.rejections.answered(&response);
+                self.rejections.on_response(&response);
                 // The caller may have stopped waiting.
-                let _unread = call.answer.send(Ok(response));
+                let _unread = call.reply.send(Ok(response));
             }
         }
         Ok(())

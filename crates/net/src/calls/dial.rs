@@ -119,10 +119,10 @@ mod tests {
         tried.borrow_mut().sort_unstable();
         assert_eq!(*tried.borrow(), [1, 2, 3]);
         // An unresponsive address doesn't hide one that accepts.
-        let answer = |to: SocketAddr| async move {
+        let response = |to: SocketAddr| async move {
             if to.port() == 1 { std::future::pending().await } else { Ok(to.port()) }
         };
-        assert_eq!(dial(&addresses(2), answer).await.expect("one accepts"), 2);
-        assert!(dial(&[], answer).await.is_err());
+        assert_eq!(dial(&addresses(2), response).await.expect("one accepts"), 2);
+        assert!(dial(&[], response).await.is_err());
     }
 }

@@ -34,7 +34,7 @@ pub(crate) struct Queued {
     /// The request's frame; empty once it is sent.
     pub(crate) chunks: Vec<Bytes>,
     pub(crate) deadline: Instant,
-    pub(crate) answer: oneshot::Sender<Result<Response, CallError>>,
+    pub(crate) reply: oneshot::Sender<Result<Response, CallError>>,
     pub(crate) _share: Share,
 }
 
@@ -75,7 +75,7 @@ impl Drop for Share {
 /// All lanes of a transport.
 #[derive(Debug)]
 pub(crate) struct Lanes {
-    by_key: Mutex<HashMap<(Address, Lane), Entrance>>,
+    by_key: Mutex<HashMap<(Address, Lane), LaneSender>>,
     runtime: Handle,
     idle_max: Duration,
     /// The TLS configuration of the connections.
@@ -85,7 +85,7 @@ pub(crate) struct Lanes {
 
 /// The sending side of a lane's queue.
 #[derive(Debug)]
-struct Entrance {
+struct LaneSender {
     queue: mpsc::UnboundedSender<Queued>,
     load: Arc<Load>,
 }
@@ -120,13 +120,13 @@ impl Lanes {
     }
 
     /// Starts a lane's task.
-    fn open(self: &Arc<Self>, to: Address, lane: Lane) -> Entrance {
+    fn open(self: &Arc<Self>, to: Address, lane: Lane) -> LaneSender {
         let (sender, queue) = mpsc::unbounded_channel();
         let (lanes, tls, login) = (Arc::downgrade(self), self.tls.clone(), self.login.clone());
         let (calls, rejections) = (Calls::default(), Rejections::new(to.clone()));
         let task = LaneTask { to, lane, lanes, tls, login, rejections, calls, queue };
         self.runtime.spawn(base::boxed(task.run(self.idle_max)));
-        Entrance { queue: sender, load: Arc::default() }
+        LaneSender { queue: sender, load: Arc::default() }
     }
 }
 
@@ -152,7 +152,7 @@ impl Calls {
     }
 
     /// When to check next for overdue calls; `None` while there are no calls.
-    pub(crate) fn look_at(&self) -> Option<Instant> {
+    pub(crate) fn next_check(&self) -> Option<Instant> {
         if self.is_empty() { None } else { self.earliest }
     }
 
@@ -170,7 +170,7 @@ impl Calls {
         self.earliest = None;
         for call in self.sent.drain(..).chain(self.waiting.drain(..)) {
             // The caller may have stopped waiting.
-            let _unread = call.answer.send(Err(error.clone()));
+            let _unread = call.reply.send(Err(error.clone()));
         }
     }
 }
@@ -214,7 +214,7 @@ impl LaneTask {
             let stream = match waiting_for(&mut self.calls, &mut self.queue, attempt).await {
                 Ok(Ok(stream)) => stream,
                 Ok(Err(error)) => {
-                    pause = longer(pause);
+                    pause = next_backoff(pause);
                     self.not_connected(&error);
                     continue;
                 }
@@ -224,7 +224,7 @@ impl LaneTask {
                 }
                 Err(Interrupted::Dropped) => return,
             };
-            let (end, responses) = connection::converse(
+            let (end, responses) = connection::run_connection(
                 &stream,
                 &mut self.calls,
                 &mut self.queue,
@@ -233,11 +233,13 @@ impl LaneTask {
             )
             .await;
             match &end {
-                End::Closed if responses == 0 => self.rejections.unanswered(&"it closes every connection"),
-                End::Broken(reason) if responses == 0 => self.rejections.unanswered(reason),
+                End::Closed if responses == 0 => {
+                    self.rejections.on_no_response(&"it closes every connection")
+                }
+                End::Broken(reason) if responses == 0 => self.rejections.on_no_response(reason),
                 _ => {}
             }
-            pause = if responses > 0 { Duration::ZERO } else { longer(pause) };
+            pause = if responses > 0 { Duration::ZERO } else { next_backoff(pause) };
             match end {
                 End::Idle if self.retire() => return,
                 End::Idle => pause = Duration::ZERO,
@@ -281,7 +283,7 @@ impl LaneTask {
                 self.rejections.handshake_failed(error)
             }
             io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset | io::ErrorKind::Other => {
-                self.rejections.unanswered(error)
+                self.rejections.on_no_response(error)
             }
             _ => self.rejections.unreachable(),
         }
@@ -306,7 +308,7 @@ impl LaneTask {
 }
 
 /// The backoff after one more failure.
-fn longer(pause: Duration) -> Duration {
+fn next_backoff(pause: Duration) -> Duration {
     (pause * 2).clamp(PAUSE_MIN, PAUSE_MAX)
 }
 
@@ -322,14 +324,14 @@ async fn waiting_for<T>(
         if calls.is_overdue(now) {
             return Err(Interrupted::Overdue);
         }
-        let look_at = calls.look_at().unwrap_or(now + PAUSE_MAX);
+        let next_check = calls.next_check().unwrap_or(now + PAUSE_MAX);
         tokio::select! {
             output = &mut work => return Ok(output),
             call = queue.recv() => match call {
                 Some(call) => calls.push(call),
                 None => return Err(Interrupted::Dropped),
             },
-            () = tokio::time::sleep_until(look_at) => {}
+            () = tokio::time::sleep_until(next_check) => {}
         }
     }
 }

@@ -10,7 +10,7 @@ use security::sasl::{Mechanism, RANDOM_BYTES, SaslClient};
 use std::io;
 
 /// The maximum size of a response during authentication.
-const ANSWER_BYTES_MAX: usize = 64 << 10;
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// The SaslHandshake version after which tokens are sent as SaslAuthenticate requests.
 const HANDSHAKE_VERSION: i16 = 1;
 const AUTHENTICATE_VERSION: i16 = 2;
@@ -31,17 +31,17 @@ pub struct NodeLogin {
 /// # Errors
 /// The peer rejects the credentials, sends an invalid response, or disconnects.
 pub(crate) async fn log_in(stream: &Stream, login: &NodeLogin) -> io::Result<()> {
-    let mut talk = Talk { stream, frames: Frames::new(ANSWER_BYTES_MAX, 0), last_id: 0 };
+    let mut exchange = SaslExchange { stream, frames: Frames::new(RESPONSE_BYTES_MAX, 0), last_id: 0 };
     let handshake = SaslHandshakeRequest { mechanism: Str::from_static(login.mechanism.name()) };
-    let Response::SaslHandshake(answer) = talk.ask(HANDSHAKE_VERSION, handshake.into()).await? else {
+    let Response::SaslHandshake(response) = exchange.call(HANDSHAKE_VERSION, handshake.into()).await? else {
         return Err(strange());
     };
-    match answer.error_code {
+    match response.error_code {
         ErrorCode::NONE => {}
         ErrorCode::ILLEGAL_SASL_STATE if login.mechanism == Mechanism::Plain => return Ok(()),
         ErrorCode::ILLEGAL_SASL_STATE => return Err(refused("its listener has no SASL".to_owned())),
         error => {
-            let offered: Vec<&str> = answer.mechanisms.iter().map(|name| &**name).collect();
+            let offered: Vec<&str> = response.mechanisms.iter().map(|name| &**name).collect();
             let offered = offered.join(", ");
             return Err(refused(format!(
                 "{error}; it offers {offered}, and this node uses {}",
@@ -55,12 +55,14 @@ pub(crate) async fn log_in(stream: &Stream, login: &NodeLogin) -> io::Result<()>
     let mut next = Some(first);
     while let Some(token) = next {
         let request = SaslAuthenticateRequest { auth_bytes: Bytes::from(token) };
-        let Response::SaslAuthenticate(answer) = talk.ask(AUTHENTICATE_VERSION, request.into()).await? else {
+        let Response::SaslAuthenticate(response) =
+            exchange.call(AUTHENTICATE_VERSION, request.into()).await?
+        else {
             return Err(strange());
         };
-        if answer.error_code.is_error() {
+        if response.error_code.is_error() {
             return Err(refused(
-                answer.error_message.map_or_else(|| answer.error_code.to_string(), |it| it.to_string()),
+                response.error_message.map_or_else(|| response.error_code.to_string(), |it| it.to_string()),
             ));
         }
         if login.mechanism == Mechanism::Plain {
@@ -68,7 +70,7 @@ pub(crate) async fn log_in(stream: &Stream, login: &NodeLogin) -> io::Result<()>
         }
         // Hashing the password takes milliseconds, which must not delay the quorum.
         let step =
-            tokio::task::spawn_blocking(move || client.step(&answer.auth_bytes).map(|next| (client, next)));
+            tokio::task::spawn_blocking(move || client.step(&response.auth_bytes).map(|next| (client, next)));
         (client, next) = step.await?.map_err(|error| refused(error.to_string()))?;
     }
     Ok(())
@@ -82,14 +84,14 @@ fn strange() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "invalid SASL response")
 }
 
-struct Talk<'a> {
+struct SaslExchange<'a> {
     stream: &'a Stream,
     frames: Frames,
     last_id: i32,
 }
 
-impl Talk<'_> {
-    async fn ask(&mut self, version: i16, request: Request) -> io::Result<Response> {
+impl SaslExchange<'_> {
+    async fn call(&mut self, version: i16, request: Request) -> io::Result<Response> {
         self.last_id += 1;
         let header =
             RequestHeader { api: request.api(), version, correlation_id: self.last_id, client_id: None };

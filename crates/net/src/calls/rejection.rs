@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// How long all connections must end without a response before that counts as a rejection.
-const UNANSWERED_MAX: Duration = Duration::from_secs(10);
+const UNRESPONSIVE_MAX: Duration = Duration::from_secs(10);
 
 const CHECK_PROTOCOL: &str = "check that both nodes use the same security protocol on this listener and trust each other's certificates and accounts";
 const ALLOW_CLUSTER_ACTION: &str =
@@ -20,12 +20,12 @@ const ADD_SUPER_USER: &str = "add this node's principal to super.users on all no
 pub(super) struct Rejections {
     by: Address,
     warned_at: Option<Instant>,
-    unanswered_since: Option<Instant>,
+    unresponsive_since: Option<Instant>,
 }
 
 impl Rejections {
     pub(super) fn new(by: Address) -> Rejections {
-        Rejections { by, warned_at: None, unanswered_since: None }
+        Rejections { by, warned_at: None, unresponsive_since: None }
     }
 
     /// The TLS handshake or the authentication failed.
@@ -34,20 +34,20 @@ impl Rejections {
     }
 
     /// A connection was accepted and then ended without a response.
-    pub(super) fn unanswered(&mut self, reason: &dyn Display) {
-        if self.unanswered_since.get_or_insert_with(Instant::now).elapsed() >= UNANSWERED_MAX {
+    pub(super) fn on_no_response(&mut self, reason: &dyn Display) {
+        if self.unresponsive_since.get_or_insert_with(Instant::now).elapsed() >= UNRESPONSIVE_MAX {
             self.warn(reason, CHECK_PROTOCOL);
         }
     }
 
     /// The other node is down, which explains the connections that ended before.
     pub(super) fn unreachable(&mut self) {
-        self.unanswered_since = None;
+        self.unresponsive_since = None;
     }
 
     /// A response arrived.
-    pub(super) fn answered(&mut self, response: &Response) {
-        self.unanswered_since = None;
+    pub(super) fn on_response(&mut self, response: &Response) {
+        self.unresponsive_since = None;
         if let Some(fix) = fix_for(response) {
             self.warn(&format_args!("{} is not authorized", response.api()), fix);
         }

@@ -93,11 +93,11 @@ impl Tcp {
             to: to.clone(),
             reason: format!("the request cannot be written: {error}"),
         })?;
-        let (answer, receiver) = oneshot::channel();
+        let (reply, receiver) = oneshot::channel();
         let deadline = Instant::now() + timeout.min(TIMEOUT_MAX);
         self.lanes.push(to, lane, |load| {
             let share = Share::of(load, chunks.iter().map(bytes::Bytes::len).sum())?;
-            Some(Queued { api, version, correlation_id, chunks, deadline, answer, _share: share })
+            Some(Queued { api, version, correlation_id, chunks, deadline, reply, _share: share })
         })?;
         Ok(receiver)
     }

@@ -22,9 +22,9 @@ pub(super) fn server(options: &TlsOptions) -> Result<ServerConfig, TlsError> {
     })?;
     let verifier: Arc<dyn ClientCertVerifier> = match options.client_auth {
         ClientAuth::None => Arc::new(rustls::server::NoClientAuth),
-        asked => {
+        requested => {
             let (_, authorities) = authorities(options, &provider)?;
-            Arc::new(Clients { authorities, is_required: asked == ClientAuth::Required })
+            Arc::new(Clients { authorities, is_required: requested == ClientAuth::Required })
         }
     };
     let key = SingleCertAndKey::from(certified_key(store, &provider)?);

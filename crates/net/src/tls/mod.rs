@@ -57,7 +57,7 @@ impl TlsServer {
     }
 
     /// Checks for changed files immediately, instead of within a minute.
-    pub async fn look_at_files(&self) {
+    pub async fn reload_if_changed(&self) {
         self.current.load_full().look().await;
     }
 
@@ -98,7 +98,7 @@ impl TlsClient {
     }
 
     /// Checks for changed files immediately, instead of within a minute.
-    pub async fn look_at_files(&self) {
+    pub async fn reload_if_changed(&self) {
         self.current.load_full().look().await;
     }
 

@@ -27,12 +27,12 @@ pub(super) struct Current<C> {
 struct Origin<C> {
     options: TlsOptions,
     make: fn(&TlsOptions) -> Result<C, TlsError>,
-    looked: Mutex<Looked>,
+    file_state: Mutex<FileState>,
 }
 
 /// The state of the files at the last check.
 #[derive(Debug)]
-struct Looked {
+struct FileState {
     at: Instant,
     files: Files,
     expiries: CertificateExpiries,
@@ -70,9 +70,9 @@ impl<C: Send + Sync + 'static> Current<C> {
         // Read the files before using them, so that a change in between is detected by the next check.
         let files = Files::read(options);
         let config = ArcSwap::from_pointee(make(options)?);
-        let looked = Mutex::new(Looked { at: Instant::now(), files, expiries: expiry::read(options) });
+        let file_state = Mutex::new(FileState { at: Instant::now(), files, expiries: expiry::read(options) });
         let current =
-            Arc::new(Current { config, origin: Some(Origin { options: options.clone(), make, looked }) });
+            Arc::new(Current { config, origin: Some(Origin { options: options.clone(), make, file_state }) });
         expiry::register(&(current.clone() as Arc<dyn Loaded>));
         Ok(current)
     }
@@ -89,33 +89,33 @@ impl<C: Send + Sync + 'static> Current<C> {
     pub(super) async fn look(self: &Arc<Current<C>>) {
         let current = self.clone();
         // This fails only when the runtime shuts down.
-        let _ended = tokio::task::spawn_blocking(move || current.look_now()).await;
+        let _ended = tokio::task::spawn_blocking(move || current.reload_now()).await;
     }
 
     /// Whether a check of the files is due. A caller that gets true must perform it.
     fn is_due(&self) -> bool {
         self.origin.as_ref().is_some_and(|origin| {
-            let mut looked = origin.looked.lock();
-            let is_due = looked.at.elapsed() >= POLL_INTERVAL;
+            let mut file_state = origin.file_state.lock();
+            let is_due = file_state.at.elapsed() >= POLL_INTERVAL;
             if is_due {
-                looked.at = Instant::now();
+                file_state.at = Instant::now();
             }
             is_due
         })
     }
 
-    fn look_now(&self) {
-        let Some(Origin { options, make, looked }) = &self.origin else { return };
+    fn reload_now(&self) {
+        let Some(Origin { options, make, file_state }) = &self.origin else { return };
         let files = Files::read(options);
-        let mut looked = looked.lock();
-        if looked.files == files {
+        let mut file_state = file_state.lock();
+        if file_state.files == files {
             return;
         }
-        looked.files = files;
+        file_state.files = files;
         match make(options) {
             Ok(config) => {
                 self.config.store(Arc::new(config));
-                looked.expiries = expiry::read(options);
+                file_state.expiries = expiry::read(options);
                 tracing::info!("reloaded TLS keys and certificates for new connections");
             }
             Err(error) => {
@@ -128,8 +128,8 @@ impl<C: Send + Sync + 'static> Current<C> {
 impl<C: Send + Sync + 'static> Loaded for Current<C> {
     fn expiries(&self) -> CertificateExpiries {
         if self.is_due() {
-            self.look_now();
+            self.reload_now();
         }
-        self.origin.as_ref().map(|origin| origin.looked.lock().expiries.clone()).unwrap_or_default()
+        self.origin.as_ref().map(|origin| origin.file_state.lock().expiries.clone()).unwrap_or_default()
     }
 }

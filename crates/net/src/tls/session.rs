@@ -108,7 +108,7 @@ impl Session {
     }
 
     /// Whether [`Session::open`] may have a result without another read from the socket.
-    pub(crate) fn has_news(&self) -> bool {
+    pub(crate) fn has_buffered_input(&self) -> bool {
         !self.opened.is_empty() || self.has_more || self.is_closed
     }
 
@@ -141,7 +141,7 @@ impl Session {
     }
 
     /// Advances the handshake as far as the received data allows.
-    pub(crate) fn shake(&mut self) -> Result<(), SessionError> {
+    pub(crate) fn advance_handshake(&mut self) -> Result<(), SessionError> {
         self.run(&Task::Read, &mut BytesMut::new().limit(0)).map(drop)
     }
 
@@ -240,9 +240,13 @@ impl Session {
 
     /// Queues the alert that reports the failure to the peer.
     fn explain(&mut self) {
-        let mut nobody = BytesMut::new();
-        let mut work =
-            Work { task: &Task::Read, room: &mut nobody, opened: &mut self.opened, unsent: &mut self.unsent };
+        let mut discarded = BytesMut::new();
+        let mut work = Work {
+            task: &Task::Read,
+            room: &mut discarded,
+            opened: &mut self.opened,
+            unsent: &mut self.unsent,
+        };
         let (discard, _) = match &mut self.end {
             End::Server(end) => work.step(end.process_tls_records(&mut self.unread)),
             End::Client(end) => work.step(end.process_tls_records(&mut self.unread)),

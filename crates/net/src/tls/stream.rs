@@ -33,7 +33,7 @@ impl TlsStream {
     /// # Errors
     /// The client doesn't use TLS, offers only disallowed parameters, lacks a required certificate, or disconnects.
     pub async fn accept(socket: TcpStream, config: Arc<ServerConfig>) -> io::Result<TlsStream> {
-        TlsStream::shake_hands(socket, Session::server(config)).await
+        TlsStream::handshake(socket, Session::server(config)).await
     }
 
     /// Performs the client side of the handshake with the server `name`, without a timeout.
@@ -45,17 +45,14 @@ impl TlsStream {
         config: Arc<ClientConfig>,
         name: ServerName<'static>,
     ) -> io::Result<TlsStream> {
-        TlsStream::shake_hands(socket, Session::client(config, name)).await
+        TlsStream::handshake(socket, Session::client(config, name)).await
     }
 
-    async fn shake_hands(
-        socket: TcpStream,
-        session: Result<Session, rustls::Error>,
-    ) -> io::Result<TlsStream> {
+    async fn handshake(socket: TcpStream, session: Result<Session, rustls::Error>) -> io::Result<TlsStream> {
         let session = Mutex::new(session.map_err(io::Error::other)?);
         let stream = TlsStream { socket, session, left: Notify::new() };
         loop {
-            let outcome = stream.session.lock().shake();
+            let outcome = stream.session.lock().advance_handshake();
             // This also sends the alert after a failure.
             while !stream.send()? {
                 stream.socket.writable().await?;
@@ -100,13 +97,13 @@ impl TlsStream {
     /// The connection has failed.
     pub async fn ready(&self, interest: Interest) -> io::Result<Ready> {
         loop {
-            let (has_news, is_sending) = {
+            let (has_buffered_input, is_sending) = {
                 let mut session = self.session.lock();
-                let state = (session.has_news(), !session.unsent().is_empty());
+                let state = (session.has_buffered_input(), !session.unsent().is_empty());
                 session.shrink();
                 state
             };
-            if interest.is_readable() && has_news {
+            if interest.is_readable() && has_buffered_input {
                 return Ok(Ready::READABLE);
             }
             let awaited = if is_sending { interest | Interest::WRITABLE } else { interest };

@@ -39,11 +39,11 @@ pub(crate) fn named(names: &[&str]) -> CertificateParams {
 
 impl Directory {
     pub(crate) fn new() -> Directory {
-        let folder =
+        let dir =
             Directory { dir: tempfile::tempdir().expect("a directory"), authority: authority("authority") };
-        folder.write("ca.pem", &folder.authority.pem());
-        folder.write("ca.key", &folder.authority.key().serialize_pem());
-        folder
+        dir.write("ca.pem", &dir.authority.pem());
+        dir.write("ca.key", &dir.authority.key().serialize_pem());
+        dir
     }
 
     fn path(&self) -> &Path {
@@ -102,14 +102,15 @@ async fn greet(server: &TlsServer, client: &TlsClient, host: &str) -> io::Result
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("an address");
     let serve = async { server.accept(listener.accept().await.expect("a connection").0).await };
-    let ask = async { client.connect(TcpStream::connect(address).await.expect("it is open"), host).await };
-    let (served, asked) = tokio::time::timeout(TIMEOUT, async { tokio::join!(serve, ask) }).await?;
+    let connect =
+        async { client.connect(TcpStream::connect(address).await.expect("it is open"), host).await };
+    let (served, connected) = tokio::time::timeout(TIMEOUT, async { tokio::join!(serve, connect) }).await?;
     // A client whose certificate is rejected only finds out at its first read.
-    let (asked, served) = (asked?, served?);
-    Ok((served, asked))
+    let (connected, served) = (connected?, served?);
+    Ok((served, connected))
 }
 
-pub(crate) async fn meet(
+pub(crate) async fn try_handshake(
     (server, client): &(TlsOptions, TlsOptions),
     host: &str,
 ) -> io::Result<(TlsStream, TlsStream)> {
@@ -119,15 +120,15 @@ pub(crate) async fn meet(
 }
 
 async fn refusal(ends: &(TlsOptions, TlsOptions), host: &str) -> String {
-    meet(ends, host).await.map(drop).expect_err("it proves nothing").to_string()
+    try_handshake(ends, host).await.map(drop).expect_err("it proves nothing").to_string()
 }
 
 #[tokio::test]
 #[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
 async fn all_store_formats_yield_the_same_key() {
-    let folder = Directory::new();
-    folder.sign("server.pem", &named(&["localhost"]));
-    folder.run(
+    let dir = Directory::new();
+    dir.sign("server.pem", &named(&["localhost"]));
+    dir.run(
         "p='-passout pass:store-1'
          openssl pkcs8 -topk8 -in server.pem -out key.pem -passout pass:key-1
          openssl pkcs8 -topk8 -v1 PBE-SHA1-3DES -in server.pem -out old.pem -passout pass:key-1
@@ -147,9 +148,9 @@ async fn all_store_formats_yield_the_same_key() {
            -addext subjectAltName=DNS:localhost -CA ca.pem -CAkey ca.key
          openssl rsa -in rsa.key -traditional -out rsa.pem; cat rsa.crt >> rsa.pem",
     );
-    let (server, client) = folder.ends("server.pem");
+    let (server, client) = dir.ends("server.pem");
     let client = TlsClient::open(&client).expect("a client");
-    let inline = folder.read("server.pem").replace('\n', " ");
+    let inline = dir.read("server.pem").replace('\n', " ");
     let inline = Store {
         setting: "ssl.keystore.key".to_owned(),
         source: StoreSource::Pem(inline.as_str().into()),
@@ -157,22 +158,22 @@ async fn all_store_formats_yield_the_same_key() {
         key_password: None,
     };
     let by_file = Store {
-        password: Some(Password::File(folder.path().join("password"))),
-        ..folder.store("new.p12", None, None)
+        password: Some(Password::File(dir.path().join("password"))),
+        ..dir.store("new.p12", None, None)
     };
     let stores = [
-        folder.store("server.pem", None, None),
-        folder.store("key.pem", None, Some("key-1")),
-        folder.store("key.pem", Some("key-1"), None),
-        folder.store("old.pem", None, Some("key-1")),
-        folder.store("des3.pem", None, Some("key-1")),
-        folder.store("sec1.pem", None, None),
-        folder.store("rsa.pem", None, None),
-        folder.store("new.p12", Some("store-1"), None),
-        folder.store("old.p12", Some("store-1"), None),
-        folder.store("open.p12", None, None),
-        folder.store("java.p12", Some("store-1"), None),
-        folder.store("java.jks", Some("store-1"), Some("key-12")),
+        dir.store("server.pem", None, None),
+        dir.store("key.pem", None, Some("key-1")),
+        dir.store("key.pem", Some("key-1"), None),
+        dir.store("old.pem", None, Some("key-1")),
+        dir.store("des3.pem", None, Some("key-1")),
+        dir.store("sec1.pem", None, None),
+        dir.store("rsa.pem", None, None),
+        dir.store("new.p12", Some("store-1"), None),
+        dir.store("old.p12", Some("store-1"), None),
+        dir.store("open.p12", None, None),
+        dir.store("java.p12", Some("store-1"), None),
+        dir.store("java.jks", Some("store-1"), Some("key-12")),
         by_file,
         inline,
     ];
@@ -186,9 +187,9 @@ async fn all_store_formats_yield_the_same_key() {
 #[tokio::test]
 #[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
 async fn all_trust_store_formats_yield_the_same_ca() {
-    let folder = Directory::new();
-    folder.sign("server.pem", &named(&["localhost"]));
-    folder.run(
+    let dir = Directory::new();
+    dir.sign("server.pem", &named(&["localhost"]));
+    dir.run(
         "openssl pkcs12 -export -nokeys -in ca.pem -out ca.p12 -passout pass:store-1
          for type in JKS PKCS12; do
            keytool -importcert -noprompt -alias ca -file ca.pem -keystore java.$type -storetype $type -storepass store-1
@@ -197,7 +198,7 @@ async fn all_trust_store_formats_yield_the_same_ca() {
          keytool -importkeystore -srckeystore server.p12 -srcstorepass store-1 \\
            -destkeystore server.jks -deststoretype JKS -deststorepass store-1",
     );
-    let (server, client) = folder.ends("server.pem");
+    let (server, client) = dir.ends("server.pem");
     let server = TlsServer::open(&server).expect("a server");
     let with = |store: Store| {
         TlsClient::open(&TlsOptions { trust_store: Some(store), ..client.clone() }).expect("a client")
@@ -208,14 +209,14 @@ async fn all_trust_store_formats_yield_the_same_ca() {
         ("java.JKS", None),
         ("java.PKCS12", Some("store-1")),
     ] {
-        let client = with(folder.store(name, password, None));
+        let client = with(dir.store(name, password, None));
         greet(&server, &client, "localhost").await.unwrap_or_else(|error| panic!("{name}: {error}"));
     }
     // A key store used as a trust store trusts that key's certificate, but no other certificate from the same CA.
-    folder.sign("other.pem", &named(&["localhost"]));
-    let other = TlsServer::open(&folder.ends("other.pem").0).expect("a server");
+    dir.sign("other.pem", &named(&["localhost"]));
+    let other = TlsServer::open(&dir.ends("other.pem").0).expect("a server");
     for name in ["server.p12", "server.jks"] {
-        let client = with(folder.store(name, Some("store-1"), None));
+        let client = with(dir.store(name, Some("store-1"), None));
         greet(&server, &client, "localhost").await.unwrap_or_else(|error| panic!("{name}: {error}"));
         greet(&other, &client, "localhost").await.map(drop).expect_err(name);
     }
@@ -224,9 +225,9 @@ async fn all_trust_store_formats_yield_the_same_ca() {
 #[tokio::test]
 #[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
 async fn store_errors_contain_no_secrets() {
-    let folder = Directory::new();
-    folder.sign("server.pem", &named(&["localhost"]));
-    folder.run(
+    let dir = Directory::new();
+    dir.sign("server.pem", &named(&["localhost"]));
+    dir.run(
         "openssl pkcs12 -export -in server.pem -out server.p12 -passout pass:secret-1
          keytool -importkeystore -srckeystore server.p12 -srcstorepass secret-1 \\
            -destkeystore server.jks -deststoretype JKS -deststorepass secret-1
@@ -248,7 +249,7 @@ async fn store_errors_contain_no_secrets() {
         }
         reason
     };
-    for (name, password, said) in [
+    for (name, password, message) in [
         ("missing.jks", None, "No such file"),
         ("server.p12", Some("guess-1"), "password is incorrect"),
         ("server.p12", None, "needs a password"),
@@ -264,12 +265,12 @@ async fn store_errors_contain_no_secrets() {
         ("cut.jks", Some("secret-1"), "corrupt"),
         ("text", None, "no certificate or key"),
     ] {
-        let reason = refused(&folder.store(name, password, None));
-        assert!(reason.contains(said), "{name}: {reason}");
+        let reason = refused(&dir.store(name, password, None));
+        assert!(reason.contains(message), "{name}: {reason}");
     }
     let no_key = TlsServer::open(&TlsOptions::default()).map(drop).expect_err("it has no key");
     assert_eq!(no_key.setting, "ssl.keystore.location");
-    let (server, client) = folder.ends("server.pem");
+    let (server, client) = dir.ends("server.pem");
     let untrusting = TlsOptions { trust_store: None, ..client };
     let untrusting = TlsClient::open(&untrusting).map(drop).expect_err("it trusts nobody");
     assert_eq!(untrusting.setting, "ssl.truststore.location");
@@ -285,31 +286,31 @@ async fn store_errors_contain_no_secrets() {
 
 #[tokio::test]
 async fn server_certificates_are_verified() {
-    let folder = Directory::new();
-    folder.sign("named.pem", &named(&["node1.example", "127.0.0.1"]));
-    folder.sign("star.pem", &named(&["*.shop.example"]));
+    let dir = Directory::new();
+    dir.sign("named.pem", &named(&["node1.example", "127.0.0.1"]));
+    dir.sign("star.pem", &named(&["*.shop.example"]));
     let mut expired = named(&["node1.example"]);
     expired.not_after = date_time_ymd(2020, 1, 1);
-    folder.sign("expired.pem", &expired);
+    dir.sign("expired.pem", &expired);
     let mut common = CertificateParams::default();
     common.distinguished_name.push(DnType::CommonName, "node1.example");
-    folder.sign("common.pem", &common);
+    dir.sign("common.pem", &common);
     let mut wrong_use = named(&["node1.example"]);
     wrong_use.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    folder.sign("client.pem", &wrong_use);
+    dir.sign("client.pem", &wrong_use);
     // A certificate from an intermediate CA.
     let mut middle = CertificateParams::default();
     middle.distinguished_name.push(DnType::CommonName, "middle");
     middle.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    let middle = CertifiedIssuer::signed_by(middle, KeyPair::generate().expect("a key"), &folder.authority);
+    let middle = CertifiedIssuer::signed_by(middle, KeyPair::generate().expect("a key"), &dir.authority);
     let middle = middle.expect("a certificate");
     let key = KeyPair::generate().expect("a key");
     let last = named(&["node1.example"]).signed_by(&key, &middle).expect("a certificate");
-    folder.write("chain.pem", &(middle.pem() + &key.serialize_pem() + &last.pem()));
-    folder.write("gap.pem", &(key.serialize_pem() + &last.pem()));
+    dir.write("chain.pem", &(middle.pem() + &key.serialize_pem() + &last.pem()));
+    dir.write("gap.pem", &(key.serialize_pem() + &last.pem()));
     // A self-signed certificate.
     let alone = authority("node1.example");
-    folder.write("alone.pem", &(alone.key().serialize_pem() + &alone.pem()));
+    dir.write("alone.pem", &(alone.key().serialize_pem() + &alone.pem()));
 
     for (key, host) in [
         ("named.pem", "node1.example"),
@@ -319,9 +320,9 @@ async fn server_certificates_are_verified() {
         ("common.pem", "node1.example"),
         ("chain.pem", "node1.example"),
     ] {
-        meet(&folder.ends(key), host).await.unwrap_or_else(|error| panic!("{key} {host}: {error}"));
+        try_handshake(&dir.ends(key), host).await.unwrap_or_else(|error| panic!("{key} {host}: {error}"));
     }
-    for (key, host, said) in [
+    for (key, host, message) in [
         ("named.pem", "node2.example", "not valid for name"),
         ("named.pem", "127.0.0.2", "not valid for name"),
         ("star.pem", "shop.example", "not valid for name"),
@@ -332,19 +333,21 @@ async fn server_certificates_are_verified() {
         ("gap.pem", "node1.example", "UnknownIssuer"),
         ("alone.pem", "node1.example", "UnknownIssuer"),
     ] {
-        let reason = refusal(&folder.ends(key), host).await;
-        assert!(reason.contains(said), "{key} {host}: {reason}");
+        let reason = refusal(&dir.ends(key), host).await;
+        assert!(reason.contains(message), "{key} {host}: {reason}");
     }
     // With host name verification disabled, the issuer is still verified.
-    let (server, client) = folder.ends("named.pem");
-    let careless = TlsOptions { checks_names: false, ..client };
-    meet(&(server, careless.clone()), "elsewhere").await.expect("the host name is not verified");
-    refusal(&(folder.ends("alone.pem").0, careless.clone()), "elsewhere").await;
+    let (server, client) = dir.ends("named.pem");
+    let unverified = TlsOptions { checks_names: false, ..client };
+    try_handshake(&(server, unverified.clone()), "elsewhere").await.expect("the host name is not verified");
+    refusal(&(dir.ends("alone.pem").0, unverified.clone()), "elsewhere").await;
     // A directly trusted certificate needs no issuer, even if it is a CA certificate.
-    let pinned = TlsOptions { trust_store: Some(folder.store("alone.pem", None, None)), ..careless };
+    let pinned = TlsOptions { trust_store: Some(dir.store("alone.pem", None, None)), ..unverified };
     let pinned = TlsOptions { checks_names: true, ..pinned };
-    meet(&(folder.ends("alone.pem").0, pinned.clone()), "node1.example").await.expect("it is trusted itself");
-    refusal(&(folder.ends("named.pem").0, pinned), "node1.example").await;
+    try_handshake(&(dir.ends("alone.pem").0, pinned.clone()), "node1.example")
+        .await
+        .expect("it is trusted itself");
+    refusal(&(dir.ends("named.pem").0, pinned), "node1.example").await;
 }
 
 /// A script that creates version 1 certificates. Newer OpenSSL releases need an option for that.
@@ -363,19 +366,19 @@ const VERSION_1: &str = "
 #[tokio::test]
 #[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
 async fn version_1_certificates_authenticate_clients() {
-    let folder = Directory::new();
+    let dir = Directory::new();
     let strange = authority("authority");
-    folder.write("strange.pem", &strange.pem());
-    folder.write("strange.key", &strange.key().serialize_pem());
-    folder.run(&format!(
+    dir.write("strange.pem", &strange.pem());
+    dir.write("strange.key", &strange.key().serialize_pem());
+    dir.run(&format!(
         "{VERSION_1}
          one node /CN=node1.example
          one ann /C=DE/O=Shop/OU=payments/CN=ann
          one liar /CN=ann strange
          one child /CN=ann ann"
     ));
-    let (server, client) = folder.ends("node.pem");
-    meet(&(server.clone(), client.clone()), "node1.example").await.expect("it is signed");
+    let (server, client) = dir.ends("node.pem");
+    try_handshake(&(server.clone(), client.clone()), "node1.example").await.expect("it is signed");
     let reason = refusal(&(server.clone(), client.clone()), "node2.example").await;
     assert!(reason.contains("not valid for name"), "{reason}");
 
@@ -385,10 +388,9 @@ async fn version_1_certificates_authenticate_clients() {
             protocols: vec![protocol.to_owned()],
             ..server.clone()
         };
-        let with =
-            |key: &str| TlsOptions { key_store: Some(folder.store(key, None, None)), ..client.clone() };
+        let with = |key: &str| TlsOptions { key_store: Some(dir.store(key, None, None)), ..client.clone() };
         let (served, _) =
-            meet(&(server.clone(), with("ann.pem")), "node1.example").await.expect("it is signed");
+            try_handshake(&(server.clone(), with("ann.pem")), "node1.example").await.expect("it is signed");
         assert_eq!(served.subject().as_deref(), Some("CN=ann,OU=payments,O=Shop,C=DE"));
         // The issuer has the right name but another key, or is not allowed to sign certificates.
         for key in ["liar.pem", "child.pem"] {
@@ -400,15 +402,15 @@ async fn version_1_certificates_authenticate_clients() {
 #[tokio::test]
 #[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and keytool")]
 async fn clients_present_certificates_when_requested() {
-    let folder = Directory::new();
-    folder.sign("server.pem", &named(&["localhost"]));
-    folder.run(
+    let dir = Directory::new();
+    dir.sign("server.pem", &named(&["localhost"]));
+    dir.run(
         "openssl req -x509 -utf8 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout ann.pem -out ann.crt -days 2 \\
            -CA ca.pem -CAkey ca.key -subj '/CN= ann, \"q\"/L=München/emailAddress=a@b.c/OU=x;y/UID=7'
          cat ann.crt >> ann.pem",
     );
-    let (server, client) = folder.ends("server.pem");
-    let with_key = TlsOptions { key_store: Some(folder.store("ann.pem", None, None)), ..client.clone() };
+    let (server, client) = dir.ends("server.pem");
+    let with_key = TlsOptions { key_store: Some(dir.store("ann.pem", None, None)), ..client.clone() };
     // As Java 17 writes it.
     let ann = r#"UID=7,OU=x\;y,1.2.840.113549.1.9.1=#16056140622e63,L=München,CN=\ ann\, \"q\""#;
     for (client_auth, with_one, without) in [
@@ -418,57 +420,57 @@ async fn clients_present_certificates_when_requested() {
     ] {
         let server = TlsOptions { client_auth, ..server.clone() };
         for (client, expected) in [(&with_key, with_one), (&client, without)] {
-            let met = meet(&(server.clone(), client.clone()), "localhost").await;
+            let met = try_handshake(&(server.clone(), client.clone()), "localhost").await;
             let subject = met.as_ref().ok().map(|(served, _)| served.subject());
             assert_eq!(subject.as_ref().map(Option::as_deref), expected, "{client_auth:?}: {met:?}");
         }
     }
     // An untrusted certificate is rejected, even where a certificate is optional.
     let strange = authority("strange");
-    folder.write("strange.pem", &(strange.key().serialize_pem() + &strange.pem()));
-    let strange = TlsOptions { key_store: Some(folder.store("strange.pem", None, None)), ..client };
+    dir.write("strange.pem", &(strange.key().serialize_pem() + &strange.pem()));
+    let strange = TlsOptions { key_store: Some(dir.store("strange.pem", None, None)), ..client };
     refusal(&(TlsOptions { client_auth: ClientAuth::Requested, ..server }, strange), "localhost").await;
 }
 
 #[tokio::test]
 async fn changed_files_are_reloaded_and_invalid_ones_are_ignored() {
-    let folder = Directory::new();
-    folder.sign("server.pem", &named(&["one.example"]));
-    let (server, client) = folder.ends("server.pem");
+    let dir = Directory::new();
+    dir.sign("server.pem", &named(&["one.example"]));
+    let (server, client) = dir.ends("server.pem");
     let (server, client) =
         (TlsServer::open(&server).expect("a server"), TlsClient::open(&client).expect("a client"));
     let (first, _other_end) = greet(&server, &client, "one.example").await.expect("it is that one");
-    folder.sign("server.pem", &named(&["two.example"]));
-    server.look_at_files().await;
+    dir.sign("server.pem", &named(&["two.example"]));
+    server.reload_if_changed().await;
     greet(&server, &client, "two.example").await.expect("it has another certificate");
     greet(&server, &client, "one.example").await.map(drop).expect_err("it is no more that one");
-    let good = folder.read("server.pem");
+    let good = dir.read("server.pem");
     for bad in [&good[..good.len() / 2], "", "nothing"] {
-        folder.write("server.pem", bad);
-        server.look_at_files().await;
+        dir.write("server.pem", bad);
+        server.reload_if_changed().await;
         greet(&server, &client, "two.example").await.expect("it keeps what it had");
     }
-    std::fs::remove_file(folder.path().join("server.pem")).expect("the disk works");
-    server.look_at_files().await;
+    std::fs::remove_file(dir.path().join("server.pem")).expect("the disk works");
+    server.reload_if_changed().await;
     greet(&server, &client, "two.example").await.expect("it keeps what it had");
     // A client's trust store is reloaded in the same way.
     let other = authority("other");
-    folder.write("ca.pem", &other.pem());
-    client.look_at_files().await;
+    dir.write("ca.pem", &other.pem());
+    client.reload_if_changed().await;
     greet(&server, &client, "two.example").await.map(drop).expect_err("its CA is not trusted any more");
     assert!(first.try_write_vectored(&[io::IoSlice::new(b"still there")]).is_ok());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn certificates_are_rotated_under_load_without_errors() {
-    let folder = Directory::new();
+    let dir = Directory::new();
     let renew = |number: usize| {
         let mut params = named(&["localhost"]);
         params.distinguished_name.push(DnType::CommonName, number.to_string());
-        folder.sign("server.pem", &params);
+        dir.sign("server.pem", &params);
     };
     renew(0);
-    let (server, client) = folder.ends("server.pem");
+    let (server, client) = dir.ends("server.pem");
     let ends =
         Arc::new((TlsServer::open(&server).expect("a server"), TlsClient::open(&client).expect("a client")));
     let (newest, mut seen) = tokio::sync::watch::channel(String::new());
@@ -476,10 +478,10 @@ async fn certificates_are_rotated_under_load_without_errors() {
     let busy = [0, 1, 2].map(|_| {
         let (ends, newest) = (ends.clone(), newest.clone());
         tokio::spawn(async move {
-            let (served, asked) = greet(&ends.0, &ends.1, "localhost").await.expect("a handshake");
-            let (served, asked) = (Stream::from(served), Stream::from(asked));
+            let (served, connected) = greet(&ends.0, &ends.1, "localhost").await.expect("a handshake");
+            let (served, connected) = (Stream::from(served), Stream::from(connected));
             while !newest.is_closed() {
-                asked.write_all(b"x").await.expect("it is open");
+                connected.write_all(b"x").await.expect("it is open");
                 assert_eq!(served.read_buf(&mut Vec::new()).await.expect("it is open"), 1);
                 let (_, new) = greet(&ends.0, &ends.1, "localhost").await.expect("no handshake fails");
                 newest.send_replace(new.subject().expect("a certificate"));
@@ -488,10 +490,10 @@ async fn certificates_are_rotated_under_load_without_errors() {
     });
     for number in 1..=10 {
         // A partial file, as during a copy.
-        folder.write("server.pem", &folder.read("server.pem")[..100]);
-        ends.0.look_at_files().await;
+        dir.write("server.pem", &dir.read("server.pem")[..100]);
+        ends.0.reload_if_changed().await;
         renew(number);
-        ends.0.look_at_files().await;
+        ends.0.reload_if_changed().await;
         let is_new = seen.wait_for(|subject| *subject == format!("CN={number}"));
         tokio::time::timeout(TIMEOUT, is_new).await.expect("timed out").expect("the tasks continue");
     }

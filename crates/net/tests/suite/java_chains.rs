@@ -81,20 +81,20 @@ const DIFFERENCES: [(&str, &[&str]); 6] = [
 #[tokio::test]
 #[cfg_attr(not(feature = "tool-tests"), ignore = "needs openssl and java")]
 async fn chains_are_validated_as_in_java_except_as_documented() {
-    let folder = create("");
+    let dir = create("");
     let mut expired = named(&[]);
     expired.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     expired.not_after = rcgen::date_time_ymd(2020, 1, 1);
-    folder.sign("expired.key", &expired);
-    folder.write("Trust.java", include_str!("Trust.java"));
-    folder.run(&format!("{TOOLS}\n{CHAINS}\njava -XX:TieredStopAtLevel=1 Trust.java $(cat cases) > results"));
-    let (cases, results) = (folder.read("cases"), folder.read("results"));
+    dir.sign("expired.key", &expired);
+    dir.write("Trust.java", include_str!("Trust.java"));
+    dir.run(&format!("{TOOLS}\n{CHAINS}\njava -XX:TieredStopAtLevel=1 Trust.java $(cat cases) > results"));
+    let (cases, results) = (dir.read("cases"), dir.read("results"));
     assert_eq!(cases.lines().count(), results.lines().count());
 
     let (mut found, mut expected, mut details) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
     for (case, java) in cases.lines().zip(results.lines()) {
         let (trusted, name) = case.trim_end_matches(".chain").split_once(' ').expect("two files");
-        let [client, server] = present(&folder, trusted, name).await;
+        let [client, server] = present(&dir, trusted, name).await;
         if java != format!("{} {}", client.is_empty(), server.is_empty()) {
             found.insert((name, java == "true true"));
             details.push(format!("{name}: Java accepts: {java}; errors: {client:?}, {server:?}"));

@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 const VERSION: i16 = 4;
 
 /// Builds the response bytes for a correlation ID.
-type Answer<'a> = &'a dyn Fn(i32) -> Vec<u8>;
+type Responder<'a> = &'a dyn Fn(i32) -> Vec<u8>;
 
 struct Server {
     listener: TcpListener,
@@ -195,21 +195,21 @@ async fn an_invalid_response_closes_the_connection() {
     };
     let too_large = |_| i32::try_from(RESPONSE_BYTES_MAX + 1).expect("an int").to_be_bytes().to_vec();
     let negative = |_| (-1i32).to_be_bytes().to_vec();
-    let cases: [(&str, Answer<'_>); 5] = [
+    let cases: [(&str, Responder<'_>); 5] = [
         ("correlation ID", &wrong_id),
         ("cannot be read", &garbage),
         ("cannot be read", &long),
         ("invalid frame size", &too_large),
         ("invalid frame size", &negative),
     ];
-    for (reason, answer) in cases {
+    for (reason, reply) in cases {
         let (first, second) = (call(&tcp, &server.address, 1), call(&tcp, &server.address, 2));
         let mut connection = server.accept().await;
         let (id, _) = connection.number().await;
-        connection.write(&answer(id)).await;
+        connection.write(&reply(id)).await;
         for calling in [first, second] {
-            let said = lost(calling).await;
-            assert!(said.contains(reason), "{said}");
+            let message = lost(calling).await;
+            assert!(message.contains(reason), "{message}");
         }
         connection.expect_close().await;
     }
@@ -230,12 +230,12 @@ async fn an_unsolicited_response_closes_the_connection() {
 #[tokio::test]
 async fn an_overdue_call_closes_the_connection_and_loses_the_others() {
     let (server, tcp) = (Server::start().await, tcp());
-    let patient = call(&tcp, &server.address, 1);
-    let hasty = tcp.call(&server.address, Lane::Quorum, VERSION, request(2), Duration::from_millis(20));
+    let long_call = call(&tcp, &server.address, 1);
+    let short_call = tcp.call(&server.address, Lane::Quorum, VERSION, request(2), Duration::from_millis(20));
     let mut connection = server.accept().await;
-    let said = lost(hasty).await;
-    assert!(said.contains("timed out"), "{said}");
-    lost(patient).await;
+    let message = lost(short_call).await;
+    assert!(message.contains("timed out"), "{message}");
+    lost(long_call).await;
     connection.expect_close().await;
     // The lane continues with a new connection.
     let calling = call(&tcp, &server.address, 3);
@@ -290,10 +290,10 @@ async fn a_lane_takes_no_more_bytes_than_its_limit_but_a_single_call_of_any_size
     assert_eq!(ended(send(1)).await, Err(CallError::Busy(server.address.clone())));
     let mut connection = server.accept().await;
     let (header, _) = connection.request().await;
-    let answer = EnvelopeResponse { response_data: Some(vec![9; 20 << 20].into()), ..Default::default() };
-    let frame = Response::from(answer.clone()).to_frame(0, header.correlation_id).expect("a good response");
+    let response = EnvelopeResponse { response_data: Some(vec![9; 20 << 20].into()), ..Default::default() };
+    let frame = Response::from(response.clone()).to_frame(0, header.correlation_id).expect("a good response");
     connection.write(&frame.concat()).await;
-    assert_eq!(ended(large).await, Ok(answer.into()));
+    assert_eq!(ended(large).await, Ok(response.into()));
     let small = send(1);
     connection.request().await;
     drop((connection, small));
@@ -318,8 +318,8 @@ async fn a_lane_without_calls_ends_with_its_connection() {
 #[tokio::test]
 async fn a_call_that_cannot_be_written_is_lost() {
     let (server, tcp) = (Server::start().await, tcp());
-    let said = lost(tcp.call(&server.address, Lane::Quorum, 99, request(1), TIMEOUT)).await;
-    assert!(said.contains("cannot be written"), "{said}");
+    let message = lost(tcp.call(&server.address, Lane::Quorum, 99, request(1), TIMEOUT)).await;
+    assert!(message.contains("cannot be written"), "{message}");
     assert_eq!(tcp.lanes(), 0);
 }
 

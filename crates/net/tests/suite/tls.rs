@@ -128,13 +128,13 @@ async fn data_that_arrives_with_the_end_of_the_handshake_is_readable_immediately
     let (server, client) = configs();
     let (accepted, connected) = sockets().await;
     let (server, client) = (TlsServer::new(server), TlsClient::new(client));
-    let ask = async {
+    let connect = async {
         let client = client.connect(connected, "localhost").await.expect("a handshake");
         // The server has not been polled since.
         client.try_write_vectored(&[IoSlice::new(b"hello")]).expect("it is taken");
         client
     };
-    let (served, _client) = within(async { tokio::join!(server.accept(accepted), ask) }).await;
+    let (served, _client) = within(async { tokio::join!(server.accept(accepted), connect) }).await;
     let served = Stream::from(served.expect("a handshake"));
     assert_eq!(within(read_exact(&served, 5, 5)).await, b"hello");
 }
@@ -149,12 +149,12 @@ async fn unsent_data_is_flushed_while_the_writer_waits_to_read() {
         server.readable().await.expect("it is open");
         read_exact(&server, 2, 2).await
     };
-    let asking = async {
+    let request_future = async {
         assert!(read_exact(&client, bytes.len(), 50_000).await == bytes);
         write_all(&client, b"ok").await;
     };
-    let (answer, ()) = within(async { tokio::join!(waiting, asking) }).await;
-    assert_eq!(answer, b"ok");
+    let (response, ()) = within(async { tokio::join!(waiting, request_future) }).await;
+    assert_eq!(response, b"ok");
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ mod stage;
 
 use crate::bind_retry::open_ports;
 use crate::data_dirs::ZNODES_DIR;
-use crate::migration::{folders_of, log_report};
+use crate::migration::{directories_of, log_report};
 use crate::node::{StartError, Step};
 use crate::settings::Settings;
 use base::World;
@@ -50,7 +50,7 @@ pub fn follow_until_promoted<'a>(
     old: OldEnsemble,
 ) -> Step<'a, Result<(), StartError>> {
     Box::pin(async move {
-        let (disk, directories) = (&*world.disk, folders_of(settings));
+        let (disk, directories) = (&*world.disk, directories_of(settings));
         if !disk.exists(&directories.znodes.join(ZNODES_DIR)) {
             directories.require_new(
                 disk,
@@ -69,7 +69,7 @@ pub fn follow_until_promoted<'a>(
 
 async fn follow(world: &World, settings: &Settings, old: &OldEnsemble) -> Result<(), StartError> {
     let config = validate(world, settings)?;
-    let directories = folders_of(settings);
+    let directories = directories_of(settings);
     let _lock = LogDir::open(world.clone(), &directories.znodes).map_err(TakeoverError::from)?;
     // The other ports are closed again: an open quorum port shows the other nodes that this one has converted.
     let port =
@@ -136,7 +136,7 @@ async fn follow(world: &World, settings: &Settings, old: &OldEnsemble) -> Result
             Ok::<_, StartError>(directories.take_over_copy(&*disk, znodes, last)?)
         };
         log_report(world.workers.blocking(convert).await??);
-        world.workers.give_memory_back();
+        world.workers.trim_memory();
     }
     relay.close().await;
     Ok(())
@@ -148,7 +148,7 @@ fn validate<'a>(world: &World, settings: &'a Settings) -> Result<&'a ZooKeeperCo
         return Err(error);
     }
     crate::check_directories(&*world.disk, settings)?;
-    if settings.ensemble.cluster.voters.is_empty() && !settings.is_alone() {
+    if settings.ensemble.cluster.voters.is_empty() && !settings.is_standalone() {
         return Err(unsupported("the new voters in server.N entries"));
     }
     let config =

@@ -7,7 +7,7 @@
 mod guidance;
 mod survey;
 
-use crate::migration::folders_of;
+use crate::migration::directories_of;
 use crate::node::StartError;
 use crate::settings::Settings;
 use base::World;
@@ -28,7 +28,7 @@ pub(crate) async fn conversion(
     settings: &Settings,
     peers: Option<&Peers>,
 ) -> Result<Option<Conversion>, StartError> {
-    let (disk, directories, node_id) = (&*world.disk, folders_of(settings), settings.ensemble.node_id);
+    let (disk, directories, node_id) = (&*world.disk, directories_of(settings), settings.ensemble.node_id);
     let mut enrollment = directories.enrollment(disk)?;
     if let (None, Some(peers), Some(membership)) = (&enrollment, peers, &settings.ensemble.membership)
         && directories.can_enroll(disk)
@@ -58,7 +58,7 @@ pub(crate) fn monitor(
     peers: &Peers,
 ) -> impl Future<Output = ()> + use<> {
     let members = settings.ensemble.membership.as_ref().map(|it| it.named.clone()).unwrap_or_default();
-    run(ensemble.clone(), folders_of(settings), members, peers.clone())
+    run(ensemble.clone(), directories_of(settings), members, peers.clone())
 }
 
 async fn run(ensemble: Ensemble, directories: Directories, members: Members, peers: Peers) {

@@ -4,7 +4,7 @@ use node::{Network, Node, StartError};
 use std::net::{SocketAddr, TcpListener};
 use testkit::node::{open_ensemble, serve_all, settings, start};
 use testkit::within;
-use testkit::zookeeper::ask;
+use testkit::zookeeper::send_raw;
 
 const NOT_SERVING: &str = "This ZooKeeper instance is not currently serving requests\n";
 
@@ -23,8 +23,8 @@ async fn servers_without_brokers_make_an_ensemble() {
     let opened = open_ensemble(3, |settings| settings.is_broker = false).await;
     // Health checks are served before there is a quorum.
     let lone = opened[0].zookeeper();
-    assert_eq!(ask(lone, "ruok").await, "imok");
-    assert_eq!(ask(lone, "srvr").await, NOT_SERVING);
+    assert_eq!(send_raw(lone, "ruok").await, "imok");
+    assert_eq!(send_raw(lone, "srvr").await, NOT_SERVING);
     let servers = serve_all(opened).await;
     let client = servers[2].client().await;
     assert_eq!(within(client.list_children("/")).await.expect("listed"), ["zookeeper"]);
@@ -47,7 +47,7 @@ async fn an_implicit_default_port_may_be_in_use() {
     let (first, second) = (taken(), taken());
     let (zookeeper, kafka) = (port(&first), port(&second));
     let running = start(|settings| {
-        ask_for(settings, zookeeper, kafka);
+        request_ports(settings, zookeeper, kafka);
         settings.zookeeper_port_is_default = true;
         settings.kafka_port_is_default = true;
         settings.for_clients[0].port = 0;
@@ -56,18 +56,22 @@ async fn an_implicit_default_port_may_be_in_use() {
     let places = running.node.places();
     assert!(places.zookeeper.is_none(), "{places:?}");
     let view = running.node.controller().expect("a broker").view();
-    let told = view.brokers[&0].endpoints[0].port;
-    assert_eq!((told, told == kafka), (places.kafka[0].port(), false), "the bound port is advertised");
+    let configured = view.brokers[&0].endpoints[0].port;
+    assert_eq!(
+        (configured, configured == kafka),
+        (places.kafka[0].port(), false),
+        "the bound port is advertised"
+    );
     running.stop().await;
     // An explicitly configured port must be available.
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let mut settings = settings(&folder, 0);
-    ask_for(&mut settings, zookeeper, kafka);
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let mut settings = settings(&dir, 0);
+    request_ports(&mut settings, zookeeper, kafka);
     let refused = Node::start(World::system(), Network::Sockets, settings).await.err();
     assert!(matches!(refused, Some(StartError::ZooKeeperPort(_))), "{refused:?}");
 }
 
-fn ask_for(settings: &mut node::Settings, zookeeper: u16, kafka: u16) {
+fn request_ports(settings: &mut node::Settings, zookeeper: u16, kafka: u16) {
     if let Some(frontend) = &mut settings.zookeeper {
         frontend.client_port = zookeeper;
     }

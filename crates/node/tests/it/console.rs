@@ -12,7 +12,7 @@ use testkit::{until, within};
 use zookeeper_client::{Acls, CreateMode};
 
 /// The header that makes a call appear to come from another host.
-const AFAR: &str = "X-Forwarded-For: 10.0.0.9\r\n";
+const FORWARDED_HEADER: &str = "X-Forwarded-For: 10.0.0.9\r\n";
 const ACCOUNTS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"node\" password=\"n\" user_node=\"n\" \
                         user_admin=\"a\" user_ann=\"secret\";";
 
@@ -38,8 +38,8 @@ impl Browser {
             "POST /console/api/{name} HTTP/1.1\r\n{host}{}Content-Type: application/json\r\n",
             self.headers
         );
-        let (status, _, answer) = exchange(self.address, &head, &body.to_string()).await;
-        (status, serde_json::from_str(&answer).expect("JSON"))
+        let (status, _, response) = exchange(self.address, &head, &body.to_string()).await;
+        (status, serde_json::from_str(&response).expect("JSON"))
     }
 
     async fn status(&self, name: &str, body: Value) -> u16 {
@@ -51,7 +51,7 @@ impl Browser {
         within(async {
             loop {
                 match self.call(name, body.clone()).await {
-                    (200, answer) => return answer,
+                    (200, response) => return response,
                     (503, _) => tokio::time::sleep(std::time::Duration::from_millis(20)).await,
                     other => panic!("{name} {body}: {other:?}"),
                 }
@@ -61,8 +61,9 @@ impl Browser {
     }
 
     async fn log_in(&self, name: &str, password: &str, digest: bool) -> Browser {
-        let answer = self.get("login", json!({ "name": name, "password": password, "digest": digest })).await;
-        self.with(&format!("Authorization: Bearer {}\r\n", answer["token"].as_str().expect("a token")))
+        let response =
+            self.get("login", json!({ "name": name, "password": password, "digest": digest })).await;
+        self.with(&format!("Authorization: Bearer {}\r\n", response["token"].as_str().expect("a token")))
     }
 
     /// Creates a topic and waits until the leaders of all its partitions respond.
@@ -106,10 +107,10 @@ fn column(rows: &Value, pointer: &str) -> Value {
 
 /// Configures SASL/PLAIN on the only listener, and Kafka ACLs.
 fn secure(settings: &mut Settings) {
-    let (folder, id) = (settings.broker.log_dirs[0].clone(), settings.broker.node_id.to_string());
+    let (dir, id) = (settings.broker.log_dirs[0].clone(), settings.broker.node_id.to_string());
     let pairs = [
         ("node.id", id.as_str()),
-        ("log.dirs", folder.as_str()),
+        ("log.dirs", dir.as_str()),
         ("listeners", "SASL_PLAINTEXT://127.0.0.1:0"),
         ("security.inter.broker.protocol", "SASL_PLAINTEXT"),
         ("sasl.enabled.mechanisms", "SCRAM-SHA-256,PLAIN"),
@@ -269,7 +270,7 @@ async fn locks_sessions_and_watches_show_no_more_than_acls_allow() {
     assert!(browser.records(json!({ "topic": "__znodes", "filter": { "key": "/vault" } })).await.is_empty());
 
     // From another host, a digest grants read access where an ACL lists it, but does not authorize changes.
-    let ann = browser.with(AFAR).log_in("ann", "secret", true).await;
+    let ann = browser.with(FORWARDED_HEADER).log_in("ann", "secret", true).await;
     assert_eq!(ann.get("znode", json!({ "path": "/vault" })).await["data"]["text"], "gold");
     assert!(ann.get("locks", json!({})).await.to_string().contains("hidden"));
     assert_eq!(ann.status("znode/set", json!({ "path": "/vault", "version": -1 })).await, 403);
@@ -290,7 +291,7 @@ async fn other_sites_and_other_hosts_change_nothing() {
     .await;
     let (browser, znode) = (Browser::at(&running), || json!({ "path": "/planted" }));
     for header in [
-        AFAR,
+        FORWARDED_HEADER,
         "Host: evil.example\r\n",
         "Origin: http://evil.example\r\n",
         "Origin: http://localhost:2\r\n",
@@ -302,7 +303,7 @@ async fn other_sites_and_other_hosts_change_nothing() {
     let as_form =
         "POST /console/api/znode/create HTTP/1.1\r\nHost: localhost\r\nContent-Type: text/plain\r\n";
     assert_eq!(exchange(browser.address, as_form, &znode().to_string()).await.0, 415);
-    assert_eq!(browser.with(AFAR).status("znode", znode()).await, 404);
+    assert_eq!(browser.with(FORWARDED_HEADER).status("znode", znode()).await, 404);
     assert_eq!(browser.status("znode/create", json!({ "path": 7 })).await, 400);
     let named = browser.with("Host: zoo.example:80\r\nOrigin: https://zoo.example:80\r\n");
     assert_eq!(named.status("znode/create", znode()).await, 200);
@@ -332,22 +333,23 @@ async fn a_front_end_that_requires_authentication_serves_nothing_without_it() {
     })
     .await;
     let (here, root) = (Browser::at(&running), || json!({ "path": "/" }));
-    let afar = here.with(AFAR);
+    let remote = here.with(FORWARDED_HEADER);
     assert_eq!(here.status("znode", root()).await, 401);
     for name in ["overview", "nodes", "topics", "groups", "znode", "children", "sessions", "locks"] {
-        assert_eq!(afar.status(name, root()).await, 401, "{name}");
+        assert_eq!(remote.status(name, root()).await, 401, "{name}");
     }
-    assert_eq!(afar.status("login", json!({ "name": "bob", "password": "wrong" })).await, 403);
-    assert_eq!(afar.log_in("bob", "wrong", true).await.status("znode", root()).await, 403);
-    afar.log_in("bob", "b", false).await.get("znode/create", json!({ "path": "/bobs" })).await;
+    assert_eq!(remote.status("login", json!({ "name": "bob", "password": "wrong" })).await, 403);
+    assert_eq!(remote.log_in("bob", "wrong", true).await.status("znode", root()).await, 403);
+    remote.log_in("bob", "b", false).await.get("znode/create", json!({ "path": "/bobs" })).await;
 
-    let ask = async |path: &str, header: &str| {
-        exchange(here.address, &format!("GET {path} HTTP/1.1\r\nHost: x\r\n{AFAR}{header}"), "").await
+    let request = async |path: &str, header: &str| {
+        exchange(here.address, &format!("GET {path} HTTP/1.1\r\nHost: x\r\n{FORWARDED_HEADER}{header}"), "")
+            .await
     };
     let (right, wrong) = ("Authorization: Basic Ym9iOmI=\r\n", "Authorization: Basic Ym9iOmM=\r\n");
-    assert_eq!([ask("/commands/dump", "").await.0, ask("/commands/wchp", wrong).await.0], [401, 401]);
-    assert_eq!([ask("/commands/dump", right).await.0, ask("/commands/mntr", "").await.0], [200, 200]);
-    let (without, with) = (ask("/metrics", "").await.2, ask("/metrics", right).await.2);
+    assert_eq!([request("/commands/dump", "").await.0, request("/commands/wchp", wrong).await.0], [401, 401]);
+    assert_eq!([request("/commands/dump", right).await.0, request("/commands/mntr", "").await.0], [200, 200]);
+    let (without, with) = (request("/metrics", "").await.2, request("/metrics", right).await.2);
     assert!(without.contains("znode_count") && !without.contains("topic=\"") && with.contains("topic=\""));
     running.stop().await;
 }
@@ -355,10 +357,10 @@ async fn a_front_end_that_requires_authentication_serves_nothing_without_it() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_applies_kafka_acls_to_requests_forwarded_from_another_console() {
     let nodes = serve_all(open_ensemble(3, secure).await).await;
-    let nobody = Browser::at(&nodes[0]);
-    assert_eq!(nobody.status("topics", json!({})).await, 401);
+    let anonymous = Browser::at(&nodes[0]);
+    assert_eq!(anonymous.status("topics", json!({})).await, 401);
     let (admin, ann) =
-        (nobody.log_in("admin", "a", false).await, nobody.log_in("ann", "secret", false).await);
+        (anonymous.log_in("admin", "a", false).await, anonymous.log_in("ann", "secret", false).await);
     until(|| async { admin.get("overview", json!({})).await["kafka"]["brokers"] == 3 }).await;
     for topic in ["open", "listed", "closed"] {
         admin.create_topic(topic, 3).await;
@@ -371,11 +373,11 @@ async fn every_node_applies_kafka_acls_to_requests_forwarded_from_another_consol
         partitions.as_array().expect("rows").iter().find(|row| row["leader"] != 1).expect("they are spread");
 
     let internal_connector =
-        nodes[0].node.kafka().internal_connector(&[("SASL_PLAINTEXT".to_owned(), nobody.address)]);
+        nodes[0].node.kafka().internal_connector(&[("SASL_PLAINTEXT".to_owned(), anonymous.address)]);
     let internal_client = |name: &str, password: &str| {
         internal_connector.admit(
             &internal_connector.log_in(name, &password.into(), |_| true).expect("a login"),
-            nobody.address,
+            anonymous.address,
         )
     };
     // Ann may read (3) one topic, and describe (8) another.
@@ -390,7 +392,7 @@ async fn every_node_applies_kafka_acls_to_requests_forwarded_from_another_consol
     };
     let creations = [("open", 3), ("listed", 8)].map(allow).into();
     internal_client("admin", "a")
-        .ask(1, 3, CreateAclsRequest { creations }.into())
+        .call(1, 3, CreateAclsRequest { creations }.into())
         .await
         .expect("a response");
     until(|| async { column(&ann.get("topics", json!({})).await["rows"], "/records") == json!([3, 3]) })
@@ -410,8 +412,10 @@ async fn every_node_applies_kafka_acls_to_requests_forwarded_from_another_consol
     assert!(settings.contains("sasl.jaas.config") && !settings.contains("user_ann"));
 
     // Only a node may act for another principal.
-    let posing = EnvelopeRequest { request_principal: Some("User:admin".into()), ..Default::default() };
-    let refused = internal_client("ann", "secret").ask(1, 0, posing.into()).await.expect("a response");
+    let impersonating =
+        EnvelopeRequest { request_principal: Some("User:admin".into()), ..Default::default() };
+    let refused =
+        internal_client("ann", "secret").call(1, 0, impersonating.into()).await.expect("a response");
     assert!(
         matches!(refused, Response::Envelope(it) if it.error_code == ErrorCode::CLUSTER_AUTHORIZATION_FAILED)
     );

@@ -4,8 +4,8 @@ use controller::admin::NewTopic;
 use log::BatchBuilder;
 use std::path::Path;
 use tempfile::TempDir;
-use testkit::node::{Running, new_folder, open_ensemble, open_ensemble_in, serve_all, start, start_in};
-use testkit::zookeeper::ask;
+use testkit::node::{Running, new_temp_dir, open_ensemble, open_ensemble_in, serve_all, start, start_in};
+use testkit::zookeeper::send_raw;
 use testkit::{until, within};
 use zookeeper_client::{Acls, CreateMode};
 
@@ -60,14 +60,14 @@ async fn produce(server: &Running) -> Option<i64> {
 }
 
 /// The value of a key in `meta.properties`.
-fn meta(folder: &Path, key: &str) -> String {
-    let text = std::fs::read_to_string(folder.join("meta.properties")).expect("the file");
+fn meta(dir: &Path, key: &str) -> String {
+    let text = std::fs::read_to_string(dir.join("meta.properties")).expect("the file");
     let value = text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
     value.unwrap_or_else(|| panic!("{key} is missing in {text}")).to_owned()
 }
 
 /// A recursive copy of a directory, like `cp -r`.
-fn copy(folder: &Path) -> TempDir {
+fn copy(dir: &Path) -> TempDir {
     fn copy_into(from: &Path, to: &Path) {
         for entry in std::fs::read_dir(from).expect("a directory") {
             let entry = entry.expect("an entry");
@@ -80,17 +80,17 @@ fn copy(folder: &Path) -> TempDir {
             }
         }
     }
-    let copied = new_folder();
-    copy_into(folder, copied.path());
+    let copied = new_temp_dir();
+    copy_into(dir, copied.path());
     copied
 }
 
 async fn stop_all(servers: Vec<Running>) -> Vec<TempDir> {
-    let mut folders = Vec::new();
+    let mut dirs = Vec::new();
     for server in servers {
-        folders.push(server.stop().await);
+        dirs.push(server.stop().await);
     }
-    folders
+    dirs
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,25 +99,25 @@ async fn a_standalone_server_becomes_one_of_three_with_its_znodes() {
     create(&alone, "/kept").await;
     create_topic(&alone).await;
     until(|| async { produce(&alone).await == Some(1) }).await;
-    let folder = alone.stop().await;
-    let cluster = meta(folder.path(), "cluster.id");
-    let folders = vec![folder, new_folder(), new_folder()];
-    let servers = serve_all(open_ensemble_in(folders, |_| {}).await).await;
+    let dir = alone.stop().await;
+    let cluster = meta(dir.path(), "cluster.id");
+    let dirs = vec![dir, new_temp_dir(), new_temp_dir()];
+    let servers = serve_all(open_ensemble_in(dirs, |_| {}).await).await;
     all_show(&servers, "/kept").await;
     for (id, server) in (1..).zip(&servers) {
-        let folder = server.folder.path();
-        assert_eq!((meta(folder, "node.id"), meta(folder, "cluster.id")), (id.to_string(), cluster.clone()));
+        let dir = server.dir.path();
+        assert_eq!((meta(dir, "node.id"), meta(dir, "cluster.id")), (id.to_string(), cluster.clone()));
     }
     assert_eq!(produce(&servers[0]).await, Some(2), "its partitions continue under the new node ID");
     assert!(
-        !std::fs::read_to_string(servers[0].folder.path().join("meta.properties"))
+        !std::fs::read_to_string(servers[0].dir.path().join("meta.properties"))
             .expect("the file")
             .contains("former")
     );
     // From now on a majority is enough.
-    let mut folders = stop_all(servers).await;
-    folders.truncate(2);
-    let mut opened = open_ensemble_in(vec![folders.remove(0), folders.remove(0), new_folder()], |_| {}).await;
+    let mut dirs = stop_all(servers).await;
+    dirs.truncate(2);
+    let mut opened = open_ensemble_in(vec![dirs.remove(0), dirs.remove(0), new_temp_dir()], |_| {}).await;
     drop(opened.pop());
     let servers = serve_all(opened).await;
     all_show(&servers, "/kept").await;
@@ -133,14 +133,14 @@ async fn the_backup_of_one_server_is_restored_on_all() {
     let cluster = meta(backup.path(), "cluster.id");
     let copies = (0..3).map(|_| copy(backup.path())).collect();
     let opened = open_ensemble_in(copies, |_| {}).await;
-    assert_eq!(meta(opened[0].folder.path(), "node.id"), "2", "nothing changes before the cluster is found");
+    assert_eq!(meta(opened[0].dir.path(), "node.id"), "2", "nothing changes before the cluster is found");
     let servers = serve_all(opened).await;
     all_show(&servers, "/kept").await;
     let mut leaders = 0;
     for (id, server) in (1..).zip(&servers) {
-        let folder = server.folder.path();
-        assert_eq!((meta(folder, "node.id"), meta(folder, "cluster.id")), (id.to_string(), cluster.clone()));
-        leaders += usize::from(ask(server.zookeeper(), "srvr").await.contains("Mode: leader"));
+        let dir = server.dir.path();
+        assert_eq!((meta(dir, "node.id"), meta(dir, "cluster.id")), (id.to_string(), cluster.clone()));
+        leaders += usize::from(send_raw(server.zookeeper(), "srvr").await.contains("Mode: leader"));
         create(server, &format!("/from-{id}")).await;
     }
     assert_eq!(leaders, 1, "three copies make one ensemble");
@@ -159,7 +159,7 @@ async fn a_backup_starts_on_a_separate_host() {
         let backup = stop_all(servers).await.remove(2);
         let alone = start_in(backup, 9, |settings| settings.is_broker = is_broker).await;
         all_show(std::slice::from_ref(&alone), "/kept").await;
-        assert_eq!(meta(alone.folder.path(), "node.id"), "9");
+        assert_eq!(meta(alone.dir.path(), "node.id"), "9");
         alone.stop().await;
     }
 }
@@ -172,15 +172,15 @@ async fn a_killed_broker_restarts_under_another_id_with_its_partitions() {
         settings.ensemble.session_timeout_min_ms = 400;
         settings.broker.zookeeper.session_timeout_ms = 1_000;
     };
-    let Running { node, folder } = {
+    let Running { node, dir } = {
         let server = start(quickly).await;
         create_topic(&server).await;
         until(|| async { produce(&server).await == Some(1) }).await;
         server
     };
-    drop(node.vanish());
-    let folder = copy(folder.path());
-    let server = start_in(folder, 5, quickly).await;
+    drop(node.close_abruptly());
+    let dir = copy(dir.path());
+    let server = start_in(dir, 5, quickly).await;
     until(|| async { produce(&server).await == Some(2) }).await;
     server.stop().await;
 }

@@ -79,7 +79,7 @@ fn on_port(port: u16, is_default: bool) -> AdminConfig {
 }
 
 /// The status, body and head of the response to a request.
-async fn ask(address: SocketAddr, line: &str) -> (u16, String, String) {
+async fn call(address: SocketAddr, line: &str) -> (u16, String, String) {
     exchange(address, &format!("{line} HTTP/1.1\r\nHost: localhost\r\n"), "").await
 }
 
@@ -88,9 +88,9 @@ pub(crate) async fn exchange(address: SocketAddr, head: &str, body: &str) -> (u1
     let mut stream = TcpStream::connect(address).await.expect("the port is open");
     let request = format!("{head}Connection: close\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     stream.write_all(request.as_bytes()).await.expect("sent");
-    let mut answer = String::new();
-    within(stream.read_to_string(&mut answer)).await.expect("a text response");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
+    let mut response = String::new();
+    within(stream.read_to_string(&mut response)).await.expect("a text response");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).expect("a status");
     (status, head.to_lowercase(), body.to_owned())
 }
@@ -110,7 +110,7 @@ async fn the_metrics_that_dashboards_query_are_exported() {
     let mut applied = running.node.broker().expect("a broker").applied();
     within(applied.wait_for(|view| view.topic("orders").is_some())).await.expect("it is followed");
     let http = running.node.places().admin[0];
-    let (status, head, text) = ask(http, "GET /metrics").await;
+    let (status, head, text) = call(http, "GET /metrics").await;
     assert_eq!(status, 200);
     assert!(head.contains("content-type: text/plain; version=0.0.4; charset=utf-8"), "{head}");
     let missing: Vec<&str> =
@@ -138,17 +138,17 @@ async fn a_node_is_alive_before_it_is_ready() {
     let mut opened = open_ensemble(3, with_http).await;
     let lone = opened.remove(0);
     let http = lone.node.places().admin[0];
-    assert_eq!(ask(http, "GET /livez").await.0, 200);
-    let (status, _, reasons) = ask(http, "GET /readyz").await;
+    assert_eq!(call(http, "GET /livez").await.0, 200);
+    let (status, _, reasons) = call(http, "GET /readyz").await;
     assert_eq!(status, 503);
     assert!(reasons.starts_with("no leader") && reasons.lines().count() == 3, "{reasons}");
-    let (_, _, answer) = ask(http, "GET /commands/srvr").await;
-    assert!(answer.contains("not currently serving"), "{answer}");
+    let (_, _, response) = call(http, "GET /commands/srvr").await;
+    assert!(response.contains("not currently serving"), "{response}");
     drop(opened);
 
     let running = start(with_http).await;
     let http = running.node.places().admin[0];
-    assert_eq!(ask(http, "GET /readyz").await.0, 200);
+    assert_eq!(call(http, "GET /readyz").await.0, 200);
     running.stop().await;
 }
 
@@ -167,14 +167,17 @@ async fn commands_respond_like_zookeepers_admin_server() {
         ("is_read_only", "is_read_only", "\"read_only\": false"),
         ("ruok", "ruok", "\"error\": null"),
     ] {
-        let (status, head, answer) = ask(http, &format!("GET /commands/{name}")).await;
+        let (status, head, response) = call(http, &format!("GET /commands/{name}")).await;
         assert!(status == 200 && head.contains("application/json"), "{name}: {head}");
-        assert!(answer.contains(&format!("\"command\": \"{main}\"")) && answer.contains(field), "{answer}");
+        assert!(
+            response.contains(&format!("\"command\": \"{main}\"")) && response.contains(field),
+            "{response}"
+        );
     }
-    let (_, _, links) = ask(http, "GET /commands").await;
+    let (_, _, links) = call(http, "GET /commands").await;
     assert!(links.contains("<a href=\"/commands/monitor\">monitor</a>"));
-    assert_eq!((ask(http, "GET /commands/nope").await.0, ask(http, "GET /").await.0), (404, 302));
-    assert_eq!(ask(http, "POST /commands/srst").await.0, 405);
+    assert_eq!((call(http, "GET /commands/nope").await.0, call(http, "GET /").await.0), (404, 302));
+    assert_eq!(call(http, "POST /commands/srst").await.0, 405);
     drop(client);
     running.stop().await;
 }
@@ -185,19 +188,19 @@ async fn a_default_port_may_be_in_use() {
     let port = taken.local_addr().expect("an address").port();
     let running = start(|settings| settings.admin = vec![on_port(port, true)]).await;
     assert!(running.node.places().admin.is_empty());
-    let folder = running.stop().await;
-    let asked_for = Settings { admin: vec![on_port(port, false)], ..settings(&folder, 0) };
-    let refused = Node::start(World::system(), Network::Sockets, asked_for).await.err();
+    let dir = running.stop().await;
+    let configured = Settings { admin: vec![on_port(port, false)], ..settings(&dir, 0) };
+    let refused = Node::start(World::system(), Network::Sockets, configured).await.err();
     assert!(matches!(refused, Some(StartError::AdminPort { .. })), "{refused:?}");
 }
 
 /// Sends these bytes and returns everything received until the node closes the connection.
 async fn until_closed(mut stream: TcpStream, sent: &[u8]) -> String {
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // The node may close before it has read all.
     let _sent = within(stream.write_all(sent)).await;
-    let _ended = within(stream.read_to_end(&mut answer)).await;
-    String::from_utf8_lossy(&answer).into_owned()
+    let _ended = within(stream.read_to_end(&mut response)).await;
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -215,8 +218,9 @@ async fn slow_or_large_requests_close_their_connections() {
         format!("{call}Content-Length: 2\r\n\r\n{{"),
         format!("{call}Content-Length: {}\r\n\r\n{}{{}}", large + 2, " ".repeat(large)),
     ] {
-        let answer = until_closed(TcpStream::connect(http).await.expect("connected"), sent.as_bytes()).await;
-        assert!(!answer.starts_with("HTTP/1.1 200"), "{answer}");
+        let response =
+            until_closed(TcpStream::connect(http).await.expect("connected"), sent.as_bytes()).await;
+        assert!(!response.starts_with("HTTP/1.1 200"), "{response}");
     }
     running.stop().await;
 }
@@ -238,7 +242,7 @@ async fn one_address_cannot_take_all_connections() {
     }
     let check = b"GET /livez HTTP/1.0\r\n\r\n";
     assert_eq!(until_closed(connect().await, check).await, "");
-    assert_eq!(ask(http, "GET /livez").await.0, 200);
+    assert_eq!(call(http, "GET /livez").await.0, 200);
     silent.pop();
     until(|| async { until_closed(connect().await, check).await.ends_with("ok\n") }).await;
     running.stop().await;

@@ -13,8 +13,8 @@ fn path(text: &str) -> Chroot {
 }
 
 /// Starts the node of a directory with a configured chroot.
-async fn start(folder: &TempDir, told: &str) -> Node {
-    let settings = node::Settings { chroot: path(told), ..settings(folder, 0) };
+async fn start(dir: &TempDir, configured: &str) -> Node {
+    let settings = node::Settings { chroot: path(configured), ..settings(dir, 0) };
     within(Node::start(World::system(), Network::Sockets, settings)).await.expect("the node starts")
 }
 
@@ -50,8 +50,8 @@ async fn stop(node: Node) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kafkas_metadata_is_stored_under_the_chroot_and_stays_there() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let node = start(&folder, "/shop/kafka").await;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let node = start(&dir, "/shop/kafka").await;
     create_topic(&node).await;
     assert_eq!(
         (children(&node, "/"), children(&node, "/shop")),
@@ -68,23 +68,23 @@ async fn kafkas_metadata_is_stored_under_the_chroot_and_stays_there() {
         .await;
     drop(client);
     stop(node).await;
-    for told in ["", "/elsewhere", "/shop/kafka"] {
-        let node = start(&folder, told).await;
-        assert!(has_topic(&node), "{told}");
-        assert_eq!(children(&node, "/"), ["shop", "zookeeper"], "{told}");
+    for configured in ["", "/elsewhere", "/shop/kafka"] {
+        let node = start(&dir, configured).await;
+        assert!(has_topic(&node), "{configured}");
+        assert_eq!(children(&node, "/"), ["shop", "zookeeper"], "{configured}");
         stop(node).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_an_earlier_version_put_at_the_root_stays_there() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let node = start(&folder, "").await;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let node = start(&dir, "").await;
     create_topic(&node).await;
     assert_eq!(children(&node, "/zookeeper"), ["config", "quota"]);
     let at_root = children(&node, "/");
     stop(node).await;
-    let node = start(&folder, "/kafka").await;
+    let node = start(&dir, "/kafka").await;
     assert!(has_topic(&node));
     assert_eq!(children(&node, "/"), at_root);
     stop(node).await;
@@ -92,21 +92,21 @@ async fn what_an_earlier_version_put_at_the_root_stays_there() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_with_different_configured_chroots_agree_on_one() {
-    const TOLD: [&str; 3] = ["", "/a", "/b"];
+    const CHROOTS: [&str; 3] = ["", "/a", "/b"];
     let opened = open_ensemble(3, |settings| {
         let index = usize::try_from(settings.broker.node_id).expect("a number") - 1;
-        settings.chroot = path(TOLD[index]);
+        settings.chroot = path(CHROOTS[index]);
     });
     let nodes = serve_all(opened.await).await;
     for running in &nodes {
         let controller = running.node.controller().expect("a broker");
-        until(|| async { controller.view().brokers.len() == TOLD.len() }).await;
+        until(|| async { controller.view().brokers.len() == CHROOTS.len() }).await;
     }
-    let is_there = |told: &&str| {
-        let brokers = path(told).full("/brokers").into_owned();
+    let is_there = |configured: &&str| {
+        let brokers = path(configured).full("/brokers").into_owned();
         nodes[0].node.ensemble().read(|view| view.tree().get(&brokers).is_some())
     };
-    assert_eq!(TOLD.iter().copied().filter(|told| is_there(told)).count(), 1);
+    assert_eq!(CHROOTS.iter().copied().filter(|configured| is_there(configured)).count(), 1);
     for running in nodes {
         running.stop().await;
     }

@@ -2,7 +2,7 @@
 use node::Settings;
 use std::net::SocketAddr;
 use testkit::node::{bind_ensemble, open_ensemble, serve_all};
-use testkit::zookeeper::ask;
+use testkit::zookeeper::send_raw;
 use testkit::{until, within};
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, SessionState};
 
@@ -21,8 +21,8 @@ fn open_to_all() -> CreateOptions<'static> {
 
 /// Asserts that a read-only client sees `/kept`, and that no client can write.
 async fn only_reads(server: SocketAddr) {
-    until(|| async { ask(server, "isro").await == "ro" }).await;
-    assert!(ask(server, "srvr").await.contains("Mode: read-only\n"));
+    until(|| async { send_raw(server, "isro").await == "ro" }).await;
+    assert!(send_raw(server, "srvr").await.contains("Mode: read-only\n"));
     let address = server.to_string();
     let reader = within(Client::connector().with_readonly(true).connect(&address)).await.expect("a session");
     assert_eq!(reader.state(), SessionState::ConnectedReadOnly);
@@ -42,16 +42,16 @@ async fn without_a_quorum_clients_may_read() {
     let client = last.client().await;
     within(client.create("/kept", b"value", &open_to_all())).await.expect("created");
     drop(client);
-    assert_eq!(ask(last.zookeeper(), "isro").await, "rw");
-    let mut folders = Vec::new();
+    assert_eq!(send_raw(last.zookeeper(), "isro").await, "rw");
+    let mut dirs = Vec::new();
     for server in servers {
-        folders.push(server.stop().await);
+        dirs.push(server.stop().await);
     }
     only_reads(last.zookeeper()).await;
     // Without the others there is no successor, but its data is still flushed.
-    folders.insert(0, last.stop().await);
+    dirs.insert(0, last.stop().await);
 
-    let mut stopped = bind_ensemble(folders, read_only_mode).await;
+    let mut stopped = bind_ensemble(dirs, read_only_mode).await;
     let others = stopped.split_off(1);
     let first = stopped.remove(0).open().await;
     only_reads(first.zookeeper()).await;
@@ -60,7 +60,7 @@ async fn without_a_quorum_clients_may_read() {
         opened.push(other.open().await);
     }
     let servers = serve_all(opened).await;
-    until(|| async { ask(servers[0].zookeeper(), "isro").await == "rw" }).await;
+    until(|| async { send_raw(servers[0].zookeeper(), "isro").await == "rw" }).await;
     let client = servers[0].client().await;
     within(client.create("/new", b"", &open_to_all())).await.expect("created");
     drop(client);

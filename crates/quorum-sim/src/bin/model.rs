@@ -80,12 +80,12 @@ fn is_clean(run: impl FnOnce() -> Outcome) -> bool {
     let begun = now();
     let outcome = run();
     print_counts(&outcome, begun.elapsed());
-    for (law, trace) in &outcome.broken {
-        println!("    BROKEN: {}", law.name());
+    for (invariant, trace) in &outcome.broken {
+        println!("    BROKEN: {}", invariant.name());
         trace.iter().for_each(|line| println!("        {line}"));
     }
-    for sight in &outcome.missed {
-        println!("    NEVER SEEN: {}", sight.name());
+    for point in &outcome.missed {
+        println!("    NEVER SEEN: {}", point.name());
     }
     if outcome.broken.is_empty() && !outcome.exhausted {
         println!("    NOT EXHAUSTED");
@@ -96,9 +96,9 @@ fn is_clean(run: impl FnOnce() -> Outcome) -> bool {
 fn mutant_is_caught(mutant: Mutant, run: impl FnOnce() -> Outcome) -> bool {
     let begun = now();
     let outcome = run();
-    for (law, trace) in &outcome.broken {
+    for (invariant, trace) in &outcome.broken {
         let steps = trace.len();
-        println!("    caught: {}, {steps} steps, {} states", law.name(), outcome.states);
+        println!("    caught: {}, {steps} steps, {} states", invariant.name(), outcome.states);
     }
     if outcome.broken.is_empty() {
         print_counts(&outcome, begun.elapsed());
@@ -116,9 +116,9 @@ fn print_counts(outcome: &Outcome, took: Duration) {
         took.as_secs_f64(),
         if outcome.exhausted { ", exhausted" } else { "" }
     );
-    let seen = CoveragePoint::ALL.into_iter().filter(|sight| outcome.seen.count(*sight) > 0);
+    let seen = CoveragePoint::ALL.into_iter().filter(|point| outcome.seen.count(*point) > 0);
     let seen: Vec<String> =
-        seen.map(|sight| format!("{} {}", outcome.seen.count(sight), sight.name())).collect();
+        seen.map(|point| format!("{} {}", outcome.seen.count(point), point.name())).collect();
     println!("    seen: {}", seen.join(", "));
 }
 
@@ -141,7 +141,7 @@ fn describe(bounds: &Bounds) -> String {
     words.extend(bounds.changes.iter().map(|change| format!("{change:?}")));
     words.push(format!("pre-votes {:?}", bounds.pre_votes));
     let flags = [
-        (bounds.instant_answers, "empty answers instant"),
+        (bounds.instant_responses, "empty answers instant"),
         (bounds.quick_flush, "flushes instant after the last crash"),
         (bounds.audit, "audited"),
     ];

@@ -48,10 +48,10 @@ impl Cluster {
     }
 
     /// An empty cluster with a planted bug, which optionally prints every event to standard error.
-    pub fn haunted(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Self {
+    pub fn with_mutant(seed: u64, mutant: Option<Mutant>, is_verbose: bool) -> Self {
         let mut cluster = Self::new(seed);
         cluster.traffic.mutant = mutant;
-        cluster.traffic.is_loud = is_loud;
+        cluster.traffic.is_verbose = is_verbose;
         cluster
     }
 
@@ -156,8 +156,8 @@ impl Cluster {
     }
 
     /// The responses to operator requests, in order.
-    pub fn answers(&self) -> &[Response] {
-        &self.traffic.operator_answers
+    pub fn responses(&self) -> &[Response] {
+        &self.traffic.operator_responses
     }
 
     /// The notable events since the last call, with their times. Recording starts with the first call.
@@ -166,8 +166,8 @@ impl Cluster {
     }
 
     /// How often a coverage point was hit.
-    pub fn saw(&self, sight: CoveragePoint) -> u64 {
-        self.traffic.seen.count(sight)
+    pub fn saw(&self, point: CoveragePoint) -> u64 {
+        self.traffic.seen.count(point)
     }
 
     pub(super) fn into_seen(self) -> Coverage {
@@ -219,8 +219,8 @@ impl Cluster {
             Quorum::start(machine.config.clone(), found, &disk.log, now).expect("the configuration is valid");
         machine.node = Node::new(machine.config.local, disk, quorum);
         let end = self.log(id).end();
-        self.traffic.tell(|| format!("{id} starts at {end:?}"));
-        self.act(id, Vec::new(), |shell| shell.go_on(actions));
+        self.traffic.trace(|| format!("{id} starts at {end:?}"));
+        self.act(id, Vec::new(), |shell| shell.execute_actions(actions));
     }
 
     /// Restarts a node after a crash. On every other restart it restores its committed offset immediately. Otherwise it waits to
@@ -251,7 +251,7 @@ impl Cluster {
         let end = log.unflushed_edges().nth(kept).unwrap_or(log.flushed);
         log.truncate_to(end);
         log.flush();
-        self.traffic.tell(|| format!("{id} crashes, keeps {end}"));
+        self.traffic.trace(|| format!("{id} crashes, keeps {end}"));
         self.traffic.break_connections(id);
     }
 
@@ -275,7 +275,7 @@ impl Cluster {
         machine.noted = 0;
         machine.config.local.directory = directory;
         self.traffic.wiped.insert(lost);
-        self.traffic.tell(|| format!("{id} loses its disk"));
+        self.traffic.trace(|| format!("{id} loses its disk"));
     }
 
     /// Replaces a node's disk with a copy of another node's, under its own directory ID.
@@ -301,7 +301,7 @@ impl Cluster {
         machine.node.disk.damaged = true;
         let end = machine.node.disk.log.end_offset();
         self.traffic.forget_requests(id);
-        self.traffic.tell(|| format!("{id} lost flushed entries down to {end}"));
+        self.traffic.trace(|| format!("{id} lost flushed entries down to {end}"));
     }
 
     /// Pauses a process for a while. Messages that arrive meanwhile wait in its sockets.
@@ -323,8 +323,8 @@ impl Cluster {
     // ---- time and network --------------------------------------------------------------------------------------------
 
     /// Changes the fault rates.
-    pub fn set_weather(&mut self, weather: FaultRates) {
-        self.traffic.weather = weather;
+    pub fn set_fault_rates(&mut self, fault_rates: FaultRates) {
+        self.traffic.fault_rates = fault_rates;
     }
 
     /// Drops all messages from one node to another.
@@ -395,7 +395,7 @@ impl Cluster {
         }
         match item {
             Item::Request { from, generation, to, peer, number, request } => {
-                let asker = Requester::Node { id: from, generation, peer, number };
+                let requester = Requester::Node { id: from, generation, peer, number };
                 if matches!(request, Request::Fetch(_)) && self.leaders().contains(&to) {
                     let (is_damaged, now) = (self.node(from).disk.damaged, self.traffic.now);
                     let loss = self.traffic.loss.take();
@@ -404,8 +404,8 @@ impl Cluster {
                 }
                 // A voter that was added by ID may not have started yet.
                 match self.ids().contains(&to) && self.machine(to).is_up {
-                    true => self.take_request(asker, to, request),
-                    false => self.traffic.refuse(asker, to),
+                    true => self.take_request(requester, to, request),
+                    false => self.traffic.refuse(requester, to),
                 }
             }
             Item::Response { peer, to, generation, number, response, entries } => {
@@ -436,13 +436,13 @@ impl Cluster {
         machine.is_up && machine.generation == generation
     }
 
-    fn take_request(&mut self, asker: Requester, to: i32, request: Request) {
-        let number = self.traffic.expect_answer(asker, to, &request);
+    fn take_request(&mut self, requester: Requester, to: i32, request: Request) {
+        let number = self.traffic.expect_response(requester, to, &request);
         self.step(to, Event::Request { correlation: number, request });
     }
 
     /// Sends a request from outside of the quorum; it arrives at once.
-    pub fn ask(&mut self, to: i32, request: Request) {
+    pub fn send_request(&mut self, to: i32, request: Request) {
         self.take_request(Requester::Operator, to, request);
     }
 
@@ -455,7 +455,7 @@ impl Cluster {
 
     fn take(&mut self, id: i32, event: Event, entries: Vec<Entry>) {
         if self.machine(id).is_up {
-            self.traffic.tell(|| format!("{id} {event:?}"));
+            self.traffic.trace(|| format!("{id} {event:?}"));
             self.act(id, entries, |shell| shell.take(event));
         }
     }
@@ -479,7 +479,7 @@ impl Cluster {
         match outcome {
             Ok(()) => self.flush_soon(id),
             Err(Stop::Broken(violation)) => {
-                panic!("{}: {}; {}", violation.law.name(), violation.how, self.describe());
+                panic!("{}: {}; {}", violation.invariant.name(), violation.how, self.describe());
             }
             Err(Stop::Died | Stop::Pointless) => self.die(id),
         }
@@ -510,7 +510,7 @@ impl Cluster {
         let end = log.end();
         if machine.is_up && !machine.is_flushing && log.flushed < end.offset {
             machine.is_flushing = true;
-            let delay = self.traffic.flush_takes();
+            let delay = self.traffic.flush_duration_ms();
             self.traffic.push(delay, Item::Flushed { node: id, generation, end });
         }
     }
@@ -519,7 +519,7 @@ impl Cluster {
         if !self.is_current(id, generation) {
             return;
         }
-        if self.traffic.chance(self.traffic.weather.flush_fails) {
+        if self.traffic.chance(self.traffic.fault_rates.flush_fails) {
             self.traffic.seen.note(CoveragePoint::FailedFlush);
             return self.die(id);
         }

@@ -16,13 +16,13 @@ pub(super) struct Loss {
     generation: u64,
     trusted_ms: u64,
     /// When the last fetch of that process arrived, or when it ended.
-    last_sign: u64,
+    last_contact: u64,
 }
 
 impl Loss {
     pub(super) const fn new(config: &Config, generation: u64, now: u64) -> Loss {
         let trusted_ms = TRUSTED_TIMEOUTS * config.fetch_timeout_ms;
-        Loss { id: config.local.id, generation, trusted_ms, last_sign: now }
+        Loss { id: config.local.id, generation, trusted_ms, last_contact: now }
     }
 
     /// Updates the loss when a leader gets a fetch. An old fetch counts as contact, and one from the corrupt log reveals what is
@@ -37,7 +37,7 @@ impl Loss {
         if from != self.id {
             Some(self)
         } else if generation <= self.generation {
-            Some(Loss { last_sign: now, ..self })
+            Some(Loss { last_contact: now, ..self })
         } else if is_damaged {
             None
         } else {
@@ -47,7 +47,7 @@ impl Loss {
 
     /// When every leader has noticed the replica's absence.
     pub(super) const fn known_at(&self) -> u64 {
-        self.last_sign + self.trusted_ms
+        self.last_contact + self.trusted_ms
     }
 
     /// Whether these voters have no majority without the replica, and a leader cannot know that yet.

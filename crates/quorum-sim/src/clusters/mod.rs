@@ -1,5 +1,5 @@
 //! Simulated clusters with virtual time. A test drives a [`Cluster`] directly, [`sweep`] runs randomized faults over many seeds,
-//! and [`tell`] runs a scripted scenario.
+//! and [`run_scenario`] runs a scripted scenario.
 
 mod clock;
 mod cluster;
@@ -16,6 +16,6 @@ mod written;
 pub use cluster::Cluster;
 pub use outage::{End, Outages};
 pub use random::Random;
-pub use scenario::tell;
+pub use scenario::run_scenario;
 pub use seeds::{Broken, Sweep, run, sweep};
 pub use traffic::FaultRates;

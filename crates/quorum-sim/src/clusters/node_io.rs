@@ -57,8 +57,8 @@ fn listed(ids: &[i32]) -> String {
 }
 
 /// Returns a violation unless the invariant holds.
-fn promise(is_kept: bool, law: Invariant, how: impl FnOnce() -> String) -> Result<(), Violation> {
-    if is_kept { Ok(()) } else { Err(Violation::new(law, how())) }
+fn promise(is_kept: bool, invariant: Invariant, how: impl FnOnce() -> String) -> Result<(), Violation> {
+    if is_kept { Ok(()) } else { Err(Violation::new(invariant, how())) }
 }
 
 impl Environment for NodeIo<'_> {
@@ -79,10 +79,10 @@ impl Environment for NodeIo<'_> {
         damaged.chain(self.traffic.wiped.iter().copied()).collect()
     }
 
-    fn note(&mut self, node: &Node, sight: CoveragePoint) {
-        self.traffic.seen.note(sight);
+    fn note(&mut self, node: &Node, point: CoveragePoint) {
+        self.traffic.seen.note(point);
         let (id, epoch) = (node.id(), node.quorum.epoch());
-        match sight {
+        match point {
             CoveragePoint::Leader => self.traffic.report(|| format!("{id} leads epoch {epoch}")),
             CoveragePoint::LostLeader => self.traffic.report(|| format!("{id} leads no more")),
             CoveragePoint::Truncation => {
@@ -95,7 +95,7 @@ impl Environment for NodeIo<'_> {
     }
 
     fn dies(&mut self, _: &[Action]) -> Option<Stop> {
-        self.traffic.chance(self.traffic.weather.crash_mid_step).then_some(Stop::Died)
+        self.traffic.chance(self.traffic.fault_rates.crash_mid_step).then_some(Stop::Died)
     }
 
     fn appended(&mut self, node: &Node, from: i64) -> Result<(), Violation> {
@@ -162,12 +162,12 @@ impl Environment for NodeIo<'_> {
 
     fn reply(&mut self, node: &Node, number: u64, mut response: Response) -> Result<(), Violation> {
         let id = node.id();
-        let Some((_, asker)) = self.traffic.askers.remove(&number) else {
+        let Some((_, requester)) = self.traffic.requesters.remove(&number) else {
             return Err(Violation::new(Invariant::Contract, format!("{id} answers a request twice")));
         };
         let ballot = self.traffic.ballots.remove(&number);
-        for sight in CoveragePoint::of_answer(&response, ballot.is_some()) {
-            self.traffic.seen.note(*sight);
+        for point in CoveragePoint::of_response(&response, ballot.is_some()) {
+            self.traffic.seen.note(*point);
         }
         let log = &node.disk.log;
         let mut entries = Vec::new();
@@ -188,7 +188,7 @@ impl Environment for NodeIo<'_> {
             }
             Response::Fetch(fetch) => {
                 if let Some(range) = &mut fetch.records {
-                    let is_split = self.traffic.chance(self.traffic.weather.split);
+                    let is_split = self.traffic.chance(self.traffic.fault_rates.split);
                     let available = (range.end_offset - range.base_offset).unsigned_abs();
                     let wanted = if is_split { 1 + self.traffic.random.below(available) } else { available };
                     let mut end = range.base_offset + wanted as i64;
@@ -200,7 +200,7 @@ impl Environment for NodeIo<'_> {
                 }
             }
             Response::FetchSnapshot(piece) if piece.bytes > 0 => {
-                if self.traffic.chance(self.traffic.weather.split) {
+                if self.traffic.chance(self.traffic.fault_rates.split) {
                     piece.bytes = 1 + self.traffic.random.below(u64::from(piece.bytes)) as u32;
                 }
                 let from = piece.position as i64;
@@ -208,9 +208,9 @@ impl Environment for NodeIo<'_> {
             }
             _ => {}
         }
-        self.traffic.report_answer(id, asker, &response);
-        match asker {
-            Requester::Operator => self.traffic.operator_answers.push(response),
+        self.traffic.report_response(id, requester, &response);
+        match requester {
+            Requester::Operator => self.traffic.operator_responses.push(response),
             Requester::Node { id: to, generation, peer, number } => {
                 let late = self.traffic.mutant.map_or(0, |mutant| mutant.lateness(&response));
                 let item = Item::Response { peer, to, generation, number, response, entries };

@@ -24,7 +24,7 @@ pub enum End {
     /// The same, while a follower is already dead.
     DiesAfterAnother,
     /// It becomes unresponsive without refusing connections, during or after writes.
-    FallsSilent,
+    BecomesUnresponsive,
     /// It is stopped cleanly in the middle of writes.
     Stops,
 }
@@ -32,7 +32,7 @@ pub enum End {
 impl End {
     /// All cases.
     pub const ALL: [End; 5] =
-        [End::NeverBegan, End::Dies, End::DiesAfterAnother, End::FallsSilent, End::Stops];
+        [End::NeverBegan, End::Dies, End::DiesAfterAnother, End::BecomesUnresponsive, End::Stops];
 
     /// A description of the case.
     pub fn name(self) -> &'static str {
@@ -40,7 +40,7 @@ impl End {
             End::NeverBegan => "voters start together",
             End::Dies => "the leader dies",
             End::DiesAfterAnother => "the leader dies, another one is dead",
-            End::FallsSilent => "the leader falls silent",
+            End::BecomesUnresponsive => "the leader falls silent",
             End::Stops => "the leader stops while clients write",
         }
     }
@@ -99,7 +99,7 @@ fn finish(cluster: &mut Cluster, leader: i32, end: End, random: &mut Random) {
             cluster.run_for(WRITES_MS + random.below(WRITES_MS));
             cluster.crash(leader);
         }
-        End::FallsSilent => {
+        End::BecomesUnresponsive => {
             write(cluster, leader, random);
             if random.one_in(2) {
                 cluster.run_for(random.below(2 * WRITES_MS));

@@ -13,7 +13,7 @@ use super::random::Random;
 use super::traffic::FaultRates;
 use crate::mutant::Mutant;
 
-const STORM_MS: u64 = 30_000;
+const FAULT_PHASE_MS: u64 = 30_000;
 const HEAL_MS: u64 = 60_000;
 /// Long enough to join, receive the leader's announcement, and fetch.
 const QUIET_MS: u64 = 5_000;
@@ -26,7 +26,7 @@ fn directory(id: i32, life: u128) -> Uuid {
     Uuid::from_u128((life << 32) + u128::from(id.unsigned_abs()) + 1)
 }
 
-fn build(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Cluster {
+fn build(seed: u64, mutant: Option<Mutant>, is_verbose: bool) -> Cluster {
     let mut random = Random(seed);
     let voters = [1, 2, 3, 3, 3, 4, 5][random.below(7) as usize];
     let observers = random.below(3) as i32;
@@ -36,7 +36,7 @@ fn build(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Cluster {
         let directory = if known_directories { directory(id, 1) } else { Uuid::nil() };
         Voter { replica: ReplicaId::new(id, directory), endpoints: Vec::new() }
     }));
-    let mut cluster = Cluster::haunted(random.draw(), mutant, is_loud);
+    let mut cluster = Cluster::with_mutant(random.draw(), mutant, is_verbose);
     for id in 1..=voters + observers {
         let mut config = Config::new(ReplicaId::new(id, directory(id, 1)), set.clone());
         config.jitter = seed;
@@ -55,7 +55,7 @@ fn build(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Cluster {
     cluster
 }
 
-fn bad_weather(random: &mut Random) -> FaultRates {
+fn random_fault_rates(random: &mut Random) -> FaultRates {
     let pick = |random: &mut Random, choices: [u64; 4]| choices[random.below(4) as usize];
     FaultRates {
         drop: pick(random, [0, 100, 20, 5]),
@@ -84,7 +84,7 @@ fn disturb(cluster: &mut Cluster, random: &mut Random) {
         }
         4..=6 => cluster.join(),
         7 => cluster.pause(id, now + random.below(6_000)),
-        8 => cluster.set_weather(bad_weather(random)),
+        8 => cluster.set_fault_rates(random_fault_rates(random)),
         9 => cluster.step(id, Event::Resign),
         10 => {
             cluster.step(id, Event::Shutdown);
@@ -159,30 +159,30 @@ fn change_voters(cluster: &mut Cluster, random: &mut Random, id: i32) {
     let voters = voters_of(cluster, leader);
     // An operator does not remove voters while another one is lost, because the rest might not be a majority.
     if voters.contains(replica) && (voters.len() == 2 || voters.len() > 2 && cluster.can_lose_one()) {
-        cluster.ask(leader, Request::RemoveVoter(RemoveVoterRequest { voter: replica }));
+        cluster.send_request(leader, Request::RemoveVoter(RemoveVoterRequest { voter: replica }));
     } else {
         let timeout_ms = random.below(5_000);
         let request = AddVoterRequest { voter: replica, endpoints: Vec::new(), timeout_ms };
-        cluster.ask(leader, Request::AddVoter(request));
+        cluster.send_request(leader, Request::AddVoter(request));
     }
 }
 
 /// Runs one seed to completion, and panics on a violated invariant.
-pub(super) fn run(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Cluster {
-    let mut cluster = build(seed, mutant, is_loud);
+pub(super) fn run(seed: u64, mutant: Option<Mutant>, is_verbose: bool) -> Cluster {
+    let mut cluster = build(seed, mutant, is_verbose);
     let mut random = Random(seed ^ 0x5EED);
-    storm(&mut cluster, &mut random);
-    calm(&mut cluster);
+    inject_faults(&mut cluster, &mut random);
+    stop_faults(&mut cluster);
     if !cluster.traffic.is_overtaken {
         heal(&mut cluster);
-        come_and_go(&mut cluster, &mut random);
+        isolate_and_reconnect(&mut cluster, &mut random);
     }
     cluster
 }
 
-fn storm(cluster: &mut Cluster, random: &mut Random) {
-    cluster.set_weather(bad_weather(random));
-    while cluster.now() < STORM_MS {
+fn inject_faults(cluster: &mut Cluster, random: &mut Random) {
+    cluster.set_fault_rates(random_fault_rates(random));
+    while cluster.now() < FAULT_PHASE_MS {
         cluster.run_for(random.below(200));
         for leader in cluster.leaders() {
             cluster.write(leader, random.below(5));
@@ -194,8 +194,8 @@ fn storm(cluster: &mut Cluster, random: &mut Random) {
 }
 
 /// Starts all nodes, heals the network, and runs until every leader can know what was lost.
-fn calm(cluster: &mut Cluster) {
-    cluster.set_weather(FaultRates::default());
+fn stop_faults(cluster: &mut Cluster) {
+    cluster.set_fault_rates(FaultRates::default());
     cluster.join();
     for id in cluster.ids() {
         let now = cluster.now();
@@ -235,7 +235,7 @@ fn heal(cluster: &mut Cluster) {
 
 /// Checks that a temporarily isolated voter does no harm: an isolated leader steps down, and any other voter does not depose the
 /// leader when it returns. Also checks that commits propagate immediately.
-fn come_and_go(cluster: &mut Cluster, random: &mut Random) {
+fn isolate_and_reconnect(cluster: &mut Cluster, random: &mut Random) {
     cluster.run_for(QUIET_MS);
     let Some(leader) = cluster.leader() else { panic!("the leader is gone; {}", cluster.describe()) };
     let set = voters_of(cluster, leader);
@@ -247,13 +247,13 @@ fn come_and_go(cluster: &mut Cluster, random: &mut Random) {
     if voters.len() <= set.majority() {
         return;
     }
-    tell_at_once(cluster, leader);
+    deliver_at_once(cluster, leader);
     let epoch = cluster.node(leader).leads;
     let absent = voters[random.below(voters.len() as u64) as usize];
-    let is_heard = random.one_in(2);
+    let is_in_contact = random.one_in(2);
     for other in cluster.ids().into_iter().filter(|id| *id != absent) {
         cluster.cut(other, absent);
-        if !is_heard {
+        if !is_in_contact {
             cluster.cut(absent, other);
         }
     }
@@ -278,7 +278,7 @@ fn files_differ(cluster: &Cluster) -> bool {
     named.collect::<BTreeSet<_>>().len() > 1
 }
 
-fn tell_at_once(cluster: &mut Cluster, leader: i32) {
+fn deliver_at_once(cluster: &mut Cluster, leader: i32) {
     cluster.write(leader, 1);
     let end = cluster.log(leader).end_offset();
     cluster.run_until_holds(PROMPT_MS, "everybody knows a commit at once", |cluster| {

@@ -37,32 +37,37 @@ const OPERATOR_MS: u64 = 10_000;
 ///
 /// # Panics
 /// If a command is invalid or an invariant is violated.
-pub fn tell(story: &str) -> String {
-    let mut told = String::new();
+pub fn run_scenario(scenario: &str) -> String {
+    let mut transcript = String::new();
     let mut cluster = Cluster::new(1);
-    cluster.set_weather(FaultRates { hop_ms: (1, 1), flush_ms: (1, 1), split: 0, ..FaultRates::default() });
+    cluster.set_fault_rates(FaultRates {
+        hop_ms: (1, 1),
+        flush_ms: (1, 1),
+        split: 0,
+        ..FaultRates::default()
+    });
     cluster.take_journal();
-    for line in story.lines().filter(|line| !line.starts_with('|')) {
-        told += line;
-        told.push('\n');
+    for line in scenario.lines().filter(|line| !line.starts_with('|')) {
+        transcript += line;
+        transcript.push('\n');
         let Some(command) = line.strip_prefix("> ") else { continue };
         let begun = cluster.now();
         let mut shown = Vec::new();
-        obey(&mut cluster, command, &mut shown);
+        execute(&mut cluster, command, &mut shown);
         let journal = cluster.take_journal().into_iter();
         let journal = journal.map(|(at, what)| format!("{:>5} {what}", at - begun));
         for line in journal.chain(shown) {
-            told += &format!("| {line}\n");
+            transcript += &format!("| {line}\n");
         }
     }
-    told
+    transcript
 }
 
 fn number<T: std::str::FromStr>(word: &str) -> T {
     word.parse().unwrap_or_else(|_| panic!("`{word}` is no number"))
 }
 
-fn obey(cluster: &mut Cluster, command: &str, shown: &mut Vec<String>) {
+fn execute(cluster: &mut Cluster, command: &str, shown: &mut Vec<String>) {
     let words: Vec<&str> = command.split([' ', ',']).filter(|word| !word.is_empty()).collect();
     match words[..] {
         [voters, "voter" | "voters"] => begin(cluster, number(voters), 0, |_| {}),
@@ -105,15 +110,15 @@ fn obey(cluster: &mut Cluster, command: &str, shown: &mut Vec<String>) {
         ["add", node] => {
             let voter = replica(number(node));
             let request = AddVoterRequest { voter, endpoints: Vec::new(), timeout_ms: OPERATOR_MS };
-            cluster.ask(leader(cluster), Request::AddVoter(request));
+            cluster.send_request(leader(cluster), Request::AddVoter(request));
         }
         ["name", node] => {
             let request = NameVoterRequest { id: number(node), endpoints: Vec::new() };
-            cluster.ask(leader(cluster), Request::NameVoter(request));
+            cluster.send_request(leader(cluster), Request::NameVoter(request));
         }
         ["remove", node] => {
             let request = RemoveVoterRequest { voter: replica(number(node)) };
-            cluster.ask(leader(cluster), Request::RemoveVoter(request));
+            cluster.send_request(leader(cluster), Request::RemoveVoter(request));
         }
         [time, "ms", "pass"] => cluster.run_for(number(time)),
         ["until", node, "leads"] => {

@@ -47,7 +47,7 @@ pub struct Sweep {
 impl Sweep {
     /// The required coverage points that were never hit.
     pub fn missed(&self) -> Vec<&'static str> {
-        let missed = MUST_HAPPEN.into_iter().filter(|sight| self.seen.count(*sight) == 0);
+        let missed = MUST_HAPPEN.into_iter().filter(|point| self.seen.count(*point) == 0);
         missed.map(CoveragePoint::name).collect()
     }
 }
@@ -83,13 +83,13 @@ pub fn sweep(first: u64, count: u64, threads: usize, mutant: Option<Mutant>) -> 
     Sweep { seen, broken: broken.into_inner().expect("the threads have ended") }
 }
 
-/// Runs one seed. `is_loud` prints every event to standard error.
+/// Runs one seed. `is_verbose` prints every event to standard error.
 ///
 /// # Errors
 /// A description of the violated invariant.
-pub fn run(seed: u64, mutant: Option<Mutant>, is_loud: bool) -> Result<Coverage, String> {
-    let storm = || random_faults::run(seed, mutant, is_loud).into_seen();
-    quietly(|| catch_unwind(AssertUnwindSafe(storm))).map_err(|panic| {
+pub fn run(seed: u64, mutant: Option<Mutant>, is_verbose: bool) -> Result<Coverage, String> {
+    let run_seed = || random_faults::run(seed, mutant, is_verbose).into_seen();
+    quietly(|| catch_unwind(AssertUnwindSafe(run_seed))).map_err(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
     })

@@ -61,9 +61,9 @@ pub(super) enum Requester {
 pub(super) struct Traffic {
     pub(super) now: u64,
     pub(super) random: Random,
-    pub(super) weather: FaultRates,
+    pub(super) fault_rates: FaultRates,
     pub(super) cut: BTreeSet<(i32, i32)>,
-    pub(super) operator_answers: Vec<Response>,
+    pub(super) operator_responses: Vec<Response>,
     /// Replicas whose disk is gone.
     pub(super) wiped: BTreeSet<ReplicaId>,
     pub(super) loss: Option<Loss>,
@@ -74,13 +74,13 @@ pub(super) struct Traffic {
     pub(super) next_entry: u64,
     pub(super) seen: Coverage,
     pub(super) mutant: Option<Mutant>,
-    pub(super) is_loud: bool,
+    pub(super) is_verbose: bool,
     /// The notable events with their times, if recording is enabled.
     pub(super) journal: Option<Vec<(u64, String)>>,
     items: BTreeMap<(u64, u64), Item>,
     sequence: u64,
     /// The requests that await a response, by the receiver's correlation ID: the receiving node and the requester.
-    pub(super) askers: BTreeMap<u64, (i32, Requester)>,
+    pub(super) requesters: BTreeMap<u64, (i32, Requester)>,
     /// The candidate and epoch of those that are vote requests.
     pub(super) ballots: BTreeMap<u64, (ReplicaId, i32)>,
 }
@@ -90,9 +90,9 @@ impl Traffic {
         Self {
             now: 0,
             random: Random(seed),
-            weather: FaultRates::default(),
+            fault_rates: FaultRates::default(),
             cut: BTreeSet::new(),
-            operator_answers: Vec::new(),
+            operator_responses: Vec::new(),
             wiped: BTreeSet::new(),
             loss: None,
             is_overtaken: false,
@@ -101,18 +101,18 @@ impl Traffic {
             next_entry: 0,
             seen: Coverage::default(),
             mutant: None,
-            is_loud: false,
+            is_verbose: false,
             journal: None,
             items: BTreeMap::new(),
             sequence: 0,
-            askers: BTreeMap::new(),
+            requesters: BTreeMap::new(),
             ballots: BTreeMap::new(),
         }
     }
 
     /// Prints an event, if verbose output is enabled.
-    pub(super) fn tell(&self, text: impl FnOnce() -> String) {
-        if self.is_loud {
+    pub(super) fn trace(&self, text: impl FnOnce() -> String) {
+        if self.is_verbose {
             eprintln!("{:>7} {}", self.now, text());
         }
     }
@@ -148,18 +148,21 @@ impl Traffic {
     }
 
     /// Records an election-related response.
-    pub(super) fn report_answer(&mut self, from: i32, asker: Requester, answer: &Response) {
-        match (answer, asker) {
+    pub(super) fn report_response(&mut self, from: i32, requester: Requester, response: &Response) {
+        match (response, requester) {
             (Response::Vote(vote), Requester::Node { id: to, .. }) => {
-                let says = if vote.vote_granted { "yes" } else { "no" };
-                self.report(|| format!("{from} says {says} to {to}"));
+                let granted = if vote.vote_granted { "yes" } else { "no" };
+                self.report(|| format!("{from} says {granted} to {to}"));
             }
             (
-                Response::AddVoter(answer) | Response::RemoveVoter(answer) | Response::UpdateVoter(answer),
+                Response::AddVoter(response)
+                | Response::RemoveVoter(response)
+                | Response::UpdateVoter(response),
                 Requester::Operator,
             ) => {
-                let says = if answer.error == ErrorCode::None { "done" } else { answer.message.as_str() };
-                self.report(|| format!("{from} answers the operator: {says}"));
+                let granted =
+                    if response.error == ErrorCode::None { "done" } else { response.message.as_str() };
+                self.report(|| format!("{from} answers the operator: {granted}"));
             }
             _ => {}
         }
@@ -169,8 +172,8 @@ impl Traffic {
         one_in > 0 && self.random.one_in(one_in)
     }
 
-    pub(super) fn flush_takes(&mut self) -> u64 {
-        self.random.between(self.weather.flush_ms)
+    pub(super) fn flush_duration_ms(&mut self) -> u64 {
+        self.random.between(self.fault_rates.flush_ms)
     }
 
     pub(super) fn push(&mut self, delay: u64, item: Item) {
@@ -190,23 +193,23 @@ impl Traffic {
 
     /// Sends a message from one node to another, with an extra delay of `late`.
     pub(super) fn transmit(&mut self, from: i32, to: i32, late: u64, item: Item) {
-        if self.cut.contains(&(from, to)) || self.chance(self.weather.drop) {
+        if self.cut.contains(&(from, to)) || self.chance(self.fault_rates.drop) {
             return;
         }
-        if self.chance(self.weather.repeat) {
+        if self.chance(self.fault_rates.repeat) {
             let delay = 1 + self.random.below(300);
             self.push(delay, item.clone());
         }
-        let hop = if self.chance(self.weather.slow) { (1, 1_000) } else { self.weather.hop_ms };
+        let hop = if self.chance(self.fault_rates.slow) { (1, 1_000) } else { self.fault_rates.hop_ms };
         let delay = self.random.between(hop);
         self.push(delay + late, item);
     }
 
     /// Records the sender of a request that has arrived, and returns the receiver's correlation ID for it.
-    pub(super) fn expect_answer(&mut self, asker: Requester, at: i32, request: &Request) -> u64 {
+    pub(super) fn expect_response(&mut self, requester: Requester, at: i32, request: &Request) -> u64 {
         self.sequence += 1;
         let number = self.sequence;
-        self.askers.insert(number, (at, asker));
+        self.requesters.insert(number, (at, requester));
         if let Request::Vote(vote) = request
             && !vote.pre_vote
         {
@@ -216,14 +219,14 @@ impl Traffic {
     }
 
     /// Refuses a connection to a dead process, if its host is reachable.
-    pub(super) fn refuse(&mut self, asker: Requester, at: i32) {
-        if self.weather.drop == 0 || self.random.one_in(2) {
-            self.fail(asker, at, Failure::Refused);
+    pub(super) fn refuse(&mut self, requester: Requester, at: i32) {
+        if self.fault_rates.drop == 0 || self.random.one_in(2) {
+            self.fail(requester, at, Failure::Refused);
         }
     }
 
-    fn fail(&mut self, asker: Requester, at: i32, failure: Failure) {
-        if let Requester::Node { id: from, generation, peer, number } = asker {
+    fn fail(&mut self, requester: Requester, at: i32, failure: Failure) {
+        if let Requester::Node { id: from, generation, peer, number } = requester {
             self.transmit(at, from, 0, Item::Failed { from, generation, peer, number, failure });
         }
     }
@@ -231,10 +234,10 @@ impl Traffic {
     /// Closes the connections of a dead process, which fails the requests that were waiting for it.
     pub(super) fn break_connections(&mut self, id: i32) {
         let numbers: Vec<u64> =
-            self.askers.iter().filter(|(_, (at, _))| *at == id).map(|(number, _)| *number).collect();
+            self.requesters.iter().filter(|(_, (at, _))| *at == id).map(|(number, _)| *number).collect();
         for number in numbers {
-            if let Some((_, asker)) = self.askers.remove(&number) {
-                self.fail(asker, id, Failure::Lost);
+            if let Some((_, requester)) = self.requesters.remove(&number) {
+                self.fail(requester, id, Failure::Lost);
             }
         }
     }

@@ -141,12 +141,12 @@ fn audit_inert(node: &Node, request: &Request) -> Result<(), Violation> {
     let event = Event::Request { correlation: PROBE, request: request.clone() };
     let actions = quorum.step(event, &node.disk.log, NOW);
     quorum.canonicalize(NOW, |moment| clock::canonical(moment, NOW));
-    let only_answer = actions.iter().all(|action| match action {
+    let only_responds = actions.iter().all(|action| match action {
         Action::Reply { correlation, .. } => *correlation == PROBE,
         Action::SetTimer(_) => true,
         _ => false,
     });
-    if only_answer && quorum == node.quorum {
+    if only_responds && quorum == node.quorum {
         return Ok(());
     }
     let how = format!("{} still acts on {request:?}: {actions:?}", node.id());
@@ -159,7 +159,7 @@ fn comparable(actions: Vec<Action>, renamed: &Renamed, old: bool) -> Vec<Action>
     let actions = actions.map(|action| match action {
         Action::Send { to, request, .. } => Action::Send { to, correlation: NEW, request },
         Action::Reply { correlation, response } => {
-            let canonical = if old { new_number(correlation, &renamed.unanswered) } else { None };
+            let canonical = if old { new_number(correlation, &renamed.in_flight) } else { None };
             Action::Reply { correlation: canonical.unwrap_or(correlation), response }
         }
         action => action,

@@ -75,7 +75,7 @@ pub struct Bounds {
     pub pre_votes: PreVotes,
     /// Whether responses that carry only the sender's epoch are delivered instantly: those to BeginQuorumEpoch and
     /// EndQuorumEpoch, rejected votes, and rejected fetches.
-    pub instant_answers: bool,
+    pub instant_responses: bool,
     /// The coverage points that the search must hit to be meaningful.
     pub expects: &'static [CoveragePoint],
     /// A planted bug.
@@ -102,7 +102,7 @@ impl Bounds {
             quick_flush: false,
             changes: &[],
             pre_votes: PreVotes::Sent,
-            instant_answers: false,
+            instant_responses: false,
             expects: &[],
             mutant: None,
             audit: false,

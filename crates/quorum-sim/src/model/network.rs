@@ -54,7 +54,7 @@ pub enum Packet {
 
 impl Packet {
     /// The requester that this packet belongs to.
-    pub(crate) fn asker(&self) -> Requester {
+    pub(crate) fn requester(&self) -> Requester {
         match self {
             Packet::Request { from, correlation, .. } => (*from, *correlation),
             Packet::Response { to, correlation, .. } | Packet::Broken { to, correlation, .. } => {
@@ -64,7 +64,7 @@ impl Packet {
     }
 
     /// The recipient of the request that this packet belongs to.
-    pub(crate) fn asked(&self) -> i32 {
+    pub(crate) fn responder(&self) -> i32 {
         match self {
             Packet::Request { to, .. } => *to,
             Packet::Response { from, .. } | Packet::Broken { from, .. } => *from,
@@ -72,7 +72,7 @@ impl Packet {
     }
 
     pub(crate) fn is_awaited(&self) -> bool {
-        self.asker().1 != GIVEN_UP
+        self.requester().1 != GIVEN_UP
     }
 
     /// How many batches a fetch response holds; 0 for everything else.
@@ -119,18 +119,18 @@ impl Network {
         self.packets.remove(at)
     }
 
-    /// Renumbers the requests of `asker`. Those without a new correlation ID are abandoned.
-    pub(crate) fn renumber(&mut self, asker: i32, numbers: &[(u64, u64)]) {
-        let of_asker = |packet: &Shared<Packet>| packet.asker().0 == asker && packet.is_awaited();
+    /// Renumbers the requests of `requester`. Those without a new correlation ID are abandoned.
+    pub(crate) fn renumber(&mut self, requester: i32, numbers: &[(u64, u64)]) {
+        let of_requester = |packet: &Shared<Packet>| packet.requester().0 == requester && packet.is_awaited();
         let changes = self.packets.iter().any(|packet| {
-            of_asker(packet) && new_number(packet.asker().1, numbers) != Some(packet.asker().1)
+            of_requester(packet) && new_number(packet.requester().1, numbers) != Some(packet.requester().1)
         });
         if !changes {
             return;
         }
         for packet in std::mem::take(&mut self.packets) {
-            match new_number(packet.asker().1, numbers) {
-                _ if !of_asker(&packet) => self.keep(packet),
+            match new_number(packet.requester().1, numbers) {
+                _ if !of_requester(&packet) => self.keep(packet),
                 Some(number) => self.push(packet.renumbered(number)),
                 None if matches!(&*packet, Packet::Request { .. }) => self.push(packet.renumbered(GIVEN_UP)),
                 None => {}

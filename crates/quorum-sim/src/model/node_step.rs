@@ -28,18 +28,18 @@ pub(crate) struct Input {
     /// The entries of the fetch response in `event`.
     pub(crate) entries: Vec<Entry>,
     /// The sender of the request in `event`.
-    pub(crate) asker: Option<Requester>,
+    pub(crate) requester: Option<Requester>,
     pub(crate) now: Millis,
 }
 
 impl Input {
     pub(crate) fn event(event: Event) -> Self {
-        Self { event, entries: Vec::new(), asker: None, now: NOW }
+        Self { event, entries: Vec::new(), requester: None, now: NOW }
     }
 
-    pub(crate) fn request(request: Request, asker: Option<Requester>) -> Self {
+    pub(crate) fn request(request: Request, requester: Option<Requester>) -> Self {
         let event = Event::Request { correlation: FRESH, request };
-        Self { event, entries: Vec::new(), asker, now: NOW }
+        Self { event, entries: Vec::new(), requester, now: NOW }
     }
 }
 
@@ -80,7 +80,7 @@ pub(crate) fn take(
     let mut turn = NodeStep::new(world, state);
     turn.dies_after = dies.map(|(after, _)| after);
     if let Event::Request { request, .. } = &input.event {
-        turn.fresh = Some(input.asker);
+        turn.fresh = Some(input.requester);
         turn.ballot = match request {
             Request::Vote(vote) if !vote.pre_vote => Some(vote.clone()),
             _ => None,
@@ -110,14 +110,14 @@ fn grant_withheld(shell: &mut Shell<'_, NodeStep<'_>>) -> Result<(), Stop> {
             break;
         }
         let leader = CurrentLeader { id: None, epoch: shell.node.quorum.epoch() };
-        let answer = VoteResponse {
+        let response = VoteResponse {
             error: ErrorCode::None,
             leader,
             vote_granted: true,
             allows_majority_bootstrap: false,
             converted_ensemble: shell.around.world.config(shell.node.id()).conversion.map(|it| it.ensemble),
         };
-        shell.step_and_go_on(Event::Response { from, correlation, response: Response::Vote(answer) })?;
+        shell.step_and_execute(Event::Response { from, correlation, response: Response::Vote(response) })?;
     }
     Ok(())
 }
@@ -150,7 +150,7 @@ fn start(world: &World, id: i32, disk: Disk) -> (Node, Vec<Action>) {
 fn begin(world: &World, state: &mut State, mut node: Node, actions: Vec<Action>) -> Ended {
     let mut turn = NodeStep::new(world, state);
     let mut shell = Shell { around: &mut turn, node: &mut node, now: NOW, entries: Vec::new() };
-    let outcome = shell.go_on(actions);
+    let outcome = shell.execute_actions(actions);
     turn.end(node, NOW, outcome)
 }
 
@@ -166,12 +166,12 @@ fn forget_process(state: &mut State, id: i32) {
     state.network.renumber(id, &[]);
     for waiting in std::mem::take(&mut state.waiting) {
         if waiting.at == id {
-            if let Some((to, correlation)) = waiting.asker.filter(|(asker, _)| *asker != id) {
+            if let Some((to, correlation)) = waiting.requester.filter(|(requester, _)| *requester != id) {
                 state.network.push(Packet::Broken { from: id, to, correlation });
             }
         } else {
-            let asker = waiting.asker.filter(|(asker, _)| *asker != id);
-            state.waiting.push(Waiting { asker, ..waiting });
+            let requester = waiting.requester.filter(|(requester, _)| *requester != id);
+            state.waiting.push(Waiting { requester, ..waiting });
         }
     }
     state.waiting.sort_unstable();
@@ -194,8 +194,8 @@ impl Environment for NodeStep<'_> {
         converted::lossy(self.world.bounds().begin)
     }
 
-    fn note(&mut self, _: &Node, sight: CoveragePoint) {
-        self.world.seen().note(sight);
+    fn note(&mut self, _: &Node, point: CoveragePoint) {
+        self.world.seen().note(point);
     }
 
     fn dies(&mut self, actions: &[Action]) -> Option<Stop> {
@@ -245,28 +245,28 @@ impl Environment for NodeStep<'_> {
     }
 
     fn reply(&mut self, node: &Node, number: u64, response: Response) -> Result<(), Violation> {
-        let asker = match number {
+        let requester = match number {
             FRESH => self.fresh.take(),
             _ => {
                 let here = |waiting: &Waiting| (waiting.at, waiting.number) == (node.id(), number);
                 let place = self.state.waiting.iter().position(here);
-                place.map(|place| self.state.waiting.remove(place).asker)
+                place.map(|place| self.state.waiting.remove(place).requester)
             }
         };
-        let Some(asker) = asker else {
+        let Some(requester) = requester else {
             let how = format!("{} answers a request that doesn't wait", node.id());
             return Err(Violation::new(Invariant::Contract, how));
         };
-        for sight in CoveragePoint::of_answer(&response, self.ballot.is_some()) {
-            self.world.seen().note(*sight);
+        for point in CoveragePoint::of_response(&response, self.ballot.is_some()) {
+            self.world.seen().note(*point);
         }
-        if let (Response::Vote(answer), Some(ballot)) = (&response, self.ballot.take())
-            && answer.vote_granted
+        if let (Response::Vote(reply), Some(ballot)) = (&response, self.ballot.take())
+            && reply.vote_granted
         {
             self.history.voted(node, ballot.epoch, ballot.candidate)?;
         }
-        let Some((to, correlation)) = asker else { return Ok(()) };
-        if self.world.bounds().instant_answers && brings_nothing(&response) {
+        let Some((to, correlation)) = requester else { return Ok(()) };
+        if self.world.bounds().instant_responses && is_epoch_only(&response) {
             self.instant.push(((to, correlation), response));
             return Ok(());
         }
@@ -336,8 +336,8 @@ impl<'a> NodeStep<'a> {
 
     fn settle(&mut self, node: &mut Node, now: Millis) -> Result<(), Violation> {
         let id = node.id();
-        if let Some(asker) = self.fresh.take() {
-            self.state.waiting.push(Waiting { at: id, number: FRESH, asker });
+        if let Some(requester) = self.fresh.take() {
+            self.state.waiting.push(Waiting { at: id, number: FRESH, requester });
         }
         let before = self.world.bounds().audit.then(|| node.quorum.clone());
         let renamed = node.quorum.canonicalize(now, |moment| clock::canonical(moment, now));
@@ -347,12 +347,13 @@ impl<'a> NodeStep<'a> {
         self.state.network.renumber(id, &renamed.requests);
         let mut kept = 0;
         for waiting in &mut self.state.waiting {
-            waiting.asker = waiting.asker.and_then(|(asker, number)| {
-                let number = if asker == id { new_number(number, &renamed.requests) } else { Some(number) };
-                number.filter(|number| *number != GIVEN_UP).map(|number| (asker, number))
+            waiting.requester = waiting.requester.and_then(|(requester, number)| {
+                let number =
+                    if requester == id { new_number(number, &renamed.requests) } else { Some(number) };
+                number.filter(|number| *number != GIVEN_UP).map(|number| (requester, number))
             });
             if waiting.at == id {
-                let Some(number) = new_number(waiting.number, &renamed.unanswered) else {
+                let Some(number) = new_number(waiting.number, &renamed.in_flight) else {
                     let how = format!("{id} has forgotten a request that it has to answer");
                     return Err(Violation::new(Invariant::Contract, how));
                 };
@@ -360,7 +361,7 @@ impl<'a> NodeStep<'a> {
                 kept += 1;
             }
         }
-        if kept != renamed.unanswered.len() {
+        if kept != renamed.in_flight.len() {
             let how = format!("{id} remembers a request that it has answered");
             return Err(Violation::new(Invariant::Contract, how));
         }
@@ -387,10 +388,10 @@ pub(crate) fn failed(peer: i32, correlation: u64, refused: bool) -> Event {
 }
 
 /// Whether a response carries only the sender's epoch.
-fn brings_nothing(response: &Response) -> bool {
+fn is_epoch_only(response: &Response) -> bool {
     match response {
-        Response::Vote(answer) => !answer.vote_granted,
-        Response::Fetch(answer) => answer.error != ErrorCode::None,
+        Response::Vote(reply) => !reply.vote_granted,
+        Response::Fetch(reply) => reply.error != ErrorCode::None,
         Response::BeginQuorumEpoch(_) | Response::EndQuorumEpoch(_) => true,
         _ => false,
     }

@@ -30,7 +30,7 @@ const fn three(name: &'static str) -> Bounds {
         begin: Begin::Settled,
         epochs: 2,
         pre_votes: PreVotes::Granted,
-        instant_answers: true,
+        instant_responses: true,
         quick_flush: true,
         ..Bounds::new(name, 3)
     }
@@ -259,7 +259,7 @@ fn changes() -> Vec<Bounds> {
 pub fn caught_by(mutant: Mutant) -> Option<Bounds> {
     let bounds = match mutant {
         // Two candidates of one epoch are enough.
-        Mutant::VoteNotDurable | Mutant::VoteAfterAnswer => {
+        Mutant::VoteNotDurable | Mutant::VoteAfterResponse => {
             Bounds { begin: Begin::Empty, epochs: 1, crashes: 1, ..three(mutant.name()) }
         }
         Mutant::TwoVotes => Bounds { begin: Begin::Empty, epochs: 1, ..three(mutant.name()) },
@@ -281,7 +281,7 @@ pub fn caught_by(mutant: Mutant) -> Option<Bounds> {
         | Mutant::PreVoteIgnored
         | Mutant::DamagedVotes
         | Mutant::NoCheckQuorum
-        | Mutant::CommitToldLate => return None,
+        | Mutant::CommitReportedLate => return None,
     };
     Some(Bounds { mutant: Some(mutant), ..bounds })
 }

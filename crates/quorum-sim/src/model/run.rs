@@ -56,7 +56,7 @@ pub fn search(bounds: Bounds, order: Search, threads: usize, limit: usize) -> Ou
         Search::Breadth => outcome(builder.spawn_bfs().join(), seen, limit),
         Search::Depth => outcome(builder.spawn_dfs().join(), seen, limit),
     };
-    outcome.missed = expected.iter().filter(|sight| outcome.seen.count(**sight) == 0).copied().collect();
+    outcome.missed = expected.iter().filter(|point| outcome.seen.count(**point) == 0).copied().collect();
     outcome
 }
 
@@ -64,17 +64,17 @@ fn outcome(checker: impl Checker<World>, seen: Arc<Coverage>, limit: usize) -> O
     let (states, transitions, depth) =
         (checker.unique_state_count(), checker.state_count(), checker.max_depth());
     let mut broken = BTreeMap::new();
-    for law in Invariant::ALL {
-        let Some(path) = checker.discovery(law.name()) else { continue };
+    for invariant in Invariant::ALL {
+        let Some(path) = checker.discovery(invariant.name()) else { continue };
         let mut trace = Vec::new();
-        for (state, happening) in path.into_vec() {
-            if let Some(happening) = happening {
-                trace.push(checker.model().describe(&state, &happening));
+        for (state, transition) in path.into_vec() {
+            if let Some(transition) = transition {
+                trace.push(checker.model().describe(&state, &transition));
             } else if let Some(violation) = state.violation() {
                 trace.push(violation.how.clone());
             }
         }
-        broken.insert(law, trace);
+        broken.insert(invariant, trace);
     }
     let exhausted = broken.is_empty() && transitions < limit;
     Outcome { states, transitions, depth, exhausted, broken, seen, missed: Vec::new() }

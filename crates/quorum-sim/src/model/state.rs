@@ -16,7 +16,7 @@ pub struct Waiting {
     /// Its correlation ID for the request.
     pub(crate) number: u64,
     /// The requester; `None` if it has abandoned the request or is an operator.
-    pub(crate) asker: Option<Requester>,
+    pub(crate) requester: Option<Requester>,
 }
 
 /// The remaining budget of faults and operations.

@@ -113,7 +113,7 @@ impl World {
                 self.apply(&mut state, Step::Write { node: 1 });
                 self.elect(&mut state, 3, |packet| {
                     let fetches = matches!(packet, Packet::Request { request: Request::Fetch(_), .. });
-                    packet.asker().0 != 1 && packet.asked() != 1 && !fetches
+                    packet.requester().0 != 1 && packet.responder() != 1 && !fetches
                 });
             }
         }
@@ -149,13 +149,13 @@ impl World {
         panic!("the beginning {:?} doesn't come to rest", self.bounds.begin);
     }
 
-    fn next(&self, state: &State, happening: &Transition) -> Option<State> {
+    fn next(&self, state: &State, transition: &Transition) -> Option<State> {
         let mut next = state.clone();
-        let dies = happening.dies;
+        let dies = transition.dies;
         if dies.is_some() {
             next.left.crashes = next.left.crashes.checked_sub(1)?;
         }
-        let ended = match happening.step {
+        let ended = match transition.step {
             Step::Deliver { packet, batches } => {
                 let packet = next.network.remove(packet);
                 let (id, input) = arrival(&packet, batches);
@@ -171,16 +171,16 @@ impl World {
                 next.left.losses = next.left.losses.checked_sub(1)?;
                 let packet =
                     if late { state.network.packets()[packet].clone() } else { next.network.remove(packet) };
-                let (asker, number) = packet.asker();
-                let event = node_step::failed(packet.asked(), number, refused);
-                node_step::take(self, &mut next, asker, Input::event(event), dies)
+                let (requester, number) = packet.requester();
+                let event = node_step::failed(packet.responder(), number, refused);
+                node_step::take(self, &mut next, requester, Input::event(event), dies)
             }
             Step::GiveUp { waiting } => {
                 next.left.losses = next.left.losses.checked_sub(1)?;
                 let waiting = *state.waiting.get(waiting)?;
-                let (asker, number) = waiting.asker?;
+                let (requester, number) = waiting.requester?;
                 let event = node_step::failed(waiting.at, number, false);
-                node_step::take(self, &mut next, asker, Input::event(event), dies)
+                node_step::take(self, &mut next, requester, Input::event(event), dies)
             }
             Step::Tick { node, span } => {
                 if span == Span::Long
@@ -202,7 +202,7 @@ impl World {
                 next.left.writes = number.checked_sub(1)?;
                 node_step::append(self, &mut next, node, epoch, Payload::Data(number.into()))
             }
-            Step::Change { node, change } => self.ask_for_change(&mut next, node, change)?,
+            Step::Change { node, change } => self.request_change(&mut next, node, change)?,
             Step::Crash { node, kept } => {
                 next.left.crashes = next.left.crashes.checked_sub(1)?;
                 node_step::crash(self, &mut next, node, kept)
@@ -240,7 +240,7 @@ impl World {
         }
     }
 
-    fn ask_for_change(&self, state: &mut State, id: i32, change: usize) -> Option<Ended> {
+    fn request_change(&self, state: &mut State, id: i32, change: usize) -> Option<Ended> {
         state.left.changes &= !(1 << change);
         let change = self.bounds.changes[change];
         let request = match change {
@@ -282,16 +282,16 @@ impl World {
                 steps.push(Step::Fail { packet: at, refused: false, late: false });
                 if let Packet::Request { request, .. } = &**packet {
                     steps.push(Step::Fail { packet: at, refused: false, late: true });
-                    let tells =
+                    let reports =
                         matches!(request, Request::Fetch(_) | Request::Vote(_) | Request::EndQuorumEpoch(_));
-                    if tells {
+                    if reports {
                         steps.push(Step::Fail { packet: at, refused: true, late: false });
                     }
                 }
             }
         }
         if left.losses > 0 {
-            let waiting = state.waiting.iter().enumerate().filter(|(_, waiting)| waiting.asker.is_some());
+            let waiting = state.waiting.iter().enumerate().filter(|(_, waiting)| waiting.requester.is_some());
             steps.extend(waiting.map(|(at, _)| Step::GiveUp { waiting: at }));
         }
     }
@@ -324,7 +324,7 @@ impl World {
 
     /// The crashes during `step` that differ from a crash before or after it: those between two disk changes, or between a
     /// message and a disk change.
-    fn deaths(&self, state: &State, step: Step, happenings: &mut Vec<Transition>) {
+    fn deaths(&self, state: &State, step: Step, transitions: &mut Vec<Transition>) {
         let id = match step {
             Step::Deliver { packet, .. } => match &*state.network.packets()[packet] {
                 Packet::Request { to, .. } | Packet::Response { to, .. } => *to,
@@ -341,14 +341,14 @@ impl World {
         let edges = before.log.unflushed_edges().count();
         for after in 1..=MAX_ACTIONS_BEFORE_DEATH {
             let dies = (0..edges).map(|kept| Transition { step, dies: Some((after, kept)) });
-            happenings.extend(dies);
+            transitions.extend(dies);
         }
     }
 
-    /// Describes `happening` for the trace of a violation.
-    pub fn describe(&self, state: &State, happening: &Transition) -> String {
+    /// Describes `transition` for the trace of a violation.
+    pub fn describe(&self, state: &State, transition: &Transition) -> String {
         let packet = |at: usize| format!("{:?}", &*state.network.packets()[at]);
-        let text = match happening.step {
+        let text = match transition.step {
             Step::Deliver { packet: at, batches } => format!("deliver ({batches} batches) {}", packet(at)),
             Step::Repeat { packet: at } => format!("deliver, and again later, {}", packet(at)),
             Step::Fail { packet: at, refused, late } => {
@@ -358,7 +358,7 @@ impl World {
             Step::Change { node, change } => format!("{node} is asked to {:?}", self.bounds.changes[change]),
             step => format!("{step:?}"),
         };
-        match happening.dies {
+        match transition.dies {
             Some((after, kept)) => format!("{text}, dying after {after} actions, keeping {kept} batches"),
             None => text,
         }
@@ -369,8 +369,8 @@ impl World {
 fn arrival(packet: &Packet, batches: usize) -> (i32, Input) {
     match packet {
         Packet::Request { from, to, correlation, request } => {
-            let asker = (*correlation != GIVEN_UP).then_some((*from, *correlation));
-            (*to, Input::request(request.clone(), asker))
+            let requester = (*correlation != GIVEN_UP).then_some((*from, *correlation));
+            (*to, Input::request(request.clone(), requester))
         }
         Packet::Response { from, to, correlation, response, entries } => {
             let mut response = response.clone();
@@ -414,29 +414,29 @@ impl Model for World {
         }
     }
 
-    fn next_state(&self, state: &State, happening: Transition) -> Option<State> {
-        self.next(state, &happening)
+    fn next_state(&self, state: &State, transition: Transition) -> Option<State> {
+        self.next(state, &transition)
     }
 
     fn properties(&self) -> Vec<Property<Self>> {
-        fn law(law: Invariant, condition: fn(&World, &State) -> bool) -> Property<World> {
-            Property { expectation: Expectation::Always, name: law.name(), condition }
+        fn invariant(invariant: Invariant, condition: fn(&World, &State) -> bool) -> Property<World> {
+            Property { expectation: Expectation::Always, name: invariant.name(), condition }
         }
         vec![
-            law(Invariant::ElectionSafety, |_, state| holds(state, Invariant::ElectionSafety)),
-            law(Invariant::LogMatching, |_, state| {
+            invariant(Invariant::ElectionSafety, |_, state| holds(state, Invariant::ElectionSafety)),
+            invariant(Invariant::LogMatching, |_, state| {
                 holds(state, Invariant::LogMatching) && logs_match(&state.nodes().collect::<Vec<_>>())
             }),
-            law(Invariant::LeaderCompleteness, |_, state| {
+            invariant(Invariant::LeaderCompleteness, |_, state| {
                 holds(state, Invariant::LeaderCompleteness)
                     && state.history.leaders_are_complete(state.nodes())
             }),
-            law(Invariant::StateMachineSafety, |_, state| holds(state, Invariant::StateMachineSafety)),
-            law(Invariant::NoLostFlush, |world, state| {
+            invariant(Invariant::StateMachineSafety, |_, state| holds(state, Invariant::StateMachineSafety)),
+            invariant(Invariant::NoLostFlush, |world, state| {
                 holds(state, Invariant::NoLostFlush) && world.keeps_what_is_committed(state)
             }),
-            law(Invariant::OneVote, |_, state| holds(state, Invariant::OneVote)),
-            law(Invariant::Contract, |_, state| holds(state, Invariant::Contract)),
+            invariant(Invariant::OneVote, |_, state| holds(state, Invariant::OneVote)),
+            invariant(Invariant::Contract, |_, state| holds(state, Invariant::Contract)),
         ]
     }
 
@@ -445,8 +445,8 @@ impl Model for World {
     }
 }
 
-fn holds(state: &State, law: Invariant) -> bool {
-    state.violation.as_ref().is_none_or(|broken| broken.law != law)
+fn holds(state: &State, invariant: Invariant) -> bool {
+    state.violation.as_ref().is_none_or(|broken| broken.invariant != invariant)
 }
 
 impl World {

@@ -38,7 +38,7 @@ fn grown(seed: u64, size: i32) -> Cluster {
     assert_eq!((cluster.settle(), cluster.quorum(1).voters().len()), (1, 1));
     for id in 2..=size {
         let request = AddVoterRequest { voter: replica(id), endpoints: Vec::new(), timeout_ms: 5_000 };
-        cluster.ask(1, Request::AddVoter(request));
+        cluster.send_request(1, Request::AddVoter(request));
         cluster.run_for(2_000);
         assert!(cluster.quorum(id).is_voter());
     }

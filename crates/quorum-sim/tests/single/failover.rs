@@ -19,8 +19,8 @@ fn a_dead_leader_is_replaced_at_once() {
 
 #[test]
 fn an_unresponsive_leader_is_replaced_soon_after_the_fetch_timeout() {
-    are_short(3, End::FallsSilent, 2_300, 2_800);
-    are_short(5, End::FallsSilent, 2_300, 2_800);
+    are_short(3, End::BecomesUnresponsive, 2_300, 2_800);
+    are_short(5, End::BecomesUnresponsive, 2_300, 2_800);
 }
 
 #[test]

@@ -26,14 +26,14 @@ fn set(replicas: &[ReplicaId]) -> VoterSet {
 }
 
 /// Replica 1 of three, its log, and what it has sent.
-struct Hand {
+struct Fixture {
     quorum: Quorum,
     log: VirtualLog,
     now: u64,
     sent: Vec<(Peer, u64, Request)>,
 }
 
-impl Hand {
+impl Fixture {
     /// A follower of `LEADER` whose log has `entries` of epoch 1.
     fn follower(entries: i64, damaged: bool) -> Self {
         let config = Config::new(replica(1), set(&[replica(1), replica(2), replica(3)]));
@@ -70,7 +70,7 @@ impl Hand {
     }
 
     /// Responds to the last request that was sent.
-    fn answer(&mut self, response: Response) -> Vec<Action> {
+    fn respond(&mut self, response: Response) -> Vec<Action> {
         let (from, correlation, _) = self.sent.last().cloned().expect("something was sent");
         self.step(Event::Response { from, correlation, response })
     }
@@ -101,8 +101,8 @@ fn fetched(high_watermark: i64, records: Option<(i64, i64)>) -> FetchResponse {
 
 #[test]
 fn a_fetch_waits_for_the_flush_of_what_was_fetched_before() {
-    let mut hand = Hand::follower(4, false);
-    let actions = hand.answer(Response::Fetch(fetched(-1, Some((4, 6)))));
+    let mut hand = Fixture::follower(4, false);
+    let actions = hand.respond(Response::Fetch(fetched(-1, Some((4, 6)))));
     assert_eq!(actions[0], Action::AppendFetched { range: RecordRange { base_offset: 4, end_offset: 6 } });
     let before = hand.sent.len();
     hand.log.append(EPOCH, Payload::Data(1));
@@ -117,37 +117,37 @@ fn a_fetch_waits_for_the_flush_of_what_was_fetched_before() {
 
 #[test]
 fn entries_that_do_not_continue_the_log_are_not_appended() {
-    let mut hand = Hand::follower(4, false);
-    let actions = hand.answer(Response::Fetch(fetched(-1, Some((3, 6)))));
+    let mut hand = Fixture::follower(4, false);
+    let actions = hand.respond(Response::Fetch(fetched(-1, Some((3, 6)))));
     assert!(!actions.iter().any(|action| matches!(action, Action::AppendFetched { .. })));
 }
 
 #[test]
 fn a_corrupt_replica_is_repaired_only_when_it_has_everything_committed() {
-    let mut hand = Hand::follower(4, true);
-    hand.answer(Response::Fetch(fetched(10, Some((4, 8)))));
+    let mut hand = Fixture::follower(4, true);
+    hand.respond(Response::Fetch(fetched(10, Some((4, 8)))));
     assert!(!hand.append(4).contains(&Action::Repaired));
-    hand.answer(Response::Fetch(fetched(10, Some((8, 11)))));
+    hand.respond(Response::Fetch(fetched(10, Some((8, 11)))));
     assert!(hand.append(3).contains(&Action::Repaired));
 }
 
 #[test]
 fn a_truncation_below_the_high_watermark_stops_the_replica() {
-    let mut hand = Hand::follower(4, false);
-    hand.answer(Response::Fetch(fetched(4, None)));
+    let mut hand = Fixture::follower(4, false);
+    hand.respond(Response::Fetch(fetched(4, None)));
     assert_eq!(hand.quorum.high_watermark(), 4);
     hand.at(600);
     let diverging_epoch = Some(LogOffset::new(2, 1));
-    let actions = hand.answer(Response::Fetch(FetchResponse { diverging_epoch, ..fetched(4, None) }));
+    let actions = hand.respond(Response::Fetch(FetchResponse { diverging_epoch, ..fetched(4, None) }));
     assert!(matches!(actions[..], [Action::Fatal(_)]), "{actions:?}");
     assert_eq!(hand.at(90_000), [], "it does nothing any more");
 }
 
 #[test]
 fn diverging_epochs_truncate_the_log_where_both_sides_end() {
-    let mut hand = Hand::follower(4, false);
+    let mut hand = Fixture::follower(4, false);
     let diverging_epoch = Some(LogOffset::new(3, 1));
-    let actions = hand.answer(Response::Fetch(FetchResponse { diverging_epoch, ..fetched(-1, None) }));
+    let actions = hand.respond(Response::Fetch(FetchResponse { diverging_epoch, ..fetched(-1, None) }));
     assert_eq!(actions[0], Action::TruncateTo { offset: 3 });
     hand.log.truncate_to(3);
     hand.step(Event::Truncated);
@@ -156,10 +156,10 @@ fn diverging_epochs_truncate_the_log_where_both_sides_end() {
 }
 
 /// A follower that has fetched a whole snapshot and waits for the shell to install it.
-fn installing() -> Hand {
-    let mut hand = Hand::follower(4, false);
+fn installing() -> Fixture {
+    let mut hand = Fixture::follower(4, false);
     let snapshot_id = LogOffset::new(20, 2);
-    hand.answer(Response::Fetch(FetchResponse { snapshot_id: Some(snapshot_id), ..fetched(-1, None) }));
+    hand.respond(Response::Fetch(FetchResponse { snapshot_id: Some(snapshot_id), ..fetched(-1, None) }));
     let leader = CurrentLeader { id: Some(LEADER), epoch: EPOCH };
     let piece = |position, bytes| {
         let error = ErrorCode::None;
@@ -172,9 +172,9 @@ fn installing() -> Hand {
             bytes,
         })
     };
-    let actions = hand.answer(piece(0, 5));
+    let actions = hand.respond(piece(0, 5));
     assert_eq!(actions[0], Action::AppendSnapshot(SnapshotPiece { snapshot_id, position: 0, bytes: 5 }));
-    let actions = hand.answer(piece(5, 4));
+    let actions = hand.respond(piece(5, 4));
     assert_eq!(actions[1], Action::InstallSnapshot(snapshot_id));
     hand
 }
@@ -203,18 +203,18 @@ fn no_election_is_called_while_a_snapshot_replaces_the_log() {
 
 #[test]
 fn a_snapshot_below_the_high_watermark_is_not_fetched() {
-    let mut hand = Hand::follower(4, false);
-    hand.answer(Response::Fetch(fetched(4, None)));
+    let mut hand = Fixture::follower(4, false);
+    hand.respond(Response::Fetch(fetched(4, None)));
     hand.at(600);
     let snapshot_id = Some(LogOffset::new(3, 1));
-    hand.answer(Response::Fetch(FetchResponse { snapshot_id, ..fetched(4, None) }));
+    hand.respond(Response::Fetch(FetchResponse { snapshot_id, ..fetched(4, None) }));
     hand.at(700);
     assert!(!hand.sent.iter().any(|(_, _, request)| matches!(request, Request::FetchSnapshot(_))));
 }
 
 #[test]
 fn the_preferred_successor_requests_votes_at_once_and_without_a_pre_vote() {
-    let mut hand = Hand::follower(4, false);
+    let mut hand = Fixture::follower(4, false);
     let preferred_successors = vec![replica(1), replica(3)];
     let request = EndQuorumEpochRequest { leader_id: LEADER, leader_epoch: EPOCH, preferred_successors };
     let actions = hand.step(Event::Request { correlation: 1, request: Request::EndQuorumEpoch(request) });
@@ -227,7 +227,7 @@ fn the_preferred_successor_requests_votes_at_once_and_without_a_pre_vote() {
 
 #[test]
 fn what_was_committed_before_the_start_needs_no_leader() {
-    let mut hand = Hand::follower(4, false);
+    let mut hand = Fixture::follower(4, false);
     for (committed, known) in [(3, 3), (2, 3), (9, 4)] {
         let before = hand.quorum.high_watermark();
         let actions = hand.step(Event::Recalled { committed });
@@ -248,20 +248,20 @@ fn a_rejected_snapshot_is_fetched_again() {
 
 #[test]
 fn a_second_leader_of_an_epoch_is_rejected() {
-    let mut hand = Hand::follower(4, false);
+    let mut hand = Fixture::follower(4, false);
     let request = BeginQuorumEpochRequest { voter: replica(1), leader_id: 3, leader_epoch: EPOCH };
     let actions = hand.step(Event::Request { correlation: 1, request: Request::BeginQuorumEpoch(request) });
-    let Some(Action::Reply { response: Response::BeginQuorumEpoch(answer), .. }) = actions.first() else {
+    let Some(Action::Reply { response: Response::BeginQuorumEpoch(response), .. }) = actions.first() else {
         panic!("not a response: {actions:?}")
     };
-    assert_eq!((answer.error, answer.leader.id), (ErrorCode::InvalidRequest, Some(LEADER)));
+    assert_eq!((response.error, response.leader.id), (ErrorCode::InvalidRequest, Some(LEADER)));
 }
 
 #[test]
 fn a_late_response_to_an_earlier_request_is_ignored() {
-    let mut hand = Hand::follower(4, false);
+    let mut hand = Fixture::follower(4, false);
     let (from, correlation, _) = hand.sent[0].clone();
-    hand.answer(Response::Fetch(fetched(2, None)));
+    hand.respond(Response::Fetch(fetched(2, None)));
     let response = Response::Fetch(fetched(4, Some((4, 6))));
     assert_eq!(hand.step(Event::Response { from, correlation, response }), []);
     assert_eq!(hand.quorum.high_watermark(), 2);
@@ -285,23 +285,23 @@ fn a_replica_whose_id_another_incarnation_has_taken_does_not_count_its_own_vote(
 
 #[test]
 fn an_early_tick_sets_the_timer_again() {
-    let mut hand = Hand::follower(4, false);
+    let mut hand = Fixture::follower(4, false);
     let due = hand.quorum.next_tick();
     assert_eq!(hand.at(1), [Action::SetTimer(due)]);
 }
 
 #[test]
 fn a_truncated_voter_set_is_not_in_effect() {
-    let mut hand = Hand::follower(4, false);
+    let mut hand = Fixture::follower(4, false);
     let more = set(&[replica(1), replica(2), replica(3), replica(4)]);
-    hand.answer(Response::Fetch(fetched(-1, Some((4, 5)))));
+    hand.respond(Response::Fetch(fetched(-1, Some((4, 5)))));
     let offset = hand.log.append(EPOCH, Payload::Voters(Arc::new(more.clone())));
     hand.step(Event::Appended { voters: vec![(offset, more.clone())] });
     hand.log.flush();
     hand.step(Event::Flushed);
     assert_eq!(*hand.quorum.voters(), more, "it is in effect as soon as it is appended");
     let diverging_epoch = Some(LogOffset::new(4, 1));
-    hand.answer(Response::Fetch(FetchResponse { diverging_epoch, ..fetched(-1, None) }));
+    hand.respond(Response::Fetch(FetchResponse { diverging_epoch, ..fetched(-1, None) }));
     hand.log.truncate_to(4);
     hand.step(Event::Truncated);
     assert_eq!(hand.quorum.voters().len(), 3);

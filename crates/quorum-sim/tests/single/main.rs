@@ -1,11 +1,11 @@
 //! Black-box tests of the core, one guarantee at a time, in small clusters or with a single directly driven replica.
 
 mod bootstrap;
+mod duplicate_ids;
 mod failover;
 mod follower;
-mod namesakes;
+mod invalid_messages;
 mod newcomers;
-mod nonsense;
 mod promises;
 mod single_voter;
 
@@ -32,14 +32,14 @@ pub(crate) fn others(cluster: &Cluster, id: i32) -> Vec<i32> {
     cluster.ids().into_iter().filter(|other| *other != id).collect()
 }
 
-pub(crate) fn last_answer(cluster: &Cluster) -> Response {
-    cluster.answers().last().cloned().expect("the request got a response")
+pub(crate) fn last_response(cluster: &Cluster) -> Response {
+    cluster.responses().last().cloned().expect("the request got a response")
 }
 
 pub(crate) fn membership_error(cluster: &Cluster) -> ErrorCode {
-    match last_answer(cluster) {
-        Response::AddVoter(answer) | Response::RemoveVoter(answer) | Response::UpdateVoter(answer) => {
-            answer.error
+    match last_response(cluster) {
+        Response::AddVoter(response) | Response::RemoveVoter(response) | Response::UpdateVoter(response) => {
+            response.error
         }
         other => panic!("not a response to a change of the voters: {other:?}"),
     }

@@ -9,15 +9,15 @@ use quorum_sim::clusters::Cluster;
 use quorum_sim::{CoveragePoint, Payload, replica, voter};
 use uuid::Uuid;
 
-use crate::{epoch, last_answer, membership_error, others, settled};
+use crate::{epoch, last_response, membership_error, others, settled};
 
 fn add(cluster: &mut Cluster, leader: i32, id: i32, timeout_ms: u64) {
     let request = AddVoterRequest { voter: replica(id), endpoints: Vec::new(), timeout_ms };
-    cluster.ask(leader, Request::AddVoter(request));
+    cluster.send_request(leader, Request::AddVoter(request));
 }
 
 fn remove(cluster: &mut Cluster, leader: i32, id: i32) {
-    cluster.ask(leader, Request::RemoveVoter(RemoveVoterRequest { voter: replica(id) }));
+    cluster.send_request(leader, Request::RemoveVoter(RemoveVoterRequest { voter: replica(id) }));
 }
 
 #[test]
@@ -82,11 +82,11 @@ fn a_partitioned_leader_steps_down_and_its_entries_are_truncated() {
 #[test]
 fn a_partitioned_follower_causes_no_election_when_it_returns() {
     let (mut cluster, leader) = settled(3, 3);
-    let (before, lonely) = (epoch(&cluster), others(&cluster, leader)[0]);
-    cluster.isolate(lonely);
+    let (before, isolated) = (epoch(&cluster), others(&cluster, leader)[0]);
+    cluster.isolate(isolated);
     cluster.run_for(30_000);
     assert_eq!(
-        cluster.quorum(lonely).epoch(),
+        cluster.quorum(isolated).epoch(),
         before,
         "pre-vote: no epoch is raised without a chance to win"
     );
@@ -184,7 +184,7 @@ fn an_observer_becomes_a_voter_on_request_once_it_has_caught_up() {
     cluster.run_for(3_000);
     add(&mut cluster, leader, 2, 30_000);
     cluster.run_for(1_000);
-    assert!(cluster.answers().is_empty(), "it waits for the observer");
+    assert!(cluster.responses().is_empty(), "it waits for the observer");
     cluster.join();
     cluster.run_for(3_000);
     assert_eq!(membership_error(&cluster), ErrorCode::None);
@@ -244,11 +244,11 @@ fn a_timed_out_change_still_blocks_the_next_until_it_is_committed() {
 #[test]
 fn no_change_before_the_leader_has_committed_in_its_epoch() {
     let (mut cluster, old) = settled(3, 3);
-    let heir = others(&cluster, old)[0];
+    let successor = others(&cluster, old)[0];
     cluster.step(old, Event::Resign);
     cluster.run_until_holds(5_000, "somebody else leads", |cluster| cluster.leader().is_some());
     let leader = cluster.leader().expect("it was just seen");
-    remove(&mut cluster, leader, if leader == heir { old } else { heir });
+    remove(&mut cluster, leader, if leader == successor { old } else { successor });
     assert_eq!(membership_error(&cluster), ErrorCode::RequestTimedOut);
 }
 
@@ -263,7 +263,7 @@ fn invalid_changes_are_rejected() {
     assert_eq!(membership_error(&cluster), ErrorCode::DuplicateVoter);
     let voter = ReplicaId::of_unknown_directory(2);
     let request = AddVoterRequest { voter, endpoints: Vec::new(), timeout_ms: 100 };
-    cluster.ask(leader, Request::AddVoter(request));
+    cluster.send_request(leader, Request::AddVoter(request));
     assert_eq!(membership_error(&cluster), ErrorCode::InvalidRequest);
     let current_leader_epoch = epoch(&cluster) - 1;
     let request = UpdateVoterRequest {
@@ -273,7 +273,7 @@ fn invalid_changes_are_rejected() {
         named: Vec::new(),
         uptime_ms: 0,
     };
-    cluster.ask(leader, Request::UpdateVoter(request));
+    cluster.send_request(leader, Request::UpdateVoter(request));
     assert_eq!(membership_error(&cluster), ErrorCode::FencedLeaderEpoch);
     add(&mut cluster, 2, 2, 100);
     assert_eq!(membership_error(&cluster), ErrorCode::NotLeaderOrFollower);
@@ -322,18 +322,18 @@ fn directories_that_the_configuration_does_not_know_become_part_of_the_voter_set
 #[test]
 fn a_newcomer_reports_that_it_is_not_the_addressed_replica() {
     let (mut cluster, leader) = settled(3, 3);
-    let asked = others(&cluster, leader)[0];
+    let requested = others(&cluster, leader)[0];
     let request = VoteRequest {
-        voter: ReplicaId::new(asked, Uuid::from_u128(5)),
+        voter: ReplicaId::new(requested, Uuid::from_u128(5)),
         epoch: epoch(&cluster) + 1,
         candidate: replica(leader),
         last: LogOffset::new(1_000, 1),
         pre_vote: false,
     };
-    cluster.ask(asked, Request::Vote(request));
-    let Response::Vote(answer) = last_answer(&cluster) else { panic!("not a response to a vote") };
+    cluster.send_request(requested, Request::Vote(request));
+    let Response::Vote(response) = last_response(&cluster) else { panic!("not a response to a vote") };
     assert_eq!(
-        (answer.error, answer.vote_granted),
+        (response.error, response.vote_granted),
         (ErrorCode::InvalidVoterKey, true),
         "it counts if all agree"
     );
@@ -355,9 +355,9 @@ fn a_corrupt_voter_does_not_vote_until_it_has_everything_again() {
         last: LogOffset::new(1_000, epoch(&cluster)),
         pre_vote: false,
     };
-    cluster.ask(damaged, Request::Vote(request));
-    let Response::Vote(answer) = last_answer(&cluster) else { panic!("not a response to a vote") };
-    assert_eq!((answer.error, answer.vote_granted), (ErrorCode::None, false));
+    cluster.send_request(damaged, Request::Vote(request));
+    let Response::Vote(response) = last_response(&cluster) else { panic!("not a response to a vote") };
+    assert_eq!((response.error, response.vote_granted), (ErrorCode::None, false));
     cluster.run_for(20_000);
     assert_eq!(cluster.quorum(damaged).role(), RoleName::Unattached, "it calls no election");
     cluster.join();
@@ -370,17 +370,20 @@ fn a_leader_reports_the_progress_of_every_replica() {
     cluster.write(leader, 4);
     cluster.settle();
     cluster.run_for(600);
-    cluster.ask(leader, Request::DescribeQuorum);
-    let Response::DescribeQuorum(answer) = last_answer(&cluster) else { panic!("not a description") };
+    cluster.send_request(leader, Request::DescribeQuorum);
+    let Response::DescribeQuorum(response) = last_response(&cluster) else { panic!("not a description") };
     let end = cluster.log(leader).end_offset();
-    assert_eq!((answer.error, answer.leader.id, answer.high_watermark), (ErrorCode::None, Some(leader), end));
-    assert_eq!((answer.voters.len(), answer.observers.len()), (3, 1));
-    assert!(answer.voters.iter().chain(&answer.observers).all(|state| state.log_end_offset == end));
-    assert!(answer.voters.iter().all(|state| state.last_caught_up.is_some()));
+    assert_eq!(
+        (response.error, response.leader.id, response.high_watermark),
+        (ErrorCode::None, Some(leader), end)
+    );
+    assert_eq!((response.voters.len(), response.observers.len()), (3, 1));
+    assert!(response.voters.iter().chain(&response.observers).all(|state| state.log_end_offset == end));
+    assert!(response.voters.iter().all(|state| state.last_caught_up.is_some()));
     let follower = others(&cluster, leader)[0];
-    cluster.ask(follower, Request::DescribeQuorum);
-    let Response::DescribeQuorum(answer) = last_answer(&cluster) else { panic!("not a description") };
-    assert_eq!((answer.error, answer.leader.id), (ErrorCode::NotLeaderOrFollower, Some(leader)));
+    cluster.send_request(follower, Request::DescribeQuorum);
+    let Response::DescribeQuorum(response) = last_response(&cluster) else { panic!("not a description") };
+    assert_eq!((response.error, response.leader.id), (ErrorCode::NotLeaderOrFollower, Some(leader)));
 }
 
 #[test]
@@ -396,14 +399,14 @@ fn a_fetch_with_another_epoch_gets_an_epoch_error() {
         max_wait_ms: 0,
         max_bytes: 1,
     };
-    for (asked, error) in [
+    for (requested, error) in [
         (epoch - 1, ErrorCode::FencedLeaderEpoch),
         (epoch + 1, ErrorCode::UnknownLeaderEpoch),
         (epoch, ErrorCode::None),
     ] {
-        cluster.ask(leader, Request::Fetch(fetch(asked)));
-        let Response::Fetch(answer) = last_answer(&cluster) else { panic!("not a response to a fetch") };
-        assert_eq!(answer.error, error);
+        cluster.send_request(leader, Request::Fetch(fetch(requested)));
+        let Response::Fetch(response) = last_response(&cluster) else { panic!("not a response to a fetch") };
+        assert_eq!(response.error, error);
     }
 }
 
@@ -420,11 +423,11 @@ fn a_fetch_parked_at_a_leader_completes_when_it_stops_leading() {
         max_wait_ms: 500,
         max_bytes: 1,
     };
-    cluster.ask(leader, Request::Fetch(request));
-    assert!(cluster.answers().is_empty(), "there is no news");
+    cluster.send_request(leader, Request::Fetch(request));
+    assert!(cluster.responses().is_empty(), "there is no news");
     cluster.step(leader, Event::Resign);
-    let Response::Fetch(answer) = last_answer(&cluster) else { panic!("not a response to a fetch") };
-    assert_eq!(answer.error, ErrorCode::NotLeaderOrFollower);
+    let Response::Fetch(response) = last_response(&cluster) else { panic!("not a response to a fetch") };
+    assert_eq!(response.error, ErrorCode::NotLeaderOrFollower);
 }
 
 #[test]

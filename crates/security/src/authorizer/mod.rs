@@ -211,8 +211,8 @@ fn for_principal<'a>(
         let end = start + entries[start..].partition_point(|entry| entry.principal <= *wanted);
         &entries[start..end]
     };
-    let everybody = Principal::everybody();
-    let for_all = if *principal == everybody { &[] } else { of(&everybody) };
+    let wildcard = Principal::wildcard();
+    let for_all = if *principal == wildcard { &[] } else { of(&wildcard) };
     for_all.iter().chain(of(principal))
 }
 

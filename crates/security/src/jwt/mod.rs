@@ -18,7 +18,7 @@ pub enum Signer<'a> {
     /// A signature by one of these keys.
     Keys(&'a KeySet),
     /// None: clients create their own tokens, as with Kafka's `OAuthBearerUnsecuredValidatorCallbackHandler`.
-    Nobody,
+    Unsigned,
 }
 
 /// The claims that a token must have.
@@ -95,7 +95,7 @@ impl TokenRules {
     ///
     /// # Errors
     /// The token is invalid.
-    pub fn judge(&self, token: &str, signer: Signer<'_>, now_ms: i64) -> Result<Bearer, BadToken> {
+    pub fn validate(&self, token: &str, signer: Signer<'_>, now_ms: i64) -> Result<Bearer, BadToken> {
         let claims = claims(token, signer)?;
         let expires_ms = self.end(&claims, signer, now_ms)?;
         let text = |claim: &str| claims.get(claim).and_then(Value::as_str);
@@ -137,7 +137,7 @@ impl TokenRules {
             return Err(BadToken::Lacks("issued-at claim (iat)"));
         }
         // Kafka compares `iat` with the clock only in unsecured tokens.
-        let issued_ms = issued_ms.filter(|_| matches!(signer, Signer::Nobody));
+        let issued_ms = issued_ms.filter(|_| matches!(signer, Signer::Unsigned));
         let latest_ms = now_ms.saturating_add(self.skew_ms);
         if issued_ms.into_iter().chain(moment("nbf")?).any(|from_ms| from_ms > latest_ms) {
             return Err(BadToken::Early);
@@ -161,8 +161,8 @@ fn claims(token: &str, signer: Signer<'_>) -> Result<Map<String, Value>, BadToke
             let signature = decode(signature).ok_or(BadToken::Unreadable)?;
             keys.check(header.kid.as_deref(), &header.alg, signed.as_bytes(), &signature)?;
         }
-        Signer::Nobody if header.alg == "none" && signature.is_empty() => {}
-        Signer::Nobody => return Err(BadToken::Signed),
+        Signer::Unsigned if header.alg == "none" && signature.is_empty() => {}
+        Signer::Unsigned => return Err(BadToken::Signed),
     }
     json(claims)
 }

@@ -40,7 +40,7 @@ impl Windows {
 
     /// The most that one request should be given under a limit: the allowance of the full windows. A larger response would exceed
     /// the limit by itself.
-    pub fn most_at_once(self, limit: f64) -> f64 {
+    pub fn max_per_request(self, limit: f64) -> f64 {
         limit * self.full_ms() as f64 / 1000.0
     }
 }

@@ -42,7 +42,7 @@ impl Rate {
     }
 
     /// Whether all samples have expired, so that it is equivalent to a new one.
-    pub fn is_silent(&self, now_ms: u64) -> bool {
+    pub fn is_idle(&self, now_ms: u64) -> bool {
         self.samples.iter().all(|sample| self.is_over(sample, now_ms))
     }
 

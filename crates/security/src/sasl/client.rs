@@ -36,14 +36,14 @@ impl SaslClient {
     ///
     /// # Errors
     /// [`SaslError::ServerNotProven`] if the server doesn't know the password, [`SaslError::Malformed`], [`SaslError::Over`].
-    pub fn step(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
+    pub fn step(&mut self, server_message: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
         match std::mem::replace(&mut self.0, State::Over) {
-            State::Plain if answer.is_empty() => Ok(None),
+            State::Plain if server_message.is_empty() => Ok(None),
             State::Plain => {
                 Err(SaslError::Malformed { mechanism: plain::NAME, reason: "expected an empty response" })
             }
             State::Scram(mut client) => {
-                let next = client.step(answer)?;
+                let next = client.step(server_message)?;
                 if next.is_some() {
                     self.0 = State::Scram(client);
                 }

@@ -172,8 +172,8 @@ impl Response {
         if !fits || known.is_none() {
             return Err(SaslError::InvalidCredentials(NAME));
         }
-        let answer = format!("rspauth={}", response(":")).into_bytes();
-        Ok(Login { answer, proof: Proof::Sasl { name }, expires_ms: None })
+        let reply = format!("rspauth={}", response(":")).into_bytes();
+        Ok(Login { response: reply, proof: Proof::Sasl { name }, expires_ms: None })
     }
 }
 
@@ -256,7 +256,7 @@ mod tests {
                 format!(r#"realm="zk-sasl-md5",nonce="{nonce}",charset=utf-8,algorithm=md5-sess"#);
             assert_eq!(server.step(b"", &passwords), Ok(Step::Continue(challenge.into_bytes())));
             let login = Login {
-                answer: format!("rspauth={end}").into_bytes(),
+                response: format!("rspauth={end}").into_bytes(),
                 proof: Proof::Sasl { name: name.to_owned() },
                 expires_ms: None,
             };
@@ -273,6 +273,6 @@ mod tests {
         else {
             panic!("the login succeeds");
         };
-        assert_eq!(login.answer, b"rspauth=f4a0c0b99fa6c9e271ed768ad28aad53");
+        assert_eq!(login.response, b"rspauth=f4a0c0b99fa6c9e271ed768ad28aad53");
     }
 }

@@ -89,10 +89,10 @@ impl GssapiServer {
         }
         match state {
             State::Accepting => match self.context.accept(message).map_err(SaslError::Kerberos)? {
-                (answer, Some(principal)) if answer.is_empty() => self.offer(principal),
-                (answer, principal) => {
+                (server_message, Some(principal)) if server_message.is_empty() => self.offer(principal),
+                (server_message, principal) => {
                     self.state = principal.map_or(State::Accepting, State::Accepted);
-                    Ok(Step::Continue(answer))
+                    Ok(Step::Continue(server_message))
                 }
             },
             State::Accepted(principal) if message.is_empty() => self.offer(principal),
@@ -117,7 +117,7 @@ impl GssapiServer {
         let name = name
             .ok_or_else(|| SaslError::Kerberos(format!("no principal mapping rule matches {principal}")))?;
         Ok(Step::Done(Login {
-            answer: Vec::new(),
+            response: Vec::new(),
             proof: Proof::Kerberos { name, principal },
             expires_ms: None,
         }))

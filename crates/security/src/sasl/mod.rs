@@ -90,7 +90,7 @@ pub enum Step {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Login {
     /// The final message to the client; it may be empty.
-    pub answer: Vec<u8>,
+    pub response: Vec<u8>,
     /// The authenticated identity.
     pub proof: Proof,
     /// When the credential ends, in milliseconds since 1970, if it does.

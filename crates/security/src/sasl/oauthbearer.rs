@@ -24,23 +24,23 @@ pub struct OAuthBearerServer {
 }
 
 impl OAuthBearerServer {
-    /// Processes the client's next message. `judge` validates the token and returns its identity.
+    /// Processes the client's next message. `validate` validates the token and returns its identity.
     ///
     /// # Errors
     /// [`SaslError::Token`] after the error was sent to the client, [`SaslError::Malformed`], [`SaslError::OtherAuthorizationId`], [`SaslError::Over`].
     pub fn step(
         &mut self,
         message: &[u8],
-        judge: impl FnOnce(&str) -> Result<Bearer, BadToken>,
+        validate: impl FnOnce(&str) -> Result<Bearer, BadToken>,
     ) -> Result<Step, SaslError> {
         if let Some(end) = self.end.replace(SaslError::Over) {
             return Err(end);
         }
         let BearerToken { token, authorization_id, .. } = BearerToken::parse(message)?;
-        match judge(token.expose()) {
+        match validate(token.expose()) {
             Ok(Bearer { name, expires_ms }) if authorization_id.is_empty() || authorization_id == name => {
                 let proof = Proof::Sasl { name };
-                Ok(Step::Done(Login { answer: Vec::new(), proof, expires_ms: Some(expires_ms) }))
+                Ok(Step::Done(Login { response: Vec::new(), proof, expires_ms: Some(expires_ms) }))
             }
             Ok(_) => Err(SaslError::OtherAuthorizationId),
             Err(bad) => {

@@ -45,7 +45,7 @@ impl SaslServer {
         match std::mem::replace(&mut self.0, State::Over) {
             State::Plain => {
                 let proof = plain::check(message, accounts.passwords)?;
-                Ok(Step::Done(Login { answer: Vec::new(), proof, expires_ms: None }))
+                Ok(Step::Done(Login { response: Vec::new(), proof, expires_ms: None }))
             }
             State::Scram(mut server) => {
                 let step = server.step(message, accounts)?;

@@ -16,7 +16,7 @@ use AclPermissionType::{Allow, Deny};
 use PatternType::{Literal, Prefixed};
 use ResourceType::{Cluster, Group, Topic};
 
-fn somebody(name: &str) -> Subject {
+fn user_subject(name: &str) -> Subject {
     let proof = Proof::Sasl { name: name.to_owned() };
     SubjectRules::default().subject(&proof).expect("nothing to map")
 }
@@ -78,8 +78,8 @@ fn patterns_match_by_name_prefix_and_wildcard() {
         ("ann", "::1", Describe, Cluster, "kafka-cluster", false),
     ];
     for (who, host, operation, resource_type, name, wanted) in cases {
-        let answer = authorizer.is_allowed(&somebody(who), at(host), operation, resource_type, name);
-        assert_eq!(answer, wanted, "{who} at {host} {operation} {resource_type} {name}");
+        let is_allowed = authorizer.is_allowed(&user_subject(who), at(host), operation, resource_type, name);
+        assert_eq!(is_allowed, wanted, "{who} at {host} {operation} {resource_type} {name}");
     }
 }
 
@@ -95,7 +95,7 @@ fn hosts_are_addresses_however_they_are_written() {
         let authorizer =
             authorizer(&[(pattern(Topic, Literal, "t"), entry("User:ann", Allow, Read, written))]);
         assert_eq!(
-            authorizer.is_allowed(&somebody("ann"), at(host), Read, Topic, "t"),
+            authorizer.is_allowed(&user_subject("ann"), at(host), Read, Topic, "t"),
             wanted,
             "{written} {host}"
         );
@@ -115,13 +115,15 @@ fn super_users_bypass_acls_and_resources_without_acls_can_be_open() {
     let may = |authorizer: &Authorizer, who: &Subject, name: &str| {
         authorizer.is_allowed(who, at("::1"), Read, Topic, name)
     };
-    assert!(may(&authorizer, &root, "t") && !may(&authorizer, &somebody("ann"), "t"));
-    assert!(!may(&authorizer, &somebody("bob"), "other"), "a resource without ACLs is denied");
+    assert!(may(&authorizer, &root, "t") && !may(&authorizer, &user_subject("ann"), "t"));
+    assert!(!may(&authorizer, &user_subject("bob"), "other"), "a resource without ACLs is denied");
     authorizer.allow_everyone_if_no_acl_found = true;
-    assert!(may(&authorizer, &somebody("bob"), "other") && may(&authorizer, &Subject::anonymous(), "other"));
-    assert!(!may(&authorizer, &somebody("bob"), "xyz"), "an entry for another principal denies access");
+    assert!(
+        may(&authorizer, &user_subject("bob"), "other") && may(&authorizer, &Subject::anonymous(), "other")
+    );
+    assert!(!may(&authorizer, &user_subject("bob"), "xyz"), "an entry for another principal denies access");
     authorizer.set(&pattern(Topic, Prefixed, "x"), Vec::new());
-    assert!(may(&authorizer, &somebody("bob"), "xyz"), "a pattern without entries is none");
+    assert!(may(&authorizer, &user_subject("bob"), "xyz"), "a pattern without entries is none");
 }
 
 #[test]
@@ -138,11 +140,14 @@ fn unparsable_acls_deny_all_but_super_users() {
     let may = |authorizer: &Authorizer, who: &Subject, name: &str| {
         authorizer.is_allowed(who, at("::1"), Read, Topic, name)
     };
-    assert!(!may(&authorizer, &somebody("ann"), "payments") && may(&authorizer, &somebody("ann"), "orders"));
+    assert!(
+        !may(&authorizer, &user_subject("ann"), "payments")
+            && may(&authorizer, &user_subject("ann"), "orders")
+    );
     assert!(may(&authorizer, &root, "payments"));
     assert_eq!(authorizer.entries(&broken), None);
     authorizer.set(&broken, Vec::new());
-    assert!(may(&authorizer, &somebody("ann"), "payments"));
+    assert!(may(&authorizer, &user_subject("ann"), "payments"));
 }
 
 #[test]
@@ -153,11 +158,11 @@ fn authorized_operations_are_reported() {
     ]);
     let bits =
         |operations: &[AclOperation]| operations.iter().map(|operation| 1 << operation.code()).sum::<i32>();
-    let told =
-        |resource_type| authorizer.authorized_operations(&somebody("ann"), at("::1"), resource_type, "t");
-    assert_eq!(told(Topic), bits(&[Write, Describe]));
-    assert_eq!(told(Group), bits(&[Read, Delete, Describe, DescribeConfigs, AlterConfigs]));
-    assert_eq!(told(Cluster), 0);
+    let reported =
+        |resource_type| authorizer.authorized_operations(&user_subject("ann"), at("::1"), resource_type, "t");
+    assert_eq!(reported(Topic), bits(&[Write, Describe]));
+    assert_eq!(reported(Group), bits(&[Read, Delete, Describe, DescribeConfigs, AlterConfigs]));
+    assert_eq!(reported(Cluster), 0);
 }
 
 #[test]
@@ -275,13 +280,13 @@ fn ten_thousand_entries_give_the_same_decisions_as_few() {
     let shared = (0..5_000).map(|number| entry(&format!("User:u{number}"), Allow, Read, "*")).collect();
     authorizer.set(&pattern(Topic, Literal, "shared"), shared);
     for number in 0..5_000 {
-        let who = somebody(&format!("u{number}"));
+        let who = user_subject(&format!("u{number}"));
         let may = |operation, name: &str| authorizer.is_allowed(&who, at("::1"), operation, Topic, name);
         assert!(may(Read, "shared") && !may(Write, "shared"));
         assert!(may(Write, &format!("team-{number}-x")) && !may(Write, &format!("team-{}-x", number + 1)));
     }
-    assert!(authorizer.is_allowed_on_any(&somebody("u4999"), at("::1"), Write, Topic));
-    assert!(!authorizer.is_allowed_on_any(&somebody("u5000"), at("::1"), Write, Topic));
+    assert!(authorizer.is_allowed_on_any(&user_subject("u4999"), at("::1"), Write, Topic));
+    assert!(!authorizer.is_allowed_on_any(&user_subject("u5000"), at("::1"), Write, Topic));
     assert_eq!(authorizer.bindings(&AclBindingFilter::default()).count(), 10_000);
 }
 
@@ -368,13 +373,13 @@ proptest! {
         let left: Vec<_> = acls.into_iter().filter(|(pattern, _)| !gone.contains(pattern)).collect();
         let names = every_name();
         for who in ["ann", "carl"] {
-            let subject = somebody(who);
+            let subject = user_subject(who);
             for operation in [Read, Describe, DescribeConfigs, Create] {
                 let mut any = false;
                 for name in &names {
                     let wanted = naive(&left, is_open, who, operation, Topic, name);
-                    let answer = authorizer.is_allowed(&subject, at("10.0.0.1"), operation, Topic, name);
-                    prop_assert_eq!(answer, wanted, "{} {} {}", who, operation, name);
+                    let is_allowed = authorizer.is_allowed(&subject, at("10.0.0.1"), operation, Topic, name);
+                    prop_assert_eq!(is_allowed, wanted, "{} {} {}", who, operation, name);
                     any |= wanted;
                 }
                 prop_assert_eq!(authorizer.is_allowed_on_any(&subject, at("10.0.0.1"), operation, Topic), any, "{} {}", who, operation);

@@ -1,6 +1,6 @@
 //! Tests of identities: names from certificates, and one subject for both protocols.
 
-use security::{MappingRules, NoRuleFits, Principal, Proof, Subject, SubjectRules, parse_super_users};
+use security::{MappingRules, NoMatchingRule, Principal, Proof, Subject, SubjectRules, parse_super_users};
 
 fn rules(text: &str) -> MappingRules {
     text.parse().unwrap_or_else(|error| panic!("{error}"))
@@ -96,15 +96,15 @@ fn certificate(subject: &str) -> Proof {
 #[test]
 fn each_proof_yields_one_subject_for_both_protocols() {
     let rules = SubjectRules { mapping: rules("RULE:^CN=(.*?),.*$/$1/"), ..SubjectRules::default() };
-    let nobody = subject(&rules, &Proof::Nothing);
-    assert_eq!(nobody, Subject::anonymous());
-    assert_eq!(nobody.principal().to_string(), "User:ANONYMOUS");
+    let anonymous = subject(&rules, &Proof::Nothing);
+    assert_eq!(anonymous, Subject::anonymous());
+    assert_eq!(anonymous.principal().to_string(), "User:ANONYMOUS");
     let ann = subject(&rules, &certificate("CN=ann,O=x"));
     assert_eq!(
         (ann.principal(), ids(&ann)),
         (&Principal::user("ann"), vec!["x509:CN=ann,O=x".into(), "sasl:ann".into()])
     );
-    assert_eq!(rules.subject(&certificate("O=x")), Err(NoRuleFits("O=x".to_owned())));
+    assert_eq!(rules.subject(&certificate("O=x")), Err(NoMatchingRule("O=x".to_owned())));
     let bob = subject(&rules, &Proof::Sasl { name: "bob".to_owned() });
     assert_eq!((bob.principal(), ids(&bob)), (&Principal::user("bob"), vec!["sasl:bob".into()]));
     let kerberos = Proof::Kerberos { name: "bob".to_owned(), principal: "bob@X.COM".to_owned() };
@@ -116,7 +116,7 @@ fn each_proof_yields_one_subject_for_both_protocols() {
     let token = subject(&rules, &Proof::Token { owner: Principal::user("bob") });
     assert_eq!((token.principal(), token.ids()), (bob.principal(), bob.ids()));
     assert!(token.is_token_authenticated() && !bob.is_token_authenticated());
-    assert!([nobody, ann, bob, token].iter().all(|subject| !subject.is_super()));
+    assert!([anonymous, ann, bob, token].iter().all(|subject| !subject.is_super()));
 }
 
 #[test]
@@ -143,7 +143,7 @@ fn a_super_user_of_one_protocol_is_one_of_the_other() {
 fn anonymous_is_never_the_superuser_of_the_tree() {
     let super_users = parse_super_users("User:ANONYMOUS").expect("they are good");
     let rules = SubjectRules { super_users, ..SubjectRules::default() };
-    let nobody = subject(&rules, &Proof::Nothing);
-    assert!(nobody.is_super(), "Kafka's brokers without logins trust each other this way");
-    assert_eq!(nobody.ids(), []);
+    let anonymous = subject(&rules, &Proof::Nothing);
+    assert!(anonymous.is_super(), "Kafka's brokers without logins trust each other this way");
+    assert_eq!(anonymous.ids(), []);
 }

@@ -139,7 +139,7 @@ fn a_kerberos_exchange_can_fail_at_any_step_and_stays_failed() {
         &[b"ticket:ann@ELSE", b"!\x01\0\0\0"],
     ];
     for (case, messages) in failing.into_iter().enumerate() {
-        let said = exchange(&[messages, &[ticket]].concat());
-        assert!(matches!(said[..], [.., Err(_), Err(SaslError::Over)]), "case {case}: {said:?}");
+        let output = exchange(&[messages, &[ticket]].concat());
+        assert!(matches!(output[..], [.., Err(_), Err(SaslError::Over)]), "case {case}: {output:?}");
     }
 }

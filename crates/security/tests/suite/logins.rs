@@ -37,7 +37,7 @@ struct Server {
 }
 
 impl Server {
-    fn knowing(users: &[(&str, &str)]) -> Server {
+    fn server_with_users(users: &[(&str, &str)]) -> Server {
         Server { passwords: users.iter().map(|(name, password)| (*name, Secret::from(*password))).collect() }
     }
 
@@ -77,16 +77,16 @@ impl Server {
         let mut exchange = SaslServer::new(Mechanism::Scram(mechanism), &RANDOM);
         let (header, bare) = rfc::scram_first(name, "client-nonce", extensions);
         let challenge = continued(self.step(&mut exchange, [header.as_str(), &bare].concat().as_bytes())?);
-        let talk = rfc::scram_talk(Hash::of(mechanism), password, &header, &bare, &challenge);
-        let login = done(self.step(&mut exchange, talk.proof.as_bytes())?);
-        assert_eq!(String::from_utf8_lossy(&login.answer), talk.end, "the server proves itself");
+        let sasl_exchange = rfc::scram_exchange(Hash::of(mechanism), password, &header, &bare, &challenge);
+        let login = done(self.step(&mut exchange, sasl_exchange.proof.as_bytes())?);
+        assert_eq!(String::from_utf8_lossy(&login.response), sasl_exchange.end, "the server proves itself");
         Ok(login)
     }
 }
 
 fn continued(step: Step) -> String {
-    let Step::Continue(answer) = step else { panic!("{step:?} ends the exchange") };
-    String::from_utf8(answer).expect("it is text")
+    let Step::Continue(response) = step else { panic!("{step:?} ends the exchange") };
+    String::from_utf8(response).expect("it is text")
 }
 
 fn done(step: Step) -> Login {
@@ -100,10 +100,10 @@ fn sasl(name: &str) -> Proof {
 
 #[test]
 fn plain_takes_a_name_and_its_password() {
-    let server = Server::knowing(&[("ann", "pw"), ("jürg", "schlüssel")]);
+    let server = Server::server_with_users(&[("ann", "pw"), ("jürg", "schlüssel")]);
     for message in ["\0ann\0pw", "ann\0ann\0pw"] {
         let login = done(server.first(Mechanism::Plain, message.as_bytes()).expect("the login is good"));
-        assert_eq!((login.answer, login.expires_ms), (vec![], None));
+        assert_eq!((login.response, login.expires_ms), (vec![], None));
         let subject = SubjectRules::default().subject(&login.proof).expect("nothing to map");
         // printf 'ann:pw' | openssl dgst -sha1 -binary | base64
         let digest = subject.ids().iter().find(|id| id.scheme == "digest").expect("the password proves it");
@@ -120,14 +120,14 @@ fn plain_takes_a_name_and_its_password() {
         assert_eq!(server.first(Mechanism::Plain, message.as_bytes()).as_ref(), Err(error), "{message:?}");
     }
     for message in ["", "ann", "ann\0pw", "\0\0pw", "\0ann\0", "\0ann\0pw\0", "\0ann\0pw\0x"] {
-        let answer = server.first(Mechanism::Plain, message.as_bytes());
-        assert!(matches!(answer, Err(SaslError::Malformed { .. })), "{message:?}: {answer:?}");
+        let response = server.first(Mechanism::Plain, message.as_bytes());
+        assert!(matches!(response, Err(SaslError::Malformed { .. })), "{message:?}: {response:?}");
     }
 }
 
 #[test]
 fn scram_takes_clients_of_the_rfc() {
-    let server = Server::knowing(&[("ann", "pw"), ("a=b,c", "x,y=z"), ("jürg", "schlüssel")]);
+    let server = Server::server_with_users(&[("ann", "pw"), ("a=b,c", "x,y=z"), ("jürg", "schlüssel")]);
     for mechanism in ScramMechanism::ALL {
         for (name, password) in [("ann", "pw"), ("a=b,c", "x,y=z"), ("jürg", "schlüssel")] {
             let login = server.scram(mechanism, name, password, ",x=y").expect("the login is good");
@@ -142,7 +142,7 @@ fn scram_takes_clients_of_the_rfc() {
 
 #[test]
 fn a_delegation_token_acts_for_its_owner() {
-    let server = Server::knowing(&[("ann", "pw"), ("t-1", "hmac")]);
+    let server = Server::server_with_users(&[("ann", "pw"), ("t-1", "hmac")]);
     for mechanism in ScramMechanism::ALL {
         let login = server.scram(mechanism, "t-1", "hmac", ",tokenauth=true").expect("the login is good");
         assert_eq!(
@@ -160,7 +160,7 @@ fn a_delegation_token_acts_for_its_owner() {
 
 #[test]
 fn unknown_users_look_like_known_ones() {
-    let server = Server::knowing(&[("ann", "pw")]);
+    let server = Server::server_with_users(&[("ann", "pw")]);
     for mechanism in SCRAM {
         let challenge = |name: &str| {
             continued(server.first(mechanism, format!("n,,n={name},r=x").as_bytes()).expect("a challenge"))
@@ -174,7 +174,7 @@ fn unknown_users_look_like_known_ones() {
 
 #[test]
 fn scram_checks_what_the_client_repeats() {
-    let server = Server::knowing(&[("ann", "pw")]);
+    let server = Server::server_with_users(&[("ann", "pw")]);
     let mechanism = ScramMechanism::Sha256;
     for (header, from, to, is_good) in [
         ("n,,", "", "", true),
@@ -189,9 +189,9 @@ fn scram_checks_what_the_client_repeats() {
         let (_, bare) = rfc::scram_first("ann", "client", "");
         let challenge = server.step(&mut exchange, [header, &bare].concat().as_bytes());
         let challenge = continued(challenge.expect("a first message"));
-        let proof = rfc::scram_talk(Hash::of(mechanism), "pw", header, &bare, &challenge).proof;
-        let answer = server.step(&mut exchange, proof.replacen(from, to, 1).as_bytes());
-        assert_eq!(answer.is_ok(), is_good, "{header} {from}: {answer:?}");
+        let proof = rfc::scram_exchange(Hash::of(mechanism), "pw", header, &bare, &challenge).proof;
+        let response = server.step(&mut exchange, proof.replacen(from, to, 1).as_bytes());
+        assert_eq!(response.is_ok(), is_good, "{header} {from}: {response:?}");
         assert_eq!(
             server.step(&mut exchange, proof.as_bytes()),
             Err(SaslError::Over),
@@ -214,8 +214,8 @@ fn scram_checks_what_the_client_repeats() {
         "n,,n=ann,r=x,tokenauth",
         "n,,n=ann,r=x y",
     ] {
-        let answer = server.first(Mechanism::Scram(mechanism), first.as_bytes());
-        assert!(matches!(answer, Err(SaslError::Malformed { .. })), "{first:?}: {answer:?}");
+        let response = server.first(Mechanism::Scram(mechanism), first.as_bytes());
+        assert!(matches!(response, Err(SaslError::Malformed { .. })), "{first:?}: {response:?}");
     }
     let other = server.first(Mechanism::Scram(mechanism), b"n,a=bob,n=ann,r=x");
     assert_eq!(other, Err(SaslError::OtherAuthorizationId));
@@ -250,26 +250,26 @@ fn credentials_are_read_and_refused_without_showing_them() {
 
 #[test]
 fn nodes_authenticate_with_each_other() {
-    let server = Server::knowing(&[("broker", "a=b, c")]);
+    let server = Server::server_with_users(&[("broker", "a=b, c")]);
     for mechanism in Mechanism::ALL {
-        let talk = |name: &str, password: &str| {
+        let sasl_exchange = |name: &str, password: &str| {
             let (mut client, mut message) = SaslClient::new(mechanism, name, &password.into(), &[9; 24]);
             let mut exchange = SaslServer::new(mechanism, &RANDOM);
             loop {
                 match server.step(&mut exchange, &message)? {
-                    Step::Continue(answer) => message = client.step(&answer)?.expect("a further message"),
+                    Step::Continue(response) => message = client.step(&response)?.expect("a further message"),
                     Step::Done(login) => {
-                        assert_eq!(client.step(&login.answer), Ok(None));
-                        assert_eq!(client.step(&login.answer), Err(SaslError::Over));
+                        assert_eq!(client.step(&login.response), Ok(None));
+                        assert_eq!(client.step(&login.response), Err(SaslError::Over));
                         return Ok(login.proof);
                     }
                 }
             }
         };
-        let proof = talk("broker", "a=b, c").expect("the login is good");
+        let proof = sasl_exchange("broker", "a=b, c").expect("the login is good");
         let subject = SubjectRules::default().subject(&proof).expect("nothing to map");
         assert_eq!(subject.principal(), &Principal::user("broker"));
-        assert_eq!(talk("broker", "a=b"), Err(SaslError::InvalidCredentials(mechanism.name())));
+        assert_eq!(sasl_exchange("broker", "a=b"), Err(SaslError::InvalidCredentials(mechanism.name())));
         assert_eq!(mechanism.name().parse(), Ok(mechanism));
     }
     assert!("GSSAPI".parse::<Mechanism>().is_err_and(|error| error.to_string().contains("\"GSSAPI\"")));
@@ -290,8 +290,8 @@ fn a_client_rejects_a_server_that_does_not_know_its_password() {
         "e=other-error".to_owned(),
         String::new(),
     ] {
-        let answer = begin().0.step(challenge.as_bytes());
-        assert!(matches!(answer, Err(SaslError::Malformed { .. })), "{challenge}: {answer:?}");
+        let response = begin().0.step(challenge.as_bytes());
+        assert!(matches!(response, Err(SaslError::Malformed { .. })), "{challenge}: {response:?}");
     }
     for end in ["v=AAAA", "v=", "e=invalid-proof", ""] {
         let mut client = begin().0;
@@ -302,27 +302,31 @@ fn a_client_rejects_a_server_that_does_not_know_its_password() {
 
 #[test]
 fn zookeeper_clients_authenticate_with_digest_md5() {
-    let passwords = Server::knowing(&[("bob", "pw"), ("super", "x y")]).passwords;
-    let talk = |name: &str, password: &str, from: &str, to: &str| {
+    let passwords = Server::server_with_users(&[("bob", "pw"), ("super", "x y")]).passwords;
+    let sasl_exchange = |name: &str, password: &str, from: &str, to: &str| {
         let mut exchange = DigestMd5Server::new(&RANDOM);
         let challenge = continued(exchange.step(b"", &passwords).expect("a challenge"));
-        let (answer, end) = rfc::digest_talk(name, password, &challenge);
-        let step = exchange.step(answer.replace(from, to).as_bytes(), &passwords)?;
+        let (response, end) = rfc::digest_exchange(name, password, &challenge);
+        let step = exchange.step(response.replace(from, to).as_bytes(), &passwords)?;
         assert_eq!(
-            exchange.step(answer.as_bytes(), &passwords),
+            exchange.step(response.as_bytes(), &passwords),
             Err(SaslError::Over),
             "there is no second try"
         );
         let login = done(step);
-        assert_eq!(String::from_utf8_lossy(&login.answer), end, "the server proves itself");
+        assert_eq!(String::from_utf8_lossy(&login.response), end, "the server proves itself");
         Ok(login.proof)
     };
     for (name, password) in [("bob", "pw"), ("super", "x y")] {
-        assert_eq!(talk(name, password, "", ""), Ok(sasl(name)));
+        assert_eq!(sasl_exchange(name, password, "", ""), Ok(sasl(name)));
     }
-    assert_eq!(talk("bob", "pw", ",", " , "), Ok(sasl("bob")), "blanks are allowed");
+    assert_eq!(sasl_exchange("bob", "pw", ",", " , "), Ok(sasl("bob")), "blanks are allowed");
     for (name, password) in [("bob", "x y"), ("carl", ""), ("carl", "pw")] {
-        assert_eq!(talk(name, password, "", ""), Err(SaslError::InvalidCredentials("DIGEST-MD5")), "{name}");
+        assert_eq!(
+            sasl_exchange(name, password, "", ""),
+            Err(SaslError::InvalidCredentials("DIGEST-MD5")),
+            "{name}"
+        );
     }
     for (from, to) in [
         ("zk-sasl-md5\",nonce", "other\",nonce"),
@@ -336,10 +340,13 @@ fn zookeeper_clients_authenticate_with_digest_md5() {
         ("response=", "response=\""),
         ("username=", "username"),
     ] {
-        let answer = talk("bob", "pw", from, to);
-        assert!(matches!(answer, Err(SaslError::Malformed { .. })), "{from}: {answer:?}");
+        let response = sasl_exchange("bob", "pw", from, to);
+        assert!(matches!(response, Err(SaslError::Malformed { .. })), "{from}: {response:?}");
     }
-    assert_eq!(talk("bob", "pw", "qop=auth", "authzid=\"super\""), Err(SaslError::OtherAuthorizationId));
+    assert_eq!(
+        sasl_exchange("bob", "pw", "qop=auth", "authzid=\"super\""),
+        Err(SaslError::OtherAuthorizationId)
+    );
     assert!(
         DigestMd5Server::new(&RANDOM).step(b"username=\"bob\"", &passwords).is_err(),
         "the first message is empty"
@@ -381,10 +388,11 @@ fn a_bearer_token_is_taken_out_of_its_message() {
 
 #[test]
 fn long_messages_are_refused_unread() {
-    let server = Server::knowing(&[]);
+    let server = Server::server_with_users(&[]);
     let long = [b"\0ann\0".to_vec(), vec![b'x'; MESSAGE_BYTES_MAX]].concat();
-    let refused =
-        |answer: Result<Step, SaslError>| answer.is_err_and(|error| error.to_string().contains("too long"));
+    let refused = |response: Result<Step, SaslError>| {
+        response.is_err_and(|error| error.to_string().contains("too long"))
+    };
     for mechanism in Mechanism::ALL {
         assert!(refused(server.first(mechanism, &long)), "{mechanism}");
     }
@@ -426,7 +434,7 @@ proptest! {
 
     #[test]
     fn arbitrary_bytes_neither_authenticate_nor_panic(messages in prop::collection::vec(any_message(), 1..3)) {
-        let server = Server::knowing(&[("ann", "a password that is no piece")]);
+        let server = Server::server_with_users(&[("ann", "a password that is no piece")]);
         for mechanism in Mechanism::ALL {
             let mut exchange = SaslServer::new(mechanism, &RANDOM);
             let mut client = SaslClient::new(mechanism, "ann", &"pw".into(), &RANDOM).0;
@@ -448,7 +456,7 @@ proptest! {
 
     #[test]
     fn any_name_and_password_can_authenticate(name in "[^\0]{1,8}", password in "[^\0]{1,40}", guess in "[^\0]{1,40}") {
-        let server = Server::knowing(&[(&name, &password)]);
+        let server = Server::server_with_users(&[(&name, &password)]);
         let plain = |password: &str| server.first(Mechanism::Plain, format!("\0{name}\0{password}").as_bytes());
         prop_assert!(plain(&password).is_ok());
         prop_assert_eq!(plain(&guess).is_ok(), guess == password);
@@ -461,7 +469,7 @@ proptest! {
 
 #[test]
 fn scram_accepts_the_repeated_nonce_of_old_librdkafka_and_no_other() {
-    let (server, mechanism) = (Server::knowing(&[("ann", "pw")]), ScramMechanism::Sha256);
+    let (server, mechanism) = (Server::server_with_users(&[("ann", "pw")]), ScramMechanism::Sha256);
     for (prefix, password, is_accepted) in
         [("abc", "pw", true), ("abc", "wrong", false), ("ab", "pw", false), ("abcabc", "pw", false)]
     {
@@ -469,7 +477,7 @@ fn scram_accepts_the_repeated_nonce_of_old_librdkafka_and_no_other() {
         let (header, bare) = rfc::scram_first("ann", "abc", "");
         let challenge =
             continued(server.step(&mut exchange, format!("{header}{bare}").as_bytes()).expect("a challenge"));
-        let talk = rfc::scram_talk_with_nonce_prefix(
+        let sasl_exchange = rfc::scram_exchange_with_nonce_prefix(
             Hash::of(mechanism),
             password,
             &header,
@@ -477,6 +485,10 @@ fn scram_accepts_the_repeated_nonce_of_old_librdkafka_and_no_other() {
             &challenge,
             prefix,
         );
-        assert_eq!(server.step(&mut exchange, talk.proof.as_bytes()).is_ok(), is_accepted, "{prefix}");
+        assert_eq!(
+            server.step(&mut exchange, sasl_exchange.proof.as_bytes()).is_ok(),
+            is_accepted,
+            "{prefix}"
+        );
     }
 }

@@ -115,9 +115,9 @@ fn addresses_have_limits_too() {
 #[test]
 fn an_idle_rate_can_be_dropped() {
     let (mut rate, mut bucket) = (Rate::new(Windows::default()), TokenBucket::new(Windows::default()));
-    assert!(rate.is_silent(0) && bucket.is_full(2.0, 0));
+    assert!(rate.is_idle(0) && bucket.is_full(2.0, 0));
     rate.record(5.0, 100_000);
-    assert_eq!([100_000, 110_999, 111_000].map(|now_ms| rate.is_silent(now_ms)), [false, false, true]);
+    assert_eq!([100_000, 110_999, 111_000].map(|now_ms| rate.is_idle(now_ms)), [false, false, true]);
     bucket.take(42.0, 2.0, 100_000);
     assert_eq!([100_000, 120_999, 121_000].map(|now_ms| bucket.is_full(2.0, now_ms)), [false, false, true]);
 }
@@ -145,14 +145,14 @@ fn throttle_times_match_kafkas() {
         rate.record(amount, now_ms);
         assert_eq!(rate.throttle_ms(500.0, now_ms), wait_ms, "at {now_ms}");
     }
-    assert_eq!(Windows::default().most_at_once(500.0), 5000.0);
+    assert_eq!(Windows::default().max_per_request(500.0), 5000.0);
 }
 
 #[test]
 fn a_bucket_lets_one_request_exceed_it() {
     // Kafka 3.9.1's TokenBucket with a quota of 2 per second.
     let mut bucket = TokenBucket::new(Windows::default());
-    for (now_ms, tokens, answer) in [
+    for (now_ms, tokens, expected) in [
         (100_000, 20.0, Ok(())),
         (100_000, 2.0, Ok(())),
         (100_000, 5.0, Ok(())),
@@ -165,7 +165,7 @@ fn a_bucket_lets_one_request_exceed_it() {
         (200_000, 23.0, Ok(())),
         (200_000, 1.0, Err(500)),
     ] {
-        assert_eq!(bucket.try_take(tokens, 2.0, now_ms), answer, "at {now_ms}");
+        assert_eq!(bucket.try_take(tokens, 2.0, now_ms), expected, "at {now_ms}");
     }
     // A client that does not support the error is served, and throttled afterwards.
     assert_eq!(bucket.take(1.0, 2.0, 200_000), 1000);

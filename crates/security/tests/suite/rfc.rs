@@ -48,7 +48,7 @@ fn xor(one: &[u8], other: &[u8]) -> Vec<u8> {
 }
 
 /// What a SCRAM client sends and expects.
-pub(crate) struct ScramTalk {
+pub(crate) struct ScramExchange {
     pub(crate) proof: String,
     pub(crate) end: String,
 }
@@ -60,19 +60,25 @@ pub(crate) fn scram_first(name: &str, nonce: &str, extensions: &str) -> (String,
 }
 
 /// What follows from the server's first message.
-pub(crate) fn scram_talk(hash: Hash, password: &str, header: &str, bare: &str, challenge: &str) -> ScramTalk {
-    scram_talk_with_nonce_prefix(hash, password, header, bare, challenge, "")
+pub(crate) fn scram_exchange(
+    hash: Hash,
+    password: &str,
+    header: &str,
+    bare: &str,
+    challenge: &str,
+) -> ScramExchange {
+    scram_exchange_with_nonce_prefix(hash, password, header, bare, challenge, "")
 }
 
 /// The same for a client that puts `prefix` in front of the server's nonce.
-pub(crate) fn scram_talk_with_nonce_prefix(
+pub(crate) fn scram_exchange_with_nonce_prefix(
     hash: Hash,
     password: &str,
     header: &str,
     bare: &str,
     challenge: &str,
     prefix: &str,
-) -> ScramTalk {
+) -> ScramExchange {
     let part = |name: &str| {
         let found = challenge.split(',').find_map(|part| part.strip_prefix(name));
         found.unwrap_or_else(|| panic!("{name} in {challenge}"))
@@ -86,7 +92,7 @@ pub(crate) fn scram_talk_with_nonce_prefix(
     let proof = format!("{without_proof},p={}", STANDARD.encode(xor(&client_key, &signature)));
     let server_key = hash.hmac(&salted, b"Server Key");
     let end = format!("v={}", STANDARD.encode(hash.hmac(&server_key, auth_message.as_bytes())));
-    ScramTalk { proof, end }
+    ScramExchange { proof, end }
 }
 
 fn hex_md5(text: &[u8]) -> String {
@@ -94,7 +100,7 @@ fn hex_md5(text: &[u8]) -> String {
 }
 
 /// A DIGEST-MD5 client's response to a challenge, and the `rspauth` that it expects. Only for ASCII names and passwords.
-pub(crate) fn digest_talk(name: &str, password: &str, challenge: &str) -> (String, String) {
+pub(crate) fn digest_exchange(name: &str, password: &str, challenge: &str) -> (String, String) {
     let part = |name: &str| {
         let start = challenge.find(name).unwrap_or_else(|| panic!("{name} in {challenge}")) + name.len();
         challenge[start..].split('"').next().expect("a value").to_owned()
@@ -107,9 +113,9 @@ pub(crate) fn digest_talk(name: &str, password: &str, challenge: &str) -> (Strin
         hex_md5(kd.as_bytes())
     };
     let uri = "zookeeper/zk-sasl-md5";
-    let answer = format!(
+    let reply = format!(
         "username=\"{name}\",realm=\"{realm}\",nonce=\"{nonce}\",cnonce=\"abc\",nc=00000001,qop=auth,digest-uri=\"{uri}\",response={}",
         response(&format!("AUTHENTICATE:{uri}"))
     );
-    (answer, format!("rspauth={}", response(&format!(":{uri}"))))
+    (reply, format!("rspauth={}", response(&format!(":{uri}"))))
 }

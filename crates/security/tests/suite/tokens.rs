@@ -48,7 +48,7 @@ fn set(keys: &[Value]) -> KeySet {
 }
 
 fn name(token: &str, keys: &KeySet) -> Result<String, BadToken> {
-    rules().judge(token, Signer::Keys(keys), NOW_MS).map(|bearer| bearer.name)
+    rules().validate(token, Signer::Keys(keys), NOW_MS).map(|bearer| bearer.name)
 }
 
 /// A service with one key.
@@ -150,16 +150,16 @@ fn only_tokens_signed_by_the_provider_are_valid() {
         assert!(name(&good[..end], &keys).is_err(), "{end}");
     }
     assert_eq!(name(&good, &KeySet::default()), Err(BadToken::UnknownKey));
-    assert_eq!(rules().judge(&good, Signer::Nobody, NOW_MS), Err(BadToken::Signed));
+    assert_eq!(rules().validate(&good, Signer::Unsigned, NOW_MS), Err(BadToken::Signed));
 }
 
 #[test]
 fn a_token_is_validated_by_time_issuer_audience_and_scope() {
     let service = Service::new();
     let keys = set(&[service.key("k")]);
-    let judge = |rules: &TokenRules, changes: Value| {
+    let validate = |rules: &TokenRules, changes: Value| {
         let token = service.token(&json!({"alg": "EdDSA"}), &changes);
-        rules.judge(&token, Signer::Keys(&keys), NOW_MS).map(|bearer| bearer.expires_ms)
+        rules.validate(&token, Signer::Keys(&keys), NOW_MS).map(|bearer| bearer.expires_ms)
     };
     for (changes, wanted) in [
         (json!({}), Ok(2_000_500)),
@@ -175,7 +175,7 @@ fn a_token_is_validated_by_time_issuer_audience_and_scope() {
         (json!({"aud": []}), Err(BadToken::Audience)),
         (json!({"aud": 7}), Err(BadToken::Audience)),
     ] {
-        assert_eq!(judge(&rules(), changes.clone()), wanted, "{changes}");
+        assert_eq!(validate(&rules(), changes.clone()), wanted, "{changes}");
     }
     for changes in [
         json!({"exp": null}),
@@ -184,7 +184,7 @@ fn a_token_is_validated_by_time_issuer_audience_and_scope() {
         json!({"sub": " "}),
         json!({"sub": 7}),
     ] {
-        assert!(matches!(judge(&rules(), changes.clone()), Err(BadToken::Lacks(_))), "{changes}");
+        assert!(matches!(validate(&rules(), changes.clone()), Err(BadToken::Lacks(_))), "{changes}");
     }
     let strict = TokenRules {
         issuer: Some("us".to_owned()),
@@ -203,7 +203,7 @@ fn a_token_is_validated_by_time_issuer_audience_and_scope() {
         (json!("us"), json!("log"), json!("a"), Some(BadToken::Scope)),
     ] {
         let changes = json!({"iss": iss, "aud": aud, "scope": scope});
-        assert_eq!(judge(&strict, changes.clone()).err(), refusal, "{changes}");
+        assert_eq!(validate(&strict, changes.clone()).err(), refusal, "{changes}");
     }
 }
 
@@ -222,7 +222,7 @@ fn a_set_has_keys_for_signatures_and_not_too_many() {
 
 #[test]
 fn a_client_with_an_invalid_token_gets_an_error_and_then_fails() {
-    let judge = |token: &str| match token {
+    let validate = |token: &str| match token {
         "good" => Ok(Bearer { name: "ann".to_owned(), expires_ms: 7 }),
         "narrow" => Err(BadToken::Scope),
         _ => Err(BadToken::Expired),
@@ -231,7 +231,7 @@ fn a_client_with_an_invalid_token_gets_an_error_and_then_fails() {
         let mut server = OAuthBearerServer::default();
         let first = format!("n,{header},\x01auth=Bearer {token}\x01\x01");
         let second = "n,,\x01auth=Bearer good\x01\x01";
-        [first.as_str(), second].map(|message| server.step(message.as_bytes(), judge))
+        [first.as_str(), second].map(|message| server.step(message.as_bytes(), validate))
     };
     for header in ["", "a=ann"] {
         let [Ok(Step::Done(login)), Err(SaslError::Over)] = exchange(header, "good") else {
@@ -243,8 +243,8 @@ fn a_client_with_an_invalid_token_gets_an_error_and_then_fails() {
     for (token, status, why) in
         [("old", "invalid_token", BadToken::Expired), ("narrow", "insufficient_scope", BadToken::Scope)]
     {
-        let told = Step::Continue(format!(r#"{{"status":"{status}"}}"#).into_bytes());
-        assert_eq!(exchange("", token), [Ok(told), Err(SaslError::Token(why))]);
+        let reported = Step::Continue(format!(r#"{{"status":"{status}"}}"#).into_bytes());
+        assert_eq!(exchange("", token), [Ok(reported), Err(SaslError::Token(why))]);
     }
 }
 

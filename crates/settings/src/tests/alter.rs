@@ -246,22 +246,25 @@ fn group_settings_are_brought_into_bounds_that_became_narrower() {
 
 #[test]
 fn accepted_overrides_without_effect_cause_a_warning() {
-    let told = |resource, before: &[(&str, &str)], now: &[(&str, &str)]| -> Vec<String> {
-        idle_overrides(resource, &configs(before), &configs(now)).iter().map(ToString::to_string).collect()
+    let reported = |resource, before: &[(&str, &str)], now: &[(&str, &str)]| -> Vec<String> {
+        ineffective_overrides(resource, &configs(before), &configs(now))
+            .iter()
+            .map(ToString::to_string)
+            .collect()
     };
     let (broker, topic) = (AlteredResource::ClusterDefault, AlteredResource::Topic);
     let slow = ("log.cleaner.io.max.bytes.per.second", "1000000");
-    let found = told(broker, &[], &[slow, ("log.cleaner.threads", "2"), ("my.plugin.key", "1")]);
+    let found = reported(broker, &[], &[slow, ("log.cleaner.threads", "2"), ("my.plugin.key", "1")]);
     assert!(found[0].starts_with("log.cleaner.io.max.bytes.per.second has no effect: "), "{found:?}");
     assert!(
         found.len() == 2
             && found[1].starts_with("my.plugin.key is not a ZooKeeper or Kafka configuration key"),
         "{found:?}"
     );
-    assert_eq!(told(broker, &[slow], &[slow]), [""; 0], "the warning is not repeated");
-    assert_eq!(told(topic, &[], &[("local.retention.ms", "1000")]).len(), 1);
+    assert_eq!(reported(broker, &[slow], &[slow]), [""; 0], "the warning is not repeated");
+    assert_eq!(reported(topic, &[], &[("local.retention.ms", "1000")]).len(), 1);
     let copied = [("local.retention.ms", "-2"), ("retention.ms", "5")];
-    assert_eq!(told(topic, &[], &copied), [""; 0], "defaults change nothing");
+    assert_eq!(reported(topic, &[], &copied), [""; 0], "defaults change nothing");
 }
 
 #[test]

@@ -235,7 +235,7 @@ fn an_authorizer_without_super_users_is_warned_about() {
     let class = ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer");
     let warnings = |pairs: &[(&str, &str)]| {
         let (config, warnings) = BrokerConfig::from_file(pairs.iter().copied()).expect("good settings");
-        assert!(config.access.has_authorizer && config.access.closes_znodes);
+        assert!(config.access.has_authorizer && config.access.protects_znodes);
         warnings.len()
     };
     assert_eq!(warnings(&[class]), 1);
@@ -276,8 +276,11 @@ fn a_key_without_effect_causes_a_warning() {
             (_, ConfigType::Int | ConfigType::Long | ConfigType::Short | ConfigType::Double) => "1",
             _ => "something",
         };
-        let told = warnings(&[(row.name, value)]);
-        assert!(told.len() == 1 && told[0].starts_with(&format!("{} has no effect: ", row.name)), "{told:?}");
+        let reported = warnings(&[(row.name, value)]);
+        assert!(
+            reported.len() == 1 && reported[0].starts_with(&format!("{} has no effect: ", row.name)),
+            "{reported:?}"
+        );
     }
     let quiet = [
         ("log.message.downconversion.enable", "false"),
@@ -323,8 +326,8 @@ fn no_value_of_a_key_that_kafka_4_dropped_stops_the_start() {
             BrokerConfig::from_file([(key, value)]).unwrap_or_else(|errors| panic!("{errors:?}"));
         assert_eq!(broker.zookeeper.session_timeout_ms, 9_000, "with {key}={value}");
     }
-    let told = warnings(&[("zookeeper.session.timeout.ms", "6s")]);
-    assert!(told.len() == 1 && told[0].contains("Invalid value 6s"), "{told:?}");
+    let reported = warnings(&[("zookeeper.session.timeout.ms", "6s")]);
+    assert!(reported.len() == 1 && reported[0].contains("Invalid value 6s"), "{reported:?}");
 }
 
 #[test]

@@ -46,18 +46,18 @@ fn line(entry: &ConfigEntry) -> String {
 }
 
 /// Compares with the fixture, except for our own defaults and what only Kafka changes at run time.
-fn check(answer: &str, entries: &[ConfigEntry]) {
+fn check(response: &str, entries: &[ConfigEntry]) {
     let own =
         |name: &str| DEFAULTS_OF_OUR_OWN.iter().any(|own| own.name == name) || STATIC_HERE.contains(&name);
     let expect: Vec<String> = fixture(DESCRIBED)
-        .filter(|fields| fields[0] == answer && !own(fields[1]))
+        .filter(|fields| fields[0] == response && !own(fields[1]))
         .map(|fields| fields[1..].join("\t"))
         .collect();
     let got: Vec<String> = entries.iter().filter(|entry| !own(&entry.name)).map(line).collect();
     for (got, expect) in got.iter().zip(&expect) {
-        assert_eq!(got, expect, "in {answer}");
+        assert_eq!(got, expect, "in {response}");
     }
-    assert_eq!(got.len(), expect.len(), "in {answer}");
+    assert_eq!(got.len(), expect.len(), "in {response}");
     assert!(entries.iter().all(|entry| (entry.config_type == 0) == entry.documentation.is_none()));
 }
 

@@ -196,12 +196,12 @@ fn a_misspelt_key_gets_a_suggestion() {
         ("offsets.topic.replication.facotr", "offsets.topic.replication.factor"),
         ("autopurge.snapRetianCount", "autopurge.snapRetainCount"),
     ] {
-        assert_eq!(meant_by(written), Some(meant), "for {written}");
+        assert_eq!(closest_key(written), Some(meant), "for {written}");
     }
     for unknown in
         ["my.plugin.setting", "x", "", "bootstrap.servers", "confluent.license", &"a".repeat(5_000)]
     {
-        assert_eq!(meant_by(unknown), None, "for {unknown}");
+        assert_eq!(closest_key(unknown), None, "for {unknown}");
     }
     let warning = ConfigWarning::unknown("num.partitons").to_string();
     assert!(warning.ends_with("it is ignored. Did you mean num.partitions?"), "{warning}");

@@ -218,8 +218,8 @@ fn no_key_panics_on_arbitrary_text() {
 fn a_zookeeper_server_reads_values_as_apaches_does() {
     let read = |key: &str, text: &str| {
         let mut cfg = ZooCfg::default();
-        let told = cfg.set(key, text).unwrap_or_else(|refused| panic!("{refused}"));
-        (cfg.settings(), told.iter().map(ToString::to_string).collect::<Vec<_>>())
+        let reported = cfg.set(key, text).unwrap_or_else(|refused| panic!("{refused}"));
+        (cfg.settings(), reported.iter().map(ToString::to_string).collect::<Vec<_>>())
     };
     assert_eq!(read("jute.maxbuffer", "0x400000").0.jute_max_buffer, 4 << 20);
     assert_eq!(read("zookeeper.snapCount", "1").0.snapshot_every, 2);
@@ -227,8 +227,8 @@ fn a_zookeeper_server_reads_values_as_apaches_does() {
         read("extendedTypesEnabled", "yes").1,
         ["extendedTypesEnabled=yes is treated as false: it is neither true nor false"]
     );
-    let (settings, told) = read("globalOutstandingLimit", "lots");
-    assert_eq!((settings.global_outstanding_limit, told.len()), (1_000, 1));
+    let (settings, reported) = read("globalOutstandingLimit", "lots");
+    assert_eq!((settings.global_outstanding_limit, reported.len()), (1_000, 1));
     assert!(
         ZooCfg::default().set("tickTime", "lots").is_err()
             && ZooCfg::default().set("maxClientCnxns", "x").is_err()

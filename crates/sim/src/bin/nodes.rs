@@ -74,8 +74,8 @@ fn main() -> ExitCode {
     let first = arguments.seed.unwrap_or_else(fresh_seed);
     println!("seeds from {first}");
     let outcome = match (arguments.mutants, arguments.mutant) {
-        (true, _) => Mutant::ALL.into_iter().map(|mutant| hunt(&arguments, first, mutant)).collect(),
-        (false, Some(mutant)) => hunt(&arguments, first, mutant).map(|caught| vec![caught]),
+        (true, _) => Mutant::ALL.into_iter().map(|mutant| find_mutant(&arguments, first, mutant)).collect(),
+        (false, Some(mutant)) => find_mutant(&arguments, first, mutant).map(|caught| vec![caught]),
         (false, None) => sweep(&arguments, first).map(|clean| vec![clean]),
     };
     match outcome {
@@ -94,11 +94,11 @@ fn sweep(arguments: &Arguments, first: u64) -> io::Result<bool> {
     let mut failed = 0;
     each_seed(arguments, first, seeds, None, |seed, end| {
         match end {
-            End::Clean(said) if seeds == 1 => print!("{said}"),
+            End::Clean(report) if seeds == 1 => print!("{report}"),
             End::Clean(_) => {}
-            End::Broken(said) => {
+            End::Broken(report) => {
                 failed += 1;
-                println!("{said}\nseed {seed} failed; replay: {}\n", replay(arguments, seed, None));
+                println!("{report}\nseed {seed} failed; replay: {}\n", replay(arguments, seed, None));
             }
         }
         true
@@ -108,18 +108,18 @@ fn sweep(arguments: &Arguments, first: u64) -> io::Result<bool> {
 }
 
 /// Runs seeds until one detects an injected bug. Returns whether one did.
-fn hunt(arguments: &Arguments, first: u64, mutant: Mutant) -> io::Result<bool> {
+fn find_mutant(arguments: &Arguments, first: u64, mutant: Mutant) -> io::Result<bool> {
     let seeds = arguments.seeds.unwrap_or(MUTANT_SEEDS);
     let mut caught = false;
     each_seed(arguments, first, seeds, Some(mutant), |seed, end| {
         match end {
-            End::Clean(said) if arguments.loud => print!("{said}"),
+            End::Clean(report) if arguments.loud => print!("{report}"),
             End::Clean(_) => {}
-            End::Broken(said) => {
+            End::Broken(report) => {
                 caught = true;
                 let replay = replay(arguments, seed, Some(mutant));
                 let count = seed.wrapping_sub(first) + 1;
-                println!("{} caught at seed {count}: {}\n    {replay}", mutant.name(), said.trim_end());
+                println!("{} caught at seed {count}: {}\n    {replay}", mutant.name(), report.trim_end());
             }
         }
         !caught
@@ -156,11 +156,11 @@ fn each_seed(
         }
         let Some((seed, child)) = running.pop_front() else { break };
         let output = child.wait_with_output()?;
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        let report = String::from_utf8_lossy(&output.stdout).into_owned();
         if wants_more {
             let end = match output.status.success() {
-                true => End::Clean(said),
-                false => End::Broken(said + &String::from_utf8_lossy(&output.stderr)),
+                true => End::Clean(report),
+                false => End::Broken(report + &String::from_utf8_lossy(&output.stderr)),
             };
             wants_more = take(seed, end);
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 /// Flips one bit and describes it. The kind of file is drawn first, so that rare files are hit as often as common ones.
-pub(super) fn flip_any(medium: &mut Medium, dice: &mut SeededRandom) -> Option<String> {
+pub(super) fn flip_any(medium: &mut Medium, rng: &mut SeededRandom) -> Option<String> {
     let mut kinds: BTreeMap<(bool, String), Vec<_>> = BTreeMap::new();
     for (path, content) in medium.list(Path::new(DATA)) {
         let is_of_znodes = path.parent()?.ends_with(ZNODES);
@@ -24,19 +24,19 @@ pub(super) fn flip_any(medium: &mut Medium, dice: &mut SeededRandom) -> Option<S
     };
     let kinds: Vec<_> =
         kinds.iter().flat_map(|((_, kind), files)| vec![(kind, files); weight(kind)]).collect();
-    let (kind, files) = *kinds.get(dice.index(kinds.len()))?;
-    let (path, content) = dice.pick(files).clone();
+    let (kind, files) = *kinds.get(rng.index(kinds.len()))?;
+    let (path, content) = rng.pick(files).clone();
     let (start, within) = match kind == "log" {
         true => {
             let (batches, _) = batches(&path, content);
-            let (batch, field) = (batches.get(dice.index(batches.len()))?, dice.pick(&BATCH_FIELDS));
-            (batch.at, field.start + dice.index(field.end.min(batch.size) - field.start))
+            let (batch, field) = (batches.get(rng.index(batches.len()))?, rng.pick(&BATCH_FIELDS));
+            (batch.at, field.start + rng.index(field.end.min(batch.size) - field.start))
         }
-        false => (0, dice.index(content.len())),
+        false => (0, rng.index(content.len())),
     };
-    let (before, bit) = (content[start + within], 1 << dice.below(8));
+    let (before, bit) = (content[start + within], 1 << rng.below(8));
     medium.write_back(&path);
-    let is_flipped = medium.rot(&path, start + within, bit);
+    let is_flipped = medium.corrupt(&path, start + within, bit);
     is_flipped.then(|| {
         format!("byte {start}+{within} of {}: {before:#04x} to {:#04x}", path.display(), before ^ bit)
     })

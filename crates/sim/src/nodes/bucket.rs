@@ -54,7 +54,7 @@ enum Write {
 pub(super) type Objects = BTreeMap<String, (Bytes, u64)>;
 
 struct State {
-    dice: SeededRandom,
+    rng: SeededRandom,
     health: Health,
     now_ms: u64,
     objects: Objects,
@@ -92,9 +92,9 @@ impl std::fmt::Debug for SimBucket {
 }
 
 impl SimBucket {
-    pub(super) fn new(dice: SeededRandom, network: Arc<Network>) -> SimBucket {
+    pub(super) fn new(rng: SeededRandom, network: Arc<Network>) -> SimBucket {
         let state = State {
-            dice,
+            rng,
             health: Health::Healthy,
             now_ms: 0,
             objects: BTreeMap::new(),
@@ -166,7 +166,7 @@ impl SimBucket {
                 Health::Unreliable | Health::Hanging => 30,
                 Health::Slow => 300,
             };
-            let ms = self.state.lock().dice.between(1, limit_ms);
+            let ms = self.state.lock().rng.between(1, limit_ms);
             tokio::time::sleep(Duration::from_millis(ms)).await;
             if self.state.lock().health != Health::Hanging {
                 return;
@@ -193,8 +193,8 @@ impl SimBucket {
             let state = &mut *self.state.lock();
             let outcome = match state.health {
                 Health::Down => Outcome::Failure,
-                Health::Unreliable if state.dice.chance(400) => {
-                    *state.dice.pick(&[Outcome::Failure, Outcome::LostResponse, Outcome::Anomaly])
+                Health::Unreliable if state.rng.chance(400) => {
+                    *state.rng.pick(&[Outcome::Failure, Outcome::LostResponse, Outcome::Anomaly])
                 }
                 _ => Outcome::Success,
             };
@@ -217,7 +217,7 @@ impl SimBucket {
         let handle = |state: &mut State, is_late| {
             for write in writes {
                 match is_late {
-                    true => state.late.push((state.now_ms + state.dice.below(LATE_MS_MAX), write)),
+                    true => state.late.push((state.now_ms + state.rng.below(LATE_MS_MAX), write)),
                     false => state.apply(write),
                 }
             }
@@ -259,11 +259,11 @@ impl Bucket for SimBucket {
             let mut data = data[within(range.start)..within(range.end)].to_vec();
             if is_corrupt && !data.is_empty() {
                 // The CRC of a batch does not cover its first 17 bytes.
-                let limit = *state.dice.pick(&[data.len().min(17), data.len()]);
-                let at = state.dice.index(limit);
-                match state.dice.chance(200) {
+                let limit = *state.rng.pick(&[data.len().min(17), data.len()]);
+                let at = state.rng.index(limit);
+                match state.rng.chance(200) {
                     true => data.truncate(at),
-                    false => data[at] ^= 1 << state.dice.below(8),
+                    false => data[at] ^= 1 << state.rng.below(8),
                 }
             }
             state.record_reads += u64::from(key.starts_with(SEGMENTS) && key.ends_with(".log"));
@@ -285,7 +285,7 @@ impl Bucket for SimBucket {
                     modified_ms: *at_ms as i64,
                 })
                 .collect();
-            objects.sort_by_cached_key(|_| state.dice.next());
+            objects.sort_by_cached_key(|_| state.rng.next());
             Ok(objects)
         }))
     }

@@ -98,7 +98,7 @@ impl Site {
 struct Run {
     settings: Settings,
     mutant: Option<Mutant>,
-    dice: SeededRandom,
+    rng: SeededRandom,
     network: Arc<Network>,
     bucket: SimBucket,
     now_ms: u64,
@@ -112,15 +112,15 @@ struct Run {
 pub(super) fn run(
     plan: Plan,
     mutant: Option<Mutant>,
-    mut dice: SeededRandom,
+    mut rng: SeededRandom,
     network: &Arc<Network>,
 ) -> Result<Clean, String> {
-    let tiering = Some(TieringSettings::of(&mut dice, plan.scenario));
+    let tiering = Some(TieringSettings::of(&mut rng, plan.scenario));
     let mut run = Run {
         settings: Settings { voters: 1, durable: true, tiering, ..plan.settings },
         mutant,
-        bucket: SimBucket::new(dice.fork(), network.clone()),
-        dice,
+        bucket: SimBucket::new(rng.fork(), network.clone()),
+        rng,
         network: network.clone(),
         now_ms: 0,
         sites: Vec::new(),
@@ -134,12 +134,12 @@ pub(super) fn run(
     let mut stages = [
         Run::start_copy,
         Run::replace_owner,
-        Run::start_twins,
+        Run::start_two_clones,
         Run::revert_owner,
         Run::revert_bucket,
         Run::lose_object,
     ];
-    stages.sort_by_cached_key(|_| run.dice.next());
+    stages.sort_by_cached_key(|_| run.rng.next());
     for stage in stages {
         stage(&mut run)?;
         run.write_and_upload()?;
@@ -185,10 +185,10 @@ impl Run {
     }
 
     /// Two volume snapshots of the stopped owner start together. Either may win, but only one.
-    fn start_twins(&mut self) -> Result<(), String> {
+    fn start_two_clones(&mut self) -> Result<(), String> {
         let image = self.sites.remove(0).image();
         self.start(image.clone());
-        let delay_ms = self.dice.below(40);
+        let delay_ms = self.rng.below(40);
         self.pass(delay_ms)?;
         self.start(image);
         self.until("one twin is fenced", |it| it.sites.iter().any(|site| site.has_problem(NOT_OWNED)))?;
@@ -201,8 +201,8 @@ impl Run {
 
     /// The owner's volume returns to an earlier state, and the bucket does not.
     fn revert_owner(&mut self) -> Result<(), String> {
-        let image = Image { begins_timeline: self.dice.chance(500), ..self.sites[0].image() };
-        if self.dice.chance(500) {
+        let image = Image { begins_timeline: self.rng.chance(500), ..self.sites[0].image() };
+        if self.rng.chance(500) {
             self.restart_owner();
         }
         self.write_and_upload()?;
@@ -224,9 +224,9 @@ impl Run {
 
     fn lose_object(&mut self) -> Result<(), String> {
         let id = self.sites[0].partition_id().ok_or("the topic is missing")?;
-        let segment = self.dice.pick(&self.sites[0].controller()?.view().remote.log(id).segments).id;
+        let segment = self.rng.pick(&self.sites[0].controller()?.view().remote.log(id).segments).id;
         let mut objects = self.bucket.objects();
-        objects.remove(self.dice.pick(&[id.log_key(segment), id.metadata_key(segment)]));
+        objects.remove(self.rng.pick(&[id.log_key(segment), id.metadata_key(segment)]));
         self.lose(objects)
     }
 
@@ -272,7 +272,7 @@ impl Run {
             data_dir: None,
             log_dirs: vec![DATA.into()],
             chroot: Default::default(),
-            is_alone: true,
+            is_standalone: true,
         };
         let restore = BucketRestore { world: &world, store: &store, broker: &broker, until_ms: None };
         let report = self.call(0, restore.take_over(&directories, false))?.map_err(|it| it.to_string())?;
@@ -310,13 +310,13 @@ impl Run {
     /// A copy that the evidence shows to be one: the original has restarted or written since, or the files are new.
     fn copy_of_owner(&mut self) -> Result<Image, String> {
         let mut image = self.sites[0].image();
-        match self.dice.below(3) {
+        match self.rng.below(3) {
             0 => self.restart_owner(),
             1 => self.write_and_upload()?,
             _ => {
                 self.pass(500)?;
                 image = self.sites[0].image();
-                image.medium.identity = self.dice.next();
+                image.medium.identity = self.rng.next();
             }
         }
         self.pass(500)?;
@@ -340,7 +340,7 @@ impl Run {
             level: ClusterLevel::LATEST,
             begins_timeline,
             mutant: self.mutant,
-            dice: self.dice.fork(),
+            rng: self.rng.fork(),
             now_ms: self.now_ms,
         });
         self.sites.push(Site { medium, records, process, bucket });
@@ -376,7 +376,7 @@ impl Run {
     /// Appends a few segments.
     fn write(&mut self, site: usize) -> Result<(), String> {
         self.until("the partition has a leader", |it| it.sites[site].leader().is_some())?;
-        for _ in 0..self.dice.between(8, 20) {
+        for _ in 0..self.rng.between(8, 20) {
             self.writes += 1;
             let (site, timestamp, mut batch) =
                 (&mut self.sites[site], self.writes as i64, BatchBuilder::new(0));
@@ -391,7 +391,7 @@ impl Run {
     /// The owner writes while the bucket has a fault, and uploads everything afterwards.
     fn write_and_upload(&mut self) -> Result<(), String> {
         self.write(0)?;
-        self.bucket.set_health(*self.dice.pick(&[
+        self.bucket.set_health(*self.rng.pick(&[
             Health::Healthy,
             Health::Unreliable,
             Health::Unreliable,

@@ -28,8 +28,8 @@ pub(super) struct Place {
 }
 
 /// The files of a directory with this extension, without those in its subdirectories.
-pub(super) fn files<'a>(medium: &'a Medium, folder: &str, ending: &str) -> Vec<(PathBuf, &'a [u8])> {
-    let dir = Path::new(DATA).join(folder);
+pub(super) fn files<'a>(medium: &'a Medium, directory: &str, ending: &str) -> Vec<(PathBuf, &'a [u8])> {
+    let dir = Path::new(DATA).join(directory);
     let listed = medium.list(&dir).into_iter().filter(|(path, _)| path.parent() == Some(&dir));
     listed.filter(|(path, _)| path.extension().is_some_and(|found| found == ending)).collect()
 }
@@ -65,8 +65,8 @@ pub(super) fn is_noted(medium: &Medium) -> bool {
 }
 
 /// The end offset that a directory's log would have after a power loss at this moment.
-pub(super) fn flushed_end(medium: &Medium, folder: &str) -> i64 {
-    let places = files(medium, folder, "log").into_iter();
+pub(super) fn flushed_end(medium: &Medium, dir: &str) -> i64 {
+    let places = files(medium, dir, "log").into_iter();
     places
         .filter_map(|(path, _)| Some(batches(&path, medium.flushed(&path)).0.last()?.end_offset))
         .max()
@@ -75,15 +75,15 @@ pub(super) fn flushed_end(medium: &Medium, folder: &str) -> i64 {
 
 /// The offset up to which two disks would have identical batches in a log after a power loss at this moment. Beyond it, one may
 /// have more batches, or they may have batches of different leaders.
-pub(super) fn agreed_end(one: &Medium, other: &Medium, folder: &str) -> i64 {
-    let (one, other) = (flushed_batches(one, folder), flushed_batches(other, folder));
+pub(super) fn agreed_end(one: &Medium, other: &Medium, dir: &str) -> i64 {
+    let (one, other) = (flushed_batches(one, dir), flushed_batches(other, dir));
     let agreed = one.iter().filter(|(base, batch)| other.get(*base) == Some(*batch));
     agreed.last().map_or(0, |(_, batch)| batch.header().next_offset())
 }
 
 /// The batches that a directory's log would have after a power loss at this moment, by base offset.
-pub(super) fn flushed_batches(medium: &Medium, folder: &str) -> BTreeMap<i64, Batch> {
-    let files = files(medium, folder, "log").into_iter();
+pub(super) fn flushed_batches(medium: &Medium, dir: &str) -> BTreeMap<i64, Batch> {
+    let files = files(medium, dir, "log").into_iter();
     let batches = files.flat_map(|(path, _)| {
         let flushed = Bytes::copy_from_slice(medium.flushed(&path));
         CheckedBatches::new(flushed).map_while(Result::ok)
@@ -100,31 +100,31 @@ pub(super) fn snapshot_end(medium: &Medium) -> i64 {
 }
 
 /// Corrupts a batch of the znode log that ends within these offsets. Returns a description, if there was such a batch.
-pub(super) fn rot_znodes(
+pub(super) fn corrupt_znodes(
     medium: &mut Medium,
-    dice: &mut SeededRandom,
+    rng: &mut SeededRandom,
     ends: RangeInclusive<i64>,
 ) -> Option<String> {
-    rot(medium, dice, "log", ends)
+    corrupt(medium, rng, "log", ends)
 }
 
 /// Corrupts a batch in a segment that the latest snapshot covers, so that startup does not read it.
-pub(super) fn rot_old_znodes(medium: &mut Medium, dice: &mut SeededRandom) -> Option<String> {
+pub(super) fn corrupt_old_znodes(medium: &mut Medium, rng: &mut SeededRandom) -> Option<String> {
     let snapshot = snapshot_end(medium);
     let bases = files(medium, ZNODES, "log").into_iter();
     let bases = bases.filter_map(|(path, _)| path.file_stem()?.to_str()?.parse::<i64>().ok());
     let below = bases.filter(|base| *base <= snapshot).max().unwrap_or(0);
-    rot_znodes(medium, dice, 0..=below)
+    corrupt_znodes(medium, rng, 0..=below)
 }
 
 /// Corrupts a snapshot.
-pub(super) fn rot_snapshot(medium: &mut Medium, dice: &mut SeededRandom) -> Option<String> {
-    rot(medium, dice, "checkpoint", 0..=i64::MAX)
+pub(super) fn corrupt_snapshot(medium: &mut Medium, rng: &mut SeededRandom) -> Option<String> {
+    corrupt(medium, rng, "checkpoint", 0..=i64::MAX)
 }
 
-fn rot(
+fn corrupt(
     medium: &mut Medium,
-    dice: &mut SeededRandom,
+    rng: &mut SeededRandom,
     ending: &str,
     ends: RangeInclusive<i64>,
 ) -> Option<String> {
@@ -136,18 +136,18 @@ fn rot(
     if found.is_empty() {
         return None;
     }
-    let place = dice.pick(&found);
-    let part = dice.pick(&BATCH_FIELDS);
-    let within = part.start + dice.index(part.end.min(place.size).saturating_sub(part.start));
-    let bits = 1 << dice.below(8);
+    let place = rng.pick(&found);
+    let part = rng.pick(&BATCH_FIELDS);
+    let within = part.start + rng.index(part.end.min(place.size).saturating_sub(part.start));
+    let bits = 1 << rng.below(8);
     let name = place.path.file_name()?.to_string_lossy().into_owned();
     medium
-        .rot(&place.path, place.at + within, bits)
+        .corrupt(&place.path, place.at + within, bits)
         .then(|| format!("byte {within} of the batch before {} in {ZNODES}/{name}", place.end_offset))
 }
 
 /// Whether the znode log or one of its snapshots has a flipped bit.
-pub(super) fn is_rotten(medium: &Medium) -> bool {
+pub(super) fn is_corrupt(medium: &Medium) -> bool {
     let mut files =
         medium.flipped_files().filter(|path| path.parent().is_some_and(|dir| dir.ends_with(ZNODES)));
     files.any(|path| path.extension().is_some_and(|kind| kind == "log" || kind == "checkpoint"))

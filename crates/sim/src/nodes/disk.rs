@@ -31,13 +31,13 @@ pub(super) struct Medium {
     names: BTreeMap<PathBuf, u64>,
     /// Paths as they would be after a loss of power.
     durable_names: BTreeMap<PathBuf, u64>,
-    folders: BTreeSet<PathBuf>,
+    dirs: BTreeSet<PathBuf>,
     /// Directory changes that no `sync_dir` has covered, oldest first.
     pending_names: Vec<NameChange>,
     locked: BTreeSet<PathBuf>,
     /// The incarnation that may use the disk.
     run: u64,
-    trouble: PendingFaults,
+    pending_faults: PendingFaults,
     /// The space that another program leaves for all files together.
     capacity: Option<u64>,
     /// What [`Disk::file_id`] returns. A volume snapshot keeps it, and a copy of the files gets another.
@@ -104,7 +104,7 @@ enum NameChange {
 
 impl NameChange {
     /// The directory whose fsync makes the change durable.
-    fn folder(&self) -> Option<&Path> {
+    fn dir(&self) -> Option<&Path> {
         match self {
             NameChange::Set(path, _)
             | NameChange::Remove(path)
@@ -166,17 +166,17 @@ impl Content {
     }
 
     /// Applies a power loss to the unflushed writes.
-    fn lose_power(&mut self, dice: &mut SeededRandom) {
+    fn lose_power(&mut self, rng: &mut SeededRandom) {
         let dirty = std::mem::take(&mut self.dirty);
-        let (whole, torn) = (dice.index(dirty.len() + 1), dice.chance(500));
+        let (whole, torn) = (rng.index(dirty.len() + 1), rng.chance(500));
         // Either a prefix of the writes survives, the last one possibly torn, or an arbitrary subset does.
-        let any = dice.chance(300);
+        let any = rng.chance(300);
         for (index, change) in dirty.iter().enumerate() {
-            let survives = if any { dice.chance(500) } else { index < whole };
+            let survives = if any { rng.chance(500) } else { index < whole };
             if survives {
                 persist(&mut self.durable, &self.cached, change, usize::MAX);
             } else if torn && !any && index == whole {
-                let sectors = dice.index(8);
+                let sectors = rng.index(8);
                 persist(&mut self.durable, &self.cached, change, sectors * SECTOR);
             }
         }
@@ -217,37 +217,37 @@ impl Medium {
         self.run += 1;
         self.version += 1;
         self.locked.clear();
-        self.trouble = PendingFaults::default();
+        self.pending_faults = PendingFaults::default();
     }
 
     /// Simulates a power loss: data that was not durable is lost or torn.
-    pub(super) fn lose_power(&mut self, dice: &mut SeededRandom) {
+    pub(super) fn lose_power(&mut self, rng: &mut SeededRandom) {
         self.process_ended();
-        let kept = dice.index(self.pending_names.len() + 1);
+        let kept = rng.index(self.pending_names.len() + 1);
         for change in self.pending_names.drain(..).take(kept) {
             change.apply(&mut self.durable_names);
         }
         self.pending_names.clear();
         self.names = self.durable_names.clone();
-        self.folders.extend(self.names.keys().filter_map(|path| path.parent().map(Path::to_owned)));
-        let loses_all = dice.chance(300);
+        self.dirs.extend(self.names.keys().filter_map(|path| path.parent().map(Path::to_owned)));
+        let loses_all = rng.chance(300);
         let named: BTreeSet<u64> = self.names.values().copied().collect();
         self.files.retain(|file, _| named.contains(file));
         for content in self.files.values_mut() {
             if loses_all {
                 content.dirty.clear();
             }
-            content.lose_power(dice);
+            content.lose_power(rng);
         }
     }
 
     /// Replaces the disk with an empty one. The process that used it must have ended.
     pub(super) fn replace(&mut self) {
-        self.become_again(Medium::default());
+        self.restore_medium(Medium::default());
     }
 
     /// Restores an earlier state of the disk.
-    pub(super) fn become_again(&mut self, before: Medium) {
+    pub(super) fn restore_medium(&mut self, before: Medium) {
         *self = Medium { run: self.run, version: self.version, capacity: None, ..before };
         self.process_ended();
     }
@@ -303,7 +303,7 @@ impl Medium {
     }
 
     /// Flips bits of a durable byte, and invalidates its cached copy. Returns false if a pending write would overwrite the byte.
-    pub(super) fn rot(&mut self, path: &Path, at: usize, bits: u8) -> bool {
+    pub(super) fn corrupt(&mut self, path: &Path, at: usize, bits: u8) -> bool {
         let Some(content) = self.names.get(path).and_then(|file| self.files.get_mut(file)) else {
             return false;
         };
@@ -339,13 +339,13 @@ impl Medium {
     }
 
     /// Gives access to the faults to inject.
-    pub(super) fn trouble(&mut self) -> &mut PendingFaults {
-        &mut self.trouble
+    pub(super) fn pending_faults(&mut self) -> &mut PendingFaults {
+        &mut self.pending_faults
     }
 
     /// The files under a directory, with their visible content.
-    pub(super) fn list(&self, folder: &Path) -> Vec<(PathBuf, &[u8])> {
-        let names = self.names.range(folder.to_owned()..).take_while(|(path, _)| path.starts_with(folder));
+    pub(super) fn list(&self, dir: &Path) -> Vec<(PathBuf, &[u8])> {
+        let names = self.names.range(dir.to_owned()..).take_while(|(path, _)| path.starts_with(dir));
         names.filter_map(|(path, file)| Some((path.clone(), &*self.files.get(file)?.cached))).collect()
     }
 
@@ -376,7 +376,7 @@ impl SimDisk {
 
     /// Whether a call may block its thread.
     pub(super) fn is_slow(&self) -> bool {
-        self.medium.lock().trouble.latency.is_some()
+        self.medium.lock().pending_faults.latency.is_some()
     }
 
     /// Accesses the device, unless this incarnation has ended.
@@ -391,7 +391,7 @@ impl SimDisk {
     /// Like `with`, for operations that modify the device. The process may crash instead.
     fn change<R>(&self, work: impl FnOnce(&mut Medium) -> io::Result<R>) -> io::Result<R> {
         self.with(|medium| {
-            match &mut medium.trouble.dies_after {
+            match &mut medium.pending_faults.dies_after {
                 Some(0) => {
                     medium.process_ended();
                     return Err(io::Error::other("the process ends here"));
@@ -415,9 +415,9 @@ impl SimFile {
     /// Blocks for as long as a call on this file takes.
     fn delay(&self) {
         let mut medium = self.disk.medium.lock();
-        let latency = medium.trouble.latency.filter(|_| self.is_of_partition);
+        let latency = medium.pending_faults.latency.filter(|_| self.is_of_partition);
         let Some(Latency::Slow(ms) | Latency::HangsOnce(ms)) = latency else { return };
-        medium.trouble.latency.take_if(|latency| matches!(latency, Latency::HangsOnce(_)));
+        medium.pending_faults.latency.take_if(|latency| matches!(latency, Latency::HangsOnce(_)));
         drop(medium);
         block_for(ms);
     }
@@ -425,10 +425,10 @@ impl SimFile {
     fn write(&self, offset: u64, pieces: &[&[u8]]) -> io::Result<()> {
         self.delay();
         self.disk.change(|medium| {
-            if std::mem::take(&mut medium.trouble.write_fails) {
+            if std::mem::take(&mut medium.pending_faults.write_fails) {
                 return Err(io::Error::other("the medium refused a write"));
             }
-            let usable = if medium.trouble.full { 0 } else { medium.usable() as usize };
+            let usable = if medium.pending_faults.full { 0 } else { medium.usable() as usize };
             let content = content_of(medium, self.file)?;
             let mut at = offset as usize;
             let end = content.cached.len().saturating_add(usable);
@@ -476,7 +476,7 @@ impl File for SimFile {
     fn sync_data(&self) -> io::Result<()> {
         self.delay();
         self.disk.change(|medium| {
-            let fails = std::mem::take(&mut medium.trouble.sync_fails);
+            let fails = std::mem::take(&mut medium.pending_faults.sync_fails);
             let content = content_of(medium, self.file)?;
             if fails {
                 // The pages are marked clean and dropped, so the next read returns the durable content.
@@ -521,7 +521,7 @@ impl Disk for SimDisk {
                 }
                 (None, _) => {}
             }
-            if !path.parent().is_some_and(|folder| medium.folders.contains(folder)) {
+            if !path.parent().is_some_and(|directory| medium.dirs.contains(directory)) {
                 return Err(io::ErrorKind::NotFound.into());
             }
             medium.next_file += 1;
@@ -537,8 +537,8 @@ impl Disk for SimDisk {
 
     fn create_dir_all(&self, path: &Path) -> io::Result<()> {
         self.with(|medium| {
-            for folder in path.ancestors() {
-                medium.folders.insert(folder.to_owned());
+            for dir in path.ancestors() {
+                medium.dirs.insert(dir.to_owned());
             }
             Ok(())
         })
@@ -546,16 +546,16 @@ impl Disk for SimDisk {
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<Entry>> {
         self.with(|medium| {
-            if !medium.folders.contains(path) {
+            if !medium.dirs.contains(path) {
                 return Err(io::ErrorKind::NotFound.into());
             }
             let is_child = |child: &Path| child.parent() == Some(path);
             let files = medium.names.range(path.to_owned()..).map(|(file, _)| file);
             let files = files.take_while(|file| file.starts_with(path)).filter(|file| is_child(file));
-            let folders = medium.folders.iter().filter(|folder| is_child(folder));
+            let dirs = medium.dirs.iter().filter(|dir| is_child(dir));
             let mut entries: Vec<Entry> = files
                 .map(|path| Entry { path: path.clone(), is_dir: false })
-                .chain(folders.map(|path| Entry { path: path.clone(), is_dir: true }))
+                .chain(dirs.map(|path| Entry { path: path.clone(), is_dir: true }))
                 .collect();
             entries.sort_by(|left, right| left.path.cmp(&right.path));
             Ok(entries)
@@ -564,16 +564,16 @@ impl Disk for SimDisk {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         self.change(|medium| {
-            let folders: Vec<PathBuf> =
-                medium.folders.iter().filter(|folder| folder.starts_with(from)).cloned().collect();
-            if folders.is_empty() && !medium.names.contains_key(from) {
+            let dirs: Vec<PathBuf> =
+                medium.dirs.iter().filter(|dir| dir.starts_with(from)).cloned().collect();
+            if dirs.is_empty() && !medium.names.contains_key(from) {
                 return Err(io::ErrorKind::NotFound.into());
             }
-            for folder in folders {
-                medium.folders.remove(&folder);
-                let rest = folder.strip_prefix(from).expect("it was filtered by that");
-                let folder = if rest.as_os_str().is_empty() { to.to_owned() } else { to.join(rest) };
-                medium.folders.insert(folder);
+            for dir in dirs {
+                medium.dirs.remove(&dir);
+                let rest = dir.strip_prefix(from).expect("it was filtered by that");
+                let dir = if rest.as_os_str().is_empty() { to.to_owned() } else { to.join(rest) };
+                medium.dirs.insert(dir);
             }
             medium.rename_now(NameChange::Rename(from.to_owned(), to.to_owned()));
             Ok(())
@@ -592,10 +592,10 @@ impl Disk for SimDisk {
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
         self.change(|medium| {
-            if !medium.folders.contains(path) {
+            if !medium.dirs.contains(path) {
                 return Err(io::ErrorKind::NotFound.into());
             }
-            medium.folders.retain(|folder| !folder.starts_with(path));
+            medium.dirs.retain(|dir| !dir.starts_with(path));
             medium.rename_now(NameChange::RemoveAll(path.to_owned()));
             Ok(())
         })
@@ -604,7 +604,7 @@ impl Disk for SimDisk {
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         self.change(|medium| {
             let pending = std::mem::take(&mut medium.pending_names);
-            let last = pending.iter().rposition(|change| change.folder() == Some(path));
+            let last = pending.iter().rposition(|change| change.dir() == Some(path));
             // The journal is ordered, so earlier changes become durable too.
             for (index, change) in pending.into_iter().enumerate() {
                 match last.is_some_and(|last| index <= last) {
@@ -618,7 +618,7 @@ impl Disk for SimDisk {
 
     fn exists(&self, path: &Path) -> bool {
         let medium = self.medium.lock();
-        medium.names.contains_key(path) || medium.folders.contains(path)
+        medium.names.contains_key(path) || medium.dirs.contains(path)
     }
 
     fn modified_ms(&self, path: &Path) -> io::Result<i64> {

@@ -1,9 +1,9 @@
 //! Bugs that are injected into whole nodes, to show that the invariant checks detect them. Invariant: the node runs unmodified
-//! production code. A bug is either an additional task in the node's process ([`Mutant::haunt`], [`Mutant::haunt_broker`]), or a
-//! modification of the traffic between the node and its clients ([`Mutant::overtakes`], [`Mutant::twist_request`],
-//! [`Mutant::twist_response`], [`Tamper`]) or its bucket.
+//! production code. A bug is either an additional task in the node's process ([`Mutant::inject`],
+//! [`Mutant::inject_into_broker`]), or a modification of the traffic between the node and its clients ([`Mutant::overtakes`],
+//! [`Mutant::mutate_request`], [`Mutant::mutate_response`], [`Tamper`]) or its bucket.
 use super::damage::{COMMITTED_MARK, ZNODES};
-use super::kafka::{ACCEPT, RELEASE, twist_verdicts};
+use super::kafka::{ACCEPT, RELEASE, mutate_acknowledgements};
 use super::network::Packet;
 use super::node::DATA;
 use super::scenario::Scenario;
@@ -257,14 +257,14 @@ impl Mutant {
     }
 
     /// Starts the bug's task that acts on a node's ensemble. Must be called inside the node's runtime.
-    pub(super) fn haunt(self, node: i32, ensemble: &Ensemble) {
+    pub(super) fn inject(self, node: i32, ensemble: &Ensemble) {
         if self == Mutant::ExpireOnFollowerClock {
             drop(tokio::spawn(end_sessions(node, ensemble.clone())));
         }
     }
 
     /// Starts the bug's task that acts on a node's broker. Must be called inside the node's runtime.
-    pub(super) fn haunt_broker(self, node: &node::Node) {
+    pub(super) fn inject_into_broker(self, node: &node::Node) {
         let Some((controller, broker)) = node.controller().zip(node.broker()) else { return };
         if self == Mutant::LeaseNeverEnds {
             let (renewals, leases) = tokio::sync::watch::channel(Lease::Unlimited);
@@ -379,11 +379,13 @@ impl Mutant {
     }
 
     /// Modifies a Kafka client's request.
-    pub(super) fn twist_request(self, request: &mut Request) {
+    pub(super) fn mutate_request(self, request: &mut Request) {
         match (self, request) {
-            (Mutant::ReleasedRecordLost, Request::ShareFetch(fetch)) => twist_verdicts(fetch, ACCEPT),
+            (Mutant::ReleasedRecordLost, Request::ShareFetch(fetch)) => {
+                mutate_acknowledgements(fetch, ACCEPT)
+            }
             (Mutant::AcceptForgotten, Request::ShareFetch(fetch)) if fetch.share_session_epoch % 8 == 1 => {
-                twist_verdicts(fetch, RELEASE);
+                mutate_acknowledgements(fetch, RELEASE);
             }
             (Mutant::StableAtHighWatermark, Request::Fetch(fetch)) => fetch.isolation_level = 0,
             (Mutant::CommitAborts, Request::EndTxn(end)) => end.committed = false,
@@ -399,7 +401,7 @@ impl Mutant {
     }
 
     /// Modifies the response to a Kafka client.
-    pub(super) fn twist_response(self, response: &mut Response) {
+    pub(super) fn mutate_response(self, response: &mut Response) {
         if let (Mutant::PartitionGivenTwice, Response::ConsumerGroupHeartbeat(beat)) = (self, &mut *response)
         {
             let topics = beat.assignment.iter_mut().flat_map(|assignment| &mut assignment.topic_partitions);
@@ -431,9 +433,9 @@ impl Mutant {
 
     /// Whether a packet overtakes earlier ones to the same client. A watch event that overtakes responses notifies the client of
     /// a change that its next responses do not reflect.
-    pub(super) fn overtakes(self, parcel: &Packet) -> bool {
+    pub(super) fn overtakes(self, packet: &Packet) -> bool {
         self == Mutant::WatchBeforeApply
-            && matches!(parcel, Packet::ToClient { said: ServerMessage::Event(_), .. })
+            && matches!(packet, Packet::ToClient { message: ServerMessage::Event(_), .. })
     }
 }
 
@@ -550,10 +552,10 @@ impl Tamper {
     }
 
     /// The zxid in an error response. The correct one is `zxid`, at which all state that the error depends on is committed. The
-    /// request arrived at `came_at`, and the client has since seen `told`.
-    pub(super) fn refused_at(&self, zxid: i64, came_at: i64, told: i64) -> i64 {
+    /// request arrived at `came_at`, and the client has since seen `reported`.
+    pub(super) fn refused_at(&self, zxid: i64, came_at: i64, reported: i64) -> i64 {
         match self.mutant {
-            Some(Mutant::ErrorBeforeCommitted) => came_at.max(told),
+            Some(Mutant::ErrorBeforeCommitted) => came_at.max(reported),
             _ => zxid,
         }
     }

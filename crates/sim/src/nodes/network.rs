@@ -46,7 +46,7 @@ pub(super) enum Packet {
     /// From a ZooKeeper client to a node.
     ToNode { node: usize, client: usize, connection: u64, sent: Sent },
     /// From a node to a ZooKeeper client.
-    ToClient { client: usize, connection: u64, said: ServerMessage },
+    ToClient { client: usize, connection: u64, message: ServerMessage },
     /// From a Kafka client to a node.
     KafkaRequest { node: usize, client: usize, connection: u64, frame: Bytes },
     /// From a node to a Kafka client. No frame means that the socket was closed.
@@ -85,7 +85,7 @@ impl NetworkConditions {
 struct Due {
     at_ms: u64,
     order: u64,
-    parcel: Packet,
+    packet: Packet,
 }
 
 impl PartialEq for Due {
@@ -122,7 +122,7 @@ struct LineState {
 
 struct Call {
     line: Line,
-    answer: oneshot::Sender<Result<Bytes, Loss>>,
+    reply: oneshot::Sender<Result<Bytes, Loss>>,
 }
 
 type LineKey = (Run, usize, Lane);
@@ -131,8 +131,8 @@ struct State {
     now_ms: u64,
     queue: BinaryHeap<Reverse<Due>>,
     order: u64,
-    dice: SeededRandom,
-    weather: NetworkConditions,
+    rng: SeededRandom,
+    conditions: NetworkConditions,
     /// The directed links that drop all traffic.
     cut: BTreeMap<(usize, usize), ()>,
     /// Nodes whose connections of the quorum carry nothing, while those between brokers work.
@@ -160,8 +160,8 @@ pub(super) struct Network {
 
 impl Network {
     pub(super) fn new(
-        dice: SeededRandom,
-        weather: NetworkConditions,
+        rng: SeededRandom,
+        conditions: NetworkConditions,
         mutant: Option<Mutant>,
         trace: Trace,
     ) -> Arc<Network> {
@@ -170,8 +170,8 @@ impl Network {
                 now_ms: 0,
                 queue: BinaryHeap::new(),
                 order: 0,
-                dice,
-                weather,
+                rng,
+                conditions,
                 cut: BTreeMap::new(),
                 without_quorum: BTreeSet::new(),
                 lines: BTreeMap::new(),
@@ -205,8 +205,8 @@ impl Network {
         (state.trace.hash(), state.trace.events())
     }
 
-    pub(super) fn set_weather(&self, weather: NetworkConditions) {
-        self.state.lock().weather = weather;
+    pub(super) fn set_conditions(&self, conditions: NetworkConditions) {
+        self.state.lock().conditions = conditions;
     }
 
     /// Cuts or restores a directed link.
@@ -263,13 +263,13 @@ impl Network {
         if state.queue.peek()?.0.at_ms > state.now_ms {
             return None;
         }
-        state.queue.pop().map(|due| due.0.parcel)
+        state.queue.pop().map(|due| due.0.packet)
     }
 
     /// Sends something to or from a client, in the order of its connection.
-    pub(super) fn carry(&self, parcel: Packet) {
+    pub(super) fn carry(&self, packet: Packet) {
         let mut state = self.state.lock();
-        let key = match &parcel {
+        let key = match &packet {
             Packet::ToNode { node, client, connection, .. }
             | Packet::KafkaRequest { node, client, connection, .. } => {
                 let run = state.up.get(node).copied();
@@ -283,8 +283,8 @@ impl Network {
         let at_ms = state.now_ms + state.delay();
         let in_order_ms = at_ms.max(state.client_order.get(&key).copied().unwrap_or(0));
         state.client_order.insert(key, in_order_ms);
-        let overtakes = state.mutant.is_some_and(|mutant| mutant.overtakes(&parcel));
-        state.push(if overtakes { at_ms } else { in_order_ms }, parcel);
+        let overtakes = state.mutant.is_some_and(|mutant| mutant.overtakes(&packet));
+        state.push(if overtakes { at_ms } else { in_order_ms }, packet);
     }
 
     /// The injected bug.
@@ -294,8 +294,8 @@ impl Network {
 
     /// Whether a packet was sent to the node's current process. If the process that the client connected to has ended, its
     /// successor must not execute a delayed request after the client's later ones.
-    pub(super) fn reaches(&self, node: usize, parcel: &Packet) -> bool {
-        let (client, connection) = match parcel {
+    pub(super) fn reaches(&self, node: usize, packet: &Packet) -> bool {
+        let (client, connection) = match packet {
             Packet::ToNode { client, connection, .. } | Packet::KafkaRequest { client, connection, .. } => {
                 (*client, *connection)
             }
@@ -365,7 +365,7 @@ impl Network {
         let found = self.state.lock().calls.remove(&call);
         if let Some(call) = found {
             // The caller may have given up.
-            let _gone = call.answer.send(result);
+            let _gone = call.reply.send(result);
         }
     }
 
@@ -374,44 +374,44 @@ impl Network {
         self.state.lock().calls.get(&call).map(|call| call.line.from)
     }
 
-    fn send(&self, from: Run, to: usize, lane: Lane, frame: Bytes, api: ApiKey) -> (u64, Answering) {
-        let (answer, answering) = oneshot::channel();
+    fn send(&self, from: Run, to: usize, lane: Lane, frame: Bytes, api: ApiKey) -> (u64, PendingResponse) {
+        let (reply, responding) = oneshot::channel();
         let mut state = self.state.lock();
         state.next_call += 1;
         let call = state.next_call;
         if state.up.get(&from.node) != Some(&from.number) && state.clone != Some(from) {
             // Called from a destructor of a process that has ended.
-            return (call, answering);
+            return (call, responding);
         }
         let key = (from, to, lane);
         let number = state.lines.entry(key).or_default().number;
         let line = Line { from, to, lane, number };
-        state.calls.insert(call, Call { line, answer });
+        state.calls.insert(call, Call { line, reply });
         let breaks = state.lossy(&line);
-        let again = state.weather.again_per_mille;
+        let again = state.conditions.again_per_mille;
         let again = matches!(lane, Lane::Quorum | Lane::ZnodeFetch)
             && api != ApiKey::AddRaftVoter
-            && state.dice.chance(again);
+            && state.rng.chance(again);
         let (cut, delay, now) = (state.is_cut(from.node, to, lane), state.delay(), state.now_ms);
         let found = state.lines.entry(key).or_default();
         if cut {
             found.broken = true;
         }
         if found.broken {
-            return (call, answering);
+            return (call, responding);
         }
         found.last_out_ms = found.last_out_ms.max(now + delay);
         let at_ms = found.last_out_ms;
         if breaks {
             state.reset(&line);
-            return (call, answering);
+            return (call, responding);
         }
         if again {
             let later = at_ms + state.delay();
             state.push(later, Packet::Call { line, call, frame: frame.clone(), again: true });
         }
         state.push(at_ms, Packet::Call { line, call, frame, again: false });
-        (call, answering)
+        (call, responding)
     }
 
     /// Handles a call's timeout: closes its connection and fails every call on it.
@@ -424,13 +424,13 @@ impl Network {
 }
 
 /// The timeout of a call. As with TCP, it closes the connection even if the caller has stopped waiting.
-struct Patience {
+struct CallTimeouts {
     network: Arc<Network>,
     call: u64,
     until: tokio::time::Instant,
 }
 
-impl Drop for Patience {
+impl Drop for CallTimeouts {
     fn drop(&mut self) {
         let (network, call, until) = (self.network.clone(), self.call, self.until);
         let is_open = network.state.lock().calls.contains_key(&call);
@@ -444,21 +444,21 @@ impl Drop for Patience {
     }
 }
 
-type Answering = oneshot::Receiver<Result<Bytes, Loss>>;
+type PendingResponse = oneshot::Receiver<Result<Bytes, Loss>>;
 
 impl State {
-    fn push(&mut self, at_ms: u64, parcel: Packet) {
+    fn push(&mut self, at_ms: u64, packet: Packet) {
         self.order += 1;
-        self.queue.push(Reverse(Due { at_ms: at_ms.max(self.now_ms + 1), order: self.order, parcel }));
+        self.queue.push(Reverse(Due { at_ms: at_ms.max(self.now_ms + 1), order: self.order, packet }));
     }
 
     fn delay(&mut self) -> u64 {
-        let (low, high) = self.weather.delay_ms;
-        let late = match self.dice.chance(self.weather.late_per_mille) {
-            true => self.dice.below(self.weather.late_ms + 1),
+        let (low, high) = self.conditions.delay_ms;
+        let late = match self.rng.chance(self.conditions.late_per_mille) {
+            true => self.rng.below(self.conditions.late_ms + 1),
             false => 0,
         };
-        self.dice.between(low, high) + late
+        self.rng.between(low, high) + late
     }
 
     fn is_cut(&self, from: usize, to: usize, lane: Lane) -> bool {
@@ -468,8 +468,8 @@ impl State {
     }
 
     fn lossy(&mut self, _line: &Line) -> bool {
-        let share = self.weather.reset_per_mille;
-        share > 0 && self.dice.chance(share)
+        let share = self.conditions.reset_per_mille;
+        share > 0 && self.rng.chance(share)
     }
 
     fn fail(&mut self, call: u64, loss: Loss) {
@@ -542,14 +542,17 @@ impl Transport for SimPeers {
             Err(error) => return Box::pin(std::future::ready(Err(lost(&error.to_string())))),
         };
         // The first four bytes are the frame's size, which the connection strips.
-        let (call, answering) = self.network.send(self.run, node, lane, Bytes::from(frame).slice(4..), api);
-        let time_limit =
-            Patience { network: self.network.clone(), call, until: tokio::time::Instant::now() + timeout };
+        let (call, responding) = self.network.send(self.run, node, lane, Bytes::from(frame).slice(4..), api);
+        let time_limit = CallTimeouts {
+            network: self.network.clone(),
+            call,
+            until: tokio::time::Instant::now() + timeout,
+        };
         Box::pin(async move {
             let lost = |reason: &str| CallError::Lost { to: to.clone(), reason: reason.to_owned() };
             tokio::select! {
                 biased;
-                answer = answering => match answer {
+                reply = responding => match reply {
                     Ok(Ok(frame)) => match decode_response(api, version, frame) {
                         Ok((_, response)) => Ok(response),
                         Err(error) => Err(lost(&error.to_string())),

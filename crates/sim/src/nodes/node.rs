@@ -89,14 +89,14 @@ async fn run(parts: Parts, report: &Mutex<Report>, stop: &Notify) -> Result<(), 
     }
     if parts.begins_timeline {
         let recovery = Recovery::open(parts.world.clone(), &settings);
-        let begun = recovery.and_then(|it| it.found_quorum(TimelineCause::RestoredDirectories));
+        let begun = recovery.and_then(|it| it.force_quorum(TimelineCause::RestoredDirectories));
         begun.map_err(|error| error.to_string())?;
         report.lock().has_recovered = true;
     }
     let opened = Node::open(parts.world, Network::Carried(parts.peers), settings).await;
     let mut node = opened.map_err(|error| error.to_string())?;
     if let Some(mutant) = mutant {
-        mutant.haunt(parts.node as i32, node.ensemble());
+        mutant.inject(parts.node as i32, node.ensemble());
     }
     {
         let mut report = report.lock();
@@ -107,7 +107,7 @@ async fn run(parts: Parts, report: &Mutex<Report>, stop: &Notify) -> Result<(), 
     let living = async {
         node.serve().await.map_err(|error| error.to_string())?;
         if let Some(mutant) = mutant {
-            mutant.haunt_broker(&node);
+            mutant.inject_into_broker(&node);
         }
         report.lock().controller = node.controller().cloned();
         report.lock().broker = node.broker().cloned();
@@ -124,12 +124,12 @@ async fn run(parts: Parts, report: &Mutex<Report>, stop: &Notify) -> Result<(), 
 
 fn settings(parts: &Parts) -> node::Settings {
     let broker = broker_config(parts);
-    let told = (parts.nodes > 1).then(|| broker.listeners.first().cloned()).flatten();
+    let advertised = (parts.nodes > 1).then(|| broker.listeners.first().cloned()).flatten();
     node::Settings {
         ensemble: ensemble_config(parts.node, parts.nodes, &parts.settings),
         zookeeper: Some(zookeeper::ZooKeeperConfig::default()),
         is_broker: parts.has_broker,
-        for_peers: told,
+        for_peers: advertised,
         cluster_size: parts.nodes,
         supported_level: parts.mutant.and_then(Mutant::level).unwrap_or(parts.level),
         broker_runtime: parts.broker_runtime.clone(),

@@ -45,7 +45,7 @@ struct Flight {
 /// The operator.
 pub(super) struct Operator {
     network: Arc<Network>,
-    dice: SeededRandom,
+    rng: SeededRandom,
     nodes: usize,
     connection: u64,
     flight: Option<Flight>,
@@ -57,10 +57,10 @@ pub(super) struct Operator {
 }
 
 impl Operator {
-    pub(super) fn new(network: Arc<Network>, dice: SeededRandom, nodes: usize) -> Operator {
+    pub(super) fn new(network: Arc<Network>, rng: SeededRandom, nodes: usize) -> Operator {
         Operator {
             network,
-            dice,
+            rng,
             nodes,
             connection: 0,
             flight: None,
@@ -71,7 +71,7 @@ impl Operator {
     }
 
     /// Schedules the addition or removal of a voter.
-    pub(super) fn wish(&mut self) {
+    pub(super) fn choose_change(&mut self) {
         self.attempts = ATTEMPTS;
     }
 
@@ -118,8 +118,8 @@ impl Operator {
             false => Vec::new(),
         };
         let all: Vec<Change> =
-            others.into_iter().chain(present).filter(|change| !change.is_vague()).collect();
-        (!all.is_empty()).then(|| *self.dice.pick(&all))
+            others.into_iter().chain(present).filter(|change| !change.is_disk_unknown()).collect();
+        (!all.is_empty()).then(|| *self.rng.pick(&all))
     }
 
     fn send(&mut self, change: Change, now_ms: u64, known: usize) {
@@ -134,7 +134,7 @@ impl Operator {
         let frame = Bytes::from(chunks.concat()).slice(4..);
         self.connection += 1;
         self.flight = Some(Flight { change, api: header.api, sent_ms: now_ms, known });
-        let node = self.dice.index(self.nodes);
+        let node = self.rng.index(self.nodes);
         self.network.note(format_args!("the operator asks node {node}: {change:?}"));
         self.network.carry(Packet::KafkaRequest {
             node,
@@ -145,7 +145,12 @@ impl Operator {
     }
 
     /// Handles a response; `None` means that the socket was closed.
-    pub(super) fn hear(&mut self, connection: u64, frame: Option<Bytes>, now_ms: u64) -> Result<(), String> {
+    pub(super) fn receive(
+        &mut self,
+        connection: u64,
+        frame: Option<Bytes>,
+        now_ms: u64,
+    ) -> Result<(), String> {
         if connection != self.connection {
             return Ok(());
         }
@@ -177,7 +182,7 @@ impl Operator {
     }
 
     /// Checks that every acknowledged change was committed after it was requested.
-    pub(super) fn judge(&self, voters: &[BTreeMap<i32, Uuid>]) -> Result<(), String> {
+    pub(super) fn check(&self, voters: &[BTreeMap<i32, Uuid>]) -> Result<(), String> {
         for (change, known) in &self.acknowledged {
             let since = voters.get(known.saturating_sub(1)..).unwrap_or_default();
             if !since.windows(2).any(|pair| change.is_between(&pair[0], &pair[1])) {
@@ -190,7 +195,7 @@ impl Operator {
 
 impl Change {
     /// Whether the directory ID is unknown.
-    fn is_vague(self) -> bool {
+    fn is_disk_unknown(self) -> bool {
         let (Change::Add(_, directory) | Change::Remove(_, directory)) = self;
         directory.is_nil()
     }

@@ -5,7 +5,7 @@ use super::scenario::{Scenario, old_levels};
 use controller::ClusterLevel;
 
 /// The minimum and maximum duration of the fault phase.
-const TROUBLE_MS: (u64, u64) = (2_500, 6_000);
+const FAULT_PHASE_MS: (u64, u64) = (2_500, 6_000);
 
 /// The plan of one run.
 #[derive(Clone, Debug)]
@@ -21,12 +21,12 @@ pub(super) struct Plan {
     pub(super) clients: usize,
     /// The number of Kafka producers and consumers; `None` means that the nodes have no broker.
     pub(super) agents: Option<(usize, usize)>,
-    pub(super) trouble_ms: u64,
+    pub(super) fault_phase_ms: u64,
     /// The mean time between two faults.
     pub(super) fault_every_ms: u64,
     pub(super) faults: Vec<Fault>,
     pub(super) fair: NetworkConditions,
-    pub(super) foul: NetworkConditions,
+    pub(super) faulty: NetworkConditions,
     pub(super) settings: Settings,
 }
 
@@ -68,14 +68,14 @@ pub(super) struct TieringSettings {
 }
 
 impl TieringSettings {
-    pub(super) fn of(dice: &mut SeededRandom, scenario: Scenario) -> TieringSettings {
+    pub(super) fn of(rng: &mut SeededRandom, scenario: Scenario) -> TieringSettings {
         // The balancer does not move an empty replica off a full disk.
         let least = u64::from(scenario == Scenario::Balancing);
         TieringSettings {
-            segment_bytes: dice.between(1_024, 3_000),
-            local_retention_bytes: *dice.pick(&[least, 1, 1_000, 3_000]),
-            has_small_cache: dice.chance(500),
-            follower_starts_at_tiered_end: dice.chance(500),
+            segment_bytes: rng.between(1_024, 3_000),
+            local_retention_bytes: *rng.pick(&[least, 1, 1_000, 3_000]),
+            has_small_cache: rng.chance(500),
+            follower_starts_at_tiered_end: rng.chance(500),
         }
     }
 }
@@ -165,7 +165,7 @@ const ALL: [Fault; 23] = [
 
 impl Plan {
     /// A realistically configured cluster without random faults.
-    pub(super) fn calm(nodes: usize) -> Plan {
+    pub(super) fn fault_free(nodes: usize) -> Plan {
         let fair = NetworkConditions::fair((1, 2));
         let settings = Settings {
             voters: if nodes < 5 { 3 } else { 5 },
@@ -191,69 +191,69 @@ impl Plan {
             nodes,
             clients,
             agents,
-            trouble_ms: 0,
+            fault_phase_ms: 0,
             fault_every_ms: 1,
             faults,
-            foul: fair.clone(),
+            faulty: fair.clone(),
             fair,
             settings,
         }
     }
 
     /// Derives the plan from a seed. `nodes` overrides the number of nodes, and `brokers` whether they have a broker.
-    pub(super) fn of(dice: &mut SeededRandom, nodes: Option<usize>, brokers: Option<bool>) -> Plan {
-        let nodes = nodes.unwrap_or_else(|| *dice.pick(&[1, 3, 3, 3, 3, 3, 3, 4, 4, 5]));
-        let share = dice.between(200, 1_000);
-        let faults: Vec<Fault> = ALL.into_iter().filter(|_| dice.chance(share)).collect();
-        let delay_ms = (1, dice.between(1, 8));
+    pub(super) fn of(rng: &mut SeededRandom, nodes: Option<usize>, brokers: Option<bool>) -> Plan {
+        let nodes = nodes.unwrap_or_else(|| *rng.pick(&[1, 3, 3, 3, 3, 3, 3, 4, 4, 5]));
+        let share = rng.between(200, 1_000);
+        let faults: Vec<Fault> = ALL.into_iter().filter(|_| rng.chance(share)).collect();
+        let delay_ms = (1, rng.between(1, 8));
         let fair = NetworkConditions::fair(delay_ms);
-        let mut foul = fair.clone();
-        if dice.chance(500) {
-            foul.late_per_mille = dice.between(1, 50);
-            foul.late_ms = dice.between(10, 600);
+        let mut faulty = fair.clone();
+        if rng.chance(500) {
+            faulty.late_per_mille = rng.between(1, 50);
+            faulty.late_ms = rng.between(10, 600);
         }
-        if dice.chance(500) {
-            foul.reset_per_mille = dice.between(1, 20);
+        if rng.chance(500) {
+            faulty.reset_per_mille = rng.between(1, 20);
         }
-        if dice.chance(500) {
-            foul.again_per_mille = dice.between(1, 200);
+        if rng.chance(500) {
+            faulty.again_per_mille = rng.between(1, 200);
         }
-        let durable = nodes == 1 || dice.chance(400);
-        let is_old = faults.contains(&Fault::Upgrade) && dice.chance(250);
-        let drifts = dice.chance(400);
-        let skews = dice.chance(500);
-        let signed = |dice: &mut SeededRandom, most: u64| dice.between(0, 2 * most) as i64 - most as i64;
+        let durable = nodes == 1 || rng.chance(400);
+        let is_old = faults.contains(&Fault::Upgrade) && rng.chance(250);
+        let drifts = rng.chance(400);
+        let skews = rng.chance(500);
+        let signed = |rng: &mut SeededRandom, most: u64| rng.between(0, 2 * most) as i64 - most as i64;
         let settings = Settings {
             // With an even number the last one is an observer: another voter would add nothing.
             voters: nodes - (nodes + 1) % 2,
-            tick_ms: dice.between(50, 200),
-            snapshot_every: dice.between(20, 400),
-            segment_bytes: dice.between(8, 128) as u32 * 1024,
-            election_ms: dice.between(100, 300),
-            drift_per_mille: (0..nodes).map(|_| if drifts { signed(dice, 30) } else { 0 }).collect(),
+            tick_ms: rng.between(50, 200),
+            snapshot_every: rng.between(20, 400),
+            segment_bytes: rng.between(8, 128) as u32 * 1024,
+            election_ms: rng.between(100, 300),
+            drift_per_mille: (0..nodes).map(|_| if drifts { signed(rng, 30) } else { 0 }).collect(),
             durable,
             flushes_topic: durable,
             separates_broker: false,
             expires_often: false,
             balancer_throttle: None,
             tiering: None,
-            wall_skew_ms: (0..nodes).map(|_| if skews { signed(dice, 100_000) } else { 0 }).collect(),
+            wall_skew_ms: (0..nodes).map(|_| if skews { signed(rng, 100_000) } else { 0 }).collect(),
         };
         Plan {
             scenario: Scenario::Mixed,
-            levels: if is_old { old_levels(dice, nodes) } else { vec![ClusterLevel::LATEST; nodes] },
+            levels: if is_old { old_levels(rng, nodes) } else { vec![ClusterLevel::LATEST; nodes] },
             has_groups: true,
             think_ms: 0,
             nodes,
-            clients: dice.between(2, 5) as usize,
+            clients: rng.between(2, 5) as usize,
             agents: brokers
-                .unwrap_or_else(|| dice.chance(500))
-                .then(|| (dice.between(1, 2) as usize, dice.between(1, 2) as usize)),
-            trouble_ms: dice.between(TROUBLE_MS.0, TROUBLE_MS.1),
-            fault_every_ms: dice.between(100, 1_000),
+                .unwrap_or_else(|| rng.chance(500))
+                .then(|| (rng.between(1, 2) as usize, rng.between(1, 2) as usize)),
+            fault_phase_ms: rng.between(FAULT_PHASE_MS.0, FAULT_PHASE_MS.1),
+            fault_every_ms: rng.between(100, 1_000),
             faults,
             fair,
-            foul,
+            faulty,
             settings,
         }
     }

@@ -66,7 +66,7 @@ pub(super) struct Start<'a> {
     pub(super) level: ClusterLevel,
     pub(super) begins_timeline: bool,
     pub(super) mutant: Option<Mutant>,
-    pub(super) dice: SeededRandom,
+    pub(super) rng: SeededRandom,
     pub(super) now_ms: u64,
 }
 
@@ -84,7 +84,7 @@ impl Process {
         let world = World {
             clock: clock.clone(),
             disk: Arc::new(disk.clone()),
-            random: Arc::new(SimRandom::new(start.dice.clone())),
+            random: Arc::new(SimRandom::new(start.rng.clone())),
             workers: Workers::Tasks,
             problems: base::Problems::default(),
         };
@@ -232,21 +232,22 @@ impl Process {
     }
 
     /// Delivers a packet to the node.
-    pub(super) fn deliver(&mut self, parcel: Packet) {
-        let is_for_broker = match &parcel {
+    pub(super) fn deliver(&mut self, packet: Packet) {
+        let is_for_broker = match &packet {
             Packet::Call { line, .. } => {
                 !matches!(line.lane, Lane::Quorum | Lane::ZnodeFetch | Lane::Forward | Lane::Probe)
             }
-            parcel => matches!(parcel, Packet::KafkaRequest { .. }),
+            packet => matches!(packet, Packet::KafkaRequest { .. }),
         };
         let executor = if is_for_broker { self.executors.last() } else { self.executors.first() };
         let Some(executor) = executor else { return };
         let entered = executor.handle().enter();
-        match parcel {
+        match packet {
             Packet::Call { line, call, frame, again } => {
                 let line_of = self.lines.entry(line).or_insert_with(|| {
                     let (send, receive) = mpsc::unbounded_channel();
-                    let served = answer_line(line, receive, self.report.clone(), self.network.clone());
+                    let served =
+                        serve_peer_connection(line, receive, self.report.clone(), self.network.clone());
                     drop(tokio::spawn(served));
                     send
                 });
@@ -258,18 +259,18 @@ impl Process {
                 let frontend = self.report.lock().zookeeper.clone();
                 let Some((ensemble, frontend)) = self.ensemble().zip(frontend) else {
                     drop(entered);
-                    return self.hang_up(client, connection);
+                    return self.disconnect(client, connection);
                 };
                 let key = (client, connection);
                 let (network, alive, tamper) =
                     (self.network.clone(), self.alive.clone(), self.tamper.clone());
-                let is_bye = matches!(sent, Sent::Bye);
+                let is_close = matches!(sent, Sent::Close);
                 let found = self.connections.entry(key).or_insert_with(|| {
                     let stream = frontend.connect(SocketAddr::from(([10, 0, 2, client as u8], 1)));
                     Connection::new(network, alive, tamper, (client, connection), stream)
                 });
                 found.take(sent, &ensemble);
-                if is_bye {
+                if is_close {
                     self.connections.remove(&key);
                 }
             }
@@ -296,18 +297,18 @@ impl Process {
         drop(entered);
     }
 
-    fn hang_up(&self, client: usize, connection: u64) {
-        let said = ServerMessage::Gone;
-        self.network.carry(Packet::ToClient { client, connection, said });
+    fn disconnect(&self, client: usize, connection: u64) {
+        let message = ServerMessage::Gone;
+        self.network.carry(Packet::ToClient { client, connection, message });
     }
 
     /// The disconnects that clients receive when the process ends.
-    pub(super) fn farewells(&self) -> Vec<Packet> {
+    pub(super) fn close_packets(&self) -> Vec<Packet> {
         let zookeeper = self.connections.keys();
         let zookeeper = zookeeper.map(|&(client, connection)| Packet::ToClient {
             client,
             connection,
-            said: ServerMessage::Gone,
+            message: ServerMessage::Gone,
         });
         let kafka = self.kafka_connections.keys();
         let kafka = kafka.map(|&(client, connection)| Packet::KafkaResponse {
@@ -339,7 +340,7 @@ impl Drop for Process {
 }
 
 /// Serves one connection of another node: one request after another.
-async fn answer_line(
+async fn serve_peer_connection(
     line: Line,
     mut requests: mpsc::UnboundedReceiver<(u64, bool, Bytes)>,
     report: Arc<Mutex<Report>>,
@@ -374,11 +375,11 @@ async fn serve_kafka(
     let remote = SocketAddr::from(([10, 0, 1, client as u8], 1));
     let frontend = report.lock().frontend.as_ref().map(|frontend| frontend.connect(remote, LISTENER));
     while let Some(frame) = requests.recv().await {
-        let answer = match &frontend {
+        let response = match &frontend {
             Some(frontend) => frontend.call(frame).await.map(|chunks| chunks.concat()),
             None => None,
         };
-        let frame = answer.map(Bytes::from).filter(|frame| frame.len() > 4).map(|frame| frame.slice(4..));
+        let frame = response.map(Bytes::from).filter(|frame| frame.len() > 4).map(|frame| frame.slice(4..));
         let ends = frame.is_none();
         if alive.load(Relaxed) {
             network.carry(Packet::KafkaResponse { client, connection, run, frame });

@@ -53,16 +53,16 @@ impl SeededRandom {
 pub(super) struct SimRandom(Mutex<SeededRandom>);
 
 impl SimRandom {
-    pub(super) fn new(dice: SeededRandom) -> SimRandom {
-        SimRandom(Mutex::new(dice))
+    pub(super) fn new(rng: SeededRandom) -> SimRandom {
+        SimRandom(Mutex::new(rng))
     }
 }
 
 impl Random for SimRandom {
     fn fill(&self, buffer: &mut [u8]) {
-        let mut dice = self.0.lock();
+        let mut rng = self.0.lock();
         for chunk in buffer.chunks_mut(8) {
-            let bytes = dice.next().to_le_bytes();
+            let bytes = rng.next().to_le_bytes();
             chunk.copy_from_slice(&bytes[..chunk.len()]);
         }
     }

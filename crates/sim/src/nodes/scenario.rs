@@ -80,10 +80,10 @@ impl Scenario {
     }
 
     /// The plan of a run. `nodes` overrides the number of nodes; `brokers` applies only to [`Scenario::Mixed`].
-    pub(super) fn plan(self, dice: &mut SeededRandom, nodes: Option<usize>, brokers: Option<bool>) -> Plan {
-        let (faults, trouble_ms): (&[Fault], u64) = match self {
-            Scenario::Mixed => return Plan::of(dice, nodes, brokers),
-            Scenario::BucketHistory => return Plan { scenario: self, ..Plan::calm(1) },
+    pub(super) fn plan(self, rng: &mut SeededRandom, nodes: Option<usize>, brokers: Option<bool>) -> Plan {
+        let (faults, fault_phase_ms): (&[Fault], u64) = match self {
+            Scenario::Mixed => return Plan::of(rng, nodes, brokers),
+            Scenario::BucketHistory => return Plan { scenario: self, ..Plan::fault_free(1) },
             Scenario::FullStop => (&[Fault::FullStop], 5_000),
             Scenario::CutOff => (&[Fault::CutOff, Fault::CutOff, Fault::Freeze], 4_000),
             Scenario::FullDisk => (&[Fault::DiskFills], 2_000),
@@ -118,7 +118,7 @@ impl Scenario {
         };
         let sizes: &[usize] =
             if self == Scenario::PowerOutage { &[1, 1, 3] } else { &[3, 3, 3, 3, 3, 3, 4, 5] };
-        let nodes = nodes.unwrap_or_else(|| *dice.pick(sizes));
+        let nodes = nodes.unwrap_or_else(|| *rng.pick(sizes));
         let nodes = match self {
             // The last node starts later.
             Scenario::Balancing => nodes.max(3) + 1,
@@ -134,36 +134,36 @@ impl Scenario {
             scenario: self,
             clients: 1,
             agents: Some((1, 0)),
-            has_groups: self == Scenario::Upgrade || dice.chance(250),
+            has_groups: self == Scenario::Upgrade || rng.chance(250),
             think_ms: 60,
             faults: faults.to_vec(),
-            trouble_ms,
+            fault_phase_ms,
             fault_every_ms: 400,
-            ..Plan::of(dice, Some(nodes), Some(true))
+            ..Plan::of(rng, Some(nodes), Some(true))
         };
-        plan.foul = plan.fair.clone();
+        plan.faulty = plan.fair.clone();
         plan.settings.durable = false;
         plan.settings.flushes_topic = false;
         plan.levels = vec![ClusterLevel::LATEST; nodes];
         match self {
-            Scenario::Upgrade => plan.levels = old_levels(dice, nodes),
+            Scenario::Upgrade => plan.levels = old_levels(rng, nodes),
             Scenario::SlowDisks => {
                 plan.clients = 3;
                 plan.settings.separates_broker = true;
                 plan.settings.election_ms = 300;
             }
-            Scenario::PowerOutage => plan.settings.flushes_topic = dice.chance(500),
+            Scenario::PowerOutage => plan.settings.flushes_topic = rng.chance(500),
             Scenario::Rollback => {
                 (plan.clients, plan.settings.durable) = (0, true);
                 // Timelines take their numbers from the clock only after 2024.
-                let years_ms = if dice.chance(800) { 100_000_000_000 } else { 0 };
+                let years_ms = if rng.chance(800) { 100_000_000_000 } else { 0 };
                 plan.settings.wall_skew_ms.iter_mut().for_each(|skew_ms| *skew_ms += years_ms);
             }
             Scenario::NoQuorum => plan.settings.voters = 5,
             Scenario::ClockJumps => plan.settings.expires_often = true,
             Scenario::Balancing => {
                 plan.settings.voters = if nodes > 5 { 5 } else { 3 };
-                plan.settings.balancer_throttle = Some(*dice.pick(&[20_000, 50_000, 1_000_000]));
+                plan.settings.balancer_throttle = Some(*rng.pick(&[20_000, 50_000, 1_000_000]));
             }
             _ => {}
         }
@@ -177,6 +177,6 @@ pub(super) fn is_tiered_seed(seed: u64) -> bool {
 }
 
 /// The levels of a cluster that runs one of the older releases.
-pub(super) fn old_levels(dice: &mut SeededRandom, nodes: usize) -> Vec<ClusterLevel> {
-    vec![*dice.pick(&[ClusterLevel::BASE, ClusterLevel::TRANSACTIONS]); nodes]
+pub(super) fn old_levels(rng: &mut SeededRandom, nodes: usize) -> Vec<ClusterLevel> {
+    vec![*rng.pick(&[ClusterLevel::BASE, ClusterLevel::TRANSACTIONS]); nodes]
 }

@@ -44,10 +44,10 @@ pub fn export_kafka(
     let disk = &*world.disk;
     files::require_empty(disk, target)?;
     let znodes = Znodes::of(tree);
-    let senseless = |what| refused(target, what, "Start the node and correct this first.");
+    let invalid = |what| refused(target, what, "Start the node and correct this first.");
     let id =
-        cluster_id(&znodes, place).ok_or_else(|| senseless("the tree contains no cluster ID".to_owned()))?;
-    let cluster = Cluster::from_znodes(&znodes, place).map_err(senseless)?;
+        cluster_id(&znodes, place).ok_or_else(|| invalid("the tree contains no cluster ID".to_owned()))?;
+    let cluster = Cluster::from_znodes(&znodes, place).map_err(invalid)?;
     let mut tiered = crate::remote_topics::topics_with_remote_records(&znodes, place);
     tiered.extend(cluster.tiered_topics().cloned());
     if !tiered.is_empty() {
@@ -61,7 +61,7 @@ pub fn export_kafka(
              To discard those records instead, set remote.storage.enable=false and remote.log.delete.on.disable=true on each topic.",
         ));
     }
-    let records = encode(&cluster).map_err(senseless)?;
+    let records = encode(&cluster).map_err(invalid)?;
     let paths: Vec<PathBuf> = log_dirs.iter().map(|dir| dir.path().to_owned()).collect();
     let partitions = Partitions::read(disk, &paths)?;
     partitions.require_whole(&cluster, paths.first().map_or(target, PathBuf::as_path))?;

@@ -22,7 +22,7 @@ const PRODUCER_IDS_PER_BLOCK: i64 = 1_000;
 const ENTITY_KINDS: [&str; 7] = ["topics", "brokers", "users", "clients", "ips", "groups", "client-metrics"];
 
 /// A tree under construction. Each znode is created by its own transaction.
-pub struct Growing {
+pub struct TreeWriter {
     /// The tree.
     pub znodes: Znodes,
     /// The zxid of the latest change.
@@ -31,7 +31,7 @@ pub struct Growing {
     pub time_ms: i64,
 }
 
-impl Growing {
+impl TreeWriter {
     /// Creates a znode and its missing parents, or gives data to such a parent.
     pub fn put(&mut self, path: &str, data: Option<&[u8]>, version: i32) -> Decoded<()> {
         if !tree::is_valid_path(path) {
@@ -54,7 +54,7 @@ impl Growing {
         node.data = data.map(Box::from);
         node.stat = RawStat { mzxid: zxid, mtime_ms: time_ms, version, ..node.stat };
         // These secrets were not readable by ZooKeeper clients before the migration, so they are protected.
-        if data.is_some() && layout::closed_acl(path) == AclList::closed() {
+        if data.is_some() && layout::protected_acl(path) == AclList::closed() {
             node.acl = Some(AclList::closed());
         }
         Ok(())
@@ -117,7 +117,7 @@ impl Growing {
 impl Cluster {
     /// A new tree with this cluster at its root, made at this time.
     pub fn to_znodes(&self, id: &str, time_ms: i64) -> Decoded<Znodes> {
-        let mut tree = Growing { znodes: Znodes::new_tree(), last: Zxid(0), time_ms };
+        let mut tree = TreeWriter { znodes: Znodes::new_tree(), last: Zxid(0), time_ms };
         tree.put_json(layout::CLUSTER_ID, &ClusterId { version: "1".to_owned(), id: id.to_owned() })?;
         tree.put(layout::TOPICS, None, 0)?;
         for (name, topic) in &self.topics {

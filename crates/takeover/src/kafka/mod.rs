@@ -15,7 +15,7 @@ mod records;
 mod tests;
 
 pub use cluster::{Cluster, Partition, Topic, acl_binding, quota_entity};
-pub use layout::Growing;
+pub use layout::TreeWriter;
 pub use offline_log::open_log;
 pub use partitions::Partitions;
 pub use records::{OF_CLIENT_METRICS, OF_GROUP};

@@ -25,6 +25,6 @@ pub fn open_log(
         tail: TailBudget::new(0, 0),
     })?;
     log.belongs_to(id);
-    log.mark_folder()?;
+    log.write_partition_metadata()?;
     Ok(log)
 }

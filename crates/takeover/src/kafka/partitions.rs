@@ -6,7 +6,7 @@ use super::layout::places;
 use crate::error::{Result, absolute, failed, refused};
 use crate::files;
 use crate::report::{Report, counted, examples};
-use crate::source::foreign_folders;
+use crate::source::foreign_dirs;
 use base::{Disk, OpenMode};
 use ensemble::{Chroot, ZNODES_TOPIC};
 use history::znodes::Znodes;
@@ -69,7 +69,7 @@ impl Partitions {
     }
 
     fn list(&mut self, disk: &dyn Disk, dir: &Path) -> Result<()> {
-        let foreign = foreign_folders(disk, dir);
+        let foreign = foreign_dirs(disk, dir);
         for entry in disk.read_dir(dir).map_err(failed("listing", dir))? {
             let path = entry.path;
             let is_candidate = entry.is_dir && !foreign.contains(&path);
@@ -104,15 +104,20 @@ impl Partitions {
         self.found.is_empty()
     }
 
-    /// Validates the partitions against the node's initial tree, and adds to the report. `told` is the chroot where the node
-    /// expects Kafka's metadata; a dry run may have none.
-    pub(crate) fn judge(&self, znodes: &Znodes, told: Option<&Chroot>, report: &mut Report) -> Result<()> {
+    /// Validates the partitions against the node's initial tree, and adds to the report. `configured_chroot` is the chroot where
+    /// the node expects Kafka's metadata; a dry run may have none.
+    pub(crate) fn validate(
+        &self,
+        znodes: &Znodes,
+        configured_chroot: Option<&Chroot>,
+        report: &mut Report,
+    ) -> Result<()> {
         let is_own = |id: &Option<String>| match (&self.cluster_id, id) {
             (Some(own), Some(id)) => own == id,
             _ => !self.is_empty(),
         };
         let (mut own, others): (Vec<_>, Vec<_>) = places(znodes).partition(|(_, id)| is_own(id));
-        own.sort_by_key(|(place, _)| Some(place) != told);
+        own.sort_by_key(|(place, _)| Some(place) != configured_chroot);
         report.left.extend(others.iter().map(|(place, _)| {
             format!("the partitions of the Kafka cluster under the chroot {place}: its znodes are unchanged, and it can continue to use them")
         }));
@@ -131,8 +136,12 @@ impl Partitions {
                 )),
             };
         };
-        if let Some(told) = told.filter(|told| *told != place) {
-            let what = format!("the metadata of its partitions is under the chroot {place}, not {told}");
+        if let Some(configured_chroot) =
+            configured_chroot.filter(|configured_chroot| *configured_chroot != place)
+        {
+            let what = format!(
+                "the metadata of its partitions is under the chroot {place}, not {configured_chroot}"
+            );
             return Err(refused(dir, what, &format!("Set the chroot in zookeeper.connect to {place}.")));
         }
         if znodes.nodes.contains_key(&*place.full("/migration")) {

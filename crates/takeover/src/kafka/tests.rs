@@ -150,21 +150,21 @@ impl Broker {
             .expect("a file");
     }
 
-    fn folders(&self) -> Directories {
+    fn directories(&self) -> Directories {
         let log_dirs = vec![self.path("d1"), self.path("d2")];
         Directories {
             znodes: self.path("d1"),
             data_dir: None,
             log_dirs,
             chroot: Chroot::default(),
-            is_alone: true,
+            is_standalone: true,
         }
     }
 
     /// The cluster that a node would have, or its startup error. Nothing that was there may change.
     fn take_over(&self) -> Result<String, String> {
         let before = files_below(self.0.path());
-        let outcome = self.folders().take_over(&World::system()).map_err(|error| error.to_string());
+        let outcome = self.directories().take_over(&World::system()).map_err(|error| error.to_string());
         let after = files_below(self.0.path());
         assert!(before.iter().all(|(path, content)| after.get(path) == Some(content)));
         assert_eq!(self.path("d1/__znodes-0").exists(), outcome.is_ok());
@@ -187,8 +187,8 @@ impl Broker {
     }
 }
 
-fn files_below(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let paths = fs::read_dir(folder).expect("a directory").map(|entry| entry.expect("an entry").path());
+fn files_below(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry").path());
     let files = |path: PathBuf| {
         if path.is_dir() {
             files_below(&path)
@@ -214,7 +214,7 @@ fn all_metadata_survives_records_and_znodes_and_secrets_are_protected() {
 
 #[test]
 fn the_last_isr_members_stay_in_sync_and_epochs_advance_as_in_kafka() {
-    let (nobody, one, two) = (&[1][..], &[2, 0, 0, 0, 1][..], &[2, 0, 0, 0, 2][..]);
+    let (empty, one, two) = (&[1][..], &[2, 0, 0, 0, 1][..], &[2, 0, 0, 0, 2][..]);
     let after = |changes: &[Vec<u8>]| {
         let partition = replayed(&[&records(), changes].concat()).topics["orders"].partitions[&0].clone();
         (partition.isr, partition.leader, partition.leader_epoch, partition.partition_epoch)
@@ -223,8 +223,8 @@ fn the_last_isr_members_stay_in_sync_and_epochs_advance_as_in_kafka() {
         after(&[change(&[(0, two), (1, &[0, 0, 0, 2])]), change(&[(1, &(-2_i32).to_be_bytes())])]),
         (vec![2], 2, 2, 3)
     );
-    assert_eq!(after(&[change(&[(0, nobody), (1, &[255; 4]), (6, two), (7, one)])]), (vec![2], -1, 2, 2));
-    assert_eq!(after(&[change(&[(0, nobody), (6, two)]), change(&[(6, nobody), (7, one)])]).0, [1]);
+    assert_eq!(after(&[change(&[(0, empty), (1, &[255; 4]), (6, two), (7, one)])]), (vec![2], -1, 2, 2));
+    assert_eq!(after(&[change(&[(0, empty), (6, two)]), change(&[(6, empty), (7, one)])]).0, [1]);
 }
 
 #[test]
@@ -298,20 +298,19 @@ fn what_a_node_would_lose_or_serve_wrongly_is_refused() {
 
 #[test]
 fn zookeeper_mode_kafka_needs_its_own_metadata_at_the_configured_chroot() {
-    let with_zookeeper = |id: &str, told: &str| {
+    let with_zookeeper = |id: &str, configured_chroot: &str| {
         let broker = Broker::with(&[]);
         fs::remove_dir_all(broker.path("d1/__cluster_metadata-0")).expect("it is there");
         let mut snapshot = Vec::new();
         crate::write_snapshot(&mut snapshot, &cluster().to_znodes(id, 0).expect("a tree"), tree::Zxid(0x999))
             .expect("memory");
         broker.write("zk/version-2/snapshot.999", &snapshot);
-        let folders = Directories {
+        let dirs = Directories {
             data_dir: Some(broker.path("zk")),
-            chroot: Chroot::parse(told).expect("a path"),
-            ..broker.folders()
+            chroot: Chroot::parse(configured_chroot).expect("a path"),
+            ..broker.directories()
         };
-        folders
-            .take_over(&World::system())
+        dirs.take_over(&World::system())
             .map(|report| report.taken[2].clone())
             .map_err(|error| error.to_string())
     };

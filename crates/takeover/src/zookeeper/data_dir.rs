@@ -50,8 +50,8 @@ pub(super) fn is_data(name: &str) -> bool {
 }
 
 /// Whether this is a `version-2` that a server has used, and not a partition of a topic named `version`.
-pub(crate) fn is_used(disk: &dyn Disk, folder: &Path) -> bool {
-    let names = files::named(disk, folder).unwrap_or_default();
+pub(crate) fn is_used(disk: &dyn Disk, dir: &Path) -> bool {
+    let names = files::named(disk, dir).unwrap_or_default();
     names.iter().any(|(name, _)| is_data(name) || name == CURRENT_EPOCH)
 }
 
@@ -97,7 +97,7 @@ impl Directory {
         else {
             return Ok(None);
         };
-        let mut folder = Directory {
+        let mut directory = Directory {
             path: absolute(path),
             snapshots: Vec::new(),
             logs: Vec::new(),
@@ -113,17 +113,17 @@ impl Directory {
                 .filter(|zxid| *zxid >= 0);
             match (&parts[..], zxid.map(Zxid)) {
                 (["snapshot", _] | ["snapshot", _, "gz" | "snappy"], Some(zxid)) => {
-                    folder.snapshots.push((zxid, path))
+                    directory.snapshots.push((zxid, path))
                 }
-                (["log", _], Some(zxid)) => folder.logs.push((zxid, path)),
-                ([CURRENT_EPOCH], _) => folder.epoch_file = Some(path),
-                _ if is_data(&name) => folder.unknown.push(path),
+                (["log", _], Some(zxid)) => directory.logs.push((zxid, path)),
+                ([CURRENT_EPOCH], _) => directory.epoch_file = Some(path),
+                _ if is_data(&name) => directory.unknown.push(path),
                 _ => {}
             }
         }
-        folder.snapshots.sort();
-        folder.logs.sort();
-        Ok(Some(folder))
+        directory.snapshots.sort();
+        directory.logs.sort();
+        Ok(Some(directory))
     }
 
     /// The snapshots and logs.
@@ -336,17 +336,17 @@ impl History {
     }
 
     /// Verifies that the tree matches Apache's. Returns it with a description of how it was verified.
-    fn prove(self, folder: &Path) -> Result<(Znodes, String)> {
+    fn prove(self, dir: &Path) -> Result<(Znodes, String)> {
         let History { replay, last, digest, known: (known, witness), read, unproven, log_damage, .. } = self;
         if let Some(damage) = log_damage {
             return Err(damage);
         }
         if let Some(zxid) = unproven {
-            return Err(refused(folder, format!("the logs lack transaction {zxid}"), INCOMPLETE));
+            return Err(refused(dir, format!("the logs lack transaction {zxid}"), INCOMPLETE));
         }
         let znodes = replay.finish();
         let shown = znodes.highest_zxid();
-        for (zxid, path) in [(known, witness.as_path()), (shown, folder)] {
+        for (zxid, path) in [(known, witness.as_path()), (shown, dir)] {
             if zxid > last && count_of(zxid) > 0 {
                 return Err(refused(
                     path,

@@ -33,8 +33,8 @@ pub fn export_zookeeper(
         znodes.remove_all(&place.full(&layout::topic_path(ZNODES_TOPIC)));
         znodes.remove_all(&place.full(&layout::config_path(&format!("topics/{ZNODES_TOPIC}"))));
     }
-    files::make_folder(disk, &target.join(DIR), |folder| {
-        files::write(disk, &folder.join(format!("snapshot.{:x}", last.0)), |out| {
+    files::create_directory(disk, &target.join(DIR), |dir| {
+        files::write(disk, &dir.join(format!("snapshot.{:x}", last.0)), |out| {
             write_snapshot(out, &znodes, last)
         })
     })?;

@@ -34,7 +34,7 @@ impl Directories {
         server.raise_epoch(ACCEPTED_EPOCH, epoch as i32)?;
         server.raise_epoch(CURRENT_EPOCH, epoch as i32)?;
         let rank = 2 * epoch + 2;
-        files::make_folder(disk, &own, |part| {
+        files::create_directory(disk, &own, |part| {
             write_log(&znodes, disk, part, (rank << 32) | count_of(last), rank as i32)
                 .map_err(failed("writing", part))?;
             MigrationMarker { last: last.0, changed_ms: 0 }.write(disk, part)

@@ -114,7 +114,7 @@ impl Directories {
             let is_empty = |path: &Path| disk.read_file(path, 1).is_ok_and(|content| content.is_empty());
             files.len() == 3 && files.iter().any(|(name, path)| name.ends_with(".log") && is_empty(path))
         };
-        !self.is_alone
+        !self.is_standalone
             && server.is_of_member()
             && !server.is_fenced()
             && MigrationMarker::read(disk, &own).is_some()

@@ -10,7 +10,7 @@ const TTL_MS: i64 = 1 << 35;
 const PADDING: usize = 300;
 
 /// A client request: operation, path, and a number that varies the rest.
-pub(crate) type Wish = (u8, u8, u8);
+pub(crate) type Operation = (u8, u8, u8);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Node {
@@ -86,18 +86,18 @@ impl Server {
 
     /// A server that has run varied operations in two epochs, with a snapshot under load.
     pub(crate) fn used() -> Server {
-        let wishes: Vec<Wish> =
+        let operations: Vec<Operation> =
             (0..=255_u8).map(|n| (n.wrapping_mul(37) / 3, n.wrapping_mul(101) / 7, n)).collect();
         let mut server = Server::new(true);
-        server.serve(&wishes[..100]);
-        server.snapshot(&wishes[100..160], 5);
+        server.serve(&operations[..100]);
+        server.snapshot(&operations[100..160], 5);
         server.elect();
-        server.serve(&wishes[160..]);
+        server.serve(&operations[160..]);
         server
     }
 
-    pub(crate) fn serve(&mut self, wishes: &[Wish]) {
-        wishes.iter().for_each(|wish| self.grant(*wish));
+    pub(crate) fn serve(&mut self, operations: &[Operation]) {
+        operations.iter().for_each(|operation| self.grant(*operation));
     }
 
     /// A new leader begins a new epoch and a new log.
@@ -123,7 +123,7 @@ impl Server {
     }
 
     /// Writes a snapshot from the root down, and executes `pace` of the requests after each znode.
-    pub(crate) fn snapshot(&mut self, meanwhile: &[Wish], pace: usize) {
+    pub(crate) fn snapshot(&mut self, meanwhile: &[Operation], pace: usize) {
         self.roll();
         let name = format!("snapshot.{:x}", self.last);
         let mut file = [b"ZKSN".to_vec(), int(2), long(-1), int(self.state.sessions.len() as i32)].concat();
@@ -132,7 +132,7 @@ impl Server {
         let users: BTreeSet<u8> = self.state.nodes.values().filter_map(|node| node.user).collect();
         file.extend(int(users.len() as i32));
         file.extend(users.iter().flat_map(|user| [long(i64::from(*user) + 1), acl(Some(*user))].concat()));
-        let (mut open, mut wishes) = (vec!["/".to_owned()], meanwhile.iter());
+        let (mut open, mut operations) = (vec!["/".to_owned()], meanwhile.iter());
         while let Some(path) = open.pop() {
             let Some(Node { data, user, owner, stat }) = self.state.nodes.get(&path) else { continue };
             file.extend([text(path.trim_end_matches('/')), buffer(data.as_deref())].concat());
@@ -143,7 +143,7 @@ impl Server {
                     .concat(),
             );
             open.extend(self.children(&path));
-            wishes.by_ref().take(pace).for_each(|wish| self.grant(*wish));
+            operations.by_ref().take(pace).for_each(|operation| self.grant(*operation));
         }
         file.extend([text("/zookeeper"), text(""), long(-1), vec![0; 60], text("/")].concat());
         seal(&mut file);
@@ -154,7 +154,7 @@ impl Server {
             seal(&mut file);
         }
         self.files.insert(name, file);
-        wishes.for_each(|wish| self.grant(*wish));
+        operations.for_each(|operation| self.grant(*operation));
     }
 
     fn children(&self, path: &str) -> Vec<String> {
@@ -186,14 +186,14 @@ impl Server {
         [int(2), long(crcs.sum())].concat()
     }
 
-    fn grant(&mut self, wish: Wish) {
-        let session = 0x0100_5555_0000_0000 + i64::from(wish.2 % 3);
+    fn grant(&mut self, operation: Operation) {
+        let session = 0x0100_5555_0000_0000 + i64::from(operation.2 % 3);
         self.last += 1;
-        let (kind, body) = match wish.0 % 16 {
+        let (kind, body) = match operation.0 % 16 {
             _ if self.state.sessions.insert(session) => (-10, int(30_000)),
             0 => (-11, self.close(session)),
-            1 | 2 => self.multi(session, wish),
-            _ => self.change(session, wish).unwrap_or((-1, int(-101))),
+            1 | 2 => self.multi(session, operation),
+            _ => self.change(session, operation).unwrap_or((-1, int(-101))),
         };
         let digest = if self.is_modern && kind != -1 { self.digest() } else { Vec::new() };
         let txn =
@@ -223,10 +223,10 @@ impl Server {
         if self.is_modern { listed } else { Vec::new() }
     }
 
-    fn multi(&mut self, session: i64, (_, path, number): Wish) -> (i32, Vec<u8>) {
+    fn multi(&mut self, session: i64, (_, path, number): Operation) -> (i32, Vec<u8>) {
         let before = self.state.clone();
-        let parts =
-            [(3, path, number), (number, path.wrapping_add(1), path)].map(|wish| self.change(session, wish));
+        let parts = [(3, path, number), (number, path.wrapping_add(1), path)]
+            .map(|operation| self.change(session, operation));
         if parts.contains(&None) {
             self.state = before;
         }
@@ -237,7 +237,7 @@ impl Server {
     }
 
     /// Creates what isn't there, and changes or deletes what is; none if that can't be done.
-    fn change(&mut self, session: i64, (what, path, number): Wish) -> Option<(i32, Vec<u8>)> {
+    fn change(&mut self, session: i64, (what, path, number): Operation) -> Option<(i32, Vec<u8>)> {
         let path = PATHS[usize::from(path) % PATHS.len()];
         let (zxid, time_ms, is_leaf) = (Zxid(self.last), self.time_ms(), self.children(path).is_empty());
         let data = (number % 5 != 0).then(|| vec![number; usize::from(number % 4)]);

@@ -7,9 +7,9 @@ use std::io;
 use std::sync::Arc;
 
 /// The disk changes so far, and how many more succeed before the crash.
-struct Life(Mutex<(Vec<&'static str>, usize)>);
+struct CrashPlan(Mutex<(Vec<&'static str>, usize)>);
 
-impl Life {
+impl CrashPlan {
     fn step(&self, name: &'static str) -> io::Result<()> {
         let mut life = self.0.lock();
         life.1 = life.1.checked_sub(1).ok_or_else(|| io::Error::other("the process is dead"))?;
@@ -18,7 +18,7 @@ impl Life {
     }
 }
 
-impl Faults for Life {
+impl Faults for CrashPlan {
     fn intercept(&self, call: Call<'_>) -> io::Result<()> {
         match call.operation {
             Operation::Open(OpenMode::Read) | Operation::Read | Operation::Forget(_) => {}
@@ -35,7 +35,7 @@ impl Faults for Life {
 
 /// A world whose disk fails after this many changes, as if the process had died.
 pub(crate) fn dying_after(steps: usize) -> World {
-    let life = Arc::new(Life(Mutex::new((Vec::new(), steps))));
+    let life = Arc::new(CrashPlan(Mutex::new((Vec::new(), steps))));
     World { disk: Arc::new(TestDisk(life)), ..World::system() }
 }
 
@@ -44,12 +44,12 @@ fn a_crash_at_any_step_restarts_with_apaches_current_data() {
     for steps in 0.. {
         let mut server = Server::used();
         let home = Home::with(&server.files());
-        let life = Arc::new(Life(Mutex::new((Vec::new(), steps))));
+        let life = Arc::new(CrashPlan(Mutex::new((Vec::new(), steps))));
         let is_done = home
-            .folders()
+            .directories()
             .take_over(&World { disk: Arc::new(TestDisk(life.clone())), ..World::system() })
             .is_ok();
-        if home.folders().is_takeover_due(&SystemDisk).expect("it can be read") {
+        if home.directories().is_takeover_due(&SystemDisk).expect("it can be read") {
             server.serve(&[(3, 0, 1), (4, 5, 2)]);
             home.put(&server.files());
             home.take_over().expect("the migration starts over");

@@ -32,21 +32,21 @@ impl Home {
         self.0.path().join(name)
     }
 
-    pub(crate) fn folders(&self) -> Directories {
+    pub(crate) fn directories(&self) -> Directories {
         let dir = self.0.path().to_owned();
         Directories {
             znodes: dir.clone(),
             data_dir: Some(dir.clone()),
             log_dirs: vec![dir],
             chroot: Chroot::default(),
-            is_alone: true,
+            is_standalone: true,
         }
     }
 
     /// The node's state after startup, or its error, in which case nothing may have been created.
     pub(crate) fn take_over(&self) -> Result<State, String> {
         let (world, before) = (World::system(), files_in(&self.path("version-2")));
-        let outcome = self.folders().take_over(&world).map_err(|error| error.to_string());
+        let outcome = self.directories().take_over(&world).map_err(|error| error.to_string());
         assert!(files_in(&self.path("version-2")) == before, "Apache's files stay as they are");
         assert_eq!(self.path("__znodes-0").exists(), outcome.is_ok());
         outcome.map(|_| state_of(&self.tree()))
@@ -64,8 +64,8 @@ impl Home {
     }
 }
 
-pub(crate) fn files_in(folder: &Path) -> Files {
-    let entries = fs::read_dir(folder).expect("a directory").map(|entry| entry.expect("an entry"));
+pub(crate) fn files_in(dir: &Path) -> Files {
+    let entries = fs::read_dir(dir).expect("a directory").map(|entry| entry.expect("an entry"));
     entries
         .map(|entry| {
             (entry.file_name().into_string().expect("a name"), fs::read(entry.path()).expect("a file"))

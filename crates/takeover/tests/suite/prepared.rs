@@ -1,25 +1,27 @@
 //! A tree that was loaded beside the running server must equal the one that is read after it has stopped.
-use crate::apache::{Server, Wish};
+use crate::apache::{Operation, Server};
 use crate::home::{Files, Home};
 use base::{SystemDisk, World};
 use proptest::prelude::*;
 use proptest::sample::Index;
 use takeover::zookeeper::Prepared;
 
-fn requests() -> impl Strategy<Value = Vec<Wish>> {
-    proptest::collection::vec(any::<Wish>(), 1..40)
+fn requests() -> impl Strategy<Value = Vec<Operation>> {
+    proptest::collection::vec(any::<Operation>(), 1..40)
 }
 
 fn load(home: &Home) -> Prepared {
-    Prepared::load(&SystemDisk, &home.folders()).expect("the files are complete")
+    Prepared::load(&SystemDisk, &home.directories()).expect("the files are complete")
 }
 
 /// Converts these final files, compares the result with an unprepared conversion, and returns whether the copy was used.
 fn finish(home: &Home, prepared: Prepared, files: &Files) -> bool {
     std::fs::remove_dir_all(home.path("version-2")).expect("the directory exists");
     home.put(files);
-    let report =
-        home.folders().take_over_prepared(&World::system(), Some(prepared)).expect("the files are complete");
+    let report = home
+        .directories()
+        .take_over_prepared(&World::system(), Some(prepared))
+        .expect("the files are complete");
     let unprepared = Home::with(files);
     unprepared.take_over().expect("the files are complete");
     assert!(home.head() == unprepared.head(), "the two conversions differ");
@@ -43,7 +45,7 @@ proptest! {
         let visible = start + cut.index(log.len() - start);
         log[visible..].fill(0);
         home.put(&files);
-        let prepared = prepared.update(&SystemDisk, &home.folders()).expect("the log continues the copy");
+        let prepared = prepared.update(&SystemDisk, &home.directories()).expect("the log continues the copy");
 
         server.snapshot(&after, 3);
         prop_assert!(finish(&home, prepared, &server.files()));

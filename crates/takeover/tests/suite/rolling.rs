@@ -9,7 +9,7 @@ use takeover::{Directories, Result};
 use tree::{AclList, Create, CreateMode, Op, Request};
 
 fn directories(home: &Home) -> Directories {
-    Directories { is_alone: false, ..home.folders() }
+    Directories { is_standalone: false, ..home.directories() }
 }
 
 fn config(home: &Home) -> EnsembleConfig {

@@ -1,5 +1,5 @@
 //! Tests that migrating ZooKeeper's files yields either Apache's tree or an error that names a file.
-use crate::apache::{Server, Wish, entry};
+use crate::apache::{Operation, Server, entry};
 use crate::home::{Files, Home, files_in, state_of};
 use base::SystemDisk;
 use history::Znodes;
@@ -11,8 +11,8 @@ use std::time::{Duration, SystemTime};
 use takeover::{read_snapshot, write_snapshot};
 use tree::{AclList, NodeView, Owner, RawStat, SessionId, SessionImage, View, Zxid};
 
-fn wishes() -> impl Strategy<Value = Vec<Wish>> {
-    proptest::collection::vec(any::<Wish>(), 1..60)
+fn operations() -> impl Strategy<Value = Vec<Operation>> {
+    proptest::collection::vec(any::<Operation>(), 1..60)
 }
 
 fn newest_snapshot(files: &Files) -> String {
@@ -29,7 +29,7 @@ proptest! {
 
     #[test]
     fn servers_with_one_history_get_one_tree_whenever_they_wrote_snapshots(
-        before in wishes(), meanwhile in wishes(), after in wishes(), pace in 0..20_usize, is_modern: bool,
+        before in operations(), meanwhile in operations(), after in operations(), pace in 0..20_usize, is_modern: bool,
     ) {
         let (mut fuzzy, mut plain) = (Server::new(is_modern), Server::new(is_modern));
         fuzzy.serve(&before);
@@ -43,7 +43,7 @@ proptest! {
     }
 
     #[test]
-    fn a_torn_log_gives_every_whole_transaction(all in wishes(), at: Index, is_padded: bool) {
+    fn a_torn_log_gives_every_whole_transaction(all in operations(), at: Index, is_padded: bool) {
         let mut server = Server::new(true);
         let empty = server.state.clone();
         server.serve(&all);
@@ -81,7 +81,7 @@ proptest! {
     }
 
     #[test]
-    fn files_of_another_server_are_noticed(own in wishes(), other in wishes(), after in wishes()) {
+    fn files_of_another_server_are_noticed(own in operations(), other in operations(), after in operations()) {
         let count = own.len().min(other.len());
         let servers = [own, other].map(|before| {
             let mut server = Server::new(true);
@@ -217,9 +217,9 @@ fn what_apache_writes_after_a_takeover_stops_the_next_start() {
         let log = std::fs::File::options().write(true).open(home.path("version-2").join(server.log_name()));
         log.and_then(|log| log.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)))
             .expect("a time");
-        home.folders().require_one_history(&SystemDisk).map_err(|error| error.to_string())
+        home.directories().require_one_history(&SystemDisk).map_err(|error| error.to_string())
     };
-    assert!(!home.folders().is_takeover_due(&SystemDisk).expect("it can be read"));
+    assert!(!home.directories().is_takeover_due(&SystemDisk).expect("it can be read"));
     assert_eq!(touch(&server, 8_000_000_000), Ok(()), "a copy of the same files");
     server.serve(&[(3, 0, 1)]);
     assert!(
@@ -232,7 +232,7 @@ fn what_apache_writes_after_a_takeover_stops_the_next_start() {
 #[test]
 fn a_dry_run_writes_nothing() {
     let home = Home::with(&Server::used().files());
-    let report = takeover::rehearse(&SystemDisk, &[home.path("version-2")]).expect("it is whole").report;
+    let report = takeover::check_import(&SystemDisk, &[home.path("version-2")]).expect("it is whole").report;
     assert!(report.taken[1].ends_with("the tree's digest equals Apache's"), "{report:?}");
     assert_eq!(std::fs::read_dir(home.path("")).expect("a directory").count(), 1);
 }

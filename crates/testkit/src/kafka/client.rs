@@ -10,9 +10,9 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// Sends a request and unwraps the response of its API: `ask!(client, Metadata 12, MetadataRequest { .. })`.
+/// Sends a request and unwraps the response of its API: `call!(client, Metadata 12, MetadataRequest { .. })`.
 #[macro_export]
-macro_rules! ask {
+macro_rules! call {
     ($client:expr, $api:ident $version:expr, $request:expr) => {
         match {
             let request = $request.into();
@@ -23,7 +23,7 @@ macro_rules! ask {
         }
     };
 }
-pub use ask;
+pub use call;
 
 pub struct Client {
     pub stream: TcpStream,
@@ -42,7 +42,7 @@ impl Client {
     }
 
     /// Uses a longer timeout, for requests that take seconds of CPU time in a debug build and up to a minute on a busy host.
-    pub fn patient(self) -> Client {
+    pub fn with_long_timeout(self) -> Client {
         Client { time_limit: 10 * TIMEOUT, ..self }
     }
 
@@ -129,14 +129,15 @@ impl Client {
             ..Default::default()
         };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 10_000, ..Default::default() };
-        let response = ask!(self, CreateTopics 7, request);
+        let response = call!(self, CreateTopics 7, request);
         assert_eq!(response.topics[0].error_code, ErrorCode::NONE, "{:?}", response.topics[0].error_message);
         response.topics[0].topic_id
     }
 
     /// Produces one batch to a partition with acks=all and returns the result.
     pub async fn produce(&mut self, topic: &str, partition: i32, records: Bytes) -> PartitionProduceResponse {
-        let response: ProduceResponse = ask!(self, Produce 9, produce_request(topic, partition, -1, records));
+        let response: ProduceResponse =
+            call!(self, Produce 9, produce_request(topic, partition, -1, records));
         response.responses[0].partition_responses[0].clone()
     }
 }

@@ -22,7 +22,7 @@ pub struct Node {
     pub tree: EmbeddedClient,
     pub node: node::Node,
     /// The node's data directory.
-    pub folder: TempDir,
+    pub dir: TempDir,
 }
 
 impl Running {
@@ -34,13 +34,13 @@ impl Running {
     /// Completes the startup and serves clients.
     pub async fn serve(self) -> Node {
         let address = self.kafka();
-        let Running { mut node, folder } = self;
+        let Running { mut node, dir } = self;
         node.serve().await.expect("the node is serving requests");
         let tree = EmbeddedClient::connect(node.ensemble(), 30_000).await.expect("a session");
         let controller = node.controller().expect("a serving node has a controller").clone();
         let broker = node.broker().expect("a serving node has a broker").clone();
         let coordinators = node.coordinators().expect("a serving node has coordinators").clone();
-        Node { id: controller.node_id(), address, controller, broker, coordinators, tree, node, folder }
+        Node { id: controller.node_id(), address, controller, broker, coordinators, tree, node, dir }
     }
 }
 
@@ -68,14 +68,14 @@ impl Node {
 
     /// Closes the listener and all connections abruptly, as a process exit does. The rest of the node lives on in the returned
     /// value.
-    pub fn vanish(self) -> impl Sized {
-        let Node { node, tree, folder, .. } = self;
-        (node.vanish(), tree, folder)
+    pub fn close_abruptly(self) -> impl Sized {
+        let Node { node, tree, dir, .. } = self;
+        (node.close_abruptly(), tree, dir)
     }
 
     /// Shuts the node down cleanly.
     pub async fn stop(self) {
-        Running { node: self.node, folder: self.folder }.stop().await;
+        Running { node: self.node, dir: self.dir }.stop().await;
     }
 
     /// Stops the node and starts it with its data and other settings.
@@ -90,10 +90,10 @@ impl Node {
 
     /// The same; `change` gets the data directory while the node is stopped.
     pub async fn reopen_after(self, settings: &[(&str, &str)], change: impl FnOnce(&Path)) -> Running {
-        let Node { node, tree, folder, controller, broker, coordinators, .. } = self;
+        let Node { node, tree, dir, controller, broker, coordinators, .. } = self;
         drop((tree, controller, broker, coordinators));
-        let folder = Running { node, folder }.stop().await;
-        change(folder.path());
-        Bound::on(folder, settings).await.open().await
+        let dir = Running { node, dir }.stop().await;
+        change(dir.path());
+        Bound::on(dir, settings).await.open().await
     }
 }

@@ -10,12 +10,12 @@ fn connect(address: SocketAddr) -> TcpStream {
 }
 
 /// The response to a four-letter command.
-pub fn four_letter_word(address: SocketAddr, word: &str) -> String {
+pub fn four_letter_command(address: SocketAddr, word: &str) -> String {
     let mut stream = connect(address);
     stream.write_all(word.as_bytes()).expect("the word is sent");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("a text response");
-    answer
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("a text response");
+    response
 }
 
 /// The error code of an ApiVersions request in version 0, and how many APIs the response lists.
@@ -28,10 +28,10 @@ pub fn api_versions(address: SocketAddr) -> (i16, i32) {
     body.extend((-1_i16).to_be_bytes());
     let mut stream = connect(address);
     send_frame(&mut stream, &body);
-    let answer = read_frame(&mut stream);
-    assert_eq!(answer[..4], 7_i32.to_be_bytes(), "the response matches the request");
-    let error = i16::from_be_bytes([answer[4], answer[5]]);
-    (error, i32::from_be_bytes([answer[6], answer[7], answer[8], answer[9]]))
+    let response = read_frame(&mut stream);
+    assert_eq!(response[..4], 7_i32.to_be_bytes(), "the response matches the request");
+    let error = i16::from_be_bytes([response[4], response[5]]);
+    (error, i32::from_be_bytes([response[6], response[7], response[8], response[9]]))
 }
 
 fn send_frame(stream: &mut TcpStream, body: &[u8]) {
@@ -92,9 +92,9 @@ impl Session {
 
     /// The error code and body of the response to the oldest outstanding request.
     fn receive(&mut self) -> (i32, Vec<u8>) {
-        let answer = read_frame(&mut self.stream);
-        let error = i32::from_be_bytes([answer[12], answer[13], answer[14], answer[15]]);
-        (error, answer[16..].to_vec())
+        let response = read_frame(&mut self.stream);
+        let error = i32::from_be_bytes([response[12], response[13], response[14], response[15]]);
+        (error, response[16..].to_vec())
     }
 
     /// Creates a persistent znode with an open ACL and returns the error code.
@@ -107,9 +107,9 @@ impl Session {
     pub fn try_receive(&mut self) -> Option<i32> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).ok()?;
-        let mut answer = vec![0; usize::try_from(i32::from_be_bytes(length)).ok()?];
-        self.stream.read_exact(&mut answer).ok()?;
-        Some(i32::from_be_bytes([answer[12], answer[13], answer[14], answer[15]]))
+        let mut response = vec![0; usize::try_from(i32::from_be_bytes(length)).ok()?];
+        self.stream.read_exact(&mut response).ok()?;
+        Some(i32::from_be_bytes([response[12], response[13], response[14], response[15]]))
     }
 
     /// Sends a create request for a persistent znode with an open ACL, without reading the response.

@@ -26,7 +26,7 @@ pub struct Home(TempDir);
 impl Home {
     #[expect(clippy::new_without_default, reason = "it creates a directory")]
     pub fn new() -> Home {
-        Home(crate::node::new_folder())
+        Home(crate::node::new_temp_dir())
     }
 
     pub fn path(&self, name: &str) -> PathBuf {
@@ -106,7 +106,7 @@ impl Ended {
 /// A running process.
 pub struct Server {
     pid: libc::pid_t,
-    said: Vec<String>,
+    output: Vec<String>,
     stdout: Receiver<String>,
     stderr: Receiver<String>,
     ended: Receiver<ExitStatus>,
@@ -132,7 +132,7 @@ impl Server {
         let (send, ended) = channel();
         // The thread ends with the process.
         thread::spawn(move || send.send(child.wait().expect("the process can be waited for")));
-        Server { pid, said: Vec::new(), stdout, stderr, ended, is_over: false }
+        Server { pid, output: Vec::new(), stdout, stderr, ended, is_over: false }
     }
 
     /// Starts a process and waits for its line `ready`.
@@ -144,40 +144,40 @@ impl Server {
     pub fn ready(mut self) -> Server {
         loop {
             match self.stdout.recv_timeout(TIMEOUT) {
-                Ok(line) => self.said.push(line),
+                Ok(line) => self.output.push(line),
                 Err(RecvTimeoutError::Timeout) => {
                     panic!("the node did not become ready: {:#?}", self.end(libc::SIGKILL));
                 }
                 Err(RecvTimeoutError::Disconnected) => panic!("the node did not start: {:#?}", self.wait()),
             }
-            if self.said.last().is_some_and(|line| line == "ready") {
+            if self.output.last().is_some_and(|line| line == "ready") {
                 return self;
             }
         }
     }
 
     /// What it printed up to `ready`.
-    pub fn said(&self) -> &[String] {
-        &self.said
+    pub fn output(&self) -> &[String] {
+        &self.output
     }
 
     /// What follows `prefix` in the lines up to `ready`, each time.
-    pub fn all_said_after(&self, prefix: &str) -> Vec<&str> {
-        self.said.iter().filter_map(|line| line.strip_prefix(prefix)).collect()
+    pub fn all_output_after(&self, prefix: &str) -> Vec<&str> {
+        self.output.iter().filter_map(|line| line.strip_prefix(prefix)).collect()
     }
 
     /// Where ZooKeeper clients connect.
     pub fn zookeeper(&self) -> SocketAddr {
-        self.all_said_after("zookeeper listening on ")[0].parse().expect("an address")
+        self.all_output_after("zookeeper listening on ")[0].parse().expect("an address")
     }
 
     /// Where Kafka clients connect.
     pub fn kafka(&self) -> SocketAddr {
-        self.all_said_after("kafka listening on ")[0].parse().expect("an address")
+        self.all_output_after("kafka listening on ")[0].parse().expect("an address")
     }
 
     /// Waits until the process prints `text` to standard error. Returns false if it exits first.
-    pub fn wait_to_say(&self, text: &str) -> bool {
+    pub fn wait_for_output(&self, text: &str) -> bool {
         loop {
             match self.stderr.recv_timeout(TIMEOUT) {
                 Ok(line) if line.contains(text) => return true,
@@ -201,7 +201,7 @@ impl Server {
             self.signal(libc::SIGKILL);
         }
         self.is_over = true;
-        let mut stdout = std::mem::take(&mut self.said);
+        let mut stdout = std::mem::take(&mut self.output);
         stdout.extend(self.stdout.iter());
         let stderr: Vec<String> = self.stderr.iter().collect();
         let status = status.unwrap_or_else(|_| panic!("the process did not end: {stdout:#?} {stderr:#?}"));
@@ -235,8 +235,8 @@ pub fn run(command: Command) -> Ended {
 }
 
 /// Whether a file exists.
-pub fn exists(folder: &Path, name: &str) -> bool {
-    folder.join(name).exists()
+pub fn exists(dir: &Path, name: &str) -> bool {
+    dir.join(name).exists()
 }
 
 fn lines(pipe: impl std::io::Read + Send + 'static) -> Receiver<String> {

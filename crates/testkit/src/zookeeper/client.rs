@@ -209,12 +209,12 @@ pub async fn read_frame(stream: &mut TcpStream) -> Option<Bytes> {
 }
 
 /// Everything that the server sends until it closes.
-pub async fn ask(address: SocketAddr, bytes: impl AsRef<[u8]>) -> String {
+pub async fn send_raw(address: SocketAddr, bytes: impl AsRef<[u8]>) -> String {
     let mut stream = TcpStream::connect(address).await.expect("a connection");
     stream.write_all(bytes.as_ref()).await.expect("a write");
-    let mut answer = Vec::new();
-    within(stream.read_to_end(&mut answer)).await.expect("an answer");
-    String::from_utf8(answer).expect("text")
+    let mut response = Vec::new();
+    within(stream.read_to_end(&mut response)).await.expect("an answer");
+    String::from_utf8(response).expect("text")
 }
 
 /// `world:anyone:cdrwa`.

@@ -3,7 +3,7 @@ mod client;
 
 pub use client::*;
 
-use crate::node::{new_folder, zookeeper_config};
+use crate::node::{new_temp_dir, zookeeper_config};
 use crate::within;
 use base::World;
 use ensemble::{EnsembleConfig, RunningEnsemble};
@@ -18,7 +18,7 @@ pub struct Node {
     pub address: SocketAddr,
     pub frontend: RunningFrontend,
     pub running: RunningEnsemble,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 /// Starts a node with short session timeouts.
@@ -28,8 +28,8 @@ pub async fn node() -> Node {
 
 /// Starts a node whose settings `adjust` changes.
 pub async fn node_with(adjust: impl FnOnce(&mut ZooKeeperConfig, &mut EnsembleConfig)) -> Node {
-    let folder = new_folder();
-    let mut ensemble_config = EnsembleConfig::new(folder.path().to_owned(), 1, uuid::Uuid::from_u128(1));
+    let dir = new_temp_dir();
+    let mut ensemble_config = EnsembleConfig::new(dir.path().to_owned(), 1, uuid::Uuid::from_u128(1));
     ensemble_config.tick_ms = 100;
     ensemble_config.session_timeout_min_ms = 200;
     let mut config = zookeeper_config();
@@ -41,7 +41,7 @@ pub async fn node_with(adjust: impl FnOnce(&mut ZooKeeperConfig, &mut EnsembleCo
         RunningEnsemble::start(World::system(), ensemble_config, peers).expect("the ensemble starts");
     within(running.ensemble().serving()).await.expect("the ensemble serves");
     let frontend = serve(config, &running).await;
-    Node { address: frontend.local_addr().expect("a port"), frontend, running, _folder: folder }
+    Node { address: frontend.local_addr().expect("a port"), frontend, running, _dir: dir }
 }
 
 /// An open port without a server.

@@ -30,7 +30,7 @@ pub(crate) struct Model {
 
 /// The requester and time of a request.
 #[derive(Clone, Copy)]
-pub(crate) struct Asker {
+pub(crate) struct Requester {
     pub(crate) session: Option<i64>,
     pub(crate) zxid: i64,
     pub(crate) time_ms: i64,
@@ -87,30 +87,31 @@ impl Model {
     }
 
     /// Executes a request atomically, and returns the number of records.
-    pub(crate) fn run(&mut self, asker: Asker, request: &Request) -> Result<i64, TreeError> {
+    pub(crate) fn run(&mut self, requester: Requester, request: &Request) -> Result<i64, TreeError> {
         let before = self.clone();
         self.records = 0;
         self.events.clear();
         let result = match request {
             Request::Op(Op::Check { .. }) => Err(TreeError::Unimplemented),
-            Request::Op(op) => self.op(asker, op),
-            Request::Multi(ops) => ops.iter().try_for_each(|op| self.op(asker, op)),
+            Request::Op(op) => self.op(requester, op),
+            Request::Multi(ops) => ops.iter().try_for_each(|op| self.op(requester, op)),
             Request::OpenSession { id, timeout_ms, password_sha256 } => {
                 let (timeout_ms, password_sha256) = (*timeout_ms, *password_sha256);
-                let image = SessionImage { id: *id, timeout_ms, password_sha256, last_offset: asker.zxid };
+                let image =
+                    SessionImage { id: *id, timeout_ms, password_sha256, last_offset: requester.zxid };
                 self.open(image)
             }
             Request::RenewSession { id, timeout_ms } => match self.sessions.get_mut(&id.0) {
                 Some(session) => {
                     session.timeout_ms = *timeout_ms;
-                    session.last_offset = asker.zxid;
+                    session.last_offset = requester.zxid;
                     self.records += 1;
                     Ok(())
                 }
                 None => Err(TreeError::SessionExpired),
             },
-            Request::CloseSession { id } => self.close(asker, *id),
-            Request::Reap { path } => self.reap(asker, path),
+            Request::CloseSession { id } => self.close(requester, *id),
+            Request::Reap { path } => self.reap(requester, path),
             Request::Configure { .. } => unreachable!("no suite draws the server's list of members"),
         };
         match result {
@@ -134,8 +135,8 @@ impl Model {
         }
     }
 
-    fn op(&mut self, asker: Asker, op: &Op) -> Result<(), TreeError> {
-        if let Some(session) = asker.session
+    fn op(&mut self, requester: Requester, op: &Op) -> Result<(), TreeError> {
+        if let Some(session) = requester.session
             && !self.sessions.contains_key(&session)
         {
             return Err(TreeError::SessionExpired);
@@ -148,9 +149,9 @@ impl Model {
                     CreateMode::Ttl | CreateMode::TtlSequential => {
                         Owner::Ttl(create.ttl_ms.ok_or(TreeError::BadArguments)?)
                     }
-                    CreateMode::Ephemeral | CreateMode::EphemeralSequential => {
-                        Owner::Session(SessionId(asker.session.ok_or(TreeError::EphemeralOnLocalSession)?))
-                    }
+                    CreateMode::Ephemeral | CreateMode::EphemeralSequential => Owner::Session(SessionId(
+                        requester.session.ok_or(TreeError::EphemeralOnLocalSession)?,
+                    )),
                 };
                 let parent = self.node(parent(&create.path))?;
                 permit(parent, Perms::CREATE)?;
@@ -165,23 +166,29 @@ impl Model {
                 if matches!(parent.owner, Owner::Session(_)) {
                     return Err(TreeError::NoChildrenForEphemerals);
                 }
-                self.create(asker, path, create.data.clone(), create.acl.clone(), owner);
+                self.create(requester, path, create.data.clone(), create.acl.clone(), owner);
             }
-            Op::Delete { path, version } => self.delete(asker, path, *version, false)?,
-            Op::Extension(op) => self.extension(asker, op)?,
-            Op::Remove { path } => self.delete(asker, path, -1, false)?,
-            Op::DeleteContainer { path } => self.delete(asker, path, -1, true)?,
-            Op::SetData { path, data, version } => self.set(asker, path, data, *version)?,
+            Op::Delete { path, version } => self.delete(requester, path, *version, false)?,
+            Op::Extension(op) => self.extension(requester, op)?,
+            Op::Remove { path } => self.delete(requester, path, -1, false)?,
+            Op::DeleteContainer { path } => self.delete(requester, path, -1, true)?,
+            Op::SetData { path, data, version } => self.set(requester, path, data, *version)?,
             Op::Put { path, data } => {
                 if self.nodes.contains_key(&**path) {
-                    self.set(asker, path, data, -1)?;
+                    self.set(requester, path, data, -1)?;
                 } else {
                     let parent = self.node(parent(path))?;
                     permit(parent, Perms::CREATE)?;
                     if matches!(parent.owner, Owner::Session(_)) {
                         return Err(TreeError::NoChildrenForEphemerals);
                     }
-                    self.create(asker, path.to_string(), data.clone(), AclList::open(), Owner::Persistent);
+                    self.create(
+                        requester,
+                        path.to_string(),
+                        data.clone(),
+                        AclList::open(),
+                        Owner::Persistent,
+                    );
                 }
             }
             Op::SetAcl { path, acl, version } => {
@@ -190,7 +197,7 @@ impl Model {
                 if ![-1, node.stat.aversion].contains(version) {
                     return Err(TreeError::BadVersion);
                 }
-                let last_offset = self.record(asker);
+                let last_offset = self.record(requester);
                 let node = self.nodes.get_mut(&**path).ok_or(TreeError::NoNode)?;
                 node.acl = acl.clone();
                 node.stat.aversion += 1;
@@ -200,11 +207,11 @@ impl Model {
                 let stat = self.node(path)?.stat;
                 let raised =
                     [*aversion > stat.aversion, *version > stat.version || *cversion > stat.cversion];
-                if raised.contains(&true) && stat.czxid.0 != asker.zxid {
+                if raised.contains(&true) && stat.czxid.0 != requester.zxid {
                     permit(self.node(path)?, tree::COUNTER_PERMS)?;
                 }
                 for _ in raised.iter().filter(|is_raised| **is_raised) {
-                    let last_offset = self.record(asker);
+                    let last_offset = self.record(requester);
                     let node = self.nodes.get_mut(&**path).expect("it is there");
                     node.stat.version = stat.version.max(*version);
                     node.stat.cversion = stat.cversion.max(*cversion);
@@ -223,17 +230,17 @@ impl Model {
         Ok(())
     }
 
-    fn extension(&mut self, asker: Asker, op: &ExtensionOp) -> Result<(), TreeError> {
+    fn extension(&mut self, requester: Requester, op: &ExtensionOp) -> Result<(), TreeError> {
         let has_version = |node: &Node, version| [-1, node.stat.version].contains(version);
         match op {
             ExtensionOp::CreateIfNotExists(create) if create.mode.is_sequential() => {
                 Err(TreeError::BadArguments)
             }
-            ExtensionOp::CreateIfNotExists(create) => match self.op(asker, &Op::Create(create.clone())) {
+            ExtensionOp::CreateIfNotExists(create) => match self.op(requester, &Op::Create(create.clone())) {
                 Err(TreeError::NodeExists) => Ok(()),
                 other => other,
             },
-            ExtensionOp::TryRemove { path, version } => match self.delete(asker, path, *version, false) {
+            ExtensionOp::TryRemove { path, version } => match self.delete(requester, path, *version, false) {
                 Err(TreeError::NoAuth) => Err(TreeError::NoAuth),
                 _ => Ok(()),
             },
@@ -265,7 +272,7 @@ impl Model {
                         return Err(TreeError::NotEmpty);
                     }
                 }
-                paths.iter().rev().for_each(|path| self.remove(asker, path));
+                paths.iter().rev().for_each(|path| self.remove(requester, path));
                 Ok(())
             }
         }
@@ -281,13 +288,20 @@ impl Model {
         self.nodes.get(path).ok_or(TreeError::NoNode)
     }
 
-    fn record(&mut self, asker: Asker) -> i64 {
+    fn record(&mut self, requester: Requester) -> i64 {
         self.records += 1;
-        asker.zxid + self.records - 1
+        requester.zxid + self.records - 1
     }
 
-    fn create(&mut self, asker: Asker, path: String, data: Option<Bytes>, acl: AclList, owner: Owner) {
-        let (zxid, time_ms) = (Zxid(asker.zxid), asker.time_ms);
+    fn create(
+        &mut self,
+        requester: Requester,
+        path: String,
+        data: Option<Bytes>,
+        acl: AclList,
+        owner: Owner,
+    ) {
+        let (zxid, time_ms) = (Zxid(requester.zxid), requester.time_ms);
         let stat = RawStat {
             czxid: zxid,
             mzxid: zxid,
@@ -296,7 +310,7 @@ impl Model {
             mtime_ms: time_ms,
             ..RawStat::default()
         };
-        let last_offset = self.record(asker);
+        let last_offset = self.record(requester);
         self.nodes.insert(path.clone(), Node { data, acl, owner, stat, last_offset });
         let parent = parent(&path).to_owned();
         if let Some(node) = self.nodes.get_mut(&parent) {
@@ -306,7 +320,13 @@ impl Model {
         self.events.extend([(EventKind::Created, path), (EventKind::ChildrenChanged, parent)]);
     }
 
-    fn delete(&mut self, asker: Asker, path: &str, version: i32, container: bool) -> Result<(), TreeError> {
+    fn delete(
+        &mut self,
+        requester: Requester,
+        path: &str,
+        version: i32,
+        container: bool,
+    ) -> Result<(), TreeError> {
         if ["/", "/zookeeper", "/zookeeper/quota", "/zookeeper/config"].contains(&path) {
             return Err(TreeError::BadArguments);
         }
@@ -321,58 +341,64 @@ impl Model {
         if container && !matches!(node.owner, Owner::Container | Owner::Ttl(_)) {
             return Err(TreeError::BadVersion);
         }
-        self.remove(asker, path);
+        self.remove(requester, path);
         Ok(())
     }
 
-    fn remove(&mut self, asker: Asker, path: &str) {
-        self.record(asker);
+    fn remove(&mut self, requester: Requester, path: &str) {
+        self.record(requester);
         self.nodes.remove(path);
         let parent = parent(path).to_owned();
         if let Some(node) = self.nodes.get_mut(&parent) {
-            node.stat.pzxid = Zxid(asker.zxid);
+            node.stat.pzxid = Zxid(requester.zxid);
         }
         self.events.extend([(EventKind::Deleted, path.to_owned()), (EventKind::ChildrenChanged, parent)]);
     }
 
-    fn set(&mut self, asker: Asker, path: &str, data: &Option<Bytes>, version: i32) -> Result<(), TreeError> {
+    fn set(
+        &mut self,
+        requester: Requester,
+        path: &str,
+        data: &Option<Bytes>,
+        version: i32,
+    ) -> Result<(), TreeError> {
         let node = self.node(path)?;
         permit(node, Perms::WRITE)?;
         if ![-1, node.stat.version].contains(&version) {
             return Err(TreeError::BadVersion);
         }
-        let last_offset = self.record(asker);
+        let last_offset = self.record(requester);
         let node = self.nodes.get_mut(path).ok_or(TreeError::NoNode)?;
         node.data = data.clone();
         node.stat.version += 1;
-        node.stat.mzxid = Zxid(asker.zxid);
-        node.stat.mtime_ms = asker.time_ms;
+        node.stat.mzxid = Zxid(requester.zxid);
+        node.stat.mtime_ms = requester.time_ms;
         node.last_offset = last_offset;
         self.events.push((EventKind::DataChanged, path.to_owned()));
         Ok(())
     }
 
-    fn close(&mut self, asker: Asker, id: SessionId) -> Result<(), TreeError> {
+    fn close(&mut self, requester: Requester, id: SessionId) -> Result<(), TreeError> {
         self.sessions.remove(&id.0).ok_or(TreeError::SessionExpired)?;
         let owned = self.nodes.iter().filter(|(_, node)| node.owner == Owner::Session(id));
         for path in owned.map(|(path, _)| path.clone()).collect::<Vec<_>>() {
-            self.remove(asker, &path);
+            self.remove(requester, &path);
         }
-        self.record(asker);
+        self.record(requester);
         Ok(())
     }
 
-    fn reap(&mut self, asker: Asker, path: &str) -> Result<(), TreeError> {
+    fn reap(&mut self, requester: Requester, path: &str) -> Result<(), TreeError> {
         let node = self.node(path)?;
         if !self.children(path).is_empty() {
             return Err(TreeError::NotEmpty);
         }
         match node.owner {
             Owner::Container if node.stat.cversion > 0 => {}
-            Owner::Ttl(ttl_ms) if asker.time_ms - node.stat.mtime_ms > ttl_ms => {}
+            Owner::Ttl(ttl_ms) if requester.time_ms - node.stat.mtime_ms > ttl_ms => {}
             _ => return Err(TreeError::BadVersion),
         }
-        self.remove(asker, path);
+        self.remove(requester, path);
         Ok(())
     }
 }

@@ -13,7 +13,7 @@ use tree::{
 };
 
 use crate::bench::{Bench, bytes, close, open, path};
-use crate::model::{Asker, Model};
+use crate::model::{Model, Requester};
 
 const SESSIONS: std::ops::RangeInclusive<i64> = 1..=3;
 
@@ -21,7 +21,7 @@ const SESSIONS: std::ops::RangeInclusive<i64> = 1..=3;
 #[derive(Clone, Debug)]
 enum Move {
     /// A request, by a session or by the server.
-    Ask(Option<i64>, Request),
+    Submit(Option<i64>, Request),
     /// Apply at most this many in-flight transactions.
     Apply(usize),
 }
@@ -86,11 +86,11 @@ fn any_request() -> impl Strategy<Value = Request> {
 
 fn any_history() -> impl Strategy<Value = Vec<Move>> {
     let step = prop_oneof![
-        6 => (option::of(SESSIONS), any_request()).prop_map(|(session, request)| Move::Ask(session, request)),
+        6 => (option::of(SESSIONS), any_request()).prop_map(|(session, request)| Move::Submit(session, request)),
         2 => (1usize..6).prop_map(Move::Apply),
     ];
     vec(step, 1..80).prop_map(|mut moves| {
-        moves.splice(0..0, SESSIONS.map(|session| Move::Ask(None, open(session))));
+        moves.splice(0..0, SESSIONS.map(|session| Move::Submit(None, open(session))));
         moves
     })
 }
@@ -143,11 +143,11 @@ fn run(moves: &[Move]) -> (Bench, Model) {
     let mut events = Vec::new();
     for step in moves {
         match step {
-            Move::Ask(session, request) => {
+            Move::Submit(session, request) => {
                 let zxid = bench.next_offset;
                 let got = bench.prepare(*session, &[], request);
-                let asker = Asker { session: *session, zxid, time_ms: bench.now_ms };
-                let wanted = model.run(asker, request);
+                let requester = Requester { session: *session, zxid, time_ms: bench.now_ms };
+                let wanted = model.run(requester, request);
                 let records = got.as_ref().map(|prepared| prepared.txn.changes.len() as i64);
                 assert_eq!(records.map_err(|refused| refused.error), wanted, "{request:?}");
                 events.append(&mut model.events);
@@ -228,7 +228,7 @@ proptest! {
         let mut requests = later.iter();
         let mut change = |bench: &mut Bench, count: usize| {
             for step in requests.by_ref().take(count) {
-                if let Move::Ask(session, request) = step {
+                if let Move::Submit(session, request) = step {
                     let accepted = bench.prepare(*session, &[], request);
                     drop(accepted);
                     bench.apply_all();
@@ -285,7 +285,7 @@ proptest! {
     fn clearing_what_is_in_flight_forgets_it(moves in any_history(), lost in any_history()) {
         let (mut bench, model) = run(&moves);
         for step in &lost {
-            if let Move::Ask(session, request) = step {
+            if let Move::Submit(session, request) = step {
                 let accepted = bench.prepare(*session, &[], request);
                 drop(accepted);
             }
@@ -296,11 +296,11 @@ proptest! {
         // From here on, requests are validated against the tree alone.
         let mut continued = model;
         for step in &lost {
-            if let Move::Ask(session, request) = step {
+            if let Move::Submit(session, request) = step {
                 let zxid = bench.next_offset;
                 let got = bench.prepare(*session, &[], request);
-                let asker = Asker { session: *session, zxid, time_ms: bench.now_ms };
-                prop_assert_eq!(got.is_ok(), continued.run(asker, request).is_ok());
+                let requester = Requester { session: *session, zxid, time_ms: bench.now_ms };
+                prop_assert_eq!(got.is_ok(), continued.run(requester, request).is_ok());
             }
         }
         bench.apply_all();

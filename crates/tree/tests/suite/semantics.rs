@@ -701,16 +701,16 @@ fn zk_3_38_the_last_zxid_moves_after_a_whole_multi() {
     let mut bench = Bench::new();
     let before = bench.tree.last_zxid();
     let (prepared, _) = bench.run(Request::Multi(vec![create("/a"), create("/b")])).expect("accepted");
-    let misfitting = Txn {
+    let mismatched = Txn {
         zxid: Zxid(bench.next_offset),
         time_ms: 0,
         session: None,
         changes: vec![Change::Delete { path: path("/a") }, Change::Delete { path: path("/a") }].into(),
     };
     assert!(before < prepared.txn.zxid);
-    let misfit = bench.tree.apply(&misfitting, &mut Applied::default());
+    let mismatch = bench.tree.apply(&mismatched, &mut Applied::default());
     let reason = InconsistencyReason::Missing(path("/a"));
-    assert_eq!(misfit, Err(Inconsistency { zxid: misfitting.zxid, index: 1, reason }));
+    assert_eq!(mismatch, Err(Inconsistency { zxid: mismatched.zxid, index: 1, reason }));
     assert_eq!(bench.tree.last_zxid(), prepared.txn.zxid);
 }
 
@@ -842,12 +842,12 @@ fn an_inconsistent_log_is_an_error_and_not_a_panic() {
     bench.run_as(Some(7), &[], op(create_mode("/a", CreateMode::Ephemeral))).expect("created");
     for (change, reason) in cases {
         let txn = Txn { zxid: Zxid(bench.next_offset), time_ms: 0, session: None, changes: [change].into() };
-        let misfit = bench.tree.apply(&txn, &mut Applied::default()).expect_err("it doesn't fit");
-        assert_eq!(misfit.reason, reason);
+        let mismatch = bench.tree.apply(&txn, &mut Applied::default()).expect_err("it doesn't fit");
+        assert_eq!(mismatch.reason, reason);
     }
     let late = Txn { zxid: bench.tree.last_zxid(), time_ms: 0, session: None, changes: [plain("/z")].into() };
-    let misfit = bench.tree.apply(&late, &mut Applied::default()).expect_err("too late");
-    assert_eq!(misfit.reason, InconsistencyReason::OutOfOrder(late.zxid));
+    let mismatch = bench.tree.apply(&late, &mut Applied::default()).expect_err("too late");
+    assert_eq!(mismatch.reason, InconsistencyReason::OutOfOrder(late.zxid));
 }
 
 #[test]

@@ -7,7 +7,7 @@ mod ensemble;
 mod server;
 mod watches;
 
-use crate::four_letter::{self, Word};
+use crate::four_letter::{self, FourLetterCommand};
 use crate::frontend::Frontend;
 use crate::internal_client::InternalConnector;
 use serde_json::{Map, Value, json};
@@ -121,7 +121,7 @@ impl Commands {
     }
 
     /// Runs a command, by any of its names, with the query string of its URL. Returns `None` if there is no such command.
-    pub async fn answer(&self, name: &str, query: &str) -> Option<Value> {
+    pub async fn respond(&self, name: &str, query: &str) -> Option<Value> {
         let command = Command::called(name)?;
         let Named { name, always, .. } = command.named();
         let is_served = always || self.frontend.is_serving() || self.frontend.read_only.is_on();
@@ -154,7 +154,7 @@ impl Commands {
             }
             Command::LastSnapshot => server::last_snapshot(frontend),
             Command::SetTraceMask => return server::trace_mask(query),
-            Command::Dirs => server::folders(frontend).await,
+            Command::Dirs => server::dir_sizes(frontend).await,
             Command::Environment => server::environment(frontend),
             // There are no system properties: their equivalents are in the configuration.
             Command::SystemProperties => Fields::new(),
@@ -163,11 +163,11 @@ impl Commands {
             Command::Hash => of([("digests", json!([]))]),
             Command::IsReadOnly => of([("read_only", frontend.read_only.is_on().into())]),
             Command::StatReset => {
-                four_letter::reset(frontend, Word::Srst);
+                four_letter::reset(frontend, FourLetterCommand::Srst);
                 Fields::new()
             }
             Command::ConnectionStatReset => {
-                four_letter::reset(frontend, Word::Crst);
+                four_letter::reset(frontend, FourLetterCommand::Crst);
                 Fields::new()
             }
             Command::Connections => connections::all(frontend, false),

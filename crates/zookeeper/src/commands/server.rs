@@ -65,11 +65,11 @@ pub(super) async fn stats(frontend: &Arc<Frontend>) -> Fields {
 /// `configuration`.
 pub(super) fn configuration(frontend: &Frontend) -> Fields {
     let (config, ensemble) = (&frontend.config, frontend.ensemble.config());
-    let folder = ensemble.dir.display().to_string();
+    let dir = ensemble.dir.display().to_string();
     let mut fields = of([
         ("client_port", frontend.addresses().client.map_or(-1, |address| i32::from(address.port())).into()),
-        ("data_dir", folder.as_str().into()),
-        ("data_log_dir", folder.into()),
+        ("data_dir", dir.as_str().into()),
+        ("data_log_dir", dir.into()),
         ("tick_time", ensemble.tick_ms.into()),
         ("max_client_cnxns", config.max_client_cnxns.into()),
         ("min_session_timeout", ensemble.session_timeout_min_ms.into()),
@@ -90,7 +90,7 @@ pub(super) fn configuration(frontend: &Frontend) -> Fields {
 }
 
 /// `dirs`.
-pub(super) async fn folders(frontend: &Arc<Frontend>) -> Fields {
+pub(super) async fn dir_sizes(frontend: &Arc<Frontend>) -> Fields {
     let size = four_letter::data_bytes(frontend).await;
     of([("datadir_size", size.into()), ("logdir_size", size.into())])
 }

@@ -16,7 +16,7 @@ pub(super) struct RequestQueue {
 struct WaitingRead {
     /// The number of writes between this read and the previous one.
     writes_before: usize,
-    asked: RequestInfo,
+    info: RequestInfo,
     read: Read,
 }
 
@@ -51,17 +51,17 @@ impl RequestQueue {
         self.writes += count;
     }
 
-    pub(super) fn push_read(&mut self, asked: RequestInfo, read: Read) {
+    pub(super) fn push_read(&mut self, info: RequestInfo, read: Read) {
         self.reads.push_back(WaitingRead {
             writes_before: std::mem::take(&mut self.last_writes),
-            asked,
+            info,
             read,
         });
     }
 
     /// Removes the first request if it is a read.
     pub(super) fn pop_read(&mut self) -> Option<(RequestInfo, Read)> {
-        self.reads.pop_front_if(|first| first.writes_before == 0).map(|first| (first.asked, first.read))
+        self.reads.pop_front_if(|first| first.writes_before == 0).map(|first| (first.info, first.read))
     }
 
     /// Removes the first write. Reads can precede it only if the connection has closed, and they stay queued.
@@ -74,7 +74,7 @@ impl RequestQueue {
     /// Removes all reads.
     pub(super) fn take_reads(&mut self) -> Vec<RequestInfo> {
         self.last_writes = self.writes;
-        self.reads.drain(..).map(|waiting| waiting.asked).collect()
+        self.reads.drain(..).map(|waiting| waiting.info).collect()
     }
 }
 
@@ -104,7 +104,7 @@ pub(super) mod tests {
             while !line.is_empty() {
                 assert_eq!(line.len(), requests.len() - left.len());
                 match line.pop_read() {
-                    Some((asked, _)) => left += &asked.xid.to_string(),
+                    Some((info, _)) => left += &info.xid.to_string(),
                     None => {
                         line.pop_write();
                         left.push('w');
@@ -120,7 +120,7 @@ pub(super) mod tests {
         let mut line = line("w1w2w");
         line.pop_write();
         line.pop_write();
-        assert_eq!(line.take_reads().iter().map(|asked| asked.xid).collect::<Vec<_>>(), [1, 2]);
+        assert_eq!(line.take_reads().iter().map(|info| info.xid).collect::<Vec<_>>(), [1, 2]);
         line.pop_write();
         assert!(line.is_empty());
     }

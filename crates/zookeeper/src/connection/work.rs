@@ -1,6 +1,6 @@
 //! A connection's pending work: its request queue and its output. It is guarded by the connection's mutex, because several
 //! threads process it.
-use super::LINE_MAX;
+use super::IN_FLIGHT_MAX;
 use super::request_queue::RequestQueue;
 use bytes::{Buf as _, BytesMut};
 use net::Writer;
@@ -23,7 +23,7 @@ pub(super) struct Work {
     /// Whether a queued read (an auth request) must complete before the next write is validated.
     pub(super) barrier: bool,
     /// Whether responses to reads between writes have ever outpaced the socket. From then on, no write is submitted past a read.
-    pub(super) cautious: bool,
+    pub(super) is_backpressured: bool,
     /// Whether the queued write is slow and must not be overtaken.
     pub(super) alone: bool,
     /// Whether a queued write closes the session.
@@ -69,10 +69,10 @@ impl Work {
     }
 
     /// Queues up to `wanted` writes, and returns how many were queued.
-    pub(super) fn line_up_writes(&mut self, wanted: usize) -> usize {
+    pub(super) fn enqueue_writes(&mut self, wanted: usize) -> usize {
         // If the first write may pass the reads, so may the others.
         let count =
-            if self.may_pass_reads() { wanted.min(LINE_MAX.saturating_sub(self.line.len())) } else { 0 };
+            if self.may_pass_reads() { wanted.min(IN_FLIGHT_MAX.saturating_sub(self.line.len())) } else { 0 };
         self.line.push_writes(count);
         count
     }
@@ -86,7 +86,7 @@ impl Work {
     }
 
     /// Records a new response. Returns whether the caller must deliver it or wake the connection's task.
-    pub(super) fn note_answer(&mut self) -> bool {
+    pub(super) fn note_response(&mut self) -> bool {
         !std::mem::replace(&mut self.woken, true) && self.waker.is_some()
     }
 
@@ -105,7 +105,7 @@ impl Work {
             return true;
         }
         let will_be_drained = self.draining || !self.line.begins_with_read();
-        will_be_drained && !self.cautious && !self.barrier
+        will_be_drained && !self.is_backpressured && !self.barrier
     }
 
     /// Whether no work is left, either for the connection's task or for an in-flight write.
@@ -137,9 +137,12 @@ mod tests {
     #[test]
     fn writes_are_queued_together_up_to_the_limit_and_pass_no_unserved_read() {
         let mut work = Work::default();
-        assert_eq!([LINE_MAX - 2, 5, 1].map(|wanted| work.line_up_writes(wanted)), [LINE_MAX - 2, 2, 0]);
-        assert_eq!(work.line.len(), LINE_MAX);
-        assert_eq!(Work { line: line("1"), ..Work::default() }.line_up_writes(3), 0);
+        assert_eq!(
+            [IN_FLIGHT_MAX - 2, 5, 1].map(|wanted| work.enqueue_writes(wanted)),
+            [IN_FLIGHT_MAX - 2, 2, 0]
+        );
+        assert_eq!(work.line.len(), IN_FLIGHT_MAX);
+        assert_eq!(Work { line: line("1"), ..Work::default() }.enqueue_writes(3), 0);
     }
 
     #[tokio::test]
@@ -171,9 +174,9 @@ mod tests {
         writable(&socket).await;
         assert!(work.write_unattended());
         assert!(work.buffer.is_empty() && !work.woken);
-        let mut answer = [0; 6];
-        client.read_exact(&mut answer).await.expect("the response");
-        assert_eq!(&answer, b"answer");
+        let mut response = [0; 6];
+        client.read_exact(&mut response).await.expect("the response");
+        assert_eq!(&response, b"answer");
 
         work.buffer.extend_from_slice(b"answer");
         work.unattended = false;

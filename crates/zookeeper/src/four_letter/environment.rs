@@ -25,9 +25,9 @@ pub(crate) async fn configuration(frontend: &Arc<Frontend>) -> String {
     let addresses = frontend.addresses();
     put!(text, "clientPort={}\nsecureClientPort={}\n", port(addresses.client), port(addresses.secure));
     let ensemble = frontend.ensemble.config();
-    let folder = ensemble.dir.display();
-    put!(text, "dataDir={folder}\ndataDirSize={size}\n");
-    put!(text, "dataLogDir={folder}\ndataLogSize={size}\n");
+    let dir = ensemble.dir.display();
+    put!(text, "dataDir={dir}\ndataDirSize={size}\n");
+    put!(text, "dataLogDir={dir}\ndataLogSize={size}\n");
     put!(text, "tickTime={}\nmaxClientCnxns={}\n", ensemble.tick_ms, config.max_client_cnxns);
     put!(text, "minSessionTimeout={}\n", ensemble.session_timeout_min_ms);
     put!(text, "maxSessionTimeout={}\n", ensemble.session_timeout_max_ms);
@@ -45,7 +45,7 @@ pub(crate) async fn configuration(frontend: &Arc<Frontend>) -> String {
 }
 
 /// `dirs`.
-pub(super) async fn folders(frontend: &Arc<Frontend>) -> String {
+pub(super) async fn dir_sizes(frontend: &Arc<Frontend>) -> String {
     let size = data_bytes(frontend).await;
     format!("datadir_size: {size}\nlogdir_size: {size}\n")
 }
@@ -99,17 +99,17 @@ fn os_architecture() -> &'static str {
 pub(crate) async fn data_bytes(frontend: &Arc<Frontend>) -> u64 {
     let frontend = frontend.clone();
     let size = tokio::task::spawn_blocking(move || {
-        folder_size(frontend.world.disk.as_ref(), &frontend.ensemble.config().dir, DIR_DEPTH_MAX)
+        dir_size(frontend.world.disk.as_ref(), &frontend.ensemble.config().dir, DIR_DEPTH_MAX)
     });
     size.await.unwrap_or_default()
 }
 
 /// Sums the file sizes in a directory. A file that is deleted concurrently counts as empty.
-fn folder_size(disk: &dyn Disk, folder: &Path, depth: usize) -> u64 {
-    let Ok(entries) = disk.read_dir(folder) else { return 0 };
+fn dir_size(disk: &dyn Disk, dir: &Path, depth: usize) -> u64 {
+    let Ok(entries) = disk.read_dir(dir) else { return 0 };
     let sizes = entries.iter().map(|entry| match (entry.is_dir, depth) {
         (true, 0) => 0,
-        (true, depth) => folder_size(disk, &entry.path, depth - 1),
+        (true, depth) => dir_size(disk, &entry.path, depth - 1),
         (false, _) => disk.open(&entry.path, OpenMode::Read).and_then(|file| file.length()).unwrap_or(0),
     });
     sizes.sum()
@@ -122,12 +122,12 @@ mod tests {
 
     #[test]
     fn directory_sizes_include_files_in_subdirectories() {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        std::fs::create_dir(folder.path().join("sub")).expect("a subfolder");
-        std::fs::write(folder.path().join("a"), [0; 10]).expect("a file");
-        std::fs::write(folder.path().join("sub/b"), [0; 100]).expect("a file");
-        assert_eq!(folder_size(&SystemDisk, folder.path(), DIR_DEPTH_MAX), 110);
-        assert_eq!(folder_size(&SystemDisk, folder.path(), 0), 10);
-        assert_eq!(folder_size(&SystemDisk, &folder.path().join("nothing"), DIR_DEPTH_MAX), 0);
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        std::fs::create_dir(dir.path().join("sub")).expect("a subfolder");
+        std::fs::write(dir.path().join("a"), [0; 10]).expect("a file");
+        std::fs::write(dir.path().join("sub/b"), [0; 100]).expect("a file");
+        assert_eq!(dir_size(&SystemDisk, dir.path(), DIR_DEPTH_MAX), 110);
+        assert_eq!(dir_size(&SystemDisk, dir.path(), 0), 10);
+        assert_eq!(dir_size(&SystemDisk, &dir.path().join("nothing"), DIR_DEPTH_MAX), 0);
     }
 }

@@ -26,25 +26,25 @@ macro_rules! words {
     ($(#[doc = $about:literal] $variant:ident = $name:literal;)*) => {
         /// A four-letter command (`FourLetterCommands`).
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        pub(crate) enum Word {
+        pub(crate) enum FourLetterCommand {
             $(#[doc = $about] $variant,)*
         }
 
-        impl Word {
+        impl FourLetterCommand {
             /// All commands.
-            const ALL: &'static [Word] = &[$(Word::$variant,)*];
+            const ALL: &'static [FourLetterCommand] = &[$(FourLetterCommand::$variant,)*];
 
             /// The command's name.
             pub(crate) fn name(self) -> &'static str {
                 match self {
-                    $(Word::$variant => $name,)*
+                    $(FourLetterCommand::$variant => $name,)*
                 }
             }
 
             /// A description of the command's output.
             fn about(self) -> &'static str {
                 match self {
-                    $(Word::$variant => $about,)*
+                    $(FourLetterCommand::$variant => $about,)*
                 }
             }
         }
@@ -97,26 +97,26 @@ pub(crate) const TRACE_MASK_BYTES: usize = 8;
 /// The mask that `gtmk` returns: CLIENT_REQUEST, SESSION and EVENT_DELIVERY, as in ZooKeeper's `ZooTrace`.
 pub(crate) const TRACE_MASK: u64 = 306;
 
-impl Word {
+impl FourLetterCommand {
     /// The length of a command.
     pub(crate) const BYTES: usize = 4;
 
     /// The command in a connection's first four bytes, if they are one.
-    pub(crate) fn of_bytes(bytes: [u8; 4]) -> Option<Word> {
-        Word::ALL.iter().copied().find(|word| word.name().as_bytes() == bytes)
+    pub(crate) fn of_bytes(bytes: [u8; 4]) -> Option<FourLetterCommand> {
+        FourLetterCommand::ALL.iter().copied().find(|word| word.name().as_bytes() == bytes)
     }
 }
 
 /// Every four-letter command with its description.
-pub fn four_letter_words() -> impl Iterator<Item = (&'static str, &'static str)> {
-    Word::ALL.iter().map(|word| (word.name(), word.about().trim()))
+pub fn four_letter_commands() -> impl Iterator<Item = (&'static str, &'static str)> {
+    FourLetterCommand::ALL.iter().map(|word| (word.name(), word.about().trim()))
 }
 
 /// The allowed commands (`4lw.commands.whitelist`). `srvr` is always allowed because `zkServer.sh` needs it, and `hist` because
 /// `zoolog status` does. Without a whitelist `ruok` is allowed too: the probes in the Kubernetes tutorial use it, and its
 /// configuration predates the whitelist.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Whitelist(BTreeSet<Word>);
+pub struct Whitelist(BTreeSet<FourLetterCommand>);
 
 impl Default for Whitelist {
     fn default() -> Self {
@@ -127,110 +127,117 @@ impl Default for Whitelist {
 impl Whitelist {
     /// Parses a comma-separated list, in which `*` means all commands. Unknown commands are ignored, as in ZooKeeper.
     pub fn parse(list: &str) -> Whitelist {
-        let mut words = BTreeSet::from([Word::Hist, Word::Srvr]);
+        let mut words = BTreeSet::from([FourLetterCommand::Hist, FourLetterCommand::Srvr]);
         for entry in list.split(',').map(str::trim) {
             if entry == "*" {
-                words.extend(Word::ALL);
+                words.extend(FourLetterCommand::ALL);
             }
-            words.extend(Word::ALL.iter().filter(|word| word.name() == entry));
+            words.extend(FourLetterCommand::ALL.iter().filter(|word| word.name() == entry));
         }
         Whitelist(words)
     }
 
     /// Allows a command by name, as `readonlymode.enabled` does for `isro`.
     pub fn allow(&mut self, name: &str) {
-        self.0.extend(Word::ALL.iter().filter(|word| word.name() == name));
+        self.0.extend(FourLetterCommand::ALL.iter().filter(|word| word.name() == name));
     }
 
     /// Whether the command is allowed.
-    pub(crate) fn contains(&self, word: Word) -> bool {
+    pub(crate) fn contains(&self, word: FourLetterCommand) -> bool {
         self.0.contains(&word)
     }
 }
 
 /// The output of a command. `mask` is the argument of `stmk`.
-pub(crate) async fn answer(frontend: &Arc<Frontend>, word: Word, mask: u64) -> String {
-    if !frontend.config.four_letter_words.contains(word) {
+pub(crate) async fn respond(frontend: &Arc<Frontend>, word: FourLetterCommand, mask: u64) -> String {
+    if !frontend.config.four_letter_commands.contains(word) {
         return refusal(word);
     }
     let is_read_only = frontend.read_only.is_on();
     if let Some(text) = without_service(word).filter(|_| !is_read_only && !frontend.is_serving()) {
-        return if word == Word::Srvr {
+        return if word == FourLetterCommand::Srvr {
             text.to_owned() + &server::migration(frontend)
         } else {
             text.to_owned()
         };
     }
     match word {
-        Word::Conf => environment::configuration(frontend).await,
-        Word::Cons => server::connections(frontend),
-        Word::Crst => server::reset_connections(frontend),
-        Word::Dirs => environment::folders(frontend).await,
-        Word::Dump => dump::sessions(frontend),
-        Word::Envi => environment(frontend.world.disk.as_ref()),
-        Word::Gtmk => TRACE_MASK.to_string(),
+        FourLetterCommand::Conf => environment::configuration(frontend).await,
+        FourLetterCommand::Cons => server::connections(frontend),
+        FourLetterCommand::Crst => server::reset_connections(frontend),
+        FourLetterCommand::Dirs => environment::dir_sizes(frontend).await,
+        FourLetterCommand::Dump => dump::sessions(frontend),
+        FourLetterCommand::Envi => environment(frontend.world.disk.as_ref()),
+        FourLetterCommand::Gtmk => TRACE_MASK.to_string(),
         // The tree keeps no history of digests, so the list is empty.
-        Word::Hash => String::new(),
-        Word::Hist => crate::history_request::status(frontend),
-        Word::Isro => String::from(if is_read_only { "ro" } else { "rw" }),
-        Word::Mntr => numbers(frontend).await,
-        Word::Ruok => String::from("imok"),
+        FourLetterCommand::Hash => String::new(),
+        FourLetterCommand::Hist => crate::history_request::status(frontend),
+        FourLetterCommand::Isro => String::from(if is_read_only { "ro" } else { "rw" }),
+        FourLetterCommand::Mntr => numbers(frontend).await,
+        FourLetterCommand::Ruok => String::from("imok"),
         // Accepted for compatibility with scripts. The node's log filter controls tracing.
-        Word::Stmk => mask.cast_signed().to_string(),
-        Word::Srst => server::reset(frontend),
-        Word::Srvr => server::server(frontend).await,
-        Word::Stat => server::statistics(frontend).await,
-        Word::Wchc => dump::watches_by_session(frontend),
-        Word::Wchp => dump::watches_by_path(frontend),
-        Word::Wchs => dump::watches_summary(frontend),
+        FourLetterCommand::Stmk => mask.cast_signed().to_string(),
+        FourLetterCommand::Srst => server::reset(frontend),
+        FourLetterCommand::Srvr => server::server(frontend).await,
+        FourLetterCommand::Stat => server::statistics(frontend).await,
+        FourLetterCommand::Wchc => dump::watches_by_session(frontend),
+        FourLetterCommand::Wchp => dump::watches_by_path(frontend),
+        FourLetterCommand::Wchs => dump::watches_summary(frontend),
     }
 }
 
 /// Resets the statistics that `srst` or `crst` covers.
-pub(crate) fn reset(frontend: &Frontend, word: Word) {
-    let _told = match word {
-        Word::Crst => server::reset_connections(frontend),
+pub(crate) fn reset(frontend: &Frontend, word: FourLetterCommand) {
+    let _message = match word {
+        FourLetterCommand::Crst => server::reset_connections(frontend),
         _ => server::reset(frontend),
     };
 }
 
 /// The output of a command before the server has started.
-pub(crate) fn answer_without_server(allowed: &Whitelist, disk: &dyn Disk, word: Word) -> String {
+pub(crate) fn respond_without_server(
+    allowed: &Whitelist,
+    disk: &dyn Disk,
+    word: FourLetterCommand,
+) -> String {
     if !allowed.contains(word) {
         return refusal(word);
     }
     match word {
-        Word::Envi => environment(disk),
-        Word::Ruok => String::from("imok"),
-        Word::Gtmk | Word::Stmk => TRACE_MASK.to_string(),
+        FourLetterCommand::Envi => environment(disk),
+        FourLetterCommand::Ruok => String::from("imok"),
+        FourLetterCommand::Gtmk | FourLetterCommand::Stmk => TRACE_MASK.to_string(),
         other => without_service(other).unwrap_or_default().to_owned(),
     }
 }
 
 /// The output of a command while the node is not serving clients, if it differs (`AbstractFourLetterCommand`).
-fn without_service(word: Word) -> Option<&'static str> {
+fn without_service(word: FourLetterCommand) -> Option<&'static str> {
     match word {
-        Word::Envi | Word::Gtmk | Word::Ruok | Word::Stmk => None,
-        Word::Isro => Some("null"),
+        FourLetterCommand::Envi
+        | FourLetterCommand::Gtmk
+        | FourLetterCommand::Ruok
+        | FourLetterCommand::Stmk => None,
+        FourLetterCommand::Isro => Some("null"),
         // Unlike the others this one ends without a line break.
-        Word::Hash => Some("This ZooKeeper instance is not currently serving requests"),
-        Word::Conf
-        | Word::Cons
-        | Word::Crst
-        | Word::Dirs
-        | Word::Dump
-        | Word::Hist
-        | Word::Mntr
-        | Word::Srst
-        | Word::Srvr
-        | Word::Stat
-        | Word::Wchc
-        | Word::Wchp
-        | Word::Wchs => Some("This ZooKeeper instance is not currently serving requests\n"),
+        FourLetterCommand::Hash => Some("This ZooKeeper instance is not currently serving requests"),
+        FourLetterCommand::Conf
+        | FourLetterCommand::Cons
+        | FourLetterCommand::Crst
+        | FourLetterCommand::Dirs
+        | FourLetterCommand::Dump
+        | FourLetterCommand::Hist
+        | FourLetterCommand::Mntr
+        | FourLetterCommand::Srst
+        | FourLetterCommand::Srvr
+        | FourLetterCommand::Stat
+        | FourLetterCommand::Wchc
+        | FourLetterCommand::Wchp
+        | FourLetterCommand::Wchs => Some("This ZooKeeper instance is not currently serving requests\n"),
     }
 }
 
-fn refusal(word: Word) -> String {
+fn refusal(word: FourLetterCommand) -> String {
     format!("{} is not executed because it is not in the whitelist.\n", word.name())
 }
 
@@ -240,12 +247,12 @@ mod tests {
 
     #[test]
     fn every_command_is_recognised_by_its_bytes() {
-        for word in Word::ALL {
+        for word in FourLetterCommand::ALL {
             let bytes = word.name().as_bytes().first_chunk::<4>().copied().expect("words have four letters");
-            assert_eq!(Word::of_bytes(bytes), Some(*word));
+            assert_eq!(FourLetterCommand::of_bytes(bytes), Some(*word));
         }
-        assert_eq!(Word::of_bytes(*b"RUOK"), None);
-        assert_eq!(Word::of_bytes([0, 0, 0, 45]), None);
+        assert_eq!(FourLetterCommand::of_bytes(*b"RUOK"), None);
+        assert_eq!(FourLetterCommand::of_bytes([0, 0, 0, 45]), None);
     }
 
     #[test]
@@ -254,15 +261,18 @@ mod tests {
             |list: &str| -> Vec<&str> { Whitelist::parse(list).0.iter().map(|word| word.name()).collect() };
         assert_eq!(allowed(""), ["hist", "srvr"]);
         assert_eq!(allowed(" ruok , nope,,mntr"), ["hist", "mntr", "ruok", "srvr"]);
-        assert_eq!(allowed("*").len(), Word::ALL.len());
+        assert_eq!(allowed("*").len(), FourLetterCommand::ALL.len());
         let mut list = Whitelist::default();
-        assert!(list.contains(Word::Ruok) && !list.contains(Word::Isro));
+        assert!(list.contains(FourLetterCommand::Ruok) && !list.contains(FourLetterCommand::Isro));
         list.allow("isro");
-        assert!(list.contains(Word::Isro));
+        assert!(list.contains(FourLetterCommand::Isro));
     }
 
     #[test]
     fn the_rejection_has_the_exact_text() {
-        assert_eq!(refusal(Word::Ruok), "ruok is not executed because it is not in the whitelist.\n");
+        assert_eq!(
+            refusal(FourLetterCommand::Ruok),
+            "ruok is not executed because it is not in the whitelist.\n"
+        );
     }
 }

@@ -168,11 +168,11 @@ fn put_line(text: &mut String, key: &str, value: impl std::fmt::Display) {
 
 /// How many files this process has open.
 pub fn open_files(disk: &dyn Disk) -> u64 {
-    let folder = Path::new("/proc/self/fd");
+    let dir = Path::new("/proc/self/fd");
     // Since Linux 6.2, the directory's size is the number of descriptors. Listing them takes a microsecond each.
-    match disk.open(folder, OpenMode::Read).and_then(|folder| folder.length()) {
+    match disk.open(dir, OpenMode::Read).and_then(|dir| dir.length()) {
         Ok(count @ 1..) => count,
-        _ => disk.read_dir(folder).map_or(0, |entries| entries.len() as u64),
+        _ => disk.read_dir(dir).map_or(0, |entries| entries.len() as u64),
     }
 }
 

@@ -98,7 +98,7 @@ fn put_numbers(text: &mut String, frontend: &Frontend, role: Role) {
 
 /// The interest set of a connection's socket.
 pub(crate) fn interest(connection: &Snapshot) -> u8 {
-    if connection.word {
+    if connection.is_four_letter_command {
         return 0;
     }
     let reads = if connection.throttled { 0 } else { INTEREST_READ };

@@ -56,11 +56,11 @@ impl LargeRequest {
             }
             LargeRequest::Receiving { .. } => tokio::time::sleep(CHECK_INTERVAL).await,
             LargeRequest::Running { .. } => {
-                connection.heard(0);
+                connection.record_received(0);
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
             LargeRequest::Waiting(acquiring) => {
-                connection.heard(0);
+                connection.record_received(0);
                 if let Ok(permit) = tokio::time::timeout(CHECK_INTERVAL, acquiring).await {
                     let timeout_ms =
                         connection.session().map_or(0, |session| session.timeout_ms.unsigned_abs());

@@ -35,7 +35,7 @@ fn collect() {
 }
 
 /// The audit lines of a session, without the fields that identify the client.
-fn told_of(session: i64) -> Vec<String> {
+fn events_of(session: i64) -> Vec<String> {
     let session = format!("session=0x{session:x}\t");
     let lines = LINES.lock().expect("the lock is not poisoned");
     let own = lines.iter().filter_map(|line| line.strip_prefix(&session));
@@ -62,7 +62,7 @@ async fn every_kind_of_change_is_logged_with_its_outcome() {
     client.close().await;
     node.stop().await;
     assert_eq!(
-        told_of(session),
+        events_of(session),
         [
             "operation=create znode=/a znode_type=persistent result=success".to_owned(),
             format!("operation=create znode={numbered} znode_type=ephemeral_sequential result=success"),

@@ -2,38 +2,38 @@
 use ensemble::{Coordinator, EmbeddedClient, EnsembleConfig, RunningEnsemble};
 use std::collections::BTreeMap;
 use testkit::zookeeper::{
-    Client, add, ask, connect_request, create, exists, get_children, listen, node, node_with,
+    Client, add, connect_request, create, exists, get_children, listen, node, node_with, send_raw,
 };
 use zookeeper::{Whitelist, ZooKeeperConfig};
 
 #[tokio::test]
 async fn zk_3_23_a_command_is_served_on_the_client_port_and_the_connection_closes() {
     let node = node().await;
-    assert_eq!(ask(node.address, b"ruok").await, "imok");
+    assert_eq!(send_raw(node.address, b"ruok").await, "imok");
     // The line ending that nc and telnet send is ignored.
-    assert_eq!(ask(node.address, b"ruok\r\n").await, "imok");
-    assert_eq!(ask(node.address, b"isro").await, "rw");
-    assert_eq!(ask(node.address, b"gtmk").await, "306");
-    assert_eq!(ask(node.address, b"stmk\0\0\0\0\0\0\x01\x32").await, "306");
-    assert_eq!(ask(node.address, b"crst").await, "Connection stats reset.\n");
-    assert_eq!(ask(node.address, b"srst").await, "Server stats reset.\n");
-    assert_eq!(ask(node.address, b"hash").await, "");
+    assert_eq!(send_raw(node.address, b"ruok\r\n").await, "imok");
+    assert_eq!(send_raw(node.address, b"isro").await, "rw");
+    assert_eq!(send_raw(node.address, b"gtmk").await, "306");
+    assert_eq!(send_raw(node.address, b"stmk\0\0\0\0\0\0\x01\x32").await, "306");
+    assert_eq!(send_raw(node.address, b"crst").await, "Connection stats reset.\n");
+    assert_eq!(send_raw(node.address, b"srst").await, "Server stats reset.\n");
+    assert_eq!(send_raw(node.address, b"hash").await, "");
     node.stop().await;
 }
 
 #[tokio::test]
 async fn commands_that_are_not_whitelisted_report_that() {
-    let node = node_with(|config, _| config.four_letter_words = zookeeper::Whitelist::parse("ruok")).await;
-    assert_eq!(ask(node.address, b"ruok").await, "imok");
+    let node = node_with(|config, _| config.four_letter_commands = zookeeper::Whitelist::parse("ruok")).await;
+    assert_eq!(send_raw(node.address, b"ruok").await, "imok");
     assert_eq!(
-        ask(node.address, b"mntr").await,
+        send_raw(node.address, b"mntr").await,
         "mntr is not executed because it is not in the whitelist.\n"
     );
     assert_eq!(
-        ask(node.address, b"stmk").await,
+        send_raw(node.address, b"stmk").await,
         "stmk is not executed because it is not in the whitelist.\n"
     );
-    assert!(ask(node.address, b"srvr").await.starts_with("Zookeeper version: 3.9.5-"));
+    assert!(send_raw(node.address, b"srvr").await.starts_with("Zookeeper version: 3.9.5-"));
     node.stop().await;
 }
 
@@ -45,26 +45,29 @@ async fn zk_3_40_the_port_is_open_before_there_is_a_server_and_before_it_serves(
     let config = ZooKeeperConfig {
         client_port: 0,
         client_port_address: Some("127.0.0.1".to_owned()),
-        four_letter_words: Whitelist::parse("ruok,mntr,isro,envi"),
+        four_letter_commands: Whitelist::parse("ruok,mntr,isro,envi"),
         ..ZooKeeperConfig::default()
     };
     let startup_listener = listen(&config).await;
     let address = startup_listener.local_addr().expect("a port");
     let check = async || {
-        assert_eq!(ask(address, b"ruok\n").await, "imok");
-        assert_eq!(ask(address, b"srvr").await, NOT_SERVING);
-        assert_eq!(ask(address, b"mntr").await, NOT_SERVING);
-        assert_eq!(ask(address, b"isro").await, "null");
-        assert!(ask(address, b"envi").await.starts_with("Environment:\n"));
-        assert_eq!(ask(address, b"cons").await, "cons is not executed because it is not in the whitelist.\n");
+        assert_eq!(send_raw(address, b"ruok\n").await, "imok");
+        assert_eq!(send_raw(address, b"srvr").await, NOT_SERVING);
+        assert_eq!(send_raw(address, b"mntr").await, NOT_SERVING);
+        assert_eq!(send_raw(address, b"isro").await, "null");
+        assert!(send_raw(address, b"envi").await.starts_with("Environment:\n"));
+        assert_eq!(
+            send_raw(address, b"cons").await,
+            "cons is not executed because it is not in the whitelist.\n"
+        );
         assert!(
             Client::connect_with(address, &connect_request()).await.is_none(),
             "no session and no response"
         );
     };
     check().await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let settings = EnsembleConfig::new(folder.path().to_owned(), 1, uuid::Uuid::from_u128(1));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let settings = EnsembleConfig::new(dir.path().to_owned(), 1, uuid::Uuid::from_u128(1));
     let running = RunningEnsemble::start(base::World::system(), settings, None).expect("the ensemble starts");
     running.ensemble().serving().await.expect("the ensemble serves");
     let frontend = zookeeper::open(startup_listener, config, running.ensemble().clone())
@@ -72,7 +75,7 @@ async fn zk_3_40_the_port_is_open_before_there_is_a_server_and_before_it_serves(
         .expect("the front end opens");
     check().await;
     frontend.serve();
-    assert!(ask(address, b"srvr").await.contains("Mode: standalone"));
+    assert!(send_raw(address, b"srvr").await.contains("Mode: standalone"));
     Client::connect(address).await;
     frontend.stop().await;
     running.stop().await.expect("a clean stop");
@@ -83,7 +86,7 @@ async fn srvr_and_stat_have_their_lines_in_order() {
     let node = node().await;
     let mut client = node.client().await;
     client.create("/a", 0).await;
-    let srvr = ask(node.address, b"srvr").await;
+    let srvr = send_raw(node.address, b"srvr").await;
     let keys: Vec<&str> = srvr.lines().filter_map(|line| line.split(':').next()).collect();
     let expected = [
         "Zookeeper version",
@@ -102,7 +105,7 @@ async fn srvr_and_stat_have_their_lines_in_order() {
     assert_eq!(built.len(), "2026-12-20 00:00 UTC".len(), "{built}");
     assert!(srvr.contains("Mode: standalone\nNode count: 5\n"), "{srvr}");
     assert!(srvr.contains("Connections: 2\n"), "{srvr}");
-    let stat = ask(node.address, b"stat").await;
+    let stat = send_raw(node.address, b"stat").await;
     let local = client.stream.local_addr().expect("an address");
     assert!(stat.contains(&format!("Clients:\n /{local}[1](queued=0,recved=2,sent=2)\n")), "{stat}");
     assert!(stat.contains("[0](queued=0,recved=1,sent=0)\n\nLatency min/avg/max: "), "{stat}");
@@ -116,7 +119,7 @@ async fn mntr_has_the_keys_that_users_scrape() {
     client.create("/a", 0).await;
     client.create("/e", 1).await;
     client.call(exists("/a", true)).await.expect_ok();
-    let text = ask(node.address, b"mntr").await;
+    let text = send_raw(node.address, b"mntr").await;
     let metrics: BTreeMap<&str, &str> =
         text.lines().map(|line| line.split_once('\t').expect("a key and a value")).collect();
     assert!(metrics["zk_version"].starts_with("3.9.5-zoolog-"));
@@ -149,8 +152,8 @@ async fn mntr_has_the_keys_that_users_scrape() {
         assert!(metrics[key].parse::<f64>().is_ok(), "{key}");
     }
     assert_ne!(metrics["zk_open_file_descriptor_count"], "0");
-    ask(node.address, b"srst").await;
-    assert!(ask(node.address, b"mntr").await.contains("zk_op_count_create\t0\n"));
+    send_raw(node.address, b"srst").await;
+    assert!(send_raw(node.address, b"mntr").await.contains("zk_op_count_create\t0\n"));
     node.stop().await;
 }
 
@@ -162,21 +165,21 @@ async fn cons_shows_a_connections_session_and_last_operation() {
     let made = client.create("/a", 0).await;
     let zxid = client.stat(&made).await.czxid.max(zxid);
     let local = client.stream.local_addr().expect("an address");
-    let text = ask(node.address, b"cons").await;
+    let text = send_raw(node.address, b"cons").await;
     let start =
         format!(" /{local}[1](queued=0,recved=4,sent=4,sid=0x{:x},lop=EXIS,est=", client.session.session_id);
     assert!(text.starts_with(&start), "{text}");
     assert!(text.contains(&format!(",to=10000,lcxid=0x3,lzxid=0x{zxid:x},lresp=")), "{text}");
     assert!(text.contains(",minlat=0,avglat=") && text.ends_with(")\n\n"), "{text}");
-    ask(node.address, b"crst").await;
-    assert!(ask(node.address, b"cons").await.contains("recved=0,sent=0,"));
+    send_raw(node.address, b"crst").await;
+    assert!(send_raw(node.address, b"cons").await.contains("recved=0,sent=0,"));
     node.stop().await;
 }
 
 #[tokio::test]
 async fn conf_dirs_and_envi_describe_the_environment() {
     let node = node().await;
-    let conf = ask(node.address, b"conf").await;
+    let conf = send_raw(node.address, b"conf").await;
     let keys: Vec<&str> = conf.lines().filter_map(|line| line.split('=').next()).collect();
     let expected = [
         "clientPort",
@@ -194,9 +197,9 @@ async fn conf_dirs_and_envi_describe_the_environment() {
     ];
     assert_eq!(keys, expected);
     assert!(conf.starts_with(&format!("clientPort={}\n", node.address.port())));
-    let dirs = ask(node.address, b"dirs").await;
+    let dirs = send_raw(node.address, b"dirs").await;
     assert!(dirs.starts_with("datadir_size: ") && !dirs.starts_with("datadir_size: 0\n"), "{dirs}");
-    let envi = ask(node.address, b"envi").await;
+    let envi = send_raw(node.address, b"envi").await;
     assert!(envi.starts_with("Environment:\nzookeeper.version=3.9.5-zoolog-"), "{envi}");
     for key in ["host.name", "java.version", "os.name", "os.version", "user.dir"] {
         assert!(envi.contains(&format!("\n{key}=")), "{envi}");
@@ -213,7 +216,7 @@ async fn dump_and_the_watch_commands_show_sessions_ephemerals_and_watches() {
     client.call(exists("/e", true)).await.expect_ok();
     client.call(get_children("/", true)).await.expect_ok();
     client.call(add("/", 1)).await.expect_ok();
-    let dump = ask(node.address, b"dump").await;
+    let dump = send_raw(node.address, b"dump").await;
     assert!(dump.starts_with("SessionTracker dump:\nSession Sets (1)/(1):\n1 expire at "), "{dump}");
     assert!(
         dump.contains(&format!("\nephemeral nodes dump:\nSessions with Ephemerals (1):\n{session}:\n\t/e\n")),
@@ -224,10 +227,10 @@ async fn dump_and_the_watch_commands_show_sessions_ephemerals_and_watches() {
     // A child watch alone is not shown, as in ZooKeeper.
     client.call(get_children("/e", true)).await.expect_ok();
     client.call(get_children("/zookeeper", true)).await.expect_ok();
-    assert_eq!(ask(node.address, b"wchs").await, "1 connections watching 2 paths\nTotal watches:2\n");
-    let by_session = ask(node.address, b"wchc").await;
+    assert_eq!(send_raw(node.address, b"wchs").await, "1 connections watching 2 paths\nTotal watches:2\n");
+    let by_session = send_raw(node.address, b"wchc").await;
     assert!(by_session.starts_with(&format!("{session}\n\t/")), "{by_session}");
-    let by_path = ask(node.address, b"wchp").await;
+    let by_path = send_raw(node.address, b"wchp").await;
     assert!(by_path.contains(&format!("/e\n\t{session}\n")), "{by_path}");
     node.stop().await;
 }
@@ -237,17 +240,17 @@ async fn the_servers_internal_session_and_watches_are_not_counted_as_clients() {
     let node = node().await;
     let own = EmbeddedClient::connect(node.running.ensemble(), 60_000).await.expect("a session");
     let _events = own.watch("/").await.expect("a watch");
-    assert_eq!(ask(node.address, b"wchs").await, "0 connections watching 0 paths\nTotal watches:0\n");
+    assert_eq!(send_raw(node.address, b"wchs").await, "0 connections watching 0 paths\nTotal watches:0\n");
     assert_eq!(
-        (ask(node.address, b"wchc").await, ask(node.address, b"wchp").await),
+        (send_raw(node.address, b"wchc").await, send_raw(node.address, b"wchp").await),
         ("\n".into(), "\n".into())
     );
-    let dump = ask(node.address, b"dump").await;
+    let dump = send_raw(node.address, b"dump").await;
     assert!(
         dump.starts_with("SessionTracker dump:\nSession Sets (0)/(0):\nephemeral nodes dump:\n"),
         "{dump}"
     );
-    let mntr = ask(node.address, b"mntr").await;
+    let mntr = send_raw(node.address, b"mntr").await;
     assert!(mntr.contains("zk_watch_count\t0\n") && mntr.contains("zk_global_sessions\t0\n"), "{mntr}");
     own.close().await;
     node.stop().await;
@@ -258,7 +261,7 @@ async fn mntr_shows_the_nodes_quorum_and_disk_metrics() {
     let node = node().await;
     let mut client = node.client().await;
     client.create("/a", 0).await;
-    let mntr = ask(node.address, b"mntr").await;
+    let mntr = send_raw(node.address, b"mntr").await;
     let value = |name: &str| {
         let line = mntr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));
         line.unwrap_or_else(|| panic!("{name} is missing in {mntr}")).to_owned()
@@ -275,8 +278,8 @@ async fn mntr_shows_the_nodes_quorum_and_disk_metrics() {
         );
     }
     assert!(!mntr.contains("zk_leader_uptime") && !mntr.contains("proposal_size"), "{mntr}");
-    assert_eq!(ask(node.address, b"srst").await, "Server stats reset.\n");
-    assert!(ask(node.address, b"mntr").await.contains("zk_cnt_fsynctime\t0\n"));
+    assert_eq!(send_raw(node.address, b"srst").await, "Server stats reset.\n");
+    assert!(send_raw(node.address, b"mntr").await.contains("zk_cnt_fsynctime\t0\n"));
     node.stop().await;
 }
 
@@ -284,7 +287,7 @@ async fn mntr_shows_the_nodes_quorum_and_disk_metrics() {
 async fn zk_3_44_mntr_has_the_quotas_of_each_namespace() {
     let node = node().await;
     let mut client = node.client().await;
-    assert!(!ask(node.address, b"mntr").await.contains("_per_namespace"));
+    assert!(!send_raw(node.address, b"mntr").await.contains("_per_namespace"));
     for path in ["/app", "/zookeeper/quota/app"] {
         client.create(path, 0).await;
     }
@@ -295,7 +298,7 @@ async fn zk_3_44_mntr_has_the_quotas_of_each_namespace() {
         client.call(create(&path, data, 0)).await.expect_ok();
     }
     client.create("/app/one", 0).await;
-    let mntr = ask(node.address, b"mntr").await;
+    let mntr = send_raw(node.address, b"mntr").await;
     for line in
         ["count_limit_per_namespace\t5", "bytes_limit_per_namespace\t100", "count_usage_per_namespace\t2"]
     {
@@ -314,10 +317,10 @@ async fn triggered_watches_and_plaintext_connections_are_counted() {
         client.call(testkit::zookeeper::get_data("/a", true)).await.expect_ok();
     }
     writer.set("/a", b"new").await;
-    let stats = node.frontend.commands().answer("srvr", "").await.expect("a response");
+    let stats = node.frontend.commands().respond("srvr", "").await.expect("a response");
     assert_eq!(stats["server_stats"]["non_mtlslocal_conn_count"], 3);
     assert_eq!(stats["server_stats"]["non_mtlsremote_conn_count"], 0);
-    let metrics = ask(node.address, b"mntr").await;
+    let metrics = send_raw(node.address, b"mntr").await;
     for line in [
         "cnt_node_changed_watch_count\t1",
         "sum_node_changed_watch_count\t2",

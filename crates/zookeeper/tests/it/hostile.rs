@@ -11,10 +11,10 @@ use tokio::net::TcpStream;
 async fn expect_dropped(address: SocketAddr, bytes: &[u8]) {
     let mut stream = TcpStream::connect(address).await.expect("a connection");
     stream.write_all(bytes).await.expect("a write");
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // A reset also counts as a close.
-    let _ = within(stream.read_to_end(&mut answer)).await;
-    assert!(answer.is_empty(), "{answer:?}");
+    let _ = within(stream.read_to_end(&mut response)).await;
+    assert!(response.is_empty(), "{response:?}");
 }
 
 #[tokio::test]
@@ -176,11 +176,11 @@ async fn responses_delayed_one_by_one_by_a_slow_reader_arrive_in_order() {
 #[tokio::test]
 async fn a_client_that_never_reads_its_events_is_closed() {
     let node = node().await;
-    let mut deaf = node.client().await;
+    let mut non_reader = node.client().await;
     // Long paths make events large.
     let name = "n".repeat(200_000);
     let path = format!("/{name}");
-    deaf.call(add("/", 1)).await.expect_ok();
+    non_reader.call(add("/", 1)).await.expect_ok();
     let mut writer = node.client().await;
     writer.create(&path, 0).await;
     for _ in 0..200 {

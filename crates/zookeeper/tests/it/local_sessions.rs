@@ -2,7 +2,7 @@
 use bytes::Bytes;
 use jute::{ConnectRequest, MultiOp, MultiRequest, MultiResult, Request, Response};
 use testkit::zookeeper::{
-    Client, Node, ask, connect_request, create, create_request, exists, node_with, set_data,
+    Client, Node, connect_request, create, create_request, exists, node_with, send_raw, set_data,
 };
 
 async fn node(upgrades: bool) -> Node {
@@ -15,7 +15,7 @@ async fn node(upgrades: bool) -> Node {
 
 /// The numbers of local and global sessions in `mntr`.
 async fn counts(node: &Node) -> (String, String) {
-    let mntr = ask(node.address, b"mntr").await;
+    let mntr = send_raw(node.address, b"mntr").await;
     let value = |name: &str| {
         let line = mntr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t'));
         line.unwrap_or_else(|| panic!("{name} is missing in {mntr}")).to_owned()
@@ -54,7 +54,7 @@ async fn zk_3_36_a_local_session_can_do_everything_except_own_ephemerals() {
         0,
         "the log doesn't know it"
     );
-    let dump = ask(node.address, b"dump").await;
+    let dump = send_raw(node.address, b"dump").await;
     assert!(dump.starts_with("SessionTracker dump:\nLocal Session Sets (1)/(1):\n1 expire at "), "{dump}");
     assert!(dump.contains(&format!("\n\t{id}\nGlobal Session Sets (0)/(0):\n")), "{dump}");
     client.close().await;

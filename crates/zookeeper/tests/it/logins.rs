@@ -32,7 +32,7 @@ fn token(bytes: &[u8]) -> Request {
 
 fn token_in(packet: Packet) -> Option<Bytes> {
     match packet.response(SASL) {
-        Response::Sasl(answer) => answer.token,
+        Response::Sasl(response) => response.token,
         other => panic!("{other:?}"),
     }
 }
@@ -65,8 +65,8 @@ async fn log_in(client: &mut Client, user: &str, password: &str) -> Packet {
 
 async fn who_am_i(client: &mut Client) -> Vec<String> {
     match client.call(Request::WhoAmI).await.expect_ok().response(107) {
-        Response::WhoAmI(answer) => {
-            answer.client_info.iter().map(|info| format!("{}:{}", info.auth_scheme, info.user)).collect()
+        Response::WhoAmI(response) => {
+            response.client_info.iter().map(|info| format!("{}:{}", info.auth_scheme, info.user)).collect()
         }
         other => panic!("{other:?}"),
     }
@@ -85,9 +85,9 @@ async fn acls_match_the_sasl_identity() {
     let mut ann = node.client().await;
     log_in(&mut ann, "ann", "a").await.expect_ok();
     ann.call(get_data("/bobs", false)).await.expect_error(-102);
-    let mut boss = node.client().await;
-    log_in(&mut boss, "boss", "b").await.expect_ok();
-    boss.call(delete("/bobs", -1)).await.expect_ok();
+    let mut admin = node.client().await;
+    log_in(&mut admin, "boss", "b").await.expect_ok();
+    admin.call(delete("/bobs", -1)).await.expect_ok();
     node.stop().await;
 }
 
@@ -134,7 +134,7 @@ async fn a_client_of_another_ensemble_is_disconnected_before_it_writes() {
     }
     assert_eq!(who_am_i(&mut client).await, ["ip:127.0.0.1"]);
     client.create("/a", 0).await;
-    let metrics = ask(node.address, b"mntr").await;
+    let metrics = send_raw(node.address, b"mntr").await;
     for outcome in ["success", "fail", "skip"] {
         assert!(metrics.contains(&format!("zk_ensemble_auth_{outcome}\t1\n")), "{metrics}");
     }

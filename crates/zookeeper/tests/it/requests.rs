@@ -272,8 +272,8 @@ async fn zk_3_28_auth_acls_expand_and_digests_are_masked() {
     assert_eq!(response.acl[0].id.id.as_deref(), Some("user:x"));
     assert_eq!(response.stat.aversion, 1);
     // An empty list, an unknown scheme, an entry without a scheme.
-    let nobody = vec![Acl { perms: 31, id: jute::Id::default() }];
-    for bad in [vec![], acl(31, "nope", "x"), acl(31, "ip", "300.1.1.1"), nobody] {
+    let anonymous = vec![Acl { perms: 31, id: jute::Id::default() }];
+    for bad in [vec![], acl(31, "nope", "x"), acl(31, "ip", "300.1.1.1"), anonymous] {
         owner.call(set_acl("/a", bad)).await.expect_error(-114);
     }
     node.stop().await;
@@ -486,7 +486,7 @@ async fn zk_3_33_zk_3_44_quota_rejections_show_in_mntr() {
     client.call(create("/zookeeper/quota/app/zookeeper_stats", b"count=1,bytes=4", 0)).await.expect_ok();
     client.create("/app/1", 0).await;
     client.call(create("/app/2", b"", 0)).await.expect_error(-125);
-    let metrics = testkit::zookeeper::ask(node.address, b"mntr").await;
+    let metrics = testkit::zookeeper::send_raw(node.address, b"mntr").await;
     assert!(metrics.contains("zk_app_quota_exceeded_error_per_namespace\t1\n"), "{metrics}");
     node.stop().await;
 }

@@ -28,8 +28,8 @@ async fn zk_3_21_ids_encode_their_server_and_timeouts_are_clamped() {
         ensemble.session_timeout_max_ms = 40_000;
     })
     .await;
-    for (asked, given) in [(0, 4_000), (-7, 4_000), (12_345, 12_345), (i32::MAX, 40_000)] {
-        let request = ConnectRequest { timeout_ms: asked, ..connect_request() };
+    for (requested, given) in [(0, 4_000), (-7, 4_000), (12_345, 12_345), (i32::MAX, 40_000)] {
+        let request = ConnectRequest { timeout_ms: requested, ..connect_request() };
         let client = Client::connect_with(node.address, &request).await.expect("a session");
         assert_eq!(client.session.timeout_ms, given);
         assert_eq!(client.session.session_id >> 56, 1);
@@ -42,11 +42,11 @@ async fn zk_3_21_a_reconnecting_client_gets_its_newly_requested_timeout() {
     let node = node().await;
     let mut first = node.client().await;
     first.create("/e", 1).await;
-    for (asked, given) in [(20_000, 20_000), (i32::MAX, 40_000), (10_000, 10_000)] {
+    for (requested, given) in [(20_000, 20_000), (i32::MAX, 40_000), (10_000, 10_000)] {
         let request = ConnectRequest {
             session_id: first.session.session_id,
             password: first.session.password.clone(),
-            timeout_ms: asked,
+            timeout_ms: requested,
             ..connect_request()
         };
         let mut again = Client::connect_with(node.address, &request).await.expect("the session");
@@ -95,9 +95,9 @@ async fn zk_3_18_expired_sessions_and_bad_passwords_get_zeros_and_are_disconnect
     for (session_id, password) in wrong.into_iter().map(|password| (id, password)).chain(unknown) {
         let request = ConnectRequest { session_id, password, ..connect_request() };
         let mut refused = Client::connect_with(node.address, &request).await.expect("a response");
-        let answer = &refused.session;
-        assert_eq!((answer.timeout_ms, answer.session_id), (0, 0));
-        assert_eq!(answer.password.as_deref(), Some(&[0; 16][..]));
+        let response = &refused.session;
+        assert_eq!((response.timeout_ms, response.session_id), (0, 0));
+        assert_eq!(response.password.as_deref(), Some(&[0; 16][..]));
         refused.expect_end().await;
     }
     node.stop().await;
@@ -147,15 +147,15 @@ async fn an_expired_session_loses_its_connection_and_pings_keep_one_alive() {
     let node = node().await;
     let short = ConnectRequest { timeout_ms: 1_500, ..connect_request() };
     let mut silent = Client::connect_with(node.address, &short).await.expect("a session");
-    let mut lively = Client::connect_with(node.address, &short).await.expect("a session");
+    let mut active = Client::connect_with(node.address, &short).await.expect("a session");
     let mut ended = Box::pin(silent.expect_end());
     // Only the pause is ever cancelled, never a ping that awaits its response.
     while tokio::time::timeout(Duration::from_millis(100), &mut ended).await.is_err() {
-        lively.send_as(-2, &Request::Ping).await;
-        assert_eq!(lively.packet().await.expect_ok().header.xid, -2);
+        active.send_as(-2, &Request::Ping).await;
+        assert_eq!(active.packet().await.expect_ok().header.xid, -2);
     }
     drop(ended);
-    lively.create("/still-here", 1).await;
+    active.create("/still-here", 1).await;
     assert_eq!(silent.again(node.address, 0).await.expect("a response").session.session_id, 0);
     node.stop().await;
 }
@@ -223,8 +223,8 @@ async fn requests_may_follow_the_connect_request_at_once() {
     });
     stream.write_all(&out).await.expect("a write");
     read_frame(&mut stream).await.expect("a session");
-    let mut answer = read_frame(&mut stream).await.expect("a response");
-    assert_eq!(jute::ReplyHeader::decode(&mut answer).expect("a header").xid, 1);
+    let mut response = read_frame(&mut stream).await.expect("a response");
+    assert_eq!(jute::ReplyHeader::decode(&mut response).expect("a header").xid, 1);
     node.stop().await;
 }
 
@@ -242,9 +242,9 @@ async fn zk_3_40_a_stopped_front_end_refuses_connections_and_disconnects_its_cli
 
 #[tokio::test]
 async fn sessions_and_znodes_survive_a_restart() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let start = || async {
-        let config = ensemble::EnsembleConfig::new(folder.path().to_owned(), 1, uuid::Uuid::from_u128(1));
+        let config = ensemble::EnsembleConfig::new(dir.path().to_owned(), 1, uuid::Uuid::from_u128(1));
         let running = ensemble::RunningEnsemble::start(base::World::system(), config, None)
             .expect("the ensemble starts");
         within(running.ensemble().serving()).await.expect("the ensemble serves");

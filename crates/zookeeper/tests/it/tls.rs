@@ -14,13 +14,13 @@ const WHO_AM_I: i32 = 107;
 
 /// The TLS options of a server, and of a client with a certificate for `ann`.
 fn options() -> (TlsOptions, TlsOptions, tempfile::TempDir) {
-    let folder = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("a directory");
     let mut params = CertificateParams::new(Vec::new()).expect("no names");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().expect("a key"));
     let authority = authority.expect("a certificate");
     let store = |name: &str, content: String| {
-        let path = folder.path().join(name);
+        let path = dir.path().join(name);
         std::fs::write(&path, content).expect("a file");
         let (setting, source) = (name.to_owned(), StoreSource::File(path));
         Some(Store { setting, source, password: None, key_password: None })
@@ -36,7 +36,7 @@ fn options() -> (TlsOptions, TlsOptions, tempfile::TempDir) {
     ann.distinguished_name.push(DnType::CommonName, "ann");
     let of = |key_store| TlsOptions { key_store, trust_store: trust_store.clone(), ..TlsOptions::default() };
     let server = TlsOptions { client_auth: ClientAuth::Required, ..of(store("server.pem", signed(&named))) };
-    (server, of(store("ann.pem", signed(&ann))), folder)
+    (server, of(store("ann.pem", signed(&ann))), dir)
 }
 
 /// A client that uses TLS if it has TLS options.
@@ -77,37 +77,37 @@ impl Caller {
     }
 
     /// Sends a frame and returns the response; `None` if the connection closes.
-    async fn ask(&self, frame: impl FnOnce(&mut BytesMut)) -> Option<Bytes> {
+    async fn send_raw(&self, frame: impl FnOnce(&mut BytesMut)) -> Option<Bytes> {
         let mut out = BytesMut::new();
         put_frame(&mut out, frame);
         within(self.send(&out)).await.ok()?;
-        let mut answer = within(self.receive(5)).await.ok()?;
-        if answer.len() < 4 {
+        let mut response = within(self.receive(5)).await.ok()?;
+        if response.len() < 4 {
             return None;
         }
-        let length = answer.get_i32() as usize;
-        if answer.len() < length {
-            let rest = within(self.receive(length - answer.len())).await.ok()?;
-            answer.unsplit(rest);
+        let length = response.get_i32() as usize;
+        if response.len() < length {
+            let rest = within(self.receive(length - response.len())).await.ok()?;
+            response.unsplit(rest);
         }
-        Some(answer.freeze())
+        Some(response.freeze())
     }
 
     /// Opens a session and returns the client's identities as the server reports them.
     async fn introduce(&self) -> Option<Vec<String>> {
-        let mut session = self.ask(|out| connect_request().encode(out)).await?;
+        let mut session = self.send_raw(|out| connect_request().encode(out)).await?;
         assert_ne!(ConnectResponse::decode(&mut session).expect("a session").session_id, 0);
-        let mut answer = self
-            .ask(|out| {
+        let mut response = self
+            .send_raw(|out| {
                 RequestHeader { xid: 1, op: WHO_AM_I }.encode(out);
                 Request::WhoAmI.encode(out);
             })
             .await?;
-        assert_eq!(ReplyHeader::decode(&mut answer).expect("a header").err, 0);
-        let Ok(Response::WhoAmI(answer)) = Response::decode(WHO_AM_I, &mut answer) else {
+        assert_eq!(ReplyHeader::decode(&mut response).expect("a header").err, 0);
+        let Ok(Response::WhoAmI(response)) = Response::decode(WHO_AM_I, &mut response) else {
             panic!("no response")
         };
-        Some(answer.client_info.iter().map(|info| format!("{}:{}", info.auth_scheme, info.user)).collect())
+        Some(response.client_info.iter().map(|info| format!("{}:{}", info.auth_scheme, info.user)).collect())
     }
 }
 
@@ -118,7 +118,7 @@ fn with_secure_port(config: &mut ZooKeeperConfig, tls: &TlsOptions) {
 
 #[tokio::test]
 async fn acls_match_the_certificate_identity() {
-    let (server, ann, _folder) = options();
+    let (server, ann, _dir) = options();
     let node = node_with(|config, _| {
         with_secure_port(config, &server);
         config.required_schemes = vec!["x509".to_owned()];
@@ -139,14 +139,14 @@ async fn acls_match_the_certificate_identity() {
     // The plaintext port gives no certificate identity, and the TLS port serves no plaintext client.
     let plain = within(Caller::connect(node.address, None)).await.expect("a connection");
     assert_eq!(
-        plain.ask(|out| connect_request().encode(out)).await.map(|answer| answer.is_empty()),
+        plain.send_raw(|out| connect_request().encode(out)).await.map(|response| response.is_empty()),
         Some(false)
     );
     let stranger = within(Caller::connect(secure, None)).await.expect("a connection");
-    let answer = stranger.ask(|out| connect_request().encode(out)).await;
-    assert!(answer.is_none_or(|answer| ConnectResponse::decode(&mut answer.clone()).is_err()));
-    let nobody = TlsOptions { key_store: None, ..ann };
-    let refused = match within(Caller::connect(secure, Some(&nobody))).await {
+    let response = stranger.send_raw(|out| connect_request().encode(out)).await;
+    assert!(response.is_none_or(|response| ConnectResponse::decode(&mut response.clone()).is_err()));
+    let anonymous = TlsOptions { key_store: None, ..ann };
+    let refused = match within(Caller::connect(secure, Some(&anonymous))).await {
         Ok(caller) => caller.introduce().await.is_none(),
         Err(_) => true,
     };
@@ -156,7 +156,7 @@ async fn acls_match_the_certificate_identity() {
 
 #[tokio::test]
 async fn a_unified_port_accepts_clients_with_and_without_tls() {
-    let (server, ann, _folder) = options();
+    let (server, ann, _dir) = options();
     let node = node_with(|config, _| {
         config.tls = Some(server);
         config.unifies_ports = true;

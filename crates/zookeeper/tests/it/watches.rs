@@ -55,10 +55,10 @@ async fn zk_3_7_an_event_precedes_the_response_to_its_write_and_every_read_of_th
     client.call(get_data("/a", true)).await.expect_ok();
     let xid = client.send(&set_data("/a", b"x", -1)).await;
     let (zxid, kind, path) = client.event().await;
-    let answer = client.packet().await.expect_ok();
+    let response = client.packet().await.expect_ok();
     assert_eq!((kind, path.as_str()), (CHANGED, "/a"));
     // zk_3_8: the event's header has the zxid of the transaction.
-    assert_eq!((answer.header.xid, answer.header.zxid), (xid, zxid));
+    assert_eq!((response.header.xid, response.header.zxid), (xid, zxid));
     // The event for another session's write arrives before this session can read the change.
     client.call(get_data("/a", true)).await.expect_ok();
     let changed = other.set("/a", b"y").await.mzxid;
@@ -108,8 +108,8 @@ async fn zk_3_11_persistent_watches_stay_and_recursive_ones_get_no_children_even
     let node = node().await;
     let (mut plain, mut recursive, mut writer) =
         (node.client().await, node.client().await, node.client().await);
-    let answer = plain.call(add_watch("/p", 0)).await.expect_ok();
-    assert_eq!(answer.response(106), Response::AddWatch(jute::ErrorResponse { err: 0 }));
+    let response = plain.call(add_watch("/p", 0)).await.expect_ok();
+    assert_eq!(response.response(106), Response::AddWatch(jute::ErrorResponse { err: 0 }));
     recursive.call(add_watch("/p", 1)).await.expect_ok();
     for round in 0..2 {
         writer.create("/p", 0).await;
@@ -183,8 +183,8 @@ async fn zk_3_13_set_watches_sends_missed_events_and_sets_the_rest() {
     ] {
         assert_eq!(client.event().await, (-1, kind, path.to_owned()));
     }
-    let answer = client.packet().await.expect_ok();
-    assert_eq!((answer.header.xid, answer.body.len()), (-8, 0));
+    let response = client.packet().await.expect_ok();
+    assert_eq!((response.header.xid, response.body.len()), (-8, 0));
     writer.set("/same", b"x").await;
     writer.create("/missing", 0).await;
     writer.create("/quiet/k", 0).await;

@@ -26,14 +26,14 @@ impl Filter {
         else {
             return Ok(Filter { targets, warning: None });
         };
-        let remark = format!("{source} {text}: {unknown} is neither a log level nor a module; {ADVICE}");
+        let warning = format!("{source} {text}: {unknown} is neither a log level nor a module; {ADVICE}");
         if flag.is_some() && text.split(',').any(|word| word == unknown) {
-            return Err(remark);
+            return Err(warning);
         }
         if targets.default_level().is_none() {
             targets = targets.with_default(LevelFilter::INFO);
         }
-        Ok(Filter { targets, warning: Some(remark) })
+        Ok(Filter { targets, warning: Some(warning) })
     }
 }
 

@@ -10,7 +10,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-const POINTER: &str = "dynamicConfigFile";
+const DYNAMIC_FILE_KEY: &str = "dynamicConfigFile";
 
 /// Stores the entries and returns the dynamic file. If the static file cannot be changed, the dynamic file that it names is overwritten.
 ///
@@ -49,12 +49,12 @@ fn store_version(static_file: &Path, entries: &Entries) -> io::Result<PathBuf> {
     // It is read again, because the operator may have edited it since startup.
     let content = fs::read(static_file)?;
     let properties = Properties::parse(&content).map_err(io::Error::other)?;
-    if properties.get(POINTER).is_none() {
+    if properties.get(DYNAMIC_FILE_KEY).is_none() {
         replace(&with_suffix(static_file, ".bak"), &content, &like)?;
     }
     let dynamic_file = with_suffix(static_file, &format!(".dynamic.{:x}", entries.version));
     replace(&dynamic_file, entries.members.to_string().as_bytes(), &like)?;
-    let pointer = Properties::from_iter([(POINTER, dynamic_file.to_string_lossy())]).to_text();
+    let pointer = Properties::from_iter([(DYNAMIC_FILE_KEY, dynamic_file.to_string_lossy())]).to_text();
     let added = non_member_entry(entries) + &pointer;
     let edited = edit(&content, &properties, |property| is_superseded(property, entries), &added);
     replace(static_file, &edited, &like)?;
@@ -76,7 +76,7 @@ fn is_superseded(property: &Property, entries: &Entries) -> bool {
     let own = entries.own.as_ref().and_then(ClientAddress::of);
     let addresses = own.as_ref().zip(entries.client.as_ref());
     match key {
-        POINTER | "peerType" => true,
+        DYNAMIC_FILE_KEY | "peerType" => true,
         "clientPort" => addresses.is_some_and(|(entry, bound)| entry.port == bound.port),
         "clientPortAddress" => addresses.is_some_and(|(entry, bound)| entry == bound),
         _ => key.split_once('.').is_some_and(|(family, id)| {

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::thread;
 use std::time::Duration;
-use testkit::process::{Home, Server, Session, binary, exists, four_letter_word, run};
+use testkit::process::{Home, Server, Session, binary, exists, four_letter_command, run};
 
 /// The maximum number of polls in a wait.
 const POLLS_MAX: u32 = 3_000;
@@ -43,14 +43,14 @@ pub(crate) fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
 }
 
 /// Three nodes with `server.N` entries in a zoo.cfg.
-pub(crate) struct Three {
+pub(crate) struct ThreeNodes {
     pub(crate) home: Home,
     ports: Vec<u16>,
 }
 
-impl Three {
-    pub(crate) fn new() -> Three {
-        Three { home: Home::new(), ports: (0..3).map(|_| free_port()).collect() }
+impl ThreeNodes {
+    pub(crate) fn new() -> ThreeNodes {
+        ThreeNodes { home: Home::new(), ports: (0..3).map(|_| free_port()).collect() }
     }
 
     /// `serve` with a zoo.cfg and a myid, as for ZooKeeper.
@@ -97,7 +97,7 @@ impl Three {
 
 /// A node's mode in `srvr`.
 pub(crate) fn mode(address: SocketAddr) -> String {
-    let srvr = four_letter_word(address, "srvr");
+    let srvr = four_letter_command(address, "srvr");
     let mode = srvr.lines().find_map(|line| line.strip_prefix("Mode: "));
     mode.unwrap_or(srvr.trim()).to_owned()
 }
@@ -112,8 +112,8 @@ pub(crate) fn leader(servers: &[Server]) -> Option<usize> {
     servers.iter().position(|server| mode(server.zookeeper()) == "leader")
 }
 
-fn cluster_id(folder: &Path) -> String {
-    let meta = std::fs::read_to_string(folder.join("meta.properties")).expect("meta.properties");
+fn cluster_id(dir: &Path) -> String {
+    let meta = std::fs::read_to_string(dir.join("meta.properties")).expect("meta.properties");
     meta.lines().find_map(|line| line.strip_prefix("cluster.id=")).expect("a cluster id").to_owned()
 }
 
@@ -133,7 +133,7 @@ pub(crate) fn stop_all(servers: Vec<Server>) {
 
 #[test]
 fn three_zoo_cfgs_make_an_ensemble_without_a_format_step() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     let servers = three.start();
     assert_eq!(modes(&servers), ["follower", "follower", "leader"]);
     let mut first = Session::open(servers[0].zookeeper());
@@ -146,9 +146,9 @@ fn three_zoo_cfgs_make_an_ensemble_without_a_format_step() {
             assert!(session.get(&format!("/brokers/ids/{id}")).is_some(), "broker {id} is known");
         }
     }
-    let folders: Vec<String> = (1..=3).map(|id| cluster_id(&three.home.path(&id.to_string()))).collect();
-    assert!(folders.iter().all(|id| *id == folders[0]), "{folders:?}");
-    assert!(text(first.get("/cluster/id")).contains(&folders[0]));
+    let dirs: Vec<String> = (1..=3).map(|id| cluster_id(&three.home.path(&id.to_string()))).collect();
+    assert!(dirs.iter().all(|id| *id == dirs[0]), "{dirs:?}");
+    assert!(text(first.get("/cluster/id")).contains(&dirs[0]));
     let config = until("the list of servers", || {
         let mut session = Session::open(servers[1].zookeeper());
         session.get("/zookeeper/config").filter(|config| !config.is_empty())
@@ -187,7 +187,7 @@ fn probes_succeed_before_there_is_a_quorum() {
     let server = Server::spawn(command);
     let address = SocketAddr::from(([127, 0, 0, 1], client_port));
     until("the port opens", || TcpStream::connect(address).ok());
-    assert_eq!(four_letter_word(address, "ruok"), "imok");
+    assert_eq!(four_letter_command(address, "ruok"), "imok");
     assert_eq!(mode(address), "This ZooKeeper instance is not currently serving requests");
     assert!(Session::try_open(address).is_none(), "clients try another server");
     server.end(libc::SIGKILL);
@@ -195,11 +195,11 @@ fn probes_succeed_before_there_is_a_quorum() {
 
 #[test]
 fn four_letter_commands_report_the_leader_and_the_followers() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     let servers = three.start();
     let at = leader(&servers).expect("there is a leader");
     let mntr = until("both followers are up to date", || {
-        let mntr = four_letter_word(servers[at].zookeeper(), "mntr");
+        let mntr = four_letter_command(servers[at].zookeeper(), "mntr");
         mntr.contains("zk_synced_followers\t2\n").then_some(mntr)
     });
     for line in [
@@ -216,17 +216,17 @@ fn four_letter_commands_report_the_leader_and_the_followers() {
         assert!(mntr.lines().any(|found| found == line), "{line} is missing in {mntr}");
     }
     assert!(mntr.contains("\nzk_leader_uptime\t") && mntr.contains("\nzk_last_proposal_size\t"), "{mntr}");
-    let srvr = four_letter_word(servers[at].zookeeper(), "srvr");
+    let srvr = four_letter_command(servers[at].zookeeper(), "srvr");
     let proposals = srvr.lines().last().and_then(|line| line.strip_prefix("Proposal sizes last/min/max: "));
     let sizes: Vec<i64> =
         proposals.unwrap_or(&srvr).split('/').map(|size| size.parse().expect("a number")).collect();
     assert!(sizes.len() == 3 && sizes[1] > 0 && sizes[1] <= sizes[0] && sizes[0] <= sizes[2], "{srvr}");
     let follower = &servers[(at + 1) % 3];
-    let mntr = four_letter_word(follower.zookeeper(), "mntr");
+    let mntr = four_letter_command(follower.zookeeper(), "mntr");
     assert!(mntr.contains("zk_server_state\tfollower\n"), "{mntr}");
     assert!(mntr.contains("zk_quorum_size\t3\n") && !mntr.contains("zk_leader_uptime"), "{mntr}");
     assert!(mntr.contains("zk_peer_state\tfollowing - broadcast\n") && !mntr.contains("synced_followers"));
-    let conf = four_letter_word(follower.zookeeper(), "conf");
+    let conf = four_letter_command(follower.zookeeper(), "conf");
     let port = three.ports[(at + 1) % 3];
     assert!(conf.contains(&format!("quorumPort={port}\npeerType=0\nmembership: \nserver.1=")), "{conf}");
     stop_all(servers);
@@ -234,21 +234,21 @@ fn four_letter_commands_report_the_leader_and_the_followers() {
 
 #[test]
 fn a_node_without_a_majority_serves_no_clients() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     let mut servers = three.start();
     let last = servers.remove(leader(&servers).expect("there is a leader"));
     for server in servers {
         server.end(libc::SIGKILL);
     }
     until("the node stops serving", || (mode(last.zookeeper()).starts_with("This ZooKeeper")).then_some(()));
-    assert_eq!(four_letter_word(last.zookeeper(), "ruok"), "imok");
-    assert_eq!(four_letter_word(last.zookeeper(), "isro"), "null");
+    assert_eq!(four_letter_command(last.zookeeper(), "ruok"), "imok");
+    assert_eq!(four_letter_command(last.zookeeper(), "isro"), "null");
     last.end(libc::SIGTERM);
 }
 
 #[test]
 fn the_leader_may_stop_or_die() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     let mut servers = three.start();
     for (round, signal) in [libc::SIGTERM, libc::SIGKILL].into_iter().enumerate() {
         let at = until("a leader", || leader(&servers));
@@ -274,7 +274,7 @@ fn the_leader_may_stop_or_die() {
 
 #[test]
 fn a_voter_with_an_emptied_disk_comes_back_as_one() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     let mut servers = three.start();
     assert_eq!(Session::open(servers[0].zookeeper()).create("/kept", b"value"), 0);
     let at = (leader(&servers).expect("there is a leader") + 1) % 3;
@@ -315,13 +315,13 @@ fn voters_from_kafkas_voter_list_share_the_client_port() {
         .collect();
     let servers: Vec<Server> = servers.into_iter().map(Server::ready).collect();
     assert_eq!(modes(&servers), ["follower", "leader"]);
-    assert!(servers[0].all_said_after("nodes listening on ").is_empty(), "{:?}", servers[0].said());
+    assert!(servers[0].all_output_after("nodes listening on ").is_empty(), "{:?}", servers[0].output());
     stop_all(servers);
 }
 
 #[test]
 fn a_node_joins_without_a_vote() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     let servers = three.start();
     assert_eq!(Session::open(servers[0].zookeeper()).create("/before", b"1"), 0);
     let joined = Server::start(three.join(4, &[]));
@@ -344,7 +344,7 @@ fn a_node_joins_without_a_vote() {
 
 #[test]
 fn a_node_joins_as_a_voter_if_configured_to() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     let servers = three.start();
     let joined = Server::start(three.join(4, &["controller.quorum.auto.join.enable=true"]));
     until("it gets a vote", || (mode(joined.zookeeper()) == "follower").then_some(()));
@@ -354,7 +354,7 @@ fn a_node_joins_as_a_voter_if_configured_to() {
 
 #[test]
 fn an_additional_server_entry_adds_a_voter() {
-    let mut three = Three::new();
+    let mut three = ThreeNodes::new();
     let servers = three.start();
     assert_eq!(Session::open(servers[0].zookeeper()).create("/before", b"1"), 0);
     three.ports.push(free_port());
@@ -362,7 +362,7 @@ fn an_additional_server_entry_adds_a_voter() {
     assert_eq!(text(Session::open(fourth.zookeeper()).get("/before")), "1");
     let at = leader(&servers).expect("there is a leader");
     until("it gets a vote", || {
-        four_letter_word(servers[at].zookeeper(), "mntr").contains("zk_quorum_size\t4\n").then_some(())
+        four_letter_command(servers[at].zookeeper(), "mntr").contains("zk_quorum_size\t4\n").then_some(())
     });
     fourth.stop();
     stop_all(servers);
@@ -370,7 +370,7 @@ fn an_additional_server_entry_adds_a_voter() {
 
 #[test]
 fn a_server_that_may_not_be_standalone_is_an_ensemble_that_grows() {
-    let (mut three, never) = (Three::new(), "standaloneEnabled=false");
+    let (mut three, never) = (ThreeNodes::new(), "standaloneEnabled=false");
     let second = three.ports.split_off(1)[0];
     let first = Server::start(three.command(1, &[never]));
     assert_eq!(mode(first.zookeeper()), "leader");
@@ -396,7 +396,7 @@ fn a_server_that_may_not_be_standalone_is_an_ensemble_that_grows() {
 
 #[test]
 fn the_port_for_other_nodes_may_be_in_use() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     let _taken = TcpListener::bind(("127.0.0.1", three.ports[0])).expect("a free port");
     let address = format!("127.0.0.1:{}", three.ports[0]);
     run(three.command(1, &[])).assert_refused(1, &["for peers", &address, "quorumListenOnAllIPs"]);
@@ -420,7 +420,7 @@ fn a_standalone_node_can_be_joined() {
 
 #[test]
 fn a_node_of_another_cluster_is_refused() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     let servers = three.start();
     let data = format!("log.dirs={}", three.home.path("joined-5").display());
     three.home.start(&["node.id=5", &data]).stop();
@@ -432,7 +432,7 @@ fn a_node_of_another_cluster_is_refused() {
 
 #[test]
 fn two_lost_disks_of_three_leave_the_data_of_the_third() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     let servers = three.start();
     assert_eq!(Session::open(servers[0].zookeeper()).create("/kept", b"value"), 0);
     let mut last = Session::open(servers[2].zookeeper());
@@ -453,31 +453,31 @@ fn two_lost_disks_of_three_leave_the_data_of_the_third() {
 
 #[test]
 fn a_voter_of_an_earlier_cluster_is_refused() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     stop_all(three.start());
-    let (folder, aside) = (three.home.path("3"), three.home.path("aside"));
-    let other = cluster_id(&folder);
-    std::fs::rename(&folder, &aside).expect("the directory is set aside");
+    let (dir, aside) = (three.home.path("3"), three.home.path("aside"));
+    let other = cluster_id(&dir);
+    std::fs::rename(&dir, &aside).expect("the directory is set aside");
     for id in ["1", "2"] {
         std::fs::remove_dir_all(three.home.path(id)).expect("the directory is removed");
     }
     let mut servers = three.start();
     servers.remove(2).stop();
-    std::fs::remove_dir_all(&folder).expect("the directory is removed");
-    std::fs::rename(&aside, &folder).expect("the old one is back");
+    std::fs::remove_dir_all(&dir).expect("the directory is removed");
+    std::fs::rename(&aside, &dir).expect("the old one is back");
     run(three.command(3, &[])).assert_refused(1, &["cluster", &other]);
     stop_all(servers);
 }
 
 #[test]
 fn a_node_id_that_is_taken_is_rejected() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     let servers = three.start();
     let ended = run(three.join(2, &[]));
     ended.assert_refused(1, &["2", "taken"]);
     let joined = Server::start(three.join(4, &[]));
-    let folder = format!("log.dirs={}", three.home.path("other").display());
-    let ended = run(three.join(4, &[&folder]));
+    let dir = format!("log.dirs={}", three.home.path("other").display());
+    let ended = run(three.join(4, &[&dir]));
     ended.assert_refused(1, &["4", "taken"]);
     assert_eq!(mode(joined.zookeeper()), "observer", "the one that was there first serves on");
     joined.stop();

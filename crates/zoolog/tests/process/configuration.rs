@@ -1,9 +1,9 @@
 //! The effect of configuration files on a running node.
-use testkit::process::{Home, Server, Session, four_letter_word};
+use testkit::process::{Home, Server, Session, four_letter_command};
 
 fn conf(server: &Server) -> Vec<(String, String)> {
-    let answer = four_letter_word(server.zookeeper(), "conf");
-    answer
+    let response = four_letter_command(server.zookeeper(), "conf");
+    response
         .lines()
         .filter_map(|line| line.split_once('='))
         .map(|(k, v)| (k.to_owned(), v.to_owned()))

@@ -1,9 +1,9 @@
 //! `zoolog recover`: one server is left, and the others come back with old disks or new ones.
-use crate::cluster::{Three, leader, mode, stop_all, until};
+use crate::cluster::{ThreeNodes, leader, mode, stop_all, until};
 use std::process::Command;
-use testkit::process::{Ended, Server, Session, four_letter_word, run};
+use testkit::process::{Ended, Server, Session, four_letter_command, run};
 
-impl Three {
+impl ThreeNodes {
     /// `recover` with the configuration of a server.
     fn recover(&self, id: usize, arguments: &[&str]) -> Ended {
         let mut command: Command = self.home.command();
@@ -14,7 +14,7 @@ impl Three {
 
 #[test]
 fn one_server_continues_alone_and_the_others_join_it() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     let mut servers = three.start();
     assert_eq!(Session::open(servers[0].zookeeper()).create("/kept", b"value"), 0);
     let last = (leader(&servers).expect("there is a leader") + 1) % 3;
@@ -29,12 +29,12 @@ fn one_server_continues_alone_and_the_others_join_it() {
     });
     assert_eq!(written, 0);
     stop_all(servers);
-    let asked = three.recover(last + 1, &[]);
-    asked.assert_failed_with(&["nothing was changed", "--yes"]);
-    let told = asked.stdout.join("\n");
+    let requested = three.recover(last + 1, &[]);
+    requested.assert_failed_with(&["nothing was changed", "--yes"]);
+    let reported = requested.stdout.join("\n");
     for part in [&format!("data of node {}", last + 1), "cluster ", "(this node)", "of epoch", "will be lost"]
     {
-        assert!(told.contains(part), "{part} is missing in {told}");
+        assert!(reported.contains(part), "{part} is missing in {reported}");
     }
     let done = three.recover(last + 1, &["--yes"]);
     assert_eq!(done.status.code(), Some(0), "{done:#?}");
@@ -57,7 +57,7 @@ fn one_server_continues_alone_and_the_others_join_it() {
         assert!(session.get("/missed").is_none(), "the logs are the same again");
     }
     until("all vote again", || {
-        four_letter_word(survivor.zookeeper(), "mntr").contains("zk_quorum_size\t3\n").then_some(())
+        four_letter_command(survivor.zookeeper(), "mntr").contains("zk_quorum_size\t3\n").then_some(())
     });
     assert_eq!(mode(survivor.zookeeper()), "leader");
     stop_all(others.into_iter().chain([survivor]).collect());
@@ -65,7 +65,7 @@ fn one_server_continues_alone_and_the_others_join_it() {
 
 #[test]
 fn without_data_there_is_nothing_to_recover() {
-    let three = Three::new();
+    let three = ThreeNodes::new();
     let refused = three.recover(1, &["--yes"]);
     refused.assert_failed_with(&["contains no znodes"]);
     assert!(!three.home.path("1/meta.properties").exists(), "nothing is created");

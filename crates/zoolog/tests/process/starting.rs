@@ -1,5 +1,5 @@
 //! A node's startup output, its ports, and its data across restarts.
-use testkit::process::{Home, Session, api_versions, exists, four_letter_word, run};
+use testkit::process::{Home, Session, api_versions, exists, four_letter_command, run};
 
 #[test]
 fn version_and_help_describe_the_binary() {
@@ -27,11 +27,11 @@ fn port_0_takes_free_ports_and_prints_them() {
     let home = Home::new();
     let server = home.start(&[]);
     assert_ne!((server.zookeeper().port(), server.kafka().port()), (0, 0));
-    assert_eq!(server.all_said_after("data in "), [home.path("data").display().to_string()]);
-    assert_eq!(server.all_said_after("try: ").len(), 3);
-    assert!(server.all_said_after("try: ")[0].contains(&server.zookeeper().to_string()));
-    assert_eq!(server.said().last().map(String::as_str), Some("ready"));
-    assert!(four_letter_word(server.zookeeper(), "srvr").contains("Mode: standalone"));
+    assert_eq!(server.all_output_after("data in "), [home.path("data").display().to_string()]);
+    assert_eq!(server.all_output_after("try: ").len(), 3);
+    assert!(server.all_output_after("try: ")[0].contains(&server.zookeeper().to_string()));
+    assert_eq!(server.output().last().map(String::as_str), Some("ready"));
+    assert!(four_letter_command(server.zookeeper(), "srvr").contains("Mode: standalone"));
     let (error, apis) = api_versions(server.kafka());
     assert!(error == 0 && apis > 20, "{error} {apis}");
     server.stop();
@@ -41,12 +41,12 @@ fn port_0_takes_free_ports_and_prints_them() {
 fn an_empty_value_disables_a_front_end() {
     let home = Home::new();
     let zookeeper = home.start(&["listeners="]);
-    assert!(zookeeper.all_said_after("kafka listening on ").is_empty(), "{:?}", zookeeper.said());
+    assert!(zookeeper.all_output_after("kafka listening on ").is_empty(), "{:?}", zookeeper.output());
     let mut session = Session::open(zookeeper.zookeeper());
     assert!(session.get("/brokers").is_none() && session.create("/own", b"") == 0);
     zookeeper.stop();
     let kafka = home.start(&["clientPort="]);
-    assert!(kafka.all_said_after("zookeeper listening on ").is_empty(), "{:?}", kafka.said());
+    assert!(kafka.all_output_after("zookeeper listening on ").is_empty(), "{:?}", kafka.output());
     assert_eq!(api_versions(kafka.kafka()).0, 0);
     kafka.stop();
 }

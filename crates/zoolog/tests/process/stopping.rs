@@ -44,7 +44,7 @@ fn a_second_signal_ends_the_process_at_once() {
         session.send_get("/large");
     }
     server.signal(libc::SIGTERM);
-    let stopping = server.wait_to_say("a second signal terminates the node");
+    let stopping = server.wait_for_output("a second signal terminates the node");
     assert!(stopping, "the node logs that it is stopping");
     let ended = server.end(libc::SIGTERM);
     assert_eq!(ended.status.code(), Some(128 + libc::SIGTERM), "{ended:#?}");

@@ -75,18 +75,22 @@ fn cast(array: &dyn Array, to: &DataType) -> Result<ArrayRef, ArrowError> {
 }
 
 /// Inverts the bits of negative numbers. The function is its own inverse.
-fn turned(bits: i64) -> i64 {
+fn flip_negative(bits: i64) -> i64 {
     if bits < 0 { bits ^ i64::MAX } else { bits }
 }
 
 impl Cell {
     pub(super) fn double(number: f64) -> Cell {
         // Adding zero normalizes negative zero.
-        Cell::Double { bits: turned((number + 0.0).to_bits() as i64) }
+        Cell::Double { bits: flip_negative((number + 0.0).to_bits() as i64) }
     }
 
     pub(super) fn as_double(&self) -> Option<f64> {
-        if let Cell::Double { bits } = self { Some(f64::from_bits(turned(*bits) as u64)) } else { None }
+        if let Cell::Double { bits } = self {
+            Some(f64::from_bits(flip_negative(*bits) as u64))
+        } else {
+            None
+        }
     }
 
     pub(super) fn as_whole(&self) -> Option<i64> {

@@ -33,10 +33,10 @@ fn restarted(brokers: &[i32], partition: PartitionView) -> ClusterView {
 }
 
 fn next(view: &ClusterView) -> Option<PartitionState> {
-    match judged(view).as_slice() {
+    match actions_for(view).as_slice() {
         [] => None,
         [Action::Write(next)] => Some(next.state.clone()),
-        duties => panic!("{duties:?}"),
+        actions => panic!("{actions:?}"),
     }
 }
 

@@ -322,10 +322,10 @@ impl Group {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         self.protocol_type.as_deref() == Some(protocol_type)
-            && protocols.iter().any(|protocol| self.everybody_supports(&protocol.name))
+            && protocols.iter().any(|protocol| self.all_members_support(&protocol.name))
     }
 
-    pub(crate) fn everybody_supports(&self, protocol: &str) -> bool {
+    pub(crate) fn all_members_support(&self, protocol: &str) -> bool {
         self.support.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
@@ -333,7 +333,7 @@ impl Group {
     pub(crate) fn select_protocol(&self) -> Option<Arc<str>> {
         let mut votes: HashMap<&Arc<str>, usize> = HashMap::new();
         for member in self.members.values() {
-            if let Some(name) = member.vote(|name| self.everybody_supports(name)) {
+            if let Some(name) = member.vote(|name| self.all_members_support(name)) {
                 *votes.entry(name).or_default() += 1;
             }
         }
@@ -476,7 +476,12 @@ impl Group {
     }
 
     /// Completes a parked JoinGroup. Returns false if there is none.
-    pub(crate) fn answer_join(&mut self, member_id: &str, reply: JoinReply, effects: &mut Effects) -> bool {
+    pub(crate) fn respond_to_join(
+        &mut self,
+        member_id: &str,
+        reply: JoinReply,
+        effects: &mut Effects,
+    ) -> bool {
         let Some(member) = self.members.get_mut(member_id) else { return false };
         let Some(ticket) = member.awaiting_join.take() else { return false };
         self.awaiting_joins -= 1;

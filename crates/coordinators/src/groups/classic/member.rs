@@ -61,12 +61,12 @@ impl Member {
     }
 
     /// Whether it needs no heartbeat: it has a parked request and has completed a rebalance.
-    pub(crate) fn vouched_for(&self) -> bool {
+    pub(crate) fn is_heartbeat_exempt(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }
 
     /// The first of its strategies that all members support.
-    pub(crate) fn vote(&self, everybody: impl Fn(&str) -> bool) -> Option<&Arc<str>> {
-        self.protocols.iter().map(|protocol| &protocol.name).find(|name| everybody(name))
+    pub(crate) fn vote(&self, is_supported_by_all: impl Fn(&str) -> bool) -> Option<&Arc<str>> {
+        self.protocols.iter().map(|protocol| &protocol.name).find(|name| is_supported_by_all(name))
     }
 }

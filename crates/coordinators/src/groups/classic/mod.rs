@@ -116,7 +116,7 @@ impl Classic {
                 .notes
                 .push(GroupRecord::Group { group_id: self.group.id.clone(), value: Some(write.value) });
             if !matches!(write.then, AfterCommit::Nothing) {
-                effects.thens.push(write.then);
+                effects.on_commit.push(write.then);
             }
         }
         made

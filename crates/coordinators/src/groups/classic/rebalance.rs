@@ -25,13 +25,13 @@ impl Group {
         ticket: Ticket,
         effects: &mut Effects,
     ) {
-        let nobody: Arc<str> = Arc::from("");
+        let empty: Arc<str> = Arc::from("");
         if let Some(reason) = &request.reason {
             tracing::debug!(group = &*self.id, member = &*request.member_id, reason, "a member is joining");
         }
         if !self.has_room_for(&request.member_id, limits) {
             self.remove(&request.member_id, effects);
-            effects.joins.push((ticket, JoinReply::refused(nobody, ErrorCode::GROUP_MAX_SIZE_REACHED)));
+            effects.joins.push((ticket, JoinReply::refused(empty, ErrorCode::GROUP_MAX_SIZE_REACHED)));
         } else if request.member_id.is_empty() {
             self.join_new(now, limits, request, fresh_id, ticket, effects);
         } else {
@@ -347,7 +347,7 @@ impl Group {
         let ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
         for id in ids {
             let reply = self.current_join_reply(&id);
-            self.answer_join(&id, reply, effects);
+            self.respond_to_join(&id, reply, effects);
             self.renew(now, &id);
             if let Some(member) = self.members.get_mut(&id) {
                 member.is_new = false;
@@ -527,11 +527,11 @@ impl Group {
                     reply.skip_assignment = leads;
                     reply.members = if leads && current { self.joined_members() } else { Vec::new() };
                 }
-                self.answer_join(&new_id, reply, effects);
+                self.respond_to_join(&new_id, reply, effects);
             }
             Err(error) => {
                 let reply = JoinReply { error, member_id: Arc::from(""), ..reply };
-                self.answer_join(&new_id, reply, effects);
+                self.respond_to_join(&new_id, reply, effects);
                 self.set_member(
                     &new_id,
                     old_protocols,
@@ -583,11 +583,11 @@ impl Group {
         &mut self,
         now: Now,
         limits: &Limits,
-        leavers: Vec<LeavingMember>,
+        leaving_members: Vec<LeavingMember>,
         effects: &mut Effects,
     ) -> Vec<(LeavingMember, ErrorCode)> {
-        let mut results = Vec::with_capacity(leavers.len());
-        for leaver in leavers {
+        let mut results = Vec::with_capacity(leaving_members.len());
+        for leaver in leaving_members {
             let error = self.remove_leaver(&leaver, effects);
             results.push((leaver, error));
         }
@@ -657,7 +657,7 @@ impl Group {
                 continue;
             }
             member.expires_at = None;
-            if member.vouched_for() {
+            if member.is_heartbeat_exempt() {
                 continue;
             }
             tracing::info!(
@@ -718,7 +718,7 @@ impl Group {
     }
 
     /// Makes all members with parked requests rejoin, because the group is about to be converted to another type.
-    pub(crate) fn send_back(&mut self, now: Now, effects: &mut Effects) {
+    pub(crate) fn require_rejoin(&mut self, now: Now, effects: &mut Effects) {
         let ids: Vec<Arc<str>> = self.members.keys().cloned().collect();
         for id in ids {
             self.park_join(&id, None, effects);

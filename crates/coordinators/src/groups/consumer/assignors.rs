@@ -59,21 +59,21 @@ impl Assignor {
 }
 
 /// Each topic with its subscribers, in the given order.
-fn audiences(
+fn subscribers_by_topic(
     members: &[Subscriber],
     order: impl Iterator<Item = usize>,
 ) -> BTreeMap<(TopicId, usize), Vec<usize>> {
-    let mut audiences: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+    let mut subscribers_by_topic: BTreeMap<_, Vec<usize>> = BTreeMap::new();
     for member in order {
         for topic in &members[member].topics {
-            let audience = audiences.entry(*topic).or_default();
+            let audience = subscribers_by_topic.entry(*topic).or_default();
             // A member may name a topic that its regular expression matches too.
             if audience.last() != Some(&member) {
                 audience.push(member);
             }
         }
     }
-    audiences
+    subscribers_by_topic
 }
 
 fn range(members: &[Subscriber]) -> Vec<Target<TopicId>> {
@@ -81,7 +81,7 @@ fn range(members: &[Subscriber]) -> Vec<Target<TopicId>> {
     let mut order: Vec<usize> = (0..members.len()).collect();
     order.sort_by_key(|member| (members[*member].instance_id.is_none(), &members[*member].instance_id));
     let mut targets = vec![Target::new(); members.len()];
-    for ((topic, partitions), audience) in audiences(members, order.into_iter()) {
+    for ((topic, partitions), audience) in subscribers_by_topic(members, order.into_iter()) {
         let mut next = (0..).map(|index| (topic, index));
         for (place, member) in audience.iter().enumerate() {
             let count = partitions / audience.len() + usize::from(place < partitions % audience.len());
@@ -103,9 +103,9 @@ struct Pool {
 fn uniform(members: &[Subscriber]) -> Vec<Target<TopicId>> {
     let mut loads = vec![0; members.len()];
     let mut pools = pools(members, &mut loads);
-    pools.iter_mut().for_each(|pool| pool.hand_out(&mut loads));
+    pools.iter_mut().for_each(|pool| pool.assign_unowned(&mut loads));
     for _ in 0..ROUNDS_MAX {
-        if pools.iter_mut().map(|pool| pool.even_out(&mut loads)).sum::<usize>() == 0 {
+        if pools.iter_mut().map(|pool| pool.balance_loads(&mut loads)).sum::<usize>() == 0 {
             break;
         }
     }
@@ -119,7 +119,7 @@ fn uniform(members: &[Subscriber]) -> Vec<Target<TopicId>> {
 /// Builds the pools with the partitions that members keep from their last targets. Pools with the fewest subscribers come first.
 fn pools(members: &[Subscriber], loads: &mut [usize]) -> Vec<Pool> {
     let mut topics: BTreeMap<Vec<usize>, Vec<(TopicId, usize)>> = BTreeMap::new();
-    for (topic, audience) in audiences(members, 0..members.len()) {
+    for (topic, audience) in subscribers_by_topic(members, 0..members.len()) {
         topics.entry(audience).or_default().push(topic);
     }
     let owned =
@@ -155,30 +155,30 @@ impl Pool {
     }
 
     /// Assigns each unowned partition to the least loaded member.
-    fn hand_out(&mut self, loads: &mut [usize]) {
-        let mut takers = self.by_load(loads);
+    fn assign_unowned(&mut self, loads: &mut [usize]) {
+        let mut recipients = self.by_load(loads);
         for unit in std::mem::take(&mut self.unowned) {
-            let Some((load, place)) = takers.pop_first() else { return };
+            let Some((load, place)) = recipients.pop_first() else { return };
             self.shares[place].push(unit);
             loads[self.members[place]] += 1;
-            takers.insert((load + 1, place));
+            recipients.insert((load + 1, place));
         }
     }
 
     /// Moves partitions from the most to the least loaded members while their loads differ by two or more. Returns the number
     /// moved.
-    fn even_out(&mut self, loads: &mut [usize]) -> usize {
-        let mut takers = self.by_load(loads);
-        let mut givers = takers.clone();
+    fn balance_loads(&mut self, loads: &mut [usize]) -> usize {
+        let mut recipients = self.by_load(loads);
+        let mut donors = recipients.clone();
         let mut moved = 0;
-        while let (Some((most, giver)), Some(&(least, taker))) = (givers.pop_last(), takers.first())
+        while let (Some((most, donor)), Some(&(least, taker))) = (donors.pop_last(), recipients.first())
             && most > least + 1
         {
-            let Some(unit) = self.shares[giver].pop() else { continue };
+            let Some(unit) = self.shares[donor].pop() else { continue };
             self.shares[taker].push(unit);
-            for (place, before, now) in [(giver, most, most - 1), (taker, least, least + 1)] {
+            for (place, before, now) in [(donor, most, most - 1), (taker, least, least + 1)] {
                 loads[self.members[place]] = now;
-                for sorted in [&mut givers, &mut takers] {
+                for sorted in [&mut donors, &mut recipients] {
                     sorted.remove(&(before, place));
                     sorted.insert((now, place));
                 }

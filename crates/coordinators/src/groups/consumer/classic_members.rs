@@ -70,14 +70,14 @@ impl Draft<'_, ConsumerGroup> {
     }
 
     /// LeaveGroup, by which an administrator also removes members of the consumer protocol.
-    pub(crate) fn dismiss(
+    pub(crate) fn handle_leave(
         &mut self,
-        leavers: Vec<LeavingMember>,
+        leaving_members: Vec<LeavingMember>,
         context: &Context<'_>,
     ) -> Vec<(LeavingMember, ErrorCode)> {
         let before = self.members.len();
-        let mut results = Vec::with_capacity(leavers.len());
-        for leaver in leavers {
+        let mut results = Vec::with_capacity(leaving_members.len());
+        for leaver in leaving_members {
             let found = match leaver.instance_id.as_deref() {
                 Some(instance) if leaver.member_id.is_empty() => {
                     self.static_member(instance).cloned().ok_or(ErrorCode::UNKNOWN_MEMBER_ID)
@@ -124,7 +124,7 @@ impl ConsumerGroup {
     }
 
     /// Makes a member rejoin, and waits for it at most its rebalance timeout.
-    fn call_back(&mut self, sender: &Sender, context: &Context<'_>) -> ErrorCode {
+    fn request_rejoin(&mut self, sender: &Sender, context: &Context<'_>) -> ErrorCode {
         self.timers.ensure(
             &sender.id,
             Wait::Rebalance,
@@ -148,7 +148,7 @@ impl ConsumerGroup {
             .ok_or(ErrorCode::INCONSISTENT_GROUP_PROTOCOL)?;
         // A member that must revoke partitions has to do that first.
         if self.assignments.epoch() > holding.epoch && holding.progress != Progress::Unrevoked {
-            return Err(self.call_back(&sender, context));
+            return Err(self.request_rejoin(&sender, context));
         }
         self.timers.set(id, Wait::Sync, None);
         self.timers.set(
@@ -187,6 +187,6 @@ impl ConsumerGroup {
         // Without members of the consumer protocol, only a join triggers the computation of the next target.
         let is_behind =
             holding.epoch < self.assignments.epoch() || self.awaits_target(&request.group_id, context);
-        if has_a_step_to_take || is_behind { Err(self.call_back(&sender, context)) } else { Ok(()) }
+        if has_a_step_to_take || is_behind { Err(self.request_rejoin(&sender, context)) } else { Ok(()) }
     }
 }

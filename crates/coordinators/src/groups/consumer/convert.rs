@@ -73,8 +73,9 @@ impl Draft<'_, ConsumerGroup> {
             return None;
         }
         let strategy = self.common_strategy()?;
-        let member =
-            |(id, profile): (&Str, &Arc<Profile>)| self.bequeath(id, profile, strategy, context.view);
+        let member = |(id, profile): (&Str, &Arc<Profile>)| {
+            self.to_classic_member(id, profile, strategy, context.view)
+        };
         let mut members: Vec<MemberValue> = self.members.iter().map(member).collect::<Option<_>>()?;
         let leader = members.first().map(|member| member.member_id.clone());
         if !self.is_settled() {
@@ -116,7 +117,7 @@ impl ConsumerGroup {
     }
 
     /// Converts a classic member to the form in which a classic group stores it.
-    fn bequeath(
+    fn to_classic_member(
         &self,
         id: &Str,
         profile: &Profile,

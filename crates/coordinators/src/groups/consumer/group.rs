@@ -24,7 +24,7 @@ pub(crate) struct ConsumerGroup {
     /// When the subscribed topics are next compared with the cluster's, in monotonic milliseconds.
     pub(super) topics_due: u64,
     /// When each regular expression was last matched here.
-    pub(super) looks: BTreeMap<Str, PatternRefresh>,
+    pub(super) pattern_refreshes: BTreeMap<Str, PatternRefresh>,
 }
 
 /// State derived from the members and the regular expressions.

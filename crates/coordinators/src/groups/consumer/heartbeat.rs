@@ -5,7 +5,7 @@ use super::pattern::Matched;
 use super::record::{ConsumerRecord, Matches, Profile, listed, partitions, sort};
 use crate::groups::modern::{
     Change, Client, Draft, JOINING, LEAVING, NAME_BYTES_MAX, Progress, Refusal, STATIC_LEAVE_EPOCH, Wait,
-    detached, hurried_ms, require, require_name, topics_hash,
+    detached, require, require_name, shortened_interval_ms, topics_hash,
 };
 use crate::machine::Context;
 use controller::ClusterView;
@@ -34,7 +34,7 @@ pub(crate) struct Heartbeat<'a> {
 /// The outcome of a heartbeat.
 #[derive(Debug)]
 pub(crate) enum HeartbeatResult {
-    Answered(Response),
+    Responded(Response),
     /// The caller must retry with the topics that match this regular expression.
     Unmatched(Str),
 }
@@ -85,7 +85,7 @@ impl Draft<'_, ConsumerGroup> {
     ) -> Result<HeartbeatResult, Refusal> {
         let request = beat.request;
         if matches!(request.member_epoch, LEAVING | STATIC_LEAVE_EPOCH) {
-            return self.leave(request, context).map(HeartbeatResult::Answered);
+            return self.leave(request, context).map(HeartbeatResult::Responded);
         }
         let id = if request.member_epoch == JOINING {
             self.admit(request, context)?
@@ -124,13 +124,13 @@ impl Draft<'_, ConsumerGroup> {
             || is_full(request)
             || !(Arc::ptr_eq(&before, &holding) || before.assigned.keys().eq(holding.assigned.keys()));
         let interval_ms = context.view.group_config(&request.group_id).consumer_heartbeat_interval_ms;
-        Ok(HeartbeatResult::Answered(Response {
+        Ok(HeartbeatResult::Responded(Response {
             member_id: Some(id),
             member_epoch: holding.epoch,
             heartbeat_interval_ms: if self.is_settled() {
                 interval_ms
             } else {
-                hurried_ms(interval_ms, self.members.len())
+                shortened_interval_ms(interval_ms, self.members.len())
             },
             assignment: is_news.then(|| Assignment { topic_partitions: listed(holding.assigned.keys()) }),
             ..Default::default()
@@ -192,7 +192,7 @@ impl Draft<'_, ConsumerGroup> {
         let known = self.patterns.get(pattern).cloned();
         let counts =
             |look: &&mut PatternRefresh| known.is_some_and(|known| Arc::ptr_eq(&known, &look.matches));
-        let Some(look) = self.looks.get_mut(pattern).filter(counts) else { return true };
+        let Some(look) = self.pattern_refreshes.get_mut(pattern).filter(counts) else { return true };
         if context.now.monotonic < look.compare_at {
             return false;
         }
@@ -213,7 +213,7 @@ impl Draft<'_, ConsumerGroup> {
             self.write(ConsumerRecord::Pattern(pattern.clone(), Some(matches.clone())));
         }
         let (matched_at, compare_at) = (context.now.monotonic, context.now.plus(PATTERN_REFRESH_MS));
-        self.looks.insert(
+        self.pattern_refreshes.insert(
             pattern.clone(),
             PatternRefresh { matches, matched_at, all_topics: matched.all_topics, compare_at },
         );
@@ -231,7 +231,7 @@ fn is_full(request: &Request) -> bool {
 /// The member's profile updated from the heartbeat, or `None` if the heartbeat sets no fields. Omitted fields keep their values.
 fn changed_profile(known: Option<&Profile>, beat: Heartbeat<'_>) -> Result<Option<Profile>, Refusal> {
     let Heartbeat { request, client, .. } = beat;
-    let says_nothing = |known: &Profile| {
+    let is_unchanged = |known: &Profile| {
         [&request.rack_id, &request.subscribed_topic_regex, &request.server_assignor]
             .into_iter()
             .all(Option::is_none)
@@ -239,7 +239,7 @@ fn changed_profile(known: Option<&Profile>, beat: Heartbeat<'_>) -> Result<Optio
             && (known.client_id.as_str(), known.client_host.as_str()) == (client.id, client.host)
             && classic(known).is_none()
     };
-    if known.is_some_and(says_nothing) {
+    if known.is_some_and(is_unchanged) {
         return Ok(None);
     }
     // A joining member sends all fields, so omitted ones are not inherited.

@@ -57,7 +57,8 @@ impl ConsumerGroup {
     /// Whether the target is behind the group's epoch, and may be computed now.
     pub(super) fn awaits_target(&self, group_id: &str, context: &Context<'_>) -> bool {
         let interval_ms = context.view.group_config(group_id).consumer_assignment_interval_ms;
-        self.epoch() > self.assignments.epoch() && self.assignments.has_rested(context.now, interval_ms)
+        self.epoch() > self.assignments.epoch()
+            && self.assignments.has_interval_elapsed(context.now, interval_ms)
     }
 
     fn next_targets(&self, context: &Context<'_>) -> Vec<Change<TopicId>> {
@@ -115,7 +116,7 @@ impl Draft<'_, ConsumerGroup> {
     fn drop_unused_pattern(&mut self, former: Option<&Profile>) {
         let Some(pattern) = former.and_then(pattern_of) else { return };
         if self.index.patterns.of(pattern) == 0 {
-            self.looks.remove(pattern);
+            self.pattern_refreshes.remove(pattern);
             self.write(ConsumerRecord::Pattern(pattern.clone(), None));
         }
     }
@@ -173,7 +174,7 @@ impl Draft<'_, ConsumerGroup> {
 
     /// Starts the timers of members that have none, and removes the members whose timers have expired.
     pub(crate) fn tick(&mut self, group_id: &str, context: &Context<'_>) {
-        for id in self.timers.take_noted() {
+        for id in self.timers.take_changed() {
             let Some(profile) = self.members.get(&id).cloned() else {
                 self.timers.forget(&id);
                 continue;
@@ -184,7 +185,7 @@ impl Draft<'_, ConsumerGroup> {
             }
         }
         let before = self.members.len();
-        while let Some((id, wait)) = self.timers.take_late(context.now.monotonic) {
+        while let Some((id, wait)) = self.timers.take_expired(context.now.monotonic) {
             tracing::info!(group = group_id, member = %id, "removed a group member: {}", wait.missed());
             self.remove(&id);
         }

@@ -118,7 +118,7 @@ impl<K: Ord + Clone> Assignments<K> {
 
     /// Whether the assignment interval has passed since the last target. A timestamp in the future counts as passed, so a clock
     /// that was set back causes no delay.
-    pub(crate) fn has_rested(&self, now: Now, interval_ms: i32) -> bool {
+    pub(crate) fn has_interval_elapsed(&self, now: Now, interval_ms: i32) -> bool {
         let age_ms = self.epoch.as_ref().map(|epoch| now.wall.saturating_sub(epoch.assignment_timestamp));
         age_ms.is_none_or(|age_ms| !(0..i64::from(interval_ms)).contains(&age_ms))
     }

@@ -115,8 +115,9 @@ impl<K: Ord + Clone> CurrentAssignment<K> {
         // While one revocation is in progress, no other starts, unless the member's own subscription change requires it.
         let is_busy = owns_any(&self.revoking);
         let mut assigned = self.assigned.clone();
-        let goes = |unit: &Unit<K>| !is_allowed(unit) || !(is_busy || target.contains(unit));
-        let mut revoking: BTreeMap<_, _> = assigned.extract_if(.., |unit, _| goes(unit)).collect_btree();
+        let is_revoked = |unit: &Unit<K>| !is_allowed(unit) || !(is_busy || target.contains(unit));
+        let mut revoking: BTreeMap<_, _> =
+            assigned.extract_if(.., |unit, _| is_revoked(unit)).collect_btree();
         if is_busy {
             revoking.extend(self.revoking.clone());
         }

@@ -102,7 +102,7 @@ pub(super) fn require_name(field: &str, name: Option<&str>) -> Result<(), Refusa
 
 /// The heartbeat interval during a rebalance. Moving a partition between members takes two heartbeats, so the interval is
 /// shortened, up to a total of a thousand heartbeats per second.
-pub(super) fn hurried_ms(interval_ms: i32, members: usize) -> i32 {
+pub(super) fn shortened_interval_ms(interval_ms: i32, members: usize) -> i32 {
     interval_ms.min(i32::try_from(members.max(REBALANCE_HEARTBEAT_MS_MIN)).unwrap_or(i32::MAX))
 }
 

@@ -67,12 +67,12 @@ impl Timers {
         self.noted.insert(member.clone());
     }
 
-    pub(crate) fn take_noted(&mut self) -> BTreeSet<Str> {
+    pub(crate) fn take_changed(&mut self) -> BTreeSet<Str> {
         std::mem::take(&mut self.noted)
     }
 
     /// Removes and returns the next expired timer.
-    pub(crate) fn take_late(&mut self, now: u64) -> Option<(Str, Wait)> {
+    pub(crate) fn take_expired(&mut self, now: u64) -> Option<(Str, Wait)> {
         let (_, member, wait) = self.by_time.first().filter(|(at, ..)| *at <= now)?.clone();
         self.forget(&member);
         Some((member, wait))

@@ -18,12 +18,12 @@ pub(super) struct Subscriber<'a> {
 
 /// A member's assignment while it is being computed.
 #[derive(Clone, Default)]
-struct Hand {
+struct DraftAssignment {
     partitions: Assignment,
     count: usize,
 }
 
-impl Hand {
+impl DraftAssignment {
     fn has(&self, topic: Uuid, partition: i32) -> bool {
         self.partitions.get(&topic).is_some_and(|partitions| partitions.contains(&partition))
     }
@@ -45,7 +45,7 @@ impl Hand {
 
 /// Distributes `partitions` among the members. Returns the assignments in member order.
 pub(super) fn assign(members: &[Subscriber<'_>], partitions: &Assignment) -> Vec<Assignment> {
-    let mut hands = vec![Hand::default(); members.len()];
+    let mut drafts = vec![DraftAssignment::default(); members.len()];
     let choice = |member: &Subscriber<'_>| {
         member.topics.iter().filter_map(|topic| partitions.get(topic)).map(BTreeSet::len).sum::<usize>()
     };
@@ -61,7 +61,7 @@ pub(super) fn assign(members: &[Subscriber<'_>], partitions: &Assignment) -> Vec
             for partition in members[member].had.get(&topic).into_iter().flatten() {
                 if let Some(places) = free.get_mut(partition).filter(|places| **places > 0) {
                     *places -= 1;
-                    hands[member].take(topic, *partition);
+                    drafts[member].take(topic, *partition);
                 }
             }
         }
@@ -71,18 +71,18 @@ pub(super) fn assign(members: &[Subscriber<'_>], partitions: &Assignment) -> Vec
         for partition in
             free.into_iter().flat_map(|(partition, places)| std::iter::repeat_n(partition, places))
         {
-            let lacking = subscribers.iter().copied().filter(|member| !hands[*member].has(topic, partition));
-            if let Some(member) = lacking.min_by_key(|member| hands[*member].count) {
-                hands[member].take(topic, partition);
+            let lacking = subscribers.iter().copied().filter(|member| !drafts[*member].has(topic, partition));
+            if let Some(member) = lacking.min_by_key(|member| drafts[*member].count) {
+                drafts[member].take(topic, partition);
             }
         }
     }
-    balance(&mut hands, members);
-    for (hand, member) in hands.iter_mut().zip(members).filter(|(hand, _)| hand.count == 0) {
+    balance(&mut drafts, members);
+    for (hand, member) in drafts.iter_mut().zip(members).filter(|(hand, _)| hand.count == 0) {
         let first = member.topics.iter().find_map(|topic| Some((*topic, *partitions.get(topic)?.first()?)));
         first.into_iter().for_each(|(topic, partition)| hand.take(topic, partition));
     }
-    hands.into_iter().map(|hand| hand.partitions).collect()
+    drafts.into_iter().map(|hand| hand.partitions).collect()
 }
 
 /// How many members must share each partition of a topic so that every subscriber gets one. `choices` is the number of partitions
@@ -94,22 +94,25 @@ fn sharing(choices: impl Iterator<Item = usize>) -> usize {
 }
 
 /// Moves partitions from the most loaded members to members with at least two fewer, until no move is possible.
-fn balance(hands: &mut [Hand], members: &[Subscriber<'_>]) {
-    let mut by_count: BTreeSet<(usize, usize)> = hands.iter().map(|hand| hand.count).zip(0..).collect_btree();
-    while let Some((count, giver)) = by_count.pop_last() {
+fn balance(drafts: &mut [DraftAssignment], members: &[Subscriber<'_>]) {
+    let mut by_count: BTreeSet<(usize, usize)> =
+        drafts.iter().map(|hand| hand.count).zip(0..).collect_btree();
+    while let Some((count, donor)) = by_count.pop_last() {
         let found =
             by_count.iter().take_while(|(fewer, _)| fewer + 2 <= count).find_map(|&(fewer, taker)| {
-                let wanted =
-                    hands[giver].partitions.iter().filter(|(topic, _)| members[taker].topics.contains(topic));
+                let wanted = drafts[donor]
+                    .partitions
+                    .iter()
+                    .filter(|(topic, _)| members[taker].topics.contains(topic));
                 let mut all =
                     wanted.flat_map(|(topic, partitions)| partitions.iter().map(|one| (*topic, *one)));
-                Some((fewer, taker, all.find(|(topic, partition)| !hands[taker].has(*topic, *partition))?))
+                Some((fewer, taker, all.find(|(topic, partition)| !drafts[taker].has(*topic, *partition))?))
             });
         if let Some((fewer, taker, (topic, partition))) = found {
-            hands[giver].give_up(topic, partition);
-            hands[taker].take(topic, partition);
+            drafts[donor].give_up(topic, partition);
+            drafts[taker].take(topic, partition);
             by_count.remove(&(fewer, taker));
-            by_count.extend([(fewer + 1, taker), (count - 1, giver)]);
+            by_count.extend([(fewer + 1, taker), (count - 1, donor)]);
         }
     }
 }
@@ -128,7 +131,7 @@ mod tests {
     }
 
     /// The assignments of members that all subscribe to every topic, given their previous assignments.
-    fn alike(had: &[Assignment], partitions: &Assignment) -> Vec<Assignment> {
+    fn assign_homogeneous(had: &[Assignment], partitions: &Assignment) -> Vec<Assignment> {
         let member = |had| Subscriber { topics: partitions.keys().copied().collect(), had };
         assign(&had.iter().map(member).collect::<Vec<_>>(), partitions)
     }
@@ -144,7 +147,7 @@ mod tests {
             let total = pairs(&partitions).len();
             for members in 1..=20usize {
                 had.push(Assignment::new());
-                let now = alike(&had, &partitions);
+                let now = assign_homogeneous(&had, &partitions);
                 let counts: Vec<usize> = now.iter().map(|one| pairs(one).len()).collect();
                 let (least, most) = (*counts.iter().min().unwrap(), *counts.iter().max().unwrap());
                 prop_assert!(least >= 1 && most - least <= 1, "{:?}", counts);
@@ -153,7 +156,7 @@ mod tests {
                 }
                 let lost: usize = had.iter().zip(&now).map(|(had, now)| pairs(had).difference(&pairs(now)).count()).sum();
                 prop_assert!(lost <= counts[members - 1], "{} partitions were taken away", lost);
-                prop_assert_eq!(&alike(&now, &partitions), &now);
+                prop_assert_eq!(&assign_homogeneous(&now, &partitions), &now);
                 had = now;
             }
         }
@@ -161,14 +164,14 @@ mod tests {
         #[test]
         fn every_subscribed_partition_is_assigned_and_no_member_is_idle(
             sizes in prop::collection::vec(1..6i32, 4),
-            wishes in prop::collection::vec(prop::collection::btree_set(0..4u128, 1..4), 1..12),
+            subscriptions in prop::collection::vec(prop::collection::btree_set(0..4u128, 1..4), 1..12),
         ) {
             let partitions = topics(&sizes);
-            let member = |wish: &BTreeSet<u128>| Subscriber {
-                topics: wish.iter().copied().map(Uuid::from_u128).collect(),
+            let member = |subscription: &BTreeSet<u128>| Subscriber {
+                topics: subscription.iter().copied().map(Uuid::from_u128).collect(),
                 had: &partitions,
             };
-            let members: Vec<_> = wishes.iter().map(member).collect();
+            let members: Vec<_> = subscriptions.iter().map(member).collect();
             let assigned = assign(&members, &partitions);
             for (member, assignment) in members.iter().zip(&assigned) {
                 prop_assert!(!assignment.is_empty() && assignment.keys().all(|topic| member.topics.contains(topic)));

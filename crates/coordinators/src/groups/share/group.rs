@@ -38,7 +38,7 @@ pub(super) struct PersistedGroup {
 #[derive(Debug)]
 pub(crate) struct ShareGroup {
     pub(super) id: Arc<str>,
-    pub(super) lasting: PersistedGroup,
+    pub(super) persisted: PersistedGroup,
     /// When each member's session expires.
     pub(super) sessions: BTreeMap<Arc<str>, u64>,
     /// When unfinished state tasks may be retried.
@@ -75,14 +75,14 @@ pub struct ShareMember {
 pub(crate) fn apply(entry: &mut Entry, record: ShareRecord, now: Now) {
     match (&mut entry.kind, record) {
         (Kind::Share(_), ShareRecord::Epoch(None)) => {
-            (entry.kind, entry.is_founded) = (Kind::new(entry.id.clone(), now), false);
+            (entry.kind, entry.is_created) = (Kind::new(entry.id.clone(), now), false);
         }
         (Kind::Share(group), record) => {
-            entry.is_founded |= !record.removes();
+            entry.is_created |= !record.removes();
             if let ShareRecord::Profile(member, None) = &record {
                 group.sessions.remove(member);
             }
-            group.lasting.apply(record);
+            group.persisted.apply(record);
         }
         (_, record) if record.removes() => {}
         (_, record) => {
@@ -115,7 +115,7 @@ impl PersistedGroup {
 
 impl ShareGroup {
     fn new(id: Arc<str>) -> ShareGroup {
-        ShareGroup { id, lasting: PersistedGroup::default(), sessions: BTreeMap::new(), retry_ms: 0 }
+        ShareGroup { id, persisted: PersistedGroup::default(), sessions: BTreeMap::new(), retry_ms: 0 }
     }
 
     /// The share group of an entry. Creates it if there is no group and `may_begin` is set.
@@ -137,33 +137,33 @@ impl ShareGroup {
     }
 
     pub(super) fn record_topics(&self, topics: Topics, effects: &mut Effects<Entry>) {
-        if topics != self.lasting.topics {
+        if topics != self.persisted.topics {
             self.record(ShareRecord::Topics(Some(topics)), effects);
         }
     }
 
     /// Emits the record of the next epoch and returns that epoch.
     pub(super) fn record_epoch(&self, hash: i64, effects: &mut Effects<Entry>) -> i32 {
-        let epoch = self.lasting.epoch.saturating_add(1);
+        let epoch = self.persisted.epoch.saturating_add(1);
         self.record(ShareRecord::Epoch(Some((epoch, hash))), effects);
         epoch
     }
 
     /// Marks the state tasks as started, which delays their retry.
-    pub(super) fn begin_chores(&mut self, context: &Context<'_>) {
+    pub(super) fn begin_state_tasks(&mut self, context: &Context<'_>) {
         self.retry_ms = context.now.plus(context.view.broker_config.share.initialize_retry_ms);
     }
 
     /// Records the state tasks that have completed.
-    pub(super) fn finish_chores(&mut self, done: &StateTasks, effects: &mut Effects<Entry>) {
-        let mut topics = self.lasting.topics.clone();
+    pub(super) fn finish_state_tasks(&mut self, done: &StateTasks, effects: &mut Effects<Entry>) {
+        let mut topics = self.persisted.topics.clone();
         done.initialize.keys().for_each(|partition| topics.finish(*partition));
         topics.deleting.retain(|topic, _| !done.delete.contains_key(topic));
         self.record_topics(topics, effects);
     }
 
     fn check_empty(&self) -> Result<(), ErrorCode> {
-        if self.lasting.profiles.is_empty() { Ok(()) } else { Err(ErrorCode::NON_EMPTY_GROUP) }
+        if self.persisted.profiles.is_empty() { Ok(()) } else { Err(ErrorCode::NON_EMPTY_GROUP) }
     }
 
     /// AlterShareGroupOffsets, of those partitions that exist and whose former states are not being deleted.
@@ -177,21 +177,21 @@ impl ShareGroup {
         effects: &mut Effects<Entry>,
     ) -> Result<StateTasks, ErrorCode> {
         self.check_empty()?;
-        let (mut topics, mut chores) = (self.lasting.topics.clone(), StateTasks::default());
+        let (mut topics, mut state_tasks) = (self.persisted.topics.clone(), StateTasks::default());
         for (&(topic, index), &start) in starts {
             let known = context.view.topic_by_id(topic).filter(|topic| topic.partition(index).is_some());
             if let Some(known) = known.filter(|_| !topics.deleting.contains_key(&topic)) {
                 topics.begin(known, index);
-                chores.initialize.insert((topic, index), start);
+                state_tasks.initialize.insert((topic, index), start);
             }
         }
-        if !chores.is_empty() {
+        if !state_tasks.is_empty() {
             // A new state epoch fences the leaders that still use the previous start offset.
-            chores.state_epoch = self.record_epoch(self.lasting.hash, effects);
+            state_tasks.state_epoch = self.record_epoch(self.persisted.hash, effects);
             self.record_topics(topics, effects);
-            self.begin_chores(context);
+            self.begin_state_tasks(context);
         }
-        Ok(chores)
+        Ok(state_tasks)
     }
 
     /// Starts deleting the state of the selected topics, and resumes unfinished deletions.
@@ -205,20 +205,25 @@ impl ShareGroup {
         effects: &mut Effects<Entry>,
     ) -> Result<StateTasks, ErrorCode> {
         self.check_empty()?;
-        let mut topics = self.lasting.topics.clone();
-        self.lasting.topics.ids().filter(|topic| is_meant(*topic)).for_each(|topic| topics.condemn(topic));
-        let chores = StateTasks { delete: topics.condemned(context.view), ..StateTasks::default() };
+        let mut topics = self.persisted.topics.clone();
+        self.persisted
+            .topics
+            .ids()
+            .filter(|topic| is_meant(*topic))
+            .for_each(|topic| topics.mark_deleting(topic));
+        let state_tasks =
+            StateTasks { delete: topics.deleting_topics(context.view), ..StateTasks::default() };
         self.record_topics(topics, effects);
-        if !chores.is_empty() {
-            self.begin_chores(context);
+        if !state_tasks.is_empty() {
+            self.begin_state_tasks(context);
         }
-        Ok(chores)
+        Ok(state_tasks)
     }
 
     /// Validates a DeleteGroups. The share state is deleted first, and a member may have joined in the meantime.
     pub(crate) fn validate_delete(&self) -> Result<(), ErrorCode> {
         self.check_empty()?;
-        if self.lasting.topics.ids().next().is_none() { Ok(()) } else { Err(ErrorCode::NON_EMPTY_GROUP) }
+        if self.persisted.topics.ids().next().is_none() { Ok(()) } else { Err(ErrorCode::NON_EMPTY_GROUP) }
     }
 
     /// The tombstones of a group without members.
@@ -229,15 +234,15 @@ impl ShareGroup {
 
     /// The partitions in which it has a state.
     pub(crate) fn partitions(&self) -> Vec<PartitionId> {
-        topics::partitions(&self.lasting.topics.initialized).collect()
+        topics::partitions(&self.persisted.topics.initialized).collect()
     }
 
     fn state(&self) -> &'static str {
-        if self.lasting.profiles.is_empty() { "Empty" } else { "Stable" }
+        if self.persisted.profiles.is_empty() { "Empty" } else { "Stable" }
     }
 
     pub(super) fn describe(&self) -> DescribedShareGroup {
-        let PersistedGroup { epoch, target_epoch, profiles, currents, .. } = &self.lasting;
+        let PersistedGroup { epoch, target_epoch, profiles, currents, .. } = &self.persisted;
         let members = profiles.iter().map(|(id, profile)| {
             let Current { epoch, partitions, .. } = currents.get(id).cloned().unwrap_or_default();
             ShareMember { id: id.clone(), epoch, profile: profile.clone(), assignment: partitions }

@@ -80,8 +80,8 @@ pub(super) fn heartbeat(
 
 impl ShareGroup {
     fn admit(&self, request: &ShareHeartbeat, context: &Context<'_>) -> Result<(), ErrorCode> {
-        let (profiles, most) = (&self.lasting.profiles, context.view.broker_config.share.max_size);
-        let current = self.lasting.currents.get(&request.member_id);
+        let (profiles, most) = (&self.persisted.profiles, context.view.broker_config.share.max_size);
+        let current = self.persisted.currents.get(&request.member_id);
         match (profiles.contains_key(&request.member_id), request.epoch) {
             (false, JOINING) if profiles.len() >= most.unsigned_abs() as usize => {
                 Err(ErrorCode::GROUP_MAX_SIZE_REACHED)
@@ -107,34 +107,34 @@ impl ShareGroup {
             request;
         let config = context.view.group_config(&self.id);
         self.sessions.insert(member_id.clone(), context.now.plus(config.share_session_timeout_ms));
-        let (known, is_full) = (self.lasting.profiles.get(&member_id), topics.is_some());
+        let (known, is_full) = (self.persisted.profiles.get(&member_id), topics.is_some());
         let profile = Profile {
             rack: rack.or_else(|| known?.rack.clone()),
             topics: topics.or_else(|| Some(known?.topics.clone())).unwrap_or_default(),
             client_id,
             client_host,
         };
-        let subscribes_anew = known.is_none_or(|known| known.topics != profile.topics);
+        let subscription_changed = known.is_none_or(|known| known.topics != profile.topics);
         if known != Some(&profile) {
             self.record(ShareRecord::Profile(member_id.clone(), Some(profile.clone())), effects);
         }
-        let mut members: BTreeMap<&Arc<str>, &Profile> = self.lasting.profiles.iter().collect_btree();
+        let mut members: BTreeMap<&Arc<str>, &Profile> = self.persisted.profiles.iter().collect_btree();
         members.insert(&member_id, &profile);
         let names: BTreeSet<&Arc<str>> = members.values().flat_map(|member| &member.topics).collect_btree();
         let wanted = names.into_iter().filter_map(|name| context.view.topic(name)).map(|topic| &**topic);
         let wanted: Vec<&TopicView> = wanted.filter(|topic| !topic.id.is_nil()).collect();
 
         let hash = self.hash(&wanted);
-        let is_new_epoch = subscribes_anew || hash != self.lasting.hash;
-        let epoch = if is_new_epoch { self.record_epoch(hash, effects) } else { self.lasting.epoch };
-        let mut target = (self.lasting.target_epoch, self.lasting.targets.get(&member_id).cloned());
+        let is_new_epoch = subscription_changed || hash != self.persisted.hash;
+        let epoch = if is_new_epoch { self.record_epoch(hash, effects) } else { self.persisted.epoch };
+        let mut target = (self.persisted.target_epoch, self.persisted.targets.get(&member_id).cloned());
         if target.0 < epoch && self.may_assign(config.share_assignment_interval_ms, context) {
             target = (epoch, self.assign(epoch, &members, &wanted, context, effects).remove(&member_id));
         }
-        let awaits_states = self.tend_states(epoch, &wanted, context, effects);
+        let awaits_states = self.update_states(epoch, &wanted, context, effects);
 
         let (target_epoch, partitions) = (target.0, target.1.unwrap_or_default());
-        let before = self.lasting.currents.get(&member_id);
+        let before = self.persisted.currents.get(&member_id);
         let is_changed = before.is_none_or(|before| before.partitions != partitions);
         if before.is_none_or(|before| before.epoch != target_epoch) {
             let previous_epoch = before.map_or(JOINING, |before| before.epoch);
@@ -158,7 +158,7 @@ impl ShareGroup {
     fn hash(&self, wanted: &[&TopicView]) -> i64 {
         let mut hasher = DefaultHasher::new();
         for topic in wanted {
-            let ready = self.lasting.topics.initialized.get(&topic.id);
+            let ready = self.persisted.topics.initialized.get(&topic.id);
             (topic.id, ready.map_or(0, |ready| ready.partitions.len())).hash(&mut hasher);
         }
         hasher.finish() as i64
@@ -166,9 +166,9 @@ impl ShareGroup {
 
     /// Whether the assignment interval has passed, or the last assignment was empty.
     fn may_assign(&self, interval_ms: i32, context: &Context<'_>) -> bool {
-        let elapsed_ms = context.now.wall.saturating_sub(self.lasting.target_ms);
+        let elapsed_ms = context.now.wall.saturating_sub(self.persisted.target_ms);
         !(0..i64::from(interval_ms)).contains(&elapsed_ms)
-            || self.lasting.targets.values().all(Assignment::is_empty)
+            || self.persisted.targets.values().all(Assignment::is_empty)
     }
 
     /// Computes the targets for an epoch, and emits records for those that change.
@@ -188,13 +188,13 @@ impl ShareGroup {
                 .filter_map(|name| context.view.topic(name))
                 .map(|topic| topic.id)
                 .collect_btree(),
-            had: self.lasting.targets.get(*id).unwrap_or(&nothing),
+            had: self.persisted.targets.get(*id).unwrap_or(&nothing),
         };
         let subscribers: Vec<_> = members.iter().map(subscriber).collect();
-        let assigned = assignor::assign(&subscribers, &self.lasting.topics.assignable(wanted));
+        let assigned = assignor::assign(&subscribers, &self.persisted.topics.assignable(wanted));
         let targets: BTreeMap<_, _> = members.keys().map(|id| Arc::clone(id)).zip(assigned).collect_btree();
         for (id, target) in
-            targets.iter().filter(|(id, target)| self.lasting.targets.get(*id) != Some(target))
+            targets.iter().filter(|(id, target)| self.persisted.targets.get(*id) != Some(target))
         {
             self.record(ShareRecord::Target(id.clone(), Some(target.clone())), effects);
         }
@@ -204,14 +204,14 @@ impl ShareGroup {
 
     /// Initializes state for the subscribed partitions that lack it, drops deleted topics, and retries overdue tasks. Returns
     /// whether any initialization is pending.
-    fn tend_states(
+    fn update_states(
         &mut self,
         epoch: i32,
         wanted: &[&TopicView],
         context: &Context<'_>,
         effects: &mut Effects<Entry>,
     ) -> bool {
-        let (view, known) = (context.view, &self.lasting.topics);
+        let (view, known) = (context.view, &self.persisted.topics);
         let lacking: Vec<_> = wanted
             .iter()
             .flat_map(|topic| known.lacking(topic).into_iter().map(|index| (*topic, index)))
@@ -223,24 +223,24 @@ impl ShareGroup {
         {
             return false;
         }
-        let (mut topics, mut chores) =
+        let (mut topics, mut state_tasks) =
             (known.clone(), StateTasks { state_epoch: epoch, ..StateTasks::default() });
         gone.into_iter().for_each(|topic| topics.forget(topic));
         for (topic, index) in lacking {
             topics.begin(topic, index);
-            chores.initialize.insert((topic.id, index), NO_START);
+            state_tasks.initialize.insert((topic.id, index), NO_START);
         }
         if context.now.monotonic >= self.retry_ms {
-            chores
+            state_tasks
                 .initialize
                 .extend(topics::partitions(&topics.initializing).map(|partition| (partition, NO_START)));
-            chores.delete = topics.condemned(view);
+            state_tasks.delete = topics.deleting_topics(view);
         }
         let awaits = !topics.initializing.is_empty();
         self.record_topics(topics, effects);
-        if !chores.is_empty() {
-            self.begin_chores(context);
-            effects.errands.push(chores);
+        if !state_tasks.is_empty() {
+            self.begin_state_tasks(context);
+            effects.tasks.push(state_tasks);
         }
         awaits
     }
@@ -251,13 +251,13 @@ impl ShareGroup {
             self.record(ShareRecord::Target(member.clone(), None), effects);
             self.record(ShareRecord::Profile(member.clone(), None), effects);
         }
-        self.record_epoch(self.lasting.hash, effects);
+        self.record_epoch(self.persisted.hash, effects);
     }
 
     /// Starts the sessions after a load, and removes members whose sessions have expired.
-    pub(crate) fn handle<Then>(
+    pub(crate) fn handle<OnCommit>(
         &mut self,
-        event: &Event<Then>,
+        event: &Event<OnCommit>,
         context: &Context<'_>,
         effects: &mut Effects<Entry>,
     ) {
@@ -265,10 +265,10 @@ impl ShareGroup {
             Event::Loaded => {
                 let until = context.now.plus(context.view.group_config(&self.id).share_session_timeout_ms);
                 self.sessions =
-                    self.lasting.profiles.keys().map(|member| (member.clone(), until)).collect_btree();
+                    self.persisted.profiles.keys().map(|member| (member.clone(), until)).collect_btree();
             }
             Event::Due => {
-                self.sessions.retain(|member, _| self.lasting.profiles.contains_key(member));
+                self.sessions.retain(|member, _| self.persisted.profiles.contains_key(member));
                 let mut silent = Vec::new();
                 for (member, until) in
                     self.sessions.iter_mut().filter(|(_, until)| **until <= context.now.monotonic)

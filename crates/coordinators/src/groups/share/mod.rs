@@ -18,5 +18,5 @@ pub(super) use group::{ShareGroup, apply};
 pub use heartbeat::{ShareHeartbeat, ShareHeartbeatReply};
 pub use records::Profile;
 pub(super) use records::ShareRecord;
-pub(super) use requests::tend;
+pub(super) use requests::run_state_tasks;
 pub(super) use topics::StateTasks;

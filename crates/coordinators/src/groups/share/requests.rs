@@ -22,18 +22,18 @@ use uuid::Uuid;
 type Failures = BTreeMap<PartitionId, ErrorCode>;
 
 /// Executes state tasks and reports the completed ones to the group.
-async fn carry_out(
+async fn execute(
     shard: &Arc<Shard<Entry>>,
     store: &Arc<Persister>,
     group_id: &Arc<str>,
-    mut chores: StateTasks,
+    mut state_tasks: StateTasks,
 ) -> Result<Failures, ErrorCode> {
-    let state_epoch = chores.state_epoch;
-    let initialize = chores
+    let state_epoch = state_tasks.state_epoch;
+    let initialize = state_tasks
         .initialize
         .iter()
         .map(|(id, start)| (*id, StateOperation::Initialize { state_epoch, start: *start }));
-    let delete = chores
+    let delete = state_tasks
         .delete
         .iter()
         .flat_map(|(topic, count)| (0..*count).map(|index| ((*topic, index), StateOperation::Delete)));
@@ -43,11 +43,11 @@ async fn carry_out(
         failures.extend(outcomes.into_iter().filter_map(|(id, outcome)| Some((id, outcome.err()?))));
     }
     for id in failures.keys() {
-        chores.initialize.remove(id);
-        chores.delete.remove(&id.0);
+        state_tasks.initialize.remove(id);
+        state_tasks.delete.remove(&id.0);
     }
     let report = shard.step(group_id, |entry, _, effects| {
-        ShareGroup::of(entry, false).map(|group| group.finish_chores(&chores, effects))
+        ShareGroup::of(entry, false).map(|group| group.finish_state_tasks(&state_tasks, effects))
     });
     // A group that is gone needs no report.
     let _reported = report?.committed().await?;
@@ -55,13 +55,13 @@ async fn carry_out(
 }
 
 /// Executes the state tasks that a heartbeat has produced.
-pub(crate) async fn tend(
+pub(crate) async fn run_state_tasks(
     shard: Arc<Shard<Entry>>,
     store: Arc<Persister>,
     group_id: Arc<str>,
-    chores: StateTasks,
+    state_tasks: StateTasks,
 ) {
-    let failures = carry_out(&shard, &store, &group_id, chores).await.unwrap_or_default();
+    let failures = execute(&shard, &store, &group_id, state_tasks).await.unwrap_or_default();
     if let Some(error) = failures.values().next() {
         tracing::warn!(group = &*group_id, partitions = failures.len(), %error, "cannot initialize share group state; retrying after group.share.initialize.retry.interval.ms");
     }
@@ -76,7 +76,7 @@ impl Groups {
     pub async fn share_heartbeat(&self, request: ShareHeartbeat) -> Result<ShareHeartbeatReply, ErrorCode> {
         let group_id = request.group_id.clone();
         self.shards
-            .ask(&group_id, |entry, context, effects| heartbeat(entry, request, context, effects))
+            .execute(&group_id, |entry, context, effects| heartbeat(entry, request, context, effects))
             .await
     }
 
@@ -99,9 +99,9 @@ impl Groups {
         group_id: &Arc<str>,
         partitions: Option<Vec<PartitionId>>,
     ) -> Result<BTreeMap<PartitionId, Result<ShareOffset, ErrorCode>>, ErrorCode> {
-        let own = self
-            .shards
-            .ask(group_id, |entry, _, _| Ok(ShareGroup::of(entry, false).map(|group| group.partitions())));
+        let own = self.shards.execute(group_id, |entry, _, _| {
+            Ok(ShareGroup::of(entry, false).map(|group| group.partitions()))
+        });
         let partitions = partitions.map_or(own.await?, Ok)?;
         Ok(self.share_store.offsets(group_id, partitions).await)
     }
@@ -117,15 +117,15 @@ impl Groups {
         starts: &BTreeMap<PartitionId, i64>,
     ) -> Result<BTreeMap<PartitionId, ErrorCode>, ErrorCode> {
         // Finish any earlier deletion first, or it would delete the new state too.
-        self.with_chores(group_id, true, |group, context, effects| {
+        self.with_state_tasks(group_id, true, |group, context, effects| {
             group.begin_deleting(|_| false, context, effects)
         })
         .await?;
-        let altering = self.with_chores(group_id, true, |group, context, effects| {
+        let altering = self.with_state_tasks(group_id, true, |group, context, effects| {
             group.begin_altering(starts, context, effects)
         });
-        let (chores, failures) = altering.await?;
-        let outcome = |id: &PartitionId| match chores.initialize.contains_key(id) {
+        let (state_tasks, failures) = altering.await?;
+        let outcome = |id: &PartitionId| match state_tasks.initialize.contains_key(id) {
             true => failures.get(id).copied().unwrap_or(ErrorCode::NONE),
             false => ErrorCode::COORDINATOR_NOT_AVAILABLE,
         };
@@ -143,12 +143,12 @@ impl Groups {
         topics: &BTreeSet<Uuid>,
     ) -> Result<BTreeMap<Uuid, ErrorCode>, ErrorCode> {
         let is_meant = |topic| topics.contains(&topic);
-        let deleting = self.with_chores(group_id, false, |group, context, effects| {
+        let deleting = self.with_state_tasks(group_id, false, |group, context, effects| {
             group.begin_deleting(is_meant, context, effects)
         });
-        let (chores, failures) = deleting.await?;
+        let (state_tasks, failures) = deleting.await?;
         let mut outcomes: BTreeMap<_, _> =
-            chores.delete.keys().map(|topic| (*topic, ErrorCode::NONE)).collect_btree();
+            state_tasks.delete.keys().map(|topic| (*topic, ErrorCode::NONE)).collect_btree();
         outcomes.extend(failures.into_iter().map(|((topic, _), error)| (topic, error)));
         Ok(outcomes)
     }
@@ -159,7 +159,7 @@ impl Groups {
     /// `NON_EMPTY_GROUP` while it has members, and why a state is still there.
     pub(crate) async fn delete_share_states(&self, group_id: &Arc<str>) -> Result<(), ErrorCode> {
         match self
-            .with_chores(group_id, false, |group, context, effects| {
+            .with_state_tasks(group_id, false, |group, context, effects| {
                 group.begin_deleting(|_| true, context, effects)
             })
             .await
@@ -171,7 +171,7 @@ impl Groups {
     }
 
     /// Lets a share group choose state tasks, and executes them.
-    async fn with_chores(
+    async fn with_state_tasks(
         &self,
         group_id: &Arc<str>,
         may_begin: bool,
@@ -181,8 +181,8 @@ impl Groups {
         let decided = shard.step(group_id, |entry, context, effects| {
             decide(ShareGroup::of(entry, may_begin)?, context, effects)
         });
-        let chores = decided?.committed().await??;
-        let failures = carry_out(&shard, &self.share_store, group_id, chores.clone()).await?;
-        Ok((chores, failures))
+        let state_tasks = decided?.committed().await??;
+        let failures = execute(&shard, &self.share_store, group_id, state_tasks.clone()).await?;
+        Ok((state_tasks, failures))
     }
 }

@@ -24,7 +24,7 @@ const T: Uuid = Uuid::from_u128(1);
 struct Bench {
     entry: Entry,
     log: Vec<Encoded>,
-    chores: Vec<StateTasks>,
+    state_tasks: Vec<StateTasks>,
     view: ClusterView,
     now: Now,
 }
@@ -33,7 +33,7 @@ impl Bench {
     fn new() -> Bench {
         let (view, now) =
             (view_of(&CONFIG, &[("t", 1, 2), ("u", 2, 1)]), Now { monotonic: 0, wall: 1 << 40 });
-        Bench { entry: Entry::new("g".into(), now), log: Vec::new(), chores: Vec::new(), view, now }
+        Bench { entry: Entry::new("g".into(), now), log: Vec::new(), state_tasks: Vec::new(), view, now }
     }
 
     fn step<T>(&mut self, decide: impl FnOnce(&mut Entry, &Context<'_>, &mut Effects<Entry>) -> T) -> T {
@@ -43,7 +43,7 @@ impl Bench {
             self.log.push(record.encode().unwrap());
             self.entry.apply(record, RecordPosition { offset: 0, producer_id: None, now: self.now });
         }
-        self.chores.extend(effects.errands);
+        self.state_tasks.extend(effects.tasks);
         if self.entry.is_vacant() {
             self.entry = Entry::new("g".into(), self.now);
         }
@@ -69,10 +69,10 @@ impl Bench {
         (reply.epoch, reply.assignment.unwrap().remove(&T).into_iter().flatten().collect())
     }
 
-    fn finish_chores(&mut self) {
-        for chores in std::mem::take(&mut self.chores) {
+    fn finish_state_tasks(&mut self) {
+        for state_tasks in std::mem::take(&mut self.state_tasks) {
             let _gone = self.step(|entry, _, effects| {
-                ShareGroup::of(entry, false).map(|it| it.finish_chores(&chores, effects))
+                ShareGroup::of(entry, false).map(|it| it.finish_state_tasks(&state_tasks, effects))
             });
         }
     }
@@ -81,9 +81,9 @@ impl Bench {
         &mut self,
         decide: impl FnOnce(&mut ShareGroup, &Context<'_>, &mut Effects<Entry>) -> Result<StateTasks, ErrorCode>,
     ) -> Result<(), ErrorCode> {
-        let chores =
+        let state_tasks =
             self.step(|entry, context, effects| decide(ShareGroup::of(entry, true)?, context, effects))?;
-        self.chores.push(chores);
+        self.state_tasks.push(state_tasks);
         Ok(())
     }
 
@@ -94,8 +94,8 @@ impl Bench {
         }
     }
 
-    fn lasting(&mut self) -> Option<PersistedGroup> {
-        ShareGroup::of(&mut self.entry, false).ok().map(|group| group.lasting.clone())
+    fn persisted(&mut self) -> Option<PersistedGroup> {
+        ShareGroup::of(&mut self.entry, false).ok().map(|group| group.persisted.clone())
     }
 
     /// The group as another coordinator would load it, with the first `cleaned` records compacted.
@@ -119,8 +119,8 @@ fn a_partition_is_assigned_once_the_group_has_a_state_in_it() {
     let mut bench = Bench::new();
     let joined = bench.beat("a", 0, &["t", "missing"]).unwrap();
     assert_eq!((joined.assignment, joined.interval_ms), (Some(BTreeMap::new()), 250));
-    assert_eq!(bench.chores[0].initialize, BTreeMap::from([((T, 0), -1), ((T, 1), -1)]));
-    bench.finish_chores();
+    assert_eq!(bench.state_tasks[0].initialize, BTreeMap::from([((T, 0), -1), ((T, 1), -1)]));
+    bench.finish_state_tasks();
     let assigned = bench.beat("a", joined.epoch, &[]).unwrap();
     assert_eq!((assigned.assignment.unwrap()[&T].len(), assigned.interval_ms), (2, 5000));
     let written = bench.log.len();
@@ -130,7 +130,7 @@ fn a_partition_is_assigned_once_the_group_has_a_state_in_it() {
     bench.view = view_of(&CONFIG, &[("t", 1, 3)]);
     bench.wait(1000);
     assert_eq!(bench.reads("a", assigned.epoch).1, [0, 1]);
-    bench.finish_chores();
+    bench.finish_state_tasks();
     bench.wait(1000);
     assert_eq!(bench.reads("a", 0).1, [0, 1, 2]);
 }
@@ -141,12 +141,12 @@ fn unreported_state_tasks_are_retried_also_by_the_next_coordinator() {
     let (epoch, _) = bench.reads("a", 0);
     bench.wait(29_999);
     bench.reads("a", epoch);
-    assert_eq!(bench.chores.len(), 1);
+    assert_eq!(bench.state_tasks.len(), 1);
     let mut next = bench.loaded(0, true);
     next.reads("a", epoch);
     bench.wait(1);
     bench.reads("a", epoch);
-    assert_eq!((&bench.chores[1], &next.chores[0]), (&bench.chores[0], &bench.chores[0]));
+    assert_eq!((&bench.state_tasks[1], &next.state_tasks[0]), (&bench.state_tasks[0], &bench.state_tasks[0]));
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn the_partitions_of_an_expired_member_are_reassigned() {
     let mut bench = Bench::new();
     bench.reads("a", 0);
     bench.reads("b", 0);
-    bench.finish_chores();
+    bench.finish_state_tasks();
     bench.wait(44_999);
     let (epoch, partitions) = bench.reads("a", 0);
     assert_eq!(partitions.len(), 1);
@@ -180,22 +180,22 @@ fn the_partitions_of_an_expired_member_are_reassigned() {
     assert_eq!(bench.beat("b", epoch, &[]), Err(ErrorCode::UNKNOWN_MEMBER_ID));
     let mut next = bench.loaded(0, true);
     next.wait(45_000);
-    assert!(next.lasting().unwrap().profiles.is_empty(), "sessions begin with a load");
+    assert!(next.persisted().unwrap().profiles.is_empty(), "sessions begin with a load");
 }
 
 #[test]
 fn a_topic_is_not_reinitialized_before_its_state_is_deleted() {
     let mut bench = Bench::new();
     bench.reads("a", 0);
-    bench.finish_chores();
+    bench.finish_state_tasks();
     bench.beat("a", -1, &[]).unwrap();
     assert!(bench.step(|entry, _, effects| entry.delete(effects)).is_err(), "its states would be forgotten");
     bench.administer(|group, context, effects| group.begin_deleting(|_| true, context, effects)).unwrap();
     assert!(bench.reads("a", 0).1.is_empty());
-    assert_eq!(bench.chores, [StateTasks { delete: BTreeMap::from([(T, 2)]), ..StateTasks::default() }]);
-    bench.finish_chores();
+    assert_eq!(bench.state_tasks, [StateTasks { delete: BTreeMap::from([(T, 2)]), ..StateTasks::default() }]);
+    bench.finish_state_tasks();
     bench.reads("a", 0);
-    assert_eq!(bench.chores[0].initialize.len(), 2);
+    assert_eq!(bench.state_tasks[0].initialize.len(), 2);
 }
 
 proptest! {
@@ -211,7 +211,7 @@ proptest! {
             match what {
                 0..=2 => drop(bench.beat(&member, 0, [&["t"][..], &["u"], &["t", "u"]][usize::from(what)])),
                 3 | 4 => drop(bench.beat(&member, -1, &[])),
-                5 => bench.finish_chores(),
+                5 => bench.finish_state_tasks(),
                 6 | 7 => bench.wait([1000, 20_000, 45_000][which]),
                 8 => bench.view = view_of(&CONFIG, &[("t", 1, 2), ("u", 2 + which as u128, 1 + which)]),
                 9 => {
@@ -221,13 +221,13 @@ proptest! {
                 _ => {
                     let _refused = bench.administer(|group, context, effects| group.begin_deleting(|_| true, context, effects));
                     if what == 11 {
-                        bench.finish_chores();
+                        bench.finish_state_tasks();
                         let _refused = bench.step(|entry, _, effects| entry.delete(effects));
                     }
                 }
             }
             let mut loaded = bench.loaded(cleaned.index(bench.log.len() + 1), keeps_tombstones);
-            prop_assert_eq!(loaded.lasting(), bench.lasting());
+            prop_assert_eq!(loaded.persisted(), bench.persisted());
         }
     }
 }

@@ -103,19 +103,19 @@ impl Topics {
     }
 
     /// Marks a topic's state, if any, as being deleted.
-    pub(super) fn condemn(&mut self, topic: Uuid) {
+    pub(super) fn mark_deleting(&mut self, topic: Uuid) {
         let had = self.initializing.remove(&topic).into_iter().chain(self.initialized.remove(&topic));
         self.deleting.extend(had.map(|named| (topic, named.name)));
     }
 
     /// Forgets a deleted topic. The share coordinator removes its state independently.
     pub(super) fn forget(&mut self, topic: Uuid) {
-        self.condemn(topic);
+        self.mark_deleting(topic);
         self.deleting.remove(&topic);
     }
 
     /// The topics whose states are being deleted, with how many partitions they have.
-    pub(super) fn condemned(&self, view: &ClusterView) -> BTreeMap<Uuid, i32> {
+    pub(super) fn deleting_topics(&self, view: &ClusterView) -> BTreeMap<Uuid, i32> {
         let count = |id| view.topic_by_id(id).map_or(0, |topic| topic.partitions.len() as i32);
         self.deleting.keys().map(|id| (*id, count(*id))).collect_btree()
     }

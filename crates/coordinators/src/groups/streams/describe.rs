@@ -2,7 +2,7 @@
 use super::group::StreamsGroup;
 use super::plan::Plan;
 use super::record::{Profile, listed};
-use super::{Duty, Role};
+use super::{Role, TaskKey};
 use crate::groups::modern::Unit;
 use controller::ClusterView;
 use kafka_wire::Str;
@@ -50,7 +50,7 @@ impl StreamsGroup {
     }
 }
 
-fn shown<'a>(tasks: impl Iterator<Item = &'a Unit<Duty>> + Clone) -> Assignment {
+fn shown<'a>(tasks: impl Iterator<Item = &'a Unit<TaskKey>> + Clone) -> Assignment {
     Assignment {
         active_tasks: listed(Role::Active, tasks.clone()),
         standby_tasks: listed(Role::Standby, tasks),

@@ -3,7 +3,7 @@ use super::endpoints::Directory;
 use super::plan::Plan;
 use super::record::{Epoch, Profile, StreamsRecord, Topology};
 use super::topology::{inputs, topics};
-use super::{Duty, Role};
+use super::{Role, TaskKey};
 use crate::groups::modern::{Assignments, FIRST_EPOCH, Recorded, Timers, put, topics_hash};
 use crate::machine::Context;
 use base::CollectBTree as _;
@@ -20,7 +20,7 @@ pub(crate) struct StreamsGroup {
     pub(super) epoch: Option<Epoch>,
     pub(super) topology: Option<Arc<Topology>>,
     pub(super) members: BTreeMap<Str, Arc<Profile>>,
-    pub(super) assignments: Assignments<Duty>,
+    pub(super) assignments: Assignments<TaskKey>,
     /// The subtopology that reads each topic.
     readers: BTreeMap<Str, Str>,
     /// How many members can be queried.

@@ -4,10 +4,10 @@ use super::plan::{Plan, status};
 use super::record::{Epoch, Profile, StreamsRecord, Topology, listed, tasks};
 use super::sticky::{Worker, assign};
 use super::topology::{check, sorted};
-use super::{Duty, Role};
+use super::{Role, TaskKey};
 use crate::groups::modern::{
     Assignments, Change, Client, Draft, JOINING, LEAVING, Progress, Refusal, Target, Unit, Wait, detached,
-    hurried_ms, require, require_name,
+    require, require_name, shortened_interval_ms,
 };
 use crate::machine::Context;
 use kafka_wire::ErrorCode;
@@ -92,15 +92,15 @@ impl Draft<'_, StreamsGroup> {
             || !holding.assigned.keys().eq(before.assigned.keys())
             || owned.is_some_and(|owned| !holding.assigned.keys().eq(&owned));
         // Members count their timeout for missing topics in heartbeats, so the interval must not be shortened then.
-        let is_calm =
+        let is_stable =
             plan.obstacle.is_some() || self.assignments.is_settled(self.epoch(), self.members.len());
         let interval_ms = settings.streams_heartbeat_interval_ms;
         let mut response = Response {
             member_epoch: holding.epoch,
-            heartbeat_interval_ms: if is_calm {
+            heartbeat_interval_ms: if is_stable {
                 interval_ms
             } else {
-                hurried_ms(interval_ms, self.members.len())
+                shortened_interval_ms(interval_ms, self.members.len())
             },
             status: Some(self.statuses(&id).chain(delay).chain(plan.obstacle.clone()).collect()),
             active_tasks: is_news.then(|| listed(Role::Active, holding.assigned.keys())),
@@ -145,11 +145,12 @@ impl Draft<'_, StreamsGroup> {
 
     /// The first member's topology becomes the group's. Later members must have the same one, or an older topology epoch.
     fn take_topology(&mut self, request: &Request) -> Result<(), Refusal> {
-        let Some(brought) = &request.topology else { return Ok(()) };
-        let brought = sorted(Topology { epoch: brought.epoch, subtopologies: brought.subtopologies.clone() });
+        let Some(received) = &request.topology else { return Ok(()) };
+        let received =
+            sorted(Topology { epoch: received.epoch, subtopologies: received.subtopologies.clone() });
         match &self.topology {
-            None => self.write(StreamsRecord::Topology(Some(Arc::new(detached(&brought)?)))),
-            Some(known) if known.epoch > brought.epoch || **known == brought => {}
+            None => self.write(StreamsRecord::Topology(Some(Arc::new(detached(&received)?)))),
+            Some(known) if known.epoch > received.epoch || **known == received => {}
             Some(_) => {
                 let message = "Topology updates are not supported yet. Use another application.id, or delete the group.";
                 return Err(Refusal::new(ErrorCode::INVALID_REQUEST, message));
@@ -214,7 +215,7 @@ impl Draft<'_, StreamsGroup> {
                 "Assignment delayed due to the configured initial rebalance delay.",
             ));
         }
-        if !self.assignments.has_rested(context.now, settings.streams_assignment_interval_ms) {
+        if !self.assignments.has_interval_elapsed(context.now, settings.streams_assignment_interval_ms) {
             return Some(status(
                 ASSIGNMENT_DELAYED,
                 "Assignment delayed due to the configured assignment interval.",
@@ -236,7 +237,7 @@ impl Draft<'_, StreamsGroup> {
     }
 
     /// Brings a member one step nearer to its target.
-    fn reconcile(&mut self, id: &Str, owned: Option<&Target<Duty>>) {
+    fn reconcile(&mut self, id: &Str, owned: Option<&Target<TaskKey>>) {
         let (holding, epoch) = (self.assignments.holding(id), self.assignments.epoch());
         if holding.is_settled_in(epoch) {
             return;
@@ -254,7 +255,7 @@ impl Draft<'_, StreamsGroup> {
     }
 
     /// Whether a task can be assigned. It is active on only one member, and a process has only one state directory for it.
-    fn is_free(&self, ((role, subtopology), index): &Unit<Duty>, id: &Str) -> bool {
+    fn is_free(&self, ((role, subtopology), index): &Unit<TaskKey>, id: &Str) -> bool {
         let process = |member: &Str| self.members.get(member).map(|profile| &profile.process_id);
         [Role::Active, Role::Standby].into_iter().all(|held_as| {
             let unit = ((held_as, subtopology.clone()), *index);
@@ -313,7 +314,7 @@ impl Draft<'_, StreamsGroup> {
     pub(crate) fn tick(&mut self, group_id: &str, context: &Context<'_>) {
         self.is_gathering(group_id, context);
         let session_end = context.now.plus(context.view.group_config(group_id).streams_session_timeout_ms);
-        for id in self.timers.take_noted() {
+        for id in self.timers.take_changed() {
             if self.members.contains_key(&id) {
                 self.timers.ensure(&id, Wait::Heartbeat, session_end);
                 self.watch_revocation(&id, context);
@@ -322,7 +323,7 @@ impl Draft<'_, StreamsGroup> {
             }
         }
         let before = self.members.len();
-        while let Some((id, wait)) = self.timers.take_late(context.now.monotonic) {
+        while let Some((id, wait)) = self.timers.take_expired(context.now.monotonic) {
             tracing::info!(group = group_id, member = %id, "removed a group member: {}", wait.missed());
             self.remove(&id);
         }

@@ -29,4 +29,4 @@ pub(crate) enum Role {
 }
 
 /// The assignments of a streams group are numbers of tasks under a role and the id of a subtopology.
-type Duty = (Role, kafka_wire::Str);
+type TaskKey = (Role, kafka_wire::Str);

@@ -57,7 +57,7 @@ impl Plan {
                 format!("Source topics {} are missing.", named(absent)),
             ));
         }
-        let mut partitions = repartition_counts(subtopologies, existing).map_err(misfit)?;
+        let mut partitions = repartition_counts(subtopologies, existing).map_err(mismatch)?;
         partitions.extend(sources().filter_map(|name| Some((name.clone(), existing(name)?))));
         for subtopology in subtopologies {
             for group in &subtopology.copartition_groups {
@@ -74,7 +74,7 @@ impl Plan {
             tasks.push(Tasks { subtopology, count, have_state: !changelogs.is_empty() });
         }
         if tasks.iter().map(|tasks| i64::from(tasks.count)).sum::<i64>() > TASKS_MAX {
-            return Err(misfit(format!(
+            return Err(mismatch(format!(
                 "The topology has more than {TASKS_MAX} tasks; split the application."
             )));
         }
@@ -147,7 +147,7 @@ fn align(subtopology: &Subtopology, group: &CopartitionGroup, partitions: &mut C
         given.filter_map(|name| Some((name, *partitions.get(name)?))).collect_btree();
     if given.values().min() != given.values().max() {
         let listed: Vec<String> = given.iter().map(|(name, count)| format!("{name}={count}")).collect();
-        return Err(misfit(format!(
+        return Err(mismatch(format!(
             "Following topics do not have the same number of partitions: [{}]",
             listed.join(", ")
         )));
@@ -171,7 +171,7 @@ fn missing(
             None => drop(missing.insert(name, TopicInfo { partitions: wanted, ..topic.clone() })),
             Some(found) if found == wanted => {}
             Some(found) => {
-                return Err(misfit(format!(
+                return Err(mismatch(format!(
                     "Existing topic {name} has different number of partitions: expected {wanted}, found {found}"
                 )));
             }
@@ -184,7 +184,7 @@ pub(super) fn status(status_code: i8, detail: impl Into<Str>) -> Status {
     Status { status_code, status_detail: detail.into() }
 }
 
-fn misfit(detail: String) -> Status {
+fn mismatch(detail: String) -> Status {
     status(INCORRECTLY_PARTITIONED_TOPICS, detail)
 }
 
@@ -287,9 +287,9 @@ mod tests {
             |it| it[0].repartition_source_topics[0].partitions = -3,
             |it| it[0].copartition_groups[0].source_topics[0] = 1,
         ];
-        for (number, spoil) in breaks.into_iter().enumerate() {
+        for (number, corrupt) in breaks.into_iter().enumerate() {
             let mut subtopologies = join(0);
-            spoil(&mut subtopologies);
+            corrupt(&mut subtopologies);
             let code = check(0, &subtopologies).map_err(|refusal| refusal.code);
             assert_eq!(code, Err(ErrorCode::STREAMS_INVALID_TOPOLOGY), "{number}");
         }

@@ -1,6 +1,6 @@
 //! The records of a streams group in `__consumer_offsets`, in Kafka's format. Kafka 4.3 assigns no warm-up tasks, and their lists stay empty.
 use super::topology::sorted;
-use super::{Duty, Role};
+use super::{Role, TaskKey};
 use crate::groups::modern::{
     Change, CurrentAssignment, Progress, Target, Unit, by_key, key, read_key, read_value, value, with_epochs,
 };
@@ -36,11 +36,11 @@ pub(crate) enum StreamsRecord {
     Topology(Option<Arc<Topology>>),
     /// A member's metadata.
     Member(Str, Option<Arc<Profile>>),
-    Assignment(Change<Duty>),
+    Assignment(Change<TaskKey>),
 }
 
-impl From<Change<Duty>> for StreamsRecord {
-    fn from(change: Change<Duty>) -> StreamsRecord {
+impl From<Change<TaskKey>> for StreamsRecord {
+    fn from(change: Change<TaskKey>) -> StreamsRecord {
         StreamsRecord::Assignment(change)
     }
 }
@@ -100,13 +100,13 @@ impl StreamsRecord {
 }
 
 /// The sorted tasks that have one role, in the form that messages use.
-pub(super) fn listed<'a>(role: Role, tasks: impl IntoIterator<Item = &'a Unit<Duty>>) -> Vec<TaskIds> {
+pub(super) fn listed<'a>(role: Role, tasks: impl IntoIterator<Item = &'a Unit<TaskKey>>) -> Vec<TaskIds> {
     let lists = by_key(tasks).filter(|((of, _), _)| *of == role);
     lists.map(|((_, subtopology_id), partitions)| TaskIds { subtopology_id, partitions }).collect()
 }
 
 /// The tasks that a message lists.
-pub(super) fn tasks(active: &[TaskIds], standby: &[TaskIds]) -> Target<Duty> {
+pub(super) fn tasks(active: &[TaskIds], standby: &[TaskIds]) -> Target<TaskKey> {
     let mut tasks = Target::new();
     for (role, lists) in [(Role::Active, active), (Role::Standby, standby)] {
         for list in lists {
@@ -116,8 +116,8 @@ pub(super) fn tasks(active: &[TaskIds], standby: &[TaskIds]) -> Target<Duty> {
     tasks
 }
 
-fn holding_value(holding: &CurrentAssignment<Duty>) -> HoldingValue {
-    let held = |role: Role, units: &BTreeMap<Unit<Duty>, i32>| {
+fn holding_value(holding: &CurrentAssignment<TaskKey>) -> HoldingValue {
+    let held = |role: Role, units: &BTreeMap<Unit<TaskKey>, i32>| {
         let mut epochs = units.iter().filter(|(((of, _), _), _)| *of == role).map(|(_, epoch)| *epoch);
         let list = |TaskIds { subtopology_id, partitions }| HeldTasks {
             subtopology_id,
@@ -139,7 +139,7 @@ fn holding_value(holding: &CurrentAssignment<Duty>) -> HoldingValue {
     }
 }
 
-fn holding(value: HoldingValue) -> CurrentAssignment<Duty> {
+fn holding(value: HoldingValue) -> CurrentAssignment<TaskKey> {
     let epoch = value.member_epoch;
     let units = |role: Role, lists: Vec<HeldTasks>| {
         let of = move |it: HeldTasks| {

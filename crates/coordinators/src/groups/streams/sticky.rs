@@ -3,7 +3,7 @@
 //! Invariants: each task is active on exactly one member, and the members' numbers of active tasks differ by at most one. No
 //! process has a task twice, in any role. A stateful task has the configured number of standbys, if there are enough processes.
 use super::plan::Tasks;
-use super::{Duty, Role};
+use super::{Role, TaskKey};
 use crate::groups::modern::{Target, Unit};
 use base::CollectBTree as _;
 use kafka_wire::Str;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub(super) struct Worker {
     pub(super) process: Str,
     /// Its last target.
-    pub(super) before: Arc<Target<Duty>>,
+    pub(super) before: Arc<Target<TaskKey>>,
 }
 
 /// A task while it is being placed.
@@ -27,17 +27,17 @@ struct Task<'a> {
 }
 
 impl Task<'_> {
-    fn unit(&self, role: Role) -> Unit<Duty> {
+    fn unit(&self, role: Role) -> Unit<TaskKey> {
         ((role, self.of.subtopology.clone()), self.index)
     }
 }
 
 /// The members and their assignments so far.
-struct Crew<'a> {
+struct WorkerPool<'a> {
     workers: &'a [Worker],
     /// The previous owners of each task.
-    before: BTreeMap<&'a Unit<Duty>, Vec<usize>>,
-    targets: Vec<Target<Duty>>,
+    before: BTreeMap<&'a Unit<TaskKey>, Vec<usize>>,
+    targets: Vec<Target<TaskKey>>,
     /// Each member's index within its process, so that ties in load alternate between processes.
     ranks: Vec<usize>,
     /// Load, rank and member.
@@ -46,21 +46,21 @@ struct Crew<'a> {
 }
 
 /// The targets of the members, in their order.
-pub(super) fn assign(subtopologies: &[Tasks], workers: &[Worker], standbys: usize) -> Vec<Target<Duty>> {
-    let mut crew = Crew::new(workers);
+pub(super) fn assign(subtopologies: &[Tasks], workers: &[Worker], standbys: usize) -> Vec<Target<TaskKey>> {
+    let mut pool = WorkerPool::new(workers);
     let tasks = subtopologies
         .iter()
         .flat_map(|of| (0..of.count).map(move |index| Task { of, index, holders: Vec::new() }));
     let mut tasks: Vec<Task<'_>> = tasks.collect();
     if !workers.is_empty() {
-        crew.place_active(&mut tasks);
-        crew.place_standbys(&mut tasks, standbys.min(crew.processes - 1));
+        pool.place_active(&mut tasks);
+        pool.place_standbys(&mut tasks, standbys.min(pool.processes - 1));
     }
-    crew.targets
+    pool.targets
 }
 
-impl<'a> Crew<'a> {
-    fn new(workers: &'a [Worker]) -> Crew<'a> {
+impl<'a> WorkerPool<'a> {
+    fn new(workers: &'a [Worker]) -> WorkerPool<'a> {
         let mut before: BTreeMap<_, Vec<usize>> = BTreeMap::new();
         let mut sizes: BTreeMap<&Str, usize> = BTreeMap::new();
         let mut ranks = Vec::with_capacity(workers.len());
@@ -71,7 +71,7 @@ impl<'a> Crew<'a> {
             *size += 1;
         }
         let by_load = ranks.iter().enumerate().map(|(member, rank)| (0, *rank, member)).collect_btree();
-        Crew {
+        WorkerPool {
             workers,
             before,
             targets: vec![Target::new(); workers.len()],
@@ -92,15 +92,16 @@ impl<'a> Crew<'a> {
     /// The least loaded member that had the task in this role and whose process does not have it yet.
     fn former(&self, task: &Task<'_>, role: Role) -> Option<usize> {
         let had = self.before.get(&task.unit(role))?.iter().copied();
-        had.filter(|member| self.is_apart(task, *member)).min_by_key(|member| self.targets[*member].len())
+        had.filter(|member| self.is_on_other_process(task, *member))
+            .min_by_key(|member| self.targets[*member].len())
     }
 
     /// The least loaded member whose process does not have the task yet.
     fn idlest(&self, task: &Task<'_>) -> Option<usize> {
-        self.by_load.iter().map(|(.., member)| *member).find(|member| self.is_apart(task, *member))
+        self.by_load.iter().map(|(.., member)| *member).find(|member| self.is_on_other_process(task, *member))
     }
 
-    fn is_apart(&self, task: &Task<'_>, member: usize) -> bool {
+    fn is_on_other_process(&self, task: &Task<'_>, member: usize) -> bool {
         task.holders.iter().all(|holder| self.workers[*holder].process != self.workers[member].process)
     }
 
@@ -166,7 +167,7 @@ mod tests {
     }
 
     /// Members of these processes, the first of which had these targets.
-    fn workers(processes: &[u8], before: &[Target<Duty>]) -> Vec<Worker> {
+    fn workers(processes: &[u8], before: &[Target<TaskKey>]) -> Vec<Worker> {
         let worker = |(at, process): (usize, &u8)| Worker {
             process: process.to_string().into(),
             before: Arc::new(before.get(at).cloned().unwrap_or_default()),
@@ -174,7 +175,7 @@ mod tests {
         processes.iter().enumerate().map(worker).collect()
     }
 
-    fn in_role(target: &Target<Duty>, role: Role) -> BTreeSet<(Str, i32)> {
+    fn in_role(target: &Target<TaskKey>, role: Role) -> BTreeSet<(Str, i32)> {
         target
             .iter()
             .filter(|((of, _), _)| *of == role)

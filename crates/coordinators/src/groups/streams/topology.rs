@@ -43,10 +43,11 @@ pub(super) fn check(epoch: i32, subtopologies: &[Subtopology]) -> Result<(), Ref
     let has_no_patterns = subtopologies.iter().all(|it| it.source_topic_regex.is_empty());
     require(has_no_patterns, "Regular expressions for source topics are not supported yet.")?;
     require(epoch >= 0, "The topology's epoch must not be negative.")?;
-    flaw(subtopologies).map_or(Ok(()), |flaw| Err(Refusal::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, flaw)))
+    validation_error(subtopologies)
+        .map_or(Ok(()), |flaw| Err(Refusal::new(ErrorCode::STREAMS_INVALID_TOPOLOGY, flaw)))
 }
 
-fn flaw(subtopologies: &[Subtopology]) -> Option<String> {
+fn validation_error(subtopologies: &[Subtopology]) -> Option<String> {
     if subtopologies.len() > SUBTOPOLOGIES_MAX {
         return Some(format!(
             "The topology has more than {SUBTOPOLOGIES_MAX} subtopologies; split the application."
@@ -66,11 +67,11 @@ fn flaw(subtopologies: &[Subtopology]) -> Option<String> {
             return Some(format!("{error}."));
         }
     }
-    let of_one = subtopologies.iter().find_map(flaw_of_one);
+    let of_one = subtopologies.iter().find_map(subtopology_error);
     of_one.or_else(|| repartition_counts(subtopologies, |_| Some(1)).err())
 }
 
-fn flaw_of_one(subtopology: &Subtopology) -> Option<String> {
+fn subtopology_error(subtopology: &Subtopology) -> Option<String> {
     let Subtopology { subtopology_id: id, source_topics, repartition_source_topics, .. } = subtopology;
     if inputs(subtopology).next().is_none() {
         return Some(format!("No source topics found for subtopology {id}."));

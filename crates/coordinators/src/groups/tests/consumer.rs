@@ -23,7 +23,7 @@ pub(super) struct Consumer {
     pub(super) assignor: Option<&'static str>,
     pub(super) epoch: i32,
     /// The assignment that it last received.
-    pub(super) told: Partitions,
+    pub(super) assigned: Partitions,
     /// The partitions that it consumes. It takes new ones at once, and revokes when it is ready.
     pub(super) owned: Partitions,
 }
@@ -35,11 +35,11 @@ impl Bench {
         let mut matched = None;
         loop {
             let beat = Heartbeat { request, client: CLIENT, matched: matched.as_ref() };
-            let beaten =
+            let result =
                 self.step(|entry, context, effects| entry.consumer_heartbeat(beat, context, effects));
             let pattern =
-                match beaten.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?.map_err(|refusal| refusal.code)? {
-                    HeartbeatResult::Answered(response) => return Ok(response),
+                match result.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?.map_err(|refusal| refusal.code)? {
+                    HeartbeatResult::Responded(response) => return Ok(response),
                     HeartbeatResult::Unmatched(pattern) => pattern,
                 };
             let finding = std::pin::pin!(Matched::find(pattern, &self.view, |name| request.member_id
@@ -91,15 +91,15 @@ impl Consumer {
     pub(super) fn beat(&mut self, bench: &mut Bench) -> Result<(), ErrorCode> {
         let response = bench.beat(&self.request())?;
         let topics = response.assignment.expect("a full request gets a full response").topic_partitions;
-        self.told =
+        self.assigned =
             topics.iter().flat_map(|it| it.partitions.iter().map(|index| (it.topic_id, *index))).collect();
-        self.owned.extend(&self.told);
+        self.owned.extend(&self.assigned);
         self.epoch = response.member_epoch;
         Ok(())
     }
 
-    pub(super) fn let_go(&mut self) {
-        self.owned = self.told.clone();
+    pub(super) fn revoke_unassigned(&mut self) {
+        self.owned = self.assigned.clone();
     }
 
     pub(super) fn leave(&self, epoch: i32, bench: &mut Bench) -> Result<i32, ErrorCode> {
@@ -107,7 +107,7 @@ impl Consumer {
     }
 
     pub(super) fn indexes(&self) -> Vec<i32> {
-        self.told.iter().map(|(_, index)| *index).collect()
+        self.assigned.iter().map(|(_, index)| *index).collect()
     }
 }
 
@@ -116,7 +116,7 @@ pub(super) fn settle(bench: &mut Bench, members: &mut [&mut Consumer]) {
     for _ in 0..4 {
         for member in members.iter_mut() {
             member.beat(bench).unwrap();
-            member.let_go();
+            member.revoke_unassigned();
         }
     }
     assert_eq!(bench.state(), ("consumer", "Stable"));
@@ -146,7 +146,7 @@ fn a_partition_moves_only_after_its_owner_has_revoked_it() {
     bench.beat(&a.brief()).unwrap();
     b.beat(&mut bench).unwrap();
     assert_eq!(b.indexes(), [0; 0], "a member that omits its owned partitions still owns them");
-    a.let_go();
+    a.revoke_unassigned();
     a.beat(&mut bench).unwrap();
     b.beat(&mut bench).unwrap();
     assert_eq!((a.epoch, b.indexes(), bench.state().1), (3, vec![2, 3], "Stable"));
@@ -160,7 +160,7 @@ fn a_partition_moves_only_after_its_owner_has_revoked_it() {
 fn a_lost_response_is_tolerated_and_any_other_epoch_is_fenced() {
     let (mut bench, mut a, _) = handing_over(&[]);
     let greedy = a.clone();
-    a.let_go();
+    a.revoke_unassigned();
     assert_eq!(bench.beat(&a.request()).unwrap().member_epoch, 3);
     assert_eq!(bench.beat(&a.request()).unwrap().member_epoch, 3);
     for wrong in [
@@ -219,7 +219,7 @@ fn a_static_member_hands_its_partitions_to_its_successor_without_a_rebalance() {
     assert_eq!(old.leave(-2, &mut bench), Ok(-2));
     bench.fail_over();
     settle(&mut bench, &mut [&mut new, &mut other]);
-    assert_eq!((new.epoch, &new.told, other.epoch), (old.epoch, &old.told, old.epoch));
+    assert_eq!((new.epoch, &new.assigned, other.epoch), (old.epoch, &old.assigned, old.epoch));
     assert_eq!(old.beat(&mut bench), Err(ErrorCode::FENCED_INSTANCE_ID));
     new.leave(-2, &mut bench).unwrap();
     bench.pass(SESSION_MS / 2);
@@ -236,23 +236,23 @@ fn subscriptions_follow_the_topics_of_the_cluster() {
     let first = bench.topic("log-1", 1);
     let mut a = Consumer { pattern: "(log-|_).*", ..Consumer::new("a", &["later"]) };
     settle(&mut bench, &mut [&mut a]);
-    assert_eq!(a.told, [(first, 0)].into());
+    assert_eq!(a.assigned, [(first, 0)].into());
     let (second, later) = (bench.topic("log-2", 1), bench.topic("later", 1));
     bench.topic("log-1", 2);
     bench.pass(1000);
     settle(&mut bench, &mut [&mut a]);
-    assert_eq!(a.told, [(first, 0), (first, 1), (second, 0), (later, 0)].into());
+    assert_eq!(a.assigned, [(first, 0), (first, 1), (second, 0), (later, 0)].into());
     bench.delete_topic("log-1");
     bench.pass(1000);
     settle(&mut bench, &mut [&mut a]);
-    assert_eq!(a.told, [(second, 0), (later, 0)].into());
+    assert_eq!(a.assigned, [(second, 0), (later, 0)].into());
 
     let written = bench.log.len();
     a.pattern = "log-(";
     assert_eq!((a.beat(&mut bench), bench.log.len()), (Err(ErrorCode::INVALID_REGULAR_EXPRESSION), written));
     a.pattern = "";
     settle(&mut bench, &mut [&mut a]);
-    assert_eq!((a.told, bench.entry.kind.is_subscribed_to("log-2")), ([(later, 0)].into(), false));
+    assert_eq!((a.assigned, bench.entry.kind.is_subscribed_to("log-2")), ([(later, 0)].into(), false));
 }
 
 #[test]
@@ -287,10 +287,10 @@ fn the_group_uses_the_assignor_that_members_request() {
     ["t", "u"].into_iter().for_each(|name| _ = bench.topic(name, 1));
     let (mut a, mut b) = (Consumer::new("a", &["t", "u"]), Consumer::new("b", &["t", "u"]));
     settle(&mut bench, &mut [&mut a, &mut b]);
-    assert_eq!((a.told.len(), b.told.len()), (1, 1));
+    assert_eq!((a.assigned.len(), b.assigned.len()), (1, 1));
     b.assignor = Some("range");
     settle(&mut bench, &mut [&mut a, &mut b]);
-    assert_eq!((a.told.len(), b.told.len()), (2, 0));
+    assert_eq!((a.assigned.len(), b.assigned.len()), (2, 0));
     b.assignor = Some("mine");
     assert_eq!(b.beat(&mut bench), Err(ErrorCode::UNSUPPORTED_ASSIGNOR));
 }
@@ -299,7 +299,7 @@ fn the_group_uses_the_assignor_that_members_request() {
 fn commits_are_validated_by_the_partitions_assignment_epoch() {
     let (mut bench, mut a, mut b) = handing_over(&[]);
     assert_eq!(bench.commit("a", 2, "t", 3), Ok(()), "before it lets go");
-    a.let_go();
+    a.revoke_unassigned();
     settle(&mut bench, &mut [&mut a, &mut b]);
     assert_eq!(bench.commit("a", 2, "t", 0), Ok(()), "it has had that one since");
     for (member, epoch, partition) in [("a", 2, 3), ("b", 2, 3), ("a", 1, 0), ("a", 4, 0)] {

@@ -98,7 +98,7 @@ impl Classic {
         };
         bench.ids_made += 1;
         let fresh_id = Arc::from(format!("classic-{}", bench.ids_made));
-        bench.step(|entry, _, effects| entry.make_way_for_classic(effects));
+        bench.step(|entry, _, effects| entry.delete_for_classic_join(effects));
         let reply = bench.step(|entry, context, effects| entry.join(request, fresh_id, context, effects));
         reply.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?.map(Phase::Joining)
     }
@@ -159,7 +159,7 @@ fn settle(bench: &mut Bench, classics: &mut [&mut Classic], consumers: &mut [&mu
         classics.iter_mut().for_each(|member| _ = member.poll(bench));
         for member in consumers.iter_mut() {
             member.beat(bench).unwrap();
-            member.let_go();
+            member.revoke_unassigned();
         }
         bench.pass(10);
         bench.assert_loads_alike();
@@ -185,7 +185,7 @@ fn a_running_group_changes_its_protocol_and_back_and_keeps_its_members_and_offse
         let (id, had) = (a.id.clone(), a.owned.clone());
         let mut new = Consumer::new("new", &["t"]);
         new.beat(&mut bench).unwrap();
-        assert_eq!((bench.state(), new.told.len()), (("consumer", "Reconciling"), 0));
+        assert_eq!((bench.state(), new.assigned.len()), (("consumer", "Reconciling"), 0));
         assert_eq!(bench.commit_as(false, &a.id, a.generation, "t", 0), Ok(()));
         assert_eq!(bench.commit(&a.id, a.generation + 1, "t", 0), Err(ErrorCode::ILLEGAL_GENERATION));
         assert_eq!(settle(&mut bench, &mut [&mut a, &mut b], &mut [&mut new]), [2, 2, 2]);

@@ -89,9 +89,9 @@ impl Bench {
             effects.records.into_iter().for_each(|record| self.entry.apply(record, self.origin()));
         }
         let outcome = if is_refused { Err(ErrorCode::COORDINATOR_NOT_AVAILABLE) } else { Ok(()) };
-        effects.thens.into_iter().for_each(|then| self.tell(Event::Written(then, outcome)));
+        effects.on_commit.into_iter().for_each(|then| self.apply_event(Event::Written(then, outcome)));
         if self.entry.deadline().is_some_and(|at| at <= self.now.monotonic) {
-            self.tell(Event::Due);
+            self.apply_event(Event::Due);
         }
         (!is_refused).then_some(decided)
     }
@@ -100,7 +100,7 @@ impl Bench {
         RecordPosition { offset: self.log.len() as i64, producer_id: None, now: self.now }
     }
 
-    fn tell(&mut self, event: Event<<Entry as Machine>::Then>) {
+    fn apply_event(&mut self, event: Event<<Entry as Machine>::OnCommit>) {
         self.step(|entry, context, effects| entry.handle(event, context, effects));
     }
 
@@ -128,7 +128,7 @@ impl Bench {
     /// Another node takes over.
     fn fail_over(&mut self) {
         self.entry = self.load(self.log.len(), false);
-        self.tell(Event::Loaded);
+        self.apply_event(Event::Loaded);
     }
 
     /// Of a classic group only the kind is compared: its members are ahead of its record.

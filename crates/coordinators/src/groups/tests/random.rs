@@ -19,7 +19,7 @@ fn steps() -> impl Strategy<Value = Vec<(u8, usize, usize)>> {
 }
 
 /// Applies an event that is independent of the clients' protocol.
-fn disturb(bench: &mut Bench, what: u8, detail: usize) {
+fn inject_event(bench: &mut Bench, what: u8, detail: usize) {
     match what {
         27 | 28 => bench.pass([1, 400, 1000, 15_000, 30_000][detail % 5]),
         29 => bench.fail_over(),
@@ -28,14 +28,14 @@ fn disturb(bench: &mut Bench, what: u8, detail: usize) {
     }
 }
 
-fn is_thrown_out(error: ErrorCode) -> bool {
+fn is_removed_from_group(error: ErrorCode) -> bool {
     error != ErrorCode::COORDINATOR_NOT_AVAILABLE
 }
 
 /// Sends a heartbeat. A client that was removed from the group resets its state.
 fn follow(consumer: &mut Consumer, bench: &mut Bench) {
-    if consumer.beat(bench).is_err_and(is_thrown_out) {
-        (consumer.epoch, consumer.told, consumer.owned) = Default::default();
+    if consumer.beat(bench).is_err_and(is_removed_from_group) {
+        (consumer.epoch, consumer.assigned, consumer.owned) = Default::default();
     }
 }
 
@@ -67,7 +67,7 @@ proptest! {
             let (consumer, classic) = (&mut consumers[who], &mut classics[who % 2]);
             match what {
                 0..6 => follow(consumer, &mut bench),
-                6..9 => consumer.let_go(),
+                6..9 => consumer.revoke_unassigned(),
                 9 => _ = bench.beat(&consumer.request()),
                 10..15 => {
                     _ = consumer.leave(if consumer.instance.is_some() && detail % 2 == 0 { -2 } else { -1 }, &mut bench);
@@ -82,7 +82,7 @@ proptest! {
                     bench.topic(name, bench.view.topic(name).map_or(2, |topic| topic.partitions.len() + 1));
                 }
                 26 => bench.delete_topic("u"),
-                _ => disturb(&mut bench, what, detail),
+                _ => inject_event(&mut bench, what, detail),
             }
             bench.assert_loads_alike();
             let members = consumers_in(&bench);
@@ -96,7 +96,7 @@ proptest! {
             for consumer in &mut consumers {
                 consumer.topics = vec!["t", "u", "uu"];
                 follow(consumer, &mut bench);
-                consumer.let_go();
+                consumer.revoke_unassigned();
             }
             (0..3).for_each(|_| classics.iter_mut().for_each(|classic| _ = classic.poll(&mut bench)));
             // Members that vanished without leaving time out.
@@ -118,7 +118,7 @@ proptest! {
         bench.word_count_topics(partitions);
         let mut threads = [("a", 1), ("b", 1), ("c", 2), ("d", 3)].map(|(id, process)| Thread::new(id, process));
         let follow = |thread: &mut Thread, bench: &mut Bench| {
-            if thread.beat(bench).is_err_and(is_thrown_out) {
+            if thread.beat(bench).is_err_and(is_removed_from_group) {
                 *thread = Thread::new(&thread.id, thread.process);
             }
         };
@@ -126,7 +126,7 @@ proptest! {
             let thread = &mut threads[who];
             match what {
                 0..12 => follow(thread, &mut bench),
-                12..19 => thread.let_go(),
+                12..19 => thread.revoke_unassigned(),
                 19 | 20 => _ = bench.streams_beat(&thread.request()),
                 21..24 => {
                     _ = thread.leave(&mut bench);
@@ -137,7 +137,7 @@ proptest! {
                     partitions += detail % 2;
                     bench.word_count_topics(partitions);
                 }
-                _ => disturb(&mut bench, what, detail),
+                _ => inject_event(&mut bench, what, detail),
             }
             bench.assert_loads_alike();
             let members = || threads.iter().filter(|thread| bench.entry.kind.has_modern_member(&thread.id));
@@ -150,7 +150,7 @@ proptest! {
         for round in 0..24 {
             for thread in &mut threads {
                 follow(thread, &mut bench);
-                thread.let_go();
+                thread.revoke_unassigned();
             }
             bench.pass(if round < 12 { SESSION_MS / 8 } else { 300 });
         }

@@ -18,7 +18,7 @@ pub(super) struct Thread {
     pub(super) process: u16,
     pub(super) epoch: i32,
     /// Active and standby tasks, as last assigned and as owned.
-    pub(super) told: [Tasks; 2],
+    pub(super) assigned: [Tasks; 2],
     pub(super) owned: [Tasks; 2],
     directory_epoch: i32,
 }
@@ -43,9 +43,9 @@ fn topology() -> Topology {
 impl Bench {
     pub(super) fn streams_beat(&mut self, request: &Request) -> Result<StreamsReply, ErrorCode> {
         validate(request).map_err(|refusal| refusal.code)?;
-        let beaten =
+        let result =
             self.step(|entry, context, effects| entry.streams_heartbeat(request, CLIENT, context, effects));
-        beaten.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?.map_err(|refusal| refusal.code)
+        result.ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE)?.map_err(|refusal| refusal.code)
     }
 
     pub(super) fn word_count_topics(&mut self, partitions: usize) {
@@ -91,15 +91,15 @@ impl Thread {
             let tasks = lists
                 .iter()
                 .flat_map(|it| it.partitions.iter().map(|index| (it.subtopology_id.clone(), *index)));
-            self.told[role] = tasks.collect();
-            self.owned[role].extend(self.told[role].clone());
+            self.assigned[role] = tasks.collect();
+            self.owned[role].extend(self.assigned[role].clone());
         }
         (self.epoch, self.directory_epoch) = (response.member_epoch, response.endpoint_information_epoch);
         Ok(reply)
     }
 
-    pub(super) fn let_go(&mut self) {
-        self.owned = self.told.clone();
+    pub(super) fn revoke_unassigned(&mut self) {
+        self.owned = self.assigned.clone();
     }
 
     pub(super) fn leave(&self, bench: &mut Bench) -> Result<StreamsReply, ErrorCode> {
@@ -115,7 +115,7 @@ fn settle(bench: &mut Bench, threads: &mut [&mut Thread]) {
     for _ in 0..4 {
         for thread in threads.iter_mut() {
             thread.beat(bench).unwrap();
-            thread.let_go();
+            thread.revoke_unassigned();
         }
     }
     assert_eq!(bench.state(), ("streams", "Stable"));
@@ -133,11 +133,11 @@ fn an_application_runs_once_its_topics_are_there_and_stops_when_they_no_longer_f
         missing.iter().map(|it| (&*it.name, it.partitions)).collect::<Vec<_>>(),
         [("keyed", 3), ("store", 3)]
     );
-    assert_eq!((a.statuses(&mut bench), a.told[0].len()), (vec![3], 0));
+    assert_eq!((a.statuses(&mut bench), a.assigned[0].len()), (vec![3], 0));
     bench.word_count_topics(3);
-    assert_eq!((a.statuses(&mut bench), a.told[0].len(), bench.state().1), (vec![], 6, "Stable"));
+    assert_eq!((a.statuses(&mut bench), a.assigned[0].len(), bench.state().1), (vec![], 6, "Stable"));
     bench.topic("t", 4);
-    assert_eq!((a.statuses(&mut bench), a.told[0].len(), bench.state().1), (vec![2], 0, "NotReady"));
+    assert_eq!((a.statuses(&mut bench), a.assigned[0].len(), bench.state().1), (vec![2], 0, "NotReady"));
 }
 
 #[test]
@@ -149,7 +149,7 @@ fn the_first_assignment_waits_for_more_members_but_not_again_on_the_next_coordin
     bench.pass(2999);
     assert_eq!((b.statuses(&mut bench), bench.state().1), (vec![5], "Assigning"));
     bench.pass(1);
-    assert_eq!((a.statuses(&mut bench), a.told[0].len()), (vec![], 2));
+    assert_eq!((a.statuses(&mut bench), a.assigned[0].len()), (vec![], 2));
     bench.fail_over();
     assert_eq!(c.statuses(&mut bench), [0; 0]);
 }
@@ -160,8 +160,8 @@ fn a_standby_takes_over_and_members_learn_the_state_endpoints() {
     bench.word_count_topics(2);
     let (mut a, mut b) = (Thread::new("a", 1), Thread::new("b", 2));
     settle(&mut bench, &mut [&mut a, &mut b]);
-    assert_eq!([&a, &b].map(|it| (it.told[0].len(), it.told[1].len())), [(2, 1); 2]);
-    assert!(a.told[1].is_subset(&b.told[0]));
+    assert_eq!([&a, &b].map(|it| (it.assigned[0].len(), it.assigned[1].len())), [(2, 1); 2]);
+    assert!(a.assigned[1].is_subset(&b.assigned[0]));
     bench.fail_over();
     assert_eq!(a.beat(&mut bench).unwrap().response.partitions_by_user_endpoint, None, "it has the list");
     a.directory_epoch = 0;
@@ -183,7 +183,7 @@ fn a_standby_takes_over_and_members_learn_the_state_endpoints() {
     a.beat(&mut bench).unwrap();
     bench.pass(SESSION_MS / 2);
     settle(&mut bench, &mut [&mut a]);
-    assert_eq!((a.told[0].len(), a.told[1].len()), (4, 0));
+    assert_eq!((a.assigned[0].len(), a.assigned[1].len()), (4, 0));
     assert_eq!(b.beat(&mut bench).err(), Some(ErrorCode::UNKNOWN_MEMBER_ID));
 }
 
@@ -195,7 +195,7 @@ fn commits_are_validated_by_the_tasks_assignment_epoch() {
     settle(&mut bench, &mut [&mut a]);
     let first = a.epoch;
     settle(&mut bench, &mut [&mut a, &mut b]);
-    assert_eq!(a.told[0], [("0".into(), 0), ("1".into(), 0)].into());
+    assert_eq!(a.assigned[0], [("0".into(), 0), ("1".into(), 0)].into());
     let commits = [("keyed", 0), ("keyed", 1), ("store", 0)]
         .map(|(topic, index)| bench.commit("a", first, topic, index));
     assert_eq!(commits, [Ok(()), Err(ErrorCode::STALE_MEMBER_EPOCH), Err(ErrorCode::STALE_MEMBER_EPOCH)]);

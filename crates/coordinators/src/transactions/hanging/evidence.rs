@@ -105,13 +105,13 @@ impl Evidence {
             }
             _ => return,
         };
-        if self.decision.is_none() && self.is_about_it(status, leader_epoch) {
+        if self.decision.is_none() && self.matches_transaction(status, leader_epoch) {
             self.decision = Some(Resolution::Decided { commits, raises_epoch: status.is_v2 });
         }
     }
 
     /// Whether a decision is about this transaction and not about another one of the producer.
-    fn is_about_it(&self, status: &Status, leader_epoch: i32) -> bool {
+    fn matches_transaction(&self, status: &Status, leader_epoch: i32) -> bool {
         let open = &self.open;
         if status.is_v2 {
             // Each transaction has its own epoch. The decision lacks the partition if it is compacted, or if the coordinator forgot the

@@ -218,12 +218,12 @@ impl Transactions {
         .await?;
         let mut outcome = Ok(());
         for (suspect, evidence) in suspects.iter().zip(all_evidence) {
-            outcome = outcome.and(self.carry_out(suspect, evidence.resolution(), memory).await);
+            outcome = outcome.and(self.execute(suspect, evidence.resolution(), memory).await);
         }
         outcome
     }
 
-    async fn carry_out(
+    async fn execute(
         &self,
         suspect: &Suspect,
         resolution: Resolution,

@@ -1,8 +1,8 @@
 //! What clients can do at cluster level 1, and again once the level has risen.
+use crate::authorization::{AUTHORIZER, TestUser};
 use crate::groups::coordinate;
 use crate::modern_groups::{application, consumer};
 use crate::requests::{about, errors};
-use crate::rights::{AUTHORIZER, Person};
 use crate::transactions::Writer;
 use controller::{ClusterLevel, layout};
 use ensemble::{Coordinator, Write};
@@ -11,7 +11,7 @@ use kafka_wire::messages::list_partition_reassignments::balancer_query;
 use kafka_wire::messages::*;
 use kafka_wire::{ApiKey, ErrorCode};
 use testkit::TIMEOUT;
-use testkit::kafka::{Client, Node, ask, builder, produce_request};
+use testkit::kafka::{Client, Node, builder, call, produce_request};
 use testkit::node::Bound;
 use tree::CreateMode;
 
@@ -44,7 +44,7 @@ async fn begin_transactions(client: &mut Client) -> [ErrorCode; 2] {
         transaction_timeout_ms: 60_000,
         ..Default::default()
     };
-    [ask!(client, FindCoordinator 3, find).error_code, ask!(client, InitProducerId 4, init).error_code]
+    [call!(client, FindCoordinator 3, find).error_code, call!(client, InitProducerId 4, init).error_code]
 }
 
 #[tokio::test]
@@ -56,20 +56,20 @@ async fn transactions_and_new_groups_get_retriable_errors_until_the_level_rises(
     let wait = ErrorCode::COORDINATOR_NOT_AVAILABLE;
     assert_eq!(begin_transactions(&mut client).await, [wait; 2]);
     assert!(node.controller.view().topic("__transaction_state").is_none());
-    assert_eq!(ask!(client, InitProducerId 4, InitProducerIdRequest::default()).error_code, ErrorCode::NONE);
-    let refused = ask!(client, ConsumerGroupHeartbeat 1, consumer("g", &["t"]));
+    assert_eq!(call!(client, InitProducerId 4, InitProducerIdRequest::default()).error_code, ErrorCode::NONE);
+    let refused = call!(client, ConsumerGroupHeartbeat 1, consumer("g", &["t"]));
     assert_eq!(refused.error_code, wait);
     assert!(refused.error_message.unwrap().contains("need cluster level 2"));
-    assert_eq!(ask!(client, StreamsGroupHeartbeat 0, application("g", "t", &[])).error_code, wait);
+    assert_eq!(call!(client, StreamsGroupHeartbeat 0, application("g", "t", &[])).error_code, wait);
     let share = ShareGroupHeartbeatRequest { group_id: "g".into(), ..Default::default() };
-    assert_eq!(ask!(client, ShareGroupHeartbeat 1, share).error_code, wait);
+    assert_eq!(call!(client, ShareGroupHeartbeat 1, share).error_code, wait);
     // Admin clients fall back to DescribeGroups after this code; after a retriable one they would wait.
     let describe = ConsumerGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
-    let described = ask!(client, ConsumerGroupDescribe 1, describe);
+    let described = call!(client, ConsumerGroupDescribe 1, describe);
     assert_eq!(described.groups[0].error_code, ErrorCode::UNSUPPORTED_VERSION);
     let software =
         ApiVersionsRequest { client_software_name: "a".into(), client_software_version: "1".into() };
-    assert_eq!(ask!(client, ApiVersions 3, software).finalized_features, []);
+    assert_eq!(call!(client, ApiVersions 3, software).finalized_features, []);
     assert_eq!(node.node.ensemble().cluster_level(), ClusterLevel::BASE);
     drop(client);
 
@@ -80,7 +80,7 @@ async fn transactions_and_new_groups_get_retriable_errors_until_the_level_rises(
     Writer::new(node.client().await, "x", true, 60_000).await;
     let mut client = node.client().await;
     coordinate(&mut client, "g").await;
-    assert_eq!(ask!(client, ConsumerGroupHeartbeat 1, consumer("g", &["t"])).error_code, ErrorCode::NONE);
+    assert_eq!(call!(client, ConsumerGroupHeartbeat 1, consumer("g", &["t"])).error_code, ErrorCode::NONE);
     node.stop().await;
 }
 
@@ -92,15 +92,15 @@ async fn an_old_broker_that_joins_stops_transactions_but_no_existing_group() {
     Writer::new(node.client().await, "x", false, 60_000).await;
     coordinate(&mut client, "g").await;
     coordinate(&mut client, "new").await;
-    let joined = ask!(client, ConsumerGroupHeartbeat 1, consumer("g", &["t"]));
+    let joined = call!(client, ConsumerGroupHeartbeat 1, consumer("g", &["t"]));
     add_old_broker(&node).await;
     assert_eq!(begin_transactions(&mut client).await, [ErrorCode::COORDINATOR_NOT_AVAILABLE; 2]);
     let batch = builder(&[(None, Some("v"))]).producer(0, 0, 0).transactional().build().unwrap().to_bytes();
     let produce = ProduceRequest { transactional_id: Some("x".into()), ..produce_request("t", 0, -1, batch) };
     assert_eq!(errors(9, client.call(9, produce.into()).await), [ErrorCode::NOT_ENOUGH_REPLICAS]);
     let next = ConsumerGroupHeartbeatRequest { member_epoch: joined.member_epoch, ..consumer("g", &["t"]) };
-    assert_eq!(ask!(client, ConsumerGroupHeartbeat 1, next).error_code, ErrorCode::NONE);
-    let refused = ask!(client, ConsumerGroupHeartbeat 1, consumer("new", &["t"]));
+    assert_eq!(call!(client, ConsumerGroupHeartbeat 1, next).error_code, ErrorCode::NONE);
+    let refused = call!(client, ConsumerGroupHeartbeat 1, consumer("new", &["t"]));
     assert_eq!(refused.error_code, ErrorCode::COORDINATOR_NOT_AVAILABLE);
     node.stop().await;
 }
@@ -108,7 +108,7 @@ async fn an_old_broker_that_joins_stops_transactions_but_no_existing_group() {
 #[tokio::test]
 async fn metadata_that_level_1_ignores_is_not_written() {
     let node = at_level_1(AUTHORIZER).await;
-    let admin = Person::new(&node, "admin");
+    let admin = TestUser::new(&node, "admin");
     for (api, version) in [
         (ApiKey::CreateAcls, 3),
         (ApiKey::AlterClientQuotas, 1),
@@ -132,23 +132,23 @@ async fn an_old_broker_suspends_node_states_but_not_the_stop_check() {
     // The only broker cannot be drained.
     for invalid in [balancer_action::DRAIN, i8::MAX] {
         assert_eq!(
-            ask!(client, AlterPartitionReassignments 0, alter(invalid)).error_code,
+            call!(client, AlterPartitionReassignments 0, alter(invalid)).error_code,
             ErrorCode::INVALID_REQUEST
         );
     }
-    assert!(ask!(client, AlterPartitionReassignments 0, alter(balancer_action::MAINTAIN)).is_action_applied);
+    assert!(call!(client, AlterPartitionReassignments 0, alter(balancer_action::MAINTAIN)).is_action_applied);
     client.create_topic("t", 1).await;
     assert!(node.controller.view().avoids_leadership(node.id));
     add_old_broker(&node).await;
     assert!(!node.controller.view().avoids_leadership(node.id));
-    let rejected = ask!(client, AlterPartitionReassignments 0, alter(balancer_action::DRAIN));
+    let rejected = call!(client, AlterPartitionReassignments 0, alter(balancer_action::DRAIN));
     assert_eq!(rejected.error_code, ErrorCode::UNSUPPORTED_VERSION);
     let check = ListPartitionReassignmentsRequest {
         balancer_query: balancer_query::SAFE_TO_STOP,
         node_id: node.id,
         ..Default::default()
     };
-    let report = ask!(client, ListPartitionReassignments 0, check).report_json;
+    let report = call!(client, ListPartitionReassignments 0, check).report_json;
     assert!(String::from_utf8_lossy(&report).contains("0 of 1 voters"), "{report:?}");
     node.stop().await;
 }
@@ -158,9 +158,9 @@ async fn describe_cluster_reports_the_levels_on_request() {
     let node = Node::start().await;
     let mut client = node.client().await;
     add_old_broker(&node).await;
-    assert_eq!(ask!(client, DescribeCluster 0, DescribeClusterRequest::default()).node_levels, []);
+    assert_eq!(call!(client, DescribeCluster 0, DescribeClusterRequest::default()).node_levels, []);
     let request = DescribeClusterRequest { include_levels: true, ..Default::default() };
-    let response = ask!(client, DescribeCluster 0, request);
+    let response = call!(client, DescribeCluster 0, request);
     let nodes = response.node_levels.iter().map(|it| (it.node_id, it.supported_level, &*it.software_version));
     let own = (node.id, ClusterLevel::LATEST.0, env!("CARGO_PKG_VERSION"));
     assert_eq!((response.cluster_level, nodes.collect()), (1, vec![own, (OLD_BROKER, 1, "0.1.0")]));

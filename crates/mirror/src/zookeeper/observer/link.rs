@@ -76,11 +76,11 @@ fn connect(server: &Address, connect_timeout: Duration, time_limit: Duration) ->
 
 /// The znode count that a server reports on its client port. The quorum protocol does not include it.
 pub(super) fn node_count(client_port: &Address) -> Option<usize> {
-    let (mut stream, mut answer) =
+    let (mut stream, mut response) =
         (connect(client_port, CONNECT_TIMEOUT, CONNECT_TIMEOUT).ok()?, String::new());
     stream.write_all(b"srvr").ok()?;
-    stream.take(COMMAND_BYTES_MAX).read_to_string(&mut answer).ok()?;
-    answer.lines().find_map(|line| line.strip_prefix("Node count: ")?.parse().ok())
+    stream.take(COMMAND_BYTES_MAX).read_to_string(&mut response).ok()?;
+    response.lines().find_map(|line| line.strip_prefix("Node count: ")?.parse().ok())
 }
 
 impl Link {

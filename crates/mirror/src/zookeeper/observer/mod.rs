@@ -39,7 +39,7 @@ pub struct Observer<'a> {
     /// Set to finish the import.
     pub is_ending: &'a AtomicBool,
     /// Gets lines about the progress.
-    pub tell: &'a dyn Fn(&str),
+    pub report: &'a dyn Fn(&str),
 }
 
 impl Observer<'_> {
@@ -47,10 +47,9 @@ impl Observer<'_> {
     ///
     /// # Errors
     /// The directories hold data, there is no leader at the start, the tree does not match the leader's, or the disk fails.
-    pub fn run(&self, folders: &Directories) -> Result<Report> {
-        let (disk, dir) = (&*self.world.disk, folders.data_dir.as_ref().unwrap_or(&folders.znodes));
-        folders
-            .require_new(disk, "An import requires the empty directories of a node that has never run.")?;
+    pub fn run(&self, dirs: &Directories) -> Result<Report> {
+        let (disk, dir) = (&*self.world.disk, dirs.data_dir.as_ref().unwrap_or(&dirs.znodes));
+        dirs.require_new(disk, "An import requires the empty directories of a node that has never run.")?;
         disk.create_dir_all(dir).map_err(failed("creating", dir))?;
         let (saved, id) = (dir.join(SAVED), FIRST_ID + (self.world.random.u64() >> 32) as i64);
         let mut followed = Followed::load(disk, &saved);
@@ -101,28 +100,30 @@ impl Observer<'_> {
     fn join_at(&self, server: &Address, id: i64, followed: &mut Followed) -> Parsed<Link> {
         let clock = &self.world.clock;
         let (begun_ms, mut total) = (clock.monotonic_ms(), None);
-        let mut told_ms = begun_ms;
+        let mut reported_ms = begun_ms;
         let (link, sent) = Link::join(
             link::connect_to_leader(server, link::CONNECT_TIMEOUT)?,
             id,
             followed,
             &mut |count| {
                 if count.is_multiple_of(ZNODES_PER_CHECK)
-                    && clock.monotonic_ms() - told_ms >= PROGRESS_INTERVAL_MS
+                    && clock.monotonic_ms() - reported_ms >= PROGRESS_INTERVAL_MS
                 {
-                    let ask =
+                    let request =
                         || link::node_count(&Address { host: server.host.clone(), port: self.client_port? });
-                    let total = *total.get_or_insert_with(ask);
-                    told_ms = clock.monotonic_ms();
-                    (self.tell)(&progress(count, total, told_ms - begun_ms));
+                    let total = *total.get_or_insert_with(request);
+                    reported_ms = clock.monotonic_ms();
+                    (self.report)(&progress(count, total, reported_ms - begun_ms));
                 }
             },
         )?;
         match sent {
-            Sent::Transactions(from) if from.0 > 0 => (self.tell)(&format!("resumed from zxid {from}")),
-            _ => {
-                (self.tell)(&progress(followed.znodes().node_count(), None, clock.monotonic_ms() - begun_ms))
-            }
+            Sent::Transactions(from) if from.0 > 0 => (self.report)(&format!("resumed from zxid {from}")),
+            _ => (self.report)(&progress(
+                followed.znodes().node_count(),
+                None,
+                clock.monotonic_ms() - begun_ms,
+            )),
         }
         Ok(link)
     }
@@ -131,16 +132,16 @@ impl Observer<'_> {
     fn follow(&self, mut link: Link, followed: &mut Followed, file: &Path) -> Result<bool> {
         let (disk, clock) = (&*self.world.disk, &self.world.clock);
         followed.save(disk, file)?;
-        (self.tell)(&format!(
+        (self.report)(&format!(
             "caught up at zxid {}; stop the source servers, then press Ctrl-C",
             followed.last
         ));
-        let mut told = (clock.monotonic_ms(), followed.last);
-        let mut saved = told;
+        let mut reported = (clock.monotonic_ms(), followed.last);
+        let mut saved = reported;
         loop {
             if let Err(error) = link.until_ping(followed) {
                 let last = followed.last;
-                (self.tell)(&format!(
+                (self.report)(&format!(
                     "the leader disconnected at zxid {last} ({error}); if the source servers are stopped, press Ctrl-C"
                 ));
                 return Ok(false);
@@ -150,9 +151,9 @@ impl Observer<'_> {
             }
             let now = (clock.monotonic_ms(), followed.last);
             let is_due = |(then_ms, zxid), every_ms| now.0 - then_ms >= every_ms && zxid != now.1;
-            if is_due(told, PROGRESS_INTERVAL_MS) {
-                (self.tell)(&format!("caught up at zxid {}", now.1));
-                told = now;
+            if is_due(reported, PROGRESS_INTERVAL_MS) {
+                (self.report)(&format!("caught up at zxid {}", now.1));
+                reported = now;
             }
             if is_due(saved, SAVE_MS) {
                 followed.save(disk, file)?;
@@ -173,9 +174,9 @@ impl Observer<'_> {
                 advice,
             ));
         }
-        files::make_folder(disk, target, |folder| {
-            files::write(disk, &folder.join(CURRENT_EPOCH), |out| write!(out, "{epoch}"))?;
-            files::write(disk, &folder.join(format!("snapshot.{:x}", last.0)), |out| {
+        files::create_directory(disk, target, |dir| {
+            files::write(disk, &dir.join(CURRENT_EPOCH), |out| write!(out, "{epoch}"))?;
+            files::write(disk, &dir.join(format!("snapshot.{:x}", last.0)), |out| {
                 write_snapshot(out, znodes, last)
             })
         })?;

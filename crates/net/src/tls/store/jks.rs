@@ -49,7 +49,7 @@ fn read_entries(
         match kind {
             KEY => {
                 let hidden = reader.long()?;
-                contents.add_key(uncover(hidden, password));
+                contents.add_key(decrypt_key(hidden, password));
                 for at in 0..reader.number()? {
                     let certificate = reader.certificate(version)?;
                     // Java trusts the key's own certificate, but not the rest of its chain.
@@ -71,7 +71,7 @@ fn read_entries(
 }
 
 /// Decrypts a key.
-fn uncover(hidden: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
+fn decrypt_key(hidden: &[u8], password: Option<&str>) -> Result<PrivateKeyDer<'static>, String> {
     let password = in_utf16(password.ok_or("it contains a private key; set the key store password")?);
     let hidden = content(hidden).ok_or(DAMAGED)?;
     let (salt, hidden) = hidden.split_first_chunk::<HASH_BYTES>().ok_or(DAMAGED)?;

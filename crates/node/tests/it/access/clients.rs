@@ -76,9 +76,9 @@ impl Client {
         Some(kafka_wire::decode_response(request.api(), version, response.slice(4..)).expect("a response").1)
     }
 
-    async fn kafka<C: Call + Into<Request>>(self, node: &Node, request: C) -> Option<C::Answer> {
+    async fn kafka<C: Call + Into<Request>>(self, node: &Node, request: C) -> Option<C::Reply> {
         if self.user.is_none() && !self.uses_tls {
-            return C::answer(self.kafka_anonymous(node, C::VERSION_MAX, request.into()).await?);
+            return C::from_response(self.kafka_anonymous(node, C::VERSION_MAX, request.into()).await?);
         }
         let login = self.user.map(|name| KafkaLogin {
             mechanism: Mechanism::Plain,

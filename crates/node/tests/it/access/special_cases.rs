@@ -2,7 +2,7 @@
 use super::clients::{Client, create, delete, is_authorized};
 use super::setups::Setup;
 use crate::http::with_http;
-use controller::layout::CLOSED_ROOTS;
+use controller::layout::PROTECTED_ROOTS;
 use ensemble::{Chroot, ZNODES_TOPIC};
 use kafka_wire::{ErrorCode, Request, Response};
 use testkit::node::{open_ensemble, serve_all, start};
@@ -11,7 +11,7 @@ use testkit::node::{open_ensemble, serve_all, start};
 async fn every_node_protects_kafkas_znodes_below_a_chroot_once_one_has_restricted_them() {
     let opened = open_ensemble(3, |settings| {
         settings.chroot = Chroot::parse("/apps/kafka").expect("a path");
-        settings.broker.access.closes_znodes = settings.ensemble.node_id == 3;
+        settings.broker.access.protects_znodes = settings.ensemble.node_id == 3;
     });
     // As in a rolling change, the metadata exists before the first node restricts it.
     let mut opened = opened.await;
@@ -25,7 +25,8 @@ async fn every_node_protects_kafkas_znodes_below_a_chroot_once_one_has_restricte
     }
     let others = ["/zookeeper/kafka", "/brokers/topics/__znodes", &format!("{quota}/zookeeper_limits")]
         .map(str::to_owned);
-    let paths: Vec<_> = CLOSED_ROOTS.iter().map(|root| format!("/apps/kafka{root}")).chain(others).collect();
+    let paths: Vec<_> =
+        PROTECTED_ROOTS.iter().map(|root| format!("/apps/kafka{root}")).chain(others).collect();
     for node in cluster.iter().map(|running| &running.node) {
         let mut session = client.zookeeper(node).await.expect("a session");
         for path in &paths {

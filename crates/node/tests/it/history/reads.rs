@@ -37,7 +37,7 @@ struct Server {
 impl Server {
     async fn start() -> Server {
         let (dir, clock) =
-            (testkit::node::new_folder(), Arc::new(ManualClock(DAY_MS.into(), World::system().clock)));
+            (testkit::node::new_temp_dir(), Arc::new(ManualClock(DAY_MS.into(), World::system().clock)));
         let mut config = EnsembleConfig::new(dir.path().to_owned(), 1, uuid::Uuid::from_u128(1));
         (config.segment_bytes, config.snapshots_kept, config.tree.extended_types) = (2 << 10, 1, true);
         config.container_check_ms = DAY_MS.unsigned_abs();

@@ -57,16 +57,16 @@ impl ScramClient {
         (ScramClient { mechanism, state }, first)
     }
 
-    pub(in crate::sasl) fn step(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
-        let answer = text(answer, self.mechanism.name())?;
+    pub(in crate::sasl) fn step(&mut self, server_message: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
+        let server_message = text(server_message, self.mechanism.name())?;
         match &self.state {
             State::First { password, nonce, bare } => {
-                let (message, signature) = self.prove(answer, password, nonce, bare)?;
+                let (message, signature) = self.prove(server_message, password, nonce, bare)?;
                 self.state = State::Final { signature };
                 Ok(Some(message))
             }
             State::Final { signature } => {
-                let proof = answer.split(',').next().and_then(|first| first.strip_prefix("v="));
+                let proof = server_message.split(',').next().and_then(|first| first.strip_prefix("v="));
                 let proof = proof.and_then(|proof| STANDARD.decode(proof).ok()).unwrap_or_default();
                 if proof.ct_eq(signature).into() { Ok(None) } else { Err(SaslError::ServerNotProven) }
             }
@@ -76,13 +76,13 @@ impl ScramClient {
     /// Takes `r=nonce,s=salt,i=iterations`. Returns the proof, and the signature that the server must give.
     fn prove(
         &self,
-        answer: &str,
+        server_message: &str,
         password: &Secret,
         nonce: &str,
         bare: &str,
     ) -> Result<(Vec<u8>, Vec<u8>), SaslError> {
         let malformed = |reason| SaslError::Malformed { mechanism: self.mechanism.name(), reason };
-        let mut attributes = answer.split(',');
+        let mut attributes = server_message.split(',');
         let mut next = |name: &str| attributes.next().and_then(|attribute| attribute.strip_prefix(name));
         let both = next("r=").filter(|both| both.len() > nonce.len() && both.starts_with(nonce));
         let both = both.ok_or_else(|| malformed("its nonce does not begin with the client's"))?;
@@ -95,7 +95,7 @@ impl ScramClient {
             iterations.ok_or_else(|| malformed("the iterations are not between 4096 and 1000000"))?;
 
         let signed = format!("c={},r={both}", STANDARD.encode(GS2_HEADER));
-        let transcript = format!("{bare},{answer},{signed}");
+        let transcript = format!("{bare},{server_message},{signed}");
         let salted = self.mechanism.salted_password(password.expose(), &salt, iterations);
         let client_key = self.mechanism.hmac(&salted, b"Client Key");
         let signature = self.mechanism.hmac(&self.mechanism.hash(&client_key), transcript.as_bytes());

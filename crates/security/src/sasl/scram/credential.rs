@@ -115,7 +115,7 @@ impl ScramCredential {
     }
 
     /// The fake salt sent to a client that names a user without a credential.
-    pub fn made_up_salt(mechanism: ScramMechanism, user: &str, secret: &[u8]) -> Vec<u8> {
+    pub fn mock_salt(mechanism: ScramMechanism, user: &str, secret: &[u8]) -> Vec<u8> {
         let drawn = mechanism.hmac(secret, [mechanism.name(), "\0", user].concat().as_bytes());
         let mut number = [0; SALT_NUMBER_BYTES];
         number.copy_from_slice(&drawn[..SALT_NUMBER_BYTES]);
@@ -126,9 +126,9 @@ impl ScramCredential {
 
     /// The fake credential for a user that has none. It is deterministic and its salt looks like those of Kafka's tools, so that
     /// clients cannot discover which users exist. No password matches it.
-    pub(super) fn made_up(mechanism: ScramMechanism, user: &str, secret: &[u8]) -> ScramCredential {
+    pub(super) fn mock_credential(mechanism: ScramMechanism, user: &str, secret: &[u8]) -> ScramCredential {
         ScramCredential {
-            salt: ScramCredential::made_up_salt(mechanism, user, secret),
+            salt: ScramCredential::mock_salt(mechanism, user, secret),
             stored_key: vec![0; mechanism.key_bytes()],
             server_key: vec![0; mechanism.key_bytes()],
             iterations: ITERATIONS_MIN,
@@ -168,15 +168,16 @@ mod tests {
     #[test]
     fn fake_salts_are_stable_and_look_like_those_of_kafkas_tools() {
         for mechanism in ScramMechanism::ALL {
-            let salt = |user: &str, secret: &[u8]| ScramCredential::made_up(mechanism, user, secret).salt;
+            let salt =
+                |user: &str, secret: &[u8]| ScramCredential::mock_credential(mechanism, user, secret).salt;
             for user in (0..200).map(|number| format!("user-{number}")) {
-                let made_up = salt(&user, b"secret");
+                let mock_credential = salt(&user, b"secret");
                 let is_base36 =
-                    made_up.iter().all(|digit| digit.is_ascii_digit() || digit.is_ascii_lowercase());
-                assert!(is_base36 && (22..=26).contains(&made_up.len()), "{made_up:?}");
-                assert_eq!(salt(&user, b"secret"), made_up);
-                assert_ne!(salt(&user, b"other"), made_up);
-                assert_ne!(salt("ann", b"secret"), made_up);
+                    mock_credential.iter().all(|digit| digit.is_ascii_digit() || digit.is_ascii_lowercase());
+                assert!(is_base36 && (22..=26).contains(&mock_credential.len()), "{mock_credential:?}");
+                assert_eq!(salt(&user, b"secret"), mock_credential);
+                assert_ne!(salt(&user, b"other"), mock_credential);
+                assert_ne!(salt("ann", b"secret"), mock_credential);
             }
         }
         let mut number = [0; SALT_NUMBER_BYTES];

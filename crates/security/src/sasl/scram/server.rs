@@ -80,9 +80,9 @@ impl ScramServer {
         let message = text(message, self.mechanism.name())?;
         match &self.state {
             State::First { nonce } => {
-                let (challenge, answer) = self.challenge(message, nonce, accounts)?;
+                let (challenge, server_message) = self.challenge(message, nonce, accounts)?;
                 self.state = State::Final(Box::new(challenge));
-                Ok(Step::Continue(answer))
+                Ok(Step::Continue(server_message))
             }
             State::Final(challenge) => self.check(message, challenge).map(Step::Done),
         }
@@ -99,7 +99,8 @@ impl ScramServer {
             return Err(SaslError::OtherAuthorizationId);
         }
         // Computed for known users too, so that the timing reveals nothing.
-        let made_up = ScramCredential::made_up(self.mechanism, &client.name, accounts.salt_secret);
+        let mock_credential =
+            ScramCredential::mock_credential(self.mechanism, &client.name, accounts.salt_secret);
         let user =
             if client.is_token { ScramUser::Token(client.name) } else { ScramUser::Named(client.name) };
         let account = (accounts.scram)(self.mechanism, &user);
@@ -110,11 +111,12 @@ impl ScramServer {
             (Some(ScramAccount { credential, token: Some(token) }), ScramUser::Token(_)) => {
                 (credential, Some(Proof::Token { owner: token.owner }), Some(token.expires_ms))
             }
-            _ => (made_up, None, None),
+            _ => (mock_credential, None, None),
         };
         let nonce = [client.nonce, own_nonce].concat();
-        let answer = format!("r={nonce},s={},i={}", STANDARD.encode(&credential.salt), credential.iterations);
-        let transcript = format!("{},{answer},", client.bare);
+        let server_message =
+            format!("r={nonce},s={},i={}", STANDARD.encode(&credential.salt), credential.iterations);
+        let transcript = format!("{},{server_message},", client.bare);
         let gs2_header = client.gs2_header.to_owned();
         let challenge = Challenge {
             credential,
@@ -125,7 +127,7 @@ impl ScramServer {
             client_nonce_bytes: client.nonce.len(),
             transcript,
         };
-        Ok((challenge, answer.into_bytes()))
+        Ok((challenge, server_message.into_bytes()))
     }
 
     /// Takes `c=header,r=nonce[,extensions],p=proof`.
@@ -154,8 +156,8 @@ impl ScramServer {
         let proof = challenge.proof.clone().filter(|_| fits && client_proof.len() == signature.len());
         let proof = proof.ok_or(SaslError::InvalidCredentials(self.mechanism.name()))?;
         let signature = self.mechanism.hmac(&challenge.credential.server_key, transcript.as_bytes());
-        let answer = format!("v={}", STANDARD.encode(signature)).into_bytes();
-        Ok(Login { answer, proof, expires_ms: challenge.expires_ms })
+        let response = format!("v={}", STANDARD.encode(signature)).into_bytes();
+        Ok(Login { response, proof, expires_ms: challenge.expires_ms })
     }
 }
 
@@ -221,7 +223,7 @@ mod tests {
         let step = server.step(first.as_bytes(), &accounts).expect("a first message");
         assert_eq!(step, Step::Continue(challenge.as_bytes().to_vec()));
         let login = Login {
-            answer: end.as_bytes().to_vec(),
+            response: end.as_bytes().to_vec(),
             proof: Proof::Sasl { name: transcript.name.to_owned() },
             expires_ms: None,
         };

@@ -55,7 +55,7 @@ struct Flight {
 pub(in crate::nodes) struct Agent {
     id: usize,
     network: Arc<Network>,
-    dice: SeededRandom,
+    rng: SeededRandom,
     nodes: usize,
     durable: bool,
     think_ms: u64,
@@ -72,7 +72,7 @@ pub(in crate::nodes) struct Agent {
 
 impl Agent {
     /// The Kafka clients of a run.
-    pub(in crate::nodes) fn all(plan: &Plan, network: &Arc<Network>, dice: &mut SeededRandom) -> Vec<Agent> {
+    pub(in crate::nodes) fn all(plan: &Plan, network: &Arc<Network>, rng: &mut SeededRandom) -> Vec<Agent> {
         let agents = plan.agents.filter(|_| plan.scenario.has_one_history());
         let Some((producers, consumers)) = agents else { return Vec::new() };
         let mut roles: Vec<Role> = (0..producers).map(|id| Role::Producer(Producer::new(id))).collect();
@@ -96,17 +96,17 @@ impl Agent {
         roles
             .into_iter()
             .enumerate()
-            .map(|(id, role)| Agent::new(id, network.clone(), dice.fork(), plan, role))
+            .map(|(id, role)| Agent::new(id, network.clone(), rng.fork(), plan, role))
             .collect()
     }
 
-    fn new(id: usize, network: Arc<Network>, dice: SeededRandom, plan: &Plan, role: Role) -> Agent {
+    fn new(id: usize, network: Arc<Network>, rng: SeededRandom, plan: &Plan, role: Role) -> Agent {
         // A fetch from the bucket returns at most one of the tiny segments.
         let never_pauses = plan.settings.tiering.is_some() && matches!(role, Role::Consumer(_));
         Agent {
             id: FIRST_CLIENT + id,
             network,
-            dice,
+            rng,
             nodes: plan.nodes,
             durable: plan.settings.flushes_topic,
             think_ms: if never_pauses { 0 } else { plan.think_ms },
@@ -166,13 +166,13 @@ impl Agent {
     }
 
     /// Stops producing new records.
-    pub(in crate::nodes) fn rest(&mut self) {
+    pub(in crate::nodes) fn become_idle(&mut self) {
         match &mut self.role {
-            Role::Sharer(sharer) => sharer.rest(),
-            Role::Producer(producer) => producer.rest(),
-            Role::Committer(committer) => committer.rest(),
-            Role::Member(member) => member.rest(),
-            Role::Transactor(transactor) => transactor.rest(),
+            Role::Sharer(sharer) => sharer.become_idle(),
+            Role::Producer(producer) => producer.become_idle(),
+            Role::Committer(committer) => committer.become_idle(),
+            Role::Member(member) => member.become_idle(),
+            Role::Transactor(transactor) => transactor.become_idle(),
             Role::Consumer(_) => self.rewind(),
         }
     }
@@ -212,29 +212,29 @@ impl Agent {
         if now_ms < self.wait_until_ms {
             return;
         }
-        let any = self.dice.index(self.nodes);
+        let any = self.rng.index(self.nodes);
         if self.leaders.is_empty() {
             if let Role::Consumer(consumer) = &mut self.role {
                 consumer.forget_shown();
             }
             return self.send(any, metadata(), now_ms);
         }
-        let asked = match &mut self.role {
-            Role::Sharer(sharer) => sharer.next(&mut self.dice, &self.leaders, tally),
-            Role::Producer(producer) => producer.next(&mut self.dice, &self.leaders, now_ms, tally),
+        let request = match &mut self.role {
+            Role::Sharer(sharer) => sharer.next(&mut self.rng, &self.leaders, tally),
+            Role::Producer(producer) => producer.next(&mut self.rng, &self.leaders, now_ms, tally),
             Role::Consumer(consumer) => consumer.next(&self.leaders, &self.epochs),
-            Role::Committer(committer) => committer.next(&mut self.dice, now_ms),
-            Role::Member(member) => member.next(&mut self.dice, now_ms, &mut tally.owners),
-            Role::Transactor(transactor) => transactor.next(&mut self.dice, &self.leaders, now_ms, tally),
+            Role::Committer(committer) => committer.next(&mut self.rng, now_ms),
+            Role::Member(member) => member.next(&mut self.rng, now_ms, &mut tally.owners),
+            Role::Transactor(transactor) => transactor.next(&mut self.rng, &self.leaders, now_ms, tally),
         };
-        match asked {
-            Some((node, ask)) => self.send(node.unwrap_or(any), ask, now_ms),
+        match request {
+            Some((node, next_request)) => self.send(node.unwrap_or(any), next_request, now_ms),
             None => self.wait_until_ms = now_ms + BACKOFF_MS,
         }
     }
 
     /// Handles a response; `None` means that the socket was closed.
-    pub(in crate::nodes) fn hear(
+    pub(in crate::nodes) fn receive(
         &mut self,
         (connection, run): (u64, u64),
         frame: Option<Bytes>,
@@ -253,25 +253,25 @@ impl Agent {
         let (_, mut response) =
             decoded.map_err(|error| format!("a response to {:?} is none: {error}", flight.api))?;
         if let Some(mutant) = self.network.mutant() {
-            mutant.twist_response(&mut response);
+            mutant.mutate_response(&mut response);
         }
         self.network.note(format_args!("kafka client {}: {}", self.id, shown(&response)));
-        let went_well = match response {
+        let succeeded = match response {
             Response::Metadata(metadata) => self.learn(&metadata, now_ms),
             // The next metadata response shows whether it succeeded.
             Response::CreateTopics(_) => false,
             response => match &mut self.role {
-                Role::Sharer(sharer) => sharer.hear(response, tally)?,
-                Role::Producer(producer) => producer.hear(response, tally)?,
-                Role::Consumer(consumer) => consumer.hear(response, run, tally)?,
-                Role::Committer(committer) => committer.hear(response)?,
-                Role::Member(member) => member.hear(response, &mut tally.owners)?,
-                Role::Transactor(transactor) => transactor.hear(response, tally)?,
+                Role::Sharer(sharer) => sharer.receive(response, tally)?,
+                Role::Producer(producer) => producer.receive(response, tally)?,
+                Role::Consumer(consumer) => consumer.receive(response, run, tally)?,
+                Role::Committer(committer) => committer.receive(response)?,
+                Role::Member(member) => member.receive(response, &mut tally.owners)?,
+                Role::Transactor(transactor) => transactor.receive(response, tally)?,
             },
         };
         self.wait_until_ms =
-            self.wait_until_ms.max(now_ms + self.dice.below(self.think_ms * if went_well { 1 } else { 4 }));
-        if !went_well {
+            self.wait_until_ms.max(now_ms + self.rng.below(self.think_ms * if succeeded { 1 } else { 4 }));
+        if !succeeded {
             self.leaders.clear();
             self.wait_until_ms = self.wait_until_ms.max(now_ms + BACKOFF_MS);
         }
@@ -285,7 +285,7 @@ impl Agent {
         let topic = metadata.topics.first();
         if topic.is_none_or(|topic| topic.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION) {
             if matches!(self.role, Role::Producer(_)) && metadata.brokers.len() >= self.nodes.min(3) {
-                let (node, request) = (self.dice.index(self.nodes), create(self.nodes, self.durable));
+                let (node, request) = (self.rng.index(self.nodes), create(self.nodes, self.durable));
                 self.send(node, request, now_ms);
             } else {
                 self.wait_until_ms = now_ms + BACKOFF_MS;
@@ -311,7 +311,7 @@ impl Agent {
 
     fn send(&mut self, node: usize, (mut request, version): VersionedRequest, now_ms: u64) {
         if let Some(mutant) = self.network.mutant() {
-            mutant.twist_request(&mut request);
+            mutant.mutate_request(&mut request);
         }
         if node != self.node {
             self.connection += 1;

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use std::collections::BTreeMap;
 
 /// Validates the recorded history once every consumer has read everything.
-pub(in crate::nodes) fn judge(tally: &Tally, has_groups: bool) -> Result<(), String> {
+pub(in crate::nodes) fn check(tally: &Tally, has_groups: bool) -> Result<(), String> {
     if has_groups {
-        tally.shares.judge(tally.shown.keys())?;
+        tally.shares.check(tally.shown.keys())?;
     }
     let mut places: BTreeMap<&Bytes, (i32, i64)> = BTreeMap::new();
     for ((partition, offset), data) in &tally.shown {
@@ -26,5 +26,5 @@ pub(in crate::nodes) fn judge(tally: &Tally, has_groups: bool) -> Result<(), Str
             }
         }
     }
-    tally.transactions.judge(tally.shown.values())
+    tally.transactions.check(tally.shown.values())
 }

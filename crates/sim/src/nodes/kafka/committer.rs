@@ -26,7 +26,7 @@ const RETRIED: [ErrorCode; 6] = [
 
 /// The last request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Asked {
+enum PendingRequest {
     Coordinator,
     Commit(i32, i64),
     Fetch(i32),
@@ -36,13 +36,13 @@ enum Asked {
 pub(super) struct Committer {
     group: String,
     coordinator: Option<usize>,
-    asked: Asked,
+    last_request: PendingRequest,
     /// A commit that is not acknowledged yet.
     pending: Option<(i32, i64)>,
     /// The last acknowledged offset of each partition.
     committed: BTreeMap<i32, i64>,
     next_ms: u64,
-    rests: bool,
+    is_idle: bool,
     acknowledged: u64,
     /// The partitions whose offset was fetched again since the client stopped committing.
     looked_at: BTreeSet<i32>,
@@ -53,11 +53,11 @@ impl Committer {
         Committer {
             group: format!("group{id}"),
             coordinator: None,
-            asked: Asked::Coordinator,
+            last_request: PendingRequest::Coordinator,
             pending: None,
             committed: BTreeMap::new(),
             next_ms: 0,
-            rests: false,
+            is_idle: false,
             acknowledged: 0,
             looked_at: BTreeSet::new(),
         }
@@ -69,8 +69,8 @@ impl Committer {
         self.committed.clear();
     }
 
-    pub(super) fn rest(&mut self) {
-        self.rests = true;
+    pub(super) fn become_idle(&mut self) {
+        self.is_idle = true;
     }
 
     /// Whether nothing is pending and every offset was fetched again.
@@ -89,32 +89,32 @@ impl Committer {
 
     pub(super) fn next(
         &mut self,
-        dice: &mut SeededRandom,
+        rng: &mut SeededRandom,
         now_ms: u64,
     ) -> Option<(Option<usize>, VersionedRequest)> {
         let Some(coordinator) = self.coordinator else {
-            self.asked = Asked::Coordinator;
+            self.last_request = PendingRequest::Coordinator;
             let request =
                 FindCoordinatorRequest { key: Str::from(self.group.as_str()), ..Default::default() };
             return Some((None, (Request::FindCoordinator(request), FIND_VERSION)));
         };
-        let partition = dice.index(PARTITIONS as usize) as i32;
-        if self.pending.is_none() && (self.rests || dice.chance(200)) {
+        let partition = rng.index(PARTITIONS as usize) as i32;
+        if self.pending.is_none() && (self.is_idle || rng.chance(200)) {
             let unseen = (0..PARTITIONS).find(|one| !self.looked_at.contains(one));
-            let partition = if self.rests { unseen? } else { partition };
-            self.asked = Asked::Fetch(partition);
+            let partition = if self.is_idle { unseen? } else { partition };
+            self.last_request = PendingRequest::Fetch(partition);
             return Some((Some(coordinator), self.fetch(partition)));
         }
         if self.pending.is_none() {
             if now_ms < self.next_ms {
                 return None;
             }
-            self.next_ms = now_ms + dice.below(80);
+            self.next_ms = now_ms + rng.below(80);
             let before = self.committed.get(&partition).copied().unwrap_or(0);
             self.pending = Some((partition, before + 1));
         }
         let (partition, offset) = self.pending?;
-        self.asked = Asked::Commit(partition, offset);
+        self.last_request = PendingRequest::Commit(partition, offset);
         Some((Some(coordinator), self.commit(partition, offset)))
     }
 
@@ -148,35 +148,37 @@ impl Committer {
     }
 
     /// Handles a response. Returns false if the request must be retried after a backoff.
-    pub(super) fn hear(&mut self, response: Response) -> Result<bool, String> {
-        let error = match (&response, self.asked) {
-            (Response::FindCoordinator(found), Asked::Coordinator) => {
+    pub(super) fn receive(&mut self, response: Response) -> Result<bool, String> {
+        let error = match (&response, self.last_request) {
+            (Response::FindCoordinator(found), PendingRequest::Coordinator) => {
                 self.coordinator = match found.error_code {
                     ErrorCode::NONE => usize::try_from(found.node_id).ok(),
                     _ => None,
                 };
                 found.error_code
             }
-            (Response::OffsetCommit(committed), Asked::Commit(partition, offset)) => {
-                let answer = committed.topics.iter().flat_map(|topic| &topic.partitions).next();
-                let answer = answer.ok_or_else(|| format!("{} got an answer about nothing", self.group))?;
-                if answer.error_code == ErrorCode::NONE {
+            (Response::OffsetCommit(committed), PendingRequest::Commit(partition, offset)) => {
+                let reply = committed.topics.iter().flat_map(|topic| &topic.partitions).next();
+                let reply = reply.ok_or_else(|| format!("{} got an answer about nothing", self.group))?;
+                if reply.error_code == ErrorCode::NONE {
                     self.pending = None;
                     self.committed.insert(partition, offset);
                     self.acknowledged += 1;
                 }
-                answer.error_code
+                reply.error_code
             }
-            (Response::OffsetFetch(fetched), Asked::Fetch(partition)) => {
-                let answer = fetched.topics.iter().flat_map(|topic| &topic.partitions).next();
-                let error = answer.map_or(fetched.error_code, |answer| answer.error_code);
+            (Response::OffsetFetch(fetched), PendingRequest::Fetch(partition)) => {
+                let reply = fetched.topics.iter().flat_map(|topic| &topic.partitions).next();
+                let error = reply.map_or(fetched.error_code, |reply| reply.error_code);
                 let error = if fetched.error_code == ErrorCode::NONE { error } else { fetched.error_code };
                 if error == ErrorCode::NONE {
-                    self.compare(partition, answer.map_or(-1, |answer| answer.committed_offset))?;
+                    self.compare(partition, reply.map_or(-1, |reply| reply.committed_offset))?;
                 }
                 error
             }
-            (response, asked) => return Err(format!("{} asked {asked:?} and got {response:?}", self.group)),
+            (response, last_request) => {
+                return Err(format!("{} asked {last_request:?} and got {response:?}", self.group));
+            }
         };
         if error == ErrorCode::NONE {
             return Ok(true);
@@ -184,7 +186,9 @@ impl Committer {
         self.coordinator = None;
         match RETRIED.contains(&error) {
             true => Ok(false),
-            false => Err(format!("{} asked {:?} and is refused with {error:?}", self.group, self.asked)),
+            false => {
+                Err(format!("{} asked {:?} and is refused with {error:?}", self.group, self.last_request))
+            }
         }
     }
 
@@ -194,7 +198,7 @@ impl Committer {
         if offset != known {
             return Err(format!("{} committed {known} for {partition}, but is told {offset}", self.group));
         }
-        if self.rests {
+        if self.is_idle {
             self.looked_at.insert(partition);
         }
         Ok(())

@@ -28,7 +28,7 @@ pub(super) struct Consumer {
     consumed: u64,
     /// The last high watermark of each partition, with the node and incarnation that reported it.
     shown: BTreeMap<i32, ((usize, u64), i64)>,
-    asked: usize,
+    last_fetch: usize,
 }
 
 impl Consumer {
@@ -65,7 +65,7 @@ impl Consumer {
     ) -> Option<(Option<usize>, VersionedRequest)> {
         self.turn = (self.turn + 1) % PARTITIONS;
         let leader = leaders.get(&self.turn).copied()?;
-        self.asked = leader;
+        self.last_fetch = leader;
         let partition = FetchPartition {
             partition: self.turn,
             current_leader_epoch: epochs.get(&self.turn).copied()?,
@@ -87,13 +87,18 @@ impl Consumer {
     }
 
     /// Handles a response. Returns false if the metadata must be refreshed.
-    pub(super) fn hear(&mut self, response: Response, run: u64, tally: &mut Tally) -> Result<bool, String> {
+    pub(super) fn receive(
+        &mut self,
+        response: Response,
+        run: u64,
+        tally: &mut Tally,
+    ) -> Result<bool, String> {
         let Response::Fetch(fetched) = response else {
             return Err(format!("a consumer got {response:?}"));
         };
-        let mut went_well = fetched.error_code == ErrorCode::NONE;
+        let mut succeeded = fetched.error_code == ErrorCode::NONE;
         for partition in fetched.responses.into_iter().flat_map(|topic| topic.partitions) {
-            went_well &= partition.error_code == ErrorCode::NONE;
+            succeeded &= partition.error_code == ErrorCode::NONE;
             let (index, log_start) = (partition.partition_index, tally.log_start(partition.partition_index));
             if partition.error_code == ErrorCode::OFFSET_OUT_OF_RANGE && self.position(index) < log_start {
                 self.positions.insert(index, log_start);
@@ -119,12 +124,12 @@ impl Consumer {
                 self.consume(partition, run, tally)?;
             }
         }
-        Ok(went_well)
+        Ok(succeeded)
     }
 
     fn consume(&mut self, fetched: PartitionData, run: u64, tally: &mut Tally) -> Result<(), String> {
         let partition = fetched.partition_index;
-        let by = (self.asked, run);
+        let by = (self.last_fetch, run);
         let before = self.shown.insert(partition, (by, fetched.high_watermark));
         if let Some((other, high_watermark)) = before
             && other == by
@@ -133,7 +138,7 @@ impl Consumer {
         {
             return Err(format!(
                 "node {} showed a high watermark of {high_watermark} for {partition}, then one of {}",
-                self.asked, fetched.high_watermark
+                self.last_fetch, fetched.high_watermark
             ));
         }
         let until = if self.reads_committed { fetched.last_stable_offset } else { fetched.high_watermark };

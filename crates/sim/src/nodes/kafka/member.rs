@@ -52,7 +52,7 @@ impl Protocol {
 #[derive(Default)]
 pub(super) struct Owners {
     /// By partition and epoch.
-    told: BTreeMap<(i32, i32), Str>,
+    reported: BTreeMap<(i32, i32), Str>,
     /// The partitions that each client currently believes it owns.
     owned: BTreeMap<usize, BTreeSet<i32>>,
 }
@@ -67,12 +67,12 @@ impl Owners {
 
     /// The coordinator has lost records, and may use epochs again.
     pub(super) fn forget_epochs(&mut self) {
-        self.told.clear();
+        self.reported.clear();
     }
 
     /// Whether the partition was assigned to another member in a later epoch.
     fn is_overtaken(&self, partition: i32, epoch: i32, member: &Str) -> bool {
-        self.told.range((partition, epoch + 1)..(partition + 1, 0)).any(|(_, other)| other != member)
+        self.reported.range((partition, epoch + 1)..(partition + 1, 0)).any(|(_, other)| other != member)
     }
 }
 
@@ -87,7 +87,7 @@ pub(super) struct Member {
     /// The partition of the in-flight commit, if that commit must be rejected.
     overtaken: Option<i32>,
     next_ms: u64,
-    rests: bool,
+    is_idle: bool,
     acknowledged: u64,
 }
 
@@ -102,14 +102,14 @@ impl Member {
             coordinator: None,
             overtaken: None,
             next_ms: 0,
-            rests: false,
+            is_idle: false,
             acknowledged: 0,
         }
     }
 
     /// It stays in the group from now on.
-    pub(super) fn rest(&mut self) {
-        self.rests = true;
+    pub(super) fn become_idle(&mut self) {
+        self.is_idle = true;
     }
 
     pub(super) fn acknowledged(&self) -> u64 {
@@ -126,7 +126,7 @@ impl Member {
     }
 
     /// Discards all state, to rejoin as a new member.
-    fn begin_anew(&mut self, owners: &mut Owners) {
+    fn start_over(&mut self, owners: &mut Owners) {
         self.lives += 1;
         self.epoch = JOINS;
         owners.owned.insert(self.name, BTreeSet::new());
@@ -134,7 +134,7 @@ impl Member {
 
     pub(super) fn next(
         &mut self,
-        dice: &mut SeededRandom,
+        rng: &mut SeededRandom,
         now_ms: u64,
         groups: &mut [Owners],
     ) -> Option<(Option<usize>, VersionedRequest)> {
@@ -148,14 +148,14 @@ impl Member {
         if now_ms < self.next_ms {
             return None;
         }
-        self.next_ms = now_ms + dice.below(120);
+        self.next_ms = now_ms + rng.below(120);
         let owned: Vec<i32> = owners.owned.entry(self.name).or_default().iter().copied().collect();
-        let ask = match dice.below(if self.rests { 1 } else { 200 }) {
+        let request = match rng.below(if self.is_idle { 1 } else { 200 }) {
             // It crashes or leaves.
             1 | 2 if self.epoch != JOINS => {
-                let farewell = dice.chance(700).then(|| self.heartbeat(LEAVES, Vec::new()));
-                self.begin_anew(owners);
-                farewell?
+                let leave_request = rng.chance(700).then(|| self.heartbeat(LEAVES, Vec::new()));
+                self.start_over(owners);
+                leave_request?
             }
             // It pauses for longer than its session timeout, and then continues unaware.
             3 => {
@@ -163,13 +163,13 @@ impl Member {
                 return None;
             }
             100.. if !owned.is_empty() => {
-                let partition = *dice.pick(&owned);
+                let partition = *rng.pick(&owned);
                 self.overtaken = owners.is_overtaken(partition, self.epoch, &self.id()).then_some(partition);
                 self.commit(partition)
             }
             _ => self.heartbeat(self.epoch, owned),
         };
-        Some((Some(coordinator), ask))
+        Some((Some(coordinator), request))
     }
 
     fn heartbeat(&self, member_epoch: i32, partitions: Vec<i32>) -> VersionedRequest {
@@ -234,7 +234,7 @@ impl Member {
     }
 
     /// Handles a response. Returns false if the member must back off.
-    pub(super) fn hear(&mut self, response: Response, groups: &mut [Owners]) -> Result<bool, String> {
+    pub(super) fn receive(&mut self, response: Response, groups: &mut [Owners]) -> Result<bool, String> {
         let owners = &mut groups[self.protocol as usize];
         let error = match response {
             Response::FindCoordinator(found) => {
@@ -256,9 +256,9 @@ impl Member {
                 return self.take(beat.member_epoch, assigned, owners).map(|()| true);
             }
             Response::OffsetCommit(committed) => {
-                let answer = committed.topics.iter().flat_map(|topic| &topic.partitions).next();
+                let reply = committed.topics.iter().flat_map(|topic| &topic.partitions).next();
                 let error =
-                    answer.ok_or_else(|| format!("{} got an answer about nothing", self.id()))?.error_code;
+                    reply.ok_or_else(|| format!("{} got an answer about nothing", self.id()))?.error_code;
                 if let Some(partition) = self.overtaken.filter(|_| error == ErrorCode::NONE) {
                     return Err(format!(
                         "{} could commit for {partition}, which another member has got",
@@ -271,7 +271,7 @@ impl Member {
             response => return Err(format!("{} got {response:?}", self.id())),
         };
         if FENCING.contains(&error) {
-            self.begin_anew(owners);
+            self.start_over(owners);
         } else if !RETRIED.contains(&error) {
             return if error.is_error() {
                 Err(format!("{} is refused with {error:?}", self.id()))
@@ -299,7 +299,7 @@ impl Member {
             *owned = assigned;
         }
         for partition in owned.iter() {
-            let owner = owners.told.entry((*partition, self.epoch)).or_insert_with(|| self.id());
+            let owner = owners.reported.entry((*partition, self.epoch)).or_insert_with(|| self.id());
             if *owner != self.id() {
                 return Err(format!(
                     "{owner} and {} both own {partition} in epoch {}",

@@ -14,9 +14,9 @@ mod transactions;
 mod transactor;
 
 pub(super) use agent::{Agent, FIRST_CLIENT, create as create_topic, topic_config};
-pub(super) use checker::judge;
+pub(super) use checker::check;
 pub(super) use prober::{PROBER, Prober};
-pub(super) use share_consumer::{ACCEPT, RELEASE, twist_verdicts};
+pub(super) use share_consumer::{ACCEPT, RELEASE, mutate_acknowledgements};
 pub(super) use tally::Tally;
 
 /// The topic of the workload.

@@ -34,7 +34,7 @@ struct Probe {
 /// The client.
 pub(in crate::nodes) struct Prober {
     network: Arc<Network>,
-    dice: SeededRandom,
+    rng: SeededRandom,
     nodes: usize,
     connection: u64,
     probe: Option<Probe>,
@@ -42,8 +42,8 @@ pub(in crate::nodes) struct Prober {
 }
 
 impl Prober {
-    pub(in crate::nodes) fn new(network: Arc<Network>, dice: SeededRandom, nodes: usize) -> Prober {
-        Prober { network, dice, nodes, connection: 0, probe: None, sent_ms: 0 }
+    pub(in crate::nodes) fn new(network: Arc<Network>, rng: SeededRandom, nodes: usize) -> Prober {
+        Prober { network, rng, nodes, connection: 0, probe: None, sent_ms: 0 }
     }
 
     /// Ignores the response to the request in flight.
@@ -57,12 +57,12 @@ impl Prober {
         if now_ms < self.sent_ms + if self.probe.is_some() { TIMEOUT_MS } else { interval_ms } {
             return;
         }
-        let node = expired.unwrap_or_else(|| self.dice.index(self.nodes));
-        let partition = self.dice.index(PARTITIONS as usize) as i32;
+        let node = expired.unwrap_or_else(|| self.rng.index(self.nodes));
+        let partition = self.rng.index(PARTITIONS as usize) as i32;
         let end = tally.acknowledged_end(partition);
         let position = match tally.log_starts.get(&partition) {
-            Some(start) if self.dice.chance(500) => {
-                (partition, self.dice.between(*start as u64, end as u64) as i64)
+            Some(start) if self.rng.chance(500) => {
+                (partition, self.rng.between(*start as u64, end as u64) as i64)
             }
             _ => (partition, end),
         };
@@ -78,7 +78,7 @@ impl Prober {
 
     fn request(&mut self, (partition, fetch_offset): (i32, i64), is_any_api: bool) -> (Request, i16) {
         let (topic, group_id) = (Str::from(TOPIC), Str::from(format!("probed{partition}")));
-        match self.dice.below(if is_any_api { 7 } else { 1 }) {
+        match self.rng.below(if is_any_api { 7 } else { 1 }) {
             0 | 1 => {
                 let partitions = vec![FetchPartition { partition, fetch_offset, ..Default::default() }];
                 let topics = vec![FetchTopic { topic, partitions, ..Default::default() }];
@@ -102,7 +102,7 @@ impl Prober {
     }
 
     /// Checks a response; no frame means that the connection was closed.
-    pub(in crate::nodes) fn hear(
+    pub(in crate::nodes) fn receive(
         &mut self,
         connection: u64,
         frame: Option<Bytes>,
@@ -116,7 +116,7 @@ impl Prober {
         let (_, mut response) = decode_response(header.api, header.version, frame)
             .map_err(|error| format!("a {} response cannot be decoded: {error}", header.api))?;
         if let Some(mutant) = self.network.mutant() {
-            mutant.twist_response(&mut response);
+            mutant.mutate_response(&mut response);
         }
         match error_of(&response) {
             Some(ErrorCode::OFFSET_OUT_OF_RANGE) if position.1 >= tally.log_start(position.0) => {

@@ -45,7 +45,7 @@ pub(super) struct Producer {
     sequences: BTreeMap<i32, i32>,
     batch: Option<Batch>,
     next_ms: u64,
-    rests: bool,
+    is_idle: bool,
     acknowledged: u64,
 }
 
@@ -57,13 +57,13 @@ impl Producer {
             sequences: BTreeMap::new(),
             batch: None,
             next_ms: 0,
-            rests: false,
+            is_idle: false,
             acknowledged: 0,
         }
     }
 
-    pub(super) fn rest(&mut self) {
-        self.rests = true;
+    pub(super) fn become_idle(&mut self) {
+        self.is_idle = true;
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -77,7 +77,7 @@ impl Producer {
     /// What to send next, and to which node if that matters.
     pub(super) fn next(
         &mut self,
-        dice: &mut SeededRandom,
+        rng: &mut SeededRandom,
         leaders: &BTreeMap<i32, usize>,
         now_ms: u64,
         tally: &mut Tally,
@@ -87,17 +87,17 @@ impl Producer {
             return Some((None, (Request::InitProducerId(request), INIT_VERSION)));
         };
         if self.batch.is_none() {
-            if self.rests || now_ms < self.next_ms {
+            if self.is_idle || now_ms < self.next_ms {
                 return None;
             }
-            if !tally.log_starts.is_empty() && dice.chance(100) {
+            if !tally.log_starts.is_empty() && rng.chance(100) {
                 // In a tiered topic, the state of the old ID will soon exist only in snapshots.
                 (self.identity, self.sequences) = (None, BTreeMap::new());
                 return None;
             }
-            self.next_ms = now_ms + dice.below(60);
-            let partition = dice.index(PARTITIONS as usize) as i32;
-            let records = (0..dice.between(1, 3)).map(|_| tally.data()).collect();
+            self.next_ms = now_ms + rng.below(60);
+            let partition = rng.index(PARTITIONS as usize) as i32;
+            let records = (0..rng.between(1, 3)).map(|_| tally.data()).collect();
             self.batch = Some(self.build(identity, partition, records));
         }
         let batch = self.batch.as_ref()?;
@@ -130,7 +130,7 @@ impl Producer {
     }
 
     /// Handles a response. Returns false if the metadata must be refreshed.
-    pub(super) fn hear(&mut self, response: Response, tally: &mut Tally) -> Result<bool, String> {
+    pub(super) fn receive(&mut self, response: Response, tally: &mut Tally) -> Result<bool, String> {
         let produced = match response {
             Response::InitProducerId(given) => {
                 if given.error_code == ErrorCode::NONE {
@@ -141,15 +141,15 @@ impl Producer {
             Response::Produce(produced) => produced,
             response => return Err(format!("producer {} got {response:?}", self.name)),
         };
-        let answer = produced.responses.iter().flat_map(|topic| &topic.partition_responses).next();
-        let answer = answer.ok_or_else(|| format!("producer {} got an answer about nothing", self.name))?;
-        let error = answer.error_code;
+        let reply = produced.responses.iter().flat_map(|topic| &topic.partition_responses).next();
+        let reply = reply.ok_or_else(|| format!("producer {} got an answer about nothing", self.name))?;
+        let error = reply.error_code;
         if RETRIED.contains(&error) {
             return Ok(false);
         }
         let Some(batch) = self.batch.take() else { return Ok(true) };
         let place = match error {
-            ErrorCode::NONE => Some(answer.base_offset),
+            ErrorCode::NONE => Some(reply.base_offset),
             ErrorCode::DUPLICATE_SEQUENCE_NUMBER => None,
             error => {
                 return Err(format!(

@@ -33,14 +33,14 @@ pub(super) struct ShareConsumer {
     /// The next epoch of its session with each node.
     sessions: BTreeMap<usize, i32>,
     /// The node of the last fetch, and the logical time of that fetch.
-    asked: (usize, usize),
+    last_fetch: (usize, usize),
     /// The records acquired from that node.
     held: Vec<Place>,
     /// The acknowledgements in the in-flight request, and the logical time at which their records were fetched.
-    said: (Vec<(Place, i8)>, usize),
+    acknowledged: (Vec<(Place, i8)>, usize),
     /// The group's start offsets, as reported by the coordinator.
     starts: BTreeMap<i32, i64>,
-    rests: bool,
+    is_idle: bool,
     confirmed: u64,
 }
 
@@ -52,17 +52,17 @@ impl ShareConsumer {
             is_configured: false,
             topic_id: None,
             sessions: BTreeMap::new(),
-            asked: (0, 0),
+            last_fetch: (0, 0),
             held: Vec::new(),
-            said: (Vec::new(), 0),
+            acknowledged: (Vec::new(), 0),
             starts: BTreeMap::new(),
-            rests: false,
+            is_idle: false,
             confirmed: 0,
         }
     }
 
-    pub(super) fn rest(&mut self) {
-        self.rests = true;
+    pub(super) fn become_idle(&mut self) {
+        self.is_idle = true;
     }
 
     /// Whether the group's reported start offsets have reached these end offsets.
@@ -88,21 +88,21 @@ impl ShareConsumer {
 
     pub(super) fn next(
         &mut self,
-        dice: &mut SeededRandom,
+        rng: &mut SeededRandom,
         leaders: &BTreeMap<i32, usize>,
         tally: &mut Tally,
     ) -> Option<(Option<usize>, VersionedRequest)> {
-        let talks_to_coordinator = self.held.is_empty() && dice.chance(if self.rests { 400 } else { 50 });
+        let talks_to_coordinator = self.held.is_empty() && rng.chance(if self.is_idle { 400 } else { 50 });
         if let Some(topic_id) = self.topic_id.filter(|_| !talks_to_coordinator) {
-            let any = *leaders.get(&(dice.index(PARTITIONS as usize) as i32))?;
-            let node = if self.held.is_empty() { any } else { self.asked.0 };
+            let any = *leaders.get(&(rng.index(PARTITIONS as usize) as i32))?;
+            let node = if self.held.is_empty() { any } else { self.last_fetch.0 };
             let led = leaders.iter().filter(|(_, leader)| **leader == node).map(|(partition, _)| *partition);
-            return Some((Some(node), (self.fetch(node, topic_id, led, dice, tally), 2)));
+            return Some((Some(node), (self.fetch(node, topic_id, led, rng, tally), 2)));
         }
         let group_id = Str::from(GROUP);
-        let ask = match self.coordinator {
+        let request = match self.coordinator {
             None => (FindCoordinatorRequest { key: group_id, ..Default::default() }.into(), 2),
-            Some(_) if self.rests && self.topic_id.is_some() => {
+            Some(_) if self.is_idle && self.topic_id.is_some() => {
                 let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id, topics: None }];
                 (DescribeShareGroupOffsetsRequest { groups }.into(), 1)
             }
@@ -122,7 +122,7 @@ impl ShareConsumer {
                 )
             }
         };
-        Some((self.coordinator, ask))
+        Some((self.coordinator, request))
     }
 
     fn fetch(
@@ -130,22 +130,22 @@ impl ShareConsumer {
         node: usize,
         topic_id: Uuid,
         led: impl Iterator<Item = i32>,
-        dice: &mut SeededRandom,
+        rng: &mut SeededRandom,
         tally: &mut Tally,
     ) -> Request {
         let epoch = self.sessions.get(&node).copied().unwrap_or(0);
         self.sessions.insert(node, epoch + 1);
         let mut held = std::mem::take(&mut self.held);
         // The request that opens a session carries no acknowledgements.
-        if epoch == 0 || (!self.rests && dice.chance(20)) {
+        if epoch == 0 || (!self.is_idle && rng.chance(20)) {
             held.clear();
         }
-        let verdict = |place| (place, if !self.rests && dice.chance(50) { RELEASE } else { ACCEPT });
-        self.said = (held.into_iter().map(verdict).collect(), self.asked.1);
-        self.asked = (node, tally.shares.moment());
+        let verdict = |place| (place, if !self.is_idle && rng.chance(50) { RELEASE } else { ACCEPT });
+        self.acknowledged = (held.into_iter().map(verdict).collect(), self.last_fetch.1);
+        self.last_fetch = (node, tally.shares.moment());
         let mut partitions: BTreeMap<i32, Vec<AcknowledgementBatch>> =
             led.map(|partition| (partition, Vec::new())).collect();
-        for &(place @ (partition, offset), verdict) in &self.said.0 {
+        for &(place @ (partition, offset), verdict) in &self.acknowledged.0 {
             let batch = AcknowledgementBatch {
                 first_offset: offset,
                 last_offset: offset,
@@ -165,8 +165,8 @@ impl ShareConsumer {
             member_id: Some(self.member.as_str().into()),
             share_session_epoch: epoch,
             max_wait_ms: 50,
-            max_records: 1 + dice.below(200) as i32,
-            share_acquire_mode: dice.chance(500).into(),
+            max_records: 1 + rng.below(200) as i32,
+            share_acquire_mode: rng.chance(500).into(),
             topics: vec![FetchTopic {
                 topic_id,
                 partitions: partitions.into_iter().map(partition).collect(),
@@ -177,7 +177,7 @@ impl ShareConsumer {
     }
 
     /// Handles a response. Returns false if the metadata must be refreshed after a backoff.
-    pub(super) fn hear(&mut self, response: Response, tally: &mut Tally) -> Result<bool, String> {
+    pub(super) fn receive(&mut self, response: Response, tally: &mut Tally) -> Result<bool, String> {
         let error = match response {
             Response::ShareFetch(fetched) => return self.take(fetched, tally),
             Response::FindCoordinator(found) => {
@@ -215,20 +215,21 @@ impl ShareConsumer {
     }
 
     fn take(&mut self, fetched: ShareFetchResponse, tally: &mut Tally) -> Result<bool, String> {
-        let mut went_well = !fetched.error_code.is_error();
+        let mut succeeded = !fetched.error_code.is_error();
         for partition in fetched.responses.iter().flat_map(|topic| &topic.partitions) {
-            went_well &= !partition.error_code.is_error();
-            let said = self.said.0.iter().filter(|((index, _), _)| *index == partition.partition_index);
-            for (place, verdict) in said.filter(|_| !partition.acknowledge_error_code.is_error()) {
-                tally.shares.confirm(*place, *verdict == ACCEPT, self.said.1)?;
+            succeeded &= !partition.error_code.is_error();
+            let acknowledged =
+                self.acknowledged.0.iter().filter(|((index, _), _)| *index == partition.partition_index);
+            for (place, verdict) in acknowledged.filter(|_| !partition.acknowledge_error_code.is_error()) {
+                tally.shares.confirm(*place, *verdict == ACCEPT, self.acknowledged.1)?;
                 self.confirmed += 1;
             }
             self.hold(partition, tally)?;
         }
-        if !went_well {
-            self.sessions.remove(&self.asked.0);
+        if !succeeded {
+            self.sessions.remove(&self.last_fetch.0);
         }
-        Ok(went_well)
+        Ok(succeeded)
     }
 
     /// Stores the acquired records. Each must be in the response and match what consumers read at that offset.
@@ -268,7 +269,7 @@ fn configuration() -> Request {
 }
 
 /// Overwrites all acknowledgements in a request with one type.
-pub(in crate::nodes) fn twist_verdicts(request: &mut ShareFetchRequest, verdict: i8) {
+pub(in crate::nodes) fn mutate_acknowledgements(request: &mut ShareFetchRequest, verdict: i8) {
     let partitions = request.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     for batch in partitions.flat_map(|partition| &mut partition.acknowledgement_batches) {
         batch.acknowledge_types.fill(verdict);

@@ -45,7 +45,7 @@ impl Shares {
     }
 
     /// Checks the invariants once the group's start offsets have passed every record.
-    pub(super) fn judge<'a>(&self, mut records: impl Iterator<Item = &'a Place>) -> Result<(), String> {
+    pub(super) fn check<'a>(&self, mut records: impl Iterator<Item = &'a Place>) -> Result<(), String> {
         match records.find(|place| !self.accepted.contains(place)) {
             Some((partition, offset)) => {
                 Err(format!("the share group is done with {partition}/{offset}, which nobody has accepted"))

@@ -29,7 +29,7 @@ pub(super) struct Transactions {
     /// The records that the `read_committed` consumer has read.
     shown: BTreeSet<Bytes>,
     /// The transactions whose offset a group coordinator has returned.
-    told: BTreeSet<usize>,
+    reported: BTreeSet<usize>,
     /// The offset that each producer's group had in the end.
     last_offsets: BTreeMap<usize, i64>,
     /// Transactions below this number began before all replicas lost records, so committed ones may be incomplete.
@@ -89,7 +89,12 @@ impl Transactions {
 
     /// Records the committed offset of a producer's group, -1 for none. A deposed coordinator may return a stale one, so only the
     /// last must be current.
-    pub(super) fn tell(&mut self, producer: usize, offset: i64, is_last: bool) -> Result<(), String> {
+    pub(super) fn record_offset(
+        &mut self,
+        producer: usize,
+        offset: i64,
+        is_last: bool,
+    ) -> Result<(), String> {
         if let Ok(number) = usize::try_from(offset) {
             if self
                 .all
@@ -100,7 +105,7 @@ impl Transactions {
                     "producer {producer} is told the offset of transaction {number}, which it hasn't committed"
                 ));
             }
-            self.told.insert(number);
+            self.reported.insert(number);
         }
         if is_last {
             self.last_offsets.insert(producer, offset);
@@ -109,7 +114,7 @@ impl Transactions {
     }
 
     /// Checks the invariants once everything was read. `written` are all records in the log.
-    pub(super) fn judge<'a>(&self, mut written: impl Iterator<Item = &'a Bytes>) -> Result<(), String> {
+    pub(super) fn check<'a>(&self, mut written: impl Iterator<Item = &'a Bytes>) -> Result<(), String> {
         if let Some(record) =
             written.find(|record| !self.of_record.contains_key(*record) && !self.shown.contains(*record))
         {
@@ -120,7 +125,7 @@ impl Transactions {
         let mut newest = BTreeMap::new();
         for (number, one) in self.all.iter().enumerate().skip(self.first_intact) {
             let shown = one.records.iter().filter(|record| self.shown.contains(*record)).count();
-            if one.fate != KnownOutcome::Committed && shown == 0 && !self.told.contains(&number) {
+            if one.fate != KnownOutcome::Committed && shown == 0 && !self.reported.contains(&number) {
                 continue;
             }
             if one.records.iter().any(|record| !self.shown.contains(record) && !self.deleted.contains(record))
@@ -134,11 +139,11 @@ impl Transactions {
                 newest.insert(one.producer, number as i64);
             }
         }
-        for (producer, told) in &self.last_offsets {
+        for (producer, reported) in &self.last_offsets {
             let committed = newest.get(producer).copied().unwrap_or(-1);
-            if *told != committed && committed.max(*told) >= self.first_intact as i64 {
+            if *reported != committed && committed.max(*reported) >= self.first_intact as i64 {
                 return Err(format!(
-                    "producer {producer} has committed the offset {committed} last, but is told {told}"
+                    "producer {producer} has committed the offset {committed} last, but is told {reported}"
                 ));
             }
         }

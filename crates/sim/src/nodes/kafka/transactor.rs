@@ -60,8 +60,8 @@ enum Coordinator {
 /// A request to send.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Begins an epoch. With `is_another` it uses a new transactional ID, so that only the timeout ends the old ID's open
-    /// transaction.
+    /// Begins an epoch. With `has_stale_broker_epoch` it uses a new transactional ID, so that only the timeout ends the old ID's
+    /// open transaction.
     Init {
         is_another: bool,
     },
@@ -75,7 +75,7 @@ enum Step {
     /// A batch of a transaction that is already aborted. It is sent once, and must not open another transaction.
     Late(Batch),
     /// Fetches the group's offset.
-    Look {
+    FetchOffset {
         is_last: bool,
     },
 }
@@ -107,7 +107,7 @@ pub(super) struct Transactor {
     number: usize,
     steps: VecDeque<Step>,
     next_ms: u64,
-    rests: bool,
+    is_idle: bool,
     is_done: bool,
     committed: u64,
 }
@@ -126,14 +126,14 @@ impl Transactor {
             number: 0,
             steps: VecDeque::from([INIT]),
             next_ms: 0,
-            rests: false,
+            is_idle: false,
             is_done: false,
             committed: 0,
         }
     }
 
-    pub(super) fn rest(&mut self) {
-        self.rests = true;
+    pub(super) fn become_idle(&mut self) {
+        self.is_idle = true;
     }
 
     /// The coordinator may have lost records. In version 1 only a new epoch separates the next transaction from one that it has forgotten.
@@ -167,16 +167,16 @@ impl Transactor {
     /// What to send next, and to which node if that matters.
     pub(super) fn next(
         &mut self,
-        dice: &mut SeededRandom,
+        rng: &mut SeededRandom,
         leaders: &BTreeMap<i32, usize>,
         now_ms: u64,
         tally: &mut Tally,
     ) -> Option<(Option<usize>, VersionedRequest)> {
         if self.steps.is_empty() && !self.is_done && now_ms >= self.next_ms {
-            self.next_ms = now_ms + dice.below(200);
-            self.steps = match self.rests {
-                true => VecDeque::from([Step::Look { is_last: true }]),
-                false => self.plan(dice, tally),
+            self.next_ms = now_ms + rng.below(200);
+            self.steps = match self.is_idle {
+                true => VecDeque::from([Step::FetchOffset { is_last: true }]),
+                false => self.plan(rng, tally),
             };
         }
         if let Some(Step::Init { is_another: is_another @ true }) = self.steps.front_mut() {
@@ -188,9 +188,9 @@ impl Transactor {
         let of = match step {
             Step::Produce(batch) | Step::Late(batch) => {
                 self.looks_for = None;
-                return Some((Some(leaders.get(&batch.partition).copied()?), self.ask(step)));
+                return Some((Some(leaders.get(&batch.partition).copied()?), self.request_for(step)));
             }
-            Step::CommitOffset | Step::Look { .. } => Coordinator::Group,
+            Step::CommitOffset | Step::FetchOffset { .. } => Coordinator::Group,
             _ => Coordinator::Transaction,
         };
         let Some(node) = self.coordinators.get(&of).copied() else {
@@ -203,25 +203,25 @@ impl Transactor {
         if matches!(step, Step::End { commits: true }) {
             tally.transactions.decide(self.number, KnownOutcome::Doubtful);
         }
-        Some((Some(node), self.ask(step)))
+        Some((Some(node), self.request_for(step)))
     }
 
     /// The steps of the next transaction.
-    fn plan(&mut self, dice: &mut SeededRandom, tally: &mut Tally) -> VecDeque<Step> {
-        let has_offset = dice.chance(500);
+    fn plan(&mut self, rng: &mut SeededRandom, tally: &mut Tally) -> VecDeque<Step> {
+        let has_offset = rng.chance(500);
         self.number = tally.transactions.begin(self.name, has_offset);
         let mut steps = VecDeque::new();
-        let mut batch = |dice: &mut SeededRandom| {
-            let partition = dice.index(PARTITIONS as usize) as i32;
-            let records: Vec<Bytes> = (0..dice.between(1, 2)).map(|_| tally.data()).collect();
+        let mut batch = |rng: &mut SeededRandom| {
+            let partition = rng.index(PARTITIONS as usize) as i32;
+            let records: Vec<Bytes> = (0..rng.between(1, 2)).map(|_| tally.data()).collect();
             records.iter().for_each(|record| tally.transactions.add(self.number, record.clone()));
             let sequence: &mut i32 = self.sequences.entry(partition).or_default();
             let bytes = build(self.identity, *sequence, &records);
             *sequence += records.len() as i32;
             Batch { partition, records, bytes }
         };
-        for _ in 0..dice.between(1, 3) {
-            let batch = batch(dice);
+        for _ in 0..rng.between(1, 3) {
+            let batch = batch(rng);
             steps.extend((!self.is_v2).then_some(Step::AddPartition(batch.partition)));
             steps.push_back(Step::Produce(batch));
         }
@@ -229,23 +229,23 @@ impl Transactor {
             steps.extend((!self.is_v2).then_some(Step::AddOffsets));
             steps.push_back(Step::CommitOffset);
         }
-        if dice.chance(80) {
+        if rng.chance(80) {
             // It crashes.
-            steps.push_back(Step::Init { is_another: dice.chance(300) });
+            steps.push_back(Step::Init { is_another: rng.chance(300) });
             return steps;
         }
-        let commits = dice.chance(700);
+        let commits = rng.chance(700);
         steps.push_back(Step::End { commits });
-        let is_late = !commits && dice.chance(500);
+        let is_late = !commits && rng.chance(500);
         if is_late {
-            steps.push_back(Step::Late(batch(dice)));
+            steps.push_back(Step::Late(batch(rng)));
         }
-        steps.extend(dice.chance(200).then_some(Step::Look { is_last: false }));
+        steps.extend(rng.chance(200).then_some(Step::FetchOffset { is_last: false }));
         steps.extend((!self.is_v2 && (is_late || !self.keeps_epoch)).then_some(INIT));
         steps
     }
 
-    fn ask(&self, step: &Step) -> VersionedRequest {
+    fn request_for(&self, step: &Step) -> VersionedRequest {
         let (transactional_id, group_id) = (self.key(Coordinator::Transaction), self.key(Coordinator::Group));
         let (producer_id, producer_epoch) = self.identity;
         let version = |first: i16, second: i16| if self.is_v2 { second } else { first };
@@ -293,7 +293,7 @@ impl Transactor {
                 EndTxnRequest { transactional_id, producer_id, producer_epoch, committed: *commits }.into(),
                 version(3, 5),
             ),
-            Step::Look { .. } => {
+            Step::FetchOffset { .. } => {
                 let topics = Some(vec![OffsetFetchRequestTopic { name, partition_indexes: vec![0] }]);
                 (
                     OffsetFetchRequest { group_id, topics, require_stable: true, ..Default::default() }
@@ -305,7 +305,7 @@ impl Transactor {
     }
 
     /// Handles a response. Returns false if the metadata must be refreshed after a backoff.
-    pub(super) fn hear(&mut self, response: Response, tally: &mut Tally) -> Result<bool, String> {
+    pub(super) fn receive(&mut self, response: Response, tally: &mut Tally) -> Result<bool, String> {
         let (error, number) =
             outcome(&response).ok_or_else(|| format!("transactor {} got {response:?}", self.name))?;
         if RETRIED.contains(&error)
@@ -346,8 +346,8 @@ impl Transactor {
                     tally.transactions.decide(self.number, KnownOutcome::Committed);
                 }
             }
-            (Step::Look { is_last }, _) => {
-                tally.transactions.tell(self.name, number, is_last)?;
+            (Step::FetchOffset { is_last }, _) => {
+                tally.transactions.record_offset(self.name, number, is_last)?;
                 self.is_done = is_last;
             }
             _ => {}
@@ -387,8 +387,8 @@ fn outcome(response: &Response) -> Option<(ErrorCode, i64)> {
             -1,
         ),
         Response::Produce(produced) => {
-            let answer = produced.responses.first()?.partition_responses.first()?;
-            (answer.error_code, answer.base_offset)
+            let reply = produced.responses.first()?.partition_responses.first()?;
+            (reply.error_code, reply.base_offset)
         }
         Response::AddOffsetsToTxn(added) => (added.error_code, -1),
         Response::TxnOffsetCommit(committed) => {
@@ -397,8 +397,8 @@ fn outcome(response: &Response) -> Option<(ErrorCode, i64)> {
         Response::EndTxn(ended) => (ended.error_code, -1),
         Response::OffsetFetch(fetched) if fetched.error_code.is_error() => (fetched.error_code, -1),
         Response::OffsetFetch(fetched) => {
-            let answer = fetched.topics.first()?.partitions.first()?;
-            (answer.error_code, answer.committed_offset)
+            let reply = fetched.topics.first()?.partitions.first()?;
+            (reply.error_code, reply.committed_offset)
         }
         _ => return None,
     })

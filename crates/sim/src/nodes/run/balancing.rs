@@ -51,7 +51,8 @@ impl Simulation {
         self.set_state(drained, NodeState::Draining)?;
         self.stage("the drained node holds and leads nothing", |it, view| {
             let mut partitions = view.topics.values().flat_map(|topic| &topic.partitions);
-            let leads_quorum = it.reigns.last().is_some_and(|(_, leader)| *leader == Some(drained as usize));
+            let leads_quorum =
+                it.leader_terms.last().is_some_and(|(_, leader)| *leader == Some(drained as usize));
             partitions.all(|it| !it.replicas.contains(&drained))
                 && view.controller != Some(drained)
                 && !leads_quorum
@@ -132,7 +133,7 @@ impl Simulation {
             participants(view).is_some() || is_reached(it, view)
         })?;
         if let Some(nodes) = self.controller_view().and_then(|view| participants(&view)) {
-            let (victim, loses_power) = (*self.dice.pick(&nodes), self.dice.chance(300));
+            let (victim, loses_power) = (*self.rng.pick(&nodes), self.rng.chance(300));
             self.network.note(format_args!("node {victim} is killed during a move"));
             self.end(victim as usize, loses_power);
         }
@@ -142,12 +143,12 @@ impl Simulation {
 
     fn step_with_faults(&mut self) -> Result<(), String> {
         self.schedule_fault();
-        let end_ms = self.now_ms + self.plan.trouble_ms;
+        let end_ms = self.now_ms + self.plan.fault_phase_ms;
         while self.now_ms < end_ms {
             self.checked_step()?;
         }
         self.next_fault_ms = u64::MAX;
-        self.machines.iter().for_each(|machine| machine.medium.lock().trouble().dies_after = None);
+        self.machines.iter().for_each(|machine| machine.medium.lock().pending_faults().dies_after = None);
         Ok(())
     }
 
@@ -246,7 +247,7 @@ impl Simulation {
 
     fn node_with_records(&mut self) -> Result<i32, String> {
         let view = self.controller_view().ok_or("there is no controller")?;
-        Ok(*self.dice.pick(&view.partition(TOPIC, 0).ok_or("the topic is missing")?.replicas))
+        Ok(*self.rng.pick(&view.partition(TOPIC, 0).ok_or("the topic is missing")?.replicas))
     }
 
     /// Whether no replicas share a rack, and the counts of any two nodes of a rack differ by at most one.

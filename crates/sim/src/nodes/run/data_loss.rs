@@ -49,7 +49,7 @@ impl Simulation {
     pub(super) fn lose_pages(&mut self, node: usize) {
         if self.permit_page_loss(node) {
             self.network.note(format_args!("node {node} loses its unflushed pages"));
-            self.machines[node].medium.lock().lose_power(&mut self.dice);
+            self.machines[node].medium.lock().lose_power(&mut self.rng);
         }
     }
 
@@ -57,7 +57,7 @@ impl Simulation {
     pub(super) fn take_backup(&mut self, node: usize) {
         let machine = &mut self.machines[node];
         let medium = machine.medium.lock();
-        if machine.has_served && !machine.has_flipped_bits && self.frail != Some(node) {
+        if machine.has_served && !machine.has_flipped_bits && self.damaged_node != Some(node) {
             machine.backup = Some(medium.clone());
         }
     }
@@ -73,20 +73,20 @@ impl Simulation {
         self.network.note(format_args!("node {node} gets a stale disk; with the znode log: {with_znodes}"));
         let mut medium = self.machines[node].medium.lock();
         match with_znodes {
-            true => self.frail = Some(node),
+            true => self.damaged_node = Some(node),
             false => backup.copy_directory(&medium, &Path::new(DATA).join(ZNODES)),
         }
-        medium.become_again(backup);
+        medium.restore_medium(backup);
     }
 
     /// Bits flip in any of a node's files.
     pub(super) fn flip_bits(&mut self, node: usize) {
         self.degrade(node);
-        self.frail = Some(node);
+        self.damaged_node = Some(node);
         let machine = &mut self.machines[node];
         (machine.has_flipped_bits, machine.has_unread_flips) = (true, true);
-        for _ in 0..self.dice.between(1, FLIPS_MAX) {
-            if let Some(flip) = bit_flips::flip_any(&mut machine.medium.lock(), &mut self.dice) {
+        for _ in 0..self.rng.between(1, FLIPS_MAX) {
+            if let Some(flip) = bit_flips::flip_any(&mut machine.medium.lock(), &mut self.rng) {
                 self.network.note(format_args!("node {node} has a flipped bit: {flip}"));
             }
         }
@@ -114,7 +114,10 @@ impl Simulation {
         for node in 0..self.machines.len() {
             let machine = &self.machines[node];
             let has_restarted = machine.degraded_in_run.is_some_and(|run| run < machine.runs);
-            if has_restarted && !machine.disk_failed && machine.harm_at_end.is_none() && self.is_in_sync(node)
+            if has_restarted
+                && !machine.disk_failed
+                && machine.disk_fault_on_exit.is_none()
+                && self.is_in_sync(node)
             {
                 self.network.note(format_args!("node {node} has all its records again"));
                 self.machines[node].degraded_in_run = None;

@@ -26,7 +26,7 @@ impl Simulation {
         match fault {
             Fault::FullStop => self.full_stop(),
             Fault::PowerOutage => self.power_outage(),
-            Fault::CutOff | Fault::Freeze => self.silence_leader(node, fault == Fault::Freeze),
+            Fault::CutOff | Fault::Freeze => self.isolate_leader(node, fault == Fault::Freeze),
             Fault::DiskFills => self.fill_disks(node),
             Fault::DiskStalls => self.stall_disks(node),
             _ => unreachable!("{fault:?} takes one step"),
@@ -44,24 +44,24 @@ impl Simulation {
 
     /// Steps for a random time up to one of these limits.
     pub(super) fn pass_time(&mut self, limits_ms: &[u64]) -> Result<(), String> {
-        let limit_ms = *self.dice.pick(limits_ms);
-        let ms = self.dice.between(limit_ms / 2, limit_ms);
+        let limit_ms = *self.rng.pick(limits_ms);
+        let ms = self.rng.between(limit_ms / 2, limit_ms);
         self.wait(ms, |_| false).map(drop)
     }
 
     pub(super) fn shuffled_nodes(&mut self) -> Vec<usize> {
         let mut nodes: Vec<usize> = (0..self.machines.len()).collect();
-        nodes.sort_by_cached_key(|_| self.dice.next());
+        nodes.sort_by_cached_key(|_| self.rng.next());
         nodes
     }
 
     /// All nodes stop, together or one by one, cleanly or not. A minority loses data while all are down.
     fn full_stop(&mut self) -> Result<(), String> {
         let mut order = self.shuffled_nodes();
-        let (is_at_once, clean_per_mille) = (self.dice.chance(400), *self.dice.pick(&[0, 0, 500, 1_000]));
+        let (is_at_once, clean_per_mille) = (self.rng.chance(400), *self.rng.pick(&[0, 0, 500, 1_000]));
         for &node in &order {
             self.machines[node].stays_down = true;
-            match self.dice.chance(clean_per_mille) {
+            match self.rng.chance(clean_per_mille) {
                 true => self.machines[node].process.iter().for_each(Process::stop),
                 false => self.end(node, false),
             }
@@ -72,12 +72,12 @@ impl Simulation {
         self.wait(SHUTDOWN_TIMEOUT_MS, |it| it.machines.iter().all(|machine| machine.process.is_none()))?;
         order.iter().for_each(|node| self.end(*node, false));
         // The last nodes to stop have the newest records.
-        if self.dice.chance(300) {
+        if self.rng.chance(300) {
             order = self.shuffled_nodes();
         }
         for &node in order.iter().rev().take((order.len() - 1) / 2) {
-            let harm = *self.dice.pick(&[None, None, Some(DiskFault::Empty), Some(DiskFault::Stale)]);
-            if !harm.is_some_and(|harm| self.try_harm(harm, node)) {
+            let disk_fault = *self.rng.pick(&[None, None, Some(DiskFault::Empty), Some(DiskFault::Stale)]);
+            if !disk_fault.is_some_and(|disk_fault| self.try_inject_disk_fault(disk_fault, node)) {
                 self.lose_pages(node);
             }
         }
@@ -86,7 +86,7 @@ impl Simulation {
 
     fn start_in_any_order(&mut self) -> Result<(), String> {
         let mut order = self.shuffled_nodes();
-        if self.dice.chance(500) {
+        if self.rng.chance(500) {
             order.sort_by_key(|node| self.machines[*node].degraded_in_run.is_none());
         }
         for node in order {
@@ -102,7 +102,7 @@ impl Simulation {
         for node in 0..self.machines.len() {
             self.end(node, false);
             self.machines[node].stays_down = true;
-            self.machines[node].medium.lock().lose_power(&mut self.dice);
+            self.machines[node].medium.lock().lose_power(&mut self.rng);
         }
         self.forget_lost_records()?;
         self.start_in_any_order()
@@ -132,7 +132,7 @@ impl Simulation {
     pub(super) fn any_partition_leader(&mut self) -> Option<usize> {
         let of_topic = self.ledger.partitions().filter(|it| it.topic == TOPIC);
         let leaders: Vec<usize> = of_topic.filter_map(|it| it.state.leader.try_into().ok()).collect();
-        leaders.get(self.dice.index(leaders.len())).copied()
+        leaders.get(self.rng.index(leaders.len())).copied()
     }
 
     /// Requires that within this time all partitions accept writes without the node.
@@ -152,7 +152,7 @@ impl Simulation {
     }
 
     /// A partition leader is frozen, or cut off from its peers but not from clients, until its session has expired.
-    fn silence_leader(&mut self, fallback: usize, freezes: bool) -> Result<(), String> {
+    fn isolate_leader(&mut self, fallback: usize, freezes: bool) -> Result<(), String> {
         let is_required = self.prepare_failover()?;
         let node = self.any_partition_leader().unwrap_or(fallback);
         self.network.note(format_args!("node {node} stops responding to its peers"));
@@ -161,7 +161,7 @@ impl Simulation {
             false => self.isolate(node, u64::MAX),
         }
         // Responses of its peers may still be on their way.
-        let expiry_ms = SESSION_TIMEOUT_MS + self.plan.foul.late_ms;
+        let expiry_ms = SESSION_TIMEOUT_MS + self.plan.faulty.late_ms;
         self.wait(expiry_ms, |_| false)?;
         self.expired =
             Some(node).filter(|_| !freezes && self.ledger.partitions().any(|it| it.replicas.len() > 1));
@@ -187,7 +187,7 @@ impl Simulation {
     /// Another program fills one disk or all, completely or into the reserve. No node may exit, and none is restarted afterwards.
     fn fill_disks(&mut self, node: usize) -> Result<(), String> {
         let is_required = self.prepare_failover()?;
-        let (fills_all, usable) = (self.dice.chance(600), *self.dice.pick(&[0, 0, RESERVE_BYTES / 2]));
+        let (fills_all, usable) = (self.rng.chance(600), *self.rng.pick(&[0, 0, RESERVE_BYTES / 2]));
         self.network.note(format_args!("{usable} bytes are left; on all nodes: {fills_all}"));
         for (other, machine) in self.machines.iter().enumerate() {
             // A node needs space for its very first start.
@@ -199,7 +199,7 @@ impl Simulation {
             self.require_failover(node, FULL_DISK_FAILOVER_MS)?;
         }
         self.pass_time(&[300, 2_000])?;
-        match self.dice.below(3) {
+        match self.rng.below(3) {
             0 => self.end(node, false),
             1 => self.machines[node].process.iter().for_each(Process::stop),
             _ => {}
@@ -228,23 +228,23 @@ impl Simulation {
 
     /// The partition files of all nodes are slow, and then those of one leader hang. Coordination must not notice.
     fn stall_disks(&mut self, fallback: usize) -> Result<(), String> {
-        let (begun_ms, epoch) = (self.now_ms, self.newest_reign);
+        let (begun_ms, epoch) = (self.now_ms, self.newest_epoch);
         for machine in &self.machines {
-            machine.medium.lock().trouble().latency = Some(Latency::Slow(self.dice.between(10, 120)));
+            machine.medium.lock().pending_faults().latency = Some(Latency::Slow(self.rng.between(10, 120)));
         }
         self.pass_time(&[1_000])?;
-        self.machines.iter().for_each(|machine| machine.medium.lock().trouble().latency = None);
+        self.machines.iter().for_each(|machine| machine.medium.lock().pending_faults().latency = None);
         self.until_unblocked()?;
         let is_required = self.prepare_failover()?;
         let node = self.any_partition_leader().unwrap_or(fallback);
-        self.machines[node].medium.lock().trouble().latency = Some(Latency::HangsOnce(HANG_MS));
+        self.machines[node].medium.lock().pending_faults().latency = Some(Latency::HangsOnce(HANG_MS));
         self.until(self.now_ms, "a partition file hangs", |it| it.machines[node].is_blocked())?;
         if is_required {
             self.require_failover(node, HANG_MS)?;
         }
         self.until_unblocked()?;
         self.pass_time(&[200])?;
-        if self.newest_reign != epoch {
+        if self.newest_epoch != epoch {
             return Err(format!("slow partition files caused a quorum election after epoch {epoch}"));
         }
         let mut sessions = self.clients.iter().flat_map(|client| &client.lives);

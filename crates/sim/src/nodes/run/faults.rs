@@ -9,9 +9,9 @@ impl Simulation {
         if self.plan.faults.is_empty() {
             return;
         }
-        let fault = *self.dice.pick(&self.plan.faults);
-        let node = self.dice.index(self.machines.len());
-        let span = self.dice.between(50, 1_500);
+        let fault = *self.rng.pick(&self.plan.faults);
+        let node = self.rng.index(self.machines.len());
+        let span = self.rng.between(50, 1_500);
         let until = self.now_ms + span;
         self.network.note(format_args!("fault {fault:?} at node {node} for {span}"));
         if fault == Fault::SyncFails && !self.permit_page_loss(node) {
@@ -22,8 +22,8 @@ impl Simulation {
             Fault::Kill => self.end(node, false),
             Fault::Power => self.end(node, true),
             Fault::DieWriting => {
-                machine.dies_with_power = self.dice.chance(500);
-                machine.medium.lock().trouble().dies_after = Some(self.dice.below(20));
+                machine.dies_with_power = self.rng.chance(500);
+                machine.medium.lock().pending_faults().dies_after = Some(self.rng.below(20));
             }
             Fault::Stop => {
                 if let Some(process) = &machine.process {
@@ -32,17 +32,17 @@ impl Simulation {
             }
             Fault::Pause => self.pause(node, until),
             Fault::CutOneWay => {
-                let other = self.dice.index(self.machines.len());
+                let other = self.rng.index(self.machines.len());
                 self.cut(until, node, other);
             }
             Fault::Isolate => self.isolate(node, until),
             Fault::QuorumCut => {
-                let count = self.dice.index(self.machines.len()) + 1;
+                let count = self.rng.index(self.machines.len()) + 1;
                 (node..node + count).for_each(|it| self.cut_quorum(it % self.machines.len(), until + span));
             }
             Fault::Upgrade => self.upgrade(node),
-            Fault::BitFlip => self.harm = Some((DiskFault::Flip, self.frail.unwrap_or(node))),
-            Fault::StaleDisk => self.harm = Some((DiskFault::Stale, node)),
+            Fault::BitFlip => self.disk_fault = Some((DiskFault::Flip, self.damaged_node.unwrap_or(node))),
+            Fault::StaleDisk => self.disk_fault = Some((DiskFault::Stale, node)),
             Fault::FullStop
             | Fault::PowerOutage
             | Fault::CutOff
@@ -53,35 +53,35 @@ impl Simulation {
             }
             Fault::WriteFails => {
                 machine.disk_failed = true;
-                machine.medium.lock().trouble().write_fails = true;
+                machine.medium.lock().pending_faults().write_fails = true;
             }
             Fault::SyncFails => {
                 machine.disk_failed = true;
-                machine.medium.lock().trouble().sync_fails = true;
+                machine.medium.lock().pending_faults().sync_fails = true;
             }
             Fault::DiskFull => {
                 machine.disk_failed = true;
-                machine.medium.lock().trouble().full = true;
+                machine.medium.lock().pending_faults().full = true;
                 machine.disk_full_until_ms = Some(until);
             }
-            Fault::BitRot => self.harm = Some((DiskFault::Rot, node)),
-            Fault::Voters => self.operator.wish(),
-            Fault::EmptyDisk => self.harm = Some((DiskFault::Empty, node)),
+            Fault::BitRot => self.disk_fault = Some((DiskFault::Rot, node)),
+            Fault::Voters => self.operator.choose_change(),
+            Fault::EmptyDisk => self.disk_fault = Some((DiskFault::Empty, node)),
             Fault::WallJumps => {
-                let by_ms = self.dice.between(0, 20_000) as i64 - 10_000;
+                let by_ms = self.rng.between(0, 20_000) as i64 - 10_000;
                 if let Some(process) = &machine.process {
                     process.jump_wall(by_ms);
                 }
             }
             Fault::ClientMoves => {
-                let (client, politely) = (self.dice.index(self.clients.len()), self.dice.chance(500));
-                self.clients[client].move_on(self.now_ms, politely);
+                let (client, gracefully) = (self.rng.index(self.clients.len()), self.rng.chance(500));
+                self.clients[client].switch_node(self.now_ms, gracefully);
             }
             Fault::ClientDies => {
                 // At least one client must remain to make progress.
-                let client = self.dice.index(self.clients.len());
-                if self.clients.iter().filter(|client| !client.is_silent()).count() > 1 {
-                    self.clients[client].fall_silent();
+                let client = self.rng.index(self.clients.len());
+                if self.clients.iter().filter(|client| !client.is_unresponsive()).count() > 1 {
+                    self.clients[client].stop_sending();
                 }
             }
         }
@@ -124,7 +124,7 @@ impl Simulation {
             }
             if machine.disk_full_until_ms.is_some_and(|until| now_ms >= until) {
                 machine.disk_full_until_ms = None;
-                machine.medium.lock().trouble().full = false;
+                machine.medium.lock().pending_faults().full = false;
             }
         }
     }

@@ -25,8 +25,8 @@ impl Simulation {
     pub(super) fn run_clones(&mut self) -> Result<(), String> {
         self.until_clients_have_begun()?;
         self.until_in_sync(self.now_ms)?;
-        let leader = self.reigns.last().and_then(|(_, leader)| *leader).unwrap_or(0);
-        let follower = (leader + 1 + self.dice.index(self.machines.len() - 1)) % self.machines.len();
+        let leader = self.leader_terms.last().and_then(|(_, leader)| *leader).unwrap_or(0);
+        let follower = (leader + 1 + self.rng.index(self.machines.len() - 1)) % self.machines.len();
         self.run_clone(follower, CLONE_RUN - 1)?;
         self.run_clone(leader, CLONE_RUN)
     }
@@ -49,17 +49,17 @@ impl Simulation {
             level: self.machines[node].level,
             begins_timeline: false,
             mutant: self.mutant,
-            dice: self.dice.fork(),
+            rng: self.rng.fork(),
             now_ms: self.now_ms,
         });
         let registration = format!("/brokers/ids/{node}");
-        let (before, begun_ms) = ((self.newest_reign, self.ledger.created_at(&registration)), self.now_ms);
+        let (before, begun_ms) = ((self.newest_epoch, self.ledger.created_at(&registration)), self.now_ms);
         while clone.ended().is_none() {
             self.step()?;
             clone.advance(self.now_ms);
             let is_any_out_of_sync =
                 self.ledger.partitions().any(|it| it.state.isr.len() < it.replicas.len());
-            if is_any_out_of_sync || before != (self.newest_reign, self.ledger.created_at(&registration)) {
+            if is_any_out_of_sync || before != (self.newest_epoch, self.ledger.created_at(&registration)) {
                 return Err(format!("a clone of node {node} changed the quorum, a session or an ISR"));
             }
             if clone.ensemble().is_some() || self.now_ms > begun_ms + TIMEOUT_MS {
@@ -74,8 +74,8 @@ impl Simulation {
     pub(super) fn run_swapped_disks(&mut self) -> Result<(), String> {
         self.until_clients_have_begun()?;
         self.until_in_sync(self.now_ms)?;
-        let one = self.dice.index(self.machines.len());
-        let pair = [one, (one + 1 + self.dice.index(self.machines.len() - 1)) % self.machines.len()];
+        let one = self.rng.index(self.machines.len());
+        let pair = [one, (one + 1 + self.rng.index(self.machines.len() - 1)) % self.machines.len()];
         pair.iter().try_for_each(|node| self.stop_or_kill(*node))?;
         self.swap_disks(pair);
         for node in pair {
@@ -106,7 +106,7 @@ impl Simulation {
     /// A stopped replica loses a segment, goes back to an earlier state, or gets other records at the same offsets and epochs.
     pub(super) fn run_changed_logs(&mut self) -> Result<(), String> {
         self.until_clients_have_begun()?;
-        let partition = self.dice.index(PARTITIONS as usize) as i32;
+        let partition = self.rng.index(PARTITIONS as usize) as i32;
         let dir = Path::new(DATA).join(format!("{TOPIC}-{partition}"));
         let earlier: Vec<Medium> =
             self.machines.iter().map(|machine| machine.medium.lock().clone()).collect();
@@ -120,12 +120,12 @@ impl Simulation {
         })?;
         for round in 0..3 {
             self.until_in_sync(self.now_ms)?;
-            let node = *self.dice.pick(&replicas);
+            let node = *self.rng.pick(&replicas);
             self.stop_or_kill(node)?;
             self.degrade(node);
             let bases = bases_on(self, node);
             let medium = self.machines[node].medium.clone();
-            let base = *self.dice.pick(&bases);
+            let base = *self.rng.pick(&bases);
             self.network
                 .note(format_args!("node {node} gets change {round} of {}, segment {base}", dir.display()));
             let changed = match round {
@@ -133,7 +133,7 @@ impl Simulation {
                 1 => rewrite_from(&medium, &dir, base),
                 _ => {
                     medium.lock().copy_directory(&earlier[node], &dir);
-                    if self.dice.chance(500) { rewrite_from(&medium, &dir, 0) } else { Ok(()) }
+                    if self.rng.chance(500) { rewrite_from(&medium, &dir, 0) } else { Ok(()) }
                 }
             };
             changed.map_err(|error| format!("changing {}: {error}", dir.display()))?;
@@ -154,11 +154,11 @@ impl Simulation {
         self.until_clients_have_begun()?;
         for node in 0..self.machines.len() {
             self.until_in_sync(self.now_ms)?;
-            let by_ms = self.dice.pick(&[-30, 1, 1, 10]) * YEAR_MS;
+            let by_ms = self.rng.pick(&[-30, 1, 1, 10]) * YEAR_MS;
             self.network.note(format_args!("the clock of node {node} jumps by {by_ms} ms"));
             self.jump_clock(node, by_ms);
             self.pass_time(&[1_000, 4_000])?;
-            if self.dice.chance(400) {
+            if self.rng.chance(400) {
                 self.end(node, false);
                 self.until_in_sync(self.now_ms)?;
                 self.pass_time(&[1_000])?;
@@ -181,7 +181,7 @@ impl Simulation {
     /// Ends the process of a node, and keeps the node down.
     fn stop_or_kill(&mut self, node: usize) -> Result<(), String> {
         self.machines[node].stays_down = true;
-        if self.dice.chance(500) {
+        if self.rng.chance(500) {
             self.machines[node].process.iter().for_each(Process::stop);
             self.wait(TIMEOUT_MS, |it| it.machines[node].process.is_none())?;
         }

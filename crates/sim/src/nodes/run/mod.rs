@@ -28,7 +28,7 @@ use super::process::{Process, Start};
 use super::random::SeededRandom;
 use super::scenario::{Scenario, is_tiered_seed};
 use super::trace::Trace;
-use super::zk::{Client, Ledger, Life, ServerMessage, judge};
+use super::zk::{Client, Ledger, ServerMessage, SessionHistory, check};
 use base::Mutex;
 use controller::ClusterLevel;
 use repair::DiskFault;
@@ -103,7 +103,7 @@ struct Machine {
     /// The directory ID, once a process has read it.
     directory: Option<Uuid>,
     /// What happens to the disk once the process has ended.
-    harm_at_end: Option<DiskFault>,
+    disk_fault_on_exit: Option<DiskFault>,
     /// Whether `zoolog recover --restored` runs before the next start.
     begins_timeline: bool,
     /// Whether the node stays down, regardless of `starts_at_ms`.
@@ -135,7 +135,7 @@ impl Machine {
 struct Simulation {
     plan: Plan,
     mutant: Option<Mutant>,
-    dice: SeededRandom,
+    rng: SeededRandom,
     network: Arc<Network>,
     now_ms: u64,
     machines: Vec<Machine>,
@@ -149,14 +149,14 @@ struct Simulation {
     floor: i64,
     writes: u64,
     digests: BTreeMap<i64, (usize, Digest)>,
-    reigns: Vec<(u64, Option<usize>)>,
+    leader_terms: Vec<(u64, Option<usize>)>,
     /// The newest epoch in which any node led.
-    newest_reign: i32,
+    newest_epoch: i32,
     cuts: Vec<(u64, usize, usize)>,
     /// A disk fault to inject as soon as the other nodes can tolerate it.
-    harm: Option<(DiskFault, usize)>,
+    disk_fault: Option<(DiskFault, usize)>,
     /// The node that has lost flushed data.
-    frail: Option<usize>,
+    damaged_node: Option<usize>,
     /// The fault of several steps that is due or under way, and its node.
     episode: Option<(Fault, usize)>,
     /// The node that has been cut off for longer than its session lasts.
@@ -172,7 +172,7 @@ struct Simulation {
 /// # Errors
 /// The invariant that was violated, and how.
 pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
-    let mut dice = SeededRandom::new(seed);
+    let mut rng = SeededRandom::new(seed);
     let brokers = options
         .mutant
         .map(Mutant::needs_brokers)
@@ -180,21 +180,21 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
         .or(options.tiered.filter(|tiered| *tiered));
     let without_brokers = (brokers == Some(false)).then_some(Scenario::Mixed);
     let scenario = options.scenario.or(options.mutant.map(Mutant::scenario)).or(without_brokers);
-    let mut plan = scenario.unwrap_or(Scenario::of_seed(seed)).plan(&mut dice.fork(), options.nodes, brokers);
+    let mut plan = scenario.unwrap_or(Scenario::of_seed(seed)).plan(&mut rng.fork(), options.nodes, brokers);
     let is_tiered = options.tiered.unwrap_or(is_tiered_seed(seed) && options.mutant.is_none());
     if plan.agents.is_some()
         && plan.scenario.has_one_history()
         && plan.scenario != Scenario::ChangedLogs
         && (is_tiered || plan.scenario.needs_tiering())
     {
-        plan.settings.tiering = Some(TieringSettings::of(&mut dice, plan.scenario));
+        plan.settings.tiering = Some(TieringSettings::of(&mut rng, plan.scenario));
     }
-    let network = Network::new(dice.fork(), plan.foul.clone(), options.mutant, Trace::new(options.loud));
+    let network = Network::new(rng.fork(), plan.faulty.clone(), options.mutant, Trace::new(options.loud));
     network.note(format_args!("{plan:?}"));
     if plan.scenario == Scenario::BucketHistory {
-        return super::bucket_history::run(plan, options.mutant, dice, &network);
+        return super::bucket_history::run(plan, options.mutant, rng, &network);
     }
-    let mut simulation = Simulation::new(plan, options.mutant, dice, network.clone());
+    let mut simulation = Simulation::new(plan, options.mutant, rng, network.clone());
     match simulation.plan.scenario {
         Scenario::Balancing => simulation.run_balancing()?,
         Scenario::BucketOutage => simulation.run_bucket_outage()?,
@@ -206,36 +206,36 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
         Scenario::SwappedDisks => simulation.run_swapped_disks()?,
         Scenario::ChangedLogs => simulation.run_changed_logs()?,
         Scenario::ClockJumps => simulation.run_clock_jumps()?,
-        _ => simulation.trouble()?,
+        _ => simulation.fault_phase()?,
     }
     if simulation.plan.scenario.has_one_history() {
         simulation.require_progress()?;
-        simulation.peace()?;
-        simulation.judge()?;
+        simulation.recovery_phase()?;
+        simulation.check()?;
     }
     let (trace, events) = network.trace();
     Ok(Clean { trace, events, writes: simulation.writes })
 }
 
 impl Simulation {
-    fn new(plan: Plan, mutant: Option<Mutant>, mut dice: SeededRandom, network: Arc<Network>) -> Simulation {
+    fn new(plan: Plan, mutant: Option<Mutant>, mut rng: SeededRandom, network: Arc<Network>) -> Simulation {
         let machine = |&level: &ClusterLevel| Machine { level, next_level: level, ..Machine::default() };
         let machines = plan.levels.iter().map(machine).collect();
         let clients = (0..plan.clients)
-            .map(|client| Client::new(client, network.clone(), dice.fork(), plan.nodes, plan.think_ms))
+            .map(|client| Client::new(client, network.clone(), rng.fork(), plan.nodes, plan.think_ms))
             .collect();
-        let agents = Agent::all(&plan, &network, &mut dice);
-        let operator = Operator::new(network.clone(), dice.fork(), plan.nodes);
+        let agents = Agent::all(&plan, &network, &mut rng);
+        let operator = Operator::new(network.clone(), rng.fork(), plan.nodes);
         Simulation {
             operator,
-            tiering: Tiering::new(&plan, SimBucket::new(dice.clone().fork().fork(), network.clone())),
-            prober: Prober::new(network.clone(), dice.fork(), plan.nodes),
+            tiering: Tiering::new(&plan, SimBucket::new(rng.clone().fork().fork(), network.clone())),
+            prober: Prober::new(network.clone(), rng.fork(), plan.nodes),
             episode: None,
             expired: None,
-            next_fault_ms: 500 + dice.below(plan.fault_every_ms),
+            next_fault_ms: 500 + rng.below(plan.fault_every_ms),
             plan,
             mutant,
-            dice,
+            rng,
             network,
             now_ms: 0,
             machines,
@@ -247,23 +247,23 @@ impl Simulation {
             floor: 0,
             writes: 0,
             digests: BTreeMap::new(),
-            reigns: Vec::new(),
-            newest_reign: 0,
+            leader_terms: Vec::new(),
+            newest_epoch: 0,
             cuts: Vec::new(),
-            harm: None,
-            frail: None,
+            disk_fault: None,
+            damaged_node: None,
             trouble: true,
         }
     }
 
     /// Runs the fault phase.
-    fn trouble(&mut self) -> Result<(), String> {
+    fn fault_phase(&mut self) -> Result<(), String> {
         if self.plan.scenario != Scenario::Mixed {
             self.until_clients_have_begun()?;
             (0..self.machines.len()).for_each(|node| self.take_backup(node));
             self.schedule_fault();
         }
-        let end_ms = self.now_ms + self.plan.trouble_ms;
+        let end_ms = self.now_ms + self.plan.fault_phase_ms;
         while self.now_ms < end_ms {
             self.step()?;
             if let Some((fault, node)) = self.episode {
@@ -285,7 +285,7 @@ impl Simulation {
     }
 
     fn schedule_fault(&mut self) {
-        self.next_fault_ms = self.now_ms + self.dice.between(1, 2 * self.plan.fault_every_ms);
+        self.next_fault_ms = self.now_ms + self.rng.between(1, 2 * self.plan.fault_every_ms);
     }
 
     fn until_in_sync(&mut self, begun: u64) -> Result<(), String> {
@@ -296,16 +296,16 @@ impl Simulation {
 
     /// Runs the fault-free phase: every node recovers, every client makes progress, all trees converge, and the sessions of
     /// unresponsive clients expire.
-    fn peace(&mut self) -> Result<(), String> {
+    fn recovery_phase(&mut self) -> Result<(), String> {
         self.trouble = false;
         self.network.note(format_args!("peace"));
-        self.network.set_weather(self.plan.fair.clone());
+        self.network.set_conditions(self.plan.fair.clone());
         self.network.heal();
         self.cuts.clear();
         for machine in &mut self.machines {
             machine.starts_at_ms = machine.starts_at_ms.min(self.now_ms);
             machine.paused_until_ms = machine.paused_until_ms.map(|_| self.now_ms);
-            *machine.medium.lock().trouble() = super::disk::PendingFaults::default();
+            *machine.medium.lock().pending_faults() = super::disk::PendingFaults::default();
             machine.disk_full_until_ms = None;
             machine.quorum_cut_until_ms = Some(self.now_ms);
         }
@@ -321,14 +321,14 @@ impl Simulation {
         for client in &mut self.clients {
             client.done = 0;
         }
-        self.until(begun, "damaged disks are replaced", |simulation| simulation.frail.is_none())?;
+        self.until(begun, "damaged disks are replaced", |simulation| simulation.damaged_node.is_none())?;
         self.until_in_sync(begun)?;
         let begun = self.now_ms;
         let wanted = if self.plan.scenario == Scenario::Mixed { PROGRESS } else { 1 };
         let before: Vec<u64> = self.agents.iter().map(Agent::progress).collect();
         self.until(begun, "every client makes progress", |simulation| {
             let mut clients = simulation.clients.iter();
-            clients.all(|client| client.is_silent() || client.done >= wanted)
+            clients.all(|client| client.is_unresponsive() || client.done >= wanted)
         })?;
         self.until(begun, "every client of Kafka makes progress", |simulation| {
             let mut agents = simulation.agents.iter().zip(&before);
@@ -337,15 +337,15 @@ impl Simulation {
         for client in &mut self.clients {
             client.works = false;
         }
-        self.agents.iter_mut().for_each(Agent::rest);
+        self.agents.iter_mut().for_each(Agent::become_idle);
         self.until(begun, "nothing is in flight", |simulation| {
-            simulation.clients.iter().all(|client| client.is_silent() || client.is_idle())
+            simulation.clients.iter().all(|client| client.is_unresponsive() || client.is_idle())
         })?;
         self.until(begun, "silent sessions end and their ephemerals with them", |simulation| {
             let Some(ensemble) = simulation.machines[0].process.as_ref().and_then(Process::ensemble) else {
                 return false;
             };
-            let silent = simulation.clients.iter().filter(|client| client.is_silent());
+            let silent = simulation.clients.iter().filter(|client| client.is_unresponsive());
             let mut silent = silent.filter_map(Client::session);
             silent.all(|id| ensemble.read(|view| view.tree().session(tree::SessionId(id)).is_none()))
         })?;
@@ -369,7 +369,7 @@ impl Simulation {
         if self.plan.settings.tiering.is_some() {
             self.finish_tiering()?;
         }
-        self.until(self.now_ms, "all nodes have the same tree", Simulation::is_level)
+        self.until(self.now_ms, "all nodes have the same tree", Simulation::have_all_applied)
     }
 
     /// Where the partitions end, if all replicas of each have the same bytes. Tiered replicas may start at different offsets.
@@ -429,7 +429,7 @@ impl Simulation {
             .clients
             .iter()
             .map(|client| {
-                format!("open {} silent {} done {}", client.is_open(), client.is_silent(), client.done)
+                format!("open {} silent {} done {}", client.is_open(), client.is_unresponsive(), client.done)
             })
             .collect();
         let agents: Vec<u64> = self.agents.iter().map(Agent::progress).collect();
@@ -470,7 +470,7 @@ impl Simulation {
     }
 
     /// Whether every node has applied everything that was ever committed.
-    fn is_level(&self) -> bool {
+    fn have_all_applied(&self) -> bool {
         (0..self.machines.len()).all(|node| {
             let process = self.machines[node].process.as_ref();
             process.and_then(Process::topic).is_some_and(|topic| topic.high_watermark() == self.ledger.end())
@@ -486,13 +486,13 @@ impl Simulation {
             self.schedule_fault();
         }
         self.end_of_faults();
-        self.look_after_disks();
+        self.step_disk_faults();
         for node in 0..self.machines.len() {
             self.resume(node)?;
         }
-        while let Some(parcel) = self.network.arrived() {
-            self.traffic.count(&parcel);
-            self.deliver(parcel)?;
+        while let Some(packet) = self.network.arrived() {
+            self.traffic.count(&packet);
+            self.deliver(packet)?;
         }
         for node in 0..self.machines.len() {
             self.run_node(node)?;
@@ -517,16 +517,16 @@ impl Simulation {
         self.operate();
         if self.now_ms.is_multiple_of(COMPARE_MS) {
             self.compare_trees()?;
-            if self.trouble && self.dice.chance(300) {
-                let node = self.dice.index(self.machines.len());
+            if self.trouble && self.rng.chance(300) {
+                let node = self.rng.index(self.machines.len());
                 self.take_backup(node);
             }
         }
         Ok(())
     }
 
-    fn deliver(&mut self, parcel: Packet) -> Result<(), String> {
-        let node = match &parcel {
+    fn deliver(&mut self, packet: Packet) -> Result<(), String> {
+        let node = match &packet {
             Packet::Call { line, .. } => line.to,
             Packet::Return { call, .. } => match self.network.caller(*call) {
                 Some(run) => run.node,
@@ -535,19 +535,19 @@ impl Simulation {
             Packet::ToNode { node, .. } | Packet::KafkaRequest { node, .. } => *node,
             Packet::ToClient { .. } | Packet::KafkaResponse { .. } => usize::MAX,
         };
-        if let Packet::KafkaResponse { client: OPERATOR, connection, frame, .. } = parcel {
-            return self.operator.hear(connection, frame, self.now_ms);
+        if let Packet::KafkaResponse { client: OPERATOR, connection, frame, .. } = packet {
+            return self.operator.receive(connection, frame, self.now_ms);
         }
-        if let Packet::KafkaResponse { client: PROBER, connection, frame, .. } = parcel {
-            return self.prober.hear(connection, frame, &self.tally, self.expired);
+        if let Packet::KafkaResponse { client: PROBER, connection, frame, .. } = packet {
+            return self.prober.receive(connection, frame, &self.tally, self.expired);
         }
-        if let Packet::KafkaResponse { client, connection, run, frame } = parcel {
+        if let Packet::KafkaResponse { client, connection, run, frame } = packet {
             let agent = &mut self.agents[client - FIRST_CLIENT];
-            return agent.hear((connection, run), frame, self.now_ms, &mut self.tally);
+            return agent.receive((connection, run), frame, self.now_ms, &mut self.tally);
         }
-        if let Packet::ToClient { client, connection, said } = parcel {
-            self.network.note(format_args!("to client {client}.{connection}: {said:?}"));
-            if let Some(zxid) = self.clients[client].hear(connection, said, self.now_ms)? {
+        if let Packet::ToClient { client, connection, message } = packet {
+            self.network.note(format_args!("to client {client}.{connection}: {message:?}"));
+            if let Some(zxid) = self.clients[client].receive(connection, message, self.now_ms)? {
                 self.floor = self.floor.max(zxid);
                 self.writes += 1;
             }
@@ -555,20 +555,20 @@ impl Simulation {
         }
         let machine = &mut self.machines[node];
         if machine.paused_until_ms.is_some() {
-            machine.waiting.push(parcel);
+            machine.waiting.push(packet);
             return Ok(());
         }
-        if let Packet::Call { line, call, .. } = &parcel
+        if let Packet::Call { line, call, .. } = &packet
             && !self.network.accept(line, *call)
         {
             return Ok(());
         }
-        let process = machine.process.as_mut().filter(|_| self.network.reaches(node, &parcel));
-        match (process, parcel) {
-            (Some(process), parcel) => process.deliver(parcel),
+        let process = machine.process.as_mut().filter(|_| self.network.reaches(node, &packet));
+        match (process, packet) {
+            (Some(process), packet) => process.deliver(packet),
             (None, Packet::ToNode { client, connection, .. }) => {
-                let said = ServerMessage::Gone;
-                self.network.carry(Packet::ToClient { client, connection, said });
+                let message = ServerMessage::Gone;
+                self.network.carry(Packet::ToClient { client, connection, message });
             }
             (None, Packet::KafkaRequest { client, connection, .. }) => {
                 self.network.carry(Packet::KafkaResponse { client, connection, run: 0, frame: None });
@@ -589,9 +589,9 @@ impl Simulation {
             process.wake(self.now_ms);
         }
         // A node that was the leader when it was paused may respond once more before it learns that it was deposed.
-        self.reigns.push((self.now_ms, None));
-        for parcel in std::mem::take(&mut machine.waiting) {
-            self.deliver(parcel)?;
+        self.leader_terms.push((self.now_ms, None));
+        for packet in std::mem::take(&mut machine.waiting) {
+            self.deliver(packet)?;
         }
         Ok(())
     }
@@ -671,7 +671,7 @@ impl Simulation {
 
     /// Runs the operator. Disks and voters are never changed at the same time.
     fn operate(&mut self) {
-        let may_change = self.trouble && self.frail.is_none();
+        let may_change = self.trouble && self.damaged_node.is_none();
         let directories = |node: usize| self.machines[node].directory;
         self.operator.tick(self.now_ms, self.ledger.voter_sets(), may_change, directories);
     }
@@ -683,15 +683,15 @@ impl Simulation {
         };
         let leaders: Vec<(i32, usize)> = (0..self.machines.len()).filter_map(leads).collect();
         let epochs = leaders.iter().map(|(epoch, _)| *epoch);
-        self.newest_reign = epochs.fold(self.newest_reign, i32::max);
+        self.newest_epoch = epochs.fold(self.newest_epoch, i32::max);
         let is_paused = |node: usize| self.machines[node].paused_until_ms.is_some();
         let mut leaders = leaders.into_iter().filter(|(_, node)| !is_paused(*node));
         // An isolated leader that is unaware of a newer epoch doesn't count, even if that epoch's leader is gone too.
-        let leader = leaders.next().filter(|(epoch, _)| *epoch == self.newest_reign);
+        let leader = leaders.next().filter(|(epoch, _)| *epoch == self.newest_epoch);
         let leader = leader.map(|(_, node)| node).filter(|_| leaders.next().is_none());
-        if self.reigns.last().map(|(_, leader)| *leader) != Some(leader) {
+        if self.leader_terms.last().map(|(_, leader)| *leader) != Some(leader) {
             self.network.note(format_args!("leader {leader:?}"));
-            self.reigns.push((self.now_ms, leader));
+            self.leader_terms.push((self.now_ms, leader));
         }
     }
 
@@ -711,8 +711,8 @@ impl Simulation {
         let machine = &mut self.machines[node];
         machine.runs += 1;
         machine.started_at_zxid = self.ledger.end();
-        machine.disk_failed = machine.medium.lock().trouble().is_planted();
-        machine.disk_failed |= damage::is_rotten(&machine.medium.lock());
+        machine.disk_failed = machine.medium.lock().pending_faults().is_planted();
+        machine.disk_failed |= damage::is_corrupt(&machine.medium.lock());
         (machine.level, machine.has_unread_flips) = (machine.next_level, false);
         machine.dies_with_power = false;
         self.network.note(format_args!("node {node} starts, run {}", machine.runs));
@@ -728,7 +728,7 @@ impl Simulation {
             level: machine.level,
             begins_timeline: machine.begins_timeline,
             mutant: self.mutant,
-            dice: self.dice.fork(),
+            rng: self.rng.fork(),
             now_ms: self.now_ms - STEP_MS,
         }));
         self.network.listens(node, Some(machine.runs));
@@ -739,40 +739,40 @@ impl Simulation {
         let machine = &mut self.machines[node];
         let Some(mut process) = machine.process.take() else { return };
         self.network.listens(node, None);
-        let farewells = process.farewells();
+        let close_packets = process.close_packets();
         machine.medium.lock().process_ended();
         process.kill();
         machine.paused_until_ms = None;
         machine.waiting.clear();
         machine.disk_full_until_ms = None;
-        let pause = if self.trouble { self.dice.between(10, 1_200) } else { 10 };
+        let pause = if self.trouble { self.rng.between(10, 1_200) } else { 10 };
         machine.starts_at_ms = self.now_ms + pause;
-        for farewell in farewells {
-            self.network.carry(farewell);
+        for close_packet in close_packets {
+            self.network.carry(close_packet);
         }
-        if self.dice.chance(200) {
+        if self.rng.chance(200) {
             self.take_backup(node);
         }
         if power {
             self.lose_pages(node);
         }
-        self.harm_stopped(node);
+        self.inject_fault_after_exit(node);
     }
 
-    fn judge(&mut self) -> Result<(), String> {
+    fn check(&mut self) -> Result<(), String> {
         self.compare_trees()?;
-        let lives: Vec<&Life> = self.clients.iter().flat_map(|client| &client.lives).collect();
-        judge(&lives, &self.ledger, &self.reigns)?;
-        self.operator.judge(self.ledger.voter_sets())?;
+        let lives: Vec<&SessionHistory> = self.clients.iter().flat_map(|client| &client.lives).collect();
+        check(&lives, &self.ledger, &self.leader_terms)?;
+        self.operator.check(self.ledger.voter_sets())?;
         self.tally.forget_deleted();
-        kafka::judge(&self.tally, self.plan.has_groups)
+        kafka::check(&self.tally, self.plan.has_groups)
     }
 }
 
 /// A node's log of one partition of the workload's topic; none if it has no such log.
 fn log_of(medium: &Medium, partition: i32) -> Option<Vec<u8>> {
-    let folder = Path::new(DATA).join(format!("{TOPIC}-{partition}"));
-    let files = medium.list(&folder);
+    let dir = Path::new(DATA).join(format!("{TOPIC}-{partition}"));
+    let files = medium.list(&dir);
     let is_log = |path: &Path| path.extension().is_some_and(|extension| extension == "log");
     let segments: Vec<&[u8]> =
         files.iter().filter(|(path, _)| is_log(path)).map(|(_, content)| *content).collect();

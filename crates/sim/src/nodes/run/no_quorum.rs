@@ -24,7 +24,7 @@ impl Simulation {
         self.until_clients_have_begun()?;
         self.machines.iter_mut().for_each(|machine| machine.stays_down = false);
         let mut stages = [Simulation::lose_quorum, Simulation::cut_off_leader, Simulation::cut_off_isr];
-        stages.rotate_left(self.dice.index(3));
+        stages.rotate_left(self.rng.index(3));
         for stage in stages {
             self.until_in_sync(self.now_ms)?;
             self.until(self.now_ms, "no partition has an ELR", |it| {
@@ -36,7 +36,7 @@ impl Simulation {
             self.expired = None;
             self.end_lasting_faults();
         }
-        self.trouble()
+        self.fault_phase()
     }
 
     /// No broker reaches the quorum, and all clients continue. A leader that then loses its followers stops.
@@ -71,7 +71,7 @@ impl Simulation {
 
     /// A whole ISR is cut off from a working quorum, which expires its sessions. Whatever it acknowledges meanwhile must survive.
     fn cut_off_isr(&mut self) -> Result<(), String> {
-        let outsider = self.dice.index(BROKERS);
+        let outsider = self.rng.index(BROKERS);
         self.isolate(outsider, u64::MAX);
         self.require_failover(outsider, FAILOVER_MS)?;
         self.require_progress()?;
@@ -87,8 +87,8 @@ impl Simulation {
             it.ledger.partitions().all(|partition| partition.topic != TOPIC || partition.state.leader < 0)
         })?;
         self.until_progress("the cut-off ISR acknowledges records", Agent::is_producer)?;
-        if self.dice.chance(500) {
-            let node = *self.dice.pick(&isr);
+        if self.rng.chance(500) {
+            let node = *self.rng.pick(&isr);
             self.end(node, false);
         }
         Ok(())

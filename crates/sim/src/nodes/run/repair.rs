@@ -31,26 +31,28 @@ pub(super) enum DiskFault {
 
 impl Simulation {
     /// Injects the pending disk fault if the other nodes can tolerate it, and monitors the recovery from the previous one.
-    pub(super) fn look_after_disks(&mut self) {
+    pub(super) fn step_disk_faults(&mut self) {
         if !self.now_ms.is_multiple_of(CHECK_MS) {
             return;
         }
-        if self.trouble && self.harm.is_some_and(|(harm, node)| self.try_harm(harm, node)) {
-            self.harm = None;
+        if self.trouble
+            && self.disk_fault.is_some_and(|(disk_fault, node)| self.try_inject_disk_fault(disk_fault, node))
+        {
+            self.disk_fault = None;
         }
         self.note_recoveries();
         for node in 0..self.machines.len() {
             // After the faults, a node must work with the corruption that remains in obsolete files.
-            let is_rotten = self.trouble
-                && self.frail == Some(node)
-                && damage::is_rotten(&self.machines[node].medium.lock());
+            let is_corrupt = self.trouble
+                && self.damaged_node == Some(node)
+                && damage::is_corrupt(&self.machines[node].medium.lock());
             if self.has_corrupt_identity(node) {
                 self.correct_identity(node);
             } else if self.machines[node].needs_disk {
-                self.try_harm(DiskFault::Empty, node);
-            } else if self.frail == Some(node) && !is_rotten && self.is_whole(node) {
+                self.try_inject_disk_fault(DiskFault::Empty, node);
+            } else if self.damaged_node == Some(node) && !is_corrupt && self.is_whole(node) {
                 self.network.note(format_args!("node {node} has the whole znode log again"));
-                self.frail = None;
+                self.damaged_node = None;
             }
         }
     }
@@ -74,37 +76,37 @@ impl Simulation {
     }
 
     /// Harms a disk if the others can do without it; whether they can.
-    pub(super) fn try_harm(&mut self, harm: DiskFault, node: usize) -> bool {
-        match harm {
-            DiskFault::Rot if self.frail.is_none() && self.may_lose_znodes(node) => self.rot(node),
+    pub(super) fn try_inject_disk_fault(&mut self, disk_fault: DiskFault, node: usize) -> bool {
+        match disk_fault {
+            DiskFault::Rot if self.damaged_node.is_none() && self.may_lose_znodes(node) => self.corrupt(node),
             DiskFault::Empty if self.may_lose_disk(node) => self.empty(node),
             DiskFault::Stale if self.machines[node].backup.is_some() && self.may_lose_records(node) => {
                 self.restore_backup(node)
             }
-            DiskFault::Flip if self.may_lose_disk(node) => match self.dice.below(4) {
+            DiskFault::Flip if self.may_lose_disk(node) => match self.rng.below(4) {
                 0 => self.flip_bits(node),
                 1 => {
                     self.end(node, false);
                     self.flip_bits(node);
                 }
-                _ => self.stop_before(harm, node),
+                _ => self.stop_before(disk_fault, node),
             },
             _ => return false,
         }
         true
     }
 
-    /// Shuts a node down cleanly; [`Simulation::harm_stopped`] follows.
-    fn stop_before(&mut self, harm: DiskFault, node: usize) {
+    /// Shuts a node down cleanly; [`Simulation::inject_fault_after_exit`] follows.
+    fn stop_before(&mut self, disk_fault: DiskFault, node: usize) {
         let Some(process) = &self.machines[node].process else { return };
         process.stop();
-        self.machines[node].harm_at_end = Some(harm);
-        self.frail = Some(node);
+        self.machines[node].disk_fault_on_exit = Some(disk_fault);
+        self.damaged_node = Some(node);
     }
 
-    pub(super) fn harm_stopped(&mut self, node: usize) {
-        match self.machines[node].harm_at_end.take() {
-            Some(DiskFault::Rot) => self.rot_znodes(node, true),
+    pub(super) fn inject_fault_after_exit(&mut self, node: usize) {
+        match self.machines[node].disk_fault_on_exit.take() {
+            Some(DiskFault::Rot) => self.corrupt_znodes(node, true),
             Some(_) if self.may_lose_records(node) => self.flip_bits(node),
             _ => {}
         }
@@ -118,14 +120,15 @@ impl Simulation {
     pub(super) fn may_lose_znodes(&self, node: usize) -> bool {
         let voters = self.ledger.voters();
         // A voter that an operator added would also have to be replaced by an operator.
-        let is_known =
-            voters.get(&(node as i32)).is_none_or(|directory| !directory.is_nil() && self.is_to_vote(node));
+        let is_known = voters
+            .get(&(node as i32))
+            .is_none_or(|directory| !directory.is_nil() && self.is_configured_voter(node));
         // A node that doesn't know a voter's directory ID would mistake a new disk for the old one.
         let mut others = self.machines.iter().enumerate().filter(|(other, _)| *other != node);
         voters.len() >= VOTERS_MIN
             && is_known
             && self.machines[node].has_served
-            && self.frail.is_none_or(|frail| frail == node)
+            && self.damaged_node.is_none_or(|frail| frail == node)
             && self.operator.is_idle()
             && others.all(|(_, other)| other.committed_end >= self.ledger.voters_end())
     }
@@ -136,15 +139,15 @@ impl Simulation {
         let votes = self.ledger.voters().get(&(node as i32)).copied();
         let topic = machine.process.as_ref().filter(|process| process.serves()).and_then(Process::topic);
         topic.is_some_and(|topic| topic.high_watermark() == self.ledger.end())
-            && (votes == machine.directory || (votes.is_none() && !self.is_to_vote(node)))
-            && machine.harm_at_end.is_none()
+            && (votes == machine.directory || (votes.is_none() && !self.is_configured_voter(node)))
+            && machine.disk_fault_on_exit.is_none()
             // Most files are read only at a start.
             && !(machine.has_unread_flips && self.trouble)
             && !damage::is_noted(&machine.medium.lock())
     }
 
     /// Whether a node is configured as a voter.
-    fn is_to_vote(&self, node: usize) -> bool {
+    fn is_configured_voter(&self, node: usize) -> bool {
         node < self.plan.settings.voters
     }
 
@@ -153,7 +156,7 @@ impl Simulation {
         self.network.note(format_args!("node {node} gets an empty disk"));
         self.end(node, false);
         self.degrade(node);
-        self.frail = Some(node);
+        self.damaged_node = Some(node);
         let machine = &mut self.machines[node];
         machine.medium.lock().replace();
         (machine.directory, machine.backup, machine.committed_end) = (None, None, 0);
@@ -162,24 +165,26 @@ impl Simulation {
     }
 
     /// A bit of the znode log or of a snapshot flips.
-    fn rot(&mut self, node: usize) {
-        self.frail = Some(node);
-        match self.dice.below(4) {
+    fn corrupt(&mut self, node: usize) {
+        self.damaged_node = Some(node);
+        match self.rng.below(4) {
             0 => {
                 self.machines[node].disk_failed = true;
-                let did = damage::rot_old_znodes(&mut self.machines[node].medium.lock(), &mut self.dice);
-                self.network.note(format_args!("node {node} rots while it runs: {did:?}"));
+                let is_corrupted =
+                    damage::corrupt_old_znodes(&mut self.machines[node].medium.lock(), &mut self.rng);
+                self.network.note(format_args!("node {node} rots while it runs: {is_corrupted:?}"));
             }
             1 => {
-                let power = self.dice.chance(500);
+                let power = self.rng.chance(500);
                 self.end(node, power);
-                self.rot_znodes(node, false);
+                self.corrupt_znodes(node, false);
             }
             2 => self.stop_before(DiskFault::Rot, node),
             _ => {
                 self.end(node, false);
-                let did = damage::rot_snapshot(&mut self.machines[node].medium.lock(), &mut self.dice);
-                self.network.note(format_args!("node {node} rots: {did:?}"));
+                let is_corrupted =
+                    damage::corrupt_snapshot(&mut self.machines[node].medium.lock(), &mut self.rng);
+                self.network.note(format_args!("node {node} rots: {is_corrupted:?}"));
             }
         }
     }
@@ -195,14 +200,14 @@ impl Simulation {
     /// all other nodes have identical bytes (batches of another leader at the same offsets can't restore it). Corruption in data
     /// that was flushed later looks like a torn write, and truncates everything after it. After a clean shutdown, only data that
     /// the next startup reads is corrupted, because the rest would remain undetected until a newer snapshot exists.
-    fn rot_znodes(&mut self, node: usize, was_stopped: bool) {
+    fn corrupt_znodes(&mut self, node: usize, was_stopped: bool) {
         let agreed = self.znodes_agreed_end(node);
         let mut medium = self.machines[node].medium.lock();
         let noted = damage::noted(&medium);
         let has_all = agreed >= damage::flushed_end(&medium, ZNODES).max(self.ledger.end());
         let below = if has_all { agreed } else { noted.max(damage::snapshot_end(&medium)) };
         let from = if was_stopped { damage::snapshot_end(&medium) + 1 } else { 0 };
-        let did = damage::rot_znodes(&mut medium, &mut self.dice, from..=below);
-        self.network.note(format_args!("node {node} rots: {did:?}"));
+        let is_corrupted = damage::corrupt_znodes(&mut medium, &mut self.rng, from..=below);
+        self.network.note(format_args!("node {node} rots: {is_corrupted:?}"));
     }
 }

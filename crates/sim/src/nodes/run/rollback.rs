@@ -44,7 +44,7 @@ impl Simulation {
         let mut run = Rollback::default();
         self.next_fault_ms = u64::MAX;
         self.converge(&mut run)?;
-        for _ in 0..self.dice.between(1, 2) {
+        for _ in 0..self.rng.between(1, 2) {
             self.make_history(&mut run)?;
             self.stop_all()?;
             let first = self.revert_disks(&run);
@@ -61,7 +61,7 @@ impl Simulation {
     /// Writes and changes the voters for this long.
     fn work(&mut self, run: &mut Rollback, ms: u64) -> Result<(), String> {
         for _ in 0..ms.div_ceil(WRITE_INTERVAL_MS) {
-            let node = self.dice.index(self.machines.len());
+            let node = self.rng.index(self.machines.len());
             run.sent += 1;
             let machine = &self.machines[node];
             if let Some(process) =
@@ -84,16 +84,18 @@ impl Simulation {
 
     /// Writes and takes backups, with or without the plan's faults.
     fn make_history(&mut self, run: &mut Rollback) -> Result<(), String> {
-        if self.dice.chance(700) {
+        if self.rng.chance(700) {
             self.schedule_fault();
         }
         for _ in 0..3 {
             run.backups.push(self.machines.iter().map(|machine| machine.medium.lock().clone()).collect());
             // Elections make it likely that both histories use the same epoch.
-            if let Some((_, Some(leader))) = self.reigns.last().copied().filter(|_| self.dice.chance(500)) {
+            if let Some((_, Some(leader))) =
+                self.leader_terms.last().copied().filter(|_| self.rng.chance(500))
+            {
                 self.end(leader, false);
             }
-            let ms = self.dice.between(100, 1_000);
+            let ms = self.rng.between(100, 1_000);
             self.work(run, ms)?;
         }
         self.next_fault_ms = u64::MAX;
@@ -101,7 +103,7 @@ impl Simulation {
     }
 
     fn stop_all(&mut self) -> Result<(), String> {
-        let is_clean = self.dice.chance(500);
+        let is_clean = self.rng.chance(500);
         for machine in &mut self.machines {
             machine.stays_down = true;
             machine.process.iter().filter(|_| is_clean).for_each(Process::stop);
@@ -115,16 +117,16 @@ impl Simulation {
 
     /// Reverts or empties disks. Returns the node on which a timeline begins, if any.
     fn revert_disks(&mut self, run: &Rollback) -> Option<usize> {
-        let (nodes, common) = (self.machines.len(), self.dice.index(run.backups.len()));
+        let (nodes, common) = (self.machines.len(), self.rng.index(run.backups.len()));
         // One of the first voters keeps some data.
-        let survivor = self.dice.index(self.plan.settings.voters);
+        let survivor = self.rng.index(self.plan.settings.voters);
         for node in 0..nodes {
-            let age = if self.dice.chance(600) { common } else { self.dice.index(run.backups.len()) };
+            let age = if self.rng.chance(600) { common } else { self.rng.index(run.backups.len()) };
             let (machine, backup) = (&mut self.machines[node], &run.backups[age][node]);
             let mut medium = machine.medium.lock();
-            let what = match self.dice.below(10) {
+            let what = match self.rng.below(10) {
                 0..5 => {
-                    medium.become_again(backup.clone());
+                    medium.restore_medium(backup.clone());
                     "an older disk"
                 }
                 5 if is_same_disk(&medium, backup) => {
@@ -137,11 +139,11 @@ impl Simulation {
                 }
                 _ => "its current disk",
             };
-            *medium.trouble() = Default::default();
+            *medium.pending_faults() = Default::default();
             (machine.directory, machine.dies_with_power) = (None, false);
             self.network.note(format_args!("node {node} gets {what}; backup {age}"));
         }
-        let announced = self.dice.chance(400).then_some(survivor);
+        let announced = self.rng.chance(400).then_some(survivor);
         announced.inspect(|node| self.machines[*node].begins_timeline = true)
     }
 
@@ -169,17 +171,18 @@ impl Simulation {
     /// Starts the nodes in any order. Some crash in the middle of a disk operation soon after.
     fn start_after_revert(&mut self, run: &mut Rollback, first: Option<usize>) -> Result<(), String> {
         let mut order = self.shuffled_nodes();
-        if self.dice.chance(700) {
+        if self.rng.chance(700) {
             order.sort_by_key(|node| Some(*node) != first);
         }
         for node in order {
             let machine = &mut self.machines[node];
             (machine.stays_down, machine.starts_at_ms) = (false, self.now_ms);
-            machine.medium.lock().trouble().dies_after = self.dice.chance(300).then(|| self.dice.below(80));
-            if self.dice.chance(300) {
-                self.operator.wish();
+            machine.medium.lock().pending_faults().dies_after =
+                self.rng.chance(300).then(|| self.rng.below(80));
+            if self.rng.chance(300) {
+                self.operator.choose_change();
             }
-            let ms = *self.dice.pick(&[10, 400, 2_000]);
+            let ms = *self.rng.pick(&[10, 400, 2_000]);
             self.work(run, ms)?;
         }
         Ok(())
@@ -282,7 +285,7 @@ impl Simulation {
     }
 
     fn acknowledge_losses(&mut self) -> Result<(), String> {
-        self.machines.iter().for_each(|machine| machine.medium.lock().trouble().dies_after = None);
+        self.machines.iter().for_each(|machine| machine.medium.lock().pending_faults().dies_after = None);
         for (node, path) in self.notices() {
             let ensemble = self.ensemble(node).ok_or("a node is down")?;
             ensemble

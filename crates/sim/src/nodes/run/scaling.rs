@@ -27,11 +27,11 @@ pub(super) struct Traffic {
 }
 
 impl Traffic {
-    pub(super) fn count(&mut self, parcel: &Packet) {
-        if let Packet::Call { line, .. } = parcel {
+    pub(super) fn count(&mut self, packet: &Packet) {
+        if let Packet::Call { line, .. } = packet {
             *self.calls.entry(line.to).or_default() += 1;
         }
-        if let Packet::Call { frame, .. } | Packet::Return { result: Ok(frame), .. } = parcel {
+        if let Packet::Call { frame, .. } | Packet::Return { result: Ok(frame), .. } = packet {
             self.bytes += frame.len();
         }
     }
@@ -54,11 +54,11 @@ pub struct StageCost {
 
 type Act = fn(&mut Simulation) -> Result<(), String>;
 
-const LEGS: [(&str, Act); 6] = [
+const STAGES: [(&str, Act); 6] = [
     ("a topic is created", Simulation::create_wide),
-    ("a quiet second", Simulation::rest_a_second),
+    ("a quiet second", Simulation::idle_one_second),
     ("the quorum's leader is lost", Simulation::lose_leader),
-    ("it comes back", Simulation::bring_back),
+    ("it comes back", Simulation::restart_stopped),
     ("a rolling restart", Simulation::roll),
     ("each partition moves one replica", Simulation::rebalance),
 ];
@@ -71,22 +71,23 @@ pub fn tour(seed: u64, nodes: usize, loud: bool) -> Result<Vec<StageCost>, Strin
     if nodes < COPIES {
         return Err(format!("a tour takes {COPIES} nodes or more"));
     }
-    let (mut dice, plan) = (SeededRandom::new(seed), Plan::calm(nodes));
-    let network = Network::new(dice.fork(), plan.fair.clone(), None, Trace::new(loud));
-    let mut simulation = Simulation::new(plan, None, dice, network);
+    let (mut rng, plan) = (SeededRandom::new(seed), Plan::fault_free(nodes));
+    let network = Network::new(rng.fork(), plan.fair.clone(), None, Trace::new(loud));
+    let mut simulation = Simulation::new(plan, None, rng, network);
     simulation.trouble = false;
     simulation.until(0, "all nodes know each other", |simulation| {
         simulation.controllers().filter(|controller| controller.view().brokers.len() == nodes).count()
             == nodes
     })?;
-    let legs = LEGS.into_iter().map(|(name, act)| simulation.leg(name, act)).collect::<Result<_, _>>()?;
-    simulation.peace()?;
-    simulation.judge()?;
+    let legs =
+        STAGES.into_iter().map(|(name, act)| simulation.run_stage(name, act)).collect::<Result<_, _>>()?;
+    simulation.recovery_phase()?;
+    simulation.check()?;
     Ok(legs)
 }
 
 impl Simulation {
-    fn leg(&mut self, name: &'static str, act: Act) -> Result<StageCost, String> {
+    fn run_stage(&mut self, name: &'static str, act: Act) -> Result<StageCost, String> {
         let begun = self.now_ms;
         self.traffic = Traffic::default();
         act(self)?;
@@ -116,7 +117,7 @@ impl Simulation {
     }
 
     /// Starts an operation on the first node. Its result appears in the views.
-    fn ask<F: Future<Output: Send> + Send + 'static>(
+    fn send_request<F: Future<Output: Send> + Send + 'static>(
         &self,
         work: impl FnOnce(Controller) -> F,
     ) -> Result<(), String> {
@@ -133,17 +134,20 @@ impl Simulation {
         let (name, assignments) = (WIDE.to_owned(), assignments.collect());
         let topic =
             NewTopic { name, partitions: -1, replication_factor: -1, assignments, configs: Vec::new() };
-        self.ask(|controller| async move { controller.create_topic(&topic, false, TIMEOUT_MS).await })?;
+        self.send_request(
+            |controller| async move { controller.create_topic(&topic, false, TIMEOUT_MS).await },
+        )?;
         self.until_all("the wide topic is there", |_, partition| is_whole(partition))
     }
 
-    fn rest_a_second(&mut self) -> Result<(), String> {
+    fn idle_one_second(&mut self) -> Result<(), String> {
         let end = self.now_ms + 1_000;
         self.until(self.now_ms, "a second is over", |simulation| simulation.now_ms >= end)
     }
 
     fn lose_leader(&mut self) -> Result<(), String> {
-        let node = self.reigns.last().and_then(|(_, leader)| *leader).ok_or("nobody leads the quorum")?;
+        let node =
+            self.leader_terms.last().and_then(|(_, leader)| *leader).ok_or("nobody leads the quorum")?;
         self.end(node, false);
         self.machines[node].starts_at_ms = u64::MAX;
         self.until_all("others lead", |_, partition| {
@@ -151,7 +155,7 @@ impl Simulation {
         })
     }
 
-    fn bring_back(&mut self) -> Result<(), String> {
+    fn restart_stopped(&mut self) -> Result<(), String> {
         for machine in &mut self.machines {
             machine.starts_at_ms = machine.starts_at_ms.min(self.now_ms);
         }
@@ -168,7 +172,7 @@ impl Simulation {
             self.until(self.now_ms, "the node has started anew", |simulation| {
                 simulation.machines[node].runs > runs
             })?;
-            self.bring_back()?;
+            self.restart_stopped()?;
         }
         Ok(())
     }
@@ -181,7 +185,7 @@ impl Simulation {
             replicas: Some(replicas(index, nodes, 1)),
         };
         let wanted: Vec<_> = (0..nodes * PARTITIONS_OF_A_NODE).map(moved).collect();
-        self.ask(|controller| async move {
+        self.send_request(|controller| async move {
             controller.alter_partition_reassignments(wanted, false, TIMEOUT_MS).await
         })?;
         self.until_all("all have moved", |index, partition| {

@@ -15,7 +15,7 @@ impl Simulation {
     /// A follower restarts from the bucket. Then the bucket is unavailable, which must not delay anything else.
     pub(super) fn run_bucket_outage(&mut self) -> Result<(), String> {
         let partition = self.until_uploading()?;
-        let follower = *self.dice.pick(&partition.replicas) as usize;
+        let follower = *self.rng.pick(&partition.replicas) as usize;
         self.keep_down(follower);
         self.eventually("the stopped replica needs records that are only in the bucket", |it| {
             let mut others =
@@ -28,7 +28,7 @@ impl Simulation {
         self.until_bootstrapped(follower)?;
         self.until_in_sync(self.now_ms)?;
 
-        let health = *self.dice.pick(&[Health::Down, Health::Hanging]);
+        let health = *self.rng.pick(&[Health::Down, Health::Hanging]);
         self.hold_bucket(health);
         let leader = self.any_partition_leader().unwrap_or(follower);
         self.keep_down(leader);
@@ -49,8 +49,7 @@ impl Simulation {
         let partition = self.until_uploading()?;
         self.configure(&[("unclean.leader.election.enable", "true")])?;
         // A leader that is cut off appends records that no other replica has.
-        let stale =
-            if self.dice.chance(500) { partition.leader } else { *self.dice.pick(&partition.replicas) };
+        let stale = if self.rng.chance(500) { partition.leader } else { *self.rng.pick(&partition.replicas) };
         self.isolate(stale as usize, u64::MAX);
         self.eventually("the bucket has records that the isolated replica lacks", |it| {
             it.tiering.history.end(0) > it.log_end(stale as usize)
@@ -71,17 +70,17 @@ impl Simulation {
         self.until_uploading()?;
         let mut stages =
             [Self::delete_records, Self::apply_retention, Self::disable_tiering, Self::delete_topic];
-        stages.sort_by_cached_key(|_| self.dice.next());
+        stages.sort_by_cached_key(|_| self.rng.next());
         stages.into_iter().try_for_each(|stage| stage(self))
     }
 
     fn delete_records(&mut self) -> Result<(), String> {
-        let index = self.dice.index(PARTITIONS as usize) as i32;
+        let index = self.rng.index(PARTITIONS as usize) as i32;
         let end = self.tally.acknowledged_end(index);
-        let offset = if self.dice.chance(300) {
+        let offset = if self.rng.chance(300) {
             end
         } else {
-            self.dice.between(self.tally.log_start(index) as u64, end as u64) as i64
+            self.rng.between(self.tally.log_start(index) as u64, end as u64) as i64
         };
         self.send_delete_records(index, offset);
         self.inject_faults()?;
@@ -119,7 +118,7 @@ impl Simulation {
 
     fn apply_retention(&mut self) -> Result<(), String> {
         let local = self.plan.settings.tiering.as_ref().map_or(0, |it| it.local_retention_bytes);
-        let (limit, before) = (local + self.dice.below(1_500), self.tally.log_start(0));
+        let (limit, before) = (local + self.rng.below(1_500), self.tally.log_start(0));
         self.tiering.retention_bytes = Some(limit as usize);
         self.configure(&[("retention.bytes", &limit.to_string())])?;
         self.inject_faults()?;
@@ -146,7 +145,7 @@ impl Simulation {
                 .filter_map(|index| it.tiering.history.partition(index))
                 .all(|it| it.state.offsets.is_none())
         })?;
-        if self.dice.chance(500) {
+        if self.rng.chance(500) {
             self.hold_bucket(Health::Healthy);
             self.require_no_garbage()?;
             self.tiering.next_fault_ms = self.now_ms;
@@ -267,7 +266,7 @@ impl Simulation {
 
     fn inject_faults(&mut self) -> Result<(), String> {
         self.schedule_fault();
-        self.wait(self.plan.trouble_ms, |_| false)?;
+        self.wait(self.plan.fault_phase_ms, |_| false)?;
         self.next_fault_ms = u64::MAX;
         Ok(())
     }

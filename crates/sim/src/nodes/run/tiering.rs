@@ -106,13 +106,13 @@ impl Simulation {
         } else if self.now_ms >= self.tiering.next_fault_ms {
             let faults =
                 [Health::Unreliable, Health::Unreliable, Health::Slow, Health::Down, Health::Hanging];
-            self.tiering.bucket.set_health(if self.dice.chance(400) {
+            self.tiering.bucket.set_health(if self.rng.chance(400) {
                 Health::Healthy
             } else {
-                *self.dice.pick(&faults)
+                *self.rng.pick(&faults)
             });
-            self.tiering.next_fault_ms = self.now_ms + self.dice.between(50, 1_000);
-            let agents = self.agents.iter_mut().filter(|_| self.dice.chance(200));
+            self.tiering.next_fault_ms = self.now_ms + self.rng.between(50, 1_000);
+            let agents = self.agents.iter_mut().filter(|_| self.rng.chance(200));
             agents.for_each(Agent::rewind);
         }
         self.configure_topic();
@@ -219,7 +219,7 @@ impl Simulation {
         let snapshots = files.filter(|(path, _)| path.extension().is_some_and(|it| it == "snapshot"));
         for (path, bytes) in snapshots.map(|(path, content)| (path, content.len())).collect::<Vec<_>>() {
             medium.write_back(&path);
-            medium.rot(&path, bytes.saturating_sub(1), 1);
+            medium.corrupt(&path, bytes.saturating_sub(1), 1);
         }
         drop(medium);
         self.until_in_sync(self.now_ms)?;

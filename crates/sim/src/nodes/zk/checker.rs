@@ -8,7 +8,7 @@
 //!   deposed without knowing it is an exception.
 //! - Ephemeral znodes exist exactly as long as their sessions, which `ledger` checks, and no session expires
 //!   early.
-use super::client::{Asked, Life, Seen, TOP};
+use super::client::{RequestRecord, Seen, SessionHistory, TOP};
 use super::ledger::{Ledger, Node};
 use super::watching;
 use super::{Body, Change, Operation};
@@ -18,23 +18,29 @@ use std::collections::BTreeMap;
 use tree::{Stat, TreeError};
 
 /// The leader history as the simulator observed it, with start times; `None` while there was no leader or a fault was active.
-pub(in crate::nodes) type Reigns = [(u64, Option<usize>)];
+pub(in crate::nodes) type LeaderTerms = [(u64, Option<usize>)];
 
 /// Validates all sessions.
-pub(in crate::nodes) fn judge(lives: &[&Life], ledger: &Ledger, reigns: &Reigns) -> Result<(), String> {
+pub(in crate::nodes) fn check(
+    lives: &[&SessionHistory],
+    ledger: &Ledger,
+    leader_terms: &LeaderTerms,
+) -> Result<(), String> {
     each_write_once(ledger)?;
     for life in lives {
         let of = |what: String| format!("client {} (session 0x{:x}): {what}", life.client, life.id);
-        let mut session = Sessionwise { ledger, life, last_write: 0 };
+        let mut session = SessionChecker { ledger, life, last_write: 0 };
         for seen in &life.seen {
-            if let Seen::Answered { index, sent_ms, at_ms } = seen {
-                let asked = &life.asked[*index];
-                let one_led = reign(reigns, *sent_ms, *at_ms).is_some();
-                session.answer(asked, one_led).map_err(|what| of(format!("{:?}: {what}", asked.deed)))?;
+            if let Seen::Responded { index, sent_ms, at_ms } = seen {
+                let request = &life.requests[*index];
+                let one_led = leader_during(leader_terms, *sent_ms, *at_ms).is_some();
+                session
+                    .check_response(request, one_led)
+                    .map_err(|what| of(format!("{:?}: {what}", request.operation)))?;
             }
         }
-        watching::judge(life, ledger)?;
-        ended_rightly(life, ledger, reigns).map_err(of)?;
+        watching::check(life, ledger)?;
+        check_expiry(life, ledger, leader_terms).map_err(of)?;
     }
     Ok(())
 }
@@ -55,22 +61,22 @@ fn each_write_once(ledger: &Ledger) -> Result<(), String> {
     Ok(())
 }
 
-struct Sessionwise<'a> {
+struct SessionChecker<'a> {
     ledger: &'a Ledger,
-    life: &'a Life,
+    life: &'a SessionHistory,
     last_write: i64,
 }
 
-impl Sessionwise<'_> {
-    fn answer(&mut self, asked: &Asked, one_led: bool) -> Result<(), String> {
-        let Some((zxid, body)) = &asked.answer else { return Ok(()) };
+impl SessionChecker<'_> {
+    fn check_response(&mut self, request: &RequestRecord, one_led: bool) -> Result<(), String> {
+        let Some((zxid, body)) = &request.response else { return Ok(()) };
         let (zxid, ledger) = (*zxid, self.ledger);
-        match (&asked.deed, body) {
+        match (&request.operation, body) {
             (Operation::Write(changes), Body::Written(results)) => {
-                self.written(asked, zxid, changes, results)?
+                self.written(request, zxid, changes, results)?
             }
             (Operation::Write(changes), Body::Failed { error, index }) => {
-                let low = asked.floor.max(asked.known).max(self.last_write).min(zxid);
+                let low = request.floor.max(request.known).max(self.last_write).min(zxid);
                 self.refused(changes, *error, *index, low, zxid)?;
             }
             (Operation::Get { path, .. } | Operation::Exists { path, .. }, Body::Node(found)) => {
@@ -89,10 +95,10 @@ impl Sessionwise<'_> {
             }
             (Operation::Children { path, .. }, Body::Children(None)) if ledger.at(path, zxid).is_none() => {}
             (Operation::Sync, Body::Done) => {
-                if one_led && zxid < asked.floor {
+                if one_led && zxid < request.floor {
                     return Err(format!(
                         "ended at zxid {zxid}, but {} was known when it was asked",
-                        asked.floor
+                        request.floor
                     ));
                 }
             }
@@ -105,7 +111,7 @@ impl Sessionwise<'_> {
 
     fn written(
         &mut self,
-        asked: &Asked,
+        request: &RequestRecord,
         zxid: i64,
         changes: &[Change],
         results: &[OpResult],
@@ -120,10 +126,10 @@ impl Sessionwise<'_> {
                 transaction.session
             ));
         }
-        if zxid <= asked.floor {
+        if zxid <= request.floor {
             return Err(format!(
                 "took effect at zxid {zxid}, but {} was known when it was asked",
-                asked.floor
+                request.floor
             ));
         }
         if zxid <= self.last_write {
@@ -218,12 +224,12 @@ fn same(node: &Node, data: Option<&Bytes>, stat: &Stat) -> Result<(), String> {
 }
 
 /// A session must not expire while it sends requests to the leader itself, often enough and over one connection.
-fn ended_rightly(life: &Life, ledger: &Ledger, reigns: &Reigns) -> Result<(), String> {
+fn check_expiry(life: &SessionHistory, ledger: &Ledger, leader_terms: &LeaderTerms) -> Result<(), String> {
     let Some(span) = ledger.sessions.get(&life.id) else {
         return Err("was opened, but no committed transaction says so".to_owned());
     };
     let Some((zxid, at_ms, by)) = span.closed else {
-        return match life.told_expired {
+        return match life.saw_expiry {
             true => {
                 Err(format!("was told that the session of zxid {} expired, but it never ended", span.opened))
             }
@@ -235,14 +241,14 @@ fn ended_rightly(life: &Life, ledger: &Ledger, reigns: &Reigns) -> Result<(), St
     }
     // Clocks drift by up to a few percent.
     let from_ms = at_ms.saturating_sub(life.timeout_ms * 9 / 10);
-    let Some(leader) = reign(reigns, from_ms, at_ms) else { return Ok(()) };
+    let Some(leader) = leader_during(leader_terms, from_ms, at_ms) else { return Ok(()) };
     let (mut node, mut since) = (None, 0);
     let mut heard: Vec<u64> = Vec::new();
     for seen in &life.seen {
         match seen {
             Seen::Attached { node: at, at_ms: when } if *when <= at_ms => (node, since) = (Some(*at), *when),
             Seen::Lost { at_ms: when } if *when <= from_ms => node = None,
-            Seen::Answered { sent_ms, at_ms: when, .. } if *when <= at_ms => heard.push(*sent_ms),
+            Seen::Responded { sent_ms, at_ms: when, .. } if *when <= at_ms => heard.push(*sent_ms),
             _ => {}
         }
     }
@@ -261,10 +267,12 @@ fn ended_rightly(life: &Life, ledger: &Ledger, reigns: &Reigns) -> Result<(), St
 }
 
 /// The node that was the leader throughout an interval without faults.
-fn reign(reigns: &Reigns, from_ms: u64, to_ms: u64) -> Option<usize> {
-    let begun = reigns.partition_point(|(at, _)| *at <= from_ms).checked_sub(1)?;
-    let leader = reigns[begun].1?;
-    let ended =
-        reigns[begun + 1..].iter().find(|(_, who)| *who != Some(leader)).map_or(u64::MAX, |(at, _)| *at);
+fn leader_during(leader_terms: &LeaderTerms, from_ms: u64, to_ms: u64) -> Option<usize> {
+    let begun = leader_terms.partition_point(|(at, _)| *at <= from_ms).checked_sub(1)?;
+    let leader = leader_terms[begun].1?;
+    let ended = leader_terms[begun + 1..]
+        .iter()
+        .find(|(_, who)| *who != Some(leader))
+        .map_or(u64::MAX, |(at, _)| *at);
     (ended > to_ms).then_some(leader)
 }

@@ -23,21 +23,21 @@ const OPEN_TIMEOUT_MS: u64 = 700;
 
 /// A request with its response.
 #[derive(Debug)]
-pub(in crate::nodes) struct Asked {
-    pub(super) deed: Operation,
+pub(in crate::nodes) struct RequestRecord {
+    pub(super) operation: Operation,
     pub(super) xid: u32,
     /// The largest zxid that any client had seen when it was sent.
     pub(super) floor: i64,
     /// The largest zxid that this client had seen when it was sent.
     pub(super) known: i64,
-    pub(super) answer: Option<(i64, Body)>,
+    pub(super) response: Option<(i64, Body)>,
 }
 
-impl Asked {
+impl RequestRecord {
     /// The watch that the request set, given its response.
     pub(super) fn sets(&self) -> Option<(String, Waits)> {
-        let (_, body) = self.answer.as_ref()?;
-        match (&self.deed, body) {
+        let (_, body) = self.response.as_ref()?;
+        match (&self.operation, body) {
             (Operation::Get { path, watch: true }, Body::Node(Some(_))) => Some((path.clone(), Waits::Data)),
             (Operation::Exists { path, watch: true }, Body::Node(found)) => {
                 Some((path.clone(), if found.is_some() { Waits::Data } else { Waits::Exist }))
@@ -56,7 +56,7 @@ pub(in crate::nodes) enum Seen {
     /// It connected to a node, over a new connection.
     Attached { node: usize, at_ms: u64 },
     /// The request with this index got its response; `sent_ms` is when it was sent.
-    Answered { index: usize, sent_ms: u64, at_ms: u64 },
+    Responded { index: usize, sent_ms: u64, at_ms: u64 },
     /// A watch fired.
     Event(WatchEvent),
     /// It lost the connection.
@@ -65,18 +65,18 @@ pub(in crate::nodes) enum Seen {
 
 /// One session from its opening to its end.
 #[derive(Debug)]
-pub(in crate::nodes) struct Life {
+pub(in crate::nodes) struct SessionHistory {
     pub(in crate::nodes) client: usize,
     pub(in crate::nodes) id: i64,
     pub(in crate::nodes) timeout_ms: u64,
     password: [u8; 16],
-    pub(super) asked: Vec<Asked>,
+    pub(super) requests: Vec<RequestRecord>,
     pub(super) seen: Vec<Seen>,
     /// Whether a node reported the session as expired, or closed it on request.
-    pub(super) told_expired: bool,
+    pub(super) saw_expiry: bool,
 }
 
-impl Life {
+impl SessionHistory {
     /// Whether the session has expired or lost its connection since this time, other than by closing itself.
     pub(in crate::nodes) fn was_interrupted_since(&self, since_ms: u64, ledger: &Ledger) -> bool {
         let closed = ledger.sessions.get(&self.id).and_then(|span| span.closed);
@@ -105,26 +105,26 @@ enum State {
 pub(in crate::nodes) struct Client {
     id: usize,
     network: Arc<Network>,
-    dice: SeededRandom,
+    rng: SeededRandom,
     nodes: usize,
     state: State,
     node: usize,
     connection: u64,
     timeout_ms: i32,
     /// Requests in flight: index, time.
-    flying: VecDeque<(usize, u64)>,
+    in_flight: VecDeque<(usize, u64)>,
     depth: usize,
-    next_ask_ms: u64,
+    next_request_ms: u64,
     pace_ms: u64,
     last_sent_ms: u64,
     last_zxid: i64,
     /// The zxid of the last response. As in ZooKeeper's clients, watches are re-registered relative to it, because some events of
     /// one transaction may have been lost with the connection.
-    answered_zxid: i64,
+    last_response_zxid: i64,
     unique: u64,
     /// Watches that were set and have not fired as far as it knows.
     watches: BTreeSet<(String, Waits)>,
-    pub(in crate::nodes) lives: Vec<Life>,
+    pub(in crate::nodes) lives: Vec<SessionHistory>,
     /// Whether new requests are sent. Pings continue regardless.
     pub(in crate::nodes) works: bool,
     /// Writes that were acknowledged since this was last set to 0.
@@ -135,42 +135,42 @@ impl Client {
     pub(in crate::nodes) fn new(
         id: usize,
         network: Arc<Network>,
-        mut dice: SeededRandom,
+        mut rng: SeededRandom,
         nodes: usize,
         think_ms: u64,
     ) -> Client {
-        let timeout_ms = dice.between(600, 2_000) as i32;
-        let (pace_ms, depth) = (dice.between(5, 60) + think_ms, dice.between(1, 6) as usize);
+        let timeout_ms = rng.between(600, 2_000) as i32;
+        let (pace_ms, depth) = (rng.between(5, 60) + think_ms, rng.between(1, 6) as usize);
         Client {
             id,
             network,
             nodes,
             state: State::Away { until_ms: 0 },
-            node: dice.index(nodes),
+            node: rng.index(nodes),
             connection: 0,
             timeout_ms,
-            flying: VecDeque::new(),
+            in_flight: VecDeque::new(),
             depth,
-            next_ask_ms: 0,
+            next_request_ms: 0,
             pace_ms,
             last_sent_ms: 0,
             last_zxid: 0,
-            answered_zxid: 0,
+            last_response_zxid: 0,
             unique: 0,
             watches: BTreeSet::new(),
             lives: Vec::new(),
             works: true,
             done: 0,
-            dice,
+            rng,
         }
     }
 
     /// Stops sending permanently, so that the session must expire.
-    pub(in crate::nodes) fn fall_silent(&mut self) {
+    pub(in crate::nodes) fn stop_sending(&mut self) {
         self.state = State::Silent;
     }
 
-    pub(in crate::nodes) fn is_silent(&self) -> bool {
+    pub(in crate::nodes) fn is_unresponsive(&self) -> bool {
         matches!(self.state, State::Silent)
     }
 
@@ -185,28 +185,28 @@ impl Client {
 
     /// Whether nothing is in flight.
     pub(in crate::nodes) fn is_idle(&self) -> bool {
-        self.flying.is_empty()
+        self.in_flight.is_empty()
     }
 
     /// Moves to another node.
-    pub(in crate::nodes) fn move_on(&mut self, now_ms: u64, politely: bool) {
-        if politely && self.is_open() {
-            self.send(Sent::Bye);
+    pub(in crate::nodes) fn switch_node(&mut self, now_ms: u64, gracefully: bool) {
+        if gracefully && self.is_open() {
+            self.send(Sent::Close);
         }
         self.lose(now_ms);
     }
 
-    fn life(&self) -> Option<&Life> {
-        self.lives.last().filter(|life| !life.told_expired)
+    fn life(&self) -> Option<&SessionHistory> {
+        self.lives.last().filter(|life| !life.saw_expiry)
     }
 
     fn send(&self, sent: Sent) {
-        let parcel = Packet::ToNode { node: self.node, client: self.id, connection: self.connection, sent };
-        self.network.carry(parcel);
+        let packet = Packet::ToNode { node: self.node, client: self.id, connection: self.connection, sent };
+        self.network.carry(packet);
     }
 
     fn lose(&mut self, now_ms: u64) {
-        if self.is_silent() {
+        if self.is_unresponsive() {
             return;
         }
         if self.is_open()
@@ -214,9 +214,9 @@ impl Client {
         {
             life.seen.push(Seen::Lost { at_ms: now_ms });
         }
-        self.flying.clear();
-        self.node = self.dice.index(self.nodes);
-        self.state = State::Away { until_ms: now_ms + RETRY_MS + self.dice.below(RETRY_MS) };
+        self.in_flight.clear();
+        self.node = self.rng.index(self.nodes);
+        self.state = State::Away { until_ms: now_ms + RETRY_MS + self.rng.below(RETRY_MS) };
     }
 
     /// Performs the client's actions that are due. `floor` is the largest zxid that any client has seen.
@@ -227,7 +227,7 @@ impl Client {
             State::Away { .. } => {}
             State::Opening { since_ms } => {
                 if now_ms > since_ms + OPEN_TIMEOUT_MS {
-                    self.send(Sent::Bye);
+                    self.send(Sent::Close);
                     self.lose(now_ms);
                 }
             }
@@ -249,31 +249,31 @@ impl Client {
 
     fn work(&mut self, now_ms: u64, floor: i64) {
         let timeout_ms = u64::from(self.timeout_ms.unsigned_abs());
-        if self.flying.front().is_some_and(|(_, sent_ms)| now_ms > sent_ms + timeout_ms * 2 / 3) {
-            self.send(Sent::Bye);
+        if self.in_flight.front().is_some_and(|(_, sent_ms)| now_ms > sent_ms + timeout_ms * 2 / 3) {
+            self.send(Sent::Close);
             return self.lose(now_ms);
         }
-        if self.works && now_ms >= self.next_ask_ms && self.flying.len() < self.depth {
-            let deed = self.choose();
-            self.ask(deed, now_ms, floor);
-            self.next_ask_ms = now_ms + self.dice.below(self.pace_ms * 2);
+        if self.works && now_ms >= self.next_request_ms && self.in_flight.len() < self.depth {
+            let operation = self.choose();
+            self.send_request(operation, now_ms, floor);
+            self.next_request_ms = now_ms + self.rng.below(self.pace_ms * 2);
         } else if now_ms > self.last_sent_ms + timeout_ms / 4 {
-            self.ask(Operation::Ping, now_ms, floor);
+            self.send_request(Operation::Ping, now_ms, floor);
         }
     }
 
-    fn ask(&mut self, deed: Operation, now_ms: u64, floor: i64) {
+    fn send_request(&mut self, operation: Operation, now_ms: u64, floor: i64) {
         let known = self.last_zxid;
         let Some(life) = self.lives.last_mut() else { return };
-        let (index, xid) = (life.asked.len(), life.asked.len() as u32 + 1);
-        life.asked.push(Asked { deed: deed.clone(), xid, floor, known, answer: None });
-        self.flying.push_back((index, now_ms));
+        let (index, xid) = (life.requests.len(), life.requests.len() as u32 + 1);
+        life.requests.push(RequestRecord { operation: operation.clone(), xid, floor, known, response: None });
+        self.in_flight.push_back((index, now_ms));
         self.last_sent_ms = now_ms;
-        self.send(Sent::Ask { xid, deed });
+        self.send(Sent::Request { xid, operation });
     }
 
     fn path(&mut self) -> String {
-        format!("{TOP}/n{}", self.dice.index(NAMES))
+        format!("{TOP}/n{}", self.rng.index(NAMES))
     }
 
     fn data(&mut self) -> Bytes {
@@ -283,9 +283,9 @@ impl Client {
 
     fn change(&mut self) -> Change {
         let path = self.path();
-        match self.dice.below(10) {
+        match self.rng.below(10) {
             0..=3 => {
-                let version = if self.dice.chance(300) { self.dice.below(4) as i32 } else { -1 };
+                let version = if self.rng.chance(300) { self.rng.below(4) as i32 } else { -1 };
                 Change::Set { path, data: self.data(), version }
             }
             4 | 5 => Change::Delete { path, version: -1 },
@@ -294,7 +294,7 @@ impl Client {
                 Change::Create { path, data: self.data(), ephemeral: true, sequential: true }
             }
             _ => {
-                let ephemeral = self.dice.chance(400);
+                let ephemeral = self.rng.chance(400);
                 Change::Create { path, data: self.data(), ephemeral, sequential: false }
             }
         }
@@ -302,7 +302,7 @@ impl Client {
 
     fn choose(&mut self) -> Operation {
         // The first attempts may have been lost with their connections.
-        if self.life().is_some_and(|life| life.asked.is_empty()) || self.dice.chance(30) {
+        if self.life().is_some_and(|life| life.requests.is_empty()) || self.rng.chance(30) {
             let (path, data) = (TOP.to_owned(), Bytes::new());
             return Operation::Write(vec![Change::Create {
                 path,
@@ -311,11 +311,11 @@ impl Client {
                 sequential: false,
             }]);
         }
-        if self.dice.chance(4) {
+        if self.rng.chance(4) {
             return Operation::Close;
         }
-        let watch = self.dice.chance(500);
-        match self.dice.below(20) {
+        let watch = self.rng.chance(500);
+        match self.rng.below(20) {
             0..=8 => Operation::Write(vec![self.change()]),
             9 => {
                 let (first, second) = (self.change(), self.change());
@@ -333,23 +333,24 @@ impl Client {
     }
 
     /// Handles a message from the server. Returns the zxid if it is the response to a write.
-    pub(in crate::nodes) fn hear(
+    pub(in crate::nodes) fn receive(
         &mut self,
         connection: u64,
-        said: ServerMessage,
+        message: ServerMessage,
         now_ms: u64,
     ) -> Result<Option<i64>, String> {
-        if self.is_silent() || connection != self.connection || matches!(self.state, State::Away { .. }) {
+        if self.is_unresponsive() || connection != self.connection || matches!(self.state, State::Away { .. })
+        {
             return Ok(None);
         }
-        match said {
+        match message {
             ServerMessage::Opened { session, password, timeout_ms } => {
                 self.opened(session.0, password, timeout_ms, now_ms);
                 Ok(None)
             }
             ServerMessage::Refused(ConnectError::Expired) => {
                 if let Some(life) = self.lives.last_mut() {
-                    life.told_expired = true;
+                    life.saw_expiry = true;
                 }
                 self.lose(now_ms);
                 Ok(None)
@@ -369,7 +370,7 @@ impl Client {
                 }
                 Ok(None)
             }
-            ServerMessage::Answer { xid, zxid, body } => self.answered(xid, zxid, body, now_ms),
+            ServerMessage::Reply { xid, zxid, body } => self.on_response(xid, zxid, body, now_ms),
         }
     }
 
@@ -380,22 +381,22 @@ impl Client {
         let is_new = self.life().is_none_or(|life| life.id != id);
         if is_new {
             self.watches.clear();
-            self.lives.push(Life {
+            self.lives.push(SessionHistory {
                 client: self.id,
                 id,
                 timeout_ms: timeout_ms.unsigned_abs().into(),
                 password,
-                asked: Vec::new(),
+                requests: Vec::new(),
                 seen: Vec::new(),
-                told_expired: false,
+                saw_expiry: false,
             });
         }
         if let Some(life) = self.lives.last_mut() {
             life.seen.push(Seen::Attached { node: self.node, at_ms: now_ms });
         }
         if !self.watches.is_empty() {
-            let (relative, watches) = (self.answered_zxid, self.watches.iter().cloned().collect());
-            self.ask(Operation::SetWatches { relative, watches }, now_ms, 0);
+            let (relative, watches) = (self.last_response_zxid, self.watches.iter().cloned().collect());
+            self.send_request(Operation::SetWatches { relative, watches }, now_ms, 0);
         }
     }
 
@@ -411,30 +412,30 @@ impl Client {
         }
     }
 
-    fn answered(&mut self, xid: u32, zxid: i64, body: Body, now_ms: u64) -> Result<Option<i64>, String> {
+    fn on_response(&mut self, xid: u32, zxid: i64, body: Body, now_ms: u64) -> Result<Option<i64>, String> {
         let Some(life) = self.lives.last_mut() else { return Ok(None) };
-        let Some((index, sent_ms)) = self.flying.pop_front() else {
+        let Some((index, sent_ms)) = self.in_flight.pop_front() else {
             return Err(format!("client {} got an answer to nothing: {xid}", self.id));
         };
-        let asked = &mut life.asked[index];
-        if asked.xid != xid {
-            return Err(format!("client {} got the answer to {xid} before that to {}", self.id, asked.xid));
+        let request = &mut life.requests[index];
+        if request.xid != xid {
+            return Err(format!("client {} got the answer to {xid} before that to {}", self.id, request.xid));
         }
         if zxid < self.last_zxid {
             return Err(format!(
                 "client {} goes back: node {} answers {:?} at zxid {zxid}, after {}",
-                self.id, self.node, asked.deed, self.last_zxid
+                self.id, self.node, request.operation, self.last_zxid
             ));
         }
         self.last_zxid = zxid;
-        self.answered_zxid = zxid;
+        self.last_response_zxid = zxid;
         let written = matches!(body, Body::Written(_));
-        let closed = asked.deed == Operation::Close && body == Body::Done;
+        let closed = request.operation == Operation::Close && body == Body::Done;
         self.done += u64::from(written);
-        asked.answer = Some((zxid, body));
-        self.watches.extend(asked.sets());
-        life.seen.push(Seen::Answered { index, sent_ms, at_ms: now_ms });
-        life.told_expired |= closed;
+        request.response = Some((zxid, body));
+        self.watches.extend(request.sets());
+        life.seen.push(Seen::Responded { index, sent_ms, at_ms: now_ms });
+        life.saw_expiry |= closed;
         Ok(written.then_some(zxid))
     }
 }

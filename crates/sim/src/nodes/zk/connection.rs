@@ -22,7 +22,7 @@ pub(super) const NO_SESSION: SessionId = SessionId(0);
 /// The connection. Dropping it closes the client's end.
 pub(in crate::nodes) struct Connection {
     line: Arc<Line>,
-    hearing: JoinHandle<()>,
+    reader_task: JoinHandle<()>,
 }
 
 /// The state shared by the sending and receiving halves.
@@ -39,16 +39,16 @@ struct Line {
 
 #[derive(Default)]
 struct State {
-    unanswered: Vec<Unanswered>,
+    in_flight: Vec<PendingRequest>,
     /// Whether the session was opened through another connection.
     has_moved: bool,
     /// The largest zxid that the client has seen on this connection.
-    told: i64,
+    reported: i64,
 }
 
-struct Unanswered {
+struct PendingRequest {
     xid: u32,
-    deed: Operation,
+    operation: Operation,
     /// The tree's zxid when the request arrived.
     came_at: i64,
 }
@@ -63,7 +63,7 @@ impl Connection {
         stream: Stream,
     ) -> Connection {
         let line = Arc::new(Line { network, alive, tamper, client, number, stream, state: Mutex::default() });
-        Connection { hearing: tokio::spawn(line.clone().hear()), line }
+        Connection { reader_task: tokio::spawn(line.clone().receive()), line }
     }
 
     /// Handles a message from the client.
@@ -73,12 +73,13 @@ impl Connection {
                 self.line.state.lock().has_moved = session != NO_SESSION;
                 wire::opening(session, password, timeout_ms, last_zxid)
             }
-            Sent::Ask { xid, deed } => {
-                let (frame, came_at) = (wire::request(xid, &deed), ensemble.read(|view| view.last_zxid().0));
-                self.line.state.lock().unanswered.push(Unanswered { xid, deed, came_at });
+            Sent::Request { xid, operation } => {
+                let (frame, came_at) =
+                    (wire::request(xid, &operation), ensemble.read(|view| view.last_zxid().0));
+                self.line.state.lock().in_flight.push(PendingRequest { xid, operation, came_at });
                 frame
             }
-            Sent::Bye => return,
+            Sent::Close => return,
         };
         // Clients have few small requests in flight, so there is buffer space. The receiving half reports a closed connection.
         let _closed = self.line.stream.try_write(&frame);
@@ -87,19 +88,19 @@ impl Connection {
 
 impl Drop for Connection {
     fn drop(&mut self) {
-        self.hearing.abort();
+        self.reader_task.abort();
     }
 }
 
 impl Line {
     /// Forwards the front end's output to the client until the connection closes.
-    async fn hear(self: Arc<Self>) {
+    async fn receive(self: Arc<Self>) {
         let (mut arrived, mut is_open) = (BytesMut::new(), false);
         while self.stream.read_buf(&mut arrived).await.is_ok_and(|count| count > 0) {
             while let Some(frame) = next_frame(&mut arrived) {
-                let said = if is_open { self.packet(frame) } else { wire::opened(frame) };
+                let message = if is_open { self.packet(frame) } else { wire::opened(frame) };
                 is_open = true;
-                self.send(said);
+                self.send(message);
             }
         }
         self.send(ServerMessage::Gone);
@@ -108,26 +109,26 @@ impl Line {
     fn packet(&self, mut frame: Bytes) -> ServerMessage {
         let header = ReplyHeader::decode(&mut frame).expect("each packet begins with a header");
         let mut state = self.state.lock();
-        let told = state.told;
-        state.told = told.max(header.zxid);
+        let reported = state.reported;
+        state.reported = reported.max(header.zxid);
         if header.xid == xid::WATCH_EVENT {
             return ServerMessage::Event(wire::event(header.zxid, frame));
         }
-        let at = state.unanswered.iter().position(|it| wire::xid_of(it.xid, &it.deed) == header.xid);
+        let at = state.in_flight.iter().position(|it| wire::xid_of(it.xid, &it.operation) == header.xid);
         let at =
             at.unwrap_or_else(|| panic!("client {} got an unsolicited response: {header:?}", self.client));
-        let Unanswered { xid, deed, came_at } = state.unanswered.remove(at);
-        let (zxid, body) = match (wire::body(&deed, header.err, frame), &deed) {
-            (body @ Body::Failed { .. }, _) => (self.tamper.refused_at(header.zxid, came_at, told), body),
+        let PendingRequest { xid, operation, came_at } = state.in_flight.remove(at);
+        let (zxid, body) = match (wire::body(&operation, header.err, frame), &operation) {
+            (body @ Body::Failed { .. }, _) => (self.tamper.refused_at(header.zxid, came_at, reported), body),
             (body, Operation::Get { path, .. }) => self.tamper.show(path, header.zxid, body, state.has_moved),
             (body, _) => (header.zxid, body),
         };
-        ServerMessage::Answer { xid, zxid, body }
+        ServerMessage::Reply { xid, zxid, body }
     }
 
-    fn send(&self, said: ServerMessage) {
+    fn send(&self, message: ServerMessage) {
         if self.alive.load(Relaxed) {
-            self.network.carry(Packet::ToClient { client: self.client, connection: self.number, said });
+            self.network.carry(Packet::ToClient { client: self.client, connection: self.number, message });
         }
     }
 }

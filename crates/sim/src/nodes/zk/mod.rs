@@ -6,8 +6,8 @@ mod ledger;
 mod watching;
 mod wire;
 
-pub(super) use checker::judge;
-pub(super) use client::{Client, Life};
+pub(super) use checker::check;
+pub(super) use client::{Client, SessionHistory};
 pub(super) use connection::Connection;
 pub(super) use ledger::{Ledger, PartitionEntry};
 
@@ -21,9 +21,9 @@ pub(super) enum Sent {
     /// The first message, which opens a new session or resumes one.
     Open { session: SessionId, password: Vec<u8>, timeout_ms: i32, last_zxid: i64 },
     /// A request.
-    Ask { xid: u32, deed: Operation },
+    Request { xid: u32, operation: Operation },
     /// The socket was closed.
-    Bye,
+    Close,
 }
 
 /// A request.
@@ -89,7 +89,7 @@ pub(super) enum ServerMessage {
     /// The session was rejected.
     Refused(ConnectError),
     /// The response to a request.
-    Answer { xid: u32, zxid: i64, body: Body },
+    Reply { xid: u32, zxid: i64, body: Body },
     /// A watch fired.
     Event(WatchEvent),
     /// The socket was closed.

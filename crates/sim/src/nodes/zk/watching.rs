@@ -3,7 +3,7 @@
 //!
 //! After a reconnect the client re-registers its watches. Each then fires immediately, without a zxid, if its change happened in
 //! the meantime, and otherwise keeps waiting. No watch is lost, and none fires spuriously.
-use super::client::{Asked, Life, Seen};
+use super::client::{RequestRecord, Seen, SessionHistory};
 use super::ledger::Ledger;
 use super::{Operation, Waits};
 use ensemble::WatchEvent;
@@ -47,13 +47,13 @@ impl Watch {
 }
 
 /// Validates the watch events that a session received.
-pub(super) fn judge(life: &Life, ledger: &Ledger) -> Result<(), String> {
+pub(super) fn check(life: &SessionHistory, ledger: &Ledger) -> Result<(), String> {
     let of = |what: String| format!("client {} (session 0x{:x}): {what}", life.client, life.id);
     let mut watching = Watching { ledger, watches: Vec::new(), caught_up: Vec::new(), last: 0 };
     for seen in &life.seen {
         match seen {
             Seen::Attached { .. } | Seen::Lost { .. } => watching.lose(),
-            Seen::Answered { index, .. } => watching.answered(&life.asked[*index]).map_err(of)?,
+            Seen::Responded { index, .. } => watching.on_response(&life.requests[*index]).map_err(of)?,
             Seen::Event(event) => watching.fired(event).map_err(of)?,
         }
     }
@@ -77,10 +77,10 @@ impl Watching<'_> {
         }
     }
 
-    fn answered(&mut self, asked: &Asked) -> Result<(), String> {
-        let Some((zxid, _)) = asked.answer else { return Ok(()) };
+    fn on_response(&mut self, request: &RequestRecord) -> Result<(), String> {
+        let Some((zxid, _)) = request.response else { return Ok(()) };
         let ledger = self.ledger;
-        if let Operation::SetWatches { .. } = asked.deed {
+        if let Operation::SetWatches { .. } = request.operation {
             self.set_again(zxid)?;
         }
         let is_late = |watch: &&Watch| watch.is_set && watch.fires_at(ledger).is_some_and(|at| at <= zxid);
@@ -90,11 +90,11 @@ impl Watching<'_> {
                 watch.path,
                 watch.set_at,
                 watch.fires_at(ledger),
-                asked.deed
+                request.operation
             ));
         }
         self.last = self.last.max(zxid);
-        if let Some((path, waits)) = asked.sets() {
+        if let Some((path, waits)) = request.sets() {
             let of_children = waits == Waits::Child;
             let is_same = |watch: &Watch| watch.path == path && (watch.waits == Waits::Child) == of_children;
             // Setting an existing watch has no effect, so the earlier registration is kept.

@@ -38,8 +38,8 @@ pub(super) fn opened(frame: Bytes) -> ServerMessage {
 }
 
 /// The xid of a request. Two kinds of request have reserved xids.
-pub(super) fn xid_of(number: u32, deed: &Operation) -> i32 {
-    match deed {
+pub(super) fn xid_of(number: u32, operation: &Operation) -> i32 {
+    match operation {
         Operation::Ping => xid::PING,
         Operation::SetWatches { .. } => xid::SET_WATCHES,
         _ => number.cast_signed(),
@@ -47,18 +47,18 @@ pub(super) fn xid_of(number: u32, deed: &Operation) -> i32 {
 }
 
 /// The frame of a request.
-pub(super) fn request(number: u32, deed: &Operation) -> BytesMut {
-    let (request, mut frame) = (request_of(deed), BytesMut::new());
+pub(super) fn request(number: u32, operation: &Operation) -> BytesMut {
+    let (request, mut frame) = (request_of(operation), BytesMut::new());
     put_frame(&mut frame, |out| {
-        RequestHeader { xid: xid_of(number, deed), op: request.op_code().code() }.encode(out);
+        RequestHeader { xid: xid_of(number, operation), op: request.op_code().code() }.encode(out);
         request.encode(out);
     });
     frame
 }
 
-fn request_of(deed: &Operation) -> Request {
+fn request_of(operation: &Operation) -> Request {
     let at = |path: &str, watch: &bool| PathWatchRequest { path: path.into(), watch: *watch };
-    match deed {
+    match operation {
         Operation::Write(changes) => match (changes.iter().map(op_of).collect::<Vec<_>>(), changes.len()) {
             (mut ops, 1) => match ops.remove(0) {
                 MultiOp::Create2(create) => Request::Create2(create),
@@ -111,8 +111,8 @@ fn op_of(change: &Change) -> MultiOp {
 }
 
 /// Decodes the body of a response with this error code.
-pub(super) fn body(deed: &Operation, err: i32, frame: Bytes) -> Body {
-    match (deed, TreeError::from_code(err)) {
+pub(super) fn body(operation: &Operation, err: i32, frame: Bytes) -> Body {
+    match (operation, TreeError::from_code(err)) {
         (Operation::Get { .. } | Operation::Exists { .. }, Some(TreeError::NoNode)) => {
             return Body::Node(None);
         }
@@ -121,7 +121,7 @@ pub(super) fn body(deed: &Operation, err: i32, frame: Bytes) -> Body {
         _ => {}
     }
     let created = |path: Text, stat| OpResult::Created(path.as_str().into(), stat_of(stat));
-    match whole(frame, |frame| Response::decode(request_of(deed).op_code().code(), frame)) {
+    match whole(frame, |frame| Response::decode(request_of(operation).op_code().code(), frame)) {
         Response::Create2(response) => Body::Written(vec![created(response.path, response.stat)]),
         Response::SetData(response) => Body::Written(vec![OpResult::Set(stat_of(response.stat))]),
         Response::Delete => Body::Written(vec![OpResult::Deleted]),

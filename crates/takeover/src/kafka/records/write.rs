@@ -109,7 +109,7 @@ fn acl(id: Uuid, AclBinding { pattern, entry }: &AclBinding) -> Writer {
 }
 
 fn token(token: &DelegationToken) -> Writer {
-    let whose = Writer::new(TOKEN).bytes(token.owner.to_string()).bytes(token.requester.to_string());
-    let whose = whose.list(&token.renewers, |out, renewer| out.bytes(renewer.to_string()));
-    whose.long(token.issued_ms).long(token.max_ms).long(token.expires_ms).bytes(&token.id)
+    let principals = Writer::new(TOKEN).bytes(token.owner.to_string()).bytes(token.requester.to_string());
+    let principals = principals.list(&token.renewers, |out, renewer| out.bytes(renewer.to_string()));
+    principals.long(token.issued_ms).long(token.max_ms).long(token.expires_ms).bytes(&token.id)
 }

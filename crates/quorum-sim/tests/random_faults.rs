@@ -39,7 +39,7 @@ fn planted_bugs_are_found() {
         Mutant::VoteForShorterLog,
         Mutant::DamagedVotes,
         Mutant::NoDivergenceCheck,
-        Mutant::CommitToldLate,
+        Mutant::CommitReportedLate,
     ];
     for mutant in planted {
         assert!(sweep(0, SEEDS, 2, Some(mutant)).broken.is_some(), "{} gets through", mutant.name());

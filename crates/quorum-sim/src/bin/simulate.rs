@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Parser;
-use quorum_sim::clusters::{Broken, End, Outages, run, sweep, tell};
+use quorum_sim::clusters::{Broken, End, Outages, run, run_scenario, sweep};
 use quorum_sim::{CoveragePoint, Mutant};
 
 /// The default number of seeds, without and with a planted bug.
@@ -53,8 +53,8 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     if let Some(path) = &arguments.story {
         return match std::fs::read_to_string(path) {
-            Ok(story) => {
-                print!("{}", tell(&story));
+            Ok(scenario) => {
+                print!("{}", run_scenario(&scenario));
                 ExitCode::SUCCESS
             }
             Err(error) => {
@@ -81,9 +81,9 @@ fn main() -> ExitCode {
         let visible = Mutant::ALL.into_iter().filter(|mutant| !mutant.needs_conversion()).collect();
         let all = arguments.mutant.map_or(visible, |mutant| vec![mutant]);
         let seeds = arguments.seeds.unwrap_or(MUTANT_SEEDS);
-        all.into_iter().filter(|mutant| !hunt(first, seeds, threads, *mutant)).count() == 0
+        all.into_iter().filter(|mutant| !find_mutant(first, seeds, threads, *mutant)).count() == 0
     } else {
-        storms(first, arguments.seeds.unwrap_or(SEEDS), threads)
+        run_seeds(first, arguments.seeds.unwrap_or(SEEDS), threads)
     };
     if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -97,22 +97,22 @@ fn replay(seed: u64, mutant: Option<Mutant>) -> bool {
     outcome.is_ok()
 }
 
-fn storms(first: u64, seeds: u64, threads: usize) -> bool {
+fn run_seeds(first: u64, seeds: u64, threads: usize) -> bool {
     println!("storms over the core: seeds from {first}");
     let outcome = sweep(first, seeds, threads, None);
     if let Some(Broken { seed, how }) = outcome.broken {
         println!("seed {seed} broke a promise: {how}\nreplay: cargo xtask sim --loud --seed {seed}");
         return false;
     }
-    let seen = CoveragePoint::ALL.into_iter().filter(|sight| outcome.seen.count(*sight) > 0);
+    let seen = CoveragePoint::ALL.into_iter().filter(|point| outcome.seen.count(*point) > 0);
     let seen: Vec<String> =
-        seen.map(|sight| format!("{} {}", outcome.seen.count(sight), sight.name())).collect();
+        seen.map(|point| format!("{} {}", outcome.seen.count(point), point.name())).collect();
     println!("{seeds} seeds are clean; seen: {}", seen.join(", "));
     true
 }
 
 /// Runs seeds until one exposes a planted bug, and returns whether one did.
-fn hunt(first: u64, seeds: u64, threads: usize, mutant: Mutant) -> bool {
+fn find_mutant(first: u64, seeds: u64, threads: usize, mutant: Mutant) -> bool {
     let name = mutant.name();
     match sweep(first, seeds, threads, Some(mutant)).broken {
         Some(Broken { seed, how }) => {

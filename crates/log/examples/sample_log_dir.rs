@@ -1,6 +1,6 @@
 //! Writes a data directory with one log that uses every feature of the format, for validation by Apache's DumpLogSegments.
 //!
-//! `sample_folder DIR` makes `DIR/sample-0`: all codecs, two producers, several segments and epochs, tombstones,
+//! `sample_log_dir DIR` makes `DIR/sample-0`: all codecs, two producers, several segments and epochs, tombstones,
 //! control records, and a compaction over half of it.
 use base::World;
 use log::{
@@ -13,7 +13,7 @@ use std::path::PathBuf;
 const CODECS: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let path = PathBuf::from(std::env::args().nth(1).ok_or("usage: sample_folder DIR")?);
+    let path = PathBuf::from(std::env::args().nth(1).ok_or("usage: sample_log_dir DIR")?);
     let world = World::system();
     let dir = LogDir::open(world.clone(), &path)?;
     dir.write_meta(&MetaProperties {

@@ -14,11 +14,11 @@ use uuid::Uuid;
 use quorum_sim::clusters::Cluster;
 use quorum_sim::{VirtualLog, replica};
 
-use crate::{epoch, last_answer, membership_error, others, settled};
+use crate::{epoch, last_response, membership_error, others, settled};
 
 const OTHER_DIRECTORY: Uuid = Uuid::from_u128(77);
 
-fn namesake(id: i32) -> ReplicaId {
+fn duplicate(id: i32) -> ReplicaId {
     ReplicaId::new(id, OTHER_DIRECTORY)
 }
 
@@ -34,15 +34,15 @@ fn fetch(cluster: &mut Cluster, at: i32, replica: ReplicaId) -> ErrorCode {
         max_wait_ms: 0,
         max_bytes: 1,
     };
-    cluster.ask(at, Request::Fetch(request));
-    match last_answer(cluster) {
-        Response::Fetch(answer) => answer.error,
+    cluster.send_request(at, Request::Fetch(request));
+    match last_response(cluster) {
+        Response::Fetch(response) => response.error,
         other => panic!("not a response to a fetch: {other:?}"),
     }
 }
 
 fn remove(cluster: &mut Cluster, leader: i32, voter: ReplicaId) {
-    cluster.ask(leader, Request::RemoveVoter(RemoveVoterRequest { voter }));
+    cluster.send_request(leader, Request::RemoveVoter(RemoveVoterRequest { voter }));
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn a_duplicate_of_a_live_voter_is_rejected() {
     let (mut cluster, leader) = settled(3, 3);
     let taken = others(&cluster, leader)[0];
     for _ in 0..10 {
-        assert_eq!(fetch(&mut cluster, leader, namesake(taken)), ErrorCode::DuplicateVoter);
+        assert_eq!(fetch(&mut cluster, leader, duplicate(taken)), ErrorCode::DuplicateVoter);
         cluster.run_for(700);
     }
     assert_eq!(fetch(&mut cluster, leader, replica(taken)), ErrorCode::None);
@@ -61,24 +61,24 @@ fn a_duplicate_of_the_leader_is_rejected_by_every_node() {
     let (mut cluster, leader) = settled(3, 3);
     cluster.run_for(1_000);
     for at in [1, 2, 3] {
-        assert_eq!(fetch(&mut cluster, at, namesake(leader)), ErrorCode::DuplicateVoter);
+        assert_eq!(fetch(&mut cluster, at, duplicate(leader)), ErrorCode::DuplicateVoter);
     }
     let request = VoteRequest {
         voter: replica(others(&cluster, leader)[0]),
         epoch: epoch(&cluster),
-        candidate: namesake(leader),
+        candidate: duplicate(leader),
         last: LogOffset::new(0, 0),
         pre_vote: true,
     };
-    cluster.ask(others(&cluster, leader)[0], Request::Vote(request));
-    let Response::Vote(answer) = last_answer(&cluster) else { panic!("not a response to a vote") };
-    assert_eq!((answer.error, answer.vote_granted), (ErrorCode::DuplicateVoter, false));
+    cluster.send_request(others(&cluster, leader)[0], Request::Vote(request));
+    let Response::Vote(response) = last_response(&cluster) else { panic!("not a response to a vote") };
+    assert_eq!((response.error, response.vote_granted), (ErrorCode::DuplicateVoter, false));
 }
 
 #[test]
 fn a_duplicate_of_a_live_observer_is_rejected() {
     let (mut cluster, leader) = settled(1, 2);
-    assert_eq!(fetch(&mut cluster, leader, namesake(2)), ErrorCode::DuplicateVoter);
+    assert_eq!(fetch(&mut cluster, leader, duplicate(2)), ErrorCode::DuplicateVoter);
 }
 
 #[test]
@@ -86,9 +86,9 @@ fn a_dead_voter_is_replaced_by_its_successor() {
     let (mut cluster, leader) = settled(3, 3);
     let gone = others(&cluster, leader)[0];
     cluster.crash(gone);
-    assert_eq!(fetch(&mut cluster, leader, namesake(gone)), ErrorCode::DuplicateVoter);
+    assert_eq!(fetch(&mut cluster, leader, duplicate(gone)), ErrorCode::DuplicateVoter);
     cluster.run_for(2_100);
-    assert_eq!(fetch(&mut cluster, leader, namesake(gone)), ErrorCode::None);
+    assert_eq!(fetch(&mut cluster, leader, duplicate(gone)), ErrorCode::None);
     remove(&mut cluster, leader, replica(gone));
     cluster.run_for(200);
     assert_eq!(membership_error(&cluster), ErrorCode::None);
@@ -100,13 +100,13 @@ fn a_voter_that_is_alive_again_is_not_removed_for_its_duplicate() {
     let contested = others(&cluster, leader)[0];
     cluster.crash(contested);
     cluster.run_for(2_100);
-    assert_eq!(fetch(&mut cluster, leader, namesake(contested)), ErrorCode::None);
+    assert_eq!(fetch(&mut cluster, leader, duplicate(contested)), ErrorCode::None);
     cluster.start(contested);
     cluster.run_for(1_000);
     remove(&mut cluster, leader, replica(contested));
     assert_eq!(membership_error(&cluster), ErrorCode::DuplicateVoter);
     assert_eq!(cluster.quorum(leader).voters().len(), 3);
-    assert_eq!(fetch(&mut cluster, leader, namesake(contested)), ErrorCode::DuplicateVoter);
+    assert_eq!(fetch(&mut cluster, leader, duplicate(contested)), ErrorCode::DuplicateVoter);
     // Once the duplicate is gone, an operator may remove the voter, whether or not it is alive.
     cluster.run_for(2_100);
     remove(&mut cluster, leader, replica(contested));
@@ -122,7 +122,7 @@ fn a_new_leader_initially_assumes_that_every_voter_is_alive() {
     cluster.step(old, Event::Resign);
     cluster.run_until_holds(5_000, "another leader", |cluster| cluster.leader().is_some());
     let leader = cluster.leader().expect("it was just seen");
-    assert_eq!(fetch(&mut cluster, leader, namesake(silent)), ErrorCode::DuplicateVoter);
+    assert_eq!(fetch(&mut cluster, leader, duplicate(silent)), ErrorCode::DuplicateVoter);
     cluster.start(silent);
     cluster.settle();
 }
@@ -139,7 +139,7 @@ struct Newcomer {
 impl Newcomer {
     fn new(vote: VoteState) -> Self {
         let voter = |id| Voter { replica: replica(id), endpoints: Vec::new() };
-        let config = Config::new(namesake(3), VoterSet::new((1..=3).map(voter)));
+        let config = Config::new(duplicate(3), VoterSet::new((1..=3).map(voter)));
         let start = Start { vote: Some(vote), ..Start::default() };
         let log = VirtualLog::default();
         let (quorum, actions) = Quorum::start(config, start, &log, Millis(0)).expect("a valid configuration");

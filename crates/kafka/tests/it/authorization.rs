@@ -28,11 +28,11 @@ const NO_GROUP: ErrorCode = ErrorCode::GROUP_AUTHORIZATION_FAILED;
 const NO_CLUSTER: ErrorCode = ErrorCode::CLUSTER_AUTHORIZATION_FAILED;
 const NO_TRANSACTION: ErrorCode = ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED;
 
-type Right = (AclOperation, ResourceType);
+type Permission = (AclOperation, ResourceType);
 
 /// The permissions that each API requires, and the error for a client that has none. An API that can be authorized in several
 /// ways has a row for each.
-const NEEDS: &[(ApiKey, &[Right], ErrorCode)] = &[
+const NEEDS: &[(ApiKey, &[Permission], ErrorCode)] = &[
     (ApiKey::Produce, &[(Write, Topic)], NO_TOPIC),
     (ApiKey::Fetch, &[(Read, Topic)], NO_TOPIC),
     (ApiKey::ListOffsets, &[(Describe, Topic)], NO_TOPIC),
@@ -109,7 +109,7 @@ const NEEDS: &[(ApiKey, &[Right], ErrorCode)] = &[
 ];
 
 /// The versions that a row covers. AddPartitionsToTxn has separate versions for clients and for brokers.
-fn versions(api: ApiKey, needs: &[Right]) -> std::ops::RangeInclusive<i16> {
+fn versions(api: ApiKey, needs: &[Permission]) -> std::ops::RangeInclusive<i16> {
     match (api, needs) {
         (ApiKey::AddPartitionsToTxn, [(ClusterAction, _)]) => 4..=api.versions().max,
         (ApiKey::AddPartitionsToTxn, _) => 0..=3,
@@ -137,28 +137,28 @@ const OF_LOGINS: &[ApiKey] = &[
 ];
 
 /// An authenticated client of a node.
-pub(crate) struct Person {
+pub(crate) struct TestUser {
     way: kafka::InProcessConnection,
     client_id: &'static str,
 }
 
-impl Person {
-    pub(crate) fn new(node: &Node, name: &str) -> Person {
+impl TestUser {
+    pub(crate) fn new(node: &Node, name: &str) -> TestUser {
         let way = node.node.kafka().in_process();
-        Person {
+        TestUser {
             client_id: "test",
             way: way.connect_as(subject(name), ([127, 0, 0, 1], 7).into(), "PLAINTEXT"),
         }
     }
 
     /// Sends a request; `None` if the node closes the connection.
-    pub(crate) async fn ask(&self, version: i16, request: Request) -> Option<Response> {
+    pub(crate) async fn call(&self, version: i16, request: Request) -> Option<Response> {
         let api = request.api();
         let header =
             RequestHeader { api, version, correlation_id: 1, client_id: Some(self.client_id.into()) };
         let frame = request.to_frame(&header).unwrap_or_else(|error| panic!("{api} {version}: {error}"));
-        let answer = self.way.call(Bytes::from(frame.concat()).slice(4..)).await?.concat();
-        let (_, response) = kafka_wire::decode_response(api, version, Bytes::from(answer).slice(4..))
+        let reply = self.way.call(Bytes::from(frame.concat()).slice(4..)).await?.concat();
+        let (_, response) = kafka_wire::decode_response(api, version, Bytes::from(reply).slice(4..))
             .unwrap_or_else(|error| panic!("{api} {version}: {error}"));
         Some(response)
     }
@@ -166,8 +166,8 @@ impl Person {
     /// Sends a request and returns the errors in its response.
     pub(crate) async fn errors(&self, version: i16, request: Request) -> Vec<ErrorCode> {
         let api = request.api();
-        let answer = self.ask(version, request).await;
-        requests::errors(version, answer.unwrap_or_else(|| panic!("{api} {version} closes the connection")))
+        let response = self.call(version, request).await;
+        requests::errors(version, response.unwrap_or_else(|| panic!("{api} {version} closes the connection")))
     }
 }
 
@@ -177,7 +177,7 @@ fn subject(name: &str) -> Subject {
     rules.subject(&Proof::Sasl { name: name.to_owned() }).expect("nothing to map")
 }
 
-pub(crate) fn allow(user: &str, (operation, resource_type): Right, name: &str) -> AclCreation {
+pub(crate) fn allow(user: &str, (operation, resource_type): Permission, name: &str) -> AclCreation {
     AclCreation {
         resource_type: resource_type.code(),
         resource_name: Str::from(name),
@@ -198,7 +198,7 @@ fn name_of(resource_type: ResourceType) -> &'static str {
     }
 }
 
-pub(crate) async fn create(admin: &Person, creations: Vec<AclCreation>) {
+pub(crate) async fn create(admin: &TestUser, creations: Vec<AclCreation>) {
     let errors = admin.errors(3, CreateAclsRequest { creations }.into()).await;
     assert!(errors.iter().all(|error| *error == ErrorCode::NONE), "{errors:?}");
 }
@@ -208,29 +208,29 @@ fn is_refusal(error: &ErrorCode) -> bool {
 }
 
 /// Everything that the requests of the table could change.
-async fn state(node: &Node, admin: &Person) -> String {
+async fn state(node: &Node, admin: &TestUser) -> String {
     let view = node.controller.view();
     let (topics, acls) = (&view.topics, &view.access.authorizer);
     let mut seen = format!("{topics:?} {acls:?} {:?} {:?}", view.broker_overrides, view.quotas);
     for api in [ApiKey::ListOffsets, ApiKey::OffsetFetch, ApiKey::DescribeGroups] {
         let version = api.versions().max;
-        let answer = admin.ask(version, requests::of(api, version, node)).await;
-        seen += &format!("{answer:?}");
+        let response = admin.call(version, requests::of(api, version, node)).await;
+        seen += &format!("{response:?}");
     }
     seen
 }
 
 /// Creates the topic of the table, also while one of its name is still being deleted.
-async fn create_topic(node: &Node, admin: &Person) {
+async fn create_topic(node: &Node, admin: &TestUser) {
     while admin.errors(7, requests::of(ApiKey::CreateTopics, 7, node)).await != [ErrorCode::NONE] {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
 }
 
 /// A node with a topic with a record, and a group with an offset.
-async fn furnished() -> (Node, Person) {
+async fn prepared_node() -> (Node, TestUser) {
     let node = Node::with(AUTHORIZER).await;
-    let admin = Person::new(&node, "admin");
+    let admin = TestUser::new(&node, "admin");
     create_topic(&node, &admin).await;
     let produced = admin.errors(9, produce_request(TOPIC, 0, -1, batch(&["a", "b"])).into()).await;
     assert_eq!(produced, [ErrorCode::NONE]);
@@ -255,14 +255,14 @@ fn the_table_covers_every_api() {
 
 #[tokio::test]
 async fn every_api_and_version_rejects_an_unauthorized_client_without_side_effects() {
-    let (node, admin) = furnished().await;
+    let (node, admin) = prepared_node().await;
     let describe = [Topic, Group, TransactionalId, Cluster];
     create(&admin, describe.map(|kind| allow("guest", (Describe, kind), name_of(kind))).to_vec()).await;
-    let (nobody, internal_client) = (Person::new(&node, "nobody"), Person::new(&node, "guest"));
+    let (unprivileged, internal_client) = (TestUser::new(&node, "nobody"), TestUser::new(&node, "guest"));
     let before = state(&node, &admin).await;
     for (api, needs, error) in NEEDS {
         for version in versions(*api, needs) {
-            let refused = nobody.errors(version, requests::of(*api, version, &node)).await;
+            let refused = unprivileged.errors(version, requests::of(*api, version, &node)).await;
             assert!(
                 !refused.is_empty() && refused.iter().all(|it| it == error),
                 "{api} {version}: {refused:?}"
@@ -276,18 +276,18 @@ async fn every_api_and_version_rejects_an_unauthorized_client_without_side_effec
     }
     for api in OPEN {
         for version in api.versions().min..=api.versions().max {
-            let errors = nobody.errors(version, requests::of(*api, version, &node)).await;
+            let errors = unprivileged.errors(version, requests::of(*api, version, &node)).await;
             assert!(errors.iter().all(|error| *error == ErrorCode::NONE), "{api} {version}: {errors:?}");
         }
     }
     assert_eq!(state(&node, &admin).await, before);
-    drop((admin, nobody, internal_client));
+    drop((admin, unprivileged, internal_client));
     node.stop().await;
 }
 
 #[tokio::test]
 async fn every_api_requires_exactly_its_listed_permissions() {
-    let (node, admin) = furnished().await;
+    let (node, admin) = prepared_node().await;
     let mut acls = Vec::new();
     for (row, (_, needs, _)) in NEEDS.iter().enumerate() {
         for (index, right) in needs.iter().enumerate() {
@@ -300,13 +300,13 @@ async fn every_api_requires_exactly_its_listed_permissions() {
     }
     create(&admin, acls).await;
     for (row, (api, needs, _)) in NEEDS.iter().enumerate() {
-        let able = Person::new(&node, &row.to_string());
+        let able = TestUser::new(&node, &row.to_string());
         for version in versions(*api, needs) {
             // An earlier request may have deleted the group.
             let known = admin.errors(8, requests::of(ApiKey::OffsetCommit, 8, &node)).await;
             assert_eq!(known, [ErrorCode::NONE]);
             for missing in 0..needs.len() {
-                let unable = Person::new(&node, &format!("{row}-without-{missing}"));
+                let unable = TestUser::new(&node, &format!("{row}-without-{missing}"));
                 let errors = unable.errors(version, requests::of(*api, version, &node)).await;
                 assert!(errors.iter().any(is_refusal), "{api} {version} without {missing}: {errors:?}");
             }
@@ -323,13 +323,15 @@ async fn every_api_requires_exactly_its_listed_permissions() {
 
 #[tokio::test]
 async fn missing_topics_are_indistinguishable_from_unauthorized_ones() {
-    let (node, admin) = furnished().await;
-    let nobody = Person::new(&node, "nobody");
+    let (node, admin) = prepared_node().await;
+    let unprivileged = TestUser::new(&node, "nobody");
     let both = [TOPIC, "missing"];
     for version in 0..=13 {
         let topics = both.map(|name| MetadataRequestTopic { name: Some(name.into()), topic_id: Uuid::nil() });
         let request = MetadataRequest { topics: Some(topics.to_vec()), ..Default::default() };
-        let Some(Response::Metadata(seen)) = nobody.ask(version, request.into()).await else { panic!() };
+        let Some(Response::Metadata(seen)) = unprivileged.call(version, request.into()).await else {
+            panic!()
+        };
         let [mut there, missing] = <[_; 2]>::try_from(seen.topics).expect("two topics");
         assert_eq!(there.error_code, NO_TOPIC);
         there.name = missing.name.clone();
@@ -337,7 +339,7 @@ async fn missing_topics_are_indistinguishable_from_unauthorized_ones() {
     }
     assert!(node.controller.view().topic("missing").is_none(), "the request does not auto-create it");
     let all = MetadataRequest { topics: None, ..Default::default() };
-    let Some(Response::Metadata(seen)) = nobody.ask(12, all.into()).await else {
+    let Some(Response::Metadata(seen)) = unprivileged.call(12, all.into()).await else {
         panic!("expected a response")
     };
     assert!(seen.topics.is_empty(), "{:?}", seen.topics);
@@ -347,39 +349,42 @@ async fn missing_topics_are_indistinguishable_from_unauthorized_ones() {
         topics: Some(vec![MetadataRequestTopic { name: None, topic_id }]),
         ..Default::default()
     };
-    let Some(Response::Metadata(seen)) = nobody.ask(12, by_id.into()).await else {
+    let Some(Response::Metadata(seen)) = unprivileged.call(12, by_id.into()).await else {
         panic!("expected a response")
     };
     assert_eq!((seen.topics[0].error_code, &seen.topics[0].name), (NO_TOPIC, &None));
 
     let request = DescribeTopicPartitionsRequest::default();
-    let Some(Response::DescribeTopicPartitions(seen)) = nobody.ask(0, request.into()).await else { panic!() };
+    let Some(Response::DescribeTopicPartitions(seen)) = unprivileged.call(0, request.into()).await else {
+        panic!()
+    };
     assert!(seen.topics.is_empty(), "{:?}", seen.topics);
     for api in [ApiKey::ListOffsets, ApiKey::Fetch, ApiKey::Produce, ApiKey::DeleteRecords] {
-        let answers = both.map(|name| nobody.errors(api.versions().max.min(9), requests::about(api, name)));
-        let [there, missing] = answers;
+        let responses =
+            both.map(|name| unprivileged.errors(api.versions().max.min(9), requests::about(api, name)));
+        let [there, missing] = responses;
         assert_eq!(there.await, missing.await, "{api}");
     }
     let configs = both.map(|name| requests::resource(2, name));
     let request = DescribeConfigsRequest { resources: configs.to_vec(), ..Default::default() };
-    assert_eq!(nobody.errors(4, request.into()).await, [NO_TOPIC; 2]);
+    assert_eq!(unprivileged.errors(4, request.into()).await, [NO_TOPIC; 2]);
     let groups = ListGroupsRequest::default();
-    let Some(Response::ListGroups(seen)) = nobody.ask(5, groups.into()).await else {
+    let Some(Response::ListGroups(seen)) = unprivileged.call(5, groups.into()).await else {
         panic!("expected a response")
     };
     assert!(seen.groups.is_empty(), "{:?}", seen.groups);
-    drop((admin, nobody));
+    drop((admin, unprivileged));
     node.stop().await;
 }
 
 #[tokio::test]
 async fn an_unauthorized_topic_does_not_affect_other_topics() {
-    let (node, admin) = furnished().await;
+    let (node, admin) = prepared_node().await;
     create(&admin, vec![allow("ann", (Write, Topic), TOPIC)]).await;
-    let ann = Person::new(&node, "ann");
+    let ann = TestUser::new(&node, "ann");
     let mut request = produce_request("closed", 0, -1, batch(&["x"]));
     request.topic_data.extend(produce_request(TOPIC, 0, -1, batch(&["c"])).topic_data);
-    let Some(Response::Produce(produced)) = ann.ask(9, request.into()).await else {
+    let Some(Response::Produce(produced)) = ann.call(9, request.into()).await else {
         panic!("expected a response")
     };
     let errors: Vec<_> = produced
@@ -388,8 +393,8 @@ async fn an_unauthorized_topic_does_not_affect_other_topics() {
         .map(|topic| (topic.name.as_str(), topic.partition_responses[0].error_code))
         .collect();
     assert_eq!(errors, [(TOPIC, ErrorCode::NONE), ("closed", NO_TOPIC)]);
-    let unanswered = produce_request("closed", 0, 0, batch(&["x"]));
-    assert!(ann.ask(9, unanswered.into()).await.is_none(), "the connection ends");
+    let without_acks = produce_request("closed", 0, 0, batch(&["x"]));
+    assert!(ann.call(9, without_acks.into()).await.is_none(), "the connection ends");
     drop((admin, ann));
     node.stop().await;
 }
@@ -407,15 +412,15 @@ fn waiting_fetch(topic_id: Uuid) -> FetchRequest {
 
 #[tokio::test]
 async fn a_revoked_permission_applies_to_delayed_fetches_and_group_members() {
-    let (node, admin) = furnished().await;
-    let rights = [(Read, Topic), (Read, Group)].map(|right| allow("ann", right, name_of(right.1)));
-    create(&admin, rights.to_vec()).await;
-    let ann = Person::new(&node, "ann");
+    let (node, admin) = prepared_node().await;
+    let permissions = [(Read, Topic), (Read, Group)].map(|right| allow("ann", right, name_of(right.1)));
+    create(&admin, permissions.to_vec()).await;
+    let ann = TestUser::new(&node, "ann");
     let beat = || Request::from(HeartbeatRequest { group_id: GROUP.into(), ..Default::default() });
     assert!(!ann.errors(4, beat()).await.iter().any(is_refusal));
 
     let topic_id = node.controller.view().topic(TOPIC).expect("it is there").id;
-    let fetching = ann.ask(13, waiting_fetch(topic_id).into());
+    let fetching = ann.call(13, waiting_fetch(topic_id).into());
     let revoking = async {
         // Usually long enough for the fetch to be delayed. The result is the same if it is not.
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
@@ -428,7 +433,7 @@ async fn a_revoked_permission_applies_to_delayed_fetches_and_group_members() {
             ..Default::default()
         };
         let request = DeleteAclsRequest { filters: vec![mine] };
-        let Some(Response::DeleteAcls(deleted)) = admin.ask(3, request.into()).await else { panic!() };
+        let Some(Response::DeleteAcls(deleted)) = admin.call(3, request.into()).await else { panic!() };
         assert_eq!(deleted.filter_results[0].matching_acls.len(), 2);
         admin.errors(9, produce_request(TOPIC, 0, -1, batch(&["secret"])).into()).await
     };
@@ -446,16 +451,16 @@ async fn a_revoked_permission_applies_to_delayed_fetches_and_group_members() {
 
 #[tokio::test]
 async fn replica_fetches_require_cluster_action() {
-    let (node, admin) = furnished().await;
-    let rights = [("ann", (Read, Topic)), ("node", (ClusterAction, Cluster))];
-    create(&admin, rights.map(|(user, right)| allow(user, right, name_of(right.1))).to_vec()).await;
+    let (node, admin) = prepared_node().await;
+    let permissions = [("ann", (Read, Topic)), ("node", (ClusterAction, Cluster))];
+    create(&admin, permissions.map(|(user, right)| allow(user, right, name_of(right.1))).to_vec()).await;
     let topic_id = node.controller.view().topic(TOPIC).expect("it is there").id;
     let fetch = || FetchRequest { replica_id: 7, max_wait_ms: 0, ..waiting_fetch(topic_id) };
-    let ann = Person::new(&node, "ann");
+    let ann = TestUser::new(&node, "ann");
     assert_eq!(ann.errors(13, fetch().into()).await, [NO_TOPIC]);
     let going_on = FetchRequest { session_id: 5, session_epoch: 1, topics: Vec::new(), ..fetch() };
     assert_eq!(ann.errors(13, going_on.into()).await, [ErrorCode::FETCH_SESSION_ID_NOT_FOUND]);
-    let other = Person::new(&node, "node");
+    let other = TestUser::new(&node, "node");
     assert!(!other.errors(13, fetch().into()).await.iter().any(is_refusal));
     drop((admin, ann, other));
     node.stop().await;
@@ -463,7 +468,7 @@ async fn replica_fetches_require_cluster_action() {
 
 #[tokio::test]
 async fn kafka_acls_are_kept_as_znodes_in_kafkas_layout() {
-    let (node, admin) = furnished().await;
+    let (node, admin) = prepared_node().await;
     let path = "/kafka-acl/Topic/orders";
     let data = async |path: &str| {
         let found = node.tree.get(path).await.expect("the tree is there");
@@ -490,7 +495,7 @@ async fn kafka_acls_are_kept_as_znodes_in_kafkas_layout() {
     let by_hand = expected.replace("ann", "eve");
     let write = ensemble::Write::Set { path: path.to_owned(), data: Some(by_hand.into()), version: -1 };
     node.tree.multi(vec![write]).await.expect("it is written");
-    let eve = Person::new(&node, "eve");
+    let eve = TestUser::new(&node, "eve");
     while eve.errors(9, requests::about(ApiKey::ListOffsets, "orders")).await == [NO_TOPIC] {
         tokio::time::sleep(std::time::Duration::from_millis(5)).await;
     }
@@ -501,7 +506,7 @@ async fn kafka_acls_are_kept_as_znodes_in_kafkas_layout() {
         permission_type: 1,
         ..Default::default()
     };
-    let Some(Response::DescribeAcls(seen)) = admin.ask(3, any.into()).await else {
+    let Some(Response::DescribeAcls(seen)) = admin.call(3, any.into()).await else {
         panic!("expected a response")
     };
     let seen: Vec<_> = seen
@@ -555,7 +560,7 @@ async fn with_an_authorizer_only_nodes_write_kafkas_znodes() {
         assert_eq!(acl(&node, path), wanted, "{path}");
     }
     assert_eq!(acl(&node, "/delegation_token/tokens"), "0");
-    let admin = Person::new(&node, "admin");
+    let admin = TestUser::new(&node, "admin");
     assert_eq!(admin.errors(7, requests::of(ApiKey::CreateTopics, 7, &node)).await, [ErrorCode::NONE]);
     assert_eq!(acl(&node, &format!("/brokers/topics/{TOPIC}")), "r");
     assert_eq!(acl(&node, "/controller"), "r");
@@ -565,12 +570,12 @@ async fn with_an_authorizer_only_nodes_write_kafkas_znodes() {
 
 #[tokio::test]
 async fn startup_keeps_administrator_entries_in_the_acls_of_kafkas_znodes() {
-    let list = |everybody: Option<&str>| {
+    let list = |allow_everyone: Option<&str>| {
         let entry = |perms: &str, scheme, id| tree::Acl::new(perms.parse().expect("letters"), scheme, id);
         let named = entry("cdrwa", "ip", "10.0.0.7");
         tree::AclList::from(
             std::iter::once(named)
-                .chain(everybody.map(|it| entry(it, "world", "anyone")))
+                .chain(allow_everyone.map(|it| entry(it, "world", "anyone")))
                 .collect::<Vec<_>>(),
         )
     };
@@ -581,16 +586,16 @@ async fn startup_keeps_administrator_entries_in_the_acls_of_kafkas_znodes() {
         ("/kafka-acl/Topic", Some("cr"), Some("r")),
     ];
     let node = Node::with(AUTHORIZER).await;
-    let writes = chosen.map(|(path, everybody, _)| ensemble::Write::SetAcl {
+    let writes = chosen.map(|(path, allow_everyone, _)| ensemble::Write::SetAcl {
         path: path.to_owned(),
-        acl: list(everybody),
+        acl: list(allow_everyone),
         version: -1,
     });
     node.tree.multi(writes.to_vec()).await.expect("they are written");
     let node = node.restart(AUTHORIZER).await;
-    for (path, _, everybody) in chosen {
+    for (path, _, allow_everyone) in chosen {
         let acl = node.node.ensemble().read(|view| view.tree().get(path).map(|znode| znode.acl().clone()));
-        assert_eq!(acl, Some(list(everybody)), "{path}");
+        assert_eq!(acl, Some(list(allow_everyone)), "{path}");
     }
     node.stop().await;
 }
@@ -605,7 +610,7 @@ async fn acls_protect_names_that_are_not_valid_znode_names() {
     let may_describe = async |node: &Node, group: &str| {
         let request =
             kafka_wire::messages::DescribeGroupsRequest { groups: vec![group.into()], ..Default::default() };
-        Person::new(node, "ann").errors(5, request.into()).await != [NO_GROUP]
+        TestUser::new(node, "ann").errors(5, request.into()).await != [NO_GROUP]
     };
     let mut bound = testkit::node::Bound::new(AUTHORIZER).await;
     bound.settings.supported_level = controller::ClusterLevel::TRANSACTIONS;
@@ -613,7 +618,7 @@ async fn acls_protect_names_that_are_not_valid_znode_names() {
     let names = ["shop/billing", ".", "..", "\u{1f600}", "a\nb", "x%2Fy"];
     let mut creations = names.map(|name| allow("ann", (Describe, Group), name)).to_vec();
     let request = CreateAclsRequest { creations: creations[4..].to_vec() };
-    let errors = Person::new(&node, "admin").errors(3, request.into()).await;
+    let errors = TestUser::new(&node, "admin").errors(3, request.into()).await;
     assert_eq!(
         errors,
         [ErrorCode::UNSUPPORTED_VERSION, ErrorCode::NONE],
@@ -626,7 +631,7 @@ async fn acls_protect_names_that_are_not_valid_znode_names() {
         resource_pattern_type: PatternType::Prefixed.code(),
         ..allow("ann", (Describe, Group), "team/")
     });
-    create(&Person::new(&node, "admin"), creations).await;
+    create(&TestUser::new(&node, "admin"), creations).await;
     let node = node.restart(AUTHORIZER).await;
     for name in names.into_iter().chain(["team/a"]) {
         assert!(may_describe(&node, name).await, "{name}");
@@ -641,18 +646,18 @@ async fn acls_protect_names_that_are_not_valid_znode_names() {
         permission_type: 1,
         ..Default::default()
     };
-    Person::new(&node, "admin").errors(3, DeleteAclsRequest { filters: vec![any] }.into()).await;
+    TestUser::new(&node, "admin").errors(3, DeleteAclsRequest { filters: vec![any] }.into()).await;
     assert!(!may_describe(&node, names[0]).await && !may_describe(&node, "team/a").await);
     node.stop().await;
 }
 
 #[tokio::test]
 async fn deleting_a_missing_topic_with_describe_reports_that_it_is_missing() {
-    let (node, admin) = furnished().await;
+    let (node, admin) = prepared_node().await;
     create(&admin, [TOPIC, "missing"].map(|name| allow("ann", (Describe, Topic), name)).to_vec()).await;
     let topic_names = [TOPIC, "missing", "hidden"].map(Str::from).to_vec();
     let request = kafka_wire::messages::DeleteTopicsRequest { topic_names, ..Default::default() };
-    let errors = Person::new(&node, "ann").errors(5, request.into()).await;
+    let errors = TestUser::new(&node, "ann").errors(5, request.into()).await;
     assert_eq!(errors, [NO_TOPIC, ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, NO_TOPIC]);
     drop(admin);
     node.stop().await;
@@ -660,7 +665,7 @@ async fn deleting_a_missing_topic_with_describe_reports_that_it_is_missing() {
 
 #[tokio::test]
 async fn cluster_action_covers_the_client_apis_that_brokers_send_each_other() {
-    let (node, admin) = furnished().await;
+    let (node, admin) = prepared_node().await;
     create(&admin, vec![allow("node", (ClusterAction, Cluster), CLUSTER_NAME)]).await;
     let fence = kafka_wire::messages::InitProducerIdRequest {
         transactional_id: Some(TRANSACTION.into()),
@@ -678,7 +683,7 @@ async fn cluster_action_covers_the_client_apis_that_brokers_send_each_other() {
             [("node", "broker-2", is_covered), ("node", "test", false), ("ann", "broker-2", false)]
         {
             let errors =
-                Person { client_id, ..Person::new(&node, user) }.errors(version, request.clone()).await;
+                TestUser { client_id, ..TestUser::new(&node, user) }.errors(version, request.clone()).await;
             assert_ne!(
                 errors.iter().any(is_refusal),
                 is_allowed,
@@ -688,8 +693,8 @@ async fn cluster_action_covers_the_client_apis_that_brokers_send_each_other() {
         }
     }
     for (user, count) in [("node", 1), ("ann", 0)] {
-        let client = Person { client_id: "broker-2", ..Person::new(&node, user) };
-        let response = client.ask(0, ListGroupsRequest::default().into()).await;
+        let client = TestUser { client_id: "broker-2", ..TestUser::new(&node, user) };
+        let response = client.call(0, ListGroupsRequest::default().into()).await;
         assert!(matches!(response, Some(Response::ListGroups(it)) if it.groups.len() == count), "{user}");
     }
     drop(admin);

@@ -68,11 +68,11 @@ fn partition_directories_are_found_by_name() {
     let id = uuid::Uuid::from_u128(0x1234);
     let log = bench.open();
     log.belongs_to(id);
-    log.mark_folder().expect("metadata");
+    log.write_partition_metadata().expect("metadata");
     let logs = dir.logs().expect("scanned");
     let names: Vec<_> = logs.iter().map(|found| (found.partition.to_string(), found.topic_id)).collect();
     assert_eq!(names, [("events-0".to_owned(), Some(id)), ("with-dash.and_dot-12".to_owned(), None)]);
-    assert_eq!(dir.doomed_folders().expect("scanned").len(), 1);
+    assert_eq!(dir.dirs_pending_deletion().expect("scanned").len(), 1);
     let text = std::fs::read_to_string(bench.log_path().join("partition.metadata")).expect("the file");
     assert_eq!(text, "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAASNA");
 }
@@ -98,17 +98,17 @@ fn a_deleted_topic_does_not_come_back() {
     let log = bench.open();
     log.append(batch(&["a"]), 0, AppendOrigin::Client).expect("append");
     log.close().expect("close");
-    let doomed = dir.doom_folder(log.dir(), log.partition()).expect("renamed");
+    let to_delete = dir.rename_for_deletion(log.dir(), log.partition()).expect("renamed");
     assert!(dir.logs().expect("scanned").is_empty());
-    assert_eq!(dir.doomed_folders().expect("scanned"), std::slice::from_ref(&doomed));
+    assert_eq!(dir.dirs_pending_deletion().expect("scanned"), std::slice::from_ref(&to_delete));
     // The topic may be created again at once.
     let log = bench.open();
     assert!(contents(&log, 0).is_empty());
-    dir.remove_folder(&doomed).expect("removed");
-    dir.remove_folder(&doomed).expect("gone already");
-    assert!(dir.doomed_folders().expect("scanned").is_empty());
+    dir.remove_partition_dir(&to_delete).expect("removed");
+    dir.remove_partition_dir(&to_delete).expect("gone already");
+    assert!(dir.dirs_pending_deletion().expect("scanned").is_empty());
     let long = TopicPartition::new("t".repeat(249), 7);
     std::fs::create_dir(dir.partition_dir(&long)).expect("a directory");
-    let doomed = dir.doom_folder(&dir.partition_dir(&long), &long).expect("renamed");
-    assert_eq!(doomed.file_name().map(|name| name.len()), Some(255));
+    let to_delete = dir.rename_for_deletion(&dir.partition_dir(&long), &long).expect("renamed");
+    assert_eq!(to_delete.file_name().map(|name| name.len()), Some(255));
 }

@@ -149,7 +149,7 @@ fn response(random: &mut Random, log: &VirtualLog, epoch: i32) -> Response {
 }
 
 /// Executes the actions that change the log, and records the in-flight requests.
-fn carry_out(
+fn execute(
     log: &mut VirtualLog,
     out: &mut Vec<(Peer, u64)>,
     actions: Vec<Action>,
@@ -208,7 +208,7 @@ fn arbitrary_input_never_causes_a_panic() {
         let mut now = 0;
         for step in 0..STEPS {
             let epoch = quorum.epoch();
-            let next = carry_out(&mut log, &mut out, std::mem::take(&mut actions), epoch);
+            let next = execute(&mut log, &mut out, std::mem::take(&mut actions), epoch);
             now += random.below(100);
             let event = next.unwrap_or_else(|| match random.below(8) {
                 0 => Event::Tick,
