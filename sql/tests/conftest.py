@@ -3,8 +3,8 @@
 import os
 
 import pytest
-from asking import EAGER, HTTP, SMALL, User, installed
-from judging import Judge, orders
+from querying import EAGER, HTTP, SMALL, User, installed
+from reference import Reference, orders
 
 from harness.node import Node
 
@@ -34,7 +34,7 @@ def sql(program, node):
 def shop(sql):
     """A topic of orders in small compressed batches, and a DuckDB reference that has them as `orders`."""
     records = orders(6000)
-    return sql.topic(records, 3, batch_num_messages=40, compression_type="lz4"), Judge().load("orders", records)
+    return sql.topic(records, 3, batch_num_messages=40, compression_type="lz4"), Reference().load("orders", records)
 
 
 @pytest.fixture

@@ -6,8 +6,8 @@ import signal
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from asking import PATIENCE, Record, User, child, fresh
-from judging import Judge, assert_same
+from querying import TIMEOUT, Record, User, child, fresh
+from reference import Reference, assert_same
 
 from harness.waiting import wait_until
 
@@ -51,10 +51,10 @@ def sessions_for_duckdb(source: str, key: str, time: str, gap: int) -> str:
 class Comparison:
     """One job for each case. `topics` maps the placeholders in the queries to topics."""
 
-    def __init__(self, sql: User, judge: Judge, cases: Mapping[str, Case], topics: Mapping[str, str]) -> None:
-        self.sql, self.judge, self.cases, self.topics = sql, judge, cases, topics
+    def __init__(self, sql: User, reference: Reference, cases: Mapping[str, Case], topics: Mapping[str, str]) -> None:
+        self.sql, self.reference, self.cases, self.topics = sql, reference, cases, topics
         self.jobs = {label: fresh(label) for label in cases}
-        self.errors = {label: sql.ask(self._statement(label, "idle_timeout = '1 hour'")).error for label in cases}
+        self.errors = {label: sql.query(self._statement(label, "idle_timeout = '1 hour'")).error for label in cases}
         self.running = [label for label in cases if not self.errors[label]]
 
     def _statement(self, label: str, options: str) -> str:
@@ -67,7 +67,7 @@ class Comparison:
         def is_settled() -> bool:
             return all(it["lag"] == 0 or it["state"] == "failed" for it in self.sql("SHOW JOBS"))
 
-        wait_until(is_settled, PATIENCE, "the jobs to catch up", every=1)
+        wait_until(is_settled, TIMEOUT, "the jobs to catch up", every=1)
 
     def finish(self, node_pid: int, records: Mapping[str, list[Record]]) -> None:
         """Kills the jobs, writes the remaining records, and lets the last windows close."""
@@ -85,7 +85,7 @@ class Comparison:
     def check(self, label: str) -> None:
         """The query and the job have DuckDB's rows, and state with a time bound is gone."""
         case, name = self.cases[label], self.jobs[label]
-        expected = self.judge(windows_for_duckdb(case.duckdb or case.query).format(**{it: it for it in self.topics}))
+        expected = self.reference(windows_for_duckdb(case.duckdb or case.query).format(**{it: it for it in self.topics}))
         assert_same(self.sql(case.query.format(**self.topics)), expected, "the query")
         assert not self.errors[label]
         status = self.sql.until(name, state="running", lag=0, waits_for="" if case.kind == "TABLE" else "new records")

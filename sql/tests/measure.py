@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 
-from asking import EAGER, PATIENCE, SEED, SMALL, Record, User, child, installed
 from kazoo.client import KazooClient
+from querying import EAGER, SEED, SMALL, TIMEOUT, Record, User, child, installed
 
 from harness.node import Node
 from harness.paths import ROOT
@@ -93,8 +93,8 @@ def scans(sql: User, topic: str) -> Iterator[Figure]:
         rates = []
         for _ in range(RUNS):
             before = children_seconds()
-            answer = sql.ask(query.format(topic), "--max-seconds", 0)
-            assert answer.code == 0 and answer.end["records"] == BIDS, answer.end
+            reply = sql.query(query.format(topic), "--max-seconds", 0)
+            assert reply.code == 0 and reply.end["records"] == BIDS, reply.end
             rates.append(BIDS / (children_seconds() - before))
         yield f"scan: {name}", f"{round(statistics.median(rates), -4):,.0f}", "1,000,000"
 
@@ -158,7 +158,7 @@ def nexmark(sql: User, node: Node, topic: str) -> Iterator[Figure]:
         rates = f"{round(BIDS / own, -4):,.0f}; including the node's CPU time {round(BIDS / (own + of_node), -4):,.0f}"
         yield f"job: Nexmark's {name}, {written['n']:,} rows", rates, "310,000"
         sql(f"DROP STREAM {name}")
-        sql.admin.delete_topics([name])[name].result(PATIENCE)
+        sql.admin.delete_topics([name])[name].result(TIMEOUT)
 
 
 def latencies(sql: User, node: Node, topic: str) -> Iterator[Figure]:

@@ -4,7 +4,7 @@ import random
 import subprocess
 import time
 
-from asking import PATIENCE, SEED, Record, fresh
+from querying import SEED, TIMEOUT, Record, fresh
 
 from harness import java
 from harness.paths import ROOT
@@ -35,7 +35,7 @@ def test_kafka_streams_joins_the_stream_of_a_job_with_another(jobs, node, tmp_pa
     line = java.command("streams-4.3.1", str(ROOT / "examples/Join.java"), *arguments, options=[f"-Djava.io.tmpdir={tmp_path}"])
     with subprocess.Popen(line) as streams:
         try:
-            wait_until(lambda: len(jobs.read(joined)) >= len(expected), PATIENCE, "the joined records", every=1)
+            wait_until(lambda: len(jobs.read(joined)) >= len(expected), TIMEOUT, "the joined records", every=1)
         finally:
             streams.terminate()
     rows = jobs(f'SELECT j."first".id AS one, j."second".id AS other FROM {joined} j ORDER BY 1, 2')

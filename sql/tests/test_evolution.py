@@ -6,9 +6,9 @@ from decimal import Decimal
 
 import fastavro
 import pytest
-from asking import HTTP, PATIENCE, SMALL, Record, User, fresh
 from confluent_kafka.admin import NewPartitions
-from judging import BEGIN, assert_same
+from querying import HTTP, SMALL, TIMEOUT, Record, User, fresh
+from reference import BEGIN, assert_same
 
 from harness.node import Node
 from schemas.support import call, settings
@@ -75,8 +75,8 @@ def test_a_renamed_field_is_one_column_under_each_of_its_names(registry):
     assert sql(f"SELECT sum(total) AS s FROM {topic}") == [{"s": 12}]
     sql.write(topic, records[2:])
     for name, _ in names:
-        answer = sql.ask(f"SELECT sum({name}) AS s FROM {topic}")
-        assert (answer.rows, answer.end["warnings"]) == ([{"s": 112}], [])
+        reply = sql.query(f"SELECT sum({name}) AS s FROM {topic}")
+        assert (reply.rows, reply.end["warnings"]) == ([{"s": 112}], [])
     assert [it.keys() - {"_partition", "_offset", "_timestamp", "_key"} for it in sql(f"SELECT * FROM {topic}")] == [{"paid"}] * 3
     sql(f"CREATE STREAM {declared} (total BIGINT) WITH (topic = '{topic}')")
     assert job_rows(sql, "STREAM", f"SELECT total FROM {declared}") == [{"total": it} for it in [5, 7, 100]]
@@ -152,8 +152,8 @@ def test_a_job_never_rounds_a_decimal_whose_scale_has_grown(registry):
 
 def test_a_query_widens_a_decimal_for_a_schema_that_the_sample_lacks(registry):
     topic = registry.sql.topic([price(registry, 5, "0.00049"), *[price(registry, 1, "0.1")] * 1100])
-    answer = registry.sql.ask(f"SELECT sum(price)::TEXT AS s FROM {topic}")
-    assert (answer.rows, answer.end["bad"], answer.end["warnings"]) == ([{"s": "110.00049"}], 0, [])
+    reply = registry.sql.query(f"SELECT sum(price)::TEXT AS s FROM {topic}")
+    assert (reply.rows, reply.end["bad"], reply.end["warnings"]) == ([{"s": "110.00049"}], 0, [])
 
 
 def test_a_table_joins_on_a_key_with_a_schema_id(registry):
@@ -200,12 +200,12 @@ def test_a_key_that_moved_to_another_partition_is_one_row(jobs):
     jobs(f"CREATE STREAM {joined} AS {join}")
     jobs(f"CREATE TABLE {counted} AS {count}")
     jobs.caught_up(counted)
-    jobs.admin.create_partitions([NewPartitions(people, 2)])[people].result(PATIENCE)
+    jobs.admin.create_partitions([NewPartitions(people, 2)])[people].result(TIMEOUT)
     moves = [live("ann", "Oslo", 1, 2), live("bob", None, 1, 2), live("cem", "Oslo", 1, 2), live("cem", "Bern", 0, 3)]
     jobs.write(people, [*moves, live("eve", "Rom", 1, 2)])
-    answer = jobs.ask(f"SELECT _key, city FROM {people} ORDER BY _key")
-    assert [tuple(it.values()) for it in answer.rows] == [("ann", "Oslo"), ("cem", "Bern"), ("eve", "Rom")]
-    assert "keys in several partitions" in answer.end["warnings"][0]
+    reply = jobs.query(f"SELECT _key, city FROM {people} ORDER BY _key")
+    assert [tuple(it.values()) for it in reply.rows] == [("ann", "Oslo"), ("cem", "Bern"), ("eve", "Rom")]
+    assert "keys in several partitions" in reply.end["warnings"][0]
     jobs.write(orders, [Record({"who": who}) for who in ["ann", "bob", "cem", "eve"]])
     jobs.caught_up(joined)
     for rows in [jobs.values(joined), jobs(join), job_rows(jobs, "STREAM", join)]:
@@ -218,9 +218,9 @@ def test_a_key_that_moved_to_another_partition_is_one_row(jobs):
 def test_one_record_in_another_encoding_affects_only_itself(jobs):
     sql, copy = jobs, fresh()
     topic = sql.topic([Record(it, it) for it in [b"tea", "café".encode("latin-1"), "café".encode()]])
-    answer = sql.ask(f"SELECT _key, _value FROM {topic}")
-    assert answer.rows == [{"_key": it, "_value": it} for it in ["tea", None, "café"]]
-    assert answer.end["bad"] == 1 and "not UTF-8" in answer.end["text"]
+    reply = sql.query(f"SELECT _key, _value FROM {topic}")
+    assert reply.rows == [{"_key": it, "_value": it} for it in ["tea", None, "café"]]
+    assert reply.end["bad"] == 1 and "not UTF-8" in reply.end["text"]
     sql(f"CREATE STREAM {copy} AS SELECT * FROM {topic}")
     assert sql.caught_up(copy)["bad"] == 0
     assert {(it.key(), it.value()) for it in sql.read(copy)} == {(it.key(), it.value()) for it in sql.read(topic)}

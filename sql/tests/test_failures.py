@@ -9,8 +9,8 @@ import threading
 import time
 
 import pytest
-from asking import PATIENCE, SEED, SMALL, Record, User, child, fresh
-from judging import BEGIN, Judge, assert_same, orders
+from querying import SEED, SMALL, TIMEOUT, Record, User, child, fresh
+from reference import BEGIN, Reference, assert_same, orders
 
 from harness import peers
 from harness.cluster import Cluster
@@ -62,18 +62,18 @@ class Load:
         """Waits until a job has committed once more."""
 
         def committed():
-            return self.sql.ask(f"SELECT sum(committed) AS n FROM __groups WHERE group_id = '_sql-{name}'").rows
+            return self.sql.query(f"SELECT sum(committed) AS n FROM __groups WHERE group_id = '_sql-{name}'").rows
 
-        before = wait_until(committed, PATIENCE, "the offsets")
-        wait_until(lambda: committed() not in (before, []), PATIENCE, f"{name} to go on", every=0.3)
+        before = wait_until(committed, TIMEOUT, "the offsets")
+        wait_until(lambda: committed() not in (before, []), TIMEOUT, f"{name} to go on", every=0.3)
 
-    def judge(self):
+    def reference(self):
         self.ending.set()
-        self.writer.join(PATIENCE)
+        self.writer.join(TIMEOUT)
         assert not self.failure and not self.writer.is_alive()
         # These close every other window, and are in no result.
         self.sql.write(self.topic, [Record({"id": -7}, partition=it, time=BEGIN + 10**9) for it in range(6)])
-        duckdb = Judge().load("orders", self.records)
+        duckdb = Reference().load("orders", self.records)
         for name, (kind, query, emit) in QUERIES.items():
             row = self.sql.caught_up(name)
             assert (row["bad"], row["late"]) == (0, 0)
@@ -109,7 +109,7 @@ def test_jobs_and_their_worker_are_killed_at_random_moments(program):
             worker = wait_until(lambda: worker_of(node))
             victim = worker if turn % 9 == 7 else child(worker, f"--job={name}")
             strike(victim, signal.SIGKILL)
-        load.judge()
+        load.reference()
 
 
 @pytest.mark.timeout(900)
@@ -126,23 +126,23 @@ def test_jobs_move_when_nodes_are_killed_and_a_zombie_writes_nothing(program):
             time.sleep(dice.random() / 4)
             strike(zombie, signal.SIGSTOP)
             try:
-                wait_until(lambda name=name: len(group(sql, name).members) == 2, PATIENCE, "its session to end", every=0.5)
+                wait_until(lambda name=name: len(group(sql, name).members) == 2, TIMEOUT, "its session to end", every=0.5)
                 load.advances(name)
             finally:
                 strike(zombie, signal.SIGCONT)
         # Among the three are the leaders and the coordinators of everything.
         for number in dice.sample(cluster.ids, 3):
-            cluster.wait_in_sync(timeout=PATIENCE)
+            cluster.wait_in_sync(timeout=TIMEOUT)
             time.sleep(dice.random())
             cluster.kill(number)
             for name in QUERIES:
                 load.advances(name)
             cluster.start_node(number)
-        load.judge()
+        load.reference()
 
 
 def group(sql, name):
-    return sql.admin.describe_consumer_groups([f"_sql-{name}"])[f"_sql-{name}"].result(PATIENCE)
+    return sql.admin.describe_consumer_groups([f"_sql-{name}"])[f"_sql-{name}"].result(TIMEOUT)
 
 
 def test_workers_read_on_the_leader_nodes_and_hand_over_at_shutdown(program):
@@ -151,7 +151,7 @@ def test_workers_read_on_the_leader_nodes_and_hand_over_at_shutdown(program):
         topic = sql.topic(orders(60, 6), 6, 3)
         sql(f"CREATE STREAM {name} AS SELECT id FROM {topic}")
         leaders = {
-            number: str(it.leader) for number, it in sql.admin.list_topics(topic, PATIENCE).topics[topic].partitions.items()
+            number: str(it.leader) for number, it in sql.admin.list_topics(topic, TIMEOUT).topics[topic].partitions.items()
         }
 
         def readers():
@@ -162,7 +162,7 @@ def test_workers_read_on_the_leader_nodes_and_hand_over_at_shutdown(program):
             }
 
         sql.until(name, workers="1,2,3", lag=0)
-        wait_until(lambda: readers() == leaders, PATIENCE, "each partition to be read at its leader")
+        wait_until(lambda: readers() == leaders, TIMEOUT, "each partition to be read at its leader")
         # A new coordinator would know the members of the last generation, and wait for their sessions to end.
         leaving = next(number for number in cluster.ids if number != group(sql, name).coordinator.id)
         staying = [str(number) for number in cluster.ids if number != leaving]
@@ -185,7 +185,7 @@ def test_the_same_against_apache_kafka(program):
                 for name in QUERIES:
                     load.advances(name)
                     strike(child(worker.pid, f"--job={name}"), signal.SIGKILL)
-                load.judge()
+                load.reference()
             finally:
                 worker.terminate()
         assert worker.returncode == 0

@@ -9,8 +9,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import fastavro
 import pytest
-from asking import Record, fresh
-from judging import assert_same
+from querying import Record, fresh
+from reference import assert_same
 
 OLD = {
     "type": "record",
@@ -87,9 +87,9 @@ def test_avro_of_several_schemas_is_one_table(sql, registry):
     topic = sql.topic(
         [framed(1, OLD, ORDER), framed(2, NEW, ORDER | {"weight": 1.5}), framed(9, OLD, ORDER), Record(b"\0\0\0\0\1\2")]
     )
-    answer = sql.ask(f"SELECT weight, {FIELDS} FROM {topic}", "--schema-registry", registry)
-    assert answer.rows == [ROW | {"weight": 0.25}, ROW | {"weight": 1.5}, *[dict.fromkeys(["weight", *ROW])] * 2]
-    assert answer.end["bad"] == 2 and f"{topic}-0@2: the registry has no schema 9" in answer.end["text"]
+    reply = sql.query(f"SELECT weight, {FIELDS} FROM {topic}", "--schema-registry", registry)
+    assert reply.rows == [ROW | {"weight": 0.25}, ROW | {"weight": 1.5}, *[dict.fromkeys(["weight", *ROW])] * 2]
+    assert reply.end["bad"] == 2 and f"{topic}-0@2: the registry has no schema 9" in reply.end["text"]
     assert {"column": "_value", "type": "BYTEA"} in sql(f"DESCRIBE {topic}")
 
 
@@ -122,14 +122,14 @@ def test_csv_has_declared_columns(sql):
     lines = [b'1;"a;""b""";2026-01-02 03:04:05', b"2;;", b"x;c;", b"4;too few"]
     topic, name = sql.topic(map(Record, lines)), fresh()
     sql(f"CREATE STREAM {name} (n INT, s VARCHAR, t TIMESTAMP) WITH (topic = '{topic}', format = 'csv', delimiter = ';')")
-    answer = sql.ask(f"SELECT n, s, t FROM {name}")
-    assert [list(row.values()) for row in answer.rows] == [
+    reply = sql.query(f"SELECT n, s, t FROM {name}")
+    assert [list(row.values()) for row in reply.rows] == [
         [1, 'a;"b"', "2026-01-02T03:04:05Z"],
         [2, None, None],
         [None, "c", None],
         [None] * 3,
     ]
-    assert answer.end["bad"] == 2
+    assert reply.end["bad"] == 2
 
 
 def test_text_and_bytes_are_values_without_fields(sql):
@@ -141,9 +141,9 @@ def test_text_and_bytes_are_values_without_fields(sql):
 def test_a_mismatching_value_is_null_and_is_reported(sql):
     topic = sql.topic([Record({"n": "many", "m": 0}), Record(b"{oops"), *[Record({"n": 1, "m": 1})] * 1000])
     sql(f"CREATE STREAM {topic} (n BIGINT, m BIGINT)")
-    answer = sql.ask(f"SELECT n, m FROM {topic} WHERE _offset < 3")
-    assert answer.rows == [{"n": None, "m": 0}, {"n": None, "m": None}, {"n": 1, "m": 1}]
-    assert answer.end["bad"] == 2 and f"{topic}-0@0: its field n is not of type BIGINT" in answer.end["text"]
+    reply = sql.query(f"SELECT n, m FROM {topic} WHERE _offset < 3")
+    assert reply.rows == [{"n": None, "m": 0}, {"n": None, "m": None}, {"n": 1, "m": 1}]
+    assert reply.end["bad"] == 2 and f"{topic}-0@0: its field n is not of type BIGINT" in reply.end["text"]
 
 
 def test_a_declaration_takes_precedence_over_inference(sql):

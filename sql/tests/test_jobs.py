@@ -3,10 +3,10 @@
 import json
 
 import pytest
-from asking import PATIENCE, Record, child, fresh
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewPartitions
-from judging import BEGIN, Judge, assert_same, orders
+from querying import TIMEOUT, Record, child, fresh
+from reference import BEGIN, Reference, assert_same, orders
 
 from harness import java
 from harness.waiting import wait_until
@@ -52,19 +52,20 @@ def test_a_job_agrees_with_the_select_and_duckdb(jobs, kind, query):
     assert jobs.job(name)["lag"] == len(after)
     jobs(f"RESUME {name}")
     jobs.caught_up(name)
-    expected = Judge().load("orders", before + after)(query.format("orders"))
+    expected = Reference().load("orders", before + after)(query.format("orders"))
     assert_same((jobs.values if kind == "STREAM" else jobs.latest)(name), expected, "the topic")
     assert_same(jobs(query.format(topic)), expected, "the SELECT")
     assert_same(jobs(f"SELECT {', '.join(expected[0])} FROM {name}"), expected, "the job's name")
 
 
 def test_the_latest_value_of_each_key(jobs, shop):
-    (topic, judge), name = shop, fresh()
+    (topic, reference), name = shop, fresh()
     columns = "last_value(amount ORDER BY _timestamp, id) AS a, first_value(id ORDER BY price DESC, id) AS b"
     jobs(f"CREATE TABLE {name} AS SELECT _key, {columns} FROM {topic} GROUP BY _key")
     jobs.caught_up(name)
     assert_same(
-        jobs(f"SELECT _key, a, b FROM {name}"), judge(f"SELECT _key, {columns.replace('_value', '')} FROM orders GROUP BY _key")
+        jobs(f"SELECT _key, a, b FROM {name}"),
+        reference(f"SELECT _key, {columns.replace('_value', '')} FROM orders GROUP BY _key"),
     )
 
 
@@ -95,7 +96,7 @@ def test_a_record_joins_the_table_as_of_its_write(jobs, join):
     jobs(f"CREATE STREAM {name} AS {query}")
     jobs.caught_up(name)
     table = "(VALUES ('ann', 3), ('bob', 2)) AS p(_key, level)"
-    expected = Judge().load("orders", records)(query.replace(topic, "orders").replace(f"{people} p", table))
+    expected = Reference().load("orders", records)(query.replace(topic, "orders").replace(f"{people} p", table))
     assert_same(jobs.values(name), expected)
     assert_same(jobs(query), expected)
     jobs.write(people, [Record({"level": 9}, "ann"), Record(None, "bob")])
@@ -151,7 +152,7 @@ def test_bad_records_are_skipped_or_null_and_counted(jobs, choice, written):
 def test_a_znode_written_by_any_client_is_a_job(jobs):
     topic, name = jobs.topic(numbers(1, 2)), fresh()
     path = f"/streams/jobs/{name}"
-    wait_until(lambda: jobs.run("create", path, "SELECT nonsense").returncode == 0, PATIENCE, "the worker's znodes")
+    wait_until(lambda: jobs.run("create", path, "SELECT nonsense").returncode == 0, TIMEOUT, "the worker's znodes")
     jobs.until(name, state="failed", waits_for=f"a job is CREATE STREAM {name} AS")
     assert jobs.run("set", path, f"CREATE STREAM {name} AS SELECT n + 1 AS m FROM {topic}").returncode == 0
     jobs.caught_up(name)
@@ -167,8 +168,8 @@ def test_kafkas_own_tool_shows_the_lag_and_the_worker(jobs, node):
     jobs.write(topic, numbers(0, 1, 1))
     jobs.until(name, state="failed", lag=3)
     tool = "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"
-    said = java.run("kafka-4.3.1", tool, "--bootstrap-server", node.kafka, "--describe", "--group", f"_sql-{name}").stdout
-    (line,) = [line.split() for line in said.splitlines() if topic in line]
+    output = java.run("kafka-4.3.1", tool, "--bootstrap-server", node.kafka, "--describe", "--group", f"_sql-{name}").stdout
+    (line,) = [line.split() for line in output.splitlines() if topic in line]
     assert line[:6] == [f"_sql-{name}", topic, "0", "1", "4", "3"] and line[-1] == "zoolog-sql"
 
 
@@ -176,7 +177,7 @@ def test_new_partitions_are_consumed(jobs):
     topic, name = jobs.topic(numbers(1)), fresh()
     jobs(f"CREATE TABLE {name} AS SELECT sum(n) AS s FROM {topic}")
     jobs.caught_up(name)
-    jobs.admin.create_partitions([NewPartitions(topic, 2)])[topic].result(PATIENCE)
+    jobs.admin.create_partitions([NewPartitions(topic, 2)])[topic].result(TIMEOUT)
     jobs.write(topic, [Record({"n": 2}, partition=1)])
     jobs.caught_up(name)
     assert jobs.latest(name) == [{"s": 3}]
@@ -209,10 +210,10 @@ def test_a_job_does_not_ignore_data_loss(jobs, lost):
     jobs.until(name, state="paused")
     jobs.write(topic, numbers(2, 3))
     if lost == "offsets":
-        jobs.admin.delete_consumer_groups([f"_sql-{name}"])[f"_sql-{name}"].result(PATIENCE)
+        jobs.admin.delete_consumer_groups([f"_sql-{name}"])[f"_sql-{name}"].result(TIMEOUT)
     else:
         (deleting,) = jobs.admin.delete_records([TopicPartition(topic, 0, 2)]).values()
-        deleting.result(PATIENCE)
+        deleting.result(TIMEOUT)
     jobs(f"RESUME {name}")
     jobs.until(name, state="failed", waits_for="are missing" if lost == "offsets" else "was deleted before the job read it")
     assert jobs.values(name) == [{"n": 1}]

@@ -2,29 +2,29 @@
 
 from pathlib import Path
 
-from asking import Record
+from querying import Record
 
 ENDLESS = "SELECT sum(a * b) FROM generate_series(1, 1000000) AS x(a), generate_series(1, 1000000) AS y(b)"
 
 
 def test_rows_are_bounded(sql, shop):
-    cut = sql.ask(f"SELECT id FROM {shop[0]}", "--max-rows", 7)
+    cut = sql.query(f"SELECT id FROM {shop[0]}", "--max-rows", 7)
     assert (len(cut.rows), cut.code) == (7, 1) and cut.end["text"].startswith("incomplete: the limit of 7 rows")
-    whole = sql.ask(f"SELECT id FROM {shop[0]} LIMIT 7", "--max-rows", 7)
+    whole = sql.query(f"SELECT id FROM {shop[0]} LIMIT 7", "--max-rows", 7)
     assert (len(whole.rows), whole.code, whole.end["incomplete"]) == (7, 0, None)
-    assert len(sql.ask("SELECT * FROM generate_series(1, 20000)").rows) == 10_000
+    assert len(sql.query("SELECT * FROM generate_series(1, 20000)").rows) == 10_000
 
 
 def test_reads_are_bounded_and_the_result_covers_what_was_read(sql):
     topic = sql.topic([Record({"n": n, "fill": "x" * 10_000}) for n in range(600)], batch_num_messages=10)
-    cut = sql.ask(f"SELECT count(*) AS n FROM {topic}", "--max-read", 2)
+    cut = sql.query(f"SELECT count(*) AS n FROM {topic}", "--max-read", 2)
     (read,) = cut.end["read"]
     assert cut.code == 1 and "--max-read" in cut.end["incomplete"]
     assert 0 < cut.rows[0]["n"] == read["next"] < read["end"] == 600
 
 
 def test_time_is_bounded_even_where_nothing_is_read(sql):
-    cut = sql.ask(ENDLESS, "--max-seconds", 1)
+    cut = sql.query(ENDLESS, "--max-seconds", 1)
     assert cut.code == 1 and "--max-seconds" in cut.end["incomplete"]
 
 

@@ -6,9 +6,9 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta, timezone
 
 import pytest
-from asking import SEED, Record
 from differential import Case, Comparison, sessions_for_duckdb
-from judging import BEGIN, Judge
+from querying import SEED, Record
+from reference import BEGIN, Reference
 
 COUNT, HALF = 2400, 1200
 COLUMNS = {
@@ -112,7 +112,8 @@ def generate():
 @pytest.fixture(scope="module")
 def comparison(sql, node):
     messy, clean = map(list, zip(*generate(), strict=True))
-    with contextlib.closing(Comparison(sql, Judge().load("t", clean, COLUMNS), CASES, {"t": sql.topic(messy[:HALF], 2)})) as it:
+    reference = Reference().load("t", clean, COLUMNS)
+    with contextlib.closing(Comparison(sql, reference, CASES, {"t": sql.topic(messy[:HALF], 2)})) as it:
         it.finish(node.process.pid, {"t": messy[HALF:]})
         yield it
 

@@ -9,10 +9,10 @@ import random
 from datetime import UTC, datetime
 
 import pytest
-from asking import SEED, Record
 from differential import Case, Comparison, sessions_for_duckdb
-from judging import BEGIN, Judge
 from measure import NEXMARK
+from querying import SEED, Record
+from reference import BEGIN, Reference
 
 COLUMNS = {
     "person": "id BIGINT, name TEXT, city TEXT, state TEXT, dateTime TIMESTAMP",
@@ -123,15 +123,15 @@ def generate():
 
 @pytest.fixture(scope="module")
 def comparison(sql, node):
-    judge, topics, rest = Judge(), {}, {}
-    judge.database.execute("CREATE MACRO to_char(t, f) AS strftime(t, f)")
-    judge.database.execute("CREATE MACRO regexp_match(t, p) AS [regexp_extract(t, p, 1), regexp_extract(t, p, 2)]")
+    reference, topics, rest = Reference(), {}, {}
+    reference.database.execute("CREATE MACRO to_char(t, f) AS strftime(t, f)")
+    reference.database.execute("CREATE MACRO regexp_match(t, p) AS [regexp_extract(t, p, 1), regexp_extract(t, p, 2)]")
     for name, records in generate().items():
         half = len(records) if name == "side" else len(records) // 2
         topics[name], rest[name] = sql.topic(records[:half], 2), records[half:]
         sql(f"CREATE {'TABLE' if name == 'side' else 'STREAM'} {topics[name]} ({COLUMNS[name]})")
-        judge.load(name, records, dict(it.split() for it in COLUMNS[name].split(",")))
-    with contextlib.closing(Comparison(sql, judge, CASES, topics)) as it:
+        reference.load(name, records, dict(it.split() for it in COLUMNS[name].split(",")))
+    with contextlib.closing(Comparison(sql, reference, CASES, topics)) as it:
         it.finish(node.process.pid, rest)
         yield it
 

@@ -5,9 +5,9 @@ import random
 import time
 
 import pytest
-from asking import PATIENCE, SEED, Record, fresh
 from differential import Case, Comparison
-from judging import BEGIN, Judge
+from querying import SEED, TIMEOUT, Record, fresh
+from reference import BEGIN, Reference
 
 from harness.waiting import wait_until
 
@@ -91,7 +91,7 @@ def test_an_idle_job_releases_its_rows_and_a_tombstone_stays_behind_them(jobs):
     topic, name = jobs.topic([at(2, "a", id=1), at(1, "a", id=1), Record(None, "a"), at(3, "b", id=2)], linger_ms=1000), fresh()
     query = f"SELECT * FROM {topic} QUALIFY row_number() OVER (PARTITION BY id ORDER BY ts) = 1"
     jobs(f"CREATE STREAM {name} WITH (idle_timeout = '1 second', partitions = 1) AS {query}")
-    wait_until(lambda: len(jobs.read(name)) == 3, PATIENCE, every=0.3)
+    wait_until(lambda: len(jobs.read(name)) == 3, TIMEOUT, every=0.3)
     assert [(it.key(), it.value() is None) for it in jobs.read(name)] == [(b"a", False), (b"a", True), (b"b", False)]
 
 
@@ -99,7 +99,7 @@ def test_lag_forgets_a_key_after_its_time_to_live(jobs):
     topic, name = jobs.topic([Record({"v": 1})]), fresh()
     jobs(f"CREATE STREAM {name} WITH (state_ttl = '1 second') AS SELECT lag(v) OVER (ORDER BY _offset) AS before FROM {topic}")
     jobs.caught_up(name)
-    wait_until(lambda: jobs.state(name).keys() == {b"job"}, PATIENCE, every=0.3)
+    wait_until(lambda: jobs.state(name).keys() == {b"job"}, TIMEOUT, every=0.3)
     jobs.write(topic, [Record({"v": 2}), Record({"v": 3})], linger_ms=1000)
     jobs.caught_up(name)
     assert [it["before"] for it in jobs.values(name)] == [None, None, 2]
@@ -110,14 +110,14 @@ def test_deduplication_before_windows_on_another_time_takes_the_first_row_to_arr
     unique = f"SELECT ts FROM {topic} QUALIFY row_number() OVER (PARTITION BY id ORDER BY _timestamp) = 1"
     windows = "SELECT count(*) AS n FROM TUMBLE(u, ts, INTERVAL '10 seconds') GROUP BY window_start"
     jobs(f"CREATE STREAM {name} AS WITH u AS ({unique}) {windows} EMIT FINAL")
-    assert wait_until(lambda: jobs.values(name), PATIENCE, every=0.3) == [{"n": 1}]
+    assert wait_until(lambda: jobs.values(name), TIMEOUT, every=0.3) == [{"n": 1}]
 
 
 @pytest.fixture(scope="module")
 def comparison(sql, node):
     records = list(generate())
-    judge = Judge().load("t", records, COLUMNS)
-    with contextlib.closing(Comparison(sql, judge, CASES, {"t": sql.topic(records[:HALF], 3)})) as it:
+    reference = Reference().load("t", records, COLUMNS)
+    with contextlib.closing(Comparison(sql, reference, CASES, {"t": sql.topic(records[:HALF], 3)})) as it:
         it.finish(node.process.pid, {"t": records[HALF:]})
         yield it
 

@@ -1,7 +1,7 @@
 """Packages built with `--sql` install the binary where `zoolog` finds it."""
 
-from asking import User
 from packages.tools import needs, run
+from querying import User
 
 from harness.paths import server_binary
 

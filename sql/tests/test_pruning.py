@@ -5,8 +5,8 @@ from collections import Counter
 from datetime import UTC, datetime
 
 import pytest
-from asking import SEED
-from judging import BEGIN, Judge, assert_same, orders, plain
+from querying import SEED
+from reference import BEGIN, Reference, assert_same, orders, plain
 
 COUNT = 12_000
 
@@ -41,23 +41,24 @@ def condition(dice, times, depth=0):
 @pytest.fixture(scope="module", params=[2000, 400_000], ids=["nearly in order", "far out of order"])
 def disordered(sql, request):
     records = orders(COUNT, disorder_ms=request.param)
-    return sql.topic(records, 3, batch_num_messages=25), Judge().load("orders", records)
+    return sql.topic(records, 3, batch_num_messages=25), Reference().load("orders", records)
 
 
 def test_every_pruned_query_equals_the_full_scan_and_duckdb(sql, disordered):
-    topic, judge = disordered
+    topic, reference = disordered
     dice = random.Random(SEED)
-    times = [f"TIMESTAMP '{row['_timestamp']}'" for row in judge("SELECT _timestamp FROM orders WHERE id % 97 = 0 ORDER BY id")]
+    sampled = reference("SELECT _timestamp FROM orders WHERE id % 97 = 0 ORDER BY id")
+    times = [f"TIMESTAMP '{row['_timestamp']}'" for row in sampled]
     conditions = [condition(dice, times) for _ in range(50)] + [f"_timestamp >= {time}" for time in times[::30]]
     # An aggregate's FILTER is not pushed down, so this reads everything.
     sums = ", ".join(
         f"count(*) FILTER (WHERE {it}) AS n{at}, sum(id) FILTER (WHERE {it}) AS s{at}" for at, it in enumerate(conditions)
     )
-    full = sql.ask(f"SELECT {sums} FROM {topic}")
-    assert full.end["records"] == COUNT and full.rows == judge(f"SELECT {sums} FROM orders")
+    full = sql.query(f"SELECT {sums} FROM {topic}")
+    assert full.end["records"] == COUNT and full.rows == reference(f"SELECT {sums} FROM orders")
     outcomes = Counter()
     for at, it in enumerate(conditions):
-        pruned = sql.ask(f"SELECT count(*) AS n, sum(id) AS s FROM {topic} WHERE {it}")
+        pruned = sql.query(f"SELECT count(*) AS n, sum(id) AS s FROM {topic} WHERE {it}")
         assert pruned.rows == [{"n": full.rows[0][f"n{at}"], "s": full.rows[0][f"s{at}"]}], it
         outcomes[pruned.end["records"] < COUNT and pruned.rows[0]["n"] > 0] += 1
     assert outcomes[True] >= 5, "too few queries were pruned to show anything"
@@ -65,18 +66,18 @@ def test_every_pruned_query_equals_the_full_scan_and_duckdb(sql, disordered):
 
 @pytest.mark.parametrize("where", ["true", "status = 'failed'", "id % 1000 = 7", "_partition = 1 AND paid"])
 def test_the_newest_rows_are_the_newest_however_times_are_ordered(sql, disordered, where):
-    topic, judge = disordered
+    topic, reference = disordered
     query = f"SELECT id, _timestamp FROM {{}} WHERE {where} ORDER BY _timestamp DESC, id LIMIT 20 OFFSET 2"
-    assert plain(sql(query.format(topic))) == plain(judge(query.format("orders")))
+    assert plain(sql(query.format(topic))) == plain(reference(query.format("orders")))
 
 
 def test_a_selective_query_reads_little(sql, shop):
-    topic, judge = shop
-    assert sql.ask(f"SELECT * FROM {topic} ORDER BY _timestamp DESC LIMIT 5").end["records"] < 200
-    assert sql.ask(f"SELECT * FROM {topic} WHERE _partition = 1 AND _offset = 70").end["records"] == 1
-    assert sql.ask(f"SELECT * FROM {topic} WHERE _timestamp > now() - INTERVAL '1 hour'").end["bytes"] == 0
+    topic, reference = shop
+    assert sql.query(f"SELECT * FROM {topic} ORDER BY _timestamp DESC LIMIT 5").end["records"] < 200
+    assert sql.query(f"SELECT * FROM {topic} WHERE _partition = 1 AND _offset = 70").end["records"] == 1
+    assert sql.query(f"SELECT * FROM {topic} WHERE _timestamp > now() - INTERVAL '1 hour'").end["bytes"] == 0
     plan = [row["plan"] for row in sql(f"EXPLAIN SELECT id FROM {topic} WHERE _partition = 2 AND _offset BETWEEN 5 AND 9")]
     assert plan[-3:] == [f"skips {topic}-0", f"skips {topic}-1", f"reads {topic}-2 from 5 to 9"]
     late = "SELECT id FROM {} WHERE _timestamp > TIMESTAMP '2023-11-14 22:23:00.000500'"
-    assert_same(sql(late.format(topic)), judge(late.format("orders")))
-    assert sql.ask(late.format(topic)).end["records"] < 600
+    assert_same(sql(late.format(topic)), reference(late.format("orders")))
+    assert sql.query(late.format(topic)).end["records"] < 600

@@ -3,9 +3,9 @@
 import json
 
 import pytest
-from asking import PATIENCE, Record, fresh
 from confluent_kafka.admin import ConfigResource, NewTopic
-from judging import BEGIN, assert_same
+from querying import TIMEOUT, Record, fresh
+from reference import BEGIN, assert_same
 
 
 def test_values_that_the_sample_lacked_pass_unchanged(jobs):
@@ -41,12 +41,12 @@ def test_timestamps_keys_headers_and_tombstones_are_kept(jobs, options, deleted)
 def test_the_output_topic_has_the_settings_of_the_input(jobs):
     topic, name = fresh(), fresh()
     settings = {"max.message.bytes": "2000000", "cleanup.policy": "compact", "retention.ms": "-1"}
-    jobs.admin.create_topics([NewTopic(topic, 1, 1, config=settings)])[topic].result(PATIENCE)
+    jobs.admin.create_topics([NewTopic(topic, 1, 1, config=settings)])[topic].result(TIMEOUT)
     jobs.write(topic, [Record({"text": "x" * 1_500_000, "n": n}, "k") for n in (2, 1)], message_max_bytes=2_000_000)
     jobs(f"CREATE STREAM {name} WITH (on_error = 'topic') AS SELECT repeat(text, n) AS t FROM {topic}")
     assert jobs.caught_up(name)["bad"] == len(jobs.read(name)) == len(jobs.read(f"{name}-errors")) == 1
     (described,) = jobs.admin.describe_configs([ConfigResource("topic", name)]).values()
-    assert {key: described.result(PATIENCE)[key].value for key in settings} == settings
+    assert {key: described.result(TIMEOUT)[key].value for key in settings} == settings
 
 
 def test_csv_output_is_read_back(jobs):
@@ -122,8 +122,8 @@ def test_a_joined_table_follows_updates_and_the_recreation_of_its_topic(jobs):
     jobs.write(table, [Record({"team": 2}, "a"), Record({"team": 1}, "b"), Record(None, "b")])
     jobs.write(topic, [Record({"n": 1}), Record({"n": 2})])
     jobs.caught_up(name)
-    jobs.admin.delete_topics([table])[table].result(PATIENCE)
-    jobs.admin.create_topics([NewTopic(table, 1, 1)])[table].result(PATIENCE)
+    jobs.admin.delete_topics([table])[table].result(TIMEOUT)
+    jobs.admin.create_topics([NewTopic(table, 1, 1)])[table].result(TIMEOUT)
     jobs.write(table, [Record({"team": 2}, "c")] * 9)
     jobs.write(topic, [Record({"n": 2})])
     jobs.caught_up(name)

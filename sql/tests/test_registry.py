@@ -4,8 +4,8 @@ import base64
 import json
 import urllib.request
 
-from asking import HTTP, PATIENCE, SMALL, Answer, Record, User
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
+from querying import HTTP, SMALL, TIMEOUT, QueryResult, Record, User
 from test_doors import LOGINS, post
 
 from harness.node import Node
@@ -20,7 +20,7 @@ def test_the_registry_of_the_cluster_needs_no_flag(program):
         assert sql(query) == [{"item": "tea"}]
         body, headers = json.dumps({"sql": query}).encode(), {"Content-Type": "application/json"}
         with urllib.request.urlopen(urllib.request.Request(f"http://{node.http}/sql", body, headers), timeout=SECONDS) as lines:
-            assert Answer.of(lines).rows == [{"item": "tea"}]
+            assert QueryResult.of(lines).rows == [{"item": "tea"}]
 
 
 def test_an_external_registry_gives_a_query_only_the_schemas_that_its_user_may_read(program):
@@ -32,7 +32,7 @@ def test_an_external_registry_gives_a_query_only_the_schemas_that_its_user_may_r
             topic = root.topic()
             resource = ResourceType.TOPIC, topic, ResourcePatternType.LITERAL
             right = AclBinding(*resource, "User:ann", "*", AclOperation.READ, AclPermissionType.ALLOW)
-            root.admin.create_acls([right])[right].result(PATIENCE)
+            root.admin.create_acls([right])[right].result(TIMEOUT)
             ann, admin = ({"Authorization": "Basic " + base64.b64encode(it).decode()} for it in [b"ann:a", b"root:r"])
             own = register(registry, f"{topic}-value", record("Order"))
             root.write(topic, [Record(b"\0" + own.to_bytes(4) + b"\6tea")])
@@ -41,5 +41,5 @@ def test_an_external_registry_gives_a_query_only_the_schemas_that_its_user_may_r
             root.write(topic, [Record(b"\0" + foreign.to_bytes(4) + b"\0\2")])
             assert post(node, f"SELECT * FROM {topic}", admin).rows[1]["salary"] == 1
             for statement in [f"SELECT * FROM {topic}", f"DESCRIBE {topic}"]:
-                answer = post(node, statement, ann)
-                assert "requires Describe" in answer.error and "salary" not in str(answer)
+                reply = post(node, statement, ann)
+                assert "requires Describe" in reply.error and "salary" not in str(reply)

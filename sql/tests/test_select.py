@@ -4,9 +4,9 @@ import json
 import signal
 
 import pytest
-from asking import PATIENCE, Answer, Record, fresh
 from confluent_kafka import Consumer, TopicPartition
-from judging import assert_same, plain
+from querying import TIMEOUT, QueryResult, Record, fresh
+from reference import assert_same, plain
 
 QUERIES = [
     "SELECT id, customer, amount, price, paid, status, tags, ship FROM {}",
@@ -26,47 +26,47 @@ QUERIES = [
 
 @pytest.mark.parametrize("query", QUERIES)
 def test_a_query_gives_what_duckdb_gives(sql, shop, query):
-    topic, judge = shop
-    assert_same(sql(query.format(topic)), judge(query.format("orders")))
+    topic, reference = shop
+    assert_same(sql(query.format(topic)), reference(query.format("orders")))
 
 
 def test_rows_come_in_their_order(sql, shop):
-    topic, judge = shop
+    topic, reference = shop
     query = "SELECT id, amount FROM {} ORDER BY amount DESC NULLS LAST, id LIMIT 50 OFFSET 3"
-    assert plain(sql(query.format(topic))) == plain(judge(query.format("orders")))
+    assert plain(sql(query.format(topic))) == plain(reference(query.format("orders")))
 
 
 @pytest.mark.parametrize("time", ["_timestamp", "at_ms"])
 def test_tumble_gives_each_record_its_window(sql, shop, time):
-    topic, judge = shop
+    topic, reference = shop
     ours = sql(f"SELECT window_start, window_end, count(*) AS n FROM TUMBLE({topic}, {time}, INTERVAL '1' MINUTE) GROUP BY 1, 2")
     start = "time_bucket(INTERVAL 1 MINUTE, _timestamp)"
     assert_same(
         ours,
-        judge(
+        reference(
             f"SELECT {start} AS window_start, {start} + INTERVAL 1 MINUTE AS window_end, count(*) AS n FROM orders GROUP BY ALL"
         ),
     )
 
 
 def test_the_end_event_reports_how_far_was_read(sql, shop):
-    topic, judge = shop
-    end = sql.ask(f"SELECT count(*) FROM {topic}").end
-    counts = {row["_partition"]: row["n"] for row in judge("SELECT _partition, count(*) AS n FROM orders GROUP BY 1")}
+    topic, reference = shop
+    end = sql.query(f"SELECT count(*) FROM {topic}").end
+    counts = {row["_partition"]: row["n"] for row in reference("SELECT _partition, count(*) AS n FROM orders GROUP BY 1")}
     assert {it["partition"]: it["next"] for it in end["read"]} == counts
     assert end["incomplete"] is None and f"read up to {topic}-0@{counts[0] - 1}, " in end["text"]
 
 
 def test_only_what_is_committed_is_seen(sql):
     topic, producer = sql.topic(), sql.producer(transactional_id=fresh())
-    producer.init_transactions(PATIENCE)
+    producer.init_transactions(TIMEOUT)
     for number, end in [(1, producer.commit_transaction), (2, producer.abort_transaction), (3, None)]:
         producer.begin_transaction()
         sql.write(topic, [Record({"n": number})], producer)
         if end:
-            end(PATIENCE)
+            end(TIMEOUT)
     assert sql(f"SELECT n FROM {topic}") == [{"n": 1}]
-    producer.abort_transaction(PATIENCE)
+    producer.abort_transaction(TIMEOUT)
 
 
 def test_headers_keep_their_order_and_their_bytes(sql):
@@ -89,7 +89,7 @@ def test_a_table_is_the_latest_record_of_each_key(sql):
     assert sql(f"SELECT n FROM {name} WHERE _offset < 2") == []
     assert {"name": name, "topic": topic, "format": "json"} in sql("SHOW TABLES")
     sql(f"DROP TABLE {name}")
-    assert sql.ask(f"SELECT n FROM {name}").code == 3 and len(sql.read(topic)) == 5
+    assert sql.query(f"SELECT n FROM {name}").code == 3 and len(sql.read(topic)) == 5
 
 
 def test_znodes_and_the_offsets_of_groups_are_tables(sql, shop):
@@ -130,8 +130,8 @@ def test_a_continuous_query_emits_new_records(sql, ends):
         lines = [next(events), next(events)]
         if not limit:
             process.send_signal(signal.SIGINT)
-        answer = Answer.of([*lines, *events], process.wait(PATIENCE))
-    assert (answer.rows, answer.code, answer.end["rows"]) == ([{"n": 3}, {"n": 5}], 0, 2)
+        reply = QueryResult.of([*lines, *events], process.wait(TIMEOUT))
+    assert (reply.rows, reply.code, reply.end["rows"]) == ([{"n": 3}, {"n": 5}], 0, 2)
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,8 @@ import random
 import signal
 import time
 
-from asking import PATIENCE, SEED, Record, child, fresh
-from judging import BEGIN, Judge, assert_same
+from querying import SEED, TIMEOUT, Record, child, fresh
+from reference import BEGIN, Reference, assert_same
 from test_failures import strike, worker_of
 
 from harness.waiting import wait_until
@@ -57,20 +57,20 @@ def test_aggregates_over_a_table_match_the_query_and_duckdb_after_kills(jobs, no
             if step == moment:
                 strike(victim, signal.SIGKILL)
     current = [it for it in {it.key: it for it in records}.values() if it.value]
-    duckdb = Judge().load("t", current, COLUMNS)
+    duckdb = Reference().load("t", current, COLUMNS)
     for name, query in names.items():
         expected = duckdb(query.format("t").replace("first_value", "first"))
         assert jobs.caught_up(name)["bad"] == 0
         assert_same(jobs.latest(name), expected, query)
         assert_same(jobs(query.format(topic)), expected, query)
     grouped, _, total, _ = names
-    wait_until(lambda: len(jobs.state(grouped)) == len(current) + 1, PATIENCE, "one state record per row", every=0.5)
+    wait_until(lambda: len(jobs.state(grouped)) == len(current) + 1, TIMEOUT, "one state record per row", every=0.5)
 
     jobs.write(topic, [Record(None, it.key, it.partition) for it in current])
     for name in names:
         jobs.caught_up(name)
         assert jobs.latest(name) == ([{"n": 0, "s": None, "c": None}] if name == total else [])
-        wait_until(lambda name=name: jobs.state(name).keys() == {b"job"}, PATIENCE, "the state to be empty", every=0.5)
+        wait_until(lambda name=name: jobs.state(name).keys() == {b"job"}, TIMEOUT, "the state to be empty", every=0.5)
 
 
 def test_two_jobs_compute_an_aggregate_of_an_aggregate(jobs):
@@ -79,9 +79,9 @@ def test_two_jobs_compute_an_aggregate_of_an_aggregate(jobs):
     assert "with CREATE TABLE" in jobs.refused(f"CREATE TABLE {outer} AS SELECT n, count(*) FROM ({counts}) GROUP BY n")
     jobs(f"CREATE TABLE {inner} AS {counts}")
     jobs(f"CREATE TABLE {outer} AS SELECT n, count(*) AS keys FROM {inner} GROUP BY n")
-    wait_until(lambda: len(jobs.latest(outer)) == 2, PATIENCE, every=0.3)
+    wait_until(lambda: len(jobs.latest(outer)) == 2, TIMEOUT, every=0.3)
     jobs.write(topic, [Record({"k": "a"})])
-    wait_until(lambda: jobs.latest(outer) == [{"n": 2, "keys": 2}], PATIENCE, every=0.3)
+    wait_until(lambda: jobs.latest(outer) == [{"n": 2, "keys": 2}], TIMEOUT, every=0.3)
 
 
 def test_an_invalid_update_stops_the_job_or_removes_its_row(jobs):

@@ -5,9 +5,9 @@ import json
 import pytest
 import version1
 import version2
-from asking import PATIENCE, Record, fresh
 from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import NewTopic
+from querying import TIMEOUT, Record, fresh
 
 
 @pytest.mark.parametrize("version", [version1, version2], ids=["1", "2"])
@@ -16,7 +16,7 @@ def test_stored_jobs_keep_their_state_and_their_output_format(jobs, version):
     version.write(jobs, is_first=True)
     for name, job in stored.items():
         state, (topic,) = f"_sql-{name}-state", json.loads(job["znode"])["tables"]
-        jobs.admin.create_topics([NewTopic(state, 1, 1)])[state].result(PATIENCE)
+        jobs.admin.create_topics([NewTopic(state, 1, 1)])[state].result(TIMEOUT)
         jobs.write(state, [Record(value.encode(), key) for key, value in job["state"].items()])
         consumer = Consumer({**jobs.settings, "group.id": f"_sql-{name}"})
         consumer.commit(offsets=[TopicPartition(topic, 0, 1)], asynchronous=False)

@@ -6,7 +6,7 @@ import struct
 from decimal import Decimal
 
 import pytest
-from asking import Record, fresh
+from querying import Record, fresh
 
 BIG = [18446744073709551615, 18446744073709551614, 1234567890123456789]
 TIMES = [{"ts": "2026-03-01T08:00:00Z"}, {"ts": "2026-03-01T13:00:00.123456+01:00"}]

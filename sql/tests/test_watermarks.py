@@ -5,8 +5,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from asking import PATIENCE, SMALL, Record, User, fresh
 from confluent_kafka import KafkaException
+from querying import SMALL, TIMEOUT, Record, User, fresh
 
 from harness.cluster import Cluster
 from harness.waiting import wait_until
@@ -34,7 +34,7 @@ def counts(sql, name):
 
 def test_a_partition_with_an_open_transaction_is_not_idle(jobs):
     topic, producer = jobs.topic([at(1)], 2), jobs.producer(transactional_id=fresh())
-    producer.init_transactions(PATIENCE)
+    producer.init_transactions(TIMEOUT)
     producer.begin_transaction()
     jobs.write(topic, [at(30, 1)], producer)
     jobs.write(topic, [at(70)])
@@ -42,8 +42,8 @@ def test_a_partition_with_an_open_transaction_is_not_idle(jobs):
     jobs.until(name, lag=0, waits_for=f"an open transaction or unread records in partition {topic}-1")
     # Several rounds must pass after the idle timeout.
     time.sleep(3)
-    producer.commit_transaction(PATIENCE)
-    assert wait_until(lambda: counts(jobs, name), PATIENCE) == [2] and jobs.job(name)["late"] == 0
+    producer.commit_transaction(TIMEOUT)
+    assert wait_until(lambda: counts(jobs, name), TIMEOUT) == [2] and jobs.job(name)["late"] == 0
 
 
 def test_rejected_rows_and_future_times_do_not_advance_the_watermark(jobs):
@@ -59,15 +59,15 @@ def test_rejected_rows_and_future_times_do_not_advance_the_watermark(jobs):
 def test_a_busy_partition_whose_rows_are_all_rejected_becomes_idle(jobs):
     topic, producer = jobs.topic([at(1, ok=True), at(70, ok=True)], 2), jobs.producer()
     name = count_per_minute(jobs, topic, "idle_timeout = '2 seconds'", "ok")
-    assert wait_until(lambda: jobs.write(topic, [at(2, 1, ok=False)], producer) or counts(jobs, name), PATIENCE) == [1]
+    assert wait_until(lambda: jobs.write(topic, [at(2, 1, ok=False)], producer) or counts(jobs, name), TIMEOUT) == [1]
 
 
 def test_the_last_window_of_a_quiet_topic_closes_once_the_wall_clock_has_passed_it(jobs):
     topic = jobs.topic([at(1), at(2), Record({"ts": int(time.time() + 3600) * 1000})])
     name = count_per_minute(jobs, topic, "idle_timeout = '1 second', on_idle = 'close'")
-    assert wait_until(lambda: counts(jobs, name), PATIENCE) == [2]
+    assert wait_until(lambda: counts(jobs, name), TIMEOUT) == [2]
     jobs.write(topic, [at(61)])
-    wait_until(lambda: counts(jobs, name) == [2, 1], PATIENCE)
+    wait_until(lambda: counts(jobs, name) == [2, 1], TIMEOUT)
 
 
 def test_a_backlog_is_not_buffered_while_another_partition_holds_the_watermark(jobs):
@@ -83,19 +83,19 @@ def test_deduplication_reports_an_earlier_duplicate_and_expires_its_state(jobs):
     topic, name = jobs.topic([at(5, id=1), at(6, id=1), at(4, id=1)], linger_ms=1000), fresh()
     query = f"SELECT * FROM {topic} QUALIFY row_number() OVER (PARTITION BY id ORDER BY ts) = 1"
     jobs(f"CREATE STREAM {name} WITH (idle_timeout = '1 second') AS {query}")
-    assert wait_until(lambda: jobs.values(name), PATIENCE, every=0.3) == [at(4, id=1).value]
+    assert wait_until(lambda: jobs.values(name), TIMEOUT, every=0.3) == [at(4, id=1).value]
     jobs.write(topic, [at(3, id=1)])
     assert jobs.caught_up(name)["late"] == 1
     jobs(f"CREATE OR REPLACE STREAM {name} WITH (idle_timeout = '1 second', state_ttl = '1 second') AS {query}")
-    wait_until(lambda: jobs.state(name).keys() == {b"job", b"clock"}, PATIENCE)
+    wait_until(lambda: jobs.state(name).keys() == {b"job", b"clock"}, TIMEOUT)
     jobs.write(topic, [at(7, id=1)])
-    wait_until(lambda: jobs.values(name) == [at(4, id=1).value, at(7, id=1).value], PATIENCE, every=0.3)
+    wait_until(lambda: jobs.values(name) == [at(4, id=1).value, at(7, id=1).value], TIMEOUT, every=0.3)
 
 
 def write_transactions(sql, topic, partition, pause, ending):
     """Commits records whose event time runs 20 times as fast as the clock, and returns their number."""
     producer, count = sql.producer(transactional_id=fresh(), transaction_timeout_ms=300_000), 0
-    producer.init_transactions(PATIENCE)
+    producer.init_transactions(TIMEOUT)
     while not ending.is_set():
         record = at(int((time.monotonic() - ending.start) * 20), partition)
         producer.begin_transaction()
@@ -118,20 +118,20 @@ def test_no_record_is_late_with_transactional_producers_and_a_frozen_node(progra
         with ThreadPoolExecutor() as pool:
             writers = [pool.submit(write_transactions, sql, topic, *it, ending) for it in enumerate([0.3, 0.3, 8])]
             try:
-                wait_until(lambda: counts(sql, name), PATIENCE, "the first window", every=1)
-                frozen = cluster.nodes[sql.admin.list_topics(topic, PATIENCE).topics[topic].partitions[1].leader]
+                wait_until(lambda: counts(sql, name), TIMEOUT, "the first window", every=1)
+                frozen = cluster.nodes[sql.admin.list_topics(topic, TIMEOUT).topics[topic].partitions[1].leader]
                 frozen.pause()
                 try:
                     time.sleep(35)
                 finally:
                     frozen.resume()
                 closed = len(counts(sql, name))
-                wait_until(lambda: len(counts(sql, name)) > closed, PATIENCE, "windows after the outage", every=1)
+                wait_until(lambda: len(counts(sql, name)) > closed, TIMEOUT, "windows after the outage", every=1)
             finally:
                 ending.set()
         written = 3 + sum(it.result() for it in writers)
         # The markers of the last transactions must be written before the lag can show them.
-        wait_until(lambda: len(sql.read(topic)) == written, PATIENCE, "the last commits")
+        wait_until(lambda: len(sql.read(topic)) == written, TIMEOUT, "the last commits")
         sql.write(topic, [at(YEAR, partition) for partition in range(3)])
         assert sql.caught_up(name)["late"] == 0
         assert sum(counts(sql, name)) == written

@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any
 
-from asking import EAGER, PATIENCE, SMALL, Record, User, installed
 from confluent_kafka.admin import NewTopic
+from querying import EAGER, SMALL, TIMEOUT, Record, User, installed
 
 from harness.node import Node
 
@@ -33,7 +33,7 @@ def write(sql: User, is_first: bool) -> None:
         values = [{"n": 1, "x": 0.5, "o": {"a": 1}, "later": None}]
         topics = [NewTopic(name, 1, 1, config={"retention.ms": "-1"}) for name in ["v1_json", "v1_avro"]]
         for creating in sql.admin.create_topics(topics).values():
-            creating.result(PATIENCE)
+            creating.result(TIMEOUT)
     sql.write("v1_json", [Record(it, "k", time=START + 40_000 * at, headers=[("h", b"")]) for at, it in enumerate(values)])
     sql.write("v1_avro", [Record(b"\0\0\0\0\1" + struct.pack("<f", 21.3) + b"\x02\xfe\x7f")])
 

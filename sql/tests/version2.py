@@ -3,8 +3,8 @@
 import json
 from pathlib import Path
 
-from asking import PATIENCE, Record, User
 from confluent_kafka.admin import NewTopic
+from querying import TIMEOUT, Record, User
 from version1 import START, record
 
 FIXTURE = Path(__file__).with_suffix(".json")
@@ -26,7 +26,7 @@ def write(sql: User, is_first: bool) -> None:
     if is_first:
         topics = [NewTopic(name, 1, 1, config={"retention.ms": "-1"}) for name in ["v2_json", "v2_avro"]]
         for creating in sql.admin.create_topics(topics).values():
-            creating.result(PATIENCE)
+            creating.result(TIMEOUT)
     sql.write("v2_json", [Record({"id": key, "ts": START + 1000 * second}, "k", time=START) for key, second in rows])
     sql.write("v2_avro", [Record(b"\0\0\0\0\1\x02", time=START)])
 

@@ -2,7 +2,7 @@
 use crate::core::Core;
 use crate::ensemble::Ensemble;
 use crate::members;
-use crate::order::{ForwardRejection, Forwarded, LeaderDecision, decode_leader_requests, encode_verdict};
+use crate::order::{ForwardRejection, Forwarded, LeaderDecision, decode_leader_requests, encode_decision};
 use crate::replica::{Correction, ErrorResponder, QuorumRequest};
 use crate::state::Owner;
 use crate::timeline::Timeline;
@@ -162,9 +162,9 @@ async fn serve_envelope(core: &Arc<Core>, envelope: EnvelopeRequest) -> Envelope
     let message = match forwarded.reconfigs.pop() {
         Some(reconfig) => members::serve(core, epoch, reconfig).await,
         None => match decide_and_confirm(core, forwarded).await {
-            Ok(verdicts) => ForwardedResults {
+            Ok(decisions) => ForwardedResults {
                 error_code: ErrorCode::NONE,
-                verdicts: verdicts.iter().map(encode_verdict).collect(),
+                decisions: decisions.iter().map(encode_decision).collect(),
                 supported_level: core.config.supported_level.0,
             },
             Err(error) => return refuse(error),
@@ -204,10 +204,10 @@ async fn decide_and_confirm(
     message: ForwardedWrites,
 ) -> Result<Vec<LeaderDecision>, ErrorCode> {
     let epoch = message.leader_epoch;
-    let verdicts = decide_all(core, message)?;
-    let depends_on_tree = verdicts.iter().any(|verdict| matches!(verdict, LeaderDecision::Reply { .. }));
+    let decisions = decide_all(core, message)?;
+    let depends_on_tree = decisions.iter().any(|decision| matches!(decision, LeaderDecision::Reply { .. }));
     match !depends_on_tree || core.order.wait_for_leadership_confirmation(epoch).await {
-        true => Ok(verdicts),
+        true => Ok(decisions),
         false => Err(ErrorCode::NOT_CONTROLLER),
     }
 }
@@ -223,9 +223,9 @@ fn decide_all(core: &Arc<Core>, message: ForwardedWrites) -> Result<Vec<LeaderDe
         requests: decode_leader_requests(message.requests).ok_or(ErrorCode::INVALID_REQUEST)?,
     };
     match core.order.decide_forwarded(&core.state, forwarded) {
-        Ok(verdicts) => {
+        Ok(decisions) => {
             core.dispatch_queued();
-            Ok(verdicts)
+            Ok(decisions)
         }
         Err(ForwardRejection::NotLeading) => Err(ErrorCode::NOT_CONTROLLER),
         Err(ForwardRejection::Gap) => Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER),

@@ -29,7 +29,7 @@ use tokio::sync::mpsc;
 
 /// The error message for a SQL request when the binary is missing.
 pub const SQL_IS_MISSING: &str = "SQL requires the zoolog-sql binary, which is not installed. Run \
-                                  `cargo xtask build` in the source tree. It takes about 15 minutes on two cores. Then \
+                                  `cargo xtask build` in the source tree. Then \
                                   copy target/release/zoolog-sql to the directory that contains zoolog";
 /// How many queries run at a time; further ones are rejected.
 pub(super) const QUERIES_MAX: usize = 4;

@@ -110,10 +110,10 @@ async fn forward_to_leader(
     };
     let (_, response) =
         kafka_wire::decode_prefixed::<ForwardedResults>(response).map_err(|_| ReconfigError::Unknown)?;
-    match response.verdicts.first() {
-        Some(verdict) if verdict.error == DONE => Ok(Zxid(verdict.position)),
-        Some(verdict) => {
-            Err(ErrorCode::from_code(verdict.error).map_or(ReconfigError::Unknown, ReconfigError::Refused))
+    match response.decisions.first() {
+        Some(decision) if decision.error == DONE => Ok(Zxid(decision.position)),
+        Some(decision) => {
+            Err(ErrorCode::from_code(decision.error).map_or(ReconfigError::Unknown, ReconfigError::Refused))
         }
         // A leader that runs an older version ignores requests that it does not know.
         None => Err(ReconfigError::Refused(ErrorCode::Unimplemented)),
@@ -126,12 +126,12 @@ pub(crate) async fn serve(core: &Arc<Core>, epoch: i32, request: ForwardedReconf
         Some((auth, request)) => change(core, epoch, &auth, &request).await,
         None => Err(ReconfigError::Refused(ErrorCode::MarshallingError)),
     };
-    let verdict = match changed {
+    let decision = match changed {
         Ok(zxid) => ForwardedResult { position: zxid.0, error: DONE, ..Default::default() },
         Err(ReconfigError::Refused(error)) => ForwardedResult { error: error.code(), ..Default::default() },
         Err(ReconfigError::Unknown) => ForwardedResult { error: UNKNOWN, ..Default::default() },
     };
-    ForwardedResults { verdicts: vec![verdict], ..Default::default() }
+    ForwardedResults { decisions: vec![decision], ..Default::default() }
 }
 
 fn encode(auth: &[AuthId], request: &ReconfigRequest) -> ForwardedReconfig {

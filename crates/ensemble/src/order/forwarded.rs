@@ -54,16 +54,16 @@ impl Order {
         }
         state.touch_sessions(touched_sessions, owner);
         let (reading, time_ms) = (state.read(), self.clock.wall_ms());
-        let mut verdicts = Vec::with_capacity(requests.len());
+        let mut decisions = Vec::with_capacity(requests.len());
         for (number, request) in (first..).zip(&requests) {
             let origin = origin(number);
-            let verdict = match sequencer.mark_seen(origin) {
+            let decision = match sequencer.mark_seen(origin) {
                 true => self.decide_request(&mut sequencer, state, &reading.tree, time_ms, origin, request),
                 false => Ok(LeaderDecision::Seen { position: sequencer.next_offset() }),
             };
-            verdicts.push(verdict.map_err(ForwardRejection::Failed)?);
+            decisions.push(decision.map_err(ForwardRejection::Failed)?);
         }
-        Ok(verdicts)
+        Ok(decisions)
     }
 
     fn decide_request(

@@ -32,12 +32,12 @@ impl Order {
         state: &State,
         leader_epoch: i32,
         number: i64,
-        verdicts: Vec<LeaderDecision>,
+        decisions: Vec<LeaderDecision>,
         reported_ms: u64,
     ) {
         let mut sequencer = self.sequencer.lock();
         self.contact_ms.fetch_max(reported_ms, Ordering::Relaxed);
-        if sequencer.forwards.decide(leader_epoch, number, verdicts) {
+        if sequencer.forwards.decide(leader_epoch, number, decisions) {
             self.wakes.decided();
         }
         let reading = state.read();

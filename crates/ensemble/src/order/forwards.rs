@@ -23,7 +23,7 @@ const GATHERED: i64 = 32;
 struct Forward {
     request: LeaderRequest,
     done: Completion,
-    verdict: Option<LeaderDecision>,
+    decision: Option<LeaderDecision>,
 }
 
 /// One node's forwarded requests, oldest first.
@@ -90,7 +90,7 @@ impl Forwards {
         if self.waiting.len() >= WAITING_MAX {
             return Err(done);
         }
-        self.waiting.push_back(Forward { request, done, verdict: None });
+        self.waiting.push_back(Forward { request, done, decision: None });
         Ok(())
     }
 
@@ -108,7 +108,7 @@ impl Forwards {
         self.unsent = self.first;
         for forward in &mut self.waiting {
             // An earlier leader's result may be based on entries that its successor does not have.
-            forward.verdict = None;
+            forward.decision = None;
         }
     }
 
@@ -164,14 +164,14 @@ impl Forwards {
     }
 
     /// Records the results for the requests from `number` on. Returns whether the applier may be waiting for one of them.
-    pub(crate) fn decide(&mut self, leader_epoch: i32, number: i64, verdicts: Vec<LeaderDecision>) -> bool {
+    pub(crate) fn decide(&mut self, leader_epoch: i32, number: i64, decisions: Vec<LeaderDecision>) -> bool {
         if self.leader_epoch != Some(leader_epoch) {
             return false;
         }
-        for (number, verdict) in (number..).zip(verdicts) {
+        for (number, decision) in (number..).zip(decisions) {
             let Ok(index) = usize::try_from(number - self.first) else { continue };
             if let Some(forward) = self.waiting.get_mut(index) {
-                forward.verdict = Some(verdict);
+                forward.decision = Some(decision);
             }
         }
         std::mem::take(&mut self.undecided)
@@ -183,7 +183,7 @@ impl Forwards {
         if self.cut_off {
             return None;
         }
-        let result = match &self.waiting.front()?.verdict {
+        let result = match &self.waiting.front()?.decision {
             Some(LeaderDecision::Reply { position, result }) if *position <= applied_end => result.clone(),
             // Had it been logged before this position, applying its transaction would have removed it from the queue. It was
             // therefore rejected, but the reason is lost.
@@ -200,15 +200,15 @@ impl Forwards {
         if index >= self.waiting.len() {
             return Matched::NoWaiter;
         }
-        let known = |forward: &Forward| forward.verdict.is_some();
+        let known = |forward: &Forward| forward.decision.is_some();
         if !self.cut_off && !self.waiting.iter().take(index + 1).all(known) {
             self.undecided = true;
             return Matched::NotYet;
         }
         let mut due = Vec::with_capacity(index);
         for _ in 0..index {
-            if let Some(Forward { done, verdict, .. }) = self.pop() {
-                let result = match verdict {
+            if let Some(Forward { done, decision, .. }) = self.pop() {
+                let result = match decision {
                     Some(LeaderDecision::Reply { result, .. }) => result,
                     _ => Err(Refusal::NotServing),
                 };
@@ -217,8 +217,8 @@ impl Forwards {
         }
         match self.pop() {
             None => Matched::NoWaiter,
-            Some(Forward { done, verdict, .. }) => {
-                let plan = match verdict {
+            Some(Forward { done, decision, .. }) => {
+                let plan = match decision {
                     Some(LeaderDecision::Sequenced { plan, .. }) => Some(plan),
                     _ => None,
                 };

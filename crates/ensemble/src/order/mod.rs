@@ -24,7 +24,7 @@ mod submission;
 pub(crate) use completion::Halt;
 pub(crate) use forwarded::{ForwardRejection, Forwarded};
 pub(crate) use forwards::Outgoing;
-pub(crate) use requests::{LeaderDecision, decode_leader_requests, decode_verdict, encode_verdict};
+pub(crate) use requests::{LeaderDecision, decode_decision, decode_leader_requests, encode_decision};
 pub(crate) use service::Service;
 
 use crate::log::ApplyQueue;

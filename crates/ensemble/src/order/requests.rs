@@ -400,8 +400,8 @@ fn decode_acl(wire: &[ForwardedAcl]) -> Option<AclList> {
 }
 
 /// Converts a decision to its wire format. A success without a transaction contains only check results, so their count is enough.
-pub(crate) fn encode_verdict(verdict: &LeaderDecision) -> ForwardedResult {
-    match verdict {
+pub(crate) fn encode_decision(decision: &LeaderDecision) -> ForwardedResult {
+    match decision {
         LeaderDecision::Sequenced { zxid, plan } => ForwardedResult {
             kind: SEQUENCED,
             position: zxid.0,
@@ -432,7 +432,7 @@ pub(crate) fn encode_verdict(verdict: &LeaderDecision) -> ForwardedResult {
 }
 
 /// Decodes a decision. Returns `None` if it is malformed.
-pub(crate) fn decode_verdict(wire: &ForwardedResult) -> Option<LeaderDecision> {
+pub(crate) fn decode_decision(wire: &ForwardedResult) -> Option<LeaderDecision> {
     let position = wire.position;
     match wire.kind {
         SEQUENCED => {
@@ -583,7 +583,7 @@ mod tests {
     fn every_decision_round_trips() {
         let refused = |error| Err(Refusal::Tree(Refused { error, index: 2 }));
         let response = |result| LeaderDecision::Reply { position: 12, result };
-        let verdicts = [
+        let decisions = [
             LeaderDecision::Sequenced {
                 zxid: Zxid(9),
                 plan: vec![Planned::Create(0), Planned::Check].into(),
@@ -599,8 +599,8 @@ mod tests {
             response(Err(Refusal::SessionMoved)),
             response(Err(Refusal::NotServing)),
         ];
-        for verdict in verdicts {
-            assert_eq!(decode_verdict(&encode_verdict(&verdict)), Some(verdict));
+        for decision in decisions {
+            assert_eq!(decode_decision(&encode_decision(&decision)), Some(decision));
         }
     }
 }

@@ -190,12 +190,12 @@ impl Sequencer {
             Decision::Reply(result) => Ok(LeaderDecision::Reply { position: self.next_offset, result }),
             Decision::Txn(epoch, mut prepared) => {
                 // The results are not needed on this node.
-                let verdict = LeaderDecision::Sequenced {
+                let decision = LeaderDecision::Sequenced {
                     zxid: prepared.txn.zxid,
                     plan: std::mem::take(&mut prepared.plan),
                 };
                 self.queue_txn(epoch, prepared, None, Some(origin))?;
-                Ok(verdict)
+                Ok(decision)
             }
         }
     }

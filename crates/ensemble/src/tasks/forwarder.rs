@@ -3,7 +3,7 @@
 //! Invariants: envelopes are sent in request order, and their responses arrive in that order. At most [`IN_FLIGHT_MAX`] are in
 //! flight. An envelope without a response is resent; the leader uses the request numbers to detect duplicates and gaps.
 use crate::core::Core;
-use crate::order::{LeaderDecision, Outgoing, decode_verdict};
+use crate::order::{LeaderDecision, Outgoing, decode_decision};
 use crate::tasks::lease;
 use crate::tasks::reports::Reports;
 use kafka_wire::messages::EnvelopeRequest;
@@ -116,12 +116,14 @@ async fn next_response(
     let Some(oldest) = flights.front_mut() else { return std::future::pending().await };
     let response = (&mut oldest.calling).await;
     let flight = flights.pop_front()?;
-    let verdicts = match response {
+    let decisions = match response {
         Ok(Response::Envelope(envelope)) if !envelope.error_code.is_error() => envelope
             .response_data
             .and_then(|data| kafka_wire::decode_prefixed::<ForwardedResults>(data).ok())
-            .map(|(_, verdicts)| verdicts)
-            .filter(|verdicts| !verdicts.error_code.is_error() && verdicts.verdicts.len() == flight.count),
+            .map(|(_, decisions)| decisions)
+            .filter(|decisions| {
+                !decisions.error_code.is_error() && decisions.decisions.len() == flight.count
+            }),
         Ok(Response::Envelope(envelope)) if envelope.error_code == ErrorCode::DUPLICATE_VOTER => {
             let node = core.config.node_id;
             core.fail(format!(
@@ -135,7 +137,7 @@ async fn next_response(
             None
         }
     };
-    Some((flight, verdicts))
+    Some((flight, decisions))
 }
 
 /// The number of the last request in flight to an epoch's leader; 0 if there is none.
@@ -190,15 +192,15 @@ fn settle(core: &Arc<Core>, flight: &InFlightEnvelope, reply: Option<ForwardedRe
     if let Some(response) = &reply {
         core.levels.report_leader(response.supported_level);
     }
-    let verdicts: Option<Vec<LeaderDecision>> =
-        reply.and_then(|reply| reply.verdicts.iter().map(decode_verdict).collect());
-    let Some(verdicts) = verdicts else {
+    let decisions: Option<Vec<LeaderDecision>> =
+        reply.and_then(|reply| reply.decisions.iter().map(decode_decision).collect());
+    let Some(decisions) = decisions else {
         if flight.count > 0 {
             core.order.send_again([(flight.leader_epoch, flight.first)]);
         }
         core.state.forget_reports();
         return false;
     };
-    core.order.settle(&core.state, flight.leader_epoch, flight.first, verdicts, flight.reported_ms);
+    core.order.settle(&core.state, flight.leader_epoch, flight.first, decisions, flight.reported_ms);
     true
 }

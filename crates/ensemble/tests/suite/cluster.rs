@@ -198,9 +198,9 @@ async fn forwarded_requests_after_a_gap_wait_for_the_missing_ones() {
         let request_data = kafka_wire::encode_prefixed(&requests, 0).unwrap();
         let envelope = EnvelopeRequest { request_data, ..Default::default() };
         let Response::Envelope(response) = leader.serve_peer(envelope.into(), 0).await else { panic!() };
-        let verdicts = response.response_data.ok_or(response.error_code)?;
-        let (_, verdicts) = kafka_wire::decode_prefixed::<ForwardedResults>(verdicts).unwrap();
-        Ok(verdicts.verdicts[0].kind)
+        let decisions = response.response_data.ok_or(response.error_code)?;
+        let (_, decisions) = kafka_wire::decode_prefixed::<ForwardedResults>(decisions).unwrap();
+        Ok(decisions.decisions[0].kind)
     };
     const REPLY: i8 = 1;
     assert_eq!(forward(2, 1).await, Err(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER));

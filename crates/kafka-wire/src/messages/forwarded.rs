@@ -61,7 +61,7 @@ messages! {
 
     ForwardedResults [0] flexible [0+] {
         error_code: ErrorCode [0+];
-        verdicts: Vec<ForwardedResult> [0+];
+        decisions: Vec<ForwardedResult> [0+];
         supported_level: i16 [0+] tag 0 [0+];
     }
 

@@ -54,7 +54,7 @@ async fn probe(id: i32, member: Member, peers: Peers) -> Server {
     let election_port = TcpStream::connect((member.address.host.as_str(), member.election_port));
     let state = match tokio::time::timeout(CONNECT_TIMEOUT, election_port).await {
         Ok(Ok(_)) => State::Apache,
-        _ => match node_query::call(peers, member.address.clone(), Vec::new()).await {
+        _ => match node_query::query(peers, member.address.clone(), Vec::new()).await {
             Reply::Report(report) => {
                 State::Zoolog { is_serving: report.is_serving, is_migrating: report.is_migrating }
             }

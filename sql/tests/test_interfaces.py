@@ -12,10 +12,10 @@ import subprocess
 import sys
 
 import pytest
-from asking import EAGER, HTTP, PATIENCE, SMALL, Answer, Record, User, child, children, fresh, installed
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
-from judging import assert_same, orders
 from playwright.sync_api import expect, sync_playwright
+from querying import EAGER, HTTP, SMALL, TIMEOUT, QueryResult, Record, User, child, children, fresh, installed
+from reference import assert_same, orders
 
 from console.conftest import QUIET
 from harness.cluster import Cluster
@@ -38,7 +38,7 @@ LOGINS = {
 
 @contextlib.contextmanager
 def posted(node, statement, headers=None):
-    with contextlib.closing(http.client.HTTPConnection(node.http, timeout=PATIENCE)) as connection:
+    with contextlib.closing(http.client.HTTPConnection(node.http, timeout=TIMEOUT)) as connection:
         connection.request(
             "POST", "/sql", json.dumps({"sql": statement}), {"Content-Type": "application/json", **(headers or {})}
         )
@@ -48,7 +48,7 @@ def posted(node, statement, headers=None):
 
 def post(node, statement, headers=None):
     with posted(node, statement, headers) as response:
-        return Answer.of(response, response.status)
+        return QueryResult.of(response, response.status)
 
 
 def queries(node):
@@ -57,9 +57,9 @@ def queries(node):
 
 def test_http_returns_the_same_as_the_command_line(sql, node, shop):
     for query in [f"SELECT * FROM {shop[0]}", f"DESCRIBE {shop[0]}", "SELECT _key FROM __znodes WHERE _key = '/brokers'"]:
-        answer = post(node, query)
-        assert (answer.code, answer.error) == (200, None)
-        assert_same(answer.rows, sql(query))
+        reply = post(node, query)
+        assert (reply.code, reply.error) == (200, None)
+        assert_same(reply.rows, sql(query))
     assert "there is no topic nope" in post(node, "SELECT * FROM nope").error
     assert "needs more than 1024 MiB" in post(node, "SELECT length(repeat('x', 2000000000))").error
     assert "10000 rows" in post(node, "SELECT * FROM generate_series(1, 20000)").end["incomplete"]
@@ -72,7 +72,7 @@ def test_one_node_serves_queries_for_the_whole_cluster(program):
         assert post(node, f"SELECT count(*) AS n FROM {topic}").rows == [{"n": 300}]
         assert post(node, "SELECT count(*) > 9 AS some FROM __znodes").rows == [{"some": True}]
         assert post(node, f"CREATE STREAM {name} WITH (replicas = 3) AS SELECT id FROM {topic}").end["warnings"] == []
-        wait_until(lambda: [it["lag"] for it in post(node, "SHOW JOBS").rows] == [0], PATIENCE, every=0.3)
+        wait_until(lambda: [it["lag"] for it in post(node, "SHOW JOBS").rows] == [0], TIMEOUT, every=0.3)
         for statement in [f"PAUSE {name}", f"DROP STREAM {name}"]:
             assert post(node, statement).error is None
         assert post(node, "SHOW JOBS").rows == [] and len(sql.read(name)) == 300
@@ -90,7 +90,7 @@ def test_a_query_that_crashes_returns_an_error(node, shop):
     with posted(node, f"SELECT id FROM {shop[0]} EMIT CHANGES") as response:
         (pid,) = wait_until(lambda: queries(node))
         os.kill(pid, signal.SIGKILL)
-        assert "SIGKILL" in Answer.of(response).error
+        assert "SIGKILL" in QueryResult.of(response).error
 
 
 def test_other_origins_and_unreachable_ports_are_rejected(node):
@@ -118,7 +118,7 @@ def test_a_client_on_another_host_is_read_only(program):
         ]
         for change in changes:
             assert "Changes require a login" in post(node, change, ELSEWHERE).error
-        assert sql.ask("DESCRIBE new").code == 3 and sql.caught_up("kept")
+        assert sql.query("DESCRIBE new").code == 3 and sql.caught_up("kept")
 
 
 @pytest.fixture(scope="module")
@@ -130,7 +130,7 @@ def guarded(program):
         right = AclBinding(
             ResourceType.TOPIC, hers, ResourcePatternType.LITERAL, "User:ann", "*", AclOperation.READ, AclPermissionType.ALLOW
         )
-        root.admin.create_acls([right])[right].result(PATIENCE)
+        root.admin.create_acls([right])[right].result(TIMEOUT)
         yield node, root, hers, secret
 
 
@@ -191,11 +191,11 @@ def test_an_authenticated_worker_runs_no_world_writable_job(guarded):
     with root.start("sql", "--worker", "w", *flags) as worker:
         try:
             root(f"CREATE STREAM copied AS SELECT n FROM {secret}", *flags)
-            wait_until(lambda: status() == [("failed", 1, "/streams is world-writable")], PATIENCE, every=0.3)
+            wait_until(lambda: status() == [("failed", 1, "/streams is world-writable")], TIMEOUT, every=0.3)
             for path in ["/streams", "/streams/jobs", "/streams/jobs/copied"]:
                 done = root.run("set", path, "--acl", "auth::cdrwa,world:anyone:r")
                 assert done.returncode == 0, done.stderr
-            wait_until(lambda: status()[0][:2] == ("running", 0), PATIENCE, every=0.3)
+            wait_until(lambda: status()[0][:2] == ("running", 0), TIMEOUT, every=0.3)
         finally:
             worker.terminate()
     assert [message.value() for message in root.read("copied")] == [b'{"n":2}']
@@ -221,17 +221,17 @@ def test_a_worker_ends_with_its_node(program):
     with Node(SMALL, binary=program) as node:
         worker = os.pidfd_open(wait_until(lambda: child(node.process.pid, "--attached")))
         node.kill()
-        assert select.select([worker], [], [], PATIENCE)[0]
+        assert select.select([worker], [], [], TIMEOUT)[0]
         os.close(worker)
 
 
 def test_the_console_has_an_editor(sql, node):
     topic = sql.topic([Record({"n": 2**62 + 1, "text": "<img src=x>"})])
     chromium = next(filter(None, map(shutil.which, ["chromium", "chromium-browser", "google-chrome"])))
-    expect.set_options(timeout=PATIENCE * 1000)
+    expect.set_options(timeout=TIMEOUT * 1000)
     with sync_playwright() as playwright:
         page, troubles = playwright.chromium.launch(executable_path=chromium, args=QUIET).new_page(), []
-        page.set_default_timeout(PATIENCE * 1000)
+        page.set_default_timeout(TIMEOUT * 1000)
         page.on("pageerror", troubles.append)
         page.goto(f"http://{node.http}/console/#/topics?name={topic}")
         page.get_by_role("button", name="Query with SQL").click()
@@ -248,7 +248,7 @@ def test_the_console_has_an_editor(sql, node):
             sql.write(topic, [Record({"text": "fresh"})])
             return page.get_by_role("cell", name="fresh").count()
 
-        wait_until(is_followed, PATIENCE, every=0.3)
+        wait_until(is_followed, TIMEOUT, every=0.3)
         page.get_by_role("button", name="Stop").click()
         expect(page.get_by_text("Stopped.")).to_be_visible()
     assert not troubles

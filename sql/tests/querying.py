@@ -20,7 +20,7 @@ from harness.paths import ROOT, server_binary
 from harness.waiting import wait_until
 
 SEED = int(os.environ.get("ZOOLOG_SEED", "2181"))
-PATIENCE = 120.0
+TIMEOUT = 120.0
 TARGET = ROOT / "sql" / "target"
 # Tests share their host with builds, which would starve a low-priority process.
 EAGER = {"ZOOLOG_SQL_NICE": "0"}
@@ -37,13 +37,13 @@ def installed(with_sql: bool = True) -> Iterator[Path]:
     programs = {"zoolog": server_binary()}
     if with_sql:
         programs["zoolog-sql"] = Path(os.environ.get("ZOOLOG_SQL_BIN", TARGET / "release" / "zoolog-sql"))
-    with TemporaryDirectory(dir=TARGET, prefix="installed-") as folder:
+    with TemporaryDirectory(dir=TARGET, prefix="installed-") as directory:
         for name, program in programs.items():
             try:
-                os.link(program, Path(folder) / name)
+                os.link(program, Path(directory) / name)
             except OSError:
-                shutil.copy(program, Path(folder) / name)
-        yield Path(folder) / "zoolog"
+                shutil.copy(program, Path(directory) / name)
+        yield Path(directory) / "zoolog"
 
 
 def fresh(prefix: str = "t") -> str:
@@ -80,7 +80,7 @@ class Record:
 
 
 @dataclass(frozen=True)
-class Answer:
+class QueryResult:
     """The events of a statement."""
 
     rows: list[Row]
@@ -89,11 +89,11 @@ class Answer:
     code: int
 
     @staticmethod
-    def of(lines: Iterable[bytes], code: int = 0) -> "Answer":
+    def of(lines: Iterable[bytes], code: int = 0) -> "QueryResult":
         """Parses lines of JSON."""
         events = [json.loads(line) for line in lines]
         last = events[-1] if events else {}
-        return Answer([event["row"] for event in events if "row" in event], last.get("end", {}), last.get("error"), code)
+        return QueryResult([event["row"] for event in events if "row" in event], last.get("end", {}), last.get("error"), code)
 
 
 class User:
@@ -110,35 +110,35 @@ class User:
     def run(self, *words: object, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
         """Runs a command to completion."""
         line = [str(self.program), *map(str, words)]
-        return subprocess.run(line, input=stdin, env=self.environment, capture_output=True, timeout=PATIENCE, check=False)
+        return subprocess.run(line, input=stdin, env=self.environment, capture_output=True, timeout=TIMEOUT, check=False)
 
     def start(self, *words: object) -> subprocess.Popen[bytes]:
         """Starts a long-running command."""
         line = [str(self.program), *map(str, words)]
         return subprocess.Popen(line, env=self.environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
 
-    def ask(self, statement: str, *flags: object) -> Answer:
+    def query(self, statement: str, *flags: object) -> QueryResult:
         """Runs a statement, which may fail."""
         done = self.run("sql", "-o", "events", *flags, statement)
-        answer = Answer.of(done.stdout.splitlines(), done.returncode)
-        return answer if answer.end or not done.returncode else Answer(answer.rows, {}, done.stderr.decode(), done.returncode)
+        reply = QueryResult.of(done.stdout.splitlines(), done.returncode)
+        return reply if reply.end or not done.returncode else QueryResult(reply.rows, {}, done.stderr.decode(), done.returncode)
 
     def __call__(self, statement: str, *flags: object) -> list[Row]:
         """All rows of a statement that succeeds."""
-        answer = self.ask(statement, "--max-rows", 0, "--max-seconds", 0, *flags)
-        assert answer.code == 0, (statement, answer.error, answer.end)
-        return answer.rows
+        reply = self.query(statement, "--max-rows", 0, "--max-seconds", 0, *flags)
+        assert reply.code == 0, (statement, reply.error, reply.end)
+        return reply.rows
 
     def refused(self, statement: str, *flags: object) -> str:
         """Why a statement fails."""
-        answer = self.ask(statement, *flags)
-        assert answer.code in (1, 3) and answer.error, (statement, answer)
-        return answer.error
+        reply = self.query(statement, *flags)
+        assert reply.code in (1, 3) and reply.error, (statement, reply)
+        return reply.error
 
     def topic(self, records: Iterable[Record] = (), partitions: int = 1, copies: int = 1, **producing: object) -> str:
         """A new topic with these records, which it keeps however old they are."""
         name = fresh()
-        self.admin.create_topics([NewTopic(name, partitions, copies, config={"retention.ms": "-1"})])[name].result(PATIENCE)
+        self.admin.create_topics([NewTopic(name, partitions, copies, config={"retention.ms": "-1"})])[name].result(TIMEOUT)
         self.write(name, records, **producing)
         return name
 
@@ -161,17 +161,17 @@ class User:
                 timestamp=record.time,
                 headers=record.headers or [],
             )
-        assert producer.flush(PATIENCE) == 0 and not failures, failures[:3]
+        assert producer.flush(TIMEOUT) == 0 and not failures, failures[:3]
 
     def read(self, topic: str) -> list[Any]:
         """The committed records of a topic, read by an independent consumer."""
         settings = {**self.settings, "group.id": fresh(), "enable.partition.eof": True, "enable.auto.commit": False}
         consumer: Any = Consumer(settings | {"fetch.wait.max.ms": 10})
-        left = set(consumer.list_topics(topic, PATIENCE).topics[topic].partitions)
+        left = set(consumer.list_topics(topic, TIMEOUT).topics[topic].partitions)
         consumer.assign([TopicPartition(topic, partition, -2) for partition in left])
         messages = []
         while left:
-            message = consumer.poll(PATIENCE)
+            message = consumer.poll(TIMEOUT)
             if not message.error():
                 messages.append(message)
             elif message.error().code() == KafkaError._PARTITION_EOF:
@@ -198,7 +198,7 @@ class User:
 
     def job(self, name: str) -> Row:
         """The row of SHOW JOBS; empty while the cluster is unavailable."""
-        return next((row for row in self.ask("SHOW JOBS").rows if row["job"] == name), {})
+        return next((row for row in self.query("SHOW JOBS").rows if row["job"] == name), {})
 
     def until(self, name: str, **wanted: object) -> Row:
         """Waits until a job has these values. Strings match as substrings."""
@@ -209,7 +209,7 @@ class User:
             return all(it in row.get(key, "") if isinstance(it, str) else it == row.get(key) for key, it in wanted.items())
 
         try:
-            wait_until(fits, PATIENCE, every=0.3)
+            wait_until(fits, TIMEOUT, every=0.3)
         except AssertionError:
             raise AssertionError(f"{name} is not {wanted}, but {seen[0]}") from None
         return seen[0]

@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 import duckdb
-from asking import SEED, Record, Row
+from querying import SEED, Record, Row
 
 BEGIN = 1_700_000_000_000
 CUSTOMERS = ["ann", "bob", "cem", "dörte", "eve", "o'hara", 'say "hi"', "💡"]
@@ -50,17 +50,17 @@ def orders(count: int, partitions: int = 3, disorder_ms: int = 3000, first: int 
     return made
 
 
-class Judge:
+class Reference:
     """DuckDB with the same records."""
 
     def __init__(self) -> None:
         self.database = duckdb.connect(config={"threads": 1, "autoinstall_known_extensions": False})
 
-    def load(self, name: str, records: Iterable[Record], columns: Mapping[str, str] = ORDER) -> "Judge":
+    def load(self, name: str, records: Iterable[Record], columns: Mapping[str, str] = ORDER) -> "Reference":
         """A table of the records that were written to a new topic, each to the partition that it names."""
         offsets: Counter[int] = Counter()
-        with TemporaryDirectory() as folder:
-            path = Path(folder) / "rows.json"
+        with TemporaryDirectory() as directory:
+            path = Path(directory) / "rows.json"
             with path.open("w", encoding="utf-8") as file:
                 for it in records:
                     place = {"_partition": it.partition, "_offset": offsets[it.partition], "_key": it.key, "ms": it.time}
@@ -72,9 +72,9 @@ class Judge:
 
     def __call__(self, query: str) -> list[Row]:
         """The rows of a query."""
-        answer = self.database.execute(query)
-        names = [column[0] for column in answer.description]
-        return [dict(zip(names, row, strict=True)) for row in answer.fetchall()]
+        reply = self.database.execute(query)
+        names = [column[0] for column in reply.description]
+        return [dict(zip(names, row, strict=True)) for row in reply.fetchall()]
 
 
 def plain(value: Any) -> Any:
