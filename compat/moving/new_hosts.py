@@ -1,7 +1,7 @@
 """Nodes that start while Apache ZooKeeper still runs: beside a server with `--prepare`, or on new hosts with `--follow`."""
 
 import subprocess
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from harness.node import Node
 from harness.waiting import wait_until
@@ -38,12 +38,12 @@ class NewHosts(Ensemble):
         super().__init__(count, settings=settings)
         self.old = old
 
-    def follow(self, *numbers: int) -> "NewHosts":
+    def follow(self, *numbers: int, flags: Sequence[str] = ()) -> "NewHosts":
         """Starts these nodes, or all of them, without waiting."""
         entries = [str(place.settings[f"server.{number}"]) for number, place in self.old.places.items()]
         quorum_ports = ",".join(":".join(entry.split(":")[:2]) for entry in entries)
         for number in numbers or self.places:
-            launch(self, number, "--follow", quorum_ports, "--relay-to", self.old.hosts)
+            launch(self, number, "--follow", quorum_ports, "--relay-to", self.old.hosts, *flags)
         return self
 
     def wait_state(self, state: str, *numbers: int) -> None:

@@ -4,15 +4,18 @@ import socket
 import subprocess
 
 import pytest
+from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError
 from kazoo.security import make_digest_acl
 
+from harness import ports
 from harness.command import Zoolog
 from harness.paths import server_binary
 from harness.waiting import wait_until
 from moving.clients import Creator
 from moving.new_hosts import NewHosts, log_of
 from moving.rolling import WAIT_SECONDS, Ensemble, Workload, connect, srvr
+from security.authority import PASSWORD, Authority
 
 pytestmark = pytest.mark.timeout(900)
 long = pytest.mark.long
@@ -202,3 +205,26 @@ def test_promotion_needs_the_create_permission_on_the_root(owned, kazoo):
     assert "Mode: relay" not in srvr(new.places[1].port)
     with pytest.raises(NoAuthError):
         kazoo(new.hosts).create("/denied")
+
+
+@long
+def test_tls_clients_are_relayed_and_keep_their_sessions(owned, tmp_path):
+    authority, port = Authority(tmp_path / "authority"), ports.block(2)
+    keys = {"ssl.keyStore.location": authority.sign("server"), "ssl.keyStore.password": PASSWORD, "ssl.clientAuth": "none"}
+    tls = keys | {"secureClientPortAddress": "127.0.0.1"}
+    netty = {"serverCnxnFactory": "org.apache.zookeeper.server.NettyServerCnxnFactory", "standaloneEnabled": "false"}
+    old = owned(Ensemble(1, settings=tls | netty | {"secureClientPort": port}).start())
+    new = owned(NewHosts(old, 1, tls | {"secureClientPort": port + 1}))
+    new.follow(flags=["--relay-tls-to", f"127.0.0.1:{port}"]).wait_state("relaying")
+    retry = {"max_tries": -1, "max_delay": 0.2}
+    client = KazooClient(f"127.0.0.1:{port + 1}", timeout=100, connection_retry=retry, use_ssl=True, ca=str(authority.file))
+    client.start(WAIT_SECONDS)
+    try:
+        client.create("/alive", ephemeral=True)
+        promoted = new.promote("--tls", "--ca", authority.file, "--stop-command", new.stop_command(), *LONG_PAUSE)
+        assert promoted.returncode == 0, promoted.stderr
+        wait_until(lambda: client.connected, WAIT_SECONDS, "a connection")
+        assert client.exists("/alive").ephemeralOwner == client.client_id[0]
+    finally:
+        client.stop()
+        client.close()
