@@ -1,12 +1,14 @@
 """An Apache ZooKeeper ensemble moves to new hosts while its clients keep their sessions."""
 
+import contextlib
+import signal
 import socket
 import subprocess
 
 import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import NoAuthError
-from kazoo.security import make_digest_acl
+from kazoo.security import make_acl, make_digest_acl
 
 from harness import ports
 from harness.command import Zoolog
@@ -64,8 +66,10 @@ def test_clients_move_one_at_a_time_and_one_command_promotes(owned, kazoo):
 
     move(client, new)
     creator.progress(20)
-    failed = new.promote("--stop-command", "false", *LONG_PAUSE)
+    # The job holds the command's stderr, so this call returns only when the job has ended.
+    failed = new.promote("--stop-command", f"(sleep 30; {new.stop_command()}) & false", *LONG_PAUSE)
     assert failed.returncode == 1 and "aborted: the stop command has failed" in failed.stderr
+    assert "may still stop" in failed.stderr and old.places[1].process.poll() is None
     creator.progress(20)
     new.wait_state("relaying")
 
@@ -147,9 +151,36 @@ def test_a_direct_write_during_the_pause_aborts_the_promotion(owned, kazoo):
         direct.create("/direct")
         direct.stop()
         direct.close()
-        assert "has written directly" in command.stderr.read() and command.wait() == 1
+        assert "direct" in command.stderr.read() and command.wait() == 1
     new.wait_state("relaying")
     assert kazoo(new.hosts).exists("/direct")
+
+
+@long
+def test_a_direct_connection_during_the_pause_aborts_the_promotion(owned):
+    old, new = following(owned, old_count=1, new_count=1)
+    with start_promotion(new, *LONG_PAUSE) as command, socket.create_connection(("127.0.0.1", old.places[1].port)):
+        assert f"a client has connected directly to {old.hosts}" in command.stderr.read() and command.wait() == 1
+
+
+@long
+def test_the_promotion_znode_is_as_protected_as_the_root_and_its_lease_is_limited(owned):
+    old, new = following(owned, old_count=1, new_count=1)
+    with contextlib.closing(connect(new.hosts)) as client:
+        client.set_acls("/", [make_acl("ip", "127.0.0.1", all=True), make_acl("world", "anyone", read=True)])
+        client.stop()
+    with start_promotion(new, *LONG_PAUSE) as command:
+        # The new session aborts the promotion, which must not delete the znode yet.
+        command.send_signal(signal.SIGSTOP)
+        direct = connect(old.hosts, timeout=4)
+        acl = direct.get_acls("/zoolog-promotion")[0]
+        command.send_signal(signal.SIGCONT)
+    with contextlib.closing(direct):
+        assert acl == [make_acl("ip", "127.0.0.1", read=True, write=True)]
+        new.wait_state("relaying")
+        direct.create("/zoolog-promotion", b"ready 999999999", ephemeral=True)
+        wait_until(lambda: "did not stop in time" in srvr(new.places[1].port), WAIT_SECONDS, "the lease to end", every=0.2)
+        direct.stop()
 
 
 @long

@@ -16,6 +16,12 @@ pub(crate) fn scale(root: &Path, arguments: &[String]) -> Result<()> {
     program(root, "scale", arguments)
 }
 
+/// Measures the longest pause in writes while Apache ZooKeeper is replaced.
+pub(crate) fn migration_pause(root: &Path, arguments: &[String]) -> Result<()> {
+    toolbox::jars(root)?;
+    program(root, "moving.pause", arguments)
+}
+
 /// Builds the server unless `ZOOLOG_BIN` names one, and runs one program of compat/.
 fn program(root: &Path, module: &str, arguments: &[String]) -> Result<()> {
     compat::build_faced(root)?;

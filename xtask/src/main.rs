@@ -96,6 +96,12 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
+    /// Measure the longest pause in writes of a migration from Apache ZooKeeper, beside a rolling restart of Apache's ensemble
+    MigrationPause {
+        /// Tree sizes, and --runs N
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// Run all compatibility suites, or one of them, against the built server
     Compat {
         /// The suite's directory under compat/ [default: all]
@@ -128,6 +134,7 @@ fn main() -> ExitCode {
         Command::Guard(arguments) => guard::run(&root, &arguments),
         Command::Chaos { arguments } => chaos::run(&root, &arguments),
         Command::Upgrade { pytest } => upgrade::run(&root, &pytest),
+        Command::MigrationPause { arguments } => chaos::migration_pause(&root, &arguments),
         Command::Scale { arguments } => chaos::scale(&root, &arguments),
         Command::Compat { suite: Some(suite), pytest } => compat::run(&root, &suite, &pytest),
         Command::Compat { suite: None, .. } => plan::run_suites(&root),

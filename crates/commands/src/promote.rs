@@ -13,8 +13,11 @@ use client::zookeeper::promotion::{RelayReport, RelayState, Request, ZNODE};
 use client::zookeeper::{Ensemble, Kind, NewZnode, ZooKeeper, four_letters};
 use client::{Access, Error, ZooKeeperLogin};
 use futures_util::future::join_all;
+use jute::Acl;
 use net::Address;
+use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::json;
+use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -29,8 +32,12 @@ const SESSION_MARGIN: Duration = Duration::from_secs(2);
 const DIRECT_CLIENT_GRACE: Duration = Duration::from_secs(1);
 /// How long the nodes may take to convert the tree and elect a leader.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
-const RESTART_ADVICE: &str = "If the old servers are stopped and `zoolog status` shows no leader among the new nodes, \
-    stop every node that has a __znodes-0 directory and empty its dataDir except for myid; then start the old servers again";
+const RESTART_ADVICE: &str = "If the old servers are stopped, count the new voters that have __znodes-0 in dataDir or dataLogDir. \
+    If a majority has it, start those nodes, and never the old servers. Only if fewer have it, stop those nodes, empty both \
+    directories except for myid, and start the old servers again";
+/// ZooKeeper's permission bits.
+const CREATE: i32 = 4;
+const READ_WRITE: i32 = 3;
 
 /// The arguments of `migration promote`.
 #[derive(Clone, Debug, clap::Args)]
@@ -68,6 +75,8 @@ struct Servers {
 struct Attempt<'a> {
     servers: &'a Servers,
     session: ZooKeeper,
+    /// The old server that the session is connected to.
+    server: &'a Address,
     id: i64,
     deadline: Instant,
     /// The earliest time at which the session can expire.
@@ -114,10 +123,13 @@ impl Promote {
         let outcome = attempt.drive(self.stop_command.as_deref(), &mut stopping).await;
         if let Err(reason) = outcome {
             // The command must not stop the old servers after the relays have opened again.
+            let has_started = stopping.is_some();
             if let Some(mut child) = stopping.take() {
-                let _may_have_exited = child.kill().and_then(|()| child.wait());
+                let _may_have_exited = kill_process_group(Pid::from_child(&child), Signal::KILL);
+                let _reaped = child.wait();
             }
-            attempt.abort(&reason).await?;
+            attempt.abort(&reason, has_started).await?;
+            warn(format!("it was too late to abort the promotion, although {reason}"));
         }
         note("a majority of the old voters has stopped; waiting for the new nodes");
         servers.until_serving(reports[0].voters.len()).await?;
@@ -262,10 +274,18 @@ impl Servers {
 impl<'a> Attempt<'a> {
     /// Creates the znode, which closes the relays.
     async fn begin(servers: &'a Servers, max_pause: Duration) -> Result<Attempt<'a>, Failure> {
-        let (opened, requested) = (Instant::now(), max_pause + SESSION_MARGIN);
-        let mut session =
-            ZooKeeper::connect_with_timeout(&servers.old, &servers.access, requested.as_millis() as i32)
-                .await?;
+        let timeout_ms = (max_pause + SESSION_MARGIN).as_millis() as i32;
+        let mut connected = Err(Error::Missing("old server".to_owned()));
+        for server in &servers.old.servers {
+            let (one, opened) =
+                (Ensemble { servers: vec![server.clone()], chroot: String::new() }, Instant::now());
+            let session = ZooKeeper::connect_with_timeout(&one, &servers.access, timeout_ms).await;
+            connected = session.map(|session| (session, server, opened));
+            if connected.is_ok() {
+                break;
+            }
+        }
+        let (mut session, server, opened) = connected?;
         // The client rounds the timeout up.
         let granted = session.session_timeout().saturating_sub(Duration::from_millis(3));
         let limit = granted.saturating_sub(SESSION_MARGIN).max(granted / 2);
@@ -275,22 +295,13 @@ impl<'a> Attempt<'a> {
                 limit.as_secs_f64().round()
             ));
         }
-        let acl = if servers.access.login.is_some() { "auth::cdrwa" } else { acl::OPEN };
-        let znode = NewZnode {
-            data: Some(Request::Pause.encode().into()),
-            acl: vec![acl::parse(acl).map_err(Failure::Usage)?],
-            kind: Kind::Ephemeral,
-            is_sequential: false,
-        };
-        let created = match session.create(ZNODE, znode).await {
-            Ok(_) => session.get(ZNODE).await,
-            Err(error) => Err(error),
-        };
+        let created = create_znode(&mut session, servers.access.login.is_some()).await;
         match created {
-            Ok((_, stat)) => Ok(Attempt {
+            Ok(id) => Ok(Attempt {
                 servers,
                 session,
-                id: stat.czxid,
+                server,
+                id,
                 deadline: opened + max_pause.min(limit),
                 expiry: opened + granted,
                 may_be_ready: false,
@@ -316,24 +327,34 @@ impl<'a> Attempt<'a> {
         let ready = Request::Ready { lease_ms }.encode();
         self.session.set(ZNODE, ready.into(), None).await.map_err(|error| error.to_string())?;
         self.until_all(RelayState::Ready, self.deadline).await?;
+        self.servers.require_no_direct_clients(1).await?;
         let seconds = self.deadline.saturating_duration_since(Instant::now()).as_secs_f64();
         match stop_command {
             Some(line) => {
                 note("the new nodes have every write; stopping the old servers");
                 // Standard output is reserved for the result.
-                let spawned =
-                    Command::new("sh").args(["-c", line]).stdout(Stdio::from(std::io::stderr())).spawn();
+                let mut command = Command::new("sh");
+                command.args(["-c", line]).stdin(Stdio::null()).stdout(Stdio::from(std::io::stderr()));
+                // An abort kills the whole group, with the command's background jobs.
+                let spawned = command.process_group(0).spawn();
                 *stopping = Some(spawned.map_err(|error| format!("cannot run the stop command: {error}"))?);
             }
             None => note(&format!(
                 "the new nodes have every write; stop the old servers now, within {seconds:.1} s"
             )),
         }
+        let mut had_clients = Vec::new();
         loop {
-            let states = self.servers.node_states().await;
+            let (states, with_clients) =
+                tokio::join!(self.servers.node_states(), self.servers_with_clients());
             if states.iter().any(has_converted) {
                 return Ok(());
             }
+            // A single sample can be a health check.
+            if let Some(server) = with_clients.iter().find(|server| had_clients.contains(*server)) {
+                return Err(format!("a client has connected directly to {server}"));
+            }
+            had_clients = with_clients;
             for (node, state) in self.servers.nodes.iter().zip(&states) {
                 if let NodeState::Following(RelayReport { state: RelayState::Blocked, .. }, stage) = state {
                     return Err(format!("{node} is {stage}"));
@@ -352,7 +373,7 @@ impl<'a> Attempt<'a> {
     }
 
     /// Opens the relays again and returns the error. Succeeds if the nodes convert after all.
-    async fn abort(mut self, reason: &str) -> Result<(), Failure> {
+    async fn abort(mut self, reason: &str, has_started_stop_command: bool) -> Result<(), Failure> {
         let (servers, session) = (self.servers, &mut self.session);
         let converted = async {
             while !servers.node_states().await.iter().any(has_converted) {
@@ -381,9 +402,23 @@ impl<'a> Attempt<'a> {
             return Ok(());
         }
         self.session.close().await;
-        Err(Failure::Failed(format!(
-            "the promotion was aborted: {reason}. The old ensemble serves the clients again; keep it running"
-        )))
+        let advice = match has_started_stop_command {
+            true => {
+                "The stop command was killed, but old servers may have stopped or may still stop. Check all of them, and start and enable them again"
+            }
+            false => "The old ensemble serves the clients again; keep it running",
+        };
+        Err(Failure::Failed(format!("the promotion was aborted: {reason}. {advice}")))
+    }
+
+    /// The old servers that have a connection other than this command's. Those that do not respond are being stopped.
+    async fn servers_with_clients(&self) -> Vec<&'a Address> {
+        let old = &self.servers.old.servers;
+        let counts = join_all(old.iter().map(|server| self.servers.connections(server))).await;
+        let has_clients = |(server, count): &(&Address, Result<usize, String>)| {
+            count.as_ref().is_ok_and(|count| *count > usize::from(*server == self.server))
+        };
+        old.iter().zip(counts).filter(has_clients).map(|(server, _)| server).collect()
     }
 
     /// Waits until every node has this state in this attempt. An error comes only at the deadline.
@@ -405,6 +440,20 @@ impl<'a> Attempt<'a> {
             }
         }
     }
+}
+
+/// Creates the znode and returns its creation zxid. No client can change it that could not have created it.
+async fn create_znode(session: &mut ZooKeeper, is_authenticated: bool) -> Result<i64, Error> {
+    let acl = match is_authenticated {
+        true => vec![acl::parse("auth::rw").map_err(Error::Settings)?],
+        false => {
+            let creators = session.acl("/").await?.into_iter().filter(|entry| entry.perms & CREATE != 0);
+            creators.map(|entry| Acl { perms: READ_WRITE, ..entry }).collect()
+        }
+    };
+    let data = Some(Request::Pause.encode().into());
+    session.create(ZNODE, NewZnode { data, acl, kind: Kind::Ephemeral, is_sequential: false }).await?;
+    Ok(session.get(ZNODE).await?.1.czxid)
 }
 
 fn has_converted(state: &NodeState) -> bool {

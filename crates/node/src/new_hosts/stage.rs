@@ -6,8 +6,6 @@ use client::zookeeper::promotion::{RelayState, Request};
 use ensemble::MigrationStatus;
 use mirror::{Attempt, SourceStatus};
 
-const WAY_BACK: &str = "open; until the promotion, point clients to the old servers and stop the new nodes";
-
 /// Everything that the decision depends on.
 pub(super) struct Observations<'a> {
     pub(super) source: &'a SourceStatus,
@@ -82,6 +80,25 @@ impl Stage {
         }
     }
 
+    /// Only a node that relays knows that the old ensemble still has every write.
+    fn way_back(self) -> &'static str {
+        match self {
+            Stage::Relaying | Stage::WithoutElectionPorts => {
+                "open; point clients to the old servers, and stop the new nodes"
+            }
+            Stage::Paused | Stage::Ready => "keep the old servers running, and the promotion is aborted",
+            Stage::Copying | Stage::WithoutLeader | Stage::Blocked(_) => {
+                "use the old servers only if fewer than a majority of the new voters have a __znodes-0 directory"
+            }
+            Stage::Converting { .. } | Stage::Joining => {
+                "only with `zoolog revert` on the new hosts; the old servers lack the writes after the promotion"
+            }
+            Stage::TwoEnsembles => {
+                "if the new nodes were promoted, only with `zoolog revert` on the new hosts; the old servers lack their writes"
+            }
+        }
+    }
+
     pub(super) fn guidance(self, source: &SourceStatus) -> MigrationStatus {
         let (stage, next_step) = match (self, &source.error) {
             (Stage::Copying, Some(error)) => (
@@ -111,7 +128,7 @@ impl Stage {
             }
             (Stage::Blocked(reason), _) => (
                 format!("blocked: {reason}"),
-                "keep the old servers running, and the relay opens again; if they are stopped and no new node serves, start them again",
+                "keep the old servers running, and the relay opens again; if they are stopped, start them again only if fewer than a majority of the new voters have a __znodes-0 directory",
             ),
             (Stage::Converting { .. }, _) => {
                 ("converting: a majority of the old voters has stopped".to_owned(), "wait")
@@ -124,7 +141,12 @@ impl Stage {
             ),
         };
         let is_safe = matches!(self, Stage::Relaying | Stage::Ready);
-        MigrationStatus { stage, is_safe, next_step: next_step.to_owned(), way_back: WAY_BACK.to_owned() }
+        MigrationStatus {
+            stage,
+            is_safe,
+            next_step: next_step.to_owned(),
+            way_back: self.way_back().to_owned(),
+        }
     }
 }
 
@@ -157,6 +179,15 @@ mod tests {
         assert!(!converts(Attempt { obstacle: Some("a direct write"), ..READY }, Some(7), 2_000));
         for request in [Request::Pause, Request::Abort] {
             assert!(!converts(Attempt { request, ..READY }, Some(7), 2_000));
+        }
+    }
+
+    #[test]
+    fn the_way_back_does_not_lead_to_the_old_servers_after_a_promotion() {
+        let way_back = |stage: Stage| stage.guidance(&following(None)).way_back;
+        assert!(way_back(Stage::Relaying).starts_with("open"));
+        for stage in [Stage::Converting { attempt_id: 7 }, Stage::Joining, Stage::TwoEnsembles] {
+            assert!(way_back(stage).contains("only with `zoolog revert`"), "{stage:?}");
         }
     }
 

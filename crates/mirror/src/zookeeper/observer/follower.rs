@@ -201,6 +201,13 @@ impl Worker {
         self.attempt = znode.map(|znode| {
             let (id, request) =
                 (znode.stat.czxid.0, Request::decode(znode.data.as_deref().unwrap_or_default()));
+            // The command's session cannot expire earlier than this, whatever the znode claims.
+            let timeout_ms =
+                self.followed.znodes().sessions.get(&znode.owner).map_or(0, |ms| ms.unsigned_abs());
+            let request = match request {
+                Request::Ready { lease_ms } => Request::Ready { lease_ms: lease_ms.min(timeout_ms.into()) },
+                other => other,
+            };
             let mut attempt = previous.filter(|it| it.id == id).unwrap_or_else(|| Attempt {
                 id,
                 request: Request::Pause,
