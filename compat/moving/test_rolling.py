@@ -40,7 +40,7 @@ def back(ensemble, workload, order, how="stop"):
         if count > len(order) // 2:
             ensemble.wait_serving(*order[:count])
         else:
-            ensemble.wait_stage("switched")
+            assert "to go back" in ensemble.wait_stage("switched")["next_step"]
         workload.progress()
 
 
@@ -298,6 +298,14 @@ def test_a_reverted_node_rejoins_and_a_node_with_a_new_disk_goes_back_too(owned)
     (ensemble.places[2].data / "myid").write_text("2\n")
     ensemble.replace(2)
     ensemble.wait_stage("replaced")
+    assert (ensemble.places[2].data / FENCE).exists()
+
+    # The fenced files of node 1 must not be converted after it has lost its log.
+    ensemble.stop(1, "kill")
+    shutil.rmtree(ensemble.places[1].data / "__znodes-0")
+    ensemble.replace(1)
+    ensemble.wait_stage("replaced")
+    assert "this node has lost its znode log" in log_of(ensemble, 1)
     workload.open_session()
     back(ensemble, workload, [2, 1, 3])
     workload.verify()

@@ -6,6 +6,7 @@ use crate::target::Context;
 use crate::terminal::Confirmation;
 use client::zookeeper::four_letters;
 use futures_util::future::join_all;
+use net::Address;
 use serde_json::{Value, json};
 
 /// Exists once the nodes have recorded a rolling migration.
@@ -79,7 +80,8 @@ async fn require_replaced(context: &Context) -> Result<(), Failure> {
     let (ensemble, access) = context.ensemble(TIMEOUT)?;
     let responses =
         join_all(ensemble.servers.iter().map(|server| four_letters(server, &access, "srvr"))).await;
-    let reason = match Guidance::of(responses.iter().flatten()) {
+    let responses = responses.iter().map(|response| response.as_deref().unwrap_or_default());
+    let reason = match Guidance::of(&ensemble.servers.iter().zip(responses).collect::<Vec<_>>()) {
         Some(guidance) if guidance.is_safe && guidance.stage.starts_with("replaced:") => return Ok(()),
         Some(Guidance { stage, next_step, .. }) => format!("the stage is {stage}. Next step: {next_step}"),
         None => "no node reports its stage".to_owned(),
@@ -91,14 +93,47 @@ async fn require_replaced(context: &Context) -> Result<(), Failure> {
 pub(crate) struct Guidance<'a> {
     stage: &'a str,
     is_safe: bool,
-    next_step: &'a str,
+    next_step: String,
     way_back: Option<&'a str>,
 }
 
 impl<'a> Guidance<'a> {
-    /// The guidance in responses to `srvr`. If the nodes disagree, one that advises against continuing counts.
-    pub(crate) fn of(responses: impl Iterator<Item = &'a String>) -> Option<Guidance<'a>> {
-        responses.filter_map(|response| Guidance::parse(response)).min_by_key(|guidance| guidance.is_safe)
+    /// The guidance in the servers' responses to `srvr`; an unreachable server has an empty one. If the nodes disagree, one that advises
+    /// against continuing counts. Their advice can be a few seconds old, so it also must match every response.
+    pub(crate) fn of(responses: &[(&Address, &'a str)]) -> Option<Guidance<'a>> {
+        let all = || responses.iter().filter_map(|&(_, response)| Guidance::parse(response));
+        let mut guidance = all().min_by_key(|guidance| guidance.is_safe)?;
+        let blocked = all().filter_map(|it| it.way_back).find(|it| it.starts_with("blocked:"));
+        guidance.way_back = blocked.or(guidance.way_back);
+        let mismatch = responses.iter().find_map(|(server, response)| guidance.mismatch(server, response));
+        if let Some(next_step) = mismatch.filter(|_| guidance.is_safe) {
+            (guidance.is_safe, guidance.next_step) = (false, next_step);
+        }
+        Some(guidance)
+    }
+
+    fn stage_name(&self) -> &'a str {
+        self.stage.split_once(':').map_or(self.stage, |(name, _)| name)
+    }
+
+    /// The next step if a server's response is not what this stage implies.
+    fn mismatch(&self, server: &Address, response: &str) -> Option<String> {
+        if response.is_empty() {
+            return Some(format!("start {server}, or wait until it responds"));
+        }
+        let stage = self.stage_name();
+        if let Some(other) = Guidance::parse(response) {
+            return (other.stage_name() != stage)
+                .then(|| "wait for the nodes to report the same stage".to_owned());
+        }
+        // Without guidance it must be an Apache server, which serves clients exactly while Apache ZooKeeper has the majority.
+        let is_serving =
+            response.lines().any(|line| line.strip_prefix("Mode: ").is_some_and(|mode| mode != "read-only"));
+        match (stage, is_serving) {
+            ("replaced", _) | ("switched", true) => Some(format!("wait for {server} to report its stage")),
+            ("switched" | "paused", _) | (_, true) => None,
+            (_, false) => Some(format!("wait for {server} to serve clients")),
+        }
     }
 
     fn parse(response: &'a str) -> Option<Guidance<'a>> {
@@ -110,7 +145,7 @@ impl<'a> Guidance<'a> {
         Some(Guidance {
             stage: field("stage")?,
             is_safe: field("safe to continue")? == "yes",
-            next_step: field("next step")?,
+            next_step: field("next step")?.to_owned(),
             way_back: field("way back"),
         })
     }
@@ -119,7 +154,41 @@ impl<'a> Guidance<'a> {
     pub(crate) fn add_to(&self, facts: &mut Value) {
         facts["migration_stage"] = self.stage.into();
         facts["safe_to_continue"] = self.is_safe.into();
-        facts["next_step"] = self.next_step.into();
+        facts["next_step"] = self.next_step.as_str().into();
         facts["way_back"] = self.way_back.into();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_is_safe_to_continue_only_if_every_response_matches_the_stage() {
+        let node = |stage: &str| {
+            format!(
+                "Migration stage: {stage}: x\nMigration safe to continue: yes\nMigration next step: next\n"
+            )
+        };
+        let (serving, idle) =
+            ("Mode: follower\n", "This ZooKeeper instance is not currently serving requests\n");
+        let server = Address { host: "zk".to_owned(), port: 2181 };
+        for (stage, other, next_step) in [
+            ("waiting", serving, "next"),
+            ("waiting", "", "start zk:2181"),
+            ("waiting", idle, "wait for zk:2181 to serve"),
+            ("waiting", "Mode: read-only\n", "wait for zk:2181 to serve"),
+            ("waiting", node("switched").as_str(), "wait for the nodes"),
+            ("paused", idle, "next"),
+            ("switched", idle, "next"),
+            ("switched", serving, "wait for zk:2181 to report"),
+            ("replaced", idle, "wait for zk:2181 to report"),
+            ("replaced", node("replaced").as_str(), "next"),
+        ] {
+            let own = node(stage);
+            let guidance = Guidance::of(&[(&server, own.as_str()), (&server, other)]).unwrap();
+            assert!(guidance.next_step.starts_with(next_step), "{stage}, {other}: {}", guidance.next_step);
+            assert_eq!(guidance.is_safe, next_step == "next", "{stage}, {other}");
+        }
     }
 }

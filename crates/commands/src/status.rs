@@ -92,7 +92,8 @@ pub(crate) async fn look(context: &mut Context) -> Result<Findings, Failure> {
         let (ensemble, access) = context.ensemble(TIMEOUT)?;
         let mut servers = Vec::new();
         let responses = join_all(ensemble.servers.iter().map(|server| look_at_server(server, &access))).await;
-        if let Some(guidance) = Guidance::of(responses.iter().map(|(_, response)| response)) {
+        let texts = responses.iter().map(|(_, response)| response.as_str());
+        if let Some(guidance) = Guidance::of(&ensemble.servers.iter().zip(texts).collect::<Vec<_>>()) {
             guidance.add_to(&mut findings.facts);
         }
         for (server, (row, response)) in ensemble.servers.iter().zip(responses) {

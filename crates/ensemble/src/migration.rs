@@ -35,16 +35,23 @@ pub enum WayBack {
 impl WayBack {
     /// Reads the state from a tree.
     pub fn of(tree: &Tree) -> WayBack {
-        match tree.get(MIGRATION_ZNODE) {
-            None => WayBack::Unrecorded,
-            Some(_) if tree.get(OPEN_ZNODE).is_some() => WayBack::Open,
-            Some(_) => WayBack::Closed,
+        // Clients of earlier versions could create these znodes, but not with this ACL entry.
+        let is_recorded = tree
+            .get(MIGRATION_ZNODE)
+            .is_some_and(|znode| znode.acl().entries().iter().any(|acl| acl.id == Id::superuser()));
+        match is_recorded {
+            false => WayBack::Unrecorded,
+            true if tree.get(OPEN_ZNODE).is_some() => WayBack::Open,
+            true => WayBack::Closed,
         }
     }
 }
 
 /// The voters of the old ensemble, if the tree records a rolling migration.
 pub fn migrated_voters(tree: &Tree) -> Option<BTreeSet<i32>> {
+    if WayBack::of(tree) == WayBack::Unrecorded {
+        return None;
+    }
     let text = std::str::from_utf8(tree.get(MIGRATION_ZNODE)?.data()?).ok()?;
     text.split(',').map(|id| id.parse().ok()).collect()
 }
@@ -109,13 +116,32 @@ impl Ensemble {
         *self.core.migration_status.lock() = status;
     }
 
+    /// Why `zoolog revert` would refuse this node's log although the migration is not finalized, and what to do instead.
+    pub fn revert_obstacle(&self) -> Option<String> {
+        let recorded = self.read(|view| migrated_voters(view.tree()))?;
+        let voters: BTreeSet<i32> = self.voter_ids().into_iter().collect();
+        let end = LogView::end(&self.core.log);
+        if voters != recorded {
+            Some(format!(
+                "the voters have changed from {recorded:?} to {voters:?}; stop all nodes and use `zoolog export --to-zookeeper`"
+            ))
+        } else if apache_zxid(end, self.core.log.epoch_history().start_of(end.epoch)).is_none() {
+            Some("the position in the current epoch does not fit into a zxid of Apache ZooKeeper; restart the leader first".to_owned())
+        } else {
+            None
+        }
+    }
+
     /// Records that the way back is open, unless the tree already records a migration. Returns whether this call did it.
     ///
     /// The identities that may administer the root znode may finalize the migration.
     pub async fn record_migration(&self, voters: &BTreeSet<i32>) -> bool {
         let root = self.read(|view| view.tree().get("/").map(|root| root.acl().clone()));
         let admins = root.iter().flat_map(AclList::entries).filter(|acl| acl.perms.intersects(Perms::ADMIN));
-        let mut acl = vec![Acl { perms: Perms::READ, id: Id::anyone() }];
+        let mut acl = vec![
+            Acl { perms: Perms::READ, id: Id::anyone() },
+            Acl { perms: Perms::DELETE, id: Id::superuser() },
+        ];
         acl.extend(admins.map(|admin| Acl { perms: Perms::DELETE, id: admin.id.clone() }));
         let voters: Vec<String> = voters.iter().map(i32::to_string).collect();
         let create = |path: &str, data: String, acl| {
@@ -171,10 +197,14 @@ impl StoppedReplica {
     /// A zxid by which Apache ZooKeeper ranks logs as the quorum does: the last epoch, then the position within it. It exceeds the offsets of
     /// the log, so clients that have seen those accept the server. `None` if no such zxid exists.
     pub fn apache_zxid(&self) -> Option<Zxid> {
-        let count = u32::try_from(self.end.offset.checked_sub(self.epoch_start?)?).ok()?;
-        let zxid = (i64::from(self.end.epoch) << 32) | i64::from(count);
-        (zxid >= self.end.offset).then_some(Zxid(zxid))
+        apache_zxid(self.end, self.epoch_start)
     }
+}
+
+fn apache_zxid(end: LogOffset, epoch_start: Option<i64>) -> Option<Zxid> {
+    let count = u32::try_from(end.offset.checked_sub(epoch_start?)?).ok()?;
+    let zxid = (i64::from(end.epoch) << 32) | i64::from(count);
+    (zxid >= end.offset).then_some(Zxid(zxid))
 }
 
 /// The password of a session in Apache ZooKeeper, which stores none: 16 bytes of `java.util.Random`, seeded with the ID

@@ -214,6 +214,7 @@ impl Node {
         let clock = ClusterClock::install(&mut world, !settings.is_alone());
         let failed_dirs = crate::failed_dirs::exclude(&world, &mut settings);
         migration::move_in(&world, &network, &settings, None).await?;
+        rolling::require_data_behind_fence(&world, &mut settings);
         disk_space::unify_paths(&mut settings);
         let reserves = disk_space::reserves(&world, &settings);
         // At least two, because a hanging disk call keeps its thread.
@@ -279,10 +280,13 @@ impl Node {
             (Some(port), Some(config)) => Some((zookeeper::listen(port, config, &world)?, config.clone())),
             _ => None,
         };
+        if let (Some((listener, _)), Some(_)) = (&startup_listener, &settings.ensemble.conversion) {
+            listener.report_migration(&rolling::starting());
+        }
         let ensemble = RunningEnsemble::start(world.clone(), settings.ensemble.clone(), peers.clone())?;
         node_query::serve(ensemble.ensemble(), clock.clone());
         if let Some(peers) = peers.clone() {
-            if settings.ensemble.conversion.is_some() {
+            if settings.ensemble.conversion.is_some() || !is_carried {
                 monitors.spawn(rolling::monitor(ensemble.ensemble(), &settings, &peers));
             }
             monitors.spawn(clock.clone().synchronize(ensemble.ensemble().clone(), peers));
@@ -390,9 +394,6 @@ impl Node {
 
     /// Admits ZooKeeper clients at once. Their sessions are running out, and a server that still runs Apache ZooKeeper reports no level.
     async fn serve_during_migration(&mut self) -> Result<(), StartError> {
-        if let (None, Some(ways)) = (self.settings.ensemble.conversion, &self.ways) {
-            self.monitors.spawn(rolling::monitor(self.ensemble.ensemble(), &self.settings, &ways.to_quorum));
-        }
         self.until_failure(self.ensemble().until_membership_applied()).await?;
         self.zookeeper.iter().for_each(zookeeper::RunningFrontend::serve);
         Ok(())

@@ -11,6 +11,7 @@ use crate::report::{DryRun, Report};
 use crate::timeline;
 use crate::zookeeper::data_dir::prepared::Prepared;
 use crate::zookeeper::data_dir::{self as zookeeper, Directory};
+use crate::zookeeper::fence::FENCE;
 use base::{Disk, World};
 use ensemble::Chroot;
 use history::znodes::Znodes;
@@ -122,7 +123,7 @@ impl Directories {
         if disk.exists(&self.znodes.join(ZNODES_DIR)) {
             return Ok(false);
         }
-        Ok(Source::find(disk, &self.all())?.is_some()
+        Ok(self.convertible_source(disk)?.is_some()
             || (!self.is_alone && Partitions::are_of_zookeeper_mode(disk, &self.log_dirs)))
     }
 
@@ -145,13 +146,14 @@ impl Directories {
         let _locks = locked.iter().map(lock).collect::<std::result::Result<Vec<_>, _>>()?;
         let own = self.znodes.join(ZNODES_DIR);
         let partitions = Partitions::read(disk, &self.log_dirs)?;
-        let Some(source) = Source::find(disk, &self.all())? else {
+        let Some(source) = self.convertible_source(disk)? else {
             // The tree comes from the others, and the broker starts only if it is that of these partitions.
             files::make_folder(disk, &own, |_| Result::Ok(()))?;
             return Ok(Report { taken: vec![partitions.to_string()], left: Vec::new() });
         };
         if let Source::ZooKeeper(folder) = &source {
             folder.require_stopped(disk)?;
+            self.require_no_unused_export(disk)?;
         }
         let changed_ms = source.changed_ms(disk)?;
         let surveyed = source.survey(disk, &partitions, Some(&self.chroot), prepared);
@@ -243,6 +245,12 @@ impl Directories {
         }
     }
 
+    /// Apache's files, unless they are behind the fence. Those are outdated, but their conversion could outrank the running nodes.
+    fn convertible_source(&self, disk: &dyn Disk) -> Result<Option<Source>> {
+        let source = Source::find(disk, &self.all())?;
+        Ok(source.filter(|source| !matches!(source, Source::ZooKeeper(_)) || !self.is_fenced(disk)))
+    }
+
     pub(crate) fn all(&self) -> Vec<PathBuf> {
         distinct(self.data_dir.iter().chain([&self.znodes]).chain(&self.log_dirs))
     }
@@ -290,6 +298,13 @@ fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result
     };
     if let Some(own) = dirs.iter().map(|dir| dir.join(ZNODES_DIR)).find(|own| disk.exists(own)) {
         report.left.push(format!("anything while {} exists: the node uses that data instead", own.display()));
+    } else if let Some(fence) =
+        dirs.iter().map(|dir| dir.join(zookeeper::DIR).join(FENCE)).find(|fence| disk.exists(fence))
+    {
+        report.left.push(format!(
+            "any znodes, because {} marks them as outdated: the node fetches the tree from its leader",
+            fence.display()
+        ));
     }
     Ok(DryRun { report, is_zookeeper, shortest_session_ms })
 }

@@ -94,6 +94,8 @@ pub fn begin(tree: &mut Growing, timeline: &Timeline) -> Result<(), String> {
     let is_of_a_node = |id: i64| ensemble::is_of_a_node(SessionId(id));
     tree.znodes.sessions.retain(|id, _| !is_of_a_node(*id));
     tree.znodes.nodes.retain(|_, node| !node.session().is_some_and(is_of_a_node));
+    // The restored nodes replace no servers of Apache ZooKeeper, and the migration may have been finalized after the backup.
+    tree.znodes.remove_all(ensemble::MIGRATION_ZNODE);
     tree.last = Zxid(timeline.zxid - 1);
     let mut changes = changes(&tree.znodes, timeline);
     changes.push((TIMELINE_ZNODE.to_owned(), timeline.encode()));

@@ -1,6 +1,6 @@
 //! Turns the znodes of Apache ZooKeeper into a valid tree, and writes it as the start of a znode log.
 use crate::report::{counted, examples};
-use ensemble::{Head, TIMELINE_ZNODE, Timeline, apache_password};
+use ensemble::{Head, MIGRATION_ZNODE, TIMELINE_ZNODE, Timeline, apache_password};
 use history::znodes::{QUOTA, QUOTA_STATS, ROOT, Znode, Znodes, parent_of};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -41,6 +41,11 @@ pub fn settle(znodes: &mut Znodes) -> Result<Vec<String>, Incomplete> {
         .insert(tree::CONFIG.into(), Box::new(Znode { data: Some(Box::default()), acl, owner: 0, stat }));
     count_quotas(znodes);
     let mut remarks = Vec::new();
+    // Any client of Apache ZooKeeper can create it, and the nodes could then not record the migration.
+    if znodes.nodes.contains_key(MIGRATION_ZNODE) {
+        znodes.remove_all(MIGRATION_ZNODE);
+        remarks.push(format!("{MIGRATION_ZNODE} and its children: Zoolog reserves that path"));
+    }
     if !orphans.is_empty() {
         let (count, paths) = (counted(orphans.len(), "ephemeral znode"), examples(&orphans));
         remarks.push(format!("{count} without a session, as Apache's server would delete them too: {paths}"));
@@ -148,4 +153,38 @@ fn in_order(znodes: &Znodes, others: usize) -> Vec<(i64, &str, &Znode)> {
 fn view<'a>(last_offset: i64, path: &'a str, node: &'a Znode, unknown_acl: &'a AclList) -> View<'a> {
     let (data, acl) = (node.data.as_deref(), node.acl.as_ref().unwrap_or(unknown_acl));
     View::Node(NodeView { path, data, acl, owner: Owner::from_raw(node.owner), stat: node.stat, last_offset })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kafka::layout::Growing;
+    use ensemble::TimelineCause;
+
+    fn migrating_tree() -> Growing {
+        let mut tree = Growing { znodes: Znodes::new_tree(), last: Zxid(1), time_ms: 0 };
+        tree.put(MIGRATION_ZNODE, Some(b"1,2,3"), 0).unwrap();
+        tree.put("/zookeeper/migration/open", None, 0).unwrap();
+        tree
+    }
+
+    fn has_migration(znodes: &Znodes) -> bool {
+        znodes.nodes.keys().any(|path| path.starts_with(MIGRATION_ZNODE))
+    }
+
+    #[test]
+    fn a_conversion_removes_and_reports_the_migration_znodes() {
+        let mut znodes = migrating_tree().znodes;
+        let remarks = settle(&mut znodes).unwrap();
+        assert!(!has_migration(&znodes) && remarks[0].starts_with(MIGRATION_ZNODE), "{remarks:?}");
+    }
+
+    #[test]
+    fn a_restored_backup_does_not_reopen_the_migration() {
+        let (mut tree, cause) = (migrating_tree(), TimelineCause::BucketImport);
+        let timeline =
+            Timeline { zxid: 100, epoch: 100, epoch_margin: 100, parent_end: 4, time_ms: 0, cause };
+        crate::timeline::begin(&mut tree, &timeline).unwrap();
+        assert!(!has_migration(&tree.znodes));
+    }
 }

@@ -89,7 +89,7 @@ pub(crate) fn expand(acl: &AclList, auth: &[AuthId], options: &Options) -> Resul
             if expanded.len() == before {
                 return Err(TreeError::InvalidAcl);
             }
-        } else if is_anyone(&entry.id) || is_valid(&entry.id, options) {
+        } else if is_anyone(&entry.id) || is_valid(&entry.id, options) || is_own_mark(&entry.id, auth) {
             expanded.push(entry.clone());
         } else {
             return Err(TreeError::InvalidAcl);
@@ -106,6 +106,11 @@ fn authenticates(scheme: &str, options: &Options) -> bool {
         "x509" => options.x509,
         _ => false,
     }
+}
+
+/// Whether a node marks a znode as its own by naming the super user. No client can do that, because its address is always among its identities.
+fn is_own_mark(id: &Id, auth: &[AuthId]) -> bool {
+    matches!(auth, [only] if only == id && is_super(auth))
 }
 
 /// Whether an ACL may name this id.

@@ -15,7 +15,7 @@ use bytes::BytesMut;
 use net::TlsMode;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore};
@@ -34,6 +34,7 @@ pub struct StartupListener {
     leave: Arc<Notify>,
     /// One task, which ends with this.
     receiving: JoinSet<Listeners>,
+    words: Arc<Words>,
 }
 
 /// Opens a port before there is a server. [`crate::open`] takes it over.
@@ -44,16 +45,25 @@ pub fn listen(port: BoundPort, config: &ZooKeeperConfig, world: &World) -> io::R
     let listener = port.listen(config)?;
     let addresses = listener.addresses()?;
     let leave = Arc::new(Notify::new());
-    let words = Words { allowed: config.four_letter_words.clone(), disk: world.disk.clone() };
+    let words = Arc::new(Words {
+        allowed: config.four_letter_words.clone(),
+        disk: world.disk.clone(),
+        migration: OnceLock::new(),
+    });
     let mut receiving = JoinSet::new();
-    receiving.spawn(receive(listener, Arc::new(words), leave.clone()));
-    Ok(StartupListener { addresses, leave, receiving })
+    receiving.spawn(receive(listener, words.clone(), leave.clone()));
+    Ok(StartupListener { addresses, leave, receiving, words })
 }
 
 impl StartupListener {
     /// Where clients connect without TLS.
     pub fn local_addr(&self) -> Option<SocketAddr> {
         self.addresses.client
+    }
+
+    /// Adds guidance to `srvr`, so that a starting node is not mistaken for an Apache server without a quorum.
+    pub fn report_migration(&self, status: &ensemble::MigrationStatus) {
+        self.words.migration.get_or_init(|| status.lines());
     }
 
     pub(crate) fn addresses(&self) -> Addresses {
@@ -77,6 +87,8 @@ impl StartupListener {
 struct Words {
     allowed: Whitelist,
     disk: Arc<dyn Disk>,
+    /// The lines that `srvr` ends with during a migration.
+    migration: OnceLock<String>,
 }
 
 async fn receive(listener: Listeners, words: Arc<Words>, leave: Arc<Notify>) -> Listeners {
@@ -114,7 +126,10 @@ async fn answer(socket: TcpStream, greeting: &TlsMode, words: &Words) -> io::Res
     }
     // Anything else is a client, who finds another server.
     let Some(word) = first.first_chunk().and_then(|bytes| Word::of_bytes(*bytes)) else { return Ok(()) };
-    let text = four_letter::answer_without_server(&words.allowed, &*words.disk, word);
+    let mut text = four_letter::answer_without_server(&words.allowed, &*words.disk, word);
+    if let (Word::Srvr, Some(lines)) = (word, words.migration.get()) {
+        text.push_str(lines);
+    }
     stream.write_all(text.as_bytes()).await?;
     stream.finish().await?;
     // Bytes that nobody reads would cost the client the answer.

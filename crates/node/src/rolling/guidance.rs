@@ -1,21 +1,61 @@
 //! Derives the stage of a rolling migration and the operator's next step from what runs on each server.
 //!
-//! Invariant: it is safe to continue only if every server runs, and every node that could serve clients does.
+//! Invariant: it is safe to continue only if every server runs, the side with the majority has a leader, and every node that could
+//! serve clients does.
 use super::survey::{Server, State};
 use ensemble::MigrationStatus;
+use std::collections::BTreeMap;
+use takeover::TakeoverError;
 
-const WAY_BACK: &str = "open: stop one node at a time, run `zoolog revert` and start Apache ZooKeeper. Until you finalize, \
-                        session passwords are guessable as in Apache ZooKeeper, and reconfig is rejected";
+const COSTS: &str =
+    "Until you finalize, session passwords are guessable as in Apache ZooKeeper, and reconfig is rejected";
 
-/// The guidance for an ensemble, including this node.
-pub(super) fn status(servers: &[Server]) -> MigrationStatus {
+/// Infers the operator's direction from the last server that changed its program.
+#[derive(Default)]
+pub(super) struct Direction {
+    /// Whether each server ran Apache ZooKeeper when it was last seen running.
+    ran_apache: BTreeMap<i32, bool>,
+    is_back: bool,
+}
+
+impl Direction {
+    /// Records a survey, and returns whether the last change was from Zoolog to Apache ZooKeeper.
+    pub(super) fn is_back(&mut self, servers: &[Server]) -> bool {
+        for server in servers.iter().filter(|it| it.state != State::Down) {
+            if self.ran_apache.insert(server.id, server.is_apache()) == Some(!server.is_apache()) {
+                self.is_back = server.is_apache();
+            }
+        }
+        self.is_back
+    }
+}
+
+/// The guidance before the first survey.
+pub(crate) fn starting() -> MigrationStatus {
+    MigrationStatus {
+        stage: "starting: a node has not checked the other servers yet".to_owned(),
+        is_safe: false,
+        next_step: "wait".to_owned(),
+        way_back: "unknown until the node has started".to_owned(),
+    }
+}
+
+/// Advises against continuing if the fence could not be written.
+pub(super) fn with_fence(status: MigrationStatus, fenced: Result<(), TakeoverError>) -> MigrationStatus {
+    let Err(error) = fenced else { return status };
+    let next_step = format!("make dataDir writable, because Apache ZooKeeper could start on it: {error}");
+    MigrationStatus { is_safe: false, next_step: next_step.replace('\n', " "), ..status }
+}
+
+/// The guidance for an ensemble, including this node. `obstacle` is the reason why this node cannot be reverted.
+pub(super) fn status(servers: &[Server], is_going_back: bool, obstacle: Option<String>) -> MigrationStatus {
     let ids = |selects: fn(&Server) -> bool| -> Vec<i32> {
         servers.iter().filter(|server| selects(server)).map(|server| server.id).collect()
     };
     let voters = ids(|it| it.is_voter).len();
     let converted = ids(|it| it.is_voter && matches!(it.state, State::Zoolog { .. })).len();
-    let (apache, apache_voters) =
-        (ids(|it| it.state == State::Apache), ids(|it| it.is_voter && it.state == State::Apache));
+    let (apache, apache_voters) = (ids(Server::is_apache), ids(|it| it.is_voter && it.is_apache()));
+    let apache_has_leader = servers.iter().any(|it| it.state == State::Apache { may_lead: true });
     let down = ids(|it| it.state == State::Down);
     let waiting = ids(|it| matches!(it.state, State::Zoolog { is_serving: false, .. }));
     let unenrolled =
@@ -45,6 +85,17 @@ pub(super) fn status(servers: &[Server]) -> MigrationStatus {
         )
     } else if has_majority && !waiting.is_empty() {
         (false, format!("wait for {} to catch up", named(&waiting)))
+    } else if apache_has_majority && !apache_has_leader {
+        (false, "wait for Apache ZooKeeper to elect a leader".to_owned())
+    } else if is_going_back {
+        let nodes = named(&ids(|it| matches!(it.state, State::Zoolog { .. })));
+        match &obstacle {
+            Some(obstacle) => (false, format!("do not revert another node: {obstacle}")),
+            None if has_majority || apache_has_majority => {
+                (true, format!("to go back, revert one more node: {nodes}"))
+            }
+            None => (true, format!("revert one more voter now, because no server accepts writes: {nodes}")),
+        }
     } else if has_majority && apache.is_empty() {
         (true, "test your applications, then run `zoolog migration finalize`".to_owned())
     } else if has_majority {
@@ -68,7 +119,13 @@ pub(super) fn status(servers: &[Server]) -> MigrationStatus {
     } else {
         (true, format!("replace one more voter, the leader last: {}", named(&apache_voters)))
     };
-    MigrationStatus { stage, is_safe, next_step, way_back: WAY_BACK.to_owned() }
+    let way_back = match obstacle {
+        Some(obstacle) => format!("blocked: {obstacle}. {COSTS}"),
+        None => {
+            format!("open: stop one node at a time, run `zoolog revert` and start Apache ZooKeeper. {COSTS}")
+        }
+    };
+    MigrationStatus { stage, is_safe, next_step, way_back }
 }
 
 /// `server 1`, `servers 1, 2`.
@@ -81,17 +138,42 @@ fn named(ids: &[i32]) -> String {
 mod tests {
     use super::*;
 
-    /// One letter per server: Apache, down, or a node that serves, waits or is unenrolled. Observers are in lower case.
-    fn status_of(letters: &str) -> MigrationStatus {
+    /// One letter per server: Apache that may lead or does not (`F`), down, or a node that serves, waits or is unenrolled. Observers are in
+    /// lower case.
+    fn servers_of(letters: &str) -> Vec<Server> {
         let server = |(id, letter): (i32, char)| {
             let state = match letter.to_ascii_uppercase() {
-                'A' => State::Apache,
+                'A' => State::Apache { may_lead: true },
+                'F' => State::Apache { may_lead: false },
                 'D' => State::Down,
                 other => State::Zoolog { is_serving: other == 'S', is_migrating: other != 'U' },
             };
             Server { id, is_voter: letter.is_uppercase(), state }
         };
-        status(&(1..).zip(letters.chars()).map(server).collect::<Vec<_>>())
+        (1..).zip(letters.chars()).map(server).collect()
+    }
+
+    #[test]
+    fn the_next_step_follows_the_direction_of_the_last_change() {
+        let mut direction = Direction::default();
+        for (letters, next_step) in [
+            ("SSS", "test your applications"),
+            ("DSS", "start server 1"),
+            ("FSS", "to go back, revert one more node: servers 2, 3"),
+            ("FFW", "wait for Apache ZooKeeper to elect a leader"),
+            ("FAW", "to go back, revert one more node: server 3"),
+            ("SAS", "replace server 2"),
+        ] {
+            let servers = servers_of(letters);
+            let status = status(&servers, direction.is_back(&servers), None);
+            assert!(status.next_step.starts_with(next_step), "{letters}: {status:?}");
+        }
+    }
+
+    #[test]
+    fn an_obstacle_blocks_the_way_back() {
+        let status = status(&servers_of("FSS"), true, Some("the voters have changed".to_owned()));
+        assert!(!status.is_safe && status.way_back.starts_with("blocked: the voters"), "{status:?}");
     }
 
     #[test]
@@ -99,6 +181,7 @@ mod tests {
         for (servers, stage, is_safe, next_step) in [
             ("WAA", "waiting", true, "replace one more voter, the leader last: servers 2, 3"),
             ("WAAAA", "waiting", true, "replace one more voter, the leader last"),
+            ("WFF", "waiting", false, "wait for Apache ZooKeeper to elect a leader"),
             ("WAAAD", "waiting", false, "start server 5"),
             ("WUAAA", "waiting", false, "server 2 cannot be part of the first majority"),
             ("WAAA", "waiting", true, "replace two voters together"),
@@ -112,7 +195,7 @@ mod tests {
             ("SSU", "replaced", false, "wait for server 3"),
             ("SSS", "replaced", true, "test your applications"),
         ] {
-            let status = status_of(servers);
+            let status = status(&servers_of(servers), false, None);
             assert!(
                 status.stage.starts_with(stage) && status.next_step.starts_with(next_step),
                 "{servers}: {status:?}"

@@ -2,8 +2,9 @@
 //!
 //! The fence is a transaction log with the highest possible name and an invalid header. Apache's server reads it while it loads its
 //! database and exits, before it votes or serves. A missing directory would not do: the server would start with an empty tree.
-use super::data_dir::{CURRENT_EPOCH, DIR, number_in};
+use super::data_dir::{CURRENT_EPOCH, DIR, is_data, number_in};
 use crate::error::{Result, failed};
+use crate::files;
 use crate::source::Directories;
 use base::Disk;
 use std::path::PathBuf;
@@ -12,6 +13,10 @@ use std::path::PathBuf;
 pub(crate) const FENCE: &str = "log.7fffffffffffffff";
 /// The highest epoch that a server has promised to follow.
 pub(super) const ACCEPTED_EPOCH: &str = "acceptedEpoch";
+/// The `currentEpoch` that `zoolog revert` exported. Apache ZooKeeper ignores this file.
+pub(super) const EXPORTED_EPOCH: &str = "exportedEpoch";
+/// The directory in `version-2` that receives outdated files.
+const REPLACED_DIR: &str = "replaced";
 
 const FENCE_TEXT: &str = "Zoolog has replaced this server. This file stops Apache ZooKeeper from starting on outdated data.\n\
                           Do not delete it. To return to Apache ZooKeeper, stop the node and run `zoolog revert`.\n";
@@ -64,6 +69,35 @@ impl<'a> ServerFiles<'a> {
             removed.map_err(failed("removing the fence in", dir))?;
         }
         Ok(())
+    }
+
+    /// Durably moves the snapshots and logs out of Apache's reach, except for the fence and the file `kept`.
+    pub(super) fn retire_data(&self, kept: Option<&str>) -> Result<()> {
+        self.retire(&|name| is_data(name) && name != FENCE && Some(name) != kept)
+    }
+
+    /// Durably moves an export away. `acceptedEpoch` stays, because it is a promise to Apache's leaders.
+    pub(super) fn retire_export(&self) -> Result<()> {
+        self.retire_data(None)?;
+        self.retire(&|name| [CURRENT_EPOCH, EXPORTED_EPOCH].contains(&name))
+    }
+
+    fn retire(&self, selects: &dyn Fn(&str) -> bool) -> Result<()> {
+        let disk = self.disk;
+        for dir in self.existing() {
+            let replaced = dir.join(REPLACED_DIR);
+            disk.create_dir_all(&replaced).map_err(failed("creating", &replaced))?;
+            for (name, path) in files::named(disk, dir)?.into_iter().filter(|(name, _)| selects(name)) {
+                disk.rename(&path, &replaced.join(name)).map_err(failed("renaming", &path))?;
+            }
+            disk.sync_dir(&replaced).and_then(|()| disk.sync_dir(dir)).map_err(failed("flushing", dir))?;
+        }
+        Ok(())
+    }
+
+    /// Whether the files are an export on which Apache ZooKeeper has begun no epoch.
+    pub(super) fn is_unused_export(&self) -> bool {
+        self.epoch(EXPORTED_EPOCH) >= self.epoch(CURRENT_EPOCH).max(1)
     }
 
     /// The content of an epoch file; 0 without one.

@@ -7,7 +7,7 @@
 pub(crate) mod data_dir;
 pub mod digest;
 pub(crate) mod export;
-mod fence;
+pub(crate) mod fence;
 mod input;
 mod new_host;
 mod replay;

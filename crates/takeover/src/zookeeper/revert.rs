@@ -5,9 +5,9 @@
 //!
 //! Invariants: Apache ZooKeeper ranks two exports as the quorum ranks their logs, and different logs get different zxids. Its next epoch
 //! exceeds every epoch in which the node voted. The fence is removed only when the files are complete, so every step can be repeated.
-use super::data_dir::{CURRENT_EPOCH, Directory, is_data};
+use super::data_dir::{CURRENT_EPOCH, Directory};
 use super::export::{client_znodes, lost_passwords};
-use super::fence::{ACCEPTED_EPOCH, FENCE, ServerFiles};
+use super::fence::{ACCEPTED_EPOCH, EXPORTED_EPOCH, ServerFiles};
 use super::rolling::{Enrollment, Stage, move_directory};
 use super::snapshot::write_snapshot;
 use crate::error::{Result, absolute, failed, refused};
@@ -20,8 +20,6 @@ use history::Znodes;
 use log::LogDir;
 use tree::Zxid;
 
-/// The directory in `version-2` that receives the outdated snapshots and logs.
-const REPLACED_DIR: &str = "replaced";
 const STOP_ALL: &str = "Stop all nodes and use `zoolog export --to-zookeeper` instead.";
 const CATCH_UP: &str = "Start the node, and revert it after it has caught up. If Apache ZooKeeper already has a majority \
                         without it, start this server with empty directories instead.";
@@ -112,6 +110,7 @@ impl Directories {
         self.set_stage(disk, &Stage::Exported { enrollment, current_epoch, accepted_epoch })?;
         // Kafka's metadata stays complete, so that a later migration continues the same cluster.
         let znodes = client_znodes(&replica.tree);
+        server.raise_epoch(EXPORTED_EPOCH, current_epoch)?;
         replace_data(server, &znodes, zxid)?;
         server.raise_epoch(ACCEPTED_EPOCH, accepted_epoch)?;
         server.raise_epoch(CURRENT_EPOCH, current_epoch)?;
@@ -157,15 +156,5 @@ fn replace_data(server: &ServerFiles<'_>, znodes: &Znodes, zxid: Zxid) -> Result
     files::write(disk, &part, |out| write_snapshot(out, znodes, zxid))?;
     let renamed = disk.rename(&part, &server.snapshots.join(&name));
     renamed.and_then(|()| disk.sync_dir(&server.snapshots)).map_err(failed("renaming", &part))?;
-    for dir in server.existing() {
-        let replaced = dir.join(REPLACED_DIR);
-        disk.create_dir_all(&replaced).map_err(failed("creating", &replaced))?;
-        for (old, path) in files::named(disk, dir)? {
-            if is_data(&old) && old != name && old != FENCE {
-                disk.rename(&path, &replaced.join(old)).map_err(failed("renaming", &path))?;
-            }
-        }
-        disk.sync_dir(&replaced).and_then(|()| disk.sync_dir(dir)).map_err(failed("flushing", dir))?;
-    }
-    Ok(())
+    server.retire_data(Some(&name))
 }

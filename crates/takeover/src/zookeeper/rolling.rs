@@ -5,7 +5,8 @@
 //! ```
 //!
 //! Invariants: an enrolled node starts only behind the fence. A conversion is enrolled only if Apache's files have not changed since. An
-//! export on which Apache ZooKeeper began no epoch is never converted, because it would outrank the nodes that kept running.
+//! export on which Apache ZooKeeper began no epoch is never converted, because it would outrank the nodes that kept running. Nor is a
+//! fenced directory, because the node may have acknowledged later writes.
 use super::data_dir::{CURRENT_EPOCH, Directory, EPOCH_MAX};
 use super::fence::{ACCEPTED_EPOCH, ServerFiles};
 use crate::error::{Result, failed, refused};
@@ -82,12 +83,14 @@ impl Directories {
                 if !disk.exists(&own) {
                     move_directory(disk, &self.saved_log(), &own)?;
                 }
+                // Only after the log is back: without a log, `revert` would remove the fence and rely on the export.
+                server.retire_export()?;
                 tracing::info!(
                     "Apache ZooKeeper has not used the reverted data; continuing with this node's own log"
                 );
                 self.set_stage(disk, &Stage::Enrolled(enrollment))
             }
-            // The node may have acknowledged entries that Apache's files lack. The fence stays, and prevents another enrollment.
+            // The node may have acknowledged entries that Apache's files lack. The fence stays, and prevents another conversion.
             Some(Stage::Enrolled(_)) if !disk.exists(&own) => self.end_migration(disk),
             _ if self.can_enroll(disk) => {
                 self.end_migration(disk)?;
@@ -147,6 +150,27 @@ impl Directories {
     /// Whether Apache ZooKeeper cannot start on these directories.
     pub fn is_fenced(&self, disk: &dyn Disk) -> bool {
         ServerFiles::of(disk, self).is_fenced()
+    }
+
+    /// Stops Apache ZooKeeper from starting on these directories, even if they contain none of its files.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn fence(&self, disk: &dyn Disk) -> Result<()> {
+        ServerFiles::of(disk, self).fence()
+    }
+
+    /// Refuses an export whose node has lost the log that it would resume.
+    pub(crate) fn require_no_unused_export(&self, disk: &dyn Disk) -> Result<()> {
+        let server = ServerFiles::of(disk, self);
+        match server.is_unused_export() {
+            true => Err(refused(
+                &server.snapshots,
+                "it contains an export that Apache ZooKeeper has not used, and the node's own log is missing",
+                "If the other nodes have a leader, start this one with empty directories. Otherwise start Apache ZooKeeper on it.",
+            )),
+            false => Ok(()),
+        }
     }
 
     /// Deletes the state of the migration. The fence stays.

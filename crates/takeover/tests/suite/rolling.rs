@@ -70,7 +70,8 @@ fn apache_state(home: &Home) -> Option<State> {
     let file =
         |path: std::path::PathBuf| Some((path.file_name()?.to_str()?.to_owned(), fs::read(&path).ok()?));
     let is_fenced = directories(home).is_fenced(&SystemDisk);
-    (!is_fenced).then(|| Home::with(&paths.filter_map(file).collect()).take_over().unwrap())
+    let files = paths.filter_map(file).filter(|(name, _)| name != "exportedEpoch");
+    (!is_fenced).then(|| Home::with(&files.collect()).take_over().unwrap())
 }
 
 #[test]
@@ -160,7 +161,81 @@ fn a_node_that_lost_its_log_neither_enrolls_nor_reverts() {
     fs::remove_dir_all(home.path("__znodes-0")).unwrap();
     assert!(directories.revert(&world, &config(&home)).is_err());
     directories.prepare_start(&world).unwrap();
+    assert!(!directories.is_takeover_due(&SystemDisk).unwrap());
+    let left = directories.dry_run(&SystemDisk, &[]).unwrap().report.left;
+    assert!(left.iter().any(|line| line.contains("outdated")), "{left:?}");
     directories.take_over(&world).unwrap();
+    assert_eq!(fs::read_dir(home.path("__znodes-0")).unwrap().count(), 0);
     assert!(!directories.can_enroll(&SystemDisk) && directories.enrollment(&SystemDisk).unwrap().is_none());
     assert!(directories.revert(&world, &config(&home)).is_err() && directories.is_fenced(&SystemDisk));
+}
+
+fn lose_log_directory(home: &Home) {
+    for path in ["__znodes-0", ".zoolog_migration"].map(|name| home.path(name)) {
+        if path.exists() {
+            fs::remove_dir_all(path).unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_export_of_a_resumed_node_is_never_converted() {
+    let ((home, _), world) = (migrated().await, World::system());
+    directories(&home).revert(&world, &config(&home)).unwrap();
+    start(&home, &world).unwrap();
+    lose_log_directory(&home);
+    assert!(!directories(&home).is_takeover_due(&SystemDisk).unwrap());
+    fs::remove_file(home.path("version-2/log.7fffffffffffffff")).unwrap();
+    assert!(!directories(&home).is_takeover_due(&SystemDisk).unwrap());
+    assert!(!home.path("version-2/currentEpoch").exists());
+}
+
+#[tokio::test]
+async fn an_unused_export_is_refused_without_the_saved_log() {
+    let ((home, _), world) = (migrated().await, World::system());
+    directories(&home).revert(&world, &config(&home)).unwrap();
+    lose_log_directory(&home);
+    let error = start(&home, &world).unwrap_err().to_string();
+    assert!(error.contains("an export that Apache ZooKeeper has not used"), "{error}");
+    assert!(!home.path("__znodes-0").exists());
+}
+
+#[tokio::test]
+async fn only_a_node_can_record_a_migration() {
+    let home = Home::with(&Files::new());
+    let node = RunningEnsemble::start(World::system(), config(&home), None).unwrap();
+    let (ensemble, superuser) = (node.ensemble(), tree::AuthId::superuser());
+    ensemble.serving().await.unwrap();
+    let create = |path: &str, acl| {
+        let data = Some(b"1".to_vec().into());
+        Request::Op(Op::Create(Create {
+            path: path.into(),
+            data,
+            acl,
+            mode: CreateMode::Persistent,
+            ttl_ms: None,
+        }))
+    };
+    // Without path protection, as in version 0.2.0.
+    let paths = [ensemble::MIGRATION_ZNODE, "/zookeeper/migration/open"];
+    for path in paths {
+        ensemble.write(None, &[], create(path, AclList::open())).await.unwrap();
+    }
+    assert!(!ensemble.is_migrating());
+    for path in paths.into_iter().rev() {
+        let delete = Request::Op(Op::Delete { path: path.into(), version: tree::ANY_VERSION });
+        ensemble.write(None, std::slice::from_ref(&superuser), delete).await.unwrap();
+    }
+
+    assert!(ensemble.record_migration(&[1].into()).await && ensemble.is_migrating());
+    assert_eq!(ensemble.revert_obstacle(), None);
+    let acl = ensemble.read(|view| view.tree().get(paths[0]).unwrap().acl().clone());
+    let super_client = [tree::Id::new("ip", "127.0.0.1"), superuser.clone()];
+    assert!(ensemble.write(None, &super_client, create("/copy", acl)).await.is_err());
+
+    let other_voters =
+        Op::SetData { path: paths[0].into(), data: Some(b"1,2".to_vec().into()), version: tree::ANY_VERSION };
+    ensemble.write(None, &[superuser], Request::Op(other_voters)).await.unwrap();
+    assert!(ensemble.revert_obstacle().is_some_and(|it| it.contains("the voters have changed")));
+    node.stop().await.unwrap();
 }
