@@ -161,7 +161,7 @@ pub struct Node {
     /// The directories of `log.dirs` that had failed at startup.
     failed_dirs: Vec<std::path::PathBuf>,
     /// Watch free space, the clocks and a rolling migration.
-    monitors: tokio::task::JoinSet<()>,
+    _monitors: tokio::task::JoinSet<()>,
     clock: Arc<ClusterClock>,
     listeners: Vec<(String, SocketAddr)>,
     ways: Option<PeerTransports>,
@@ -336,7 +336,7 @@ impl Node {
             new_cluster_id,
             folders,
             failed_dirs,
-            monitors,
+            _monitors: monitors,
             clock,
             listeners,
             ways,

@@ -323,3 +323,20 @@ async fn triggered_watches_and_plaintext_connections_are_counted() {
     }
     node.stop().await;
 }
+
+#[tokio::test]
+async fn a_starting_node_reports_its_migration_stage() {
+    let address = Some("127.0.0.1".to_owned());
+    let config =
+        ZooKeeperConfig { client_port: 0, client_port_address: address, ..ZooKeeperConfig::default() };
+    let listener = listen(&config).await;
+    let status = ensemble::MigrationStatus {
+        stage: "starting".to_owned(),
+        is_safe: false,
+        next_step: "wait".to_owned(),
+        way_back: "unknown".to_owned(),
+    };
+    listener.report_migration(&status);
+    let response = ask(listener.local_addr().expect("a port"), b"srvr").await;
+    assert_eq!(response, format!("{NOT_SERVING}{}", status.lines()));
+}
