@@ -3,6 +3,7 @@ import org.apache.curator.framework.CuratorFramework;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.cache.CuratorCache;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
+import org.apache.curator.framework.recipes.locks.StandardLockInternalsDriver;
 import org.apache.curator.framework.state.ConnectionState;
 import org.apache.curator.retry.RetryForever;
 import org.apache.zookeeper.KeeperException;
@@ -16,6 +17,29 @@ import org.apache.zookeeper.data.Stat;
  */
 public final class LockedCounter {
     private static final String COUNTER = "/rolling/counter";
+    private static final String LOCK = "/rolling/lock";
+
+    /**
+     * Curator 5.9.0 returns null from a protected create that loses its connection twice, because its search for the znode ends the retry loop
+     * that they share. This driver then repeats the search and the create.
+     */
+    private static final class RetryingDriver extends StandardLockInternalsDriver {
+        @Override
+        public String createsTheLock(CuratorFramework client, String path, byte[] data) throws Exception {
+            while (true) {
+                String created = super.createsTheLock(client, path, data);
+                if (created != null) {
+                    return created;
+                }
+                for (String name : client.getChildren().forPath(LOCK)) {
+                    Stat stat = client.checkExists().forPath(LOCK + "/" + name);
+                    if (stat != null && stat.getEphemeralOwner() == client.getZookeeperClient().getZooKeeper().getSessionId()) {
+                        return LOCK + "/" + name;
+                    }
+                }
+            }
+        }
+    }
 
     public static void main(String[] arguments) throws Exception {
         int timeout = Integer.parseInt(arguments[1]);
@@ -29,7 +53,7 @@ public final class LockedCounter {
             CuratorCache cache = CuratorCache.build(client, COUNTER, CuratorCache.Options.SINGLE_NODE_CACHE);
             cache.listenable().addListener((type, before, now) -> System.out.println("saw " + now.getStat().getVersion()));
             cache.start();
-            InterProcessMutex lock = new InterProcessMutex(client, "/rolling/lock");
+            InterProcessMutex lock = new InterProcessMutex(client, LOCK, new RetryingDriver());
             for (long number = 0; System.in.available() == 0; number++) {
                 lock.acquire();
                 increment(client, ("curator " + number).getBytes());
