@@ -165,7 +165,7 @@ pub struct Node {
     /// The directories of `log.dirs` that had failed at startup.
     failed_dirs: Vec<std::path::PathBuf>,
     /// Watch free space, the clocks and a rolling migration.
-    monitors: tokio::task::JoinSet<()>,
+    _monitors: tokio::task::JoinSet<()>,
     clock: Arc<ClusterClock>,
     listeners: Vec<(String, SocketAddr)>,
     ways: Option<PeerTransports>,
@@ -218,6 +218,7 @@ impl Node {
         let clock = ClusterClock::install(&mut world, !settings.is_standalone());
         let failed_dirs = crate::failed_dirs::exclude(&world, &mut settings);
         migration::import_apache_data(&world, &network, &settings, None).await?;
+        rolling::require_data_behind_fence(&world, &mut settings);
         disk_space::unify_paths(&mut settings);
         let reserves = disk_space::reserves(&world, &settings);
         // At least two, because a hanging disk call keeps its thread.
@@ -284,11 +285,14 @@ impl Node {
             (Some(port), Some(config)) => Some((zookeeper::listen(port, config, &world)?, config.clone())),
             _ => None,
         };
+        if let (Some((listener, _)), Some(_)) = (&startup_listener, &settings.ensemble.conversion) {
+            listener.report_migration(&rolling::starting());
+        }
         let ensemble = RunningEnsemble::start(world.clone(), settings.ensemble.clone(), peers.clone())?;
         node_query::serve(ensemble.ensemble(), clock.clone());
         if let Some(peers) = peers.clone() {
-            if settings.ensemble.conversion.is_some() {
-                monitors.spawn(base::boxed(rolling::monitor(ensemble.ensemble(), &settings, &peers)));
+            if settings.ensemble.conversion.is_some() || !is_carried {
+                monitors.spawn(rolling::monitor(ensemble.ensemble(), &settings, &peers));
             }
             monitors.spawn(base::boxed(clock.clone().synchronize(ensemble.ensemble().clone(), peers)));
         }
@@ -337,7 +341,7 @@ impl Node {
             new_cluster_id,
             dirs,
             failed_dirs,
-            monitors,
+            _monitors: monitors,
             clock,
             listeners,
             ways,
@@ -395,13 +399,6 @@ impl Node {
 
     /// Admits ZooKeeper clients at once. Their sessions are running out, and a server that still runs Apache ZooKeeper reports no level.
     async fn serve_during_migration(&mut self) -> Result<(), StartError> {
-        if let (None, Some(ways)) = (self.settings.ensemble.conversion, &self.ways) {
-            self.monitors.spawn(base::boxed(rolling::monitor(
-                self.ensemble.ensemble(),
-                &self.settings,
-                &ways.to_quorum,
-            )));
-        }
         self.until_failure(self.ensemble().until_membership_applied()).await?;
         self.zookeeper.iter().for_each(zookeeper::RunningFrontend::serve);
         Ok(())
