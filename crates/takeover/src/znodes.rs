@@ -1,5 +1,6 @@
 //! Turns the znodes of Apache ZooKeeper into a valid tree, and writes it as the start of a znode log.
 use crate::report::{counted, examples};
+use base::CollectBTree as _;
 use ensemble::{Head, MIGRATION_ZNODE, TIMELINE_ZNODE, Timeline, apache_password};
 use history::znodes::{QUOTA, QUOTA_STATS, ROOT, Znode, Znodes, parent_of};
 use sha2::{Digest, Sha256};
