@@ -1,8 +1,8 @@
 //! ISR replication of partitions between brokers (KIP-101, KIP-227, KIP-279, and KIP-595's truncation on fetch).
 //!
-//! `peer_brokers` is what a leader must know of the other brokers; `isr` carries proposed in-sync replicas to whoever keeps them;
-//! `fetchers` decides who fetches what from whom; `fetcher` is one conversation with one leader, `session` the follower's half of its
-//! fetch session; `fetch_timeout` how long a leader may take to answer.
+//! `peer_brokers` has the state that a leader needs about other brokers. `isr` sends ISR proposals to their store. `fetchers`
+//! assigns partitions to fetchers, and `fetcher` is the fetch loop for one leader. `session` is the follower's side of its fetch
+//! session, and `fetch_timeout` its adaptive timeout.
 //! A fetcher reaches its leader through the trait in `endpoint`, which `peer_endpoint` implements for this cluster.
 mod endpoint;
 mod fetch_timeout;
