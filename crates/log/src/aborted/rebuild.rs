@@ -78,9 +78,15 @@ impl Log {
         self.derive(segment, &mut derived)
             .inspect_err(|error| self.record_corruption(derived.next_offset, error))?;
         let index = &segment.aborted;
-        if index.read_all()? != derived.aborted {
-            // Compaction and deletion remove batches that the entries were made from, so a difference proves nothing then.
-            if !self.config().cleanup.compact && self.log_start_offset() <= segment.base_offset {
+        let stored = index.read_all()?;
+        if stored != derived.aborted {
+            // Compaction and deletion remove batches that the entries were made from, so a difference proves nothing then. A
+            // transaction can have begun in the deleted part of an earlier segment.
+            let deleted = 0..self.log_start_offset();
+            let is_explained = self.config().cleanup.compact
+                || deleted.contains(&segment.base_offset)
+                || stored.iter().any(|it| deleted.contains(&it.first_offset.min(it.last_stable_offset)));
+            if !is_explained {
                 self.integrity.corruptions.add(1);
                 tracing::error!(file = %index.path().display(), "a transaction index is missing or corrupt; rebuilding it from the log");
             }

@@ -200,6 +200,20 @@ fn follower(bench: &Bench, log: &Log) -> Log {
     copy
 }
 
+#[test]
+fn deleting_the_beginning_of_an_aborted_transaction_is_not_corruption() {
+    use Step::{Delete, End, Replicate, Restart, Roll, Write};
+    let bench = Bench::new();
+    let (mut log, mut model) = (bench.open(), Model::default());
+    let writes = [Write(0, 0), Write(0, 0), Roll, Write(0, 0), Restart(Stop::Bare), End(0, false, false)];
+    for step in writes.into_iter().chain([Replicate(255), Delete(64), Restart(Stop::Clean)]) {
+        log = run(&bench, &mut model, log, step);
+    }
+    assert_eq!(log.log_start_offset(), 1);
+    crate::corruption::scrub(&log).expect("an intact log");
+    assert_eq!(log.integrity_metrics().corruptions, 0);
+}
+
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
