@@ -244,6 +244,8 @@ impl Drop for Round {
 }
 
 impl Slot {
+    // Its caller is an async function, which is compiled in the crate that awaits it.
+    #[inline]
     fn new(request: &FetchPartition, source: Result<Source, ErrorCode>) -> Slot {
         Slot {
             request: request.clone(),
