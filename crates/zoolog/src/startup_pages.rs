@@ -1,7 +1,7 @@
 //! Unmaps the pages of the executable that the node touched while it started.
 //!
 //! Parsing the command line, loading the configuration and recovery run once, and the kernel maps 64 KiB around each instruction that
-//! they execute. Without this, that code is half of an idle node's resident memory. The pages stay in the page cache until the kernel needs
+//! they execute. Without this, that code is a third of an idle node's resident memory. The pages stay in the page cache until the kernel needs
 //! the memory, and those that are still in use are mapped again by a minor fault.
 #![allow(unsafe_code, reason = "dl_iterate_phdr and madvise are functions of the C library")]
 
