@@ -6,7 +6,7 @@ import urllib.request
 
 from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, ResourcePatternType, ResourceType
 from querying import HTTP, SMALL, TIMEOUT, QueryResult, Record, User
-from test_doors import LOGINS, post
+from test_interfaces import LOGINS, post
 
 from harness.node import Node
 from schemas.support import LISTENERS, SECONDS, record, register, settings
