@@ -135,7 +135,7 @@ pub(crate) struct PreImages {
 }
 
 /// A snapshot in progress. Call [`Snapshot::collect`] until it returns true, then [`Snapshot::sort`] once, then
-/// [`Snapshot::assign_unowned`] until everything is taken. Sorting is the only long step, and does not need the tree. The tree
+/// [`Snapshot::hand_out`] until everything is taken. Sorting is the only long step, and does not need the tree. The tree
 /// may change between calls.
 pub struct Snapshot {
     at: Zxid,

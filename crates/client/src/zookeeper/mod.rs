@@ -112,7 +112,7 @@ impl ZooKeeper {
     /// Continues the session on a new connection. It keeps its ephemeral znodes and loses its watches.
     ///
     /// # Errors
-    /// No server responds, which is [retriable](Error::may_pass), or the session has expired.
+    /// No server responds, which is [retriable](Error::is_retriable), or the session has expired.
     pub async fn resume(
         &mut self,
         ensemble: &Ensemble,

@@ -129,7 +129,7 @@ impl Mirror {
     /// Fetches new records from each leader once. The future may be dropped at any point.
     ///
     /// # Errors
-    /// What the source refuses or the disk fails at. After one that [may pass](crate::MirrorError::may_pass), call it again.
+    /// The source rejects a request, or the disk fails. Call it again after a [retriable](crate::MirrorError::is_retriable) error.
     pub async fn copy(&mut self) -> Result<Progress> {
         self.round(WAIT_MS).await
     }
@@ -231,7 +231,7 @@ impl Mirror {
     /// Flushes the copies, so that the next run needn't check them.
     ///
     /// # Errors
-    /// A disk that fails.
+    /// The disk fails.
     pub fn save(&self) -> Result<()> {
         // Before the first metadata refresh, the checkpoints of an earlier run are still valid.
         if self.copies.is_empty() {

@@ -1,8 +1,8 @@
 //! Apache Kafka's log directories. Partitions already have our format, so only the metadata is converted.
 //!
-//! `cluster` is the metadata as values; `records` turns KRaft's records into that and back, `layout` does the same with znodes. `metadata_log`
-//! reads `__cluster_metadata-0`, `partitions` looks at what lies beside it, and `export` is the way back. `offline_log` opens
-//! the partitions of a new node.
+//! `cluster` models the metadata. `records` converts it to and from KRaft records, and `layout` to and from znodes.
+//! `metadata_log` reads `__cluster_metadata-0`, `partitions` checks the partitions beside it, and `export` writes a directory for
+//! Kafka. `offline_log` opens the partitions of a new node.
 mod cluster;
 pub(crate) mod export;
 mod fields;

@@ -1,7 +1,7 @@
 //! Apache ZooKeeper's directory `version-2`: snapshots and transaction logs, from 3.3 on.
 //!
-//! `snapshot` and `txn_log` read single files, `replay` moves a tree along transactions, `digest` proves the result, and `data_dir` decides which
-//! files count and whether they are complete. `export` writes such a directory.
+//! `snapshot` and `txn_log` read single files, `replay` applies transactions to a tree, `digest` verifies the result, and
+//! `data_dir` selects the files and checks that they are complete. `export` writes a directory for ZooKeeper.
 //!
 //! In a rolling migration, `rolling` records the node's stage, `fence` stops Apache's server from starting, and `revert` is the way back.
 pub(crate) mod data_dir;

@@ -60,7 +60,7 @@ enum Coordinator {
 /// A request to send.
 #[derive(Clone, Debug)]
 enum Step {
-    /// Begins an epoch. With `has_stale_broker_epoch` it uses a new transactional ID, so that only the timeout ends the old ID's
+    /// Begins an epoch. With `is_another` it uses a new transactional ID, so that only the timeout ends the old ID's
     /// open transaction.
     Init {
         is_another: bool,
