@@ -8,7 +8,8 @@ fuzz_target!(|input: &[u8]| {
     let Ok((header, mut d)) = read_request(Bytes::copy_from_slice(input)) else { return };
     let mut e = Encoder::new();
     header.encode(&mut e).expect("a decoded header can be encoded");
-    let bytes = e.finish().into_iter().collect::<Records>().to_bytes();
+    let bytes =
+        e.finish().expect("a decoded message can be encoded").into_iter().collect::<Records>().to_bytes();
     assert_eq!(read_request(bytes).expect("an encoded header can be decoded").0, header);
 
     if let Ok(request) = Request::decode(header.api, header.version, &mut d) {

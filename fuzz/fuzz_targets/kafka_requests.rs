@@ -16,7 +16,8 @@ fuzz_target!(|input: &[u8]| {
     };
     let mut e = Encoder::new();
     request.encode(&mut e, version).expect("what was decoded fits its version");
-    let bytes = e.finish().into_iter().collect::<Records>().to_bytes();
+    let bytes =
+        e.finish().expect("a decoded message can be encoded").into_iter().collect::<Records>().to_bytes();
     let mut d = Decoder::new(bytes);
     assert_eq!(Request::decode(api, version, &mut d).as_ref(), Ok(&request));
     d.finish().expect("the decoder reads all that was encoded");

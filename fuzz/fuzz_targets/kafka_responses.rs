@@ -16,7 +16,8 @@ fuzz_target!(|input: &[u8]| {
     };
     let mut e = Encoder::new();
     response.encode(&mut e, version).expect("what was decoded fits its version");
-    let bytes = e.finish().into_iter().collect::<Records>().to_bytes();
+    let bytes =
+        e.finish().expect("a decoded message can be encoded").into_iter().collect::<Records>().to_bytes();
     let mut d = Decoder::new(bytes);
     assert_eq!(Response::decode(api, version, &mut d).as_ref(), Ok(&response));
     d.finish().expect("the decoder reads all that was encoded");
