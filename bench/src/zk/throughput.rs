@@ -241,7 +241,7 @@ impl Case {
             drop(load);
             // As before every run: the dirty pages left by the deletes would otherwise be written during the measurement.
             rustix::fs::sync();
-            let dir = cluster.data().next().context("a node's folder")?;
+            let dir = cluster.data().next().context("a node's directory")?;
             let floor = minimal_server::run(cluster.clock(), &dir, &script, self.connections, pace, &end)?;
             figures.push(Figure::lower(MINIMAL.figure, floor.latency_us.value_at_quantile(0.5) as f64));
             figures.push(Figure::lower(MINIMAL_P99_US, floor.latency_us.value_at_quantile(0.99) as f64));
