@@ -1,7 +1,7 @@
 //! Collects an iterator into a `BTreeMap` or a `BTreeSet` without compiling a sort for it.
 //!
-//! `collect` sorts the items first, and the compiler generates that sort and the bulk insertion again for each call site. That is
-//! a large part of the build time. Use `collect` where the collection can have very many entries: it is faster, and fills the nodes.
+//! `collect` sorts the items first, and the compiler generates that sort and the bulk insertion again for each call site. That can
+//! be a tenth of a crate's code. Use `collect` where the collection can have very many entries: it is faster, and fills the nodes.
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A `BTreeMap` or a `BTreeSet` with items of type `T`.
