@@ -96,6 +96,19 @@ impl TokenRules {
     /// # Errors
     /// The token is invalid.
     pub fn validate(&self, token: &str, signer: Signer<'_>, now_ms: i64) -> Result<Bearer, BadToken> {
+        self.validate_with_claims(token, signer, now_ms).map(|(bearer, _)| bearer)
+    }
+
+    /// Like [`TokenRules::validate`], but also returns the claims for further checks.
+    ///
+    /// # Errors
+    /// The token is invalid.
+    pub fn validate_with_claims(
+        &self,
+        token: &str,
+        signer: Signer<'_>,
+        now_ms: i64,
+    ) -> Result<(Bearer, Map<String, Value>), BadToken> {
         let claims = claims(token, signer)?;
         let expires_ms = self.end(&claims, signer, now_ms)?;
         let text = |claim: &str| claims.get(claim).and_then(Value::as_str);
@@ -112,7 +125,8 @@ impl TokenRules {
             return Err(BadToken::Scope);
         }
         let name = text(&self.subject_claim).map(str::trim).filter(|name| !name.is_empty());
-        Ok(Bearer { name: name.ok_or(BadToken::Lacks("subject claim"))?.to_owned(), expires_ms })
+        let name = name.ok_or(BadToken::Lacks("subject claim"))?.to_owned();
+        Ok((Bearer { name, expires_ms }, claims))
     }
 
     /// A token that has an audience must name this server (RFC 7519, 4.1.3).
@@ -176,8 +190,8 @@ fn decode(text: &str) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
 }
 
-/// A claim that is one text or a list of them.
-fn texts(claim: Option<&Value>) -> impl Iterator<Item = &str> {
+/// The values of a claim that is a string or an array of strings.
+pub fn texts(claim: Option<&Value>) -> impl Iterator<Item = &str> {
     let all = match claim {
         Some(Value::Array(all)) => all.as_slice(),
         one => one.map(std::slice::from_ref).unwrap_or_default(),

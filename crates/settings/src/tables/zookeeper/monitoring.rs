@@ -13,6 +13,33 @@ zookeeper_rows! { ADMIN, Acts;
     "admin.console.hosts", ZooCfg, List, None, LIST,
         "Host names allowed for the console, in addition to IP addresses, localhost and the hosts of this node's listeners.",
         Differs("Apache ZooKeeper has no such key.");
+    "admin.console.oidc.allowed.groups", ZooCfg, List, None, LIST,
+        "If set, only members of one of these groups can log in with OpenID Connect.",
+        Differs("Apache ZooKeeper has no such key.");
+    "admin.console.oidc.client.id", ZooCfg, String, None, Any,
+        "The console's client ID at the OpenID Connect provider.",
+        Differs("Apache ZooKeeper has no such key.");
+    "admin.console.oidc.client.secret", ZooCfg, Password, None, Any,
+        "The console's client secret. A public client has none.",
+        Differs("Apache ZooKeeper has no such key.");
+    "admin.console.oidc.groups.claim", ZooCfg, String, Some("groups"), Any,
+        "The claim of the ID token that lists the user's groups.",
+        Differs("Apache ZooKeeper has no such key.");
+    "admin.console.oidc.issuer", ZooCfg, String, None, Any,
+        "The issuer URL of an OpenID Connect provider. It enables single sign-on for the console.",
+        Differs("Apache ZooKeeper has no such key.");
+    "admin.console.oidc.scopes", ZooCfg, List, Some("openid,profile,email"), LIST,
+        "The scopes that the console requests.",
+        Differs("Apache ZooKeeper has no such key.");
+    "admin.console.oidc.truststore.location", ZooCfg, String, None, Any,
+        "A PEM file with the CA certificates of the provider. By default, the system's CAs are trusted.",
+        Differs("Apache ZooKeeper has no such key.");
+    "admin.console.oidc.username.claim", ZooCfg, String, Some("sub"), Any,
+        "The claim of the ID token that contains the user name.",
+        Differs("Apache ZooKeeper has no such key.");
+    "admin.console.oidc.username.prefix", ZooCfg, String, None, Any,
+        "A prefix for user names from the provider, which keeps them distinct from other accounts.",
+        Differs("Apache ZooKeeper has no such key.");
     "admin.enableServer", ZooKeeperProperty, Boolean, Some("true"), Any,
         "Whether the AdminServer runs.",
         Differs("The same port serves /metrics, /livez, /readyz and the console.");
