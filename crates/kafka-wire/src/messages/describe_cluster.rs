@@ -1,7 +1,7 @@
 //! DescribeCluster, key 60: the tables of its request and its response. The tags from 10000 on are Zoolog's own.
 
 use crate::table::messages;
-use crate::{ErrorCode, Str};
+use crate::{Bytes, ErrorCode, Str};
 
 messages! {
     DescribeClusterRequest [0-2] flexible [0+] {
@@ -9,6 +9,7 @@ messages! {
         endpoint_type: i8 [1+] = 1;
         include_fenced_brokers: bool [2+];
         include_levels: bool [0+] tag 10000 [0+];
+        include_health: bool [0+] tag 10030 [0+];
     }
 
     DescribeClusterResponse [0-2] flexible [0+] {
@@ -23,6 +24,7 @@ messages! {
         cluster_level: i16 [0+] tag 10000 [0+];
         node_levels: Vec<DescribeClusterNodeLevel> [0+] tag 10001 [0+];
         configured_voters: Vec<i32> [0+] tag 10002 [0+];
+        health_json: Bytes [0+] tag 10030 [0+];
     }
 
     DescribeClusterNodeLevel {

@@ -55,6 +55,7 @@ messages! {
         total_bytes: i64 [4+];
         usable_bytes: i64 [4+];
         is_full: bool [4+];
+        reserved_bytes: i64 [4+] tag 0 [4+];
     }
 
     DescribeLogDirsResult {

@@ -69,6 +69,7 @@ fn data_directory(reserve: &Reserve) -> Option<DataDirectory> {
         total_bytes: status.space.total.try_into().unwrap_or(i64::MAX),
         usable_bytes: status.space.usable.try_into().unwrap_or(i64::MAX),
         is_full: status.is_stopped(Priority::Low),
+        reserved_bytes: status.reserve_bytes.try_into().unwrap_or(i64::MAX),
     })
 }
 
