@@ -3,7 +3,7 @@
 //! [`Access`] holds the connection settings: TLS, credentials and the timeout. [`kafka::Kafka`] and
 //! [`zookeeper::ZooKeeper`] are the clients. [`http`] sends single requests to schema registries and OAuth services.
 //!
-//! Invariants: nothing runs in the background, every wait has a timeout, every call can be cancelled, and an
+//! Invariants: only the connections of a cluster link run in the background, every wait has a timeout, every call can be cancelled, and an
 //! [`Error`] is a readable sentence.
 mod access;
 pub mod admin_server;

@@ -27,6 +27,7 @@ use crate::{
 use admin::{RunningAdmin, Sources};
 use base::World;
 use broker::{Broker, BrokerOptions, Tiering};
+use client::kafka::SourceConnector;
 use controller::config::SecurityProtocol;
 use controller::{ClusterLevel, Controller, ControllerOptions, layout};
 use coordinators::Coordinators;
@@ -169,6 +170,8 @@ pub struct Node {
     clock: Arc<ClusterClock>,
     listeners: Vec<(String, SocketAddr)>,
     ways: Option<PeerTransports>,
+    /// Connects to the source of a cluster link.
+    source_connector: SourceConnector,
     ensemble: RunningEnsemble,
     kafka: kafka::RunningFrontend,
     zookeeper: Option<zookeeper::RunningFrontend>,
@@ -245,6 +248,10 @@ impl Node {
         let ways = match &network {
             Network::Carried(carrier) => carrier.clone().map(PeerTransports::carried),
             _ => Some(PeerTransports::by_sockets(&settings, &inter_node, broker_runtime.handle())),
+        };
+        let source_connector = match &network {
+            Network::Carried(Some(transport)) => SourceConnector::with_transport(transport.clone()),
+            _ => SourceConnector::sockets(&world, node_id, broker_runtime.handle().clone()),
         };
         let peers = ways.as_ref().map(|ways| ways.to_quorum.clone());
         let has_run =
@@ -345,6 +352,7 @@ impl Node {
             clock,
             listeners,
             ways,
+            source_connector,
             ensemble,
             kafka,
             zookeeper,

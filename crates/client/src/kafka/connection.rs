@@ -5,13 +5,15 @@ use crate::{Access, Error, KafkaLogin};
 use base::{Random as _, SystemRandom};
 use kafka_wire::messages::api_versions::ApiVersion;
 use kafka_wire::messages::*;
-use kafka_wire::{ApiKey, ErrorCode, Message, RequestHeader, Response, Str, decode_response, encode_request};
+use kafka_wire::{
+    ApiKey, ErrorCode, Message, Request, RequestHeader, Response, Str, decode_response, encode_request,
+};
 use net::Address;
 use security::sasl::{RANDOM_BYTES, SaslClient};
 use std::time::Duration;
 
 /// A request that this client can send.
-pub trait Call: Message {
+pub trait Call: Message + Clone + Into<Request> {
     /// Its API.
     const API: ApiKey;
     /// The highest version that is used. Later ones have other fields, mostly ids in place of names.
@@ -42,15 +44,18 @@ calls! {
     AddPartitionsToTxn 3 AddPartitionsToTxnRequest AddPartitionsToTxnResponse;
     AddRaftVoter 0 AddRaftVoterRequest AddRaftVoterResponse;
     AlterClientQuotas 1 AlterClientQuotasRequest AlterClientQuotasResponse;
+    AlterConfigs 2 AlterConfigsRequest AlterConfigsResponse;
     AlterPartitionReassignments 0 AlterPartitionReassignmentsRequest AlterPartitionReassignmentsResponse;
     AlterUserScramCredentials 0 AlterUserScramCredentialsRequest AlterUserScramCredentialsResponse;
     ApiVersions 0 ApiVersionsRequest ApiVersionsResponse;
     ConsumerGroupDescribe 1 ConsumerGroupDescribeRequest ConsumerGroupDescribeResponse;
+    ConsumerGroupHeartbeat 1 ConsumerGroupHeartbeatRequest ConsumerGroupHeartbeatResponse;
     CreateAcls 3 CreateAclsRequest CreateAclsResponse;
     CreatePartitions 3 CreatePartitionsRequest CreatePartitionsResponse;
     CreateTopics 7 CreateTopicsRequest CreateTopicsResponse;
     DeleteAcls 3 DeleteAclsRequest DeleteAclsResponse;
     DeleteGroups 2 DeleteGroupsRequest DeleteGroupsResponse;
+    DeleteRecords 2 DeleteRecordsRequest DeleteRecordsResponse;
     DeleteTopics 5 DeleteTopicsRequest DeleteTopicsResponse;
     DescribeAcls 3 DescribeAclsRequest DescribeAclsResponse;
     DescribeClientQuotas 1 DescribeClientQuotasRequest DescribeClientQuotasResponse;
@@ -59,7 +64,9 @@ calls! {
     DescribeDelegationToken 3 DescribeDelegationTokenRequest DescribeDelegationTokenResponse;
     DescribeGroups 5 DescribeGroupsRequest DescribeGroupsResponse;
     DescribeLogDirs 4 DescribeLogDirsRequest DescribeLogDirsResponse;
+    DescribeProducers 0 DescribeProducersRequest DescribeProducersResponse;
     DescribeQuorum 2 DescribeQuorumRequest DescribeQuorumResponse;
+    DescribeTransactions 0 DescribeTransactionsRequest DescribeTransactionsResponse;
     DescribeUserScramCredentials 0 DescribeUserScramCredentialsRequest DescribeUserScramCredentialsResponse;
     ElectLeaders 2 ElectLeadersRequest ElectLeadersResponse;
     EndTxn 3 EndTxnRequest EndTxnResponse;
@@ -74,16 +81,22 @@ calls! {
     ListGroups 5 ListGroupsRequest ListGroupsResponse;
     ListOffsets 7 ListOffsetsRequest ListOffsetsResponse;
     ListPartitionReassignments 0 ListPartitionReassignmentsRequest ListPartitionReassignmentsResponse;
+    ListTransactions 0 ListTransactionsRequest ListTransactionsResponse;
     Metadata 12 MetadataRequest MetadataResponse;
     OffsetCommit 8 OffsetCommitRequest OffsetCommitResponse;
+    OffsetDelete 0 OffsetDeleteRequest OffsetDeleteResponse;
     OffsetFetch 7 OffsetFetchRequest OffsetFetchResponse;
+    OffsetForLeaderEpoch 4 OffsetForLeaderEpochRequest OffsetForLeaderEpochResponse;
     Produce 9 ProduceRequest ProduceResponse;
     RemoveRaftVoter 0 RemoveRaftVoterRequest RemoveRaftVoterResponse;
     SaslAuthenticate 2 SaslAuthenticateRequest SaslAuthenticateResponse;
     SaslHandshake 1 SaslHandshakeRequest SaslHandshakeResponse;
+    StreamsGroupDescribe 0 StreamsGroupDescribeRequest StreamsGroupDescribeResponse;
+    StreamsGroupHeartbeat 0 StreamsGroupHeartbeatRequest StreamsGroupHeartbeatResponse;
     SyncGroup 4 SyncGroupRequest SyncGroupResponse;
     TxnOffsetCommit 3 TxnOffsetCommitRequest TxnOffsetCommitResponse;
     UnregisterBroker 0 UnregisterBrokerRequest UnregisterBrokerResponse;
+    WriteTxnMarkers 1 WriteTxnMarkersRequest WriteTxnMarkersResponse;
 }
 
 #[derive(Debug)]

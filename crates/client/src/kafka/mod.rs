@@ -23,6 +23,7 @@ mod quorum;
 mod quotas;
 mod reader;
 mod sizes;
+mod source;
 mod topics;
 mod transport;
 mod users;
@@ -42,6 +43,7 @@ pub use quorum::{Quorum, Replica};
 pub use quotas::QuotaEntity;
 pub use reader::{Fetched, Reader, Span};
 pub use sizes::{Size, Sizes};
+pub use source::{SourceCluster, SourceConnection, SourceConnector, SourceSpec};
 pub use topics::NewTopic;
 pub use transport::Transport;
 pub use users::ScramUser;
@@ -74,6 +76,8 @@ pub struct Kafka {
     client_id: &'static str,
     /// A transport that replaces network connections.
     carrier: Option<Arc<dyn Transport>>,
+    /// The connection pool of a cluster link, which replaces this client's own connections.
+    source: Option<SourceCluster>,
     known: Arc<Mutex<Known>>,
 }
 
@@ -95,7 +99,7 @@ impl Kafka {
     /// A client that has no connection yet.
     pub fn new(bootstrap: Vec<Address>, access: Access<KafkaLogin>) -> Kafka {
         let known = Arc::new(Mutex::new(Known { servers: bootstrap, ..Known::default() }));
-        Kafka { access, client_id: CLIENT_ID, carrier: None, known }
+        Kafka { access, client_id: CLIENT_ID, carrier: None, source: None, known }
     }
 
     /// A client that opens no connections. The transport carries its requests and determines its identity.
@@ -134,6 +138,9 @@ impl Kafka {
         if let Some(carrier) = &self.carrier {
             return transport::call(&**carrier, to, request, C::VERSION_MAX).await;
         }
+        if let Some(source) = &self.source {
+            return source.call(to, request, C::VERSION_MAX, self.access.timeout).await;
+        }
         let mut connection = self.connection(to).await?;
         let response = connection.call(request).await?;
         self.known.lock().idle.insert(to.clone(), connection);
@@ -149,6 +156,9 @@ impl Kafka {
     ) -> Result<C::Reply, Error> {
         if let Some(carrier) = &self.carrier {
             return transport::call(&**carrier, to, request, version).await;
+        }
+        if let Some(source) = &self.source {
+            return source.call(to, request, version, self.access.timeout).await;
         }
         let mut connection = self.connection(to).await?;
         let response = connection.exchange(request, version).await?;
@@ -178,6 +188,9 @@ impl Kafka {
 
     /// Makes sure that there is an idle connection to a broker.
     async fn prepare(&self, to: &Address) -> Result<(), Error> {
+        if let Some(source) = &self.source {
+            return source.connect(to).await.map(drop);
+        }
         if self.carrier.is_none() && !self.known.lock().idle.contains_key(to) {
             let connection = Connection::open(to, &self.access, self.client_id).await?;
             self.known.lock().idle.insert(to.clone(), connection);
@@ -201,6 +214,9 @@ impl Kafka {
     /// # Errors
     /// It can't be reached.
     pub async fn offers<C: Call>(&self, to: &Address) -> Result<bool, Error> {
+        if let Some(source) = &self.source {
+            return Ok(source.connect(to).await?.version(C::API, C::VERSION_MAX).is_ok());
+        }
         let connection = self.connection(to).await?;
         let is_offered = connection.offers::<C>();
         self.known.lock().idle.insert(to.clone(), connection);

@@ -123,7 +123,7 @@ impl Lanes {
     fn open(self: &Arc<Self>, to: Address, lane: Lane) -> LaneSender {
         let (sender, queue) = mpsc::unbounded_channel();
         let (lanes, tls, login) = (Arc::downgrade(self), self.tls.clone(), self.login.clone());
-        let (calls, rejections) = (Calls::default(), Rejections::new(to.clone()));
+        let (calls, rejections) = (Calls::default(), Rejections::new(to.clone(), lane));
         let task = LaneTask { to, lane, lanes, tls, login, rejections, calls, queue };
         self.runtime.spawn(base::boxed(task.run(self.idle_max)));
         LaneSender { queue: sender, load: Arc::default() }
@@ -202,6 +202,10 @@ impl LaneTask {
             let attempt = async {
                 tokio::time::sleep(pause).await;
                 let socket = dial::connect(&self.to).await?;
+                if matches!(self.lane, Lane::Link(_)) && base::Descriptors::of_process().is_reserved(&socket)
+                {
+                    return Err(io::Error::other("too many open files; raise the node's limit"));
+                }
                 let stream = match &self.tls {
                     Some(tls) => Stream::from(tls.connect(socket, &self.to.host).await?),
                     None => Stream::from(socket),

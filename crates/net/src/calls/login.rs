@@ -13,7 +13,8 @@ use std::io;
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// The SaslHandshake version after which tokens are sent as SaslAuthenticate requests.
 const HANDSHAKE_VERSION: i16 = 1;
-const AUTHENTICATE_VERSION: i16 = 2;
+/// Later versions add no field, and the source of a cluster link may not support them.
+const AUTHENTICATE_VERSION: i16 = 1;
 
 /// The credentials with which a node authenticates to its peers.
 #[derive(Clone, Debug, PartialEq)]

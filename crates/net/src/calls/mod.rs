@@ -11,7 +11,7 @@ mod rejection;
 mod tcp;
 
 use crate::Address;
-use kafka_wire::{Request, Response};
+use kafka_wire::{Request, Response, Str};
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -46,6 +46,8 @@ pub enum Lane {
     Probe,
     /// All other inter-broker requests.
     Broker,
+    /// Requests to the other cluster of a cluster link. The number identifies a connection in the pool.
+    Link(u32),
 }
 
 /// Why a call has no response.
@@ -86,6 +88,20 @@ pub trait Transport: Send + Sync + 'static {
         request: Request,
         timeout: Duration,
     ) -> PendingCall;
+
+    /// Like [`Transport::call`], for a request that is forwarded on behalf of a client. A transport that has client IDs sends
+    /// the client's instead of its own.
+    fn forward(
+        &self,
+        _client_id: Str,
+        to: &Address,
+        lane: Lane,
+        version: i16,
+        request: Request,
+        timeout: Duration,
+    ) -> PendingCall {
+        self.call(to, lane, version, request, timeout)
+    }
 }
 
 /// A shared transport.

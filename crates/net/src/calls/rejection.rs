@@ -1,7 +1,7 @@
 //! Warns when another node rejects this one: in the TLS handshake, in the SASL exchange or in a response.
 //!
 //! Invariants: a lane warns at most once in [`WARNING_INTERVAL`]; a node that is only stopping or restarting causes no warning.
-use crate::Address;
+use crate::{Address, Lane};
 use kafka_wire::{ErrorCode, Response};
 use std::fmt::Display;
 use std::time::Duration;
@@ -19,13 +19,15 @@ const ADD_SUPER_USER: &str = "add this node's principal to super.users on all no
 /// The rejections of one lane.
 pub(super) struct Rejections {
     by: Address,
+    /// False for the brokers of a linked cluster, whose errors the link reports.
+    is_node: bool,
     warned_at: Option<Instant>,
     unresponsive_since: Option<Instant>,
 }
 
 impl Rejections {
-    pub(super) fn new(by: Address) -> Rejections {
-        Rejections { by, warned_at: None, unresponsive_since: None }
+    pub(super) fn new(by: Address, lane: Lane) -> Rejections {
+        Rejections { by, is_node: !matches!(lane, Lane::Link(_)), warned_at: None, unresponsive_since: None }
     }
 
     /// The TLS handshake or the authentication failed.
@@ -54,7 +56,7 @@ impl Rejections {
     }
 
     fn warn(&mut self, reason: &dyn Display, fix: &str) {
-        if self.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
+        if self.is_node && self.warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             self.warned_at = Some(Instant::now());
             tracing::warn!(to = %self.by, %reason, "another node rejects this node; {fix}");
         }

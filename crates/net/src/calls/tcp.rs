@@ -80,6 +80,7 @@ impl Tcp {
 
     fn queue(
         &self,
+        client_id: Str,
         to: &Address,
         lane: Lane,
         version: i16,
@@ -88,7 +89,7 @@ impl Tcp {
     ) -> Result<oneshot::Receiver<Result<kafka_wire::Response, CallError>>, CallError> {
         let api = request.api();
         let correlation_id = self.next_correlation_id.fetch_add(1, Relaxed);
-        let header = RequestHeader { api, version, correlation_id, client_id: Some(self.client_id.clone()) };
+        let header = RequestHeader { api, version, correlation_id, client_id: Some(client_id) };
         let chunks = request.to_frame(&header).map_err(|error| CallError::Lost {
             to: to.clone(),
             reason: format!("the request cannot be written: {error}"),
@@ -112,7 +113,19 @@ impl Transport for Tcp {
         request: Request,
         timeout: Duration,
     ) -> PendingCall {
-        let receiver = match self.queue(to, lane, version, &request, timeout) {
+        self.forward(self.client_id.clone(), to, lane, version, request, timeout)
+    }
+
+    fn forward(
+        &self,
+        client_id: Str,
+        to: &Address,
+        lane: Lane,
+        version: i16,
+        request: Request,
+        timeout: Duration,
+    ) -> PendingCall {
+        let receiver = match self.queue(client_id, to, lane, version, &request, timeout) {
             Ok(receiver) => receiver,
             Err(error) => return Box::pin(std::future::ready(Err(error))),
         };

@@ -1,0 +1,403 @@
+//! A node's connections to the source cluster of a cluster link: a bounded pool on top of [`net::Transport`].
+//!
+//! Invariants: a broker gets a request only after it has reported its API versions and the expected cluster ID. A connection has
+//! one user at a time and returns to the pool only when no response is outstanding, so a delayed request never blocks another
+//! user. No request is retried here. Errors never contain text from the command config file.
+use super::{Call, Kafka, check};
+use crate::{Access, Error};
+use base::properties::{FILE_BYTES_MAX, Properties};
+use base::{Disk, Mutex, World};
+use futures_util::future::BoxFuture;
+use kafka_wire::messages::{ApiVersionsRequest, ApiVersionsResponse, MetadataRequest};
+use kafka_wire::{ApiKey, Request, Response, Str};
+use net::{Address, CallError, Lane, NodeLogin, Peers, PendingCall, Tcp, TcpOptions};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+use tokio::runtime::Handle;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::Instant;
+
+/// The maximum number of connections to one source that are in use at the same time.
+const CONNECTIONS_MAX: usize = 2048;
+/// When this many broker addresses are known, the unused ones are forgotten.
+const BROKERS_MAX: usize = 1024;
+/// The timeout for connecting, authenticating and identifying a broker.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a broker's API versions and cluster ID are cached, unless a request to it fails.
+const HANDSHAKE_MAX_AGE: Duration = Duration::from_secs(30);
+/// The first ApiVersions version that reports features.
+const FEATURES_SINCE: i16 = 3;
+
+/// Where a source cluster is, and how to authenticate to it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SourceSpec {
+    /// The bootstrap servers.
+    pub servers: Vec<Address>,
+    /// A file on this node with the client properties for TLS and SASL.
+    pub command_config: Option<PathBuf>,
+    /// The cluster ID that every broker must report; `None` accepts any.
+    pub cluster_id: Option<String>,
+}
+
+/// Opens source clusters for a node. It holds no connection by itself.
+#[derive(Clone)]
+pub struct SourceConnector {
+    network: Network,
+    pools: Arc<Mutex<Vec<Weak<Pool>>>>,
+}
+
+#[derive(Clone)]
+enum Network {
+    Sockets { disk: Arc<dyn Disk>, options: TcpOptions },
+    Provided(Peers),
+}
+
+impl SourceConnector {
+    /// Connects over TCP. The connections run on `runtime`.
+    pub fn sockets(world: &World, node_id: i32, runtime: Handle) -> SourceConnector {
+        let options =
+            TcpOptions { client_id: format!("zoolog-link-{node_id}"), ..TcpOptions::new(node_id, runtime) };
+        SourceConnector {
+            network: Network::Sockets { disk: world.disk.clone(), options },
+            pools: Arc::default(),
+        }
+    }
+
+    /// Connects over a simulated network. Command config files are ignored.
+    pub fn with_transport(transport: Peers) -> SourceConnector {
+        SourceConnector { network: Network::Provided(transport), pools: Arc::default() }
+    }
+
+    /// A connector with its own pools, whose users cannot exhaust the connections of this one.
+    pub fn with_own_pools(&self) -> SourceConnector {
+        SourceConnector { network: self.network.clone(), pools: Arc::default() }
+    }
+
+    /// A handle to a source, without any I/O. Handles with equal specs share a pool, which closes with the last of them.
+    pub fn open(&self, spec: SourceSpec) -> SourceCluster {
+        let mut pools = self.pools.lock();
+        pools.retain(|pool| pool.strong_count() > 0);
+        if let Some(pool) = pools.iter().filter_map(Weak::upgrade).find(|pool| pool.spec == spec) {
+            return SourceCluster { pool };
+        }
+        let pool = Arc::new(Pool {
+            spec,
+            network: self.network.clone(),
+            configured: Arc::default(),
+            brokers: Mutex::default(),
+            permits: Arc::new(Semaphore::new(CONNECTIONS_MAX)),
+        });
+        pools.push(Arc::downgrade(&pool));
+        SourceCluster { pool }
+    }
+}
+
+/// A handle to the connection pool of one source cluster.
+#[derive(Clone)]
+pub struct SourceCluster {
+    pool: Arc<Pool>,
+}
+
+impl fmt::Debug for SourceCluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.pool.spec.fmt(f)
+    }
+}
+
+struct Pool {
+    spec: SourceSpec,
+    network: Network,
+    configured: Arc<tokio::sync::Mutex<Option<Configured>>>,
+    brokers: Mutex<BTreeMap<Address, Arc<SourceBroker>>>,
+    permits: Arc<Semaphore>,
+}
+
+/// A transport, and the content of the command config file from which it was built.
+struct Configured {
+    content: Vec<u8>,
+    transport: Peers,
+}
+
+#[derive(Default)]
+struct SourceBroker {
+    handshake: Mutex<Option<Arc<Handshake>>>,
+    lanes_in_use: Mutex<BTreeSet<u32>>,
+}
+
+struct Handshake {
+    transport: Peers,
+    versions: ApiVersionsResponse,
+    completed_at: Instant,
+}
+
+impl SourceCluster {
+    /// What this handle was opened with.
+    pub fn spec(&self) -> &SourceSpec {
+        &self.pool.spec
+    }
+
+    /// A client that uses this pool. It may be called concurrently.
+    pub fn kafka(&self) -> Kafka {
+        Kafka { source: Some(self.clone()), ..Kafka::new(self.pool.spec.servers.clone(), Access::default()) }
+    }
+
+    /// Takes a connection to a broker from the pool.
+    ///
+    /// # Errors
+    /// The command config is unusable, the pool is exhausted, or the broker is unreachable or belongs to another cluster.
+    pub async fn connect(&self, to: &Address) -> Result<SourceConnection, Error> {
+        let lease = Arc::new(self.lease(to)?);
+        let cached = lease.broker.handshake.lock().clone();
+        if let Some(handshake) = cached.filter(|it| it.completed_at.elapsed() < HANDSHAKE_MAX_AGE) {
+            return Ok(SourceConnection { lease, handshake });
+        }
+        let handshake = match self.handshake(&lease).await {
+            // None of the caller's requests was sent.
+            Err(Error::Lost { to, reason }) => return Err(Error::Unreachable { to, reason }),
+            outcome => Arc::new(outcome?),
+        };
+        *lease.broker.handshake.lock() = Some(handshake.clone());
+        Ok(SourceConnection { lease, handshake })
+    }
+
+    /// Sends a request with the highest common version up to `version_max`.
+    pub(super) async fn call<C: Call>(
+        &self,
+        to: &Address,
+        request: &C,
+        version_max: i16,
+        timeout: Duration,
+    ) -> Result<C::Reply, Error> {
+        let connection = self.connect(to).await?;
+        let version = connection.version(C::API, version_max)?;
+        reply::<C>(to, connection.send(version, request.clone().into(), timeout).await?)
+    }
+
+    fn lease(&self, to: &Address) -> Result<Lease, Error> {
+        let permit = self.pool.permits.clone().try_acquire_owned().map_err(|_| Error::Unreachable {
+            to: to.clone(),
+            reason: format!("all {CONNECTIONS_MAX} connections to the source are in use"),
+        })?;
+        let mut brokers = self.pool.brokers.lock();
+        if brokers.len() >= BROKERS_MAX {
+            brokers.retain(|_, broker| Arc::strong_count(broker) > 1);
+        }
+        let broker = brokers.entry(to.clone()).or_default().clone();
+        let lane = {
+            // Preferring low numbers lets the other connections become idle and close.
+            let mut in_use = broker.lanes_in_use.lock();
+            let lane = in_use.iter().zip(0..).take_while(|(used, lane)| *used == lane).count() as u32;
+            in_use.insert(lane);
+            lane
+        };
+        Ok(Lease { to: to.clone(), broker, lane, _permit: permit })
+    }
+
+    fn handshake<'a>(&'a self, lease: &'a Arc<Lease>) -> BoxFuture<'a, Result<Handshake, Error>> {
+        Box::pin(async move {
+            let (to, transport) = (&lease.to, self.transport().await?);
+            let send = |version, request| lease.send(&transport, None, version, request, HANDSHAKE_TIMEOUT);
+            let request = ApiVersionsRequest {
+                client_software_name: Str::from_static("zoolog"),
+                client_software_version: Str::from_static(env!("CARGO_PKG_VERSION")),
+            };
+            let mut versions = reply::<ApiVersionsRequest>(to, send(0, request.clone().into()).await?)?;
+            check(versions.error_code, None, to)?;
+            let with_features = (common_version(to, &versions, ApiKey::ApiVersions, FEATURES_SINCE)
+                == Ok(FEATURES_SINCE))
+            .then(|| send(FEATURES_SINCE, request.into()));
+            if let Some(expected) = &self.pool.spec.cluster_id {
+                let version = common_version(to, &versions, ApiKey::Metadata, MetadataRequest::VERSION_MAX)?;
+                let request = MetadataRequest { topics: Some(Vec::new()), ..Default::default() };
+                let id = reply::<MetadataRequest>(to, send(version, request.into()).await?)?.cluster_id;
+                let id = id.as_deref().unwrap_or_default();
+                if id != expected {
+                    let reason =
+                        format!("the broker belongs to cluster {id}, but the link's source is {expected}");
+                    return Err(Error::incompatible(to, reason));
+                }
+            }
+            if let Some(response) = with_features {
+                versions = reply::<ApiVersionsRequest>(to, response.await?)?;
+                check(versions.error_code, None, to)?;
+            }
+            Ok(Handshake { transport, versions, completed_at: Instant::now() })
+        })
+    }
+
+    /// The transport for the current content of the command config file, so that credentials can be rotated.
+    async fn transport(&self) -> Result<Peers, Error> {
+        let (disk, options) = match self.pool.network.clone() {
+            Network::Provided(transport) => return Ok(transport),
+            Network::Sockets { disk, options } => (disk, options),
+        };
+        let path = self.pool.spec.command_config.clone();
+        let loading = async {
+            // The thread owns the lock, so a file that hangs occupies only one thread.
+            let mut configured = self.pool.configured.clone().lock_owned().await;
+            let runtime = options.runtime.clone();
+            runtime.spawn_blocking(move || configure(&mut configured, &*disk, path.as_deref(), options)).await
+        };
+        match tokio::time::timeout(HANDSHAKE_TIMEOUT, loading).await {
+            Ok(Ok(outcome)) => outcome,
+            _ => Err(Error::Settings("reading the link's command config timed out".to_owned())),
+        }
+    }
+}
+
+fn configure(
+    configured: &mut Option<Configured>,
+    disk: &dyn Disk,
+    path: Option<&Path>,
+    options: TcpOptions,
+) -> Result<Peers, Error> {
+    let failure = |reason: String| {
+        Error::Settings(format!("the command config {} {reason}", path.unwrap_or(Path::new("")).display()))
+    };
+    let content = path.map(|path| disk.read_file(path, FILE_BYTES_MAX)).transpose();
+    let content =
+        content.map_err(|error| failure(format!("cannot be read: {error}; every node needs this file")))?;
+    let content = content.unwrap_or_default();
+    if let Some(current) = configured.as_ref().filter(|it| it.content == content) {
+        return Ok(current.transport.clone());
+    }
+    let access = Properties::parse(&content).ok().and_then(|it| Access::for_kafka(&it).ok());
+    let access = access.ok_or_else(|| {
+        failure(
+            "is invalid; for details, pass it to `zoolog topic list --command-config` on the node".to_owned(),
+        )
+    })?;
+    let login =
+        access.login.map(|it| NodeLogin { mechanism: it.mechanism, name: it.name, password: it.password });
+    let transport: Peers = Arc::new(Tcp::new(TcpOptions { tls: access.tls, login, ..options }));
+    *configured = Some(Configured { content, transport: transport.clone() });
+    Ok(transport)
+}
+
+fn common_version(to: &Address, theirs: &ApiVersionsResponse, api: ApiKey, max: i16) -> Result<i16, Error> {
+    let common = theirs.api_keys.iter().find(|it| it.api_key == api.key()).and_then(|theirs| {
+        let version = theirs.max_version.min(max).min(api.versions().max);
+        (version >= theirs.min_version && api.versions().contains(version)).then_some(version)
+    });
+    common
+        .ok_or_else(|| Error::incompatible(to, format!("the server supports no compatible version of {api}")))
+}
+
+fn reply<C: Call>(to: &Address, response: Response) -> Result<C::Reply, Error> {
+    C::from_response(response)
+        .ok_or_else(|| Error::incompatible(to, format!("invalid response to {}", C::API)))
+}
+
+/// The exclusive use of one connection. Requests are sent in the order of the calls and may be pipelined. After an error, the
+/// next request reconnects without a handshake, so take a new connection from the pool instead.
+pub struct SourceConnection {
+    lease: Arc<Lease>,
+    handshake: Arc<Handshake>,
+}
+
+impl SourceConnection {
+    /// The broker's API versions and features.
+    pub fn versions(&self) -> &ApiVersionsResponse {
+        &self.handshake.versions
+    }
+
+    /// The highest version of an API, up to `max`, that both sides support.
+    ///
+    /// # Errors
+    /// There is none.
+    pub fn version(&self, api: ApiKey, max: i16) -> Result<i16, Error> {
+        common_version(&self.lease.to, self.versions(), api, max)
+    }
+
+    /// Queues a request immediately. Dropping the future discards the response, but does not cancel the request.
+    pub fn send(&self, version: i16, request: Request, timeout: Duration) -> PendingResponse {
+        self.lease.send(&self.handshake.transport, None, version, request, timeout)
+    }
+
+    /// Like [`SourceConnection::send`], with the ID of the client whose request this is.
+    pub fn forward(
+        &self,
+        client_id: Str,
+        version: i16,
+        request: Request,
+        timeout: Duration,
+    ) -> PendingResponse {
+        self.lease.send(&self.handshake.transport, Some(client_id), version, request, timeout)
+    }
+}
+
+type PendingResponse = BoxFuture<'static, Result<Response, Error>>;
+
+struct Lease {
+    to: Address,
+    broker: Arc<SourceBroker>,
+    lane: u32,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Lease {
+    fn send(
+        self: &Arc<Self>,
+        transport: &Peers,
+        client_id: Option<Str>,
+        version: i16,
+        request: Request,
+        timeout: Duration,
+    ) -> PendingResponse {
+        let lane = Lane::Link(self.lane);
+        let call = match client_id {
+            Some(client_id) => transport.forward(client_id, &self.to, lane, version, request, timeout),
+            None => transport.call(&self.to, lane, version, request, timeout),
+        };
+        let in_flight = InFlight { call: Some(call), lease: self.clone(), _transport: transport.clone() };
+        Box::pin(in_flight.response())
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.broker.lanes_in_use.lock().remove(&self.lane);
+    }
+}
+
+/// A request that keeps its connection out of the pool until the response arrives, even if the caller stops waiting.
+struct InFlight {
+    call: Option<PendingCall>,
+    lease: Arc<Lease>,
+    /// Keeps the connection open if the credentials are replaced meanwhile.
+    _transport: Peers,
+}
+
+impl InFlight {
+    async fn response(mut self) -> Result<Response, Error> {
+        let outcome = self.call.as_mut().expect("the call is only removed below and on drop").await;
+        self.call = None;
+        outcome.map_err(|error| {
+            // The broker may return with other versions, or another cluster may take its address.
+            *self.lease.broker.handshake.lock() = None;
+            match error {
+                CallError::Refused(to) => Error::Unreachable { to, reason: "connection refused".to_owned() },
+                CallError::Busy(to) => {
+                    Error::Unreachable { to, reason: "too many pending requests".to_owned() }
+                }
+                CallError::Closed(to) => Error::Lost { to, reason: "closed by the server".to_owned() },
+                CallError::Lost { to, reason } => Error::Lost { to, reason },
+            }
+        })
+    }
+}
+
+impl Drop for InFlight {
+    fn drop(&mut self) {
+        if let (Some(call), Ok(runtime)) = (self.call.take(), Handle::try_current()) {
+            let lease = self.lease.clone();
+            runtime.spawn(async move {
+                let _discarded = call.await;
+                drop(lease);
+            });
+        }
+    }
+}
