@@ -134,6 +134,24 @@ impl ElectionContext<'_> {
         }
     }
 
+    /// Like `next_state`, but also raises the leader epoch to `floor`, as a cluster link requires.
+    pub(crate) fn next_state_from_epoch(
+        &self,
+        topic: &TopicView,
+        partition: &PartitionView,
+        floor: i32,
+    ) -> Option<PartitionState> {
+        match self.next_state(topic, partition) {
+            Some(state) if state.leader >= 0 => {
+                Some(PartitionState { leader_epoch: state.leader_epoch.max(floor), ..state })
+            }
+            None if partition.leader >= 0 && partition.leader_epoch < floor => {
+                Some(self.successor(topic, partition, (partition.leader, floor), partition.isr.clone()))
+            }
+            other => other,
+        }
+    }
+
     /// The state without a leader. The last ISR stays on record, and replicas report their logs if there are several.
     pub(crate) fn leaderless(&self, partition: &PartitionView) -> PartitionState {
         let evidence = match has_one_log(partition) {

@@ -68,7 +68,7 @@ pub const SHARED_ROOTS: [(&str, &[&str]); 5] = [
         &["balance", "delete_topics", "node_states", "preferred_replica_election", "reassign_partitions"],
     ),
     ("/brokers", &["ids", "remote", "seqid", "topics"]),
-    ("/cluster", &["id", "incarnations", "level"]),
+    ("/cluster", &["id", "incarnations", "level", "link"]),
     ("/config", &["brokers", "changes", "client-metrics", "clients", "groups", "ips", "topics", "users"]),
     (FEATURES, &[]),
 ];
@@ -84,8 +84,8 @@ pub fn protected_parents() -> impl Iterator<Item = String> {
     above.into_iter().map(str::to_owned).chain(of_types)
 }
 
-/// The subtrees that hold passwords or values derived from them. Only nodes may read them.
-const SECRET_ROOTS: [&str; 3] = ["/config/users", "/config/brokers", "/delegation_token/tokens"];
+/// The subtrees that hold passwords, values derived from them, or their location. Only nodes may read them.
+const SECRET_ROOTS: [&str; 4] = [LINK, "/config/users", "/config/brokers", "/delegation_token/tokens"];
 
 /// The ACL of a znode that a node creates when Kafka's znodes are protected (`ZkData.defaultAcls`). Nodes need no entry, because
 /// they bypass ACLs.
@@ -127,6 +127,10 @@ pub const CLUSTER_ID: &str = "/cluster/id";
 pub const CLUSTER_LEVEL: &str = "/cluster/level";
 /// Parent of the records of each broker's last registration, by which a clean shutdown is recognized.
 pub const INCARNATIONS: &str = "/cluster/incarnations";
+/// The cluster link.
+pub const LINK: &str = "/cluster/link";
+/// Parent of the entries of linked topics.
+pub const LINK_TOPICS: &str = "/cluster/link/topics";
 /// The levels of features.
 pub const FEATURES: &str = "/feature";
 /// Parent of the settings of users. Its data is the secret from which the salts of unknown users are derived.
@@ -148,6 +152,11 @@ pub fn broker_path(id: i32) -> String {
 /// The path of the record of a broker's last registration.
 pub fn incarnation_path(id: i32) -> String {
     format!("{INCARNATIONS}/{id}")
+}
+
+/// The path of a linked topic's entry.
+pub fn linked_topic_path(topic: &str) -> String {
+    format!("{LINK_TOPICS}/{topic}")
 }
 
 /// The path of a node's desired state.

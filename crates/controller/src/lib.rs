@@ -13,6 +13,7 @@
 //! - After all ISR members were offline, `recovery` elects by the `evidence` in the partition state and the
 //!   brokers' `log_reports`. `incarnation` detects clean shutdowns.
 //! - `tiering` has the znodes that list the segments in the bucket.
+//! - `link` has the znodes, requests and reports of a cluster link.
 //! - `timeline` advances epochs and producer IDs after the tree has gone back to an older state.
 //! - `lease` limits how long a broker may trust its view, and `warnings` reports conditions that need an
 //!   operator.
@@ -34,6 +35,7 @@ mod isr;
 pub mod layout;
 mod lease;
 pub mod level;
+pub mod link;
 mod listed;
 mod log_reports;
 pub mod placement;

@@ -117,10 +117,11 @@ fn of_topic(electorate: &ElectionContext<'_>, topic: &TopicView, actions: &mut V
         return;
     }
     let mut completions = Vec::new();
+    let epoch_floor = electorate.view.leader_epoch_floor(&topic.name);
     for (index, partition) in (0..).zip(&topic.partitions) {
         if let Some(completion) = completion(electorate, topic, index, partition) {
             completions.push(completion);
-        } else if let Some(state) = electorate.next_state(topic, partition) {
+        } else if let Some(state) = electorate.next_state_from_epoch(topic, partition, epoch_floor) {
             let (topic, version) = (topic.name.clone(), partition.partition_epoch);
             actions.push(Action::Write(NextState { topic, partition: index, version, state }));
         }

@@ -5,6 +5,7 @@ use crate::evidence::Evidence;
 use crate::features::Features;
 use crate::layout::{self, NamedPartition, OfflineReplicas, WantedReplicas};
 use crate::level::{ClusterLevel, MemberLevels};
+use crate::link::LinkView;
 use crate::placement::{MoveReason, NodeState, PlacementView};
 use crate::quotas::QuotaView;
 use crate::shared_map::SharedMap;
@@ -63,6 +64,8 @@ pub struct ClusterView {
     pub access: Arc<AccessView>,
     /// Client quotas.
     pub quotas: Arc<QuotaView>,
+    /// The cluster link, if there is one.
+    pub link: Option<Arc<LinkView>>,
 }
 
 impl ClusterView {

@@ -10,6 +10,7 @@ use crate::layout::{
     PartitionState, PreferredElectionRequest, ReassignmentRequest, TopicAssignment,
 };
 use crate::level::{ClusterLevel, LevelRecord, MemberLevel};
+use crate::link::LinkItem;
 use crate::quotas;
 use crate::reconcile::Scope;
 use crate::registration::is_foreign;
@@ -63,8 +64,9 @@ enum Dirty {
     PreferredElection,
     ReassignmentRequest,
     Placement,
-    /// Sorts last, which `refresh` relies on.
+    /// This and `Link` sort last, which `refresh` relies on.
     Remote(RemoteItem),
+    Link(LinkItem),
 }
 
 /// Builds the view and keeps it up to date.
@@ -113,6 +115,7 @@ impl ViewBuilder {
             Dirty::ReassignmentRequest,
             Dirty::Users,
             Dirty::Placement,
+            Dirty::Link(LinkItem::Record),
         ]);
         let changed = Scope::All;
         let created = BTreeMap::new();
@@ -243,11 +246,16 @@ impl ViewBuilder {
             }
             self.dirty.remove(&item);
         }
-        // The states that were read can be newer than their events. A leader must see all of its predecessor's uploads.
+        // The states that were read can be newer than their events. A leader must see all of its predecessor's uploads,
+        // and whether its topic is linked.
         self.drain();
-        while let Some(item @ Dirty::Remote(_)) = self.dirty.last().cloned() {
+        while let Some(item @ (Dirty::Remote(_) | Dirty::Link(_))) = self.dirty.last().cloned() {
+            self.note(&item);
             self.refresh_item(&item).await?;
             self.dirty.remove(&item);
+            if item == Dirty::Link(LinkItem::Record) {
+                self.drain();
+            }
         }
         Ok(())
     }
@@ -330,6 +338,7 @@ impl ViewBuilder {
             Dirty::Remote(item) => {
                 Arc::make_mut(&mut self.view.remote).refresh(&*self.coordinator, *item).await?
             }
+            Dirty::Link(item) => item.refresh(&*self.coordinator, &mut self.view.link).await?,
             Dirty::Features => self.refresh_features().await?,
             Dirty::ClusterLevel => {
                 let found = self.coordinator.get(layout::CLUSTER_LEVEL).await?;
@@ -370,12 +379,14 @@ impl ViewBuilder {
             Dirty::Topic(topic)
             | Dirty::State(topic, _)
             | Dirty::TopicConfig(topic)
+            | Dirty::Link(LinkItem::Topic(topic))
             | Dirty::DeleteTopic(topic) => self.changed.add(topic),
             Dirty::Registrations
             | Dirty::Broker(_)
             | Dirty::BrokerConfig(_)
             | Dirty::Controller
             | Dirty::Placement
+            | Dirty::Link(LinkItem::Record)
             | Dirty::ControllerEpoch => {
                 self.changed = Scope::All;
             }
@@ -733,6 +744,7 @@ fn dirty_of(path: &str) -> Option<Dirty> {
         ("controller_epoch", None, None) => Dirty::ControllerEpoch,
         ("feature", None, None) => Dirty::Features,
         ("cluster", Some("id"), None) => Dirty::ClusterId,
+        ("cluster", Some("link"), child) => Dirty::Link(LinkItem::of(child, below.0)?),
         ("cluster", Some("level"), None) => Dirty::ClusterLevel,
         _ => return None,
     })

@@ -32,6 +32,8 @@ impl ClusterLevel {
     pub const RESTORED_COUNTERS: ClusterLevel = ClusterLevel(4);
     /// Version 0.3.0: brokers report replicas on full disks. An older leader would keep adding such a replica to the ISR.
     pub const FULL_REPLICAS: ClusterLevel = ClusterLevel(4);
+    /// Version 0.3.0: cluster links. An older leader would accept writes to a linked topic.
+    pub const LINKS: ClusterLevel = ClusterLevel(4);
     /// The highest level that this program supports.
     pub const LATEST: ClusterLevel = ClusterLevel::TIMELINES;
 

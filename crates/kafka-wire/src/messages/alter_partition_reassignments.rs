@@ -35,6 +35,7 @@ messages! {
         balancer_action: i8 [0+] tag 10000 [0+];
         node_id: i32 [0+] tag 10001 [0+];
         bucket_take_over: i8 [0+] tag 10010 [0+];
+        link_request_json: Bytes [0+] tag 10020 [0+];
     }
 
     ReassignableTopic {

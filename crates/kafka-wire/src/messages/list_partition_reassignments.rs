@@ -19,6 +19,7 @@ messages! {
         topics: Option<Vec<ListPartitionReassignmentsTopics>> [0+] null[0+];
         balancer_query: i8 [0+] tag 10000 [0+];
         node_id: i32 [0+] tag 10001 [0+];
+        include_link_status: bool [0+] tag 10020 [0+];
     }
 
     ListPartitionReassignmentsTopics {

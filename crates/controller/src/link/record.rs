@@ -1,0 +1,149 @@
+//! The states of a cluster link and the payloads of its znodes. They contain no secrets.
+use super::FailoverReport;
+use serde::{Deserialize, Serialize};
+
+/// The state of a link.
+///
+/// ```text
+/// starting -> following <-> forwarding <-> draining -> switching -> promoted -> finalizing
+///                 |             ^------------- demoting <--------------'           ^
+///                 '-> detaching -> failing-over -> failed-over --------------------'
+/// ```
+///
+/// A promotion can also start from `following`, and returns to its first state if it fails.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LinkState {
+    /// Local writes to linked topics are refused. Nothing is copied or truncated yet.
+    #[default]
+    Starting,
+    /// The source is copied. Clients can only read.
+    Following,
+    /// The source is copied, and writes are forwarded to it.
+    Forwarding,
+    /// Like `Forwarding`, but new transactions wait, so that the open ones can end.
+    Draining,
+    /// Writes wait while the copy reaches the source's end offsets.
+    Switching,
+    /// This cluster orders the writes, and writes them back to the source if that is enabled.
+    Promoted,
+    /// Writes wait while the write-back reaches this cluster's end offsets.
+    Demoting,
+    /// The first step of a failover: copying stops, and nothing is written.
+    Detaching,
+    /// Leaders and coordinators resolve transactions and group offsets. Clients cannot write yet.
+    FailingOver,
+    /// This cluster orders the writes and does not contact the source.
+    FailedOver,
+    /// The link has no effect, and its znodes are being deleted.
+    Finalizing,
+}
+
+impl LinkState {
+    /// The name in JSON, metrics and messages.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            LinkState::Starting => "starting",
+            LinkState::Following => "following",
+            LinkState::Forwarding => "forwarding",
+            LinkState::Draining => "draining",
+            LinkState::Switching => "switching",
+            LinkState::Promoted => "promoted",
+            LinkState::Demoting => "demoting",
+            LinkState::Detaching => "detaching",
+            LinkState::FailingOver => "failing-over",
+            LinkState::FailedOver => "failed-over",
+            LinkState::Finalizing => "finalizing",
+        }
+    }
+
+    /// Whether records are fetched from the source, unless the link is paused.
+    pub fn copies(self) -> bool {
+        matches!(self, Self::Following | Self::Forwarding | Self::Draining | Self::Switching)
+    }
+
+    /// Whether linked partitions contain only the source's batches, and start no leader epoch in their logs.
+    pub fn is_mirror(self) -> bool {
+        self.copies() || matches!(self, Self::Starting | Self::Detaching)
+    }
+
+    /// Whether the writes of clients are sent to the source.
+    pub fn forwards(self) -> bool {
+        matches!(self, Self::Forwarding | Self::Draining)
+    }
+
+    /// Whether the writes of clients wait for the next state, and get a retriable error if that takes too long.
+    pub fn holds_writes(self) -> bool {
+        matches!(self, Self::Switching | Self::Demoting | Self::Detaching | Self::FailingOver)
+    }
+
+    /// Whether clients write to this cluster as if it had no link.
+    pub fn accepts_writes(self) -> bool {
+        matches!(self, Self::Promoted | Self::FailedOver | Self::Finalizing)
+    }
+}
+
+/// `/cluster/link`, version 1.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkRecord {
+    /// 1.
+    pub version: i32,
+    /// The state.
+    pub state: LinkState,
+    /// When the state was entered, in milliseconds since the Unix epoch.
+    pub state_since_ms: i64,
+    /// The source's bootstrap servers: `HOST:PORT`, separated by commas.
+    pub source: String,
+    /// The source's cluster ID. A cluster with another ID at the same address is not the source.
+    pub source_cluster_id: String,
+    /// The path, on every node, of the client properties for the source.
+    pub command_config: Option<String>,
+    /// A regular expression that matches the whole name of each topic to copy; `None` selects all.
+    pub topic_filter: Option<String>,
+    /// Whether an operator has paused copying.
+    pub is_paused: bool,
+    /// The most bytes per second that each node copies.
+    pub throttle_bytes_per_second: Option<u64>,
+    /// Whether `__consumer_offsets` and `__transaction_state` are copied. Otherwise group offsets are polled.
+    pub copies_coordinators: bool,
+    /// Whether the source's znodes are copied.
+    pub follows_tree: bool,
+    /// Whether an operator has allowed local data that diverges from the source to be set aside.
+    pub is_failback: bool,
+    /// The lowest leader epoch of linked partitions in the metadata. It is far above the source's epochs.
+    pub leader_epoch_floor: i32,
+    /// Whether records are written back to the source while the link is promoted.
+    pub writes_back: bool,
+    /// How often the link was demoted. Each time, the coordinators' topics are copied again.
+    pub demotions: u32,
+    /// The state to which an unfinished promotion returns.
+    pub fallback_state: Option<LinkState>,
+    /// What was changed at the source so that it refuses the writes of other clients.
+    pub fence: Option<SourceFence>,
+    /// The result of the failover.
+    pub failover: Option<FailoverReport>,
+}
+
+/// How the source is kept from accepting the writes of other clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SourceFence {
+    /// ACLs deny writing to everyone except super users.
+    Acls,
+    /// The linked topics have `max.message.bytes=0`.
+    MessageSize,
+}
+
+/// `/cluster/link/topics/T`: a topic that is copied from the source.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LinkedTopic {
+    /// The topic's ID at the source, base64 without padding; `None` if the source has no topic IDs.
+    pub source_id: Option<String>,
+    /// Why the topic is kept unchanged until an operator releases it.
+    pub hold: Option<String>,
+    /// How often an operator has allowed stopped partitions to follow the source again, although that removes records.
+    pub releases: u32,
+    /// The end offset of each partition at the last promotion or demotion.
+    pub cut: Vec<i64>,
+}

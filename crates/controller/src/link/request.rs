@@ -1,0 +1,128 @@
+//! The requests about a cluster link. They are JSON in a tagged field of AlterPartitionReassignments, or of
+//! ListPartitionReassignments for [`LinkRequest::Status`].
+use super::{LinkView, NodeStatus};
+use crate::admin::AdminError;
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use std::pin::Pin;
+
+/// A request. Only the controller's node accepts those that change the link. The response is a `LinkStatus`, or `null` if there
+/// is no link, unless the variant names another.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "action", rename_all = "kebab-case")]
+pub enum LinkRequest {
+    /// Changes nothing.
+    Status,
+    /// Changes nothing. The response is a list of `Finding`s.
+    Check(StartOptions),
+    /// Creates the link.
+    Start(StartOptions),
+    /// Stops copying.
+    Pause,
+    /// Continues copying.
+    Resume,
+    /// Limits the rate at which each node copies.
+    Throttle {
+        /// `None` removes the limit.
+        bytes_per_second: Option<u64>,
+    },
+    /// Lets a held topic or its stopped partitions follow the source, although that removes records.
+    Release {
+        /// The topic.
+        topic: String,
+    },
+    /// Starts to forward writes.
+    Forward,
+    /// Stops forwarding writes.
+    Follow,
+    /// Makes this cluster order the writes, without loss.
+    Promote(PromoteOptions),
+    /// Makes the source order the writes again.
+    Demote {
+        /// How long writes may be paused.
+        pause_timeout_ms: u64,
+    },
+    /// Makes this cluster order the writes, without the source. The response is a `FailoverReport`.
+    Failover {
+        /// Only reports.
+        dry_run: bool,
+    },
+    /// Deletes the link.
+    Finalize,
+    /// A request of another node.
+    Node {
+        /// The generation of the link that the receiver must have applied first.
+        generation: i64,
+        /// The request.
+        request: NodeRequest,
+    },
+}
+
+/// The options of a new link.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StartOptions {
+    /// The source's bootstrap servers.
+    pub source: String,
+    /// The path, on every node, of the client properties for the source.
+    pub command_config: Option<String>,
+    /// A regular expression for the topics to copy.
+    pub topic_filter: Option<String>,
+    /// The most bytes per second that each node copies.
+    pub throttle_bytes_per_second: Option<u64>,
+    /// Polls group offsets even if the coordinators' topics are readable.
+    pub poll_offsets: bool,
+    /// Copies no znodes from a Zoolog source.
+    pub no_tree: bool,
+    /// Allows local data that diverges from the source to be set aside.
+    pub failback: bool,
+}
+
+/// The options of a promotion.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PromoteOptions {
+    /// For how long no direct client of the source must have written.
+    pub quiet_ms: u64,
+    /// How long open transactions may take to end, and how long writes may be paused.
+    pub pause_timeout_ms: u64,
+    /// Writes nothing back, so that the link cannot be demoted.
+    pub no_write_back: bool,
+    /// Changes no ACLs or topic settings at the source.
+    pub no_fence: bool,
+}
+
+impl Default for PromoteOptions {
+    fn default() -> PromoteOptions {
+        PromoteOptions { quiet_ms: 60_000, pause_timeout_ms: 10_000, no_write_back: false, no_fence: false }
+    }
+}
+
+/// A request between nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum NodeRequest {
+    /// The response is a [`NodeStatus`].
+    Status,
+    /// Waits for [`LinkComponent::confirm`] of all components. The response is `null`.
+    Confirm,
+}
+
+/// A boxed future, which keeps the traits object-safe.
+pub type LinkFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// The link's runtime on one node, for the Kafka front end and the metrics.
+pub trait LinkService: Send + Sync {
+    /// Executes an authorized request and returns the JSON of the response.
+    fn handle(&self, request: LinkRequest) -> LinkFuture<'_, Result<Bytes, AdminError>>;
+    /// This node's part of the status. It performs no I/O.
+    fn node_status(&self) -> NodeStatus;
+}
+
+/// A part of a node that acts on the link's state: copying records, forwarding writes, or copying znodes.
+pub trait LinkComponent: Send + Sync {
+    /// Completes when the component acts on this state and nothing that the state forbids is still in flight.
+    fn confirm<'a>(&'a self, link: &'a LinkView) -> LinkFuture<'a, ()>;
+    /// Adds what the component knows. It performs no I/O.
+    fn report(&self, status: &mut NodeStatus);
+}

@@ -1,0 +1,182 @@
+//! The reports about a cluster link. Their JSON is the output of `zoolog link ... --json`.
+use super::LinkRecord;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The status of the whole link.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkStatus {
+    /// The state and the settings.
+    #[serde(flatten)]
+    pub link: LinkRecord,
+    /// The sum of the partitions' lags; `None` if one is unknown.
+    pub lag_records: Option<i64>,
+    /// The highest lag of a partition.
+    pub lag_ms: i64,
+    /// The reason for each topic that waits for an operator.
+    pub held_topics: BTreeMap<String, String>,
+    /// All linked partitions, by topic and number.
+    pub partitions: Vec<PartitionStatus>,
+    /// The copy of the znodes.
+    pub tree: Option<TreeStatus>,
+    /// The clients that use the source directly.
+    pub direct_clients: Vec<DirectClient>,
+    /// Current failures, such as an unreachable source.
+    pub errors: Vec<String>,
+    /// What is not copied, and why.
+    pub warnings: Vec<String>,
+}
+
+/// One node's part of the status.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeStatus {
+    /// The linked partitions that the node leads.
+    pub partitions: Vec<PartitionStatus>,
+    /// The copy of the znodes, if this node makes it.
+    pub tree: Option<TreeStatus>,
+    /// The direct clients of the source that this node has detected.
+    pub direct_clients: Vec<DirectClient>,
+    /// Current failures.
+    pub errors: Vec<String>,
+    /// What is not copied, and why.
+    pub warnings: Vec<String>,
+    /// The records that this process has copied.
+    pub copied_records: u64,
+    /// Their size.
+    pub copied_bytes: u64,
+}
+
+/// A linked partition, as its leader sees it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PartitionStatus {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The local log end offset.
+    pub end_offset: i64,
+    /// The local high watermark.
+    pub high_watermark: i64,
+    /// The source's last known high watermark.
+    pub source_end_offset: Option<i64>,
+    /// How many offsets the copy lacks; after a promotion, how many the source lacks. `None` if that is unknown.
+    pub lag_records: Option<i64>,
+    /// The time since nothing was known to be missing. It grows while the source is unreachable.
+    pub lag_ms: i64,
+    /// Whether the local log has an open transaction.
+    pub has_open_transaction: bool,
+    /// Why the partition is not copied.
+    pub stopped: Option<String>,
+    /// Whether another client has written to the source since the promotion.
+    pub has_stray_write: bool,
+    /// Why records can no longer be written back.
+    pub write_back_lost: Option<String>,
+    /// Which diverging records were set aside, and where.
+    pub set_aside: Option<String>,
+}
+
+/// The copy of the source's znodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TreeStatus {
+    /// The offset in the source's `__znodes` below which everything is applied.
+    pub source_offset: i64,
+    /// How many offsets the copy lacks, if that is known.
+    pub lag_records: Option<i64>,
+    /// The time since nothing was known to be missing.
+    pub lag_ms: i64,
+    /// Why the znodes are not copied.
+    pub stopped: Option<String>,
+}
+
+/// A client that uses the source without going through this cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DirectClient {
+    /// The topic that it writes.
+    pub topic: Option<String>,
+    /// The group of which it is a member.
+    pub group: Option<String>,
+    /// Its producer ID.
+    pub producer_id: Option<i64>,
+    /// Its client ID or transactional ID.
+    pub client_id: Option<String>,
+    /// Its host.
+    pub host: Option<String>,
+    /// The time since its last write; 0 for a current group member.
+    pub idle_ms: u64,
+}
+
+/// What a failover did, or would do.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FailoverReport {
+    /// The partitions that were behind the source, stopped, or whose lag is unknown.
+    pub incomplete_partitions: Vec<PartitionStatus>,
+    /// Records that the source accepted during this time before the failover may be missing.
+    pub lag_ms: i64,
+    /// The transactions that were open in the copy.
+    pub transactions: Vec<ResolvedTransaction>,
+    /// The group offsets that exceeded the copy.
+    pub lowered_offsets: Vec<LoweredOffset>,
+    /// The number of transactional IDs whose producers are fenced.
+    pub fenced_producers: u64,
+    /// The copy of the znodes.
+    pub tree: Option<TreeStatus>,
+    /// Anything else that the operator must know.
+    pub warnings: Vec<String>,
+}
+
+/// A transaction that a failover ends.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ResolvedTransaction {
+    /// Its transactional ID, if that is known.
+    pub transactional_id: Option<String>,
+    /// Its producer ID.
+    pub producer_id: i64,
+    /// Whether it is committed instead of aborted.
+    pub is_committed: bool,
+    /// Whether consumers may see only a part of it.
+    pub may_be_torn: bool,
+    /// The partitions in which it was open, as `TOPIC-NUMBER`.
+    pub partitions: Vec<String>,
+}
+
+/// A committed offset that a failover lowers to the end of the copy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoweredOffset {
+    /// The group.
+    pub group: String,
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The offset that the group had committed.
+    pub from: i64,
+    /// The new offset.
+    pub to: i64,
+}
+
+/// A result of `zoolog link check`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Finding {
+    /// Its consequence.
+    pub severity: Severity,
+    /// What was found, and what to do.
+    pub message: String,
+}
+
+/// The consequence of a [`Finding`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Severity {
+    /// The link cannot start.
+    Error,
+    /// A later step is limited or needs preparation.
+    Warning,
+    /// No action is needed.
+    Info,
+}

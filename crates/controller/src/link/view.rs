@@ -1,0 +1,129 @@
+//! The cluster link in the cluster view.
+//!
+//! Invariants: a view that shows a topic or a state of the link also shows the linked topics that were written before it. An
+//! invalid znode never makes a copy writable.
+use super::{LinkRecord, LinkedTopic};
+use crate::layout::{self, LINK, LINK_TOPICS};
+use crate::shared_map::SharedMap;
+use crate::view::ClusterView;
+use ensemble::{Coordinator, CoordinatorError};
+use std::sync::Arc;
+
+/// A cluster link. It dereferences to its record.
+#[derive(Clone, Debug, Default)]
+pub struct LinkView {
+    /// The content of the link's znode.
+    pub record: LinkRecord,
+    /// The czxid of that znode, which distinguishes this link from earlier ones.
+    pub id: i64,
+    /// Its mzxid, which rises with each change of the record.
+    pub generation: i64,
+    /// Its version, for compare-and-set.
+    pub znode_version: i32,
+    /// The linked topics by name, including the coordinators' topics if those are copied.
+    pub topics: SharedMap<Arc<str>, Arc<LinkedTopic>>,
+}
+
+impl std::ops::Deref for LinkView {
+    type Target = LinkRecord;
+
+    fn deref(&self) -> &LinkRecord {
+        &self.record
+    }
+}
+
+impl LinkView {
+    /// Whether the topic is linked.
+    pub fn links(&self, topic: &str) -> bool {
+        self.topics.get(topic).is_some()
+    }
+
+    /// Whether only the source's batches may be appended to the topic.
+    pub fn mirrors(&self, topic: &str) -> bool {
+        self.state.is_mirror() && self.links(topic)
+    }
+
+    /// Whether the topic's leaders fetch from the source now.
+    pub fn copies(&self, topic: &str) -> bool {
+        self.state.copies() && !self.is_paused && self.topics.get(topic).is_some_and(|it| it.hold.is_none())
+    }
+}
+
+impl ClusterView {
+    /// The lowest leader epoch that the partitions of a topic must have.
+    pub fn leader_epoch_floor(&self, topic: &str) -> i32 {
+        self.link.as_ref().filter(|link| link.links(topic)).map_or(0, |link| link.leader_epoch_floor)
+    }
+}
+
+/// A znode of the link that has to be read again.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum LinkItem {
+    Record,
+    Topic(String),
+}
+
+impl LinkItem {
+    /// The item of a path, given the two names below the link's znode.
+    pub(crate) fn of(child: Option<&str>, grandchild: Option<&str>) -> Option<LinkItem> {
+        match (child, grandchild) {
+            (None, _) => Some(LinkItem::Record),
+            (Some("topics"), Some(topic)) => Some(LinkItem::Topic(topic.to_owned())),
+            _ => None,
+        }
+    }
+
+    /// Reads the item into the view.
+    pub(crate) async fn refresh(
+        &self,
+        coordinator: &dyn Coordinator,
+        link: &mut Option<Arc<LinkView>>,
+    ) -> Result<(), CoordinatorError> {
+        match (self, &mut *link) {
+            (LinkItem::Record, _) => *link = read_link(coordinator, link.as_deref()).await?.map(Arc::new),
+            (LinkItem::Topic(name), Some(link)) => read_topic(coordinator, Arc::make_mut(link), name).await?,
+            (LinkItem::Topic(_), None) => {}
+        }
+        Ok(())
+    }
+}
+
+async fn read_link(
+    coordinator: &dyn Coordinator,
+    known: Option<&LinkView>,
+) -> Result<Option<LinkView>, CoordinatorError> {
+    let Some((data, stat)) = coordinator.get(LINK).await? else { return Ok(None) };
+    let known = known.filter(|known| known.id == stat.czxid.0);
+    let mut link = known.cloned().unwrap_or_default();
+    if known.is_none() {
+        // Without this child, the znode is an application's, from before the name was reserved.
+        let Some(names) = coordinator.children(LINK_TOPICS).await? else { return Ok(None) };
+        for name in names {
+            read_topic(coordinator, &mut link, &name).await?;
+        }
+    }
+    match layout::decode("cluster link", LINK, &data.unwrap_or_default()) {
+        Ok(record) => link.record = record,
+        Err(error) => tracing::warn!(%error, "ignoring the data of the cluster link until it is corrected"),
+    }
+    Ok(Some(LinkView { id: stat.czxid.0, generation: stat.mzxid.0, znode_version: stat.version, ..link }))
+}
+
+async fn read_topic(
+    coordinator: &dyn Coordinator,
+    link: &mut LinkView,
+    name: &str,
+) -> Result<(), CoordinatorError> {
+    let path = layout::linked_topic_path(name);
+    match coordinator.get(&path).await? {
+        Some((data, _)) => {
+            let topic =
+                layout::decode("linked topic", &path, &data.unwrap_or_default()).unwrap_or_else(|error| {
+                    LinkedTopic { hold: Some(error.to_string()), ..LinkedTopic::default() }
+                });
+            link.topics.insert(name.into(), Arc::new(topic));
+        }
+        None => drop(link.topics.remove(name)),
+    }
+    Ok(())
+}
