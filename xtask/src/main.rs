@@ -57,6 +57,8 @@ enum Command {
     Build,
     /// Build a static binary and package it as a deb, an rpm, a container image and a Helm chart
     Package(package::Arguments),
+    /// Run a step of the release workflow
+    Release(package::release::Arguments),
     /// Check the project's rules for source files and documentation
     Tidy,
     /// Compare the server with Apache ZooKeeper and Apache Kafka, and write bench/results/peers.md and its plots
@@ -126,6 +128,7 @@ fn main() -> ExitCode {
         Command::Build => sql::build_both(&root),
         Command::Sql(arguments) => sql::run(&root, &arguments),
         Command::Package(arguments) => package::run(&root, &arguments),
+        Command::Release(arguments) => package::release::run(&root, arguments),
         Command::Tidy => tidy::run(&root),
         Command::Bench { report: true, .. } => bench::report(&root),
         Command::Bench { arguments, .. } => bench::peers(&root, &arguments),

@@ -28,6 +28,10 @@ pub(crate) const VALGRIND: Tool = Tool { probe: "command -v valgrind", packages:
 /// For building librdkafka's own tests.
 pub(crate) const NPM: Tool = Tool { probe: "command -v npm", packages: &["npm"] };
 pub(crate) const CXX: Tool = Tool { probe: "command -v g++", packages: &["g++"] };
+pub(crate) const PACKAGING: Tool = Tool {
+    probe: "for tool in objcopy rpmbuild buildah busybox bash-static; do command -v $tool || exit 1; done",
+    packages: &["binutils", "rpm", "buildah", "busybox-static", "bash-static", "ca-certificates"],
+};
 const STRACE: Tool = Tool { probe: "command -v strace", packages: &["strace"] };
 const CHROMIUM: Tool = Tool {
     probe: "chromium --version || chromium-browser --version || google-chrome --version",
@@ -68,7 +72,7 @@ pub(crate) fn for_suite(root: &Path, dir: &str) -> Result<()> {
     match dir {
         "console" => require(&[CHROMIUM]),
         "disks" => require(&[STRACE]),
-        "packages" => helm(root),
+        "packages" => helm(root).and_then(|()| actionlint(root)),
         "service" => prometheus(root),
         "tiered" if std::env::var("ZOOLOG_BUCKET").is_ok_and(|kind| kind == "s3") => seaweedfs(root),
         _ => Ok(()),
@@ -109,6 +113,15 @@ fn helm(root: &Path) -> Result<()> {
         return Ok(());
     }
     conda_forge("kubernetes-helm", &prefix).context("the suite `packages` needs Helm; put it on the PATH")
+}
+
+/// Without actionlint and micromamba, the test of the workflow files is skipped.
+fn actionlint(root: &Path) -> Result<()> {
+    let prefix = toolbox::directory(root).join("actionlint");
+    if prefix.join("bin/actionlint").exists() || runs("actionlint") || !runs("micromamba") {
+        return Ok(());
+    }
+    conda_forge("actionlint", &prefix).context("the suite `packages` needs actionlint; put it on the PATH")
 }
 
 /// The S3 server, which the tests start themselves.

@@ -25,6 +25,9 @@ const SCRIPTS: [(&str, &[&str]); 8] = [
     ("zookeeper-shell", &["usr/bin/zookeeper-shell", "usr/bin/zkCli.sh"]),
 ];
 
+/// The Debian packages whose files the image contains.
+pub(super) const DEBIAN_PACKAGES: [&str; 3] = ["busybox-static", "bash-static", "ca-certificates"];
+
 /// Debian's public CAs. The host's own bundle may also contain private ones.
 const PUBLIC_CAS: &str = "/usr/share/ca-certificates/mozilla";
 
@@ -81,7 +84,7 @@ fn fill(packaging: &PackageContext, tree: &Path) -> Result<()> {
     let bundle = ca_bundle(Path::new(PUBLIC_CAS))
         .with_context(|| format!("cannot read {PUBLIC_CAS}; on Debian: apt-get install ca-certificates"))?;
     put(bundle.as_bytes(), tree, "etc/ssl/certs/ca-certificates.crt", 0o644)?;
-    for package in ["busybox-static", "bash-static", "ca-certificates"] {
+    for package in DEBIAN_PACKAGES {
         let notice = format!("usr/share/doc/{package}/copyright");
         let installed = Path::new("/").join(&notice);
         if installed.exists() {

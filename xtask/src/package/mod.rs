@@ -4,6 +4,8 @@
 //! missing tool is reported before anything is built.
 
 mod image;
+pub(crate) mod release;
+mod sbom;
 mod system;
 
 use std::fs;
@@ -34,7 +36,7 @@ pub(crate) struct Arguments {
     #[expect(clippy::option_option, reason = "clap's type for a flag whose value may be left out")]
     sql: Option<Option<PathBuf>>,
     /// The output directory [default: target/packages]
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIRECTORY")]
     into: Option<PathBuf>,
 }
 
