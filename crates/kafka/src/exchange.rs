@@ -32,6 +32,8 @@ pub(crate) struct Peer {
     pub(crate) is_on_quorum_listener: bool,
     /// Whether the quorum may treat it as a node: it authenticated as one, or the listener has no authentication.
     pub(crate) can_be_node: bool,
+    /// Whether it is this cluster's own link, which bypasses ACLs and forwarding.
+    pub(crate) is_link: bool,
     /// The authenticated subject.
     pub(crate) subject: Arc<Subject>,
     /// The subject and address as ZooKeeper identities.
@@ -70,6 +72,7 @@ impl Peer {
             listener,
             is_on_quorum_listener,
             can_be_node,
+            is_link: false,
             subject,
             identities,
             takes_files: false,

@@ -149,7 +149,8 @@ impl Frontend {
 
     /// A client's current permissions for a request of this API.
     pub(crate) fn permissions<'a>(&'a self, peer: &'a Peer, api: ApiKey) -> Permissions<'a> {
-        let access = self.has_authorizer.then(|| self.node.controller.view().access.clone());
+        let access =
+            (self.has_authorizer && !peer.is_link).then(|| self.node.controller.view().access.clone());
         Permissions::new(access, peer, api, &self.rejections)
     }
 
@@ -227,6 +228,11 @@ impl RunningFrontend {
     /// A connector for internal clients, given the names and addresses of the client listeners.
     pub fn internal_connector(&self, listeners: &[(String, SocketAddr)]) -> InternalConnector {
         InternalConnector::new(self.acceptor.clone(), listeners)
+    }
+
+    /// The cluster link's client of this cluster.
+    pub fn link_client(&self) -> client::kafka::Kafka {
+        crate::link_client::new(&self.acceptor)
     }
 
     /// The metrics for monitoring.

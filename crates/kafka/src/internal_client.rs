@@ -290,7 +290,7 @@ impl InternalClient {
     }
 }
 
-fn without_size(pieces: &[Bytes]) -> Bytes {
+pub(crate) fn without_size(pieces: &[Bytes]) -> Bytes {
     let whole = Bytes::from(pieces.concat());
     whole.slice(SIZE_BYTES.min(whole.len())..)
 }
@@ -303,6 +303,9 @@ pub(crate) fn is_of_internal_client(envelope: &EnvelopeRequest) -> bool {
 /// Handles a request that another node forwarded for its internal client.
 pub(crate) async fn respond(acceptor: &Arc<Acceptor>, envelope: EnvelopeRequest) -> EnvelopeResponse {
     let refused = |error_code| EnvelopeResponse { error_code, ..Default::default() };
+    if envelope.request_principal.as_deref() == Some(crate::link_client::PRINCIPAL) {
+        return crate::link_client::respond(acceptor, envelope).await;
+    }
     if registry::is_for_registry(&envelope) {
         let Some(frontend) = acceptor.frontend() else { return refused(ErrorCode::BROKER_NOT_AVAILABLE) };
         return frontend.node.registry.serve_peer(envelope).await;

@@ -28,6 +28,7 @@ mod in_process;
 mod inter_node;
 mod internal_client;
 mod limits;
+mod link_client;
 mod listeners;
 pub mod loggers;
 mod login;

@@ -1,11 +1,13 @@
-//! Copies a running cluster into the data directories of a new node.
+//! Copies a running cluster: once into the data directories of a new node, or continuously through a cluster link.
 //!
 //! - `kafka/` replicates a Kafka cluster through the client protocol.
+//! - `link/` runs a cluster link inside a node.
 //! - `zookeeper/` follows an Apache ZooKeeper ensemble as an observer, or copies a tree through the client protocol.
 //!
-//! `takeover` provides Apache's formats and writes the directories. Invariant: no data of the source is changed.
+//! `takeover` provides Apache's formats and writes the directories. Invariant: an import changes no data of the source.
 mod error;
 mod kafka;
+pub mod link;
 mod zookeeper;
 
 pub use error::MirrorError;

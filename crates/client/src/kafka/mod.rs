@@ -10,6 +10,7 @@ mod balancer;
 mod broker_client;
 mod bucket;
 mod cluster;
+mod cluster_link;
 mod configs;
 mod connection;
 mod consumer;

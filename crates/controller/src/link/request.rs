@@ -76,6 +76,9 @@ pub struct StartOptions {
     pub no_tree: bool,
     /// Allows local data that diverges from the source to be set aside.
     pub failback: bool,
+    /// Set by the front end, never by the client.
+    #[serde(skip)]
+    pub is_by_super_user: bool,
 }
 
 /// The options of a promotion.
@@ -106,6 +109,11 @@ pub enum NodeRequest {
     Status,
     /// Waits for [`LinkComponent::confirm`] of all components. The response is `null`.
     Confirm,
+}
+
+/// The host and port under which the link's client of its own cluster reaches a node.
+pub fn node_address(node: i32) -> (String, u16) {
+    (format!("node-{node}"), 0)
 }
 
 /// A boxed future, which keeps the traits object-safe.

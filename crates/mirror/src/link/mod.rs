@@ -1,0 +1,4 @@
+//! Runs a cluster link. `controller::link` has its states and znodes.
+mod context;
+
+pub use context::LinkContext;
