@@ -305,7 +305,7 @@ impl Broker {
         for name in [OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC] {
             let count = view.topic(name).map_or(0, |topic| topic.partitions.len());
             let hosted = (0..).take(count).filter_map(|index| self.partitions.get(name, index));
-            for partition in hosted.filter(|partition| partition.is_leader()) {
+            for partition in hosted.filter(|it| it.is_leader() && it.link_mode().is_writable()) {
                 listener.lead(partition);
             }
         }

@@ -35,11 +35,15 @@ pub use cursor::{CommittedBatches, Cursor, CursorError, Fence};
 pub use kafka_wire::{ErrorCode, Records};
 pub use listener::PartitionListener;
 pub use log::{Guard, Marker, ProducerEntry};
-pub use partition::{Appended, Partition, PartitionRead, ReadOptions, Reader, error_code};
+pub use partition::{
+    Appended, LinkMode, MirrorError, MirrorPosition, Partition, PartitionRead, ReadOptions, Reader,
+    error_code,
+};
 pub use partitions::{HangingCall, HangingCalls, Partitions};
 pub use produce::PendingProduce;
 pub use replication::{
-    AlteredIsr, InSyncReplicas, PeerBrokers, UnreportedLogs, attach_samples, take_histories,
+    AlteredIsr, FollowerSession, InSyncReplicas, PeerBrokers, SessionPartition, UnreportedLogs,
+    attach_samples, take_histories,
 };
 pub use requests::{
     Acks, DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, FetchPartition, FetchReply, FetchRequest,
@@ -48,6 +52,7 @@ pub use requests::{
 };
 pub use runner::{Lag, PartitionTask, Step, TaskRunner};
 pub use source::Source;
+pub use throttle::Throttle;
 pub use tiering::{
     BackupMetrics, BackupMonitor, BucketStatus, OperationMetrics, RemoteLogStatus, RemoteMetrics, TakeOver,
     TakeOverReport, Tiering, leader_fence,

@@ -27,7 +27,7 @@ impl ThrottleKind {
 
 /// A token bucket for replication bytes.
 #[derive(Debug, Default)]
-pub(crate) struct Throttle {
+pub struct Throttle {
     inner: Mutex<Inner>,
 }
 
@@ -45,7 +45,7 @@ impl Throttle {
     }
 
     /// The time until more may be transferred, if at most `burst_ms` of the rate can be saved up.
-    pub(crate) fn wait_ms(&self, rate: i64, burst_ms: u64, now_ms: u64) -> u64 {
+    pub fn wait_ms(&self, rate: i64, burst_ms: u64, now_ms: u64) -> u64 {
         if rate == i64::MAX {
             // Bytes that were sent without a limit do not count against a later one.
             self.inner.lock().filled_ms = None;
@@ -64,7 +64,7 @@ impl Throttle {
     }
 
     /// Records transferred bytes.
-    pub(crate) fn record(&self, bytes: usize) {
+    pub fn record(&self, bytes: usize) {
         self.inner.lock().left -= 1_000 * i128::try_from(bytes).unwrap_or(i128::MAX / 2_000);
     }
 }

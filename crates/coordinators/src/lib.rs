@@ -14,6 +14,7 @@ pub mod delivery;
 mod effects;
 mod entities;
 mod epoch_ends;
+mod failover;
 pub mod groups;
 mod internal_topics;
 mod machine;
@@ -29,6 +30,7 @@ pub mod transactions;
 
 pub(crate) use brokers::Brokers;
 pub use coordinators::Coordinators;
+pub use failover::FailoverOptions;
 pub use internal_topics::{Created, InternalTopics, NewTopic};
 pub use pattern::Pattern;
 pub use producer_ids::{InitProducerId, ProducerIdBlock, ProducerIdBlocks};

@@ -272,24 +272,7 @@ impl<M: Machine> Shard<M> {
 
     fn load(self: &Arc<Self>) -> Result<(), String> {
         let begun = self.now();
-        let mut entities = Entities::default();
-        scan(self.partition.log(), self.topic.load_bytes, |entry| match entry {
-            LogEntry::Marker { offset, producer_id, commits } => {
-                entities.decide(producer_id, commits, offset)
-            }
-            LogEntry::Record { record: RecordView { key: None, .. }, .. } => {}
-            LogEntry::Record { record: RecordView { offset, key: Some(key), value, .. }, producer_id } => {
-                match M::Record::decode(key, value) {
-                    Ok(Some(record)) => {
-                        entities.apply(record, RecordPosition { offset, producer_id, now: begun })
-                    }
-                    Ok(None) => {}
-                    Err(error) => {
-                        tracing::warn!(partition = %self.partition, offset, %error, "skipping an unreadable coordinator record");
-                    }
-                }
-            }
-        })?;
+        let entities = replay(&self.partition, self.topic.load_bytes, begun)?;
         let mut state = self.state.lock();
         if *self.phase.borrow() != Phase::Loading {
             return Ok(());
@@ -468,6 +451,39 @@ impl<M: Machine> Shard<M> {
             }
         }));
     }
+}
+
+/// Rebuilds the entities of a partition from its records. Blocks on the disk.
+fn replay<M: Machine>(partition: &Partition, load_bytes: usize, now: Now) -> Result<Entities<M>, String> {
+    let mut entities = Entities::default();
+    scan(partition.log(), load_bytes, |entry| match entry {
+        LogEntry::Marker { offset, producer_id, commits } => entities.decide(producer_id, commits, offset),
+        LogEntry::Record { record: RecordView { key: None, .. }, .. } => {}
+        LogEntry::Record { record: RecordView { offset, key: Some(key), value, .. }, producer_id } => {
+            match M::Record::decode(key, value) {
+                Ok(Some(record)) => entities.apply(record, RecordPosition { offset, producer_id, now }),
+                Ok(None) => {}
+                Err(error) => {
+                    tracing::warn!(partition = %partition, offset, %error, "skipping an unreadable coordinator record");
+                }
+            }
+        }
+    })?;
+    Ok(entities)
+}
+
+/// The entities of a partition, without starting their timers and tasks.
+pub(crate) async fn read_entities<M: Machine>(
+    world: &World,
+    partition: &Arc<Partition>,
+) -> Result<Entities<M>, String> {
+    let now = Now { monotonic: world.clock.monotonic_ms(), wall: world.clock.wall_ms() };
+    let (partition, load_bytes) = (partition.clone(), M::topic(&partition.view().broker_config).load_bytes);
+    world
+        .workers
+        .blocking(move || replay(&partition, load_bytes, now))
+        .await
+        .map_err(|error| error.to_string())?
 }
 
 /// Maps the outcome of a commit wait to the result for a coordinator's clients.

@@ -117,7 +117,7 @@ impl Log {
 
 /// Whether both batches can be copies of one. Compaction keeps a batch's offsets and producer, and changes its CRC only if it
 /// removes a record or sets a delete horizon.
-fn may_be_same_batch(one: &BatchHeader, other: &BatchHeader) -> bool {
+pub fn may_be_same_batch(one: &BatchHeader, other: &BatchHeader) -> bool {
     let identity = |it: &BatchHeader| {
         (it.base_offset, it.last_offset_delta, it.producer_id, it.producer_epoch, it.base_sequence)
     };

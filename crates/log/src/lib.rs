@@ -71,7 +71,7 @@ pub use builder::{BatchBuilder, EncodedHeaders};
 pub use checked::{CheckedBatches, CorruptBatch};
 pub use checkpoint::TopicPartition;
 pub use cleaner::{Cleanable, Cleaned};
-pub use comparison::{Conflict, SAMPLES_MAX, Sample};
+pub use comparison::{Conflict, SAMPLES_MAX, Sample, may_be_same_batch};
 pub use compression::{Codec, Compression};
 pub use config::{CleanupPolicy, LogConfig, Retention, TimestampType};
 pub use dir::{Checkpoint, FoundLog, LogDir, LogDirError};

@@ -90,14 +90,19 @@ impl Log {
     /// watermark is removed. As in Kafka, an open transaction doesn't block retention, or a hanging one would fill the disk; it
     /// remains open.
     pub fn enforce_retention(&self) -> Result<usize, LogError> {
+        self.enforce_retention_below(i64::MAX)
+    }
+
+    /// The same, but age and size remove no record from the offset `limit` on.
+    pub fn enforce_retention_below(&self, limit: i64) -> Result<usize, LogError> {
         let config = self.config();
         let mut writer = self.writer.lock();
         self.check_open()?;
         self.roll_if_all_deleted(&mut writer, &config)?;
         let mut count = self.below_log_start();
         if config.cleanup.delete {
-            count =
-                count.max(self.beyond(Retention { ms: config.retention_ms, bytes: config.retention_bytes })?);
+            let beyond = self.beyond(Retention { ms: config.retention_ms, bytes: config.retention_bytes })?;
+            count = count.max(beyond.min(self.removable().partition_point(|(_, end)| *end <= limit)));
         }
         let segments = self.segments.read().len();
         if count == segments {

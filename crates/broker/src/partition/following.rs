@@ -119,11 +119,13 @@ impl Partition {
                 self.log.add_writers(copied.writers.iter().copied().filter(is_copied));
             }
             // A follower without space still follows the log start, because that frees some.
-            let appended =
-                match self.append_copies(&copied.batches).inspect_err(|it| self.note_failed_append(it)) {
-                    Err(error) if !error.is_out_of_space() => return Err(error),
-                    appended => appended,
-                };
+            let appended = match self
+                .append_copies(&copied.batches, self.copy_priority())
+                .inspect_err(|it| self.note_failed_append(it))
+            {
+                Err(error) if !error.is_out_of_space() => return Err(error),
+                appended => appended,
+            };
             // The high watermark never moves back: committed records stay committed, even if a new leader does not know that yet.
             self.log.advance_high_watermark(copied.high_watermark);
             let start = copied.log_start.min(self.log.high_watermark());
@@ -148,12 +150,12 @@ impl Partition {
         self.log.is_disk_full() && self.log.is_out_of_space_for(self.copy_priority())
     }
 
-    fn append_copies(&self, batches: &[Batch]) -> Result<(), LogError> {
+    pub(super) fn append_copies(&self, batches: &[Batch], priority: Priority) -> Result<(), LogError> {
         if batches.is_empty() {
             return Ok(());
         }
         let are_markers = batches.iter().all(|batch| batch.header().is_control());
-        let priority = if are_markers { Priority::High } else { self.copy_priority() };
+        let priority = if are_markers { Priority::High } else { priority };
         let _admission = self.log.admit(priority, batches.iter().map(|batch| batch.size() as u64).sum())?;
         let append = || match self.log.append_with_offsets(batches) {
             Err(LogError::UnexpectedOffset { offset, end }) if self.starts_within(batches, end) => {

@@ -3,7 +3,7 @@
 //! A follower's first fetch from a leader carries samples of its log (see `log::Sample`). Invariants: a fetch whose samples
 //! contradict the leader's log is not counted. The follower leaves the ISR before it is instructed to truncate, so that it cannot
 //! be elected with a truncated log. The leader's records win, and the follower's are set aside.
-use super::{Partition, PartitionRead, blocking};
+use super::{Leadership, LinkMode, Partition, PartitionRead, blocking};
 use crate::ErrorCode;
 use crate::requests::{FetchPartition, History};
 use controller::ClusterLevel;
@@ -14,8 +14,12 @@ use std::sync::atomic::Ordering;
 const RESTORE_EPOCH_JUMP: i32 = 100_000;
 
 impl Partition {
-    /// Records that this process appends the records of a new leader epoch.
-    pub(super) fn start_epoch(&self, epoch: i32) -> Result<(), LogError> {
+    /// Records that this process appends the records of a new leader epoch, which a mirror does not.
+    pub(super) fn start_epoch(&self, leadership: &Leadership) -> Result<(), LogError> {
+        if leadership.terms.link == LinkMode::Mirror {
+            return Ok(());
+        }
+        let epoch = leadership.role.leader_epoch;
         self.log.start_epoch(epoch)?;
         let (start_offset, writer_id) = (self.log.log_end_offset(), self.peer_brokers.writer_id);
         self.log.add_writers([WriterSpan { start_offset, epoch, writer_id }]);
@@ -105,7 +109,9 @@ impl Partition {
             .log
             .latest_epoch()
             .is_some_and(|last| leader_epoch.saturating_sub(last) >= RESTORE_EPOCH_JUMP);
-        if follows_restore && first_removed < self.log.log_end_offset() {
+        // The leader epochs of a linked topic are always far above those of the source's batches.
+        let is_linked = || self.view().link.as_ref().is_some_and(|link| link.links(&self.topic));
+        if follows_restore && !is_linked() && first_removed < self.log.log_end_offset() {
             return self.set_aside(to, "the leader was restored to a state without these records");
         }
         self.cut(|| self.log.truncate_and_set_aside(to))
@@ -120,11 +126,14 @@ impl Partition {
         }
     }
 
-    fn set_aside(&self, to: i64, reason: &str) -> Result<i64, LogError> {
+    pub(super) fn set_aside(&self, to: i64, reason: &str) -> Result<i64, LogError> {
         // Compaction may have removed earlier records in favour of those that are now removed.
         let is_in_closed_segment = self.log.segment_offsets().last().is_some_and(|active| to < *active);
         let needs_all = self.log.config().cleanup.compact && is_in_closed_segment;
         let to = if needs_all { to.min(self.log.log_start_offset()) } else { to };
+        if self.is_replaced_by_demotion() {
+            return self.cut(|| self.log.truncate_to(to));
+        }
         self.mark_damaged();
         self.cut(|| self.log.set_aside_diverging(to, reason))
     }

@@ -8,6 +8,7 @@
 //! - No proposal keeps a member that returned as a new incarnation and has not caught up since, because rewriting the state would
 //!   hide that it was gone.
 //! - At most one proposal is pending, and none is based on a state that is known to be outdated.
+use super::LinkMode;
 use base::CollectBTree as _;
 use std::collections::BTreeMap;
 
@@ -65,6 +66,7 @@ pub(crate) struct ReplicaSettings {
     pub(crate) move_target: Option<i32>,
     /// `unclean.leader.election.enable`.
     pub(crate) allows_unclean: bool,
+    pub(crate) link: LinkMode,
 }
 
 impl Default for ReplicaSettings {
@@ -75,6 +77,7 @@ impl Default for ReplicaSettings {
             copies_throttled: false,
             move_target: None,
             allows_unclean: false,
+            link: LinkMode::None,
         }
     }
 }
@@ -107,6 +110,15 @@ impl FollowerState {
         caught_up_ms: None,
         broker_epoch: None,
     };
+
+    /// Forgets what it had beyond `log_end`, to which the leader has truncated its own log.
+    pub(super) fn forget_beyond(&mut self, log_end: i64, now_ms: u64) {
+        self.highest_log_end = -1;
+        self.leader_end_at_fetch = self.leader_end_at_fetch.min(log_end);
+        if self.log_end > log_end {
+            (self.log_end, self.caught_up_ms) = (-1, Some(now_ms));
+        }
+    }
 
     /// Whether it is caught up, or was within `lag_max_ms`.
     pub(super) fn is_caught_up(&self, log_end: i64, now_ms: u64, lag_max_ms: u64) -> bool {

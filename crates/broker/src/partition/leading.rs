@@ -1,5 +1,5 @@
 //! The leader side of a partition: follower positions, the high watermark, ISR proposals and record deletion.
-use super::{Leadership, Partition, error_code};
+use super::{Leadership, LinkMode, Partition, error_code};
 use crate::ErrorCode;
 use crate::partition::FollowerFetch;
 use controller::{IsrChange, IsrError};
@@ -96,6 +96,10 @@ impl Partition {
     /// OFFSET_NOT_AVAILABLE for a follower that refetches committed records while it can still be elected: see `repair`.
     pub(super) fn note_fetch(&self, id: i32, fetch: FollowerFetch) -> Result<(), ErrorCode> {
         let mut leadership = self.leadership.write();
+        if leadership.terms.link == LinkMode::Mirror && fetch.offset > self.log.log_end_offset() {
+            // The leader has truncated its log since the read.
+            return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
+        }
         let before = leadership.followers.get(&id).copied();
         if !leadership.is_leader() || !leadership.note_fetch(id, fetch, self.peer_brokers.now_ms()) {
             return Err(ErrorCode::NOT_LEADER_OR_FOLLOWER);
@@ -256,11 +260,11 @@ impl Partition {
     /// validates it, because its log start offset changes through the tree.
     ///
     /// # Errors
-    /// `POLICY_VIOLATION` for a topic that is only compacted, and `OFFSET_OUT_OF_RANGE` for an uncommitted offset.
+    /// `POLICY_VIOLATION` for a topic that is only compacted or is a mirror, and `OFFSET_OUT_OF_RANGE` for an uncommitted offset.
     pub fn delete_records(&self, offset: i64) -> Result<i64, ErrorCode> {
         self.check_leader(-1)?;
         let cleanup = self.log.config().cleanup;
-        if cleanup.compact && !cleanup.delete {
+        if (cleanup.compact && !cleanup.delete) || !self.link_mode().is_writable() {
             return Err(ErrorCode::POLICY_VIOLATION);
         }
         let high_watermark = self.log.high_watermark();

@@ -16,6 +16,7 @@ mod histories;
 mod integrity;
 mod leadership;
 mod leading;
+mod linked;
 mod reading;
 mod repair;
 mod space;
@@ -35,7 +36,7 @@ use controller::view::ClusterView;
 use log::{
     AppendInfo, AppendOrigin, Batch, BatchBuilder, BatchError, Codec, Log, LogConfig, LogError, Rules,
 };
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::runtime::{Handle, RuntimeFlavor};
@@ -47,6 +48,7 @@ pub(crate) use following::FetchedData;
 use integrity::Integrity;
 use leadership::Leadership;
 pub(crate) use leadership::{FollowerFetch, FollowerState, ReplicaSettings, Role, RoleChange};
+pub use linked::{LinkMode, MirrorError, MirrorPosition};
 pub(crate) use log::{Guard, Marker};
 pub use reading::{PartitionRead, ReadOptions, Reader};
 pub(crate) use tiered::Restart;
@@ -73,6 +75,8 @@ pub struct Partition {
     subscriptions: confirmation::Subscriptions,
     /// Until when it counts as full because a write found no space.
     out_of_space_until_ms: AtomicU64,
+    /// The offset below which a cluster link has written the records back to its source.
+    written_back: AtomicI64,
     tier: OnceLock<Arc<Tier>>,
     /// Its traffic counters.
     traffic: Traffic,
@@ -123,6 +127,7 @@ impl Partition {
             integrity: Integrity::default(),
             subscriptions: Default::default(),
             out_of_space_until_ms: AtomicU64::new(0),
+            written_back: AtomicI64::new(0),
             tier: OnceLock::new(),
             traffic: Traffic::default(),
             gone: AtomicBool::new(false),
@@ -201,12 +206,12 @@ impl Partition {
     pub(crate) fn follow(&self, role: Role, config: Arc<LogConfig>, terms: ReplicaSettings) -> RoleChange {
         self.log.set_config(config);
         let mut leadership = self.leadership.write();
-        leadership.terms = terms;
-        let turn = leadership.take_over(role, self.log.log_end_offset(), self.peer_brokers.now_ms());
+        let link_before = std::mem::replace(&mut leadership.terms, terms).link;
+        let mut turn = leadership.take_over(role, self.log.log_end_offset(), self.peer_brokers.now_ms());
         if turn.new_epoch {
             self.check_against_remote(&mut leadership);
             let outcome = match leadership.is_leader() {
-                true => self.start_epoch(leadership.role.leader_epoch),
+                true => self.start_epoch(&leadership),
                 false => self.forget_unattributed(),
             };
             if let Err(error) = outcome {
@@ -216,6 +221,7 @@ impl Partition {
                 self.report_lost_records();
             }
         }
+        self.follow_link(&mut leadership, link_before, &mut turn);
         let recovers = leadership.propose_recovery() || leadership.propose_empty_elr();
         drop(leadership);
         if recovers || self.is_corrupt() || self.log.offline_reason().is_some() {
@@ -290,6 +296,9 @@ impl Partition {
     /// Checks, before an append, that this node is the leader and, with acks=all, that the ISR is large enough.
     fn check_append(&self, leadership: &Leadership, acks: Acks) -> Result<i32, ErrorCode> {
         self.check_role(leadership, -1, true)?;
+        if leadership.terms.link == LinkMode::Mirror {
+            return Err(self.link_write_error());
+        }
         if acks == Acks::All && leadership.is_under_min_insync() {
             return Err(ErrorCode::NOT_ENOUGH_REPLICAS);
         }
@@ -301,6 +310,10 @@ impl Partition {
         let mut reply = ProducedPartition::refused(error, None);
         if error == ErrorCode::NOT_LEADER_OR_FOLLOWER {
             reply.current_leader = self.current_leader();
+        } else if error == ErrorCode::POLICY_VIOLATION {
+            reply.message = Some(
+                "the topic is a read-only copy of a cluster link; write to the source cluster".to_owned(),
+            );
         }
         reply
     }
@@ -316,7 +329,10 @@ impl Partition {
         allows_zstd: bool,
         now_ms: i64,
     ) -> Result<Batch, ProducedPartition> {
-        let checked = self.check_append(&self.leadership.read(), acks);
+        let checked = match &*self.leadership.read() {
+            leadership if leadership.terms.link == LinkMode::FailingOver => Err(self.link_write_error()),
+            leadership => self.check_append(leadership, acks),
+        };
         checked.map_err(|error| self.refuse(error))?;
         check_codec(records, allows_zstd)?;
         log::validate(records, &Rules::new(&self.log.config(), now_ms)).map_err(refused_batch)

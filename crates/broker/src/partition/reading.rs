@@ -1,7 +1,7 @@
 //! Reads from a partition: fetches by consumers and replicas, and lookups by timestamp and by epoch.
 //!
 //! Consumers read committed records, and replicas read up to the log end offset. Nothing here changes the log.
-use super::{FollowerFetch, Partition};
+use super::{FollowerFetch, LinkMode, Partition};
 use crate::ErrorCode;
 use crate::requests::{EpochEnd, FetchPartition, History, Isolation, ListedOffset, Replica};
 use crate::throttle::ThrottleKind;
@@ -252,7 +252,10 @@ impl Partition {
             return Ok((read, log_end));
         }
         if request.last_fetched_epoch >= 0 {
-            let (epoch, end) = self.end_offset_for_epoch(request.last_fetched_epoch);
+            let (epoch, end) = match self.end_offset_for_epoch(request.last_fetched_epoch) {
+                (..0, _) if leadership.terms.link == LinkMode::Mirror => self.unknown_epoch_end(request),
+                found => found,
+            };
             if epoch < 0 || end < 0 || request.fetch_offset < log_start_offset {
                 return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
             }
@@ -261,9 +264,15 @@ impl Partition {
                 return Ok((read, log_end));
             }
         }
-        if !leads && request.fetch_offset > log_end {
-            // The leader may have this offset, so a follower cannot declare it out of range.
-            return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
+        if request.fetch_offset > log_end {
+            if !leadership.terms.link.is_writable() && matches!(reader, Reader::Consumer { .. }) {
+                // The consumer may have read these records at the source, so it waits for the copy.
+                return Ok((read, log_end));
+            }
+            if !leads {
+                // The leader may have this offset, so a follower cannot declare it out of range.
+                return Err(ErrorCode::OFFSET_NOT_AVAILABLE);
+            }
         }
         let throttle = match reader {
             Reader::Replica(replica) => {
@@ -385,7 +394,10 @@ impl Partition {
         match timestamp {
             LATEST => {
                 self.check_caught_up()?;
-                found(-1, end, leader_epoch)
+                match self.link_mode() {
+                    LinkMode::Mirror => found(-1, end, self.epoch_at(end - 1).unwrap_or(-1)),
+                    _ => found(-1, end, leader_epoch),
+                }
             }
             EARLIEST => at(self.log_start_offset()),
             EARLIEST_LOCAL => at(self.log.log_start_offset()),
@@ -472,8 +484,13 @@ impl Partition {
     /// # Errors
     /// The leadership errors of [`Partition::read`].
     pub fn epoch_end(&self, epoch: i32, current_leader_epoch: i32) -> Result<EpochEnd, ErrorCode> {
-        self.check_leader(current_leader_epoch)?;
-        let (leader_epoch, end_offset) = self.end_offset_for_epoch(epoch);
+        let own_epoch = self.check_leader(current_leader_epoch)?;
+        let (leader_epoch, end_offset) = match self.link_mode() {
+            LinkMode::Mirror => self.mirror_epoch_end(epoch, own_epoch),
+            // Group offsets are lowered to this end, so the next leader must have it too.
+            LinkMode::FailingOver => self.check_caught_up().map(|()| self.end_offset_for_epoch(epoch))?,
+            _ => self.end_offset_for_epoch(epoch),
+        };
         Ok(EpochEnd { error: ErrorCode::NONE, leader_epoch, end_offset })
     }
 }

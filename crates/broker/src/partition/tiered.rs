@@ -103,7 +103,7 @@ impl Partition {
     /// Removes local segments by `retention.*`, or in a tiered partition by `local.retention.*`. Returns how many.
     pub(crate) fn enforce_retention(&self) -> Result<usize, LogError> {
         let Some(tier) = self.tier().filter(|_| self.is_tiered()) else {
-            return self.log.enforce_retention();
+            return self.log.enforce_retention_below(self.retention_limit());
         };
         let remote = tier.log.load_full();
         self.follow_remote_start(&remote)?;
@@ -357,7 +357,7 @@ impl Partition {
         }
         self.cut(|| self.log.restart_at(offset, producers, has_other_records))?;
         if leadership.is_leader() {
-            self.start_epoch(leader_epoch)?;
+            self.start_epoch(leadership)?;
             (leadership.epoch_start, leadership.awaits_restart) = (offset, false);
         }
         tracing::info!(partition = %self, offset, set_aside = has_other_records, "the log restarts after the records in the bucket");

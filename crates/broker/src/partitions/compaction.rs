@@ -91,7 +91,10 @@ impl Partitions {
             tracing::warn!(%error, "cannot write the cleaner checkpoint");
         }
         let is_unmoved = self.cleaner.unmoved.lock().get(&key) == Some(&dirty.first_uncleanable);
-        (!is_unmoved && dirty.is_due(&config)).then_some(dirty)
+        (!is_unmoved
+            && dirty.is_due(&config)
+            && dirty.first_uncleanable <= replica.partition.compaction_limit())
+        .then_some(dirty)
     }
 
     fn clean(&self, replica: &Replica, dirty: &Cleanable, dedupe_bytes: u64) {

@@ -1,7 +1,8 @@
 //! Applies the cluster view: which partitions this node hosts, their leaders, and their configuration.
+use super::linked::has_link_changed;
 use super::log_dirs::{LogDirectory, LogSpec};
 use super::{Hosted, MissingLogReason, Partitions, Replica, Topic, log_config};
-use crate::partition::{Partition, ReplicaSettings, Role};
+use crate::partition::{LinkMode, Partition, ReplicaSettings, Role};
 use crate::znodes::ZNODES_TOPIC;
 use base::{CollectBTree as _, Workers};
 use controller::view::{ClusterView, PartitionView, TopicView};
@@ -73,7 +74,8 @@ impl Partitions {
         let own = |view: &ClusterView| view.brokers.get(&self.peer_brokers.node_id()).cloned();
         let has_reregistered = own(&before) != own(view);
         let settings_changed = first || !Arc::ptr_eq(&before.broker_config, &view.broker_config);
-        for topic in if settings_changed || has_reregistered { all() } else { changed } {
+        let affects_all = settings_changed || has_reregistered || has_link_changed(&before, view);
+        for topic in if affects_all { all() } else { changed } {
             self.apply_roles(topic, view, &mut changes);
         }
         self.leave_unopened();
@@ -430,6 +432,7 @@ impl Partitions {
                     .concat(),
             };
             let terms = ReplicaSettings {
+                link: LinkMode::of(view, &topic.name),
                 allows_unclean: topic.config.unclean_leader_election_enable,
                 min_insync: topic.config.min_insync_replicas.max(1).unsigned_abs() as usize,
                 move_target: state.move_reason.and(state.adding.first().copied()),

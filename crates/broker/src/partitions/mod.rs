@@ -11,6 +11,7 @@ mod disk_health;
 mod evidence;
 mod follow;
 mod hanging;
+mod linked;
 mod log_dirs;
 mod maintenance;
 mod missing;

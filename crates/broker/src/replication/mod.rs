@@ -25,3 +25,4 @@ pub use history_fields::{attach_samples, take_histories};
 pub use isr::{AlteredIsr, InSyncReplicas, UnreportedLogs};
 pub(crate) use isr::{send_proposals, watch_lag};
 pub use peer_brokers::PeerBrokers;
+pub use session::{FollowerSession, SessionPartition};

@@ -12,32 +12,41 @@ pub(crate) type Key = (Uuid, i32);
 
 /// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SessionPartition {
-    pub(crate) leader_epoch: i32,
-    pub(crate) offset: i64,
-    pub(crate) last_epoch: i32,
-    pub(crate) log_start: i64,
-    pub(crate) max_bytes: i32,
+pub struct SessionPartition {
+    /// The leader epoch that the leader must have.
+    pub leader_epoch: i32,
+    /// The fetch offset.
+    pub offset: i64,
+    /// The epoch of the last fetched record, or -1.
+    pub last_epoch: i32,
+    /// The follower's log start offset, or -1.
+    pub log_start: i64,
+    /// The size limit for the partition.
+    pub max_bytes: i32,
     /// Whether the request carries samples of the log.
-    pub(crate) is_sampled: bool,
+    pub is_sampled: bool,
 }
 
 /// The session's part of a request.
 #[derive(Debug, Default)]
-pub(crate) struct Delta {
-    pub(crate) session_id: i32,
-    pub(crate) session_epoch: i32,
-    pub(crate) topics: Vec<FetchTopic>,
-    pub(crate) forgotten: Vec<ForgottenTopic>,
+pub struct Delta {
+    /// The session ID, or 0.
+    pub session_id: i32,
+    /// The session epoch.
+    pub session_epoch: i32,
+    /// The partitions that are new or changed.
+    pub topics: Vec<FetchTopic>,
+    /// The partitions that leave the session.
+    pub forgotten: Vec<ForgottenTopic>,
 }
 
 /// The session entries that a request replaced, which are the parameters of its predecessor.
 #[derive(Debug, Default)]
-pub(crate) struct Replaced(BTreeMap<Key, Option<SessionPartition>>);
+pub struct Replaced(BTreeMap<Key, Option<SessionPartition>>);
 
 /// A session with one leader.
 #[derive(Debug, Default)]
-pub(crate) struct FollowerSession {
+pub struct FollowerSession {
     /// The session ID from the leader; 0 while there is none.
     id: i32,
     /// The epoch of the next request.
@@ -52,23 +61,23 @@ impl FollowerSession {
     }
 
     /// Whether the session has no partitions.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.known.is_empty()
     }
 
     /// The partitions in the session.
-    pub(crate) fn keys(&self) -> impl Iterator<Item = Key> {
+    pub fn keys(&self) -> impl Iterator<Item = Key> {
         self.known.keys().copied()
     }
 
     /// Restarts the session. The next request lists all partitions, and makes the leader drop the old session.
-    pub(crate) fn restart(&mut self) {
+    pub fn restart(&mut self) {
         self.epoch = 0;
         self.known.clear();
     }
 
     /// Applies new fetch parameters, where `None` removes a partition, and returns the changes to send to the leader.
-    pub(crate) fn next(&mut self, wanted: BTreeMap<Key, Option<SessionPartition>>) -> (Delta, Replaced) {
+    pub fn next(&mut self, wanted: BTreeMap<Key, Option<SessionPartition>>) -> (Delta, Replaced) {
         let mut delta = Delta { session_id: self.id, session_epoch: self.epoch, ..Delta::default() };
         let mut replaced = Replaced::default();
         for (key, requested) in wanted {
@@ -95,7 +104,7 @@ impl FollowerSession {
     }
 
     /// Records the session ID of a response; 0 if the leader keeps no session.
-    pub(crate) fn on_response(&mut self, id: i32) {
+    pub fn on_response(&mut self, id: i32) {
         if id == 0 {
             self.id = 0;
             self.restart();
@@ -106,7 +115,7 @@ impl FollowerSession {
     }
 
     /// A partition's parameters in a request. `later` is what the following request replaced, if there is one.
-    pub(crate) fn requested(&self, key: &Key, later: Option<&Replaced>) -> Option<SessionPartition> {
+    pub fn requested(&self, key: &Key, later: Option<&Replaced>) -> Option<SessionPartition> {
         match later.and_then(|later| later.0.get(key)) {
             Some(before) => *before,
             None => self.known.get(key).copied(),

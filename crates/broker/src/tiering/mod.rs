@@ -27,7 +27,7 @@ mod upload;
 pub use backup_monitor::{BackupMetrics, BackupMonitor};
 pub use health::BucketStatus;
 pub use metrics::{OperationMetrics, RemoteLogStatus, RemoteMetrics};
-pub(crate) use retention::delete_records;
+pub(crate) use retention::{delete_records, discard};
 pub use take_over::{TakeOver, TakeOverReport};
 
 use crate::cursor::Fence;

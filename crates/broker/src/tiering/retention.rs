@@ -78,7 +78,8 @@ impl Tiering {
         });
         let segments: Vec<SegmentInfo> = uploaded.chain(local).collect();
         let retention = Retention { ms: config.retention_ms, bytes: config.retention_bytes };
-        match retained_start(&segments, retention, self.world.clock.expiry_ms(), partition.high_watermark()) {
+        let limit = partition.high_watermark().min(partition.retention_limit());
+        match retained_start(&segments, retention, self.world.clock.expiry_ms(), limit) {
             Some(start) if config.cleanup_policy.delete => {
                 until_applied(
                     partitions,
@@ -126,6 +127,22 @@ fn retained_start(
         (is_excess || is_expired) && segment.end_offset <= high_watermark
     });
     removed.last().map(|segment| segment.end_offset)
+}
+
+/// Discards the remote segments of a partition that this node leads in `leader_epoch`, if it has any.
+pub(crate) async fn discard(
+    partitions: &Partitions,
+    partition: &Partition,
+    leader_epoch: i32,
+) -> Result<(), TieringError> {
+    let Some(tier) = partition.tier().filter(|tier| tier.log.load().state.offsets.is_some()) else {
+        return Ok(());
+    };
+    let fence =
+        controller::tiering::LeaderFence { partition: partition.id(), leader_epoch, is_follower: false };
+    let generation = tier.log.load().state.generation;
+    until_applied(partitions, fence, tier.service.controller.discard_remote_log(fence, generation).await?)
+        .await
 }
 
 /// Completes DeleteRecords for a tiered partition, whose `offset` was validated in `leader_epoch`.

@@ -10,7 +10,7 @@ use super::kind::Kind;
 use crate::epoch_ends::epoch_ends;
 use crate::share::{PartitionId, STATE_TOPIC};
 use base::CollectBTree as _;
-use broker::EpochEndRequest;
+use broker::{EpochEndRequest, LinkMode};
 use controller::view::{ClusterView, TopicView};
 use kafka_wire::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -132,7 +132,10 @@ impl Groups {
         let mut questions = EpochQueries::new();
         self.shards.visit(|entry| {
             for (topic, index, value) in entry.offsets.iter() {
-                let is_due = value.offset > 0 && (checks_all || changed.contains(topic));
+                // A mirror can be behind the offsets that were polled from its source.
+                let is_due = value.offset > 0
+                    && LinkMode::of(view, topic).is_writable()
+                    && (checks_all || changed.contains(topic));
                 let state = view.partition(topic, index).filter(|state| is_due && state.leader >= 0);
                 let Some(state) = state.filter(|_| &**topic != ensemble::ZNODES_TOPIC) else { continue };
                 // With its own epoch an offset is recognized even if the log has grown past it again.

@@ -69,6 +69,9 @@ impl Groups {
             );
         });
         shard.sweep(&forget);
+        if shard.partition().view().link.as_ref().is_some_and(|link| link.demotions > 0) {
+            shard.sweep(&(Arc::new(Entry::forget_source_epochs) as Sweep<Entry>));
+        }
         shard
     }
 

@@ -10,6 +10,7 @@ mod consistency;
 mod consumer;
 mod coordinator;
 mod entry;
+mod failover;
 mod heartbeats;
 mod kind;
 mod members;

@@ -295,6 +295,11 @@ impl Transactions {
         }
     }
 
+    /// Aborts every open transaction that this node coordinates, before a cluster link is demoted. It may block.
+    pub fn abort_all(&self) {
+        self.shards.sweep(Transaction::abort_if_open);
+    }
+
     pub(crate) fn abort_late(&self) {
         self.shards.sweep(Transaction::abort_if_late);
     }

@@ -299,6 +299,14 @@ impl Transaction {
                 status.timeout_ms,
                 "a transaction has timed out and is aborted"
             );
+            self.abort_if_open(context, effects);
+        }
+    }
+
+    /// Aborts the open transaction, if there is one.
+    pub(super) fn abort_if_open(&mut self, context: &Context<'_>, effects: &mut Effects<Transaction>) {
+        if let Some(status) = self.status.as_ref().filter(|status| status.state == TransactionState::Ongoing)
+        {
             // No other producer has replaced it, so it may request a new epoch and continue.
             self.former = Some(status.producer);
             self.fence(context, effects);

@@ -70,6 +70,8 @@ pub(super) struct Evidence {
     /// The leader epoch of the first record with the transaction's producer epoch.
     granted_in: Option<i32>,
     decision: Option<Resolution>,
+    /// Whether the decision is of version 1, and for a transaction that began long after the last batch.
+    may_be_later_decision: bool,
 }
 
 impl Evidence {
@@ -81,6 +83,7 @@ impl Evidence {
             is_reinitialized: false,
             granted_in: None,
             decision: None,
+            may_be_later_decision: false,
         }
     }
 
@@ -107,6 +110,8 @@ impl Evidence {
         };
         if self.decision.is_none() && self.matches_transaction(status, leader_epoch) {
             self.decision = Some(Resolution::Decided { commits, raises_epoch: status.is_v2 });
+            self.may_be_later_decision = !status.is_v2
+                && status.started_at > self.open.last_timestamp.saturating_add(CLIENT_CLOCK_SKEW_MS);
         }
     }
 
@@ -125,6 +130,17 @@ impl Evidence {
             && open.is_named_by(status)
             && self.previous_marker_ms.is_none_or(|marker_ms| marker_ms < status.updated_at)
             && open.last_timestamp <= status.updated_at.saturating_add(CLIENT_CLOCK_SKEW_MS)
+    }
+
+    /// Whether a commit is recorded, for a copy that may be so far behind that its own decision was compacted.
+    pub(super) fn has_commit_decision(&self) -> bool {
+        matches!(self.decision, Some(Resolution::Decided { commits: true, .. }))
+            && !self.may_be_later_decision
+    }
+
+    /// The producer's transactional ID, if a record has named it.
+    pub(super) fn transactional_id(&self) -> Option<&str> {
+        self.latest.as_ref().map(|(id, _)| &**id)
     }
 
     /// The conclusion, once every record has been noted.

@@ -11,6 +11,7 @@
 //! Invariants: nothing is written without a complete read that began after the transaction was seen open. A marker is appended only if the
 //! producer's state in the partition is still the one that was seen then. Only requests that every release with transactions supports are sent.
 mod evidence;
+mod failover;
 mod queries;
 
 use super::api::{PartitionName, Producer};
@@ -120,7 +121,10 @@ impl Transactions {
         let offsets = Mutex::new(BTreeMap::new());
         self.partitions.each_partition(|partition| {
             let (stable, high_watermark) = (partition.log().last_stable_offset(), partition.high_watermark());
-            if stable < high_watermark && partition.check_leader(-1).is_ok() {
+            if stable < high_watermark
+                && partition.check_leader(-1).is_ok()
+                && partition.link_mode().is_writable()
+            {
                 offsets
                     .lock()
                     .insert((partition.topic().clone(), partition.index()), (stable, high_watermark));

@@ -10,7 +10,7 @@ use crate::transactions::coordinator::{TRANSACTIONS_TOPIC, Transactions};
 use crate::transactions::record::TransactionRecord;
 use base::CollectBTree as _;
 use broker::EpochEndRequest;
-use broker::error_code;
+use broker::{Partition, error_code};
 use bytes::Bytes;
 use kafka_wire::ErrorCode;
 use kafka_wire::messages::fetch::{FetchPartition, FetchTopic};
@@ -176,9 +176,14 @@ impl Transactions {
         }
     }
 
+    fn own_partition(&self, source: Source) -> Result<Arc<Partition>, ErrorCode> {
+        let partition = self.partitions.get(TRANSACTIONS_TOPIC, source.index);
+        partition.filter(|it| it.may_serve()).ok_or(ErrorCode::NOT_COORDINATOR)
+    }
+
     async fn log_start(&self, source: Source) -> Result<i64, ErrorCode> {
         if self.markers.brokers.is_own(source.leader) {
-            return Ok(self.shards.shard(source.index)?.partition().log().log_start_offset());
+            return Ok(self.own_partition(source)?.log().log_start_offset());
         }
         let partition = ListOffsetsPartition {
             partition_index: source.index,
@@ -198,7 +203,7 @@ impl Transactions {
     /// Batches from `offset` on, and up to where the log could be read at that time.
     async fn read_piece(&self, source: Source, offset: i64) -> Result<(Bytes, i64), ErrorCode> {
         if self.markers.brokers.is_own(source.leader) {
-            let partition = self.shards.shard(source.index)?.partition().clone();
+            let partition = self.own_partition(source)?;
             let read = move || {
                 let until = partition.log().log_end_offset();
                 let limits = ReadLimits { max_bytes: READ_BYTES, at_least_one: true, until };

@@ -1,0 +1,258 @@
+//! A partition of a cluster link. The leader of a mirror appends the source's batches instead of those of clients, and its
+//! followers replicate them as usual. See `docs/internals/cluster-links.md`.
+//!
+//! Invariants: a mirror's log contains no leader epoch without records. Each change names the leader epoch and the log end offset
+//! on which it was decided, and has no effect if either has changed or the partition is no longer a mirror.
+use super::{Leadership, Partition, RoleChange};
+use crate::ErrorCode;
+use crate::requests::FetchPartition;
+use base::reserve::Priority;
+use controller::link::LinkState;
+use controller::view::{ClusterView, OFFSETS_TOPIC, is_coordinator_topic};
+use log::{Batch, LogError};
+use std::sync::atomic::Ordering;
+
+/// How a cluster link affects a partition.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LinkMode {
+    /// Not at all.
+    #[default]
+    None,
+    /// It contains only the source's batches.
+    Mirror,
+    /// Only the failover writes to it.
+    FailingOver,
+    /// Clients write to it, and its records are kept until they are written back to the source.
+    WriteBack,
+}
+
+impl LinkMode {
+    /// The mode of a topic's partitions.
+    pub fn of(view: &ClusterView, topic: &str) -> LinkMode {
+        let Some(link) = &view.link else { return LinkMode::None };
+        match link.state {
+            // Polled group offsets are lowered too.
+            LinkState::FailingOver if topic == OFFSETS_TOPIC => LinkMode::FailingOver,
+            _ if !link.links(topic) => LinkMode::None,
+            state if state.is_mirror() => LinkMode::Mirror,
+            LinkState::FailingOver => LinkMode::FailingOver,
+            LinkState::Promoted | LinkState::Demoting if link.writes_back && !is_coordinator_topic(topic) => {
+                LinkMode::WriteBack
+            }
+            _ => LinkMode::None,
+        }
+    }
+
+    /// Whether this cluster's clients and coordinators write to the partition.
+    pub fn is_writable(self) -> bool {
+        matches!(self, LinkMode::None | LinkMode::WriteBack)
+    }
+}
+
+/// The state of a mirror's leader on which a change is based.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MirrorPosition {
+    /// The leader epoch in this cluster.
+    pub leader_epoch: i32,
+    /// The log end offset.
+    pub end_offset: i64,
+}
+
+/// Why a mirror was not changed.
+#[derive(Debug, thiserror::Error)]
+pub enum MirrorError {
+    /// The change can be decided again from the current state.
+    #[error("the partition's leader, log or link has changed")]
+    Outdated,
+    /// Followers would reject the batch.
+    #[error("a batch has leader epoch {0}, which the partition has not reached in this cluster")]
+    EpochAhead(i32),
+    /// The records to be set aside are not on the local disk.
+    #[error(
+        "the records from offset {0} on are only in tiered storage and cannot be set aside; copy them to another topic and delete this one"
+    )]
+    OnlyRemote(i64),
+    /// The disk failed, or the batches are invalid.
+    #[error(transparent)]
+    Log(#[from] LogError),
+}
+
+impl Partition {
+    /// How the cluster link currently affects this replica.
+    pub fn link_mode(&self) -> LinkMode {
+        self.leadership.read().terms.link
+    }
+
+    /// Adapts a role change to the link. `before` is the previous mode. The role lock is held.
+    pub(super) fn follow_link(&self, leadership: &mut Leadership, before: LinkMode, change: &mut RoleChange) {
+        let (mode, leads) = (leadership.terms.link, leadership.is_leader());
+        if leads && !before.is_writable() {
+            // This becomes the coordinator epoch, which must exceed those in the source's markers.
+            leadership.since_epoch = leadership.role.leader_epoch;
+        }
+        // The coordinators load only writable partitions.
+        change.became_leader = leads && mode.is_writable() && (change.became_leader || !before.is_writable());
+        change.resigned |= leads && before.is_writable() && !mode.is_writable();
+        if mode == before {
+            return;
+        }
+        change.changed = true;
+        self.written_back.store(0, Ordering::Release);
+        let outcome = if mode == LinkMode::Mirror {
+            self.log.truncate_to(self.log.log_end_offset()).map(drop)
+        } else if before == LinkMode::Mirror && leads && !leadership.awaits_restart {
+            leadership.epoch_start = self.log.log_end_offset();
+            self.start_epoch(leadership)
+        } else {
+            Ok(())
+        };
+        if let Err(error) = outcome {
+            tracing::error!(partition = %self, %error, "cannot apply the state of the cluster link");
+        }
+    }
+
+    /// The error for a local write to a partition that is not writable. It is retriable unless the cluster is a standby.
+    #[cold]
+    pub(super) fn link_write_error(&self) -> ErrorCode {
+        match self.view().link.as_ref().map(|link| link.state) {
+            Some(LinkState::Starting | LinkState::Following) => ErrorCode::POLICY_VIOLATION,
+            _ => ErrorCode::NOT_ENOUGH_REPLICAS,
+        }
+    }
+
+    /// The leader epoch of the last record in either tier.
+    pub fn last_record_epoch(&self) -> Option<i32> {
+        self.epoch_at(self.log.log_end_offset() - 1)
+    }
+
+    /// Where the last epoch of a fetch ends in a mirror that does not know that epoch. A follower can have copied a newer
+    /// epoch from the previous leader.
+    #[cold]
+    pub(super) fn unknown_epoch_end(&self, request: &FetchPartition) -> (i32, i64) {
+        let end = self.log.log_end_offset();
+        match self.last_record_epoch() {
+            Some(last) => (last, end),
+            None if request.fetch_offset == end => (request.last_fetched_epoch, end),
+            None => (-1, -1),
+        }
+    }
+
+    /// OffsetForLeaderEpoch in a mirror. A consumer that comes from the source can be ahead of the copy and must not conclude
+    /// that the log was truncated, so an epoch that may continue at the source has no end yet.
+    pub(super) fn mirror_epoch_end(&self, epoch: i32, leader_epoch: i32) -> (i32, i64) {
+        // After a demotion, the same records have other epochs at the source.
+        let has_ended = self.last_record_epoch().is_some_and(|last| epoch < last) && !self.was_demoted();
+        if epoch == leader_epoch {
+            (epoch, self.log.log_end_offset())
+        } else if has_ended || epoch < 0 {
+            self.end_offset_for_epoch(epoch)
+        } else {
+            (epoch, i64::MAX)
+        }
+    }
+
+    fn was_demoted(&self) -> bool {
+        self.view().link.as_ref().is_some_and(|link| link.demotions > 0)
+    }
+
+    /// Whether a truncation is an expected step of a demotion, which has already given the group offsets to the source.
+    pub fn is_replaced_by_demotion(&self) -> bool {
+        is_coordinator_topic(&self.topic)
+            && self.view().link.as_ref().is_some_and(|link| link.demotions > 0 && link.mirrors(&self.topic))
+    }
+
+    fn check_mirror(&self, leadership: &Leadership, at: MirrorPosition) -> Result<(), MirrorError> {
+        let is_current = self.check_role(leadership, at.leader_epoch, true).is_ok()
+            && leadership.terms.link == LinkMode::Mirror
+            && self.log.log_end_offset() == at.end_offset;
+        if is_current { Ok(()) } else { Err(MirrorError::Outdated) }
+    }
+
+    /// Appends the source's batches with their offsets. A batch keeps its leader epoch, unless that is lower than its
+    /// predecessor's, as after a demotion or from a source without epochs.
+    pub fn append_mirrored(&self, at: MirrorPosition, batches: &mut [Batch]) -> Result<(), MirrorError> {
+        self.note_idle_followers();
+        let leadership = self.leadership.read();
+        self.check_mirror(&leadership, at)?;
+        let mut epoch = self.log.latest_epoch().or_else(|| self.last_record_epoch()).unwrap_or(0);
+        for batch in &mut *batches {
+            epoch = epoch.max(batch.header().partition_leader_epoch);
+            batch.set_leader_epoch(epoch);
+        }
+        if epoch > at.leader_epoch {
+            return Err(MirrorError::EpochAhead(epoch));
+        }
+        let priority = if is_coordinator_topic(&self.topic) { Priority::High } else { Priority::Low };
+        let appended = self.append_copies(batches, priority);
+        drop(leadership);
+        // A failed append may have written some of the batches.
+        let bytes = batches.iter().map(|batch| batch.size() as u64).sum();
+        self.unseen_bytes.fetch_add(bytes, Ordering::AcqRel);
+        self.advance();
+        self.followers.grown(bytes);
+        Ok(appended.inspect_err(|error| {
+            self.note_failed_append(error);
+            self.note_failure(error);
+        })?)
+    }
+
+    /// Sets aside a mirror's local records from `offset` on. With `restart`, the empty log then continues at that offset.
+    /// Blocks on the disk.
+    pub(crate) fn truncate_mirror(
+        &self,
+        at: MirrorPosition,
+        offset: i64,
+        restart: Option<i64>,
+        reason: &str,
+    ) -> Result<(), MirrorError> {
+        let mut leadership = self.leadership.write();
+        self.check_mirror(&leadership, at)?;
+        let truncate = || -> Result<(), LogError> {
+            if offset.max(self.log.log_start_offset()) < at.end_offset {
+                self.set_aside(offset, reason)?;
+                self.mark_undamaged();
+            }
+            restart.map_or(Ok(()), |start| self.cut(|| self.log.truncate_fully_and_start_at(start)))
+        };
+        let outcome = truncate();
+        let end = self.log.log_end_offset();
+        leadership.epoch_start = leadership.epoch_start.min(end);
+        let now_ms = self.peer_brokers.now_ms();
+        leadership.followers.values_mut().for_each(|follower| follower.forget_beyond(end, now_ms));
+        drop(leadership);
+        self.wake_waiters();
+        Ok(outcome.inspect_err(|error| self.note_failure(error))?)
+    }
+
+    /// Whether every ISR member has fetched at this leader's log end offset, and so has the same records.
+    pub fn is_fully_replicated(&self) -> bool {
+        let (leadership, end) = (self.leadership.read(), self.log.log_end_offset());
+        let mut members = leadership.followers.iter().filter(|(id, _)| leadership.may_be_in_sync(**id));
+        members.all(|(_, follower)| follower.log_end == end)
+    }
+
+    /// Records that the source has committed the records below `offset`, or that they no longer need to be kept for it.
+    pub fn set_written_back(&self, offset: i64) {
+        self.written_back.store(offset, Ordering::Release);
+    }
+
+    /// The offset from which `retention.*` must not remove records. A mirror follows the source's log start offset instead.
+    /// During a write-back, followers follow their leader's, and a full disk ends the limit.
+    pub(crate) fn retention_limit(&self) -> i64 {
+        match self.link_mode() {
+            LinkMode::Mirror | LinkMode::FailingOver => 0,
+            LinkMode::WriteBack if !self.log.is_disk_full() => self.written_back.load(Ordering::Acquire),
+            _ => i64::MAX,
+        }
+    }
+
+    /// The offset from which compaction must not remove records. A gap cannot be written back, and a failover needs the
+    /// earlier records of `__transaction_state`.
+    pub(crate) fn compaction_limit(&self) -> i64 {
+        match self.link_mode() {
+            LinkMode::FailingOver => 0,
+            LinkMode::WriteBack if self.is_leader() => self.retention_limit(),
+            _ => i64::MAX,
+        }
+    }
+}

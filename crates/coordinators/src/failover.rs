@@ -1,0 +1,102 @@
+//! The failover of a cluster link, for the partitions that this node leads. The copies end at different moments of the source's
+//! history, so transactions and group offsets can refer to records that are missing.
+//!
+//! The coordinators are not loaded meanwhile: they would send a decision to partitions in which an earlier transaction of the
+//! same producer is open. Invariant: every step can be repeated on any leader, and succeeds only when its records are committed.
+use crate::Coordinators;
+use crate::machine::Record;
+use broker::{Broker, LinkMode, Partition};
+use controller::link::FailoverReport;
+use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
+use kafka_wire::ErrorCode;
+use log::BatchBuilder;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a failover waits for a partition's followers before it reports an error.
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The parameters of a failover.
+#[derive(Clone, Copy, Debug)]
+pub struct FailoverOptions {
+    /// Whether to report without changing anything.
+    pub is_dry_run: bool,
+    /// All copies have the records that the source had committed at this time, in milliseconds since the epoch.
+    pub complete_until_ms: i64,
+}
+
+impl Coordinators {
+    /// Ends open transactions, fences transactional producers and lowers group offsets. The report can list a producer
+    /// more than once.
+    ///
+    /// # Errors
+    /// A partition is not ready. `report` then has what was done so far, and the call can be repeated.
+    pub async fn fail_over(
+        &self,
+        broker: &Broker,
+        options: FailoverOptions,
+        report: &mut FailoverReport,
+    ) -> Result<(), String> {
+        let (view, led) = (broker.partitions().view(), led_partitions(broker, options)?);
+        let is_linked = |it: &&Arc<Partition>| view.link.as_ref().is_some_and(|link| link.links(it.topic()));
+        let linked: Vec<_> = led.iter().map(|(partition, _)| partition).filter(is_linked).cloned().collect();
+        self.transactions().end_copied(&linked, options, report).await?;
+        for (partition, _) in &led {
+            let outcome = match &**partition.topic() {
+                TRANSACTIONS_TOPIC => self.transactions().fence_copied(partition, options, report).await,
+                OFFSETS_TOPIC => self.groups().lower_copied(partition, options, report).await,
+                _ => Ok(()),
+            };
+            outcome.map_err(|error| format!("{partition}: {error}"))?;
+        }
+        for (partition, epoch) in led.iter().filter(|_| !options.is_dry_run) {
+            let last_offset = partition.log().log_end_offset() - 1;
+            match partition.wait_for_commit(last_offset, *epoch, COMMIT_TIMEOUT).await {
+                Ok(()) | Err(ErrorCode::NOT_ENOUGH_REPLICAS_AFTER_APPEND) => {}
+                Err(error) => return Err(format!("{partition} is not replicated: {error}")),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The partitions that this node has to fail over, with their leader epochs.
+fn led_partitions(broker: &Broker, options: FailoverOptions) -> Result<Vec<(Arc<Partition>, i32)>, String> {
+    let partitions = broker.partitions();
+    let (view, node_id) = (partitions.view(), partitions.peer_brokers().node_id());
+    let link = view.link.as_ref().ok_or("there is no cluster link")?;
+    let mut led = Vec::new();
+    for topic in view.topics.values().filter(|it| link.links(&it.name) || &*it.name == OFFSETS_TOPIC) {
+        for (index, state) in
+            (0..).zip(&topic.partitions).filter(|(_, it)| it.leader == node_id || it.leader < 0)
+        {
+            let partition = partitions.get(&topic.name, index).filter(|it| {
+                it.check_leader(state.leader_epoch).is_ok()
+                    && (options.is_dry_run || it.link_mode() == LinkMode::FailingOver)
+            });
+            let partition =
+                partition.ok_or_else(|| format!("{}-{index} has no leader that is ready", topic.name))?;
+            led.push((partition, state.leader_epoch));
+        }
+    }
+    Ok(led)
+}
+
+/// Appends a record to a partition whose coordinator is not loaded.
+pub(crate) fn append_record(partition: &Partition, record: &impl Record, now_ms: i64) -> Result<(), String> {
+    let encoded = record.encode().map_err(|error| error.to_string())?;
+    let mut batch = BatchBuilder::new(0);
+    batch
+        .append(now_ms, Some(&encoded.key), encoded.value.as_deref(), &[])
+        .map_err(|error| error.to_string())?;
+    check_failing_over(partition)?;
+    partition.append_own(batch).map(drop).map_err(|error| error.to_string())
+}
+
+/// Keeps a delayed attempt from writing after the failover has ended.
+pub(crate) fn check_failing_over(partition: &Partition) -> Result<(), String> {
+    match partition.link_mode() {
+        LinkMode::FailingOver => Ok(()),
+        _ => Err("the cluster link is not failing over".to_owned()),
+    }
+}

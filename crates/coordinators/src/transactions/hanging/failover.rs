@@ -1,0 +1,136 @@
+//! Ends the transactions that are open in the copies of a cluster link, and fences their producers.
+//!
+//! Invariant: a transaction is committed only if the copy of `__transaction_state` has the decision to commit it.
+use super::Suspect;
+use super::evidence::{Evidence, OpenTransaction};
+use crate::failover::{FailoverOptions, append_record, check_failing_over};
+use crate::shard::read_entities;
+use crate::transactions::api::{Producer, Status, Topics, TransactionState};
+use crate::transactions::coordinator::Transactions;
+use crate::transactions::record::TransactionRecord;
+use crate::transactions::transaction::Transaction;
+use broker::{Marker, Partition};
+use controller::link::{FailoverReport, ResolvedTransaction};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// No producer gets this epoch. The next one gets a new producer ID, for which no partition can know a higher epoch.
+const FENCED_EPOCH: i16 = i16::MAX;
+
+impl Transactions {
+    /// Writes a marker for each open transaction in the partitions. It also reports the producers whose last marker is so
+    /// recent that another partition may lack the whole transaction.
+    pub(crate) async fn end_copied(
+        &self,
+        partitions: &[Arc<Partition>],
+        options: FailoverOptions,
+        report: &mut FailoverReport,
+    ) -> Result<(), String> {
+        let mut by_producer: BTreeMap<i64, Vec<(Suspect, Evidence)>> = BTreeMap::new();
+        for partition in partitions {
+            for (id, entry) in partition.log().producers() {
+                let Some(first_offset) = entry.transaction_first_offset else {
+                    if entry.coordinator_epoch >= 0 && entry.last_timestamp >= options.complete_until_ms {
+                        report.transactions.push(ResolvedTransaction {
+                            producer_id: id,
+                            may_be_torn: true,
+                            ..Default::default()
+                        });
+                    }
+                    continue;
+                };
+                let open = OpenTransaction {
+                    partition: (partition.topic().clone(), partition.index()),
+                    producer: Producer { id, epoch: entry.epoch },
+                    first_offset,
+                    last_timestamp: entry.last_timestamp,
+                };
+                let suspect = Suspect { partition: partition.clone(), open: open.clone(), entry };
+                let marker_ms = self
+                    .previous_marker_ms(&suspect)
+                    .await
+                    .map_err(|error| format!("{partition}: {error}"))?;
+                by_producer.entry(id).or_default().push((suspect, Evidence::new(open, marker_ms)));
+            }
+        }
+        if by_producer.is_empty() {
+            return Ok(());
+        }
+        let read = self.read_records(None, |record, leader_epoch| {
+            let open = record.status.as_ref().and_then(|status| by_producer.get_mut(&status.producer.id));
+            open.into_iter().flatten().for_each(|(_, evidence)| evidence.note(record, leader_epoch));
+        });
+        read.await.map_err(|error| format!("cannot read __transaction_state: {error}"))?;
+        for (Suspect { partition, open, entry }, evidence) in by_producer.into_values().flatten() {
+            let (producer_id, commits) = (open.producer.id, evidence.has_commit_decision());
+            if !options.is_dry_run {
+                let marker = Marker {
+                    producer_id,
+                    producer_epoch: open.producer.epoch.saturating_add(1),
+                    coordinator_epoch: entry.coordinator_epoch.max(0),
+                    commits,
+                    is_v2: true,
+                    decision_time_ms: None,
+                };
+                check_failing_over(&partition)?;
+                partition
+                    .append_marker_if(marker, &entry)
+                    .map_err(|error| format!("{partition}: {error}"))?;
+                tracing::warn!(%partition, producer_id, first_offset = open.first_offset, commits, "the failover ended an open transaction");
+            }
+            report.transactions.push(ResolvedTransaction {
+                transactional_id: evidence.transactional_id().map(str::to_owned),
+                producer_id,
+                is_committed: commits,
+                // The source may have committed an aborted transaction, with a marker that another copy has.
+                may_be_torn: true,
+                partitions: vec![partition.to_string()],
+            });
+        }
+        Ok(())
+    }
+
+    /// Fences every transactional ID in a partition of `__transaction_state`, and reports those that were recently active.
+    pub(crate) async fn fence_copied(
+        &self,
+        partition: &Arc<Partition>,
+        options: FailoverOptions,
+        report: &mut FailoverReport,
+    ) -> Result<(), String> {
+        let entities = read_entities::<Transaction>(&self.world, partition).await?;
+        let mut statuses: Vec<_> =
+            entities.iter().filter_map(|it| Some((it.id.clone(), it.status.clone()?))).collect();
+        statuses.sort_by(|left, right| left.0.cmp(&right.0));
+        for (id, status) in statuses {
+            report.fenced_producers += 1;
+            if status.started_at >= 0
+                && (status.updated_at >= options.complete_until_ms || !status.topics.is_empty())
+            {
+                report.transactions.push(ResolvedTransaction {
+                    transactional_id: Some(id.to_string()),
+                    producer_id: status.producer.id,
+                    is_committed: matches!(
+                        status.state,
+                        TransactionState::PrepareCommit | TransactionState::CompleteCommit
+                    ),
+                    may_be_torn: true,
+                    partitions: Vec::new(),
+                });
+            }
+            let fenced = Status {
+                producer: Producer { id: status.producer.id, epoch: FENCED_EPOCH },
+                previous_id: None,
+                next_id: None,
+                state: TransactionState::Empty,
+                topics: Topics::new(),
+                is_v2: false,
+                ..status
+            };
+            if !options.is_dry_run && fenced != status {
+                let record = TransactionRecord { id, status: Some(fenced), is_flexible: false };
+                append_record(partition, &record, self.world.clock.wall_ms())?;
+            }
+        }
+        Ok(())
+    }
+}

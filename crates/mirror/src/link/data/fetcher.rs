@@ -1,0 +1,324 @@
+//! Fetches from one source broker as a `read_uncommitted` consumer, in an incremental fetch session, and appends the batches.
+//!
+//! One request is in flight. A batch costs one CRC pass and is neither decompressed nor copied. Invariant: a partition is
+//! fetched only under the conditions in which its log was compared with the source's.
+use super::DataLink;
+use super::assignment::Assignment;
+use super::comparison::delete_delay_ms;
+use super::leader::{Connection, FETCH_BYTES_MAX, FETCH_WAIT_MS, OFFSET_MAX, SourceLeader};
+use super::replica::{Assigned, Key, Problem};
+use broker::{FollowerSession, MirrorPosition, SessionPartition};
+use client::Error;
+use client::kafka::check;
+use controller::link::{LinkState, LinkView};
+use kafka_wire::messages::fetch::PartitionData;
+use kafka_wire::messages::{FetchRequest, FetchResponse};
+use kafka_wire::{ErrorCode, Str};
+use log::{Batch, CheckedBatches};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use uuid::Uuid;
+
+/// The first version of Fetch with topic IDs.
+const FETCH_BY_ID: i16 = 13;
+/// The size limit of one partition in a response.
+const PARTITION_BYTES_MAX: i32 = 16 << 20;
+/// From this size on, batches are appended outside the threads that serve requests.
+const BLOCKING_BYTES_MIN: usize = 1 << 20;
+/// How often all partitions are visited, and not only those in a response.
+const SCAN_INTERVAL_MS: i64 = 50;
+/// The pause while there is nothing to fetch, and the longest one for the throttle.
+const IDLE_PAUSE: Duration = Duration::from_millis(50);
+/// The shortest duration of a fetch without records, so that a source that does not wait causes no busy loop.
+const EMPTY_FETCH_MIN: Duration = Duration::from_millis(5);
+/// The part of a second whose bytes a throttled fetch requests.
+const THROTTLE_BURST_MS: u64 = 250;
+
+/// New fetch parameters; `None` removes a partition from the session.
+type Changes = BTreeMap<Key, Option<SessionPartition>>;
+
+/// The worker for one source broker.
+pub(super) struct Fetcher {
+    link: Arc<DataLink>,
+    leader: SourceLeader,
+    session: FollowerSession,
+}
+
+/// The lookups between local partitions and the topics in requests and responses.
+#[derive(Default)]
+struct Index<'a> {
+    partitions: BTreeMap<Key, &'a Assigned>,
+    source_topics: BTreeMap<Uuid, (Str, Uuid)>,
+    by_name: BTreeMap<&'a str, Uuid>,
+    by_source_id: BTreeMap<Uuid, Uuid>,
+}
+
+impl<'a> Index<'a> {
+    fn of(assignment: &'a [Assigned]) -> Index<'a> {
+        let mut index = Index::default();
+        for assigned in assignment {
+            let (name, id, source_id) = (&**assigned.partition.topic(), assigned.partition.topic_id(), assigned.conditions.source_id);
+            index.partitions.insert(assigned.key(), assigned);
+            index.source_topics.entry(id).or_insert_with(|| (name.into(), source_id));
+            index.by_name.insert(name, id);
+            index.by_source_id.insert(source_id, id);
+        }
+        index
+    }
+}
+
+impl Fetcher {
+    pub(super) fn new(link: Arc<DataLink>, leader: SourceLeader) -> Fetcher {
+        Fetcher { link, leader, session: FollowerSession::default() }
+    }
+
+    pub(super) async fn run(mut self, mut assignments: watch::Receiver<Assignment>) {
+        loop {
+            let assignment = assignments.borrow_and_update().clone();
+            // A release or a new leader ends the backoff.
+            assignment.iter().for_each(|it| it.progress.lock().retry_ms = 0);
+            self.session.restart();
+            let outcome = tokio::select! {
+                biased;
+                changed = assignments.changed() => if changed.is_ok() { continue } else { return },
+                outcome = self.copy(&assignment) => outcome,
+            };
+            let Err(error) = outcome else { return };
+            self.leader.back_off(&error, &assignment).await;
+        }
+    }
+
+    /// Copies until a request fails or the link ends.
+    async fn copy(&mut self, assignment: &[Assigned]) -> Result<(), Error> {
+        let (connection, index) = (self.leader.connect().await?, Index::of(assignment));
+        let (mut changes, mut next_scan_ms, mut confirmed_ms, mut is_complete) = (Changes::new(), 0, None, false);
+        while let Some(link) = self.link.link() {
+            if self.session.is_empty() || self.link.now_ms() >= next_scan_ms {
+                self.scan(&connection, &link, assignment, confirmed_ms.take()).await?;
+                changes = assignment.iter().map(|it| (it.key(), parameters(it))).collect();
+                is_complete = changes.values().all(Option::is_some);
+                next_scan_ms = self.link.now_ms() + SCAN_INTERVAL_MS;
+            }
+            let Some(max_bytes) = self.throttle(&link).await else { continue };
+            let max_wait_ms = if is_complete { FETCH_WAIT_MS } else { 2 * SCAN_INTERVAL_MS as i32 };
+            let request = FetchRequest { max_bytes, max_wait_ms, ..self.request(std::mem::take(&mut changes), &index) };
+            if self.session.is_empty() {
+                self.session.restart();
+                tokio::time::sleep(IDLE_PAUSE).await;
+                continue;
+            }
+            let (sent_ms, earliest_end) = (self.link.now_ms(), tokio::time::Instant::now() + EMPTY_FETCH_MIN);
+            let version = FETCH_BY_ID - i16::from(index.by_source_id.contains_key(&Uuid::nil()));
+            let response = connection.send_up_to(version, request).await?;
+            if matches!(response.error_code, ErrorCode::FETCH_SESSION_ID_NOT_FOUND | ErrorCode::INVALID_FETCH_SESSION_EPOCH) {
+                // The broker may have restarted.
+                assignment.iter().for_each(|it| it.progress.lock().compared = None);
+                self.session.on_response(0);
+                tokio::time::sleep(IDLE_PAUSE).await;
+                continue;
+            }
+            check(response.error_code, None, "Fetch")?;
+            self.leader.note_success();
+            let bytes = self.apply(&response, &index, sent_ms, &mut changes).await;
+            self.link.throttle.record(bytes);
+            self.session.on_response(response.session_id);
+            // A response that a quota withholds says nothing about the partitions.
+            confirmed_ms = (response.throttle_time_ms <= 0).then_some(sent_ms);
+            if bytes == 0 {
+                tokio::time::sleep_until(earliest_end).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Updates the lag of idle partitions, applies due deletions, and compares the partitions whose backoff has ended.
+    async fn scan(&mut self, connection: &Connection, link: &LinkView, assignment: &[Assigned], confirmed_ms: Option<i64>) -> Result<(), Error> {
+        let (now_ms, mut due) = (self.link.now_ms(), Vec::new());
+        for assigned in assignment {
+            {
+                let mut progress = assigned.progress.lock();
+                if progress.compared != Some(assigned.conditions) {
+                    due.extend((progress.retry_ms <= now_ms).then(|| assigned.clone()));
+                    continue;
+                }
+                if let Some((end, at_ms)) = progress.source_end.zip(confirmed_ms) {
+                    progress.note_ends(end, at_ms, assigned.position().end_offset);
+                }
+            }
+            self.link.follow_start(assigned, link).await.unwrap_or_else(|it| self.link.back_off(assigned, it));
+        }
+        if !due.is_empty() {
+            Box::pin(self.link.compare(connection, link, &due)).await?;
+            self.leader.note_success();
+        }
+        Ok(())
+    }
+
+    /// The size limit of the next fetch, or `None` after a pause. A promotion is not throttled, because clients wait for it.
+    async fn throttle(&self, link: &LinkView) -> Option<i32> {
+        let limit = link.throttle_bytes_per_second.filter(|_| !matches!(link.state, LinkState::Draining | LinkState::Switching));
+        let rate = limit.and_then(|it| i64::try_from(it).ok()).unwrap_or(i64::MAX);
+        let wait_ms = self.link.throttle.wait_ms(rate, THROTTLE_BURST_MS, self.link.now_ms().cast_unsigned());
+        if wait_ms > 0 {
+            tokio::time::sleep(IDLE_PAUSE.min(Duration::from_millis(wait_ms))).await;
+            return None;
+        }
+        Some((rate / 1_000 * THROTTLE_BURST_MS as i64).clamp(1, FETCH_BYTES_MAX.into()) as i32)
+    }
+
+    fn request(&mut self, changes: Changes, index: &Index<'_>) -> FetchRequest {
+        let (mut delta, _) = self.session.next(changes);
+        let at_source = |id: Uuid| index.source_topics.get(&id).cloned().unwrap_or_default();
+        delta.topics.iter_mut().for_each(|it| (it.topic, it.topic_id) = at_source(it.topic_id));
+        delta.forgotten.iter_mut().for_each(|it| (it.topic, it.topic_id) = at_source(it.topic_id));
+        if delta.session_epoch == 0 && !delta.topics.is_empty() {
+            // Without a session, the source fills the response in request order, which must not favour any partition.
+            let (shift, count) = (self.link.broker.world().random.u64() as usize, delta.topics.len());
+            delta.topics.rotate_left(shift % count);
+            for topic in &mut delta.topics {
+                let first = shift / count % topic.partitions.len();
+                topic.partitions.rotate_left(first);
+            }
+        }
+        FetchRequest {
+            min_bytes: 1,
+            session_id: delta.session_id,
+            session_epoch: delta.session_epoch,
+            topics: delta.topics,
+            forgotten_topics_data: delta.forgotten,
+            ..FetchRequest::default()
+        }
+    }
+
+    /// Applies a response, and returns the number of appended bytes.
+    async fn apply(&self, response: &FetchResponse, index: &Index<'_>, sent_ms: i64, changes: &mut Changes) -> usize {
+        let Some(link) = self.link.link() else { return 0 };
+        let mut bytes = 0;
+        for topic in &response.responses {
+            let id = match topic.topic_id.is_nil() {
+                true => index.by_name.get(topic.topic.as_str()),
+                false => index.by_source_id.get(&topic.topic_id),
+            };
+            for data in &topic.partitions {
+                let Some(key) = id.map(|id| (*id, data.partition_index)) else { break };
+                let (Some(assigned), Some(requested)) = (index.partitions.get(&key), self.session.requested(&key, None)) else { continue };
+                if link.copies(assigned.partition.topic()) && assigned.is_compared() {
+                    let at = MirrorPosition { end_offset: requested.offset, ..assigned.position() };
+                    match self.append(assigned, &link, at, data, sent_ms).await {
+                        Ok(appended) => bytes += appended,
+                        Err(problem) => self.link.back_off(assigned, problem),
+                    }
+                }
+                changes.insert(key, parameters(assigned));
+                tokio::task::consume_budget().await;
+            }
+        }
+        bytes
+    }
+
+    async fn append(&self, assigned: &Assigned, link: &LinkView, at: MirrorPosition, data: &PartitionData, sent_ms: i64) -> Result<usize, Problem> {
+        if data.error_code.is_error() {
+            return Err(data.error_code.into());
+        }
+        let invalid = |reason| Problem::Stopped(format!("the source sent invalid data at offset {}: {reason}", at.end_offset));
+        let (mut batches, has_gap) = new_batches(data, at.end_offset).map_err(invalid)?;
+        if has_gap && self.may_miss_tombstones(assigned, sent_ms) {
+            let reason = "the copy was behind for longer than delete.retention.ms and may lack tombstones, so it is copied again";
+            return Box::pin(self.link.restart(assigned, at, 0, reason)).await.map(|()| 0);
+        }
+        let bytes = batches.iter().map(Batch::size).sum();
+        let records = batches.iter().map(|it| u64::from(it.header().record_count.unsigned_abs())).sum();
+        if bytes >= BLOCKING_BYTES_MIN {
+            let partition = assigned.partition.clone();
+            let append = self.link.broker.world().workers.blocking(move || partition.append_mirrored(at, &mut batches));
+            append.await.map_err(|error| Problem::Transient(error.to_string()))??;
+        } else if bytes > 0 {
+            assigned.partition.append_mirrored(at, &mut batches)?;
+        }
+        self.link.copied_bytes.add(bytes as u64);
+        self.link.copied_records.add(records);
+        let (end, mut progress) = (assigned.position().end_offset, assigned.progress.lock());
+        progress.source_end = Some(data.high_watermark.max(end));
+        progress.note_ends(data.high_watermark, sent_ms, end);
+        progress.note_source_start(data.log_start_offset.min(end), self.link.now_ms(), delete_delay_ms(assigned, link));
+        progress.clear_problem();
+        Ok(bytes)
+    }
+
+    /// Whether the source can have removed a tombstone that was never copied, for a key that the copy has.
+    fn may_miss_tombstones(&self, assigned: &Assigned, now_ms: i64) -> bool {
+        let (config, progress) = (assigned.partition.log().config(), assigned.progress.lock());
+        config.cleanup.compact
+            && !progress.is_first_copy
+            && assigned.partition.log_start_offset() < assigned.position().end_offset
+            && progress.complete_ms.is_some_and(|at_ms| now_ms - at_ms > config.delete_retention_ms)
+    }
+}
+
+fn parameters(assigned: &Assigned) -> Option<SessionPartition> {
+    assigned.is_compared().then(|| SessionPartition {
+        leader_epoch: assigned.conditions.source_epoch,
+        offset: assigned.position().end_offset,
+        last_epoch: -1,
+        log_start: -1,
+        max_bytes: PARTITION_BYTES_MAX,
+        is_sampled: false,
+    })
+}
+
+/// The whole batches that end after `offset`, and whether compaction has removed records among them. The append verifies the CRCs.
+fn new_batches(data: &PartitionData, mut offset: i64) -> Result<(Vec<Batch>, bool), String> {
+    if !(0..OFFSET_MAX).contains(&data.high_watermark) {
+        return Err(format!("the high watermark is {}", data.high_watermark));
+    }
+    let (mut batches, mut has_gap) = (Vec::new(), false);
+    for batch in CheckedBatches::without_crc(data.records.as_ref().map(|it| it.to_bytes()).unwrap_or_default()) {
+        // No CRC covers the base offset. A compaction gap ends at or below the high watermark.
+        let checked = batch.map_err(|fault| fault.to_string()).and_then(|batch| match batch.header().base_offset {
+            base if (0..=offset.max(data.high_watermark)).contains(&base) => Ok(batch),
+            base => Err(format!("a batch has base offset {base}")),
+        });
+        match checked {
+            Ok(batch) if batches.is_empty() && batch.header().next_offset() <= offset => {}
+            Ok(batch) => {
+                has_gap |= i64::from(batch.header().record_count) < batch.header().next_offset() - offset;
+                offset = batch.header().next_offset();
+                batches.push(batch);
+            }
+            Err(reason) if batches.is_empty() => return Err(reason),
+            Err(_) => break,
+        }
+    }
+    Ok((batches, has_gap))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use log::BatchBuilder;
+
+    fn parse(offsets: &[i64], from: i64, high_watermark: i64) -> Result<(usize, bool), String> {
+        let batch = |offset: &i64| {
+            let mut builder = BatchBuilder::new(0);
+            builder.append(0, None, Some(b"value"), &[]).unwrap();
+            let mut batch = builder.build().unwrap();
+            batch.set_base_offset(*offset);
+            batch.to_bytes()
+        };
+        let bytes: bytes::Bytes = offsets.iter().flat_map(batch).collect();
+        let data = PartitionData { high_watermark, records: Some(bytes.into()), ..Default::default() };
+        new_batches(&data, from).map(|(batches, has_gap)| (batches.len(), has_gap))
+    }
+
+    #[test]
+    fn gaps_are_accepted_only_below_the_high_watermark() {
+        assert_eq!(parse(&[4, 5, 6], 5, 6), Ok((2, false)));
+        assert_eq!(parse(&[5, 8], 5, 9), Ok((2, true)));
+        assert_eq!(parse(&[5, 80], 5, 9), Ok((1, false)));
+        assert!(parse(&[i64::MAX], 5, 9).is_err());
+        assert!(parse(&[-1], 5, 9).is_err());
+        assert!(parse(&[5], 5, i64::MAX).is_err());
+    }
+}

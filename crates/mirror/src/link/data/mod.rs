@@ -1,0 +1,154 @@
+//! Copies records between the source and the linked partitions that this node leads.
+//!
+//! `assignment` runs one worker per source broker. While the source orders the writes, a worker uses `comparison` to check that
+//! each log is a prefix of the source's, and `fetcher` to extend it. After a promotion it runs `write_back`, and
+//! `producer_epochs` prepares the source's coordinators for a demotion. `replica` has each partition's progress, and `leader`
+//! the requests to a source broker.
+//!
+//! Invariant: no progress is stored. A new leader derives it from the two logs.
+mod assignment;
+mod comparison;
+mod fetcher;
+mod leader;
+mod producer_epochs;
+mod replica;
+mod write_back;
+
+use base::{Counter, Mutex};
+use broker::{Broker, Throttle};
+use client::kafka::SourceCluster;
+use controller::ClusterView;
+use controller::link::{FailoverReport, LinkView, NodeStatus, ResolvedTransaction};
+use coordinators::{Coordinators, FailoverOptions};
+use replica::Replicas;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::Notify;
+
+/// How long before the oldest end of a copy a transaction must have ended to count as complete. It covers the precision of
+/// the lag and the difference between the clusters' clocks.
+const TORN_MARGIN_MS: i64 = 10_000;
+
+/// The data path of one link on one node.
+pub struct DataLink {
+    broker: Arc<Broker>,
+    coordinators: Arc<Coordinators>,
+    source: SourceCluster,
+    replicas: Mutex<Replicas>,
+    /// Signals that the source's leaders may have changed.
+    stale_metadata: Notify,
+    throttle: Throttle,
+    /// The current failure of each activity.
+    errors: Mutex<BTreeMap<String, String>>,
+    copied_records: Counter,
+    copied_bytes: Counter,
+    /// What earlier attempts of the failover have changed. Held during an attempt.
+    failover: tokio::sync::Mutex<FailoverReport>,
+    /// Held while producer epochs are raised at the source.
+    producer_epochs: tokio::sync::Mutex<producer_epochs::RaisedEpochs>,
+}
+
+impl DataLink {
+    /// Creates the data path, which does nothing until it is run.
+    pub fn new(broker: Arc<Broker>, coordinators: Arc<Coordinators>, source: SourceCluster) -> Arc<DataLink> {
+        Arc::new(DataLink {
+            broker,
+            coordinators,
+            source,
+            replicas: Mutex::default(),
+            stale_metadata: Notify::new(),
+            throttle: Throttle::default(),
+            errors: Mutex::default(),
+            copied_records: Counter::default(),
+            copied_bytes: Counter::default(),
+            failover: Default::default(),
+            producer_epochs: Default::default(),
+        })
+    }
+
+    /// Follows the link's state until the future is dropped.
+    pub async fn run(self: Arc<Self>) {
+        futures_util::future::join(self.run_workers(), self.run_producer_epochs()).await;
+    }
+
+    /// The status of the linked partitions that this node leads. It performs no I/O.
+    pub fn status(&self) -> NodeStatus {
+        let (view, replicas) = self.led_replicas();
+        let Some(link) = &view.link else { return NodeStatus::default() };
+        let now_ms = self.now_ms();
+        NodeStatus {
+            partitions: replicas.iter().map(|replica| replica.status(link, now_ms)).collect(),
+            errors: self.errors.lock().iter().map(|(activity, error)| format!("{activity}: {error}")).collect(),
+            copied_records: self.copied_records.count(),
+            copied_bytes: self.copied_bytes.count(),
+            ..NodeStatus::default()
+        }
+    }
+
+    /// This node's part of a failover. `lag_ms` is the highest lag of any partition of the link.
+    ///
+    /// # Errors
+    /// A partition is not ready. The call can be repeated.
+    pub async fn fail_over(&self, is_dry_run: bool, lag_ms: i64) -> Result<FailoverReport, String> {
+        let measured_ms = match self.link() {
+            Some(link) if !is_dry_run => link.state_since_ms,
+            _ => self.broker.world().clock.wall_ms(),
+        };
+        let complete_until_ms = measured_ms.saturating_sub(lag_ms).saturating_sub(TORN_MARGIN_MS);
+        let (mut done, mut predicted) = (self.failover.lock().await, FailoverReport::default());
+        let report = if is_dry_run { &mut predicted } else { &mut *done };
+        report.fenced_producers = 0;
+        let options = FailoverOptions { is_dry_run, complete_until_ms };
+        let outcome = self.coordinators.fail_over(&self.broker, options, report).await;
+        merge_reports(report, FailoverReport::default());
+        outcome.map(|()| report.clone())
+    }
+
+    fn view(&self) -> Arc<ClusterView> {
+        self.broker.partitions().view()
+    }
+
+    fn link(&self) -> Option<Arc<LinkView>> {
+        self.view().link.clone()
+    }
+
+    /// Monotonic milliseconds. They are signed, so that they can express a time before the process started.
+    fn now_ms(&self) -> i64 {
+        self.broker.world().clock.monotonic_ms().cast_signed()
+    }
+
+    /// Sets or clears the failure of an activity, and logs its start.
+    fn set_error(&self, activity: &str, error: Option<String>) {
+        let mut errors = self.errors.lock();
+        let Some(error) = error else { return drop(errors.remove(activity)) };
+        if !errors.contains_key(activity) {
+            tracing::warn!(activity, error, "a request to the source of the cluster link failed; retrying");
+        }
+        errors.insert(activity.to_owned(), error);
+    }
+}
+
+/// Adds a node's transactions, offsets and fenced producers to a report, with one entry per producer.
+pub fn merge_reports(report: &mut FailoverReport, other: FailoverReport) {
+    report.fenced_producers += other.fenced_producers;
+    report.lowered_offsets.extend(other.lowered_offsets);
+    report.lowered_offsets.sort_by(|a, b| (&a.group, &a.topic, a.partition).cmp(&(&b.group, &b.topic, b.partition)));
+    report.lowered_offsets.dedup();
+    let mut by_producer: BTreeMap<i64, ResolvedTransaction> = BTreeMap::new();
+    for next in report.transactions.drain(..).chain(other.transactions) {
+        let merged = by_producer.entry(next.producer_id).or_insert_with(|| next.clone());
+        // The markers that the failover wrote take precedence over the coordinator's last state.
+        merged.is_committed = match (merged.partitions.is_empty(), next.partitions.is_empty()) {
+            (true, true) => merged.is_committed || next.is_committed,
+            (true, false) => next.is_committed,
+            (false, true) => merged.is_committed,
+            (false, false) => merged.is_committed && next.is_committed,
+        };
+        merged.may_be_torn |= next.may_be_torn;
+        merged.transactional_id = merged.transactional_id.take().or(next.transactional_id);
+        merged.partitions.extend(next.partitions);
+        merged.partitions.sort();
+        merged.partitions.dedup();
+    }
+    report.transactions = by_producer.into_values().collect();
+}

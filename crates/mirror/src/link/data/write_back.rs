@@ -1,0 +1,349 @@
+//! After a promotion: watches one source broker for the writes of other clients, and produces this cluster's committed batches
+//! to it at the same offsets.
+//!
+//! Each round starts from the source's log end offsets, so a write with an unknown outcome is never simply repeated. Batches
+//! are pipelined with `acks=1`, and count as written when the source's high watermark has passed them.
+//!
+//! Invariant: nothing is sent to a partition whose last batch at the source differs from the local one.
+use super::DataLink;
+use super::assignment::Assignment;
+use super::comparison::may_be_written_back;
+use super::leader::{Connection, Found, SourceLeader, by_topic};
+use super::replica::{Assigned, Problem};
+use broker::{Cursor, Fence};
+use client::Error;
+use controller::link::LinkView;
+use kafka_wire::messages::describe_producers::TopicRequest;
+use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
+use kafka_wire::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
+use kafka_wire::messages::{DescribeProducersRequest, ProduceRequest, WriteTxnMarkersRequest};
+use kafka_wire::{ErrorCode, Str};
+use log::{Batch, MarkerOutcome};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// How often idle partitions are checked for stray writes.
+const WATCH_INTERVAL_MS: i64 = 1_000;
+/// How often the local logs are checked for new records while nothing is to be written.
+const IDLE_PAUSE: Duration = Duration::from_millis(10);
+/// How long a partition waits after a leader change or a failure, so that the source completes earlier requests first.
+const IN_FLIGHT_WAIT_MS: i64 = 1_000;
+/// How much one round reads in total, and from one partition.
+const ROUND_BYTES_MAX: usize = 16 << 20;
+const PARTITION_BYTES_MAX: usize = 1 << 20;
+/// The maximum number of pipelined requests. Each has at most one batch per partition.
+const PIPELINE_MAX: usize = 256;
+/// The source authorizes transactional batches by the request's transactional ID.
+const TRANSACTIONAL_ID: &str = "zoolog-link";
+
+/// The worker for one source broker.
+pub(super) struct WriteBack {
+    link: Arc<DataLink>,
+    leader: SourceLeader,
+}
+
+/// The batches of one partition that a round has yet to send.
+struct Queue {
+    assigned: Assigned,
+    batches: VecDeque<Batch>,
+    /// The epoch of the source's coordinator for each producer. A marker with this cluster's would fence that coordinator.
+    coordinator_epochs: BTreeMap<i64, i32>,
+}
+
+impl Queue {
+    /// How many batches can be pipelined. If the source rejected one and accepted the next, that would get a wrong offset, so
+    /// they must need the same permissions.
+    fn pipeline_length(&self) -> usize {
+        let is_transactional = self.batches.front().map(|it| it.header().is_transactional());
+        let joins = |it: &&Batch| !it.header().is_control() && Some(it.header().is_transactional()) == is_transactional;
+        self.batches.iter().take(PIPELINE_MAX).take_while(joins).count()
+    }
+}
+
+impl WriteBack {
+    pub(super) fn new(link: Arc<DataLink>, leader: SourceLeader) -> WriteBack {
+        WriteBack { link, leader }
+    }
+
+    pub(super) async fn run(mut self, assignments: watch::Receiver<Assignment>) {
+        let (mut next_watch_ms, mut previous) = (0, Assignment::default());
+        while let Some(link) = self.link.link() {
+            let (assignment, now_ms) = (assignments.borrow().clone(), self.link.now_ms());
+            if !Arc::ptr_eq(&assignment, &previous) {
+                for assigned in assignment.iter().filter(|it| !it.is_compared()) {
+                    assigned.progress.lock().retry_ms = now_ms + IN_FLIGHT_WAIT_MS;
+                }
+                previous = assignment.clone();
+            }
+            let (writes, watches) = (link.writes_back && !link.is_paused, now_ms >= next_watch_ms);
+            if watches {
+                next_watch_ms = now_ms + WATCH_INTERVAL_MS;
+            }
+            let is_due = |it: &&Assigned| {
+                let progress = it.progress.lock();
+                let is_behind = writes && progress.source_end < Some(it.partition.high_watermark());
+                progress.stray_write.is_none() && progress.retry_ms <= now_ms && (watches || is_behind)
+            };
+            let due: Vec<Assigned> = assignment.iter().filter(is_due).cloned().collect();
+            match self.round(&link, &due, writes).await {
+                Ok(true) => {}
+                Ok(false) => tokio::time::sleep(IDLE_PAUSE).await,
+                Err(error) => {
+                    self.leader.back_off(&error, &assignment).await;
+                    previous = Assignment::default();
+                }
+            }
+        }
+    }
+
+    /// Returns whether anything was sent.
+    async fn round(&mut self, link: &LinkView, due: &[Assigned], writes: bool) -> Result<bool, Error> {
+        if due.is_empty() {
+            return Ok(false);
+        }
+        let connection = self.leader.connect().await?;
+        self.locate(&connection, link, due).await?;
+        let mut queues = if writes { self.read(due).await } else { Vec::new() };
+        let sends = !queues.is_empty();
+        self.look_up_coordinator_epochs(&connection, &mut queues).await?;
+        loop {
+            // The next leader continues from the source's end offset.
+            queues.retain(|Queue { assigned, batches, .. }| {
+                !batches.is_empty() && assigned.partition.may_serve() && assigned.partition.check_leader(assigned.conditions.leader_epoch).is_ok()
+            });
+            if queues.is_empty() {
+                self.leader.note_success();
+                return Ok(sends);
+            }
+            self.produce(&connection, &mut queues).await?;
+            self.write_markers(&connection, &mut queues).await?;
+        }
+    }
+
+    /// Finds where each partition ends at the source. Unless that is the expected offset, the last batches are compared.
+    async fn locate(&self, connection: &Connection, link: &LinkView, due: &[Assigned]) -> Result<(), Error> {
+        let (mut last_batches, mut their_ends) = (Vec::new(), Vec::new());
+        for (assigned, ends) in due.iter().zip(connection.ends(due).await?) {
+            let outcome = async {
+                let ends @ (_, end) = ends?;
+                let cuts = link.topics.get(assigned.partition.topic()).map(|it| &it.cut);
+                let cut = cuts.and_then(|it| it.get(assigned.partition.index().unsigned_abs() as usize));
+                if cut == Some(&end) || (assigned.is_compared() && assigned.progress.lock().written_end == end) {
+                    self.note_prefix(assigned, ends);
+                } else if end > assigned.position().end_offset {
+                    // A leader that was replaced lacks what its successor has written back.
+                    if !assigned.partition.may_serve() {
+                        return Err(Problem::Transient("the local leader has no lease".to_owned()));
+                    }
+                    note_stray_write(assigned, end - 1);
+                } else if let Some(local) = self.link.local_header(assigned, end - 1).await? {
+                    if local.next_offset() != end {
+                        note_stray_write(assigned, end - 1);
+                        return Ok(());
+                    }
+                    last_batches.push((assigned.clone(), local));
+                    their_ends.push(ends);
+                } else {
+                    self.note_prefix(assigned, ends);
+                }
+                Ok(())
+            };
+            outcome.await.unwrap_or_else(|problem| self.link.back_off(assigned, problem));
+        }
+        let headers = connection.headers(&last_batches).await?;
+        for (((assigned, local), ends), header) in last_batches.iter().zip(their_ends).zip(headers) {
+            match header {
+                Ok(Some(header)) if !may_be_written_back(local, &header) => note_stray_write(assigned, local.last_offset()),
+                // The source's retention can have removed the batch.
+                Ok(_) | Err(ErrorCode::OFFSET_OUT_OF_RANGE) => self.note_prefix(assigned, ends),
+                Err(code) => self.link.back_off(assigned, code.into()),
+            }
+        }
+        Ok(())
+    }
+
+    fn note_prefix(&self, assigned: &Assigned, (high_watermark, end): (i64, i64)) {
+        let (own_end, mut progress) = (assigned.partition.high_watermark(), assigned.progress.lock());
+        (progress.compared, progress.source_end, progress.written_end) = (Some(assigned.conditions), Some(high_watermark), end);
+        progress.note_ends(own_end, self.link.now_ms(), high_watermark);
+        if end >= own_end {
+            progress.clear_problem();
+        }
+        assigned.partition.set_written_back(high_watermark);
+    }
+
+    /// Reads the next batches of the partitions, of those that are furthest behind first. The queues are sorted by partition.
+    async fn read(&self, due: &[Assigned]) -> Vec<Queue> {
+        let mut ready: Vec<&Assigned> = due.iter().filter(|it| it.is_compared()).collect();
+        ready.sort_by_cached_key(|it| it.progress.lock().complete_ms);
+        let (mut queues, mut bytes) = (Vec::new(), 0);
+        for assigned in ready {
+            match self.read_partition(assigned).await {
+                Ok(batches) if batches.is_empty() => {}
+                Ok(batches) => {
+                    bytes += batches.iter().map(Batch::size).sum::<usize>();
+                    queues.push(Queue { assigned: assigned.clone(), batches, coordinator_epochs: BTreeMap::new() });
+                }
+                Err(problem) => self.link.back_off(assigned, problem),
+            }
+            if bytes >= ROUND_BYTES_MAX {
+                break;
+            }
+        }
+        queues.sort_by_key(|it| it.assigned.key());
+        queues
+    }
+
+    async fn read_partition(&self, assigned: &Assigned) -> Result<VecDeque<Batch>, Problem> {
+        let (partition, mut next) = (&assigned.partition, assigned.progress.lock().written_end);
+        let (offsets, mut batches) = (next..partition.high_watermark(), VecDeque::new());
+        if offsets.is_empty() || !partition.may_serve() {
+            return Ok(batches);
+        }
+        if next >= partition.log_start_offset() {
+            let fence = Fence::Leader(assigned.conditions.leader_epoch);
+            let read = Cursor::new(partition, offsets, fence, self.link.broker.world().workers).read(PARTITION_BYTES_MAX).await?;
+            for batch in read.into_iter().flat_map(|it| it.batches) {
+                let header = batch.header();
+                if header.base_offset != next || i64::from(header.record_count) != header.next_offset() - next {
+                    break;
+                }
+                next = header.next_offset();
+                batches.push_back(batch);
+            }
+        }
+        if batches.is_empty() {
+            partition.set_written_back(i64::MAX);
+            return Err(Problem::Stopped(format!("offset {next} was deleted or compacted before it was written back")));
+        }
+        Ok(batches)
+    }
+
+    async fn look_up_coordinator_epochs(&self, connection: &Connection, queues: &mut [Queue]) -> Result<(), Error> {
+        let has_marker = |queue: &Queue| queue.batches.iter().any(|it| it.header().is_control());
+        let wanted = queues.iter().filter(|it| has_marker(it)).map(|it| (&it.assigned, it.assigned.partition.index()));
+        let topics = by_topic(wanted, |name, partition_indexes| TopicRequest { name, partition_indexes });
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let (response, mut found) = (connection.send(DescribeProducersRequest { topics }).await?, Found::default());
+        for topic in &response.topics {
+            for it in &topic.partitions {
+                found.add(&topic.name, it.partition_index, it.error_code, &it.active_producers);
+            }
+        }
+        for Queue { assigned, batches, coordinator_epochs } in queues.iter_mut().filter(|it| has_marker(it)) {
+            match found.take(assigned) {
+                Ok(producers) => coordinator_epochs.extend(producers.iter().map(|it| (it.producer_id, it.coordinator_epoch))),
+                Err(code) => self.note_result(assigned, batches, Err(code)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends each partition's batches up to its next marker.
+    async fn produce(&self, connection: &Connection, queues: &mut [Queue]) -> Result<(), Error> {
+        let lengths: Vec<usize> = queues.iter().map(Queue::pipeline_length).collect();
+        let mut pending = Vec::new();
+        for depth in 0..lengths.iter().copied().max().unwrap_or(0) {
+            let batches = || queues.iter().zip(&lengths).filter(|(_, length)| depth < **length).map(|(it, _)| (&it.assigned, &it.batches[depth]));
+            let entries = batches().map(|(it, batch)| (it, PartitionProduceData { index: it.partition.index(), records: Some(as_produced(batch)) }));
+            pending.push(connection.send(ProduceRequest {
+                transactional_id: batches().any(|(_, it)| it.header().is_transactional()).then(|| Str::from_static(TRANSACTIONAL_ID)),
+                acks: 1,
+                timeout_ms: 0,
+                topic_data: by_topic(entries, |name, partition_data| TopicProduceData { name, partition_data, ..Default::default() }),
+            }));
+        }
+        for (depth, response) in pending.into_iter().enumerate() {
+            let (response, mut found) = (response.await?, Found::default());
+            for topic in &response.responses {
+                for it in &topic.partition_responses {
+                    found.add(&topic.name, it.index, it.error_code, Some(it.base_offset));
+                }
+            }
+            for (Queue { assigned, batches, .. }, _) in queues.iter_mut().zip(&lengths).filter(|(_, it)| depth < **it) {
+                self.note_result(assigned, batches, found.take(assigned));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the markers at the front of the queues. The next batch or round verifies their offsets.
+    async fn write_markers(&self, connection: &Connection, queues: &mut [Queue]) -> Result<(), Error> {
+        // A request can have only one marker per producer, and Kafka combines the results of a producer's markers.
+        let mut by_marker: BTreeMap<(i64, i16, bool, i32), Vec<usize>> = BTreeMap::new();
+        for (index, Queue { assigned, batches, coordinator_epochs }) in queues.iter_mut().enumerate() {
+            let Some(batch) = batches.front().filter(|it| it.header().is_control()) else { continue };
+            let (id, epoch) = (batch.header().producer_id, batch.header().producer_epoch);
+            let coordinator_epoch = coordinator_epochs.get(&id).map_or(0, |it| 0.max(*it));
+            match MarkerOutcome::of(batch) {
+                Some(it) => by_marker.entry((id, epoch, it.commits, coordinator_epoch)).or_default().push(index),
+                None => self.note_result(assigned, batches, Err(ErrorCode::INVALID_RECORD)),
+            }
+        }
+        let (mut markers, mut sent) = (Vec::<WritableTxnMarker>::new(), vec![false; queues.len()]);
+        for ((producer_id, producer_epoch, transaction_result, coordinator_epoch), indexes) in by_marker {
+            if markers.last().is_none_or(|it| it.producer_id != producer_id) {
+                indexes.iter().for_each(|index| sent[*index] = true);
+                let entries = indexes.iter().map(|index| &queues[*index].assigned).map(|it| (it, it.partition.index()));
+                let topics = by_topic(entries, |name, partition_indexes| WritableTxnMarkerTopic { name, partition_indexes });
+                markers.push(WritableTxnMarker { producer_id, producer_epoch, transaction_result, topics, coordinator_epoch, ..Default::default() });
+            }
+        }
+        if markers.is_empty() {
+            return Ok(());
+        }
+        let (response, mut found) = (connection.send(WriteTxnMarkersRequest { markers }).await?, Found::default());
+        for topic in response.markers.iter().flat_map(|it| &it.topics) {
+            for it in &topic.partitions {
+                found.add(&topic.name, it.partition_index, it.error_code, None);
+            }
+        }
+        for (Queue { assigned, batches, .. }, _) in queues.iter_mut().zip(sent).filter(|(_, is_sent)| *is_sent) {
+            self.note_result(assigned, batches, found.take(assigned));
+        }
+        Ok(())
+    }
+
+    /// Applies the result for a queue's first batch, which is its offset unless it is a marker. A failure empties the queue.
+    fn note_result(&self, assigned: &Assigned, batches: &mut VecDeque<Batch>, result: Result<Option<i64>, ErrorCode>) {
+        let Some(batch) = batches.pop_front() else { return };
+        let header = batch.header();
+        match result {
+            Ok(Some(offset)) if offset != header.base_offset => note_stray_write(assigned, header.base_offset),
+            Ok(_) => {
+                let mut progress = assigned.progress.lock();
+                progress.written_end = header.next_offset();
+                return progress.clear_problem();
+            }
+            Err(code @ (ErrorCode::INVALID_TXN_STATE | ErrorCode::INVALID_PRODUCER_ID_MAPPING)) => {
+                let reason = format!("the source returned {code}; set transaction.partition.verification.enable=false there");
+                self.link.back_off(assigned, Problem::Stopped(reason));
+            }
+            Err(code) => self.link.back_off(assigned, code.into()),
+        }
+        batches.clear();
+    }
+}
+
+/// A stored batch in the form in which a producer sends it.
+fn as_produced(batch: &Batch) -> bytes::Bytes {
+    let mut batch = batch.clone();
+    batch.set_base_offset(0);
+    batch.set_leader_epoch(-1);
+    if batch.header().is_log_append_time() {
+        batch.set_create_time(batch.header().max_timestamp);
+    }
+    batch.to_bytes()
+}
+
+fn note_stray_write(assigned: &Assigned, offset: i64) {
+    let reason = format!("the source has another record at offset {offset} than this cluster; a client may still write to it");
+    tracing::error!(partition = %assigned.partition, "{reason}");
+    let mut progress = assigned.progress.lock();
+    (progress.compared, progress.source_end, progress.stray_write) = (None, None, Some(reason));
+    assigned.partition.set_written_back(i64::MAX);
+}
