@@ -16,6 +16,8 @@ mod histories;
 #[cfg(test)]
 mod lease;
 #[cfg(test)]
+mod linked;
+#[cfg(test)]
 mod lost;
 #[cfg(test)]
 mod moving;
