@@ -92,6 +92,10 @@ pub struct LinkRecord {
     pub state: LinkState,
     /// When the state was entered, in milliseconds since the Unix epoch.
     pub state_since_ms: i64,
+    /// When the link was created, in milliseconds since the Unix epoch.
+    pub started_ms: i64,
+    /// How long a standby keeps the records that the source has deleted.
+    pub delete_delay_ms: u64,
     /// The source's bootstrap servers: `HOST:PORT`, separated by commas.
     pub source: String,
     /// The source's cluster ID. A cluster with another ID at the same address is not the source.
@@ -142,8 +146,9 @@ pub struct LinkedTopic {
     pub source_id: Option<String>,
     /// Why the topic is kept unchanged until an operator releases it.
     pub hold: Option<String>,
-    /// How often an operator has allowed stopped partitions to follow the source again, although that removes records.
-    pub releases: u32,
+    /// Whether diverging records may be set aside, and the source's deletions apply without delay. It is set by a release, a
+    /// fail-back or a demotion, and cleared when all partitions follow the source again.
+    pub is_released: bool,
     /// The end offset of each partition at the last promotion or demotion.
     pub cut: Vec<i64>,
 }

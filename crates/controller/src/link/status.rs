@@ -75,6 +75,8 @@ pub struct PartitionStatus {
     pub write_back_lost: Option<String>,
     /// Which diverging records were set aside, and where.
     pub set_aside: Option<String>,
+    /// Whether the topic is released, and the ISR no longer has records that the source lacks.
+    pub is_release_done: bool,
 }
 
 /// The copy of the source's znodes.
