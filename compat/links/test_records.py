@@ -85,7 +85,9 @@ def test_deletions_follow_after_the_delay_even_if_they_overtake_the_copy(cluster
 
 def test_a_compacted_topic_is_copied_again_if_it_may_have_missed_a_tombstone(cluster):
     source, standby = cluster(settings={"log.cleaner.backoff.ms": 50}), cluster(count=3)
-    topics.create(source.kafka, "state", cleanup_policy="compact", min_cleanable_dirty_ratio=0, delete_retention_ms=1, segment_ms=1)
+    topics.create(
+        source.kafka, "state", cleanup_policy="compact", min_cleanable_dirty_ratio=0, delete_retention_ms=1, segment_ms=1
+    )
     write(source, "state", "deleted", "kept")
     follow(standby, source)
     logs.wait_equal(source.kafka, standby.kafka, "state")
@@ -142,7 +144,9 @@ def test_a_failover_gives_each_open_transaction_its_own_outcome(cluster):
     predicted = standby.cli.json("link", "failover", "--dry-run")
     assert [logs.read(standby.kafka, name) for name in everything] == before
     for report in (predicted, standby.cli.json("link", "failover", "--yes")):
-        assert {it["transactional_id"]: it["is_committed"] for it in report["transactions"]} == {it: it == "committed" for it in names}
+        assert {it["transactional_id"]: it["is_committed"] for it in report["transactions"]} == {
+            it: it == "committed" for it in names
+        }
         assert report["lowered_offsets"] == [{"group": "billing", "topic": "aborted", "partition": 0, "from": 4, "to": 1}]
         assert report["fenced_producers"] == 3
     assert committed(standby, "billing", "aborted") == 1
@@ -150,7 +154,9 @@ def test_a_failover_gives_each_open_transaction_its_own_outcome(cluster):
         writer = transactions.producer(standby.kafka, name)
         transactions.begin(writer, name, "new")
         writer.commit_transaction(SECONDS)
-        eventually(lambda it=name: transactions.committed(standby.kafka, it), ["first", "new"] if name == "committed" else ["new"])
+        eventually(
+            lambda it=name: transactions.committed(standby.kafka, it), ["first", "new"] if name == "committed" else ["new"]
+        )
 
 
 def test_a_fail_back_replaces_diverging_records_that_were_uploaded(cluster, tmp_path_factory):
@@ -163,7 +169,9 @@ def test_a_fail_back_replaces_diverging_records_that_were_uploaded(cluster, tmp_
     new.link("failover", "--yes")
     for one, value in ((old, "diverging"), (new, "new")):
         topics.produce(one.kafka, "tiered", [("k", value)] * 10, batch_num_messages=1)
-    eventually(lambda: any(b"diverging" in it.read_bytes() for it in tmp_path_factory.getbasetemp().glob("bucket*/**/*.log")), True)
+    eventually(
+        lambda: any(b"diverging" in it.read_bytes() for it in tmp_path_factory.getbasetemp().glob("bucket*/**/*.log")), True
+    )
     follow(old, new, "--failback", "--yes")
     logs.wait_equal(new.kafka, old.kafka, "tiered")
     assert set_aside(old, "tiered").count(b"diverging") == 10
@@ -192,7 +200,9 @@ def test_records_keep_their_offsets_through_two_promotions_and_demotions(cluster
         commit(one, "billing", "orders", len(expected))
         for side in (source, target):
             eventually(lambda it=side: transactions.committed(it.kafka, "orders"), expected)
-        eventually(lambda: all(records_of(source.kafka, it) == records_of(target.kafka, it) for it in ("orders", "stamped")), True)
+        eventually(
+            lambda: all(records_of(source.kafka, it) == records_of(target.kafka, it) for it in ("orders", "stamped")), True
+        )
         return writer
 
     follow(target, source)
@@ -202,7 +212,9 @@ def test_records_keep_their_offsets_through_two_promotions_and_demotions(cluster
         target.link(*PROMOTE)
         assert committed(target, "billing", "orders") == len(expected)
         work(target, "promoted")
-        leader = AdminClient({"bootstrap.servers": target.kafka}).list_topics(timeout=SECONDS).topics["orders"].partitions[0].leader
+        leader = (
+            AdminClient({"bootstrap.servers": target.kafka}).list_topics(timeout=SECONDS).topics["orders"].partitions[0].leader
+        )
         target.kill(leader)
         target.start_node(leader)
         writer = work(target, "new leader")

@@ -473,7 +473,7 @@ fn replay<M: Machine>(partition: &Partition, load_bytes: usize, now: Now) -> Res
 }
 
 /// The entities of a partition, without starting their timers and tasks.
-pub(crate) async fn read_entities<M: Machine>(
+pub(crate) async fn read_entities<M: Machine + Unpin>(
     world: &World,
     partition: &Arc<Partition>,
 ) -> Result<Entities<M>, String> {

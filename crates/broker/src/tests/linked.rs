@@ -30,7 +30,10 @@ fn replica(cluster: &TestCluster, id: i32) -> Arc<Partition> {
 }
 
 fn position(leader: &Partition) -> MirrorPosition {
-    MirrorPosition { leader_epoch: leader.check_leader(-1).unwrap(), end_offset: leader.log().log_end_offset() }
+    MirrorPosition {
+        leader_epoch: leader.check_leader(-1).unwrap(),
+        end_offset: leader.log().log_end_offset(),
+    }
 }
 
 /// Copies one record for each source epoch.

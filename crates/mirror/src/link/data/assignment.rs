@@ -72,13 +72,18 @@ impl DataLink {
             names.retain(|name| is_active(&view, name));
             let mut error = None;
             if !names.is_empty() {
-                let topic = |name: &str| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
+                let topic =
+                    |name: &str| MetadataRequestTopic { name: Some(name.into()), ..Default::default() };
                 let topics = Some(names.into_iter().map(topic).collect());
-                let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+                let request =
+                    MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
                 match kafka.call_any(&request).await {
                     Ok(mut response) => {
                         response.topics.sort_by(|a, b| a.name.as_deref().cmp(&b.name.as_deref()));
-                        response.topics.iter_mut().for_each(|it| it.partitions.sort_by_key(|it| it.partition_index));
+                        response
+                            .topics
+                            .iter_mut()
+                            .for_each(|it| it.partitions.sort_by_key(|it| it.partition_index));
                         sender.send_replace(response);
                         // This adds the brokers to the client's bootstrap servers.
                         is_failing = is_failing && kafka.cluster_with(&[]).await.is_err();
@@ -98,10 +103,16 @@ impl DataLink {
         for replica in replicas.iter().filter(|it| is_active(&view, it.partition.topic())) {
             match view.link.as_ref().and_then(|link| locate(replica, &view, link, metadata)) {
                 Some(Ok((address, _))) if wanted.len() >= WORKERS_MAX && !wanted.contains_key(&address) => {
-                    self.back_off(replica, Problem::Stopped(format!("the source has more than {WORKERS_MAX} brokers")));
+                    self.back_off(
+                        replica,
+                        Problem::Stopped(format!("the source has more than {WORKERS_MAX} brokers")),
+                    );
                 }
                 Some(Ok((address, conditions))) => {
-                    wanted.entry(address).or_default().push(Assigned { replica: replica.clone(), conditions });
+                    wanted
+                        .entry(address)
+                        .or_default()
+                        .push(Assigned { replica: replica.clone(), conditions });
                 }
                 Some(Err(_)) if replica.progress.lock().retry_ms > self.now_ms() => {}
                 Some(Err(problem)) => self.back_off(replica, problem),
@@ -144,7 +155,8 @@ fn locate(
 ) -> Option<Result<(Address, Conditions), Problem>> {
     let (name, index) = (&**replica.partition.topic(), replica.partition.index());
     let (linked, leader_epoch) = (link.topics.get(name)?, view.partition(name, index)?.leader_epoch);
-    let topic = &metadata.topics[metadata.topics.binary_search_by_key(&Some(name), |it| it.name.as_deref()).ok()?];
+    let topic =
+        &metadata.topics[metadata.topics.binary_search_by_key(&Some(name), |it| it.name.as_deref()).ok()?];
     let transient = |reason: &str| Some(Err(Problem::Transient(reason.to_owned())));
     if topic.error_code.is_error() {
         return Some(Err(topic.error_code.into()));

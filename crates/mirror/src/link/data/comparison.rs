@@ -24,16 +24,27 @@ struct SourceLog {
 
 impl DataLink {
     /// Compares the partitions with the source in two round trips. Those that may be fetched become compared.
-    pub(super) async fn compare(&self, connection: &Connection, link: &LinkView, all: &[Assigned]) -> Result<(), Error> {
+    pub(super) async fn compare(
+        &self,
+        connection: &Connection,
+        link: &LinkView,
+        all: &[Assigned],
+    ) -> Result<(), Error> {
         let positions: Vec<_> = all.iter().map(Assigned::position).collect();
-        let last_epoch = |it: &Assigned| it.partition.last_record_epoch().unwrap_or(-1).min(it.conditions.source_epoch);
-        let (starts, ends, epoch_ends) =
-            try_join3(connection.offsets(all, EARLIEST), connection.ends(all), connection.epoch_ends(all, last_epoch)).await?;
+        let last_epoch =
+            |it: &Assigned| it.partition.last_record_epoch().unwrap_or(-1).min(it.conditions.source_epoch);
+        let (starts, ends, epoch_ends) = try_join3(
+            connection.offsets(all, EARLIEST),
+            connection.ends(all),
+            connection.epoch_ends(all, last_epoch),
+        )
+        .await?;
         let (mut last_batches, mut logs) = (Vec::new(), Vec::new());
         for (index, (assigned, at)) in all.iter().zip(positions).enumerate() {
             let outcome = async {
                 let (high_watermark, end) = ends[index]?;
-                let source = SourceLog { start: starts[index]?, high_watermark, end, epoch_end: epoch_ends[index]? };
+                let source =
+                    SourceLog { start: starts[index]?, high_watermark, end, epoch_end: epoch_ends[index]? };
                 let common_end = common_end(assigned, link, at, source);
                 if common_end < at.end_offset {
                     return self.handle_divergence(assigned, at, common_end).await;
@@ -51,7 +62,8 @@ impl DataLink {
         }
         let headers = connection.headers(&last_batches).await?;
         for (((assigned, local), (at, source)), header) in last_batches.iter().zip(logs).zip(headers) {
-            let is_same = if is_written_back(assigned, link) { may_be_written_back } else { may_be_same_batch };
+            let is_same =
+                if is_written_back(assigned, link) { may_be_written_back } else { may_be_same_batch };
             let outcome = match header {
                 Ok(Some(header)) if !is_same(local, &header) => {
                     let epoch_start = assigned.partition.log().writer_start(local.base_offset);
@@ -75,7 +87,12 @@ impl DataLink {
     }
 
     /// Stops the partition, or sets aside its records from `offset` on. The rest is then compared again.
-    async fn handle_divergence(&self, assigned: &Assigned, at: MirrorPosition, offset: i64) -> Result<(), Problem> {
+    async fn handle_divergence(
+        &self,
+        assigned: &Assigned,
+        at: MirrorPosition,
+        offset: i64,
+    ) -> Result<(), Problem> {
         {
             let mut progress = assigned.progress.lock();
             progress.cancel_deletions();
@@ -100,7 +117,13 @@ impl DataLink {
     }
 
     /// Sets aside the whole log and continues at `offset`.
-    pub(super) async fn restart(&self, assigned: &Assigned, at: MirrorPosition, offset: i64, reason: &str) -> Result<(), Problem> {
+    pub(super) async fn restart(
+        &self,
+        assigned: &Assigned,
+        at: MirrorPosition,
+        offset: i64,
+        reason: &str,
+    ) -> Result<(), Problem> {
         let start = assigned.partition.log().log_start_offset();
         {
             let mut progress = assigned.progress.lock();
@@ -112,7 +135,13 @@ impl DataLink {
     }
 
     /// Lets a partition continue whose log does not contradict the source's.
-    async fn handle_prefix(&self, assigned: &Assigned, link: &LinkView, at: MirrorPosition, source: SourceLog) -> Result<(), Problem> {
+    async fn handle_prefix(
+        &self,
+        assigned: &Assigned,
+        link: &LinkView,
+        at: MirrorPosition,
+        source: SourceLog,
+    ) -> Result<(), Problem> {
         let partition = &assigned.partition;
         let must_wait = {
             let mut progress = assigned.progress.lock();
@@ -150,7 +179,10 @@ impl DataLink {
         let partition = &assigned.partition;
         let start = assigned.progress.lock().due_start(self.now_ms(), delete_delay_ms(assigned, link));
         if start.min(partition.high_watermark()) > partition.log_start_offset() {
-            self.broker.partitions().raise_mirror_start(partition, assigned.conditions.leader_epoch, start).await?;
+            self.broker
+                .partitions()
+                .raise_mirror_start(partition, assigned.conditions.leader_epoch, start)
+                .await?;
         }
         Ok(())
     }
@@ -159,8 +191,12 @@ impl DataLink {
 /// How long the copy keeps records that the source has deleted. Only a standby does, and not for the repartition topics that
 /// Kafka Streams purges within seconds.
 pub(super) fn delete_delay_ms(assigned: &Assigned, link: &LinkView) -> i64 {
-    let is_standby = link.fallback_state.filter(|_| link.state == LinkState::Switching).unwrap_or(link.state) == LinkState::Following;
-    match is_standby && !assigned.conditions.is_released && !assigned.partition.topic().ends_with("-repartition") {
+    let is_standby = link.fallback_state.filter(|_| link.state == LinkState::Switching).unwrap_or(link.state)
+        == LinkState::Following;
+    match is_standby
+        && !assigned.conditions.is_released
+        && !assigned.partition.topic().ends_with("-repartition")
+    {
         true => i64::try_from(link.delete_delay_ms).unwrap_or(i64::MAX),
         false => 0,
     }
@@ -169,7 +205,9 @@ pub(super) fn delete_delay_ms(assigned: &Assigned, link: &LinkView) -> i64 {
 /// The offset up to which the end offsets and leader epochs allow both logs to be equal.
 fn common_end(assigned: &Assigned, link: &LinkView, at: MirrorPosition, source: SourceLog) -> i64 {
     let end = at.end_offset.min(source.end);
-    let Some((epoch, source_end)) = source.epoch_end.filter(|_| !is_written_back(assigned, link)) else { return end };
+    let Some((epoch, source_end)) = source.epoch_end.filter(|_| !is_written_back(assigned, link)) else {
+        return end;
+    };
     match assigned.partition.log().end_offset_for_epoch(epoch) {
         (_, own_end @ 0..) => end.min(source_end).min(own_end),
         _ => end.min(source_end),
@@ -197,8 +235,10 @@ fn note_set_aside(assigned: &Assigned, offsets: std::ops::Range<i64>, reason: &s
     let mut progress = assigned.progress.lock();
     // A divergence can take several steps, each of which ends where the previous one began.
     let earlier = progress.set_aside_offsets.clone();
-    progress.set_aside_offsets = offsets.start..if earlier.start == offsets.end { earlier.end } else { offsets.end };
+    progress.set_aside_offsets =
+        offsets.start..if earlier.start == offsets.end { earlier.end } else { offsets.end };
     let (first, last) = (offsets.start, progress.set_aside_offsets.end - 1);
     let directory = assigned.partition.log().dir().display();
-    progress.set_aside = Some(format!("offsets {first} to {last} are in .set-aside files in {directory}: {reason}"));
+    progress.set_aside =
+        Some(format!("offsets {first} to {last} are in .set-aside files in {directory}: {reason}"));
 }

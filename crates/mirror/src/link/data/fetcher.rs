@@ -59,7 +59,8 @@ impl<'a> Index<'a> {
     fn of(assignment: &'a [Assigned]) -> Index<'a> {
         let mut index = Index::default();
         for assigned in assignment {
-            let (name, id, source_id) = (&**assigned.partition.topic(), assigned.partition.topic_id(), assigned.conditions.source_id);
+            let (name, id, source_id) =
+                (&**assigned.partition.topic(), assigned.partition.topic_id(), assigned.conditions.source_id);
             index.partitions.insert(assigned.key(), assigned);
             index.source_topics.entry(id).or_insert_with(|| (name.into(), source_id));
             index.by_name.insert(name, id);
@@ -93,7 +94,8 @@ impl Fetcher {
     /// Copies until a request fails or the link ends.
     async fn copy(&mut self, assignment: &[Assigned]) -> Result<(), Error> {
         let (connection, index) = (self.leader.connect().await?, Index::of(assignment));
-        let (mut changes, mut next_scan_ms, mut confirmed_ms, mut is_complete) = (Changes::new(), 0, None, false);
+        let (mut changes, mut next_scan_ms, mut confirmed_ms, mut is_complete) =
+            (Changes::new(), 0, None, false);
         while let Some(link) = self.link.link() {
             if self.session.is_empty() || self.link.now_ms() >= next_scan_ms {
                 self.scan(&connection, &link, assignment, confirmed_ms.take()).await?;
@@ -103,7 +105,8 @@ impl Fetcher {
             }
             let Some(max_bytes) = self.throttle(&link).await else { continue };
             let max_wait_ms = if is_complete { FETCH_WAIT_MS } else { 2 * SCAN_INTERVAL_MS as i32 };
-            let request = FetchRequest { max_bytes, max_wait_ms, ..self.request(std::mem::take(&mut changes), &index) };
+            let request =
+                FetchRequest { max_bytes, max_wait_ms, ..self.request(std::mem::take(&mut changes), &index) };
             if self.session.is_empty() {
                 self.session.restart();
                 tokio::time::sleep(IDLE_PAUSE).await;
@@ -112,7 +115,10 @@ impl Fetcher {
             let (sent_ms, earliest_end) = (self.link.now_ms(), tokio::time::Instant::now() + EMPTY_FETCH_MIN);
             let version = FETCH_BY_ID - i16::from(index.by_source_id.contains_key(&Uuid::nil()));
             let response = connection.send_up_to(version, request).await?;
-            if matches!(response.error_code, ErrorCode::FETCH_SESSION_ID_NOT_FOUND | ErrorCode::INVALID_FETCH_SESSION_EPOCH) {
+            if matches!(
+                response.error_code,
+                ErrorCode::FETCH_SESSION_ID_NOT_FOUND | ErrorCode::INVALID_FETCH_SESSION_EPOCH
+            ) {
                 // The broker may have restarted.
                 assignment.iter().for_each(|it| it.progress.lock().compared = None);
                 self.session.on_response(0);
@@ -134,7 +140,13 @@ impl Fetcher {
     }
 
     /// Updates the lag of idle partitions, applies due deletions, and compares the partitions whose backoff has ended.
-    async fn scan(&mut self, connection: &Connection, link: &LinkView, assignment: &[Assigned], confirmed_ms: Option<i64>) -> Result<(), Error> {
+    async fn scan(
+        &mut self,
+        connection: &Connection,
+        link: &LinkView,
+        assignment: &[Assigned],
+        confirmed_ms: Option<i64>,
+    ) -> Result<(), Error> {
         let (now_ms, mut due) = (self.link.now_ms(), Vec::new());
         for assigned in assignment {
             {
@@ -147,7 +159,10 @@ impl Fetcher {
                     progress.note_ends(end, at_ms, assigned.position().end_offset);
                 }
             }
-            self.link.follow_start(assigned, link).await.unwrap_or_else(|it| self.link.back_off(assigned, it));
+            self.link
+                .follow_start(assigned, link)
+                .await
+                .unwrap_or_else(|it| self.link.back_off(assigned, it));
         }
         if !due.is_empty() {
             Box::pin(self.link.compare(connection, link, &due)).await?;
@@ -158,7 +173,9 @@ impl Fetcher {
 
     /// The size limit of the next fetch, or `None` after a pause. A promotion is not throttled, because clients wait for it.
     async fn throttle(&self, link: &LinkView) -> Option<i32> {
-        let limit = link.throttle_bytes_per_second.filter(|_| !matches!(link.state, LinkState::Draining | LinkState::Switching));
+        let limit = link
+            .throttle_bytes_per_second
+            .filter(|_| !matches!(link.state, LinkState::Draining | LinkState::Switching));
         let rate = limit.and_then(|it| i64::try_from(it).ok()).unwrap_or(i64::MAX);
         let wait_ms = self.link.throttle.wait_ms(rate, THROTTLE_BURST_MS, self.link.now_ms().cast_unsigned());
         if wait_ms > 0 {
@@ -193,7 +210,13 @@ impl Fetcher {
     }
 
     /// Applies a response, and returns the number of appended bytes.
-    async fn apply(&self, response: &FetchResponse, index: &Index<'_>, sent_ms: i64, changes: &mut Changes) -> usize {
+    async fn apply(
+        &self,
+        response: &FetchResponse,
+        index: &Index<'_>,
+        sent_ms: i64,
+        changes: &mut Changes,
+    ) -> usize {
         let Some(link) = self.link.link() else { return 0 };
         let mut bytes = 0;
         for topic in &response.responses {
@@ -203,7 +226,11 @@ impl Fetcher {
             };
             for data in &topic.partitions {
                 let Some(key) = id.map(|id| (*id, data.partition_index)) else { break };
-                let (Some(assigned), Some(requested)) = (index.partitions.get(&key), self.session.requested(&key, None)) else { continue };
+                let (Some(assigned), Some(requested)) =
+                    (index.partitions.get(&key), self.session.requested(&key, None))
+                else {
+                    continue;
+                };
                 if link.copies(assigned.partition.topic()) && assigned.is_compared() {
                     let at = MirrorPosition { end_offset: requested.offset, ..assigned.position() };
                     match self.append(assigned, &link, at, data, sent_ms).await {
@@ -218,11 +245,20 @@ impl Fetcher {
         bytes
     }
 
-    async fn append(&self, assigned: &Assigned, link: &LinkView, at: MirrorPosition, data: &PartitionData, sent_ms: i64) -> Result<usize, Problem> {
+    async fn append(
+        &self,
+        assigned: &Assigned,
+        link: &LinkView,
+        at: MirrorPosition,
+        data: &PartitionData,
+        sent_ms: i64,
+    ) -> Result<usize, Problem> {
         if data.error_code.is_error() {
             return Err(data.error_code.into());
         }
-        let invalid = |reason| Problem::Stopped(format!("the source sent invalid data at offset {}: {reason}", at.end_offset));
+        let invalid = |reason| {
+            Problem::Stopped(format!("the source sent invalid data at offset {}: {reason}", at.end_offset))
+        };
         let (mut batches, has_gap) = new_batches(data, at.end_offset).map_err(invalid)?;
         if has_gap && self.may_miss_tombstones(assigned, sent_ms) {
             let reason = "the copy was behind for longer than delete.retention.ms and may lack tombstones, so it is copied again";
@@ -232,7 +268,12 @@ impl Fetcher {
         let records = batches.iter().map(|it| u64::from(it.header().record_count.unsigned_abs())).sum();
         if bytes >= BLOCKING_BYTES_MIN {
             let partition = assigned.partition.clone();
-            let append = self.link.broker.world().workers.blocking(move || partition.append_mirrored(at, &mut batches));
+            let append = self
+                .link
+                .broker
+                .world()
+                .workers
+                .blocking(move || partition.append_mirrored(at, &mut batches));
             append.await.map_err(|error| Problem::Transient(error.to_string()))??;
         } else if bytes > 0 {
             assigned.partition.append_mirrored(at, &mut batches)?;
@@ -242,7 +283,11 @@ impl Fetcher {
         let (end, mut progress) = (assigned.position().end_offset, assigned.progress.lock());
         progress.source_end = Some(data.high_watermark.max(end));
         progress.note_ends(data.high_watermark, sent_ms, end);
-        progress.note_source_start(data.log_start_offset.min(end), self.link.now_ms(), delete_delay_ms(assigned, link));
+        progress.note_source_start(
+            data.log_start_offset.min(end),
+            self.link.now_ms(),
+            delete_delay_ms(assigned, link),
+        );
         progress.clear_problem();
         Ok(bytes)
     }
@@ -274,12 +319,15 @@ fn new_batches(data: &PartitionData, mut offset: i64) -> Result<(Vec<Batch>, boo
         return Err(format!("the high watermark is {}", data.high_watermark));
     }
     let (mut batches, mut has_gap) = (Vec::new(), false);
-    for batch in CheckedBatches::without_crc(data.records.as_ref().map(|it| it.to_bytes()).unwrap_or_default()) {
+    for batch in
+        CheckedBatches::without_crc(data.records.as_ref().map(|it| it.to_bytes()).unwrap_or_default())
+    {
         // No CRC covers the base offset. A compaction gap ends at or below the high watermark.
-        let checked = batch.map_err(|fault| fault.to_string()).and_then(|batch| match batch.header().base_offset {
-            base if (0..=offset.max(data.high_watermark)).contains(&base) => Ok(batch),
-            base => Err(format!("a batch has base offset {base}")),
-        });
+        let checked =
+            batch.map_err(|fault| fault.to_string()).and_then(|batch| match batch.header().base_offset {
+                base if (0..=offset.max(data.high_watermark)).contains(&base) => Ok(batch),
+                base => Err(format!("a batch has base offset {base}")),
+            });
         match checked {
             Ok(batch) if batches.is_empty() && batch.header().next_offset() <= offset => {}
             Ok(batch) => {

@@ -85,11 +85,18 @@ impl Connection {
     }
 
     /// Queues a request immediately, so that the requests of consecutive calls are pipelined.
-    pub(super) fn send<C: Call>(&self, request: C) -> impl Future<Output = Result<C::Reply, Error>> + use<'_, C> {
+    pub(super) fn send<C: Call>(
+        &self,
+        request: C,
+    ) -> impl Future<Output = Result<C::Reply, Error>> + use<'_, C> {
         self.send_up_to(C::VERSION_MAX, request)
     }
 
-    pub(super) fn send_up_to<C: Call>(&self, version_max: i16, request: C) -> impl Future<Output = Result<C::Reply, Error>> + use<'_, C> {
+    pub(super) fn send_up_to<C: Call>(
+        &self,
+        version_max: i16,
+        request: C,
+    ) -> impl Future<Output = Result<C::Reply, Error>> + use<'_, C> {
         let version = self.inner.version(C::API, version_max);
         let pending = version.map(|version| self.inner.send(version, request.into(), REQUEST_TIMEOUT));
         async move {
@@ -107,11 +114,18 @@ impl Connection {
             current_leader_epoch: it.conditions.source_epoch,
             timestamp,
         };
-        let topics = by_topic(all.iter().map(|it| (it, query(it))), |name, partitions| ListOffsetsTopic { name, partitions });
+        let topics = by_topic(all.iter().map(|it| (it, query(it))), |name, partitions| ListOffsetsTopic {
+            name,
+            partitions,
+        });
         let response = self.send(ListOffsetsRequest { replica_id: -1, topics, ..Default::default() }).await?;
         let mut found = Found::default();
         for topic in &response.topics {
-            for it in topic.partitions.iter().filter(|it| it.error_code.is_error() || (0..OFFSET_MAX).contains(&it.offset)) {
+            for it in topic
+                .partitions
+                .iter()
+                .filter(|it| it.error_code.is_error() || (0..OFFSET_MAX).contains(&it.offset))
+            {
                 found.add(&topic.name, it.partition_index, it.error_code, it.offset);
             }
         }
@@ -132,13 +146,20 @@ impl Connection {
             current_leader_epoch: it.conditions.source_epoch,
             leader_epoch: epoch(it),
         };
-        let topics = by_topic(all.iter().map(|it| (it, query(it))), |topic, partitions| OffsetForLeaderTopic { topic, partitions });
+        let topics = by_topic(all.iter().map(|it| (it, query(it))), |topic, partitions| {
+            OffsetForLeaderTopic { topic, partitions }
+        });
         let response = self.send(OffsetForLeaderEpochRequest { replica_id: -1, topics }).await?;
         let mut found = Found::default();
         for topic in &response.topics {
             for it in &topic.partitions {
                 let is_known = it.leader_epoch >= 0 && (0..OFFSET_MAX).contains(&it.end_offset);
-                found.add(&topic.topic, it.partition, it.error_code, is_known.then_some((it.leader_epoch, it.end_offset)));
+                found.add(
+                    &topic.topic,
+                    it.partition,
+                    it.error_code,
+                    is_known.then_some((it.leader_epoch, it.end_offset)),
+                );
             }
         }
         Ok(all.iter().map(|it| found.take(it)).collect())
@@ -149,11 +170,16 @@ impl Connection {
         let epoch_ends = self.epoch_ends(all, |it| it.conditions.source_epoch);
         let (committed, ends) = futures_util::future::try_join(self.offsets(all, LATEST), epoch_ends).await?;
         let both = committed.into_iter().zip(ends);
-        Ok(both.map(|(committed, end)| Ok((committed?, end?.map_or(0, |(_, end)| end).max(committed?)))).collect())
+        Ok(both
+            .map(|(committed, end)| Ok((committed?, end?.map_or(0, |(_, end)| end).max(committed?))))
+            .collect())
     }
 
     /// The header of the source's batch that contains the last offset of each local batch; `None` if compaction removed it.
-    pub(super) async fn headers(&self, all: &[(Assigned, BatchHeader)]) -> Result<Results<Option<BatchHeader>>, Error> {
+    pub(super) async fn headers(
+        &self,
+        all: &[(Assigned, BatchHeader)],
+    ) -> Result<Results<Option<BatchHeader>>, Error> {
         let mut results = vec![Err(ErrorCode::OFFSET_NOT_AVAILABLE); all.len()];
         let mut pending: Vec<usize> = (0..all.len()).collect();
         while !pending.is_empty() {
@@ -165,8 +191,15 @@ impl Connection {
                 ..Default::default()
             };
             let queries = pending.iter().map(|index| (&all[*index].0, query(&all[*index])));
-            let topics = by_topic(queries, |topic, partitions| FetchTopic { topic, partitions, ..Default::default() });
-            let request = FetchRequest { max_wait_ms: FETCH_WAIT_MS, min_bytes: 1, max_bytes: FETCH_BYTES_MAX, topics, ..Default::default() };
+            let topics =
+                by_topic(queries, |topic, partitions| FetchTopic { topic, partitions, ..Default::default() });
+            let request = FetchRequest {
+                max_wait_ms: FETCH_WAIT_MS,
+                min_bytes: 1,
+                max_bytes: FETCH_BYTES_MAX,
+                topics,
+                ..Default::default()
+            };
             let response = self.send(request).await?;
             check(response.error_code, None, "Fetch")?;
             let mut found = Found::default();
@@ -181,7 +214,8 @@ impl Connection {
             pending.retain(|index| {
                 let (assigned, local) = &all[*index];
                 let Some(result) = found.take(assigned).transpose() else { return true };
-                results[*index] = result.map(|it| Some(it).filter(|it| it.base_offset <= local.last_offset()));
+                results[*index] =
+                    result.map(|it| Some(it).filter(|it| it.base_offset <= local.last_offset()));
                 false
             });
             if pending.len() == before {
@@ -193,7 +227,10 @@ impl Connection {
 }
 
 /// Groups the entries of a request. Those of one topic must be adjacent.
-pub(super) fn by_topic<'a, P, T>(entries: impl Iterator<Item = (&'a Assigned, P)>, topic: fn(Str, Vec<P>) -> T) -> Vec<T> {
+pub(super) fn by_topic<'a, P, T>(
+    entries: impl Iterator<Item = (&'a Assigned, P)>,
+    topic: fn(Str, Vec<P>) -> T,
+) -> Vec<T> {
     let mut topics: Vec<(&str, Vec<P>)> = Vec::new();
     for (assigned, entry) in entries {
         match topics.last_mut() {

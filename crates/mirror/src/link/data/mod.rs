@@ -78,7 +78,12 @@ impl DataLink {
         let now_ms = self.now_ms();
         NodeStatus {
             partitions: replicas.iter().map(|replica| replica.status(link, now_ms)).collect(),
-            errors: self.errors.lock().iter().map(|(activity, error)| format!("{activity}: {error}")).collect(),
+            errors: self
+                .errors
+                .lock()
+                .iter()
+                .map(|(activity, error)| format!("{activity}: {error}"))
+                .collect(),
             copied_records: self.copied_records.count(),
             copied_bytes: self.copied_bytes.count(),
             ..NodeStatus::default()
@@ -132,7 +137,9 @@ impl DataLink {
 pub fn merge_reports(report: &mut FailoverReport, other: FailoverReport) {
     report.fenced_producers += other.fenced_producers;
     report.lowered_offsets.extend(other.lowered_offsets);
-    report.lowered_offsets.sort_by(|a, b| (&a.group, &a.topic, a.partition).cmp(&(&b.group, &b.topic, b.partition)));
+    report
+        .lowered_offsets
+        .sort_by(|a, b| (&a.group, &a.topic, a.partition).cmp(&(&b.group, &b.topic, b.partition)));
     report.lowered_offsets.dedup();
     let mut by_producer: BTreeMap<i64, ResolvedTransaction> = BTreeMap::new();
     for next in report.transactions.drain(..).chain(other.transactions) {

@@ -33,7 +33,9 @@ impl DataLink {
         let kafka = self.source.kafka();
         loop {
             tokio::time::sleep(INTERVAL).await;
-            let is_due = self.link().is_some_and(|it| it.state == LinkState::Promoted && it.writes_back && !it.is_paused);
+            let is_due = self
+                .link()
+                .is_some_and(|it| it.state == LinkState::Promoted && it.writes_back && !it.is_paused);
             let error = match is_due.then(|| self.coordinators.transactions().list(|_| true)) {
                 Some(Ok(all)) => self.raise_epochs(&kafka, all).await.err(),
                 _ => None,
@@ -70,7 +72,8 @@ impl DataLink {
         all.retain(|(id, status)| raised.get(id) != Some(&status.producer));
         let mut outcome = Ok(());
         for chunk in all.chunks(CONCURRENT_IDS) {
-            let calls: Vec<_> = chunk.iter().map(|(id, status)| self.raise_epoch(kafka, id, status.producer)).collect();
+            let calls: Vec<_> =
+                chunk.iter().map(|(id, status)| self.raise_epoch(kafka, id, status.producer)).collect();
             for ((id, status), result) in chunk.iter().zip(join_all(calls).await) {
                 match result {
                     Ok(()) => drop(raised.insert(id.clone(), status.producer)),
@@ -84,7 +87,8 @@ impl DataLink {
     async fn raise_epoch(&self, kafka: &Kafka, id: &str, local: Producer) -> Result<(), Error> {
         let connection = Connection::open(self, &kafka.transaction_coordinator(id).await?).await?;
         let subject = format!("transactional ID {id}");
-        let response = connection.send(DescribeTransactionsRequest { transactional_ids: vec![id.into()] }).await?;
+        let response =
+            connection.send(DescribeTransactionsRequest { transactional_ids: vec![id.into()] }).await?;
         let source = response.transaction_states.first().ok_or_else(|| Error::Missing(subject.clone()))?;
         if source.error_code == ErrorCode::TRANSACTIONAL_ID_NOT_FOUND {
             return Ok(());
@@ -104,11 +108,13 @@ impl DataLink {
         };
         while missing > 0 {
             // After a demotion, these requests would fence a running producer.
-            let is_promoted = self.link().is_some_and(|it| matches!(it.state, LinkState::Promoted | LinkState::Demoting));
+            let is_promoted =
+                self.link().is_some_and(|it| matches!(it.state, LinkState::Promoted | LinkState::Demoting));
             if !is_promoted || !self.broker.has_lease() {
                 return check(ErrorCode::NOT_COORDINATOR, None, &subject);
             }
-            let pending: Vec<_> = (0..missing.min(PIPELINE_MAX)).map(|_| connection.send(request.clone())).collect();
+            let pending: Vec<_> =
+                (0..missing.min(PIPELINE_MAX)).map(|_| connection.send(request.clone())).collect();
             for response in try_join_all(pending).await? {
                 check(response.error_code, None, &subject)?;
                 missing -= 1;

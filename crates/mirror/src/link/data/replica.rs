@@ -88,7 +88,10 @@ impl std::ops::Deref for Assigned {
 
 impl Assigned {
     pub(super) fn position(&self) -> MirrorPosition {
-        MirrorPosition { leader_epoch: self.conditions.leader_epoch, end_offset: self.partition.log().log_end_offset() }
+        MirrorPosition {
+            leader_epoch: self.conditions.leader_epoch,
+            end_offset: self.partition.log().log_end_offset(),
+        }
     }
 
     pub(super) fn is_compared(&self) -> bool {
@@ -118,7 +121,9 @@ impl From<ErrorCode> for Problem {
 impl From<broker::MirrorError> for Problem {
     fn from(error: broker::MirrorError) -> Problem {
         match error {
-            broker::MirrorError::Outdated | broker::MirrorError::EpochAhead(_) => Problem::Transient(error.to_string()),
+            broker::MirrorError::Outdated | broker::MirrorError::EpochAhead(_) => {
+                Problem::Transient(error.to_string())
+            }
             _ => Problem::Stopped(error.to_string()),
         }
     }
@@ -211,7 +216,9 @@ impl Replica {
         let mut progress = self.progress.lock();
         let since_ms = progress.problem.as_ref().map_or(now_ms, |(_, since_ms)| *since_ms);
         let backoff_ms = match (&problem, &progress.problem) {
-            (Problem::Transient(_), _) => ((now_ms - since_ms) / 4).clamp(RETRY_BACKOFF_MS, STOPPED_BACKOFF_MS),
+            (Problem::Transient(_), _) => {
+                ((now_ms - since_ms) / 4).clamp(RETRY_BACKOFF_MS, STOPPED_BACKOFF_MS)
+            }
             (Problem::Stopped(_), Some((Problem::Stopped(_), _))) => STOPPED_BACKOFF_MS,
             (Problem::Stopped(reason), _) => {
                 tracing::error!(partition = %self.partition, reason, "the cluster link has stopped copying a partition");
@@ -272,13 +279,15 @@ impl DataLink {
         let known = replicas.all.iter().filter(|_| replicas.direction == direction);
         let known: BTreeMap<Key, &Arc<Replica>> = known.map(|it| (it.key(), it)).collect();
         let (node_id, mut all) = (partitions.peer_brokers().node_id(), Vec::new());
-        for topic in view.link.iter().flat_map(|link| link.topics.keys()).filter_map(|name| view.topic(name)) {
+        for topic in view.link.iter().flat_map(|link| link.topics.keys()).filter_map(|name| view.topic(name))
+        {
             let led = (0..).zip(&topic.partitions).filter(|(_, state)| state.leader == node_id);
             for partition in led.filter_map(|(index, _)| partitions.get(&topic.name, index)) {
                 all.push(match known.get(&(topic.id, partition.index())) {
                     Some(&replica) if Arc::ptr_eq(&replica.partition, &partition) => replica.clone(),
                     _ => {
-                        let progress = Mutex::new(Progress { since_ms: self.now_ms(), ..Progress::default() });
+                        let progress =
+                            Mutex::new(Progress { since_ms: self.now_ms(), ..Progress::default() });
                         Arc::new(Replica { partition, progress })
                     }
                 });
@@ -302,7 +311,11 @@ impl DataLink {
     }
 
     /// The header of the committed local batch that contains `offset`, unless it was deleted or compacted.
-    pub(super) async fn local_header(&self, assigned: &Assigned, offset: i64) -> Result<Option<BatchHeader>, Problem> {
+    pub(super) async fn local_header(
+        &self,
+        assigned: &Assigned,
+        offset: i64,
+    ) -> Result<Option<BatchHeader>, Problem> {
         let partition = &assigned.partition;
         if offset < partition.log_start_offset() {
             return Ok(None);
@@ -313,7 +326,9 @@ impl DataLink {
         }
         let fence = Fence::Leader(assigned.conditions.leader_epoch);
         let read = Cursor::new(partition, offsets, fence, self.broker.world().workers).read(1).await?;
-        Ok(read.and_then(|it| it.batches.first().map(|batch| *batch.header())).filter(|it| it.base_offset <= offset))
+        Ok(read
+            .and_then(|it| it.batches.first().map(|batch| *batch.header()))
+            .filter(|it| it.base_offset <= offset))
     }
 }
 

@@ -57,7 +57,9 @@ impl Queue {
     /// they must need the same permissions.
     fn pipeline_length(&self) -> usize {
         let is_transactional = self.batches.front().map(|it| it.header().is_transactional());
-        let joins = |it: &&Batch| !it.header().is_control() && Some(it.header().is_transactional()) == is_transactional;
+        let joins = |it: &&Batch| {
+            !it.header().is_control() && Some(it.header().is_transactional()) == is_transactional
+        };
         self.batches.iter().take(PIPELINE_MAX).take_while(joins).count()
     }
 }
@@ -111,7 +113,9 @@ impl WriteBack {
         loop {
             // The next leader continues from the source's end offset.
             queues.retain(|Queue { assigned, batches, .. }| {
-                !batches.is_empty() && assigned.partition.may_serve() && assigned.partition.check_leader(assigned.conditions.leader_epoch).is_ok()
+                !batches.is_empty()
+                    && assigned.partition.may_serve()
+                    && assigned.partition.check_leader(assigned.conditions.leader_epoch).is_ok()
             });
             if queues.is_empty() {
                 self.leader.note_success();
@@ -130,7 +134,9 @@ impl WriteBack {
                 let ends @ (_, end) = ends?;
                 let cuts = link.topics.get(assigned.partition.topic()).map(|it| &it.cut);
                 let cut = cuts.and_then(|it| it.get(assigned.partition.index().unsigned_abs() as usize));
-                if cut == Some(&end) || (assigned.is_compared() && assigned.progress.lock().written_end == end) {
+                if cut == Some(&end)
+                    || (assigned.is_compared() && assigned.progress.lock().written_end == end)
+                {
                     self.note_prefix(assigned, ends);
                 } else if end > assigned.position().end_offset {
                     // A leader that was replaced lacks what its successor has written back.
@@ -155,7 +161,9 @@ impl WriteBack {
         let headers = connection.headers(&last_batches).await?;
         for (((assigned, local), ends), header) in last_batches.iter().zip(their_ends).zip(headers) {
             match header {
-                Ok(Some(header)) if !may_be_written_back(local, &header) => note_stray_write(assigned, local.last_offset()),
+                Ok(Some(header)) if !may_be_written_back(local, &header) => {
+                    note_stray_write(assigned, local.last_offset())
+                }
                 // The source's retention can have removed the batch.
                 Ok(_) | Err(ErrorCode::OFFSET_OUT_OF_RANGE) => self.note_prefix(assigned, ends),
                 Err(code) => self.link.back_off(assigned, code.into()),
@@ -166,7 +174,8 @@ impl WriteBack {
 
     fn note_prefix(&self, assigned: &Assigned, (high_watermark, end): (i64, i64)) {
         let (own_end, mut progress) = (assigned.partition.high_watermark(), assigned.progress.lock());
-        (progress.compared, progress.source_end, progress.written_end) = (Some(assigned.conditions), Some(high_watermark), end);
+        (progress.compared, progress.source_end, progress.written_end) =
+            (Some(assigned.conditions), Some(high_watermark), end);
         progress.note_ends(own_end, self.link.now_ms(), high_watermark);
         if end >= own_end {
             progress.clear_problem();
@@ -184,7 +193,11 @@ impl WriteBack {
                 Ok(batches) if batches.is_empty() => {}
                 Ok(batches) => {
                     bytes += batches.iter().map(Batch::size).sum::<usize>();
-                    queues.push(Queue { assigned: assigned.clone(), batches, coordinator_epochs: BTreeMap::new() });
+                    queues.push(Queue {
+                        assigned: assigned.clone(),
+                        batches,
+                        coordinator_epochs: BTreeMap::new(),
+                    });
                 }
                 Err(problem) => self.link.back_off(assigned, problem),
             }
@@ -204,10 +217,13 @@ impl WriteBack {
         }
         if next >= partition.log_start_offset() {
             let fence = Fence::Leader(assigned.conditions.leader_epoch);
-            let read = Cursor::new(partition, offsets, fence, self.link.broker.world().workers).read(PARTITION_BYTES_MAX).await?;
+            let read = Cursor::new(partition, offsets, fence, self.link.broker.world().workers)
+                .read(PARTITION_BYTES_MAX)
+                .await?;
             for batch in read.into_iter().flat_map(|it| it.batches) {
                 let header = batch.header();
-                if header.base_offset != next || i64::from(header.record_count) != header.next_offset() - next {
+                if header.base_offset != next || i64::from(header.record_count) != header.next_offset() - next
+                {
                     break;
                 }
                 next = header.next_offset();
@@ -216,19 +232,27 @@ impl WriteBack {
         }
         if batches.is_empty() {
             partition.set_written_back(i64::MAX);
-            return Err(Problem::Stopped(format!("offset {next} was deleted or compacted before it was written back")));
+            return Err(Problem::Stopped(format!(
+                "offset {next} was deleted or compacted before it was written back"
+            )));
         }
         Ok(batches)
     }
 
-    async fn look_up_coordinator_epochs(&self, connection: &Connection, queues: &mut [Queue]) -> Result<(), Error> {
+    async fn look_up_coordinator_epochs(
+        &self,
+        connection: &Connection,
+        queues: &mut [Queue],
+    ) -> Result<(), Error> {
         let has_marker = |queue: &Queue| queue.batches.iter().any(|it| it.header().is_control());
-        let wanted = queues.iter().filter(|it| has_marker(it)).map(|it| (&it.assigned, it.assigned.partition.index()));
+        let wanted =
+            queues.iter().filter(|it| has_marker(it)).map(|it| (&it.assigned, it.assigned.partition.index()));
         let topics = by_topic(wanted, |name, partition_indexes| TopicRequest { name, partition_indexes });
         if topics.is_empty() {
             return Ok(());
         }
-        let (response, mut found) = (connection.send(DescribeProducersRequest { topics }).await?, Found::default());
+        let (response, mut found) =
+            (connection.send(DescribeProducersRequest { topics }).await?, Found::default());
         for topic in &response.topics {
             for it in &topic.partitions {
                 found.add(&topic.name, it.partition_index, it.error_code, &it.active_producers);
@@ -236,7 +260,8 @@ impl WriteBack {
         }
         for Queue { assigned, batches, coordinator_epochs } in queues.iter_mut().filter(|it| has_marker(it)) {
             match found.take(assigned) {
-                Ok(producers) => coordinator_epochs.extend(producers.iter().map(|it| (it.producer_id, it.coordinator_epoch))),
+                Ok(producers) => coordinator_epochs
+                    .extend(producers.iter().map(|it| (it.producer_id, it.coordinator_epoch))),
                 Err(code) => self.note_result(assigned, batches, Err(code)),
             }
         }
@@ -248,14 +273,30 @@ impl WriteBack {
         let lengths: Vec<usize> = queues.iter().map(Queue::pipeline_length).collect();
         let mut pending = Vec::new();
         for depth in 0..lengths.iter().copied().max().unwrap_or(0) {
-            let batches = || queues.iter().zip(&lengths).filter(|(_, length)| depth < **length).map(|(it, _)| (&it.assigned, &it.batches[depth]));
-            let entries = batches().map(|(it, batch)| (it, PartitionProduceData { index: it.partition.index(), records: Some(as_produced(batch)) }));
-            pending.push(connection.send(ProduceRequest {
-                transactional_id: batches().any(|(_, it)| it.header().is_transactional()).then(|| Str::from_static(TRANSACTIONAL_ID)),
-                acks: 1,
-                timeout_ms: 0,
-                topic_data: by_topic(entries, |name, partition_data| TopicProduceData { name, partition_data, ..Default::default() }),
-            }));
+            let batches = || {
+                queues
+                    .iter()
+                    .zip(&lengths)
+                    .filter(|(_, length)| depth < **length)
+                    .map(|(it, _)| (&it.assigned, &it.batches[depth]))
+            };
+            let entries = batches().map(|(it, batch)| {
+                (it, PartitionProduceData { index: it.partition.index(), records: Some(as_produced(batch)) })
+            });
+            pending.push(
+                connection.send(ProduceRequest {
+                    transactional_id: batches()
+                        .any(|(_, it)| it.header().is_transactional())
+                        .then(|| Str::from_static(TRANSACTIONAL_ID)),
+                    acks: 1,
+                    timeout_ms: 0,
+                    topic_data: by_topic(entries, |name, partition_data| TopicProduceData {
+                        name,
+                        partition_data,
+                        ..Default::default()
+                    }),
+                }),
+            );
         }
         for (depth, response) in pending.into_iter().enumerate() {
             let (response, mut found) = (response.await?, Found::default());
@@ -264,7 +305,9 @@ impl WriteBack {
                     found.add(&topic.name, it.index, it.error_code, Some(it.base_offset));
                 }
             }
-            for (Queue { assigned, batches, .. }, _) in queues.iter_mut().zip(&lengths).filter(|(_, it)| depth < **it) {
+            for (Queue { assigned, batches, .. }, _) in
+                queues.iter_mut().zip(&lengths).filter(|(_, it)| depth < **it)
+            {
                 self.note_result(assigned, batches, found.take(assigned));
             }
         }
@@ -280,7 +323,9 @@ impl WriteBack {
             let (id, epoch) = (batch.header().producer_id, batch.header().producer_epoch);
             let coordinator_epoch = coordinator_epochs.get(&id).map_or(0, |it| 0.max(*it));
             match MarkerOutcome::of(batch) {
-                Some(it) => by_marker.entry((id, epoch, it.commits, coordinator_epoch)).or_default().push(index),
+                Some(it) => {
+                    by_marker.entry((id, epoch, it.commits, coordinator_epoch)).or_default().push(index)
+                }
                 None => self.note_result(assigned, batches, Err(ErrorCode::INVALID_RECORD)),
             }
         }
@@ -288,39 +333,62 @@ impl WriteBack {
         for ((producer_id, producer_epoch, transaction_result, coordinator_epoch), indexes) in by_marker {
             if markers.last().is_none_or(|it| it.producer_id != producer_id) {
                 indexes.iter().for_each(|index| sent[*index] = true);
-                let entries = indexes.iter().map(|index| &queues[*index].assigned).map(|it| (it, it.partition.index()));
-                let topics = by_topic(entries, |name, partition_indexes| WritableTxnMarkerTopic { name, partition_indexes });
-                markers.push(WritableTxnMarker { producer_id, producer_epoch, transaction_result, topics, coordinator_epoch, ..Default::default() });
+                let entries =
+                    indexes.iter().map(|index| &queues[*index].assigned).map(|it| (it, it.partition.index()));
+                let topics = by_topic(entries, |name, partition_indexes| WritableTxnMarkerTopic {
+                    name,
+                    partition_indexes,
+                });
+                markers.push(WritableTxnMarker {
+                    producer_id,
+                    producer_epoch,
+                    transaction_result,
+                    topics,
+                    coordinator_epoch,
+                    ..Default::default()
+                });
             }
         }
         if markers.is_empty() {
             return Ok(());
         }
-        let (response, mut found) = (connection.send(WriteTxnMarkersRequest { markers }).await?, Found::default());
+        let (response, mut found) =
+            (connection.send(WriteTxnMarkersRequest { markers }).await?, Found::default());
         for topic in response.markers.iter().flat_map(|it| &it.topics) {
             for it in &topic.partitions {
                 found.add(&topic.name, it.partition_index, it.error_code, None);
             }
         }
-        for (Queue { assigned, batches, .. }, _) in queues.iter_mut().zip(sent).filter(|(_, is_sent)| *is_sent) {
+        for (Queue { assigned, batches, .. }, _) in
+            queues.iter_mut().zip(sent).filter(|(_, is_sent)| *is_sent)
+        {
             self.note_result(assigned, batches, found.take(assigned));
         }
         Ok(())
     }
 
     /// Applies the result for a queue's first batch, which is its offset unless it is a marker. A failure empties the queue.
-    fn note_result(&self, assigned: &Assigned, batches: &mut VecDeque<Batch>, result: Result<Option<i64>, ErrorCode>) {
+    fn note_result(
+        &self,
+        assigned: &Assigned,
+        batches: &mut VecDeque<Batch>,
+        result: Result<Option<i64>, ErrorCode>,
+    ) {
         let Some(batch) = batches.pop_front() else { return };
         let header = batch.header();
         match result {
-            Ok(Some(offset)) if offset != header.base_offset => note_stray_write(assigned, header.base_offset),
+            Ok(Some(offset)) if offset != header.base_offset => {
+                note_stray_write(assigned, header.base_offset)
+            }
             Ok(_) => {
                 let mut progress = assigned.progress.lock();
                 progress.written_end = header.next_offset();
                 return progress.clear_problem();
             }
             Err(code @ (ErrorCode::INVALID_TXN_STATE | ErrorCode::INVALID_PRODUCER_ID_MAPPING)) => {
-                let reason = format!("the source returned {code}; set transaction.partition.verification.enable=false there");
+                let reason = format!(
+                    "the source returned {code}; set transaction.partition.verification.enable=false there"
+                );
                 self.link.back_off(assigned, Problem::Stopped(reason));
             }
             Err(code) => self.link.back_off(assigned, code.into()),
@@ -341,7 +409,9 @@ fn as_produced(batch: &Batch) -> bytes::Bytes {
 }
 
 fn note_stray_write(assigned: &Assigned, offset: i64) {
-    let reason = format!("the source has another record at offset {offset} than this cluster; a client may still write to it");
+    let reason = format!(
+        "the source has another record at offset {offset} than this cluster; a client may still write to it"
+    );
     tracing::error!(partition = %assigned.partition, "{reason}");
     let mut progress = assigned.progress.lock();
     (progress.compared, progress.source_end, progress.stray_write) = (None, None, Some(reason));
