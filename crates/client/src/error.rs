@@ -104,6 +104,9 @@ fn explain(code: jute::ErrorCode) -> &'static str {
         Code::NoChildrenForEphemerals => "an ephemeral znode cannot have children",
         Code::BadArguments => "invalid path or arguments",
         Code::InvalidAcl => "invalid ACL; the `auth` scheme requires an authenticated session",
+        Code::NotReadOnly => {
+            "the server is read-only: it has no quorum, or a linked cluster is the active one"
+        }
         Code::QuotaExceeded => "quota exceeded",
         Code::Unimplemented => {
             "the operation is unsupported or disabled on the server (TTL znodes require extendedTypesEnabled=true)"

@@ -9,6 +9,7 @@
 //! - `members/`: the membership as ZooKeeper clients see it
 //! - `tasks/`: threads and tasks
 //! - `timeline/`: new numbers after a restore or a recovery
+//! - `link/`: the state and the log reads of a cluster link
 //! - the other files: the public API
 //!
 //! A file may import from its own item, from those above it and from `config.rs`. Each lock belongs to one
@@ -34,6 +35,7 @@ mod ensemble;
 mod follower_counts;
 mod forced_quorum;
 mod level;
+pub mod link;
 mod log;
 mod member_levels;
 mod members;

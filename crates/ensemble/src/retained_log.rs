@@ -306,11 +306,11 @@ impl<'a> RetainedLog<'a> {
             for batch in batches {
                 let batch = batch.map_err(|_| corrupt(next))?;
                 // The CRC does not cover the base offset.
-                let start = batch.header().base_offset;
+                let start = batch.start_offset();
                 if !(0..=next).contains(&start) || previous_end.is_some_and(|end| end != start) {
                     return Err(corrupt(next).into());
                 }
-                if start == next {
+                if batch.header().base_offset >= next {
                     visit(&batch)?;
                 }
                 // A newly opened archived segment is read from its start, which may be before `next`.
@@ -350,8 +350,10 @@ impl<'a> RetainedLog<'a> {
         let chunk = chunks
             .next()
             .map_err(|error| invalid(format!("the log is corrupt at offset {offset}: {error}")))?;
+        // A segment before a jump ends early. The caller verifies that the next one begins with the jump.
+        let Some(chunk) = chunk else { return self.read_chunk(end, segment) };
         *segment = Some((chunks, end));
-        Ok(chunk.unwrap_or_default())
+        Ok(chunk)
     }
 
     /// Fails if the read should end.

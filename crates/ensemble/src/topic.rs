@@ -119,8 +119,22 @@ impl ZnodeTopic {
         }
         let max_bytes = max_bytes.min(SCAN_BYTES_MAX);
         let mut read = self.read_below(high_watermark, offset, max_bytes, at_least_one)?;
+        if let Some(shown) = self.filter(auth, &read.chunks, told_from)? {
+            read.chunks = shown;
+        }
+        Ok(read)
+    }
+
+    /// What a client may see of the first of some batches; `None` if it may see all of them unchanged.
+    pub(crate) fn filter(
+        &self,
+        auth: &[AuthId],
+        chunks: &[Bytes],
+        told_from: i64,
+    ) -> Result<Option<Vec<Bytes>>, ZnodeReadError> {
+        let core = &self.ensemble.core;
         let failed = |fault: crate::log::RecordFault| ZnodeReadError::Failed(fault.to_string());
-        let mut view = View::new(&read.chunks, auth, options, told_from);
+        let mut view = View::new(chunks, auth, &core.config.tree, told_from);
         // The tree is locked for one batch at a time.
         while let Some(batch) = view.next_batch().map_err(failed)? {
             let (living, restricted_below) = {
@@ -135,10 +149,7 @@ impl ZnodeTopic {
             }
             view.advance(&batch, &living, &last_acls).map_err(failed)?;
         }
-        if let Some(shown) = view.finish().map_err(failed)? {
-            read.chunks = shown;
-        }
-        Ok(read)
+        view.finish().map_err(failed)
     }
 
     fn read_below(

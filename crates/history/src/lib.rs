@@ -7,13 +7,14 @@
 //! never written. `access` has the permission rules.
 //!
 //! [`Znodes`] is a copy of a whole tree, independent of any file format. [`Restore`] computes the writes that turn
-//! the tree of a running cluster into such a copy.
+//! the tree of a running cluster into such a copy. [`link`] serves the standby of a cluster link.
 mod access;
 mod accident;
 mod apply;
 mod changes;
 mod counters;
 mod error;
+pub mod link;
 mod plan;
 mod query;
 mod reads;
@@ -26,6 +27,6 @@ mod undo;
 pub mod znodes;
 
 pub use error::utc;
-pub use restore::Restore;
+pub use restore::{Restore, mode_of};
 pub use service::History;
 pub use znodes::Znodes;

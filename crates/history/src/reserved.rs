@@ -15,13 +15,16 @@ pub(crate) struct Reserved {
 
 impl Reserved {
     pub(crate) fn of(tree: &Tree) -> Reserved {
-        let chroot = match tree.get(&layout::topic_path(ZNODES_TOPIC)) {
+        Reserved::below(&Reserved::chroot_of(tree))
+    }
+
+    pub(crate) fn chroot_of(tree: &Tree) -> Option<Chroot> {
+        match tree.get(&layout::topic_path(ZNODES_TOPIC)) {
             Some(_) => Some(Chroot::default()),
             None => tree
                 .get(&format!("{ZOOKEEPER}/kafka"))
                 .and_then(|node| Chroot::parse(str::from_utf8(node.data()?).ok()?)),
-        };
-        Reserved::below(&chroot)
+        }
     }
 
     /// For Kafka clusters with these chroots.

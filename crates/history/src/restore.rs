@@ -214,7 +214,7 @@ fn acl_of(node: &Znode) -> AclList {
 }
 
 /// The mode and TTL that recreate a znode.
-pub(crate) fn mode_of(owner: Owner) -> (CreateMode, Option<i64>) {
+pub fn mode_of(owner: Owner) -> (CreateMode, Option<i64>) {
     match owner {
         Owner::Container => (CreateMode::Container, None),
         Owner::Ttl(ttl_ms) => (CreateMode::Ttl, Some(ttl_ms)),

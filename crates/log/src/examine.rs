@@ -202,6 +202,13 @@ fn load_epochs(options: &LogOptions) -> Result<LeaderEpochs, LogError> {
     LeaderEpochs::decode(&text).map_err(|reason| LogError::bad_file(&path, reason))
 }
 
+/// Where the previous segment must end in a log without gaps.
+fn start_of(segment: &Segment) -> Result<i64, LogError> {
+    let first = segment.intact_batch_at(0, segment.base_offset, segment.length()?)?;
+    let first = first.filter(|batch| batch.header().base_offset == segment.base_offset);
+    Ok(first.map_or(segment.base_offset, |batch| batch.start_offset()))
+}
+
 impl Examined {
     /// The first offset that can be read without a gap up to the end.
     pub fn start_offset(&self) -> i64 {
@@ -382,8 +389,9 @@ impl Examined {
                 }
                 continue;
             }
+            let start = if gapless { start_of(segment)? } else { segment.base_offset };
             if let Some((position, due)) = before.filter(|(_, due)| {
-                *due != segment.base_offset && (gapless || self.is_lost_tail(&segments[index - 1], *due))
+                *due != start && (gapless || self.is_lost_tail(&segments[index - 1], *due))
             }) {
                 let reason = format!("the next segment begins at offset {}", segment.base_offset);
                 let file = segments[index - 1].path().to_owned();
@@ -464,7 +472,9 @@ impl Examined {
             let end = (checked.position, checked.next_offset);
             let Some(reason) = checked.broken else { return Ok(end) };
             // Zeros are pre-written space. A segment other than the last can still have them after a power loss.
-            if next_base.is_none_or(|next| next == checked.next_offset)
+            let next = next_base.filter(|_| gapless).and_then(|base| self.segments.get(&base));
+            let next_start = next.map(|next| start_of(next)).transpose()?.or(next_base);
+            if next_start.is_none_or(|next| next == checked.next_offset)
                 && segment.is_zero_from(checked.position)?
             {
                 return Ok(end);

@@ -31,6 +31,7 @@ pub mod id;
 pub mod identity;
 mod index;
 mod integrity;
+mod jump;
 mod load;
 mod lz4_reader;
 mod marker;

@@ -567,7 +567,9 @@ impl Log {
         while let Some(first) = rest.first() {
             let mut active = self.active();
             if self.must_roll(&active, writer, config, first).map_err(|error| self.fail(error))? {
-                active = self.roll_to(writer, config, first.header().base_offset)?;
+                let base_offset = first.header().base_offset;
+                active =
+                    self.start_segment(writer, config, base_offset, first.start_offset() < base_offset)?;
                 rolled = true;
             }
             let count = fitting(&active, writer, config, rest).map_err(|error| self.fail(error))?;
@@ -667,9 +669,21 @@ impl Log {
         config: &LogConfig,
         base_offset: i64,
     ) -> Result<Arc<Segment>, LogError> {
+        self.start_segment(writer, config, base_offset, false)
+    }
+
+    /// An empty segment stays before a jump, because the log may start with it.
+    fn start_segment(
+        &self,
+        writer: &mut Writer,
+        config: &LogConfig,
+        base_offset: i64,
+        is_jump: bool,
+    ) -> Result<Arc<Segment>, LogError> {
         let old = self.active();
+        let replaces_old = old.size() == 0 && !is_jump;
         if base_offset > self.log_end_offset() {
-            match old.size() == 0 && self.segments.read().len() == 1 {
+            match replaces_old && self.segments.read().len() == 1 {
                 true => self.allow_start_at(writer, base_offset)?,
                 false => self.allow_gaps_below(writer, base_offset)?,
             }
@@ -685,13 +699,13 @@ impl Log {
         let fresh = prepare().map_err(|error| self.undo_roll(writer, base_offset, error))?;
         {
             let mut segments = self.segments.write();
-            if old.size() == 0 {
+            if replaces_old {
                 // Replace an empty segment, which would otherwise keep its base offset forever.
                 segments.remove(&old.base_offset);
             }
             segments.insert(base_offset, fresh.clone());
         }
-        if old.size() == 0 {
+        if replaces_old {
             self.rename_segment_for_deletion(writer, &old, config).map_err(|error| self.fail(error))?;
         }
         writer.jitter_ms = self.draw_jitter(config);

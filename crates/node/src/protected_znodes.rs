@@ -38,8 +38,10 @@ fn is_candidate(name: &str) -> bool {
             | "kafka-acl-extended-changes"
             | "latest_producer_id_block"
             | "levels"
+            | "link"
             | "log_dir_event_notification"
             | "migration"
+            | "read-only"
             | "timeline"
             | "users"
             | QUOTA_LIMITS
@@ -50,7 +52,14 @@ fn is_candidate(name: &str) -> bool {
 #[cold]
 #[inline(never)]
 fn is_protected_path(tree: &Tree, path: &str) -> bool {
-    if [ensemble::LEVELS_ZNODE, ensemble::TIMELINE_ZNODE, ensemble::MIGRATION_ZNODE].contains(&path) {
+    if [
+        ensemble::LEVELS_ZNODE,
+        ensemble::TIMELINE_ZNODE,
+        ensemble::MIGRATION_ZNODE,
+        ensemble::link::STATE_ZNODE,
+    ]
+    .contains(&path)
+    {
         return true;
     }
     let Ok(Some(chroot)) = recorded_kafka_chroot(tree) else { return false };
@@ -58,9 +67,10 @@ fn is_protected_path(tree: &Tree, path: &str) -> bool {
         let znode = tree.get(&chroot.full(path));
         znode.is_some_and(|it| !tree::permits(it.acl(), &[], Perms::CREATE, &Options::default()))
     };
-    // SASL restricts the credentials even without an authorizer. The other two paths decide where nodes look for
-    // all metadata, including the credentials.
+    // SASL restricts the credentials even without an authorizer. Two other paths decide where nodes look for all
+    // metadata, including the credentials, and one is the fence of a cluster link.
     if path == chroot.full(layout::USERS)
+        || path == tree::READ_ONLY
         || path == KAFKA_CHROOT_ZNODE
         || path == layout::topic_path(ZNODES_TOPIC)
     {

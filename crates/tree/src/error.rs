@@ -46,6 +46,9 @@ pub enum TreeError {
     /// -118: the session is attached to another server.
     #[error("the session has moved to another server")]
     SessionMoved,
+    /// -119: another cluster orders the tree's writes.
+    #[error("the znodes are read-only because of a cluster link; write to the active cluster")]
+    NotReadOnly,
     /// -120: an ephemeral node was requested without a global session.
     #[error("a local session cannot own an ephemeral znode (localSessionsUpgradingEnabled)")]
     EphemeralOnLocalSession,
@@ -56,7 +59,7 @@ pub enum TreeError {
 
 impl TreeError {
     /// All of them.
-    const ALL: [TreeError; 15] = [
+    const ALL: [TreeError; 16] = [
         TreeError::RuntimeInconsistency,
         TreeError::MarshallingError,
         TreeError::Unimplemented,
@@ -70,6 +73,7 @@ impl TreeError {
         TreeError::SessionExpired,
         TreeError::InvalidAcl,
         TreeError::SessionMoved,
+        TreeError::NotReadOnly,
         TreeError::EphemeralOnLocalSession,
         TreeError::QuotaExceeded,
     ];
@@ -95,6 +99,7 @@ impl TreeError {
             TreeError::SessionExpired => -112,
             TreeError::InvalidAcl => -114,
             TreeError::SessionMoved => -118,
+            TreeError::NotReadOnly => -119,
             TreeError::EphemeralOnLocalSession => -120,
             TreeError::QuotaExceeded => -125,
         }

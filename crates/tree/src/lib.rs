@@ -40,7 +40,7 @@ pub use digest::Digest;
 pub use error::{Inconsistency, InconsistencyReason, Refused, RestoreError, TreeError};
 pub use ids::{SessionId, Zxid};
 pub use owner::{CreateMode, Owner, TTL_MS_MAX};
-pub use path::{CONFIG, is_valid as is_valid_path, unlisted_root};
+pub use path::{CONFIG, READ_ONLY, is_valid as is_valid_path, unlisted_root};
 pub use pending::Pending;
 pub use prepare::{CONFIG_VERSION, COUNTER_PERMS, REMOVED_ZNODES_MAX, prepare};
 pub use quota::{NamespaceQuota, Usage, quotas_by_namespace};

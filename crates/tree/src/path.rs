@@ -10,10 +10,12 @@ pub(crate) const ZOOKEEPER: &str = "/zookeeper";
 pub(crate) const QUOTA: &str = "/zookeeper/quota";
 /// Where the ensemble's configuration is kept.
 pub const CONFIG: &str = "/zookeeper/config";
+/// While this znode exists, clients can write only below the paths in its data, one per line. A cluster link maintains it.
+pub const READ_ONLY: &str = "/zookeeper/read-only";
 
 /// The children that Zoolog adds to `/zookeeper`. They are readable by path, but neither listed nor counted,
 /// because ZooKeeper's tools expect only `config` and `quota`.
-pub(crate) const UNLISTED: [&str; 4] = ["kafka", "levels", "migration", "timeline"];
+pub(crate) const UNLISTED: [&str; 6] = ["kafka", "levels", "link", "migration", "read-only", "timeline"];
 
 /// The unlisted child of `/zookeeper` that is or contains `path`.
 pub fn unlisted_root(path: &str) -> Option<&str> {

@@ -185,6 +185,8 @@ pub struct Pending {
     undo: Vec<Undo>,
     /// Whether an in-flight transaction may set a quota, which the tree does not show yet.
     quota_in_flight: bool,
+    /// Whether an in-flight transaction may make the tree read-only.
+    link_write_in_flight: bool,
 }
 
 impl Pending {
@@ -205,7 +207,7 @@ impl Pending {
             self.drop_applied(zxid, &touched);
         }
         if self.is_empty() {
-            self.quota_in_flight = false;
+            (self.quota_in_flight, self.link_write_in_flight) = (false, false);
         }
     }
 
@@ -272,6 +274,14 @@ impl Pending {
     /// Whether any quota may be set.
     pub(crate) fn may_have_quota(&self, tree: &Tree) -> bool {
         tree.limits() > 0 || self.quota_in_flight
+    }
+
+    pub(crate) fn may_be_read_only(&self, tree: &Tree) -> bool {
+        tree.has_read_only_marker | self.link_write_in_flight
+    }
+
+    pub(crate) fn note_link_write(&mut self) {
+        self.link_write_in_flight = true;
     }
 
     pub(crate) fn note_quota(&mut self) {

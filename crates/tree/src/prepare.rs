@@ -5,6 +5,7 @@
 //! transaction will have.
 
 mod extensions;
+mod link;
 
 pub use extensions::REMOVED_ZNODES_MAX;
 
@@ -90,7 +91,11 @@ struct Draft<'a> {
 impl Draft<'_> {
     fn request(&mut self, request: &Request) -> Result<(), Refused> {
         let alone = |error: TreeError| Refused { error, index: 0 };
+        if self.pending.may_be_read_only(self.tree) {
+            self.check_read_only(request)?;
+        }
         match request {
+            Request::Link { ops, .. } => self.link(ops),
             Request::Op(Op::Check { .. }) => Err(alone(TreeError::Unimplemented)),
             Request::Op(op) => self.op(op).map_err(alone),
             Request::Multi(ops) => {
@@ -363,17 +368,22 @@ impl Draft<'_> {
         self.check_session()?;
         path::validate(path)?;
         let acl = self.expand(acl)?;
-        let mut node = self.node(path)?;
+        let node = self.node(path)?;
         self.check_acl(&node.acl, Perms::ADMIN)?;
         check_version(node.aversion, version)?;
-        node.aversion = next_version(node.aversion);
+        let aversion = next_version(node.aversion);
+        Ok(self.replace_acl(path, node, acl, aversion))
+    }
+
+    fn replace_acl(&mut self, path: &ZnodePath, mut node: NodeState, acl: AclList, aversion: i32) -> Planned {
+        node.aversion = aversion;
         let before = std::mem::replace(&mut node.acl, acl.clone());
         self.acls.push((self.changes.len(), before));
         let data = self.data_of(path, &node);
         let change =
             Change::SetAcl { path: path.clone(), acl, aversion: node.aversion, data, mzxid: node.mzxid };
         self.pending.put_node(self.context.zxid, path.clone(), Some(node));
-        Ok(Planned::SetAcl(self.push(change)))
+        Planned::SetAcl(self.push(change))
     }
 
     fn raise_counters(

@@ -103,6 +103,16 @@ pub enum Request {
         /// The lowest version. The version is the transaction's id, unless this or the previous version is higher.
         version_min: i64,
     },
+    /// A multi of a cluster link, which repeats what the source has accepted. No client can send it, and it has no results.
+    ///
+    /// ACLs are not validated. Creating an ephemeral znode only advances the parent's sequence counter, and changes of a missing znode
+    /// are ignored. The `version` of `SetAcl` and of `RaiseCounters` is the new version.
+    Link {
+        /// The operations.
+        ops: Vec<Op>,
+        /// The log first jumps past this zxid, if it is not there yet.
+        after: Zxid,
+    },
 }
 
 /// A node to create.

@@ -99,6 +99,8 @@ pub struct Tree {
     zookeeper: NodeId,
     /// Its children without those in [`path::UNLISTED`].
     listed_in_zookeeper: Vec<NodeId>,
+    /// Whether [`path::READ_ONLY`] exists.
+    pub(crate) has_read_only_marker: bool,
     /// The parent of the last changed node. The next change is usually to a sibling, whose lookup this saves.
     last_parent: Option<(ZnodePath, NodeId)>,
     pub(crate) acls: AclTable,
@@ -129,6 +131,7 @@ impl Tree {
             root: None,
             zookeeper: NO_NODE,
             listed_in_zookeeper: Vec::new(),
+            has_read_only_marker: false,
             last_parent: None,
             acls: AclTable::new(),
             sessions: DenseMap::new(),
@@ -311,6 +314,7 @@ impl Tree {
             self.slab.link(parent, id);
             if parent == self.zookeeper {
                 self.listed_in_zookeeper.extend((!path::UNLISTED.contains(&name)).then_some(id));
+                self.has_read_only_marker |= name == &path::READ_ONLY[path::ZOOKEEPER.len() + 1..];
             } else if Some(parent) == self.root && name == &path::ZOOKEEPER[1..] {
                 self.zookeeper = id;
             }
@@ -364,6 +368,7 @@ impl Tree {
         self.last_parent.take_if(|(_, last)| *last == id);
         if parent == self.zookeeper {
             self.listed_in_zookeeper.retain(|child| *child != id);
+            self.has_read_only_marker &= path != path::READ_ONLY;
         }
         self.acls.release(acl);
         self.slab.unlink(parent, id);

@@ -91,6 +91,10 @@ pub struct TreeStatus {
     pub lag_ms: i64,
     /// Why the znodes are not copied.
     pub stopped: Option<String>,
+    /// False until a full copy has finished. The znodes are then not a state that the source ever had.
+    pub is_complete: bool,
+    /// Where the znodes were saved that the source's have replaced.
+    pub set_aside: Option<String>,
 }
 
 /// A client that uses the source without going through this cluster.

@@ -90,7 +90,7 @@ impl ApplyQueue {
             }
             // Data can also be corrupted on disk while the node runs. The next startup truncates the log here and fetches it
             // again.
-            if !batch.crc_is_valid() || batch.header().base_offset != end {
+            if !batch.crc_is_valid() || batch.start_offset() != end {
                 return Err(format!(
                     "__znodes is corrupt at offset {end}: the batch has a wrong checksum or offset"
                 ));
@@ -114,7 +114,7 @@ impl ApplyQueue {
         };
         let header = batch.header();
         self.decoded.push(Logged {
-            start: header.base_offset,
+            start: batch.start_offset(),
             end: header.next_offset(),
             epoch: header.partition_leader_epoch,
             content,

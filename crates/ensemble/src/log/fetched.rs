@@ -36,8 +36,7 @@ impl Fetched {
         while taken.len() < max
             && let Some(batch) = self.batches.front()
         {
-            let header = batch.header();
-            let (base, end) = (header.base_offset, header.next_offset());
+            let (base, end) = (batch.start_offset(), batch.header().next_offset());
             if base > next || end > to {
                 break;
             }
@@ -53,7 +52,7 @@ impl Fetched {
 
     /// The base offset of the first cached batch. Earlier batches are only in the log.
     pub(crate) fn begins_at(&self) -> Option<i64> {
-        self.batches.front().map(|batch| batch.header().base_offset)
+        self.batches.front().map(Batch::start_offset)
     }
 
     /// Clears the cache after the log was truncated or replaced.

@@ -40,7 +40,7 @@ impl ZnodeLog {
     }
 
     /// The batch that contains an offset, if the log has an intact one.
-    fn batch_at(&self, offset: i64) -> Option<Batch> {
+    pub(super) fn batch_at(&self, offset: i64) -> Option<Batch> {
         if !(LogView::start(self).offset..self.end()).contains(&offset) {
             return None;
         }

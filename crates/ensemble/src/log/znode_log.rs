@@ -486,6 +486,11 @@ impl ZnodeLog {
         self.snapshots.read().last().cloned()
     }
 
+    /// The retained snapshot that ends at an offset.
+    pub(crate) fn snapshot_file(&self, end: i64) -> Option<Arc<SnapshotFile>> {
+        self.snapshots.read().iter().find(|file| file.end.offset == end).cloned()
+    }
+
     /// The newest snapshot's end.
     pub(crate) fn newest_snapshot(&self) -> Option<LogOffset> {
         self.snapshots.read().last().map(|snapshot| snapshot.end)
@@ -692,6 +697,11 @@ impl LogView for ZnodeLog {
 
     fn end_offset_for_epoch(&self, epoch: i32) -> LogOffset {
         match self.log.end_offset_for_epoch(epoch) {
+            // If the log begins with a jump, its first epoch includes the skipped offsets.
+            (found, offset) if found >= 0 && offset < self.end() => LogOffset::new(
+                self.batch_at(offset).map_or(offset, |it| it.start_offset().min(offset)),
+                found,
+            ),
             (found, offset) if found >= 0 => LogOffset::new(offset, found),
             _ => LogView::start(self),
         }

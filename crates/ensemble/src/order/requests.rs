@@ -66,7 +66,7 @@ impl LeaderRequest {
         let LeaderRequest::Write { auth, request, .. } = self else { return FIXED };
         let request = match request {
             Request::Op(one) => op(one),
-            Request::Multi(ops) => ops.iter().map(op).sum(),
+            Request::Multi(ops) | Request::Link { ops, .. } => ops.iter().map(op).sum(),
             _ => FIXED,
         };
         auth.iter().map(AuthId::size).sum::<usize>() + request
@@ -104,6 +104,8 @@ const CLOSE_SESSION: i8 = 3;
 const SYNC: i8 = 4;
 const ATTACH: i8 = 5;
 const RENEW_SESSION: i8 = 6;
+/// From cluster level 4 on. It has no session, and that field carries the zxid to jump past.
+const WRITE_LINK: i8 = 7;
 
 const CREATE: i8 = 0;
 const DELETE: i8 = 1;
@@ -168,6 +170,10 @@ fn encode_leader_request(leader_request: &LeaderRequest, texts: &mut BytesMut) -
                 }
                 Request::Multi(ops) => {
                     wire.kind = WRITE_MULTI;
+                    wire.ops = ops.iter().map(|op| encode_op(op, texts)).collect();
+                }
+                Request::Link { ops, after } => {
+                    (wire.kind, wire.session) = (WRITE_LINK, after.0);
                     wire.ops = ops.iter().map(|op| encode_op(op, texts)).collect();
                 }
                 Request::OpenSession { id, timeout_ms, password_sha256 } => {
@@ -252,12 +258,15 @@ fn decode_leader_request(wire: &mut ForwardedWrite, auth: &Identities) -> Option
             return Some(LeaderRequest::Attach { session: session?, password_sha256 });
         }
         WRITE_OP => (session, Request::Op(decode_op(wire.ops.first_mut()?)?)),
-        WRITE_MULTI => {
+        WRITE_MULTI | WRITE_LINK => {
             let mut ops = Vec::with_capacity(wire.ops.len());
             for op in &mut wire.ops {
                 ops.push(decode_op(op)?);
             }
-            (session, Request::Multi(ops))
+            match wire.kind {
+                WRITE_MULTI => (session, Request::Multi(ops)),
+                _ => (None, Request::Link { ops, after: Zxid(wire.session) }),
+            }
         }
         OPEN_SESSION => {
             let password_sha256 = digest(&wire.password_digest)?;
@@ -519,6 +528,7 @@ mod tests {
             LeaderRequest::Attach { session: SessionId(5), password_sha256: digest },
             write(session, Request::Multi((0..9).map(op).collect())),
             write(session, Request::Op(op(0))),
+            write(None, Request::Link { ops: vec![op(0), op(7)], after: Zxid(1 << 50) }),
             write(None, Request::OpenSession { id: SessionId(6), timeout_ms: 4000, password_sha256: digest }),
             write(None, Request::RenewSession { id: SessionId(6), timeout_ms: 5000 }),
             write(None, Request::CloseSession { id: SessionId(6) }),

@@ -228,12 +228,42 @@ impl Sequencer {
             zxid: Zxid(self.next_offset),
             options: requester.options,
         };
+        if let Request::Link { after, .. } = request {
+            return self.decide_link(tree, context, request, *after, epoch);
+        }
         match tree::prepare(tree, &mut self.pending, &context, request) {
             Err(refused) => Decision::Reply(Err(Refusal::Tree(refused))),
             Ok(prepared) if prepared.txn.changes.is_empty() => {
                 Decision::Reply(Ok(results_of(&prepared.plan, &prepared.txn, &[])))
             }
             Ok(prepared) => Decision::Txn(epoch, prepared),
+        }
+    }
+
+    /// Validates a write of a cluster link. If its zxid must jump, the jump is queued as soon as the write is accepted.
+    #[cold]
+    fn decide_link(
+        &mut self,
+        tree: &Tree,
+        context: Context<'_>,
+        request: &Request,
+        after: Zxid,
+        epoch: i32,
+    ) -> Decision {
+        let jump =
+            (after >= context.zxid).then(|| Batch::jump(self.next_offset, after.0, epoch, context.time_ms));
+        let Ok(jump) = jump.transpose() else { return Decision::Reply(Err(Refusal::NotServing)) };
+        let zxid = jump.as_ref().map_or(context.zxid, |jump| Zxid(jump.header().next_offset()));
+        // The source has applied its own settings and quotas.
+        let options = Options { extended_types: true, ..Options::default() };
+        match tree::prepare(tree, &mut self.pending, &Context { zxid, options: &options, ..context }, request)
+        {
+            Err(refused) => Decision::Reply(Err(Refusal::Tree(refused))),
+            Ok(prepared) if prepared.txn.changes.is_empty() => Decision::Reply(Ok(Vec::new())),
+            Ok(prepared) => {
+                self.queue.extend(jump);
+                Decision::Txn(epoch, prepared)
+            }
         }
     }
 

@@ -418,8 +418,7 @@ fn whole_batches(records: &Records) -> Option<Vec<Batch>> {
 
 fn range_of(batches: &[Batch]) -> Option<RecordRange> {
     let (first, last) = (batches.first()?, batches.last()?);
-    let range =
-        RecordRange { base_offset: first.header().base_offset, end_offset: last.header().next_offset() };
+    let range = RecordRange { base_offset: first.start_offset(), end_offset: last.header().next_offset() };
     (range.base_offset < range.end_offset).then_some(range)
 }
 

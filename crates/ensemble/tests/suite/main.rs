@@ -3,6 +3,7 @@ mod cluster;
 mod crowd;
 mod damage;
 mod faults;
+mod link;
 mod members;
 mod network;
 mod node;

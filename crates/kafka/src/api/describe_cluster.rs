@@ -11,6 +11,9 @@ use security::authorizer::AclOperation;
 const BROKERS: i8 = 1;
 
 pub(super) async fn handle(call: &Call<'_>, request: DescribeClusterRequest) -> DescribeClusterResponse {
+    if !request.tree_request.is_empty() {
+        return Box::pin(super::linked_tree::handle(call, &request.tree_request)).await;
+    }
     match request.endpoint_type {
         BROKERS => {}
         CONTROLLERS if is_controller_endpoint(call) => {

@@ -55,6 +55,7 @@ mod init_producer_id;
 mod join_group;
 mod leave_group;
 mod levels;
+mod linked_tree;
 mod list_config_resources;
 mod list_groups;
 mod list_offsets;

@@ -10,6 +10,7 @@ mod fixture;
 mod full_disk;
 mod histories;
 mod identity;
+mod jumps;
 mod lending;
 mod maintenance;
 mod missing_segments;

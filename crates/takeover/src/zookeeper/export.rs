@@ -62,6 +62,8 @@ pub(super) fn client_znodes(tree: &Tree) -> Znodes {
     znodes.remove_all(ensemble::LEVELS_ZNODE);
     znodes.remove_all(ensemble::TIMELINE_ZNODE);
     znodes.remove_all(ensemble::MIGRATION_ZNODE);
+    znodes.remove_all(ensemble::link::STATE_ZNODE);
+    znodes.remove_all(tree::READ_ONLY);
     znodes
 }
 

@@ -1,0 +1,114 @@
+//! Reads the snapshot and the log of `__znodes` for a standby.
+//!
+//! Invariants: a reader gets every batch unchanged or an error, and never a record that a consumer with its identities would not get.
+//! The source keeps no state for it.
+use super::{Chunk, Cursor, Position, Rejection, StoredState};
+use crate::log::{DecodeMemory, decode_txn};
+use crate::{Ensemble, Identities, ZnodeTopic};
+use bytes::Bytes;
+use log::{Batch, CheckedBatches};
+use std::time::Duration;
+use tree::{AuthId, Txn};
+
+const CHUNK_BYTES: usize = 512 << 10;
+/// How long a read waits at the end of the log.
+const WAIT: Duration = Duration::from_millis(500);
+
+/// The transaction in a batch of the log; `None` for a control batch.
+pub fn transaction_of(batch: &Batch) -> Result<Option<Txn>, String> {
+    let entry = decode_txn(batch, &mut DecodeMemory::default()).map_err(|fault| fault.to_string())?;
+    Ok(entry.map(|entry| entry.txn))
+}
+
+fn unavailable(cause: impl std::fmt::Display) -> Rejection {
+    Rejection::Unavailable(format!("the source cannot read its znode log: {cause}"))
+}
+
+impl Ensemble {
+    /// Serves [`super::TreeRequest::Read`].
+    pub async fn read_for_link(&self, auth: &Identities, cursor: Cursor) -> Result<Chunk, Rejection> {
+        if let Cursor::Log(Position { offset, .. }) = cursor {
+            let mut applied = self.core.state.subscribe();
+            if !tokio::time::timeout(WAIT, applied.wait_for(|end| *end > offset))
+                .await
+                .is_ok_and(|it| it.is_ok())
+            {
+                // Only the quorum can confirm that there is nothing newer.
+                StoredState::latest(self).await?;
+            }
+        }
+        let (ensemble, auth) = (self.clone(), auth.clone());
+        self.world()
+            .workers
+            .blocking(move || ensemble.read_chunk(&auth, cursor))
+            .await
+            .map_err(unavailable)?
+    }
+
+    fn read_chunk(&self, auth: &[AuthId], cursor: Cursor) -> Result<Chunk, Rejection> {
+        let (end, told_from, state) = {
+            let shared = self.core.state.read();
+            (shared.applied_end, shared.secrecy.told_from, StoredState::of(&shared.tree).state)
+        };
+        if state.following.is_some() {
+            return Err(Rejection::Refused(
+                "the source is itself a standby; promote it or fail over to it first".to_owned(),
+            ));
+        }
+        let (batches, next) = self.batches_at(cursor, end)?;
+        if !tree::is_super(auth) && !self.core.config.tree.skip_acl {
+            let filtered = ZnodeTopic::new(self).filter(auth, std::slice::from_ref(&batches), told_from);
+            match filtered.map_err(unavailable)? {
+                None => {}
+                Some(shown) if shown.is_empty() => return Err(unavailable("it is still indexing ACLs")),
+                Some(_) => {
+                    return Err(Rejection::Refused(
+                        "the source has znodes or ACLs that the link's user cannot read; authenticate the link as a super user".to_owned(),
+                    ));
+                }
+            }
+        }
+        let fenced_by = state.fence.filter(|it| it.is_active).map(|it| it.promotion);
+        Ok(Chunk { batches, next: Some(next), end, fenced_by, origin: state.origin, ..Chunk::default() })
+    }
+
+    fn batches_at(&self, cursor: Cursor, applied_end: i64) -> Result<(Bytes, Cursor), Rejection> {
+        let log = &self.core.log;
+        match cursor {
+            Cursor::Start => {
+                let snapshot = log.newest_snapshot().map(|it| Cursor::Snapshot { end: it.offset, offset: 0 });
+                self.batches_at(snapshot.unwrap_or(Cursor::Log(Position::default())), applied_end)
+            }
+            Cursor::Snapshot { end, offset } => {
+                let snapshot = log.snapshot_file(end).ok_or(Rejection::OutOfRange)?;
+                let now_ms = self.world().clock.monotonic_ms();
+                Ok(match snapshot.read(offset, CHUNK_BYTES, true, now_ms).map_err(unavailable)? {
+                    Some(bytes) => (bytes.clone(), Cursor::Snapshot { end, offset: end_of(bytes, offset)? }),
+                    None => (Bytes::new(), Cursor::Log(self.position_at(end))),
+                })
+            }
+            Cursor::Log(Position { offset, epoch }) => {
+                if offset > applied_end
+                    || epoch.zip(self.position_at(offset).epoch).is_some_and(|(a, b)| a != b)
+                {
+                    return Err(Rejection::Diverged);
+                }
+                let bytes =
+                    log.read_unless_archived(offset, applied_end, CHUNK_BYTES).map_err(unavailable)?;
+                let bytes = bytes.ok_or(Rejection::OutOfRange)?;
+                Ok((bytes.clone(), Cursor::Log(self.position_at(end_of(bytes, offset)?))))
+            }
+        }
+    }
+
+    fn position_at(&self, offset: i64) -> Position {
+        let start = self.core.log.epoch_history().iter().take_while(|start| start.offset < offset).last();
+        Position { offset, epoch: start.map(|start| (start.epoch, start.id)) }
+    }
+}
+
+/// The offset after the batches that were read from `offset`.
+fn end_of(bytes: Bytes, offset: i64) -> Result<i64, Rejection> {
+    CheckedBatches::new(bytes)
+        .try_fold(offset, |_, batch| Ok(batch.map_err(unavailable)?.header().next_offset()))
+}

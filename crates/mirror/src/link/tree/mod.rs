@@ -1,0 +1,295 @@
+//! Copies the znodes of a Zoolog source, and makes them writable at a promotion or a failover.
+//!
+//! `source` sends the requests, `follower` applies the log, `full_copy` replaces the tree, and `changes` computes the operations.
+//!
+//! Invariants: every step can be repeated on another node after a crash. Clients can write only after the zxids have passed the source's.
+mod changes;
+mod follower;
+mod full_copy;
+mod source;
+
+use base::Mutex;
+use client::kafka::Kafka;
+use controller::layout;
+use controller::link::{LinkRecord, LinkState, TreeStatus};
+use ensemble::link::{Cursor, Following, Origin, Promotion, Rejection, StoredState, TreeRequest};
+use ensemble::{Ensemble, Timeline, TimelineCause, Used};
+use follower::Follower;
+use history::link::{Scope, kafka_chroot};
+use source::Source;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tree::{Op, Tree, View, Zxid};
+
+/// The first and the longest backoff after an error.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// How far a failover raises the sequence counters. They have 31 bits, so the time cannot bound them as it does the zxids.
+const SEQUENCE_JUMP: i32 = 1_000_000;
+
+/// The tree's part of a link. Clones share the progress.
+#[derive(Clone)]
+pub struct TreeLink {
+    ensemble: Ensemble,
+    last_step: Arc<Mutex<LastStep>>,
+    stepped: Arc<Notify>,
+}
+
+/// What [`TreeLink::follow`] knows beyond the stored state.
+#[derive(Default)]
+struct LastStep {
+    progress: Option<Following>,
+    error: Option<String>,
+}
+
+fn text(error: impl ToString) -> String {
+    error.to_string()
+}
+
+impl TreeLink {
+    /// It does nothing until it is called.
+    pub fn new(ensemble: Ensemble) -> TreeLink {
+        TreeLink { ensemble, last_step: Arc::default(), stepped: Arc::default() }
+    }
+
+    /// Whether the source offers its znodes. It is an error if it does, but they cannot be copied.
+    pub async fn probe(&self, source: &Kafka) -> Result<bool, String> {
+        let chunk = Source::new(source).try_call(&TreeRequest::Read(Cursor::Start)).await.map_err(text)?;
+        chunk.map_or(Ok(false), |chunk| check_chroot(&self.ensemble, &chunk.kafka_chroot).map(|()| true))
+    }
+
+    /// Whether applications have created znodes, which a copy would replace.
+    pub fn has_own_znodes(&self) -> bool {
+        self.ensemble.read(|view| has_own_znodes(view.tree()))
+    }
+
+    /// Makes the tree read-only for clients.
+    pub async fn begin(&self, source_cluster_id: &str) -> Result<(), String> {
+        let ensemble = &self.ensemble;
+        let stored = StoredState::latest(ensemble).await.map_err(text)?;
+        if stored.state.following.as_ref().is_none_or(|it| it.cluster_id != source_cluster_id) {
+            *self.last_step.lock() = LastStep::default();
+            let (cluster_id, synced_ms) = (source_cluster_id.to_owned(), ensemble.world().clock.wall_ms());
+            let progress = Following { cluster_id, synced_ms, has_own_changes: true, ..Following::default() };
+            let mut follower = Follower { ensemble, stored, progress };
+            let mut ops = StoredState::restrict_writes(Some(follower.scope().kafka_subtrees()));
+            ops.push(self.check_link(LinkState::is_mirror)?);
+            follower.commit(ops).await.map_err(text)?;
+        }
+        history::link::end_sessions(ensemble).await.map_err(text)
+    }
+
+    /// Copies until the future is dropped.
+    pub async fn follow(&self, source: &Kafka) {
+        let (mut source, mut backoff) = (Source::new(source), BACKOFF.0);
+        loop {
+            let Err(error) = self.follow_until_error(&mut source).await;
+            let previous = self.last_step.lock().error.replace(error.clone());
+            if previous.as_ref() != Some(&error) {
+                tracing::warn!(%error, "cannot copy the source's znodes");
+            }
+            backoff = if previous.is_some() { BACKOFF.1.min(backoff * 2) } else { BACKOFF.0 };
+            tokio::time::sleep(backoff).await;
+        }
+    }
+
+    async fn follow_until_error(&self, source: &mut Source<'_>) -> Result<Infallible, String> {
+        let mut follower =
+            Follower::load(&self.ensemble).await.map_err(text)?.ok_or("the znodes are not linked")?;
+        loop {
+            let before = follower.progress.position;
+            follower.step(source).await.map_err(text)?;
+            *self.last_step.lock() = LastStep { progress: Some(follower.progress.clone()), error: None };
+            self.stepped.notify_waiters();
+            if follower.progress.position == before {
+                // A faulty source may respond without waiting.
+                tokio::time::sleep(BACKOFF.0).await;
+            }
+        }
+    }
+
+    /// Fences the source's tree, waits until [`TreeLink::follow`] has copied all of it, and ends the sessions that hold locks there.
+    /// The caller limits the time.
+    pub async fn cut(&self, source: &Kafka, generation: i64) -> Result<(), String> {
+        if self.progress().is_none_or(|it| it.is_diverged || it.position.is_none()) {
+            return Err(self.status().stopped.unwrap_or_else(|| "the znodes are not copied yet".to_owned()));
+        }
+        let (mut source, promotion) = (Source::new(source), self.promotion(generation)?);
+        let end = source.call(&TreeRequest::Fence(promotion.clone())).await.map_err(text)?.end;
+        loop {
+            let stepped = self.stepped.notified();
+            // A restored source can be behind the copy, so only a step that has seen the fence counts.
+            let progress =
+                self.last_step.lock().progress.clone().filter(|it| it.fenced_by.as_ref() == Some(&promotion));
+            if progress.and_then(|it| it.position).is_some_and(|it| it.offset >= end) {
+                break;
+            }
+            stepped.await;
+        }
+        source.call(&TreeRequest::EndSessions(promotion)).await.map(drop).map_err(text)
+    }
+
+    /// Makes the source's tree writable after a promotion of this or an earlier generation has failed.
+    pub async fn cancel_cut(&self, source: &Kafka, generation: i64) -> Result<(), String> {
+        Source::new(source)
+            .call(&TreeRequest::Unfence(self.promotion(generation)?))
+            .await
+            .map(drop)
+            .map_err(text)
+    }
+
+    fn promotion(&self, generation: i64) -> Result<Promotion, String> {
+        Ok(Promotion { cluster_id: cluster_id(&self.ensemble).map_err(text)?, generation })
+    }
+
+    /// Moves the zxids past the source's and makes the tree writable. A failover also raises the sequence counters.
+    pub async fn release(&self, is_failover: bool) -> Result<(), String> {
+        let ensemble = &self.ensemble;
+        let Some(mut follower) = Follower::load(ensemble).await.map_err(text)? else { return Ok(()) };
+        let check = self.check_link(|state| !state.copies() && state != LinkState::Starting)?;
+        let raises =
+            if is_failover { blocking(ensemble, sequence_jumps).await.map_err(text)? } else { Vec::new() };
+        let mut ops = follower.commit_all_but_last(raises).await.map_err(text)?;
+        ops.extend(StoredState::restrict_writes(None).into_iter().chain([check]));
+        let Follower { mut stored, progress, .. } = follower;
+        let progress = self.progress().unwrap_or(progress);
+        let used = Used {
+            epoch: 0,
+            end: progress.source_end.max(progress.highest_end),
+            written_ms: progress.synced_ms,
+        };
+        let after = Timeline::next(ensemble.world(), used, TimelineCause::Unknown).map_err(text)?.zxid;
+        let offset = progress.position.map_or(0, |it| it.offset);
+        stored.state.following = None;
+        stored.state.origin =
+            Some(Origin { cluster_id: progress.cluster_id, offset, is_complete: !is_failover });
+        let zxid = stored.commit(ensemble, ops, Zxid(after)).await.map_err(text)?;
+        tracing::info!(%zxid, source_offset = offset, "the znodes are writable");
+        Ok(())
+    }
+
+    /// If the source has lost copied transactions, lets its znodes replace the copy, which is saved first.
+    pub async fn accept_source(&self) -> Result<(), String> {
+        let follower = Follower::load(&self.ensemble).await.map_err(text)?;
+        let Some(mut follower) = follower.filter(|it| it.progress.is_diverged) else { return Ok(()) };
+        follower.progress =
+            Following { position: None, is_diverged: false, has_own_changes: true, ..follower.progress };
+        follower.commit(Vec::new()).await.map_err(text)
+    }
+
+    /// The progress of the copy. It performs no I/O.
+    pub fn status(&self) -> TreeStatus {
+        let Some(progress) = self.progress() else {
+            let origin = self.ensemble.read(|view| StoredState::of(view.tree())).state.origin;
+            let source_offset = origin.map_or(0, |it| it.offset);
+            return TreeStatus {
+                source_offset,
+                lag_records: Some(0),
+                is_complete: source_offset > 0,
+                ..TreeStatus::default()
+            };
+        };
+        let advice = "`zoolog link failover` keeps them, and `zoolog link release __znodes` sets them aside";
+        let diverged = progress.is_diverged.then(|| format!("{}; {advice}", Rejection::Diverged));
+        TreeStatus {
+            source_offset: progress.position.map_or(0, |it| it.offset),
+            lag_records: progress.position.map(|it| (progress.source_end - it.offset).max(0)),
+            lag_ms: (self.ensemble.world().clock.wall_ms() - progress.synced_ms).max(0),
+            stopped: diverged.or_else(|| self.last_step.lock().error.clone()),
+            is_complete: progress.position.is_some(),
+            set_aside: progress.set_aside,
+        }
+    }
+
+    /// The stored progress, or that of the last step if it is newer.
+    fn progress(&self) -> Option<Following> {
+        let stored = self.ensemble.read(|view| StoredState::of(view.tree())).state.following?;
+        let is_newer = |last: &Following| {
+            !stored.is_diverged && stored.position.is_some() && last.synced_ms > stored.synced_ms
+        };
+        Some(self.last_step.lock().progress.clone().filter(is_newer).unwrap_or(stored))
+    }
+
+    /// An operation that fails unless the link is in an expected state, because the caller may be a former controller.
+    fn check_link(&self, is_expected: impl Fn(LinkState) -> bool) -> Result<Op, String> {
+        let check = self.ensemble.read(|view| {
+            let path = kafka_path(view.tree(), layout::LINK);
+            let znode = view.tree().get(&path)?;
+            let record: LinkRecord = layout::decode("cluster link", &path, znode.data()?).ok()?;
+            is_expected(record.state)
+                .then(|| Op::Check { path: path.into(), version: znode.raw_stat().version })
+        });
+        check.ok_or_else(|| "the state of the link has changed".to_owned())
+    }
+}
+
+async fn blocking<T: Send + Unpin + 'static>(
+    ensemble: &Ensemble,
+    work: impl FnOnce(&Ensemble) -> Result<T, String> + Send + 'static,
+) -> Result<T, Rejection> {
+    let node = ensemble.clone();
+    ensemble
+        .world()
+        .workers
+        .blocking(move || work(&node))
+        .await
+        .map_err(text)
+        .flatten()
+        .map_err(Rejection::Unavailable)
+}
+
+fn kafka_path(tree: &Tree, path: &str) -> String {
+    format!("{}{path}", kafka_chroot(tree).trim_end_matches('/'))
+}
+
+fn cluster_id(ensemble: &Ensemble) -> Result<String, Rejection> {
+    let found = ensemble.read(|view| {
+        let path = kafka_path(view.tree(), layout::CLUSTER_ID);
+        layout::decode::<layout::ClusterId>("cluster ID", &path, view.tree().get(&path)?.data()?).ok()
+    });
+    found.map(|it| it.id).ok_or_else(|| Rejection::Unavailable("this cluster has no ID".to_owned()))
+}
+
+/// With different chroots, the znodes of the source's applications could collide with this cluster's metadata.
+fn check_chroot(ensemble: &Ensemble, source: &str) -> Result<(), String> {
+    let own = ensemble.read(|view| kafka_chroot(view.tree()));
+    if own == source {
+        return Ok(());
+    }
+    Err(format!(
+        "the source has its Kafka metadata under {source}, and this cluster under {own}; to copy znodes, create this cluster with \
+         the source's chroot in zookeeper.connect"
+    ))
+}
+
+fn has_own_znodes(tree: &Tree) -> bool {
+    let (scope, consumers) = (Scope::of(tree), kafka_path(tree, "/consumers/"));
+    let mut parents: Vec<_> = tree.get("/").into_iter().collect();
+    while let Some(parent) = parents.pop() {
+        for child in parent.child_nodes() {
+            let path = child.path();
+            let is_standard = consumers.starts_with(&format!("{path}/")) || &*path == history::znodes::QUOTA;
+            if scope.includes(&path) && !is_standard {
+                return true;
+            }
+            parents.extend(scope.kafka_subtrees().iter().all(|root| **root != *path).then_some(child));
+        }
+    }
+    false
+}
+
+/// The operations that raise the sequence counter of each znode that has had a child, as far as there is room.
+fn sequence_jumps(ensemble: &Ensemble) -> Result<Vec<Op>, String> {
+    let (scope, mut ops) = (ensemble.read(|view| Scope::of(view.tree())), Vec::new());
+    ensemble.copy_tree(|view| {
+        if let View::Node(node) = view
+            && node.stat.cversion > 0
+            && scope.includes(node.path)
+        {
+            let jump = SEQUENCE_JUMP.min((i32::MAX - node.stat.cversion) / 2);
+            ops.push(changes::counters(node.path.into(), node.stat.version, node.stat.cversion + jump));
+        }
+    })?;
+    Ok(ops)
+}
