@@ -37,7 +37,6 @@ impl<'a> Permissions<'a> {
 
     /// The same for a request with this client id.
     pub(crate) fn with_client_id(self, id: &Option<Str>) -> Permissions<'a> {
-        let is_of_broker = |id: &str| id.strip_prefix("broker-").is_some_and(|id| id.parse::<u32>().is_ok());
         Permissions { claims_broker: self.are_limited() && id.as_deref().is_some_and(is_of_broker), ..self }
     }
 
@@ -55,6 +54,11 @@ impl<'a> Permissions<'a> {
             _ => false,
         };
         self.claims_broker && is_between_brokers && self.on_cluster(AclOperation::ClusterAction)
+    }
+
+    /// Whether a client has the client ID and the permission of a broker.
+    pub(crate) fn is_broker(&self, client_id: &str) -> bool {
+        is_of_broker(client_id) && self.without_denial_log().on_cluster(AclOperation::ClusterAction)
     }
 
     /// Whether ACLs are enforced.
@@ -168,6 +172,10 @@ impl<'a> Permissions<'a> {
         }
         is_allowed
     }
+}
+
+fn is_of_broker(client_id: &str) -> bool {
+    client_id.strip_prefix("broker-").is_some_and(|id| id.parse::<u32>().is_ok())
 }
 
 /// An authorization decision in the log format of Kafka's authorizer, which operators search for and tools parse.

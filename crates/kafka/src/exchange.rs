@@ -2,10 +2,12 @@
 //!
 //! Invariant: the same request bytes get the same response on both.
 use crate::acceptor::{Acceptor, Refusal};
+use crate::api::produce::Relayed;
 use crate::api::{self, Call, HandlerResult, Inbound};
 use crate::budget::RequestShare;
 use crate::frontend::Frontend;
 use crate::internal_client;
+use crate::link::Connections;
 use crate::listeners::Listeners;
 use crate::meters::Meter;
 use crate::quorum;
@@ -129,7 +131,8 @@ pub(crate) async fn with_client(
 ) -> Result<(Outcome, Duration), EncodeError> {
     let (meter, begun_ms) = (Meter::of(&request), frontend.node.world.clock.monotonic_ms());
     let is_timed = frontend.quotas.times(&request, || frontend.permissions(peer, header.api));
-    let mut handler = api::serve(Call::new(frontend, peer, &header), request);
+    let serve = if frontend.node.forwarder.has_link() { api::linked::serve } else { api::serve };
+    let mut handler = serve(Call::new(frontend, peer, &header), request);
     let (clock, mut suspended_ms) = (&*frontend.node.world.clock, None);
     let responding = std::future::poll_fn(|context| {
         let polled = handler.as_mut().poll(context);
@@ -180,6 +183,38 @@ pub(crate) fn with_producer<'a>(
         frontend.meters.record_completion(Meter::Api(header.api), begun_ms, Some(appended_ms), clock);
         Outcome::of(response, peer, &header)
     })
+}
+
+/// Like [`with_producer`] in a cluster with a link. It returns when all requests are complete, because a client that does not
+/// read its responses must not delay a switch of the link.
+pub(crate) async fn with_linked_producer(
+    frontend: &Frontend,
+    peer: &Peer,
+    run: Vec<Inbound>,
+) -> Result<Vec<Outcome>, EncodeError> {
+    let (Some(first), mut outcomes) = (run.first(), Vec::new()) else { return Ok(Vec::new()) };
+    let clock = &*frontend.node.world.clock;
+    let begun_ms = clock.monotonic_ms();
+    let requests: Vec<_> = run.iter().map(|it| &it.request).collect();
+    let admission = api::linked::admit(&Call::new(frontend, peer, &first.header), &requests).await;
+    let Some(relay) = &admission.relay else {
+        let appended: Vec<_> = with_producer(frontend, peer, run).collect();
+        for outcome in appended {
+            outcomes.push(outcome.await?);
+        }
+        return Ok(outcomes);
+    };
+    let (mut connections, mut sent) = (Connections::default(), Vec::new());
+    for Inbound { header, request } in run {
+        let Request::Produce(request) = request else { continue };
+        let call = Call::new(frontend, peer, &header);
+        sent.push((Relayed::send(&call, relay, request, &mut connections).await, call, header));
+    }
+    for (relayed, call, header) in sent {
+        outcomes.push(Outcome::of(relayed.respond(&call, relay).await, peer, &header)?);
+        frontend.meters.record_completion(Meter::Api(header.api), begun_ms, Some(begun_ms), clock);
+    }
+    Ok(outcomes)
 }
 
 /// Handles or rejects a request to the ensemble. Its memory share is released as soon as the response is ready.

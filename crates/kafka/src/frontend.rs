@@ -66,6 +66,8 @@ pub struct Node {
     pub broker: Arc<Broker>,
     /// Groups, transactions and producer IDs.
     pub coordinators: Arc<coordinators::Coordinators>,
+    /// Refuses or forwards writes while the cluster has a link.
+    pub forwarder: Arc<crate::Forwarder>,
     /// The schema registry.
     pub registry: Arc<registry::Registry>,
     /// The metrics that clients push.

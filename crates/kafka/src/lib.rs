@@ -6,7 +6,7 @@
 //! response without copying records, and `quotas` throttles the client.
 //!
 //! `logins` has the SASL configuration, `login` the exchange, and `oauth` token validation. `internal_client`
-//! serves in-process clients.
+//! serves in-process clients. `link` refuses or forwards writes while the cluster follows another one.
 //!
 //! A node starts in two phases: [`open`] serves other nodes, and [`RunningFrontend::serve`] admits clients.
 //! It stops in reverse order.
@@ -28,6 +28,7 @@ mod in_process;
 mod inter_node;
 mod internal_client;
 mod limits;
+mod link;
 mod link_client;
 mod listeners;
 pub mod loggers;
@@ -52,6 +53,7 @@ pub use frontend::{FrontendMetrics, FrontendStats, Node, PeerServices, RunningFr
 pub use in_process::{InProcess, InProcessConnection};
 pub use inter_node::{InterNode, NodeListener, node_login};
 pub use internal_client::{Credentials, InternalClient, InternalClientError, InternalConnector};
+pub use link::Forwarder;
 pub use logins::{Logins, LoginsError, Sources as LoginSources};
 pub use meters::{QUANTILES, RequestMetrics, RequestTime};
 pub use ports::{BindError, BoundListener, ExtraPorts, bind};

@@ -299,9 +299,8 @@ impl Login {
         let (response, then) = match request {
             Request::ApiVersions(request) if is_handshake => {
                 self.software.note(&request);
-                let features =
-                    registry.acceptor.frontend().map(|frontend| frontend.node.controller.view().features);
-                (api::versions(version, &request, features).into(), SaslNext::Continue)
+                let frontend = registry.acceptor.frontend();
+                (api::versions(version, &request, frontend.as_deref()).into(), SaslNext::Continue)
             }
             Request::SaslHandshake(request) if is_handshake => self.negotiate(version, &request, registry),
             Request::SaslAuthenticate(request) if !is_handshake => self.authenticate(&request, registry),

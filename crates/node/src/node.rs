@@ -483,8 +483,17 @@ impl Node {
         self.coordinators = Some(coordinators.clone());
         let registry = schema_registry::start(self.ensemble(), &controller, &broker, &coordinators, peers);
         let telemetry = Arc::new(kafka::telemetry::Telemetry::new(self.world.clone()));
-        let serving =
-            kafka::Node { world: self.world.clone(), controller, broker, coordinators, registry, telemetry };
+        let forwarder = kafka::Forwarder::new(controller.node_id(), broker.clone(), &self.source_connector);
+        forwarder.start();
+        let serving = kafka::Node {
+            world: self.world.clone(),
+            controller,
+            broker,
+            coordinators,
+            forwarder,
+            registry,
+            telemetry,
+        };
         self.admin.iter().for_each(|admin| admin.show_broker(serving.clone()));
         self.kafka.serve(serving);
         Ok(())

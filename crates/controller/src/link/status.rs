@@ -37,6 +37,8 @@ pub struct NodeStatus {
     pub tree: Option<TreeStatus>,
     /// The direct clients of the source that this node has detected.
     pub direct_clients: Vec<DirectClient>,
+    /// The Java hash codes of the member IDs for which this node has recently forwarded a request.
+    pub forwarded_members: Vec<i32>,
     /// Current failures.
     pub errors: Vec<String>,
     /// What is not copied, and why.

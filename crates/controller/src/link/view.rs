@@ -7,6 +7,7 @@ use crate::layout::{self, LINK, LINK_TOPICS};
 use crate::shared_map::SharedMap;
 use crate::view::ClusterView;
 use ensemble::{Coordinator, CoordinatorError};
+use security::JavaPattern;
 use std::sync::Arc;
 
 /// A cluster link. It dereferences to its record.
@@ -22,6 +23,8 @@ pub struct LinkView {
     pub znode_version: i32,
     /// The linked topics by name, including the coordinators' topics if those are copied.
     pub topics: SharedMap<Arc<str>, Arc<LinkedTopic>>,
+    /// The compiled topic filter.
+    pub pattern: Option<JavaPattern>,
 }
 
 impl std::ops::Deref for LinkView {
@@ -32,7 +35,20 @@ impl std::ops::Deref for LinkView {
     }
 }
 
+impl LinkRecord {
+    /// Compiles the topic filter, if there is one.
+    pub fn topic_pattern(&self) -> Result<Option<JavaPattern>, String> {
+        let compiled = self.topic_filter.as_deref().map(JavaPattern::new).transpose();
+        compiled.map_err(|reason| format!("--topics is not a valid regular expression: {reason}"))
+    }
+}
+
 impl LinkView {
+    /// Whether the topic filter selects a name. An invalid filter selects none.
+    pub fn matches(&self, topic: &str) -> bool {
+        self.pattern.as_ref().map_or(self.topic_filter.is_none(), |pattern| pattern.matches(topic))
+    }
+
     /// Whether the topic is linked.
     pub fn links(&self, topic: &str) -> bool {
         self.topics.get(topic).is_some()
@@ -106,6 +122,7 @@ async fn read_link(
         Ok(record) => link.record = record,
         Err(error) => tracing::warn!(%error, "ignoring the data of the cluster link until it is corrected"),
     }
+    link.pattern = link.topic_pattern().unwrap_or_default();
     Ok(Some(LinkView { id: stat.czxid.0, generation: stat.mzxid.0, znode_version: stat.version, ..link }))
 }
 

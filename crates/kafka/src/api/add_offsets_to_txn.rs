@@ -21,6 +21,11 @@ async fn add(call: &Call<'_>, request: &AddOffsetsToTxnRequest) -> ErrorCode {
     if !permissions.on_group(AclOperation::Read, &request.group_id) {
         return ErrorCode::GROUP_AUTHORIZATION_FAILED;
     }
+    if let Some(relay) = call.relay {
+        let response =
+            relay.call_transaction(request.transactional_id.clone(), call.version, request.clone()).await;
+        return response.map_or_else(|failure| failure.code, |response| response.error_code);
+    }
     // Clients look up the group coordinator only afterwards, so the topic may not exist yet.
     if call.view().topic(OFFSETS_TOPIC).is_none()
         && let Err(error) = coordinators.groups().find(&request.group_id).await

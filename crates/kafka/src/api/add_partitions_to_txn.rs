@@ -64,6 +64,9 @@ async fn announce(call: &Call<'_>, request: &AddPartitionsToTxnRequest) -> Vec<E
     if validated.contains(&ErrorCode::TOPIC_AUTHORIZATION_FAILED) {
         return validated;
     }
+    if let Some(relay) = call.relay {
+        return relay.add_partitions(call.version, request, &names).await;
+    }
     let id = Arc::from(&*request.v3_and_below_transactional_id);
     let producer =
         Producer { id: request.v3_and_below_producer_id, epoch: request.v3_and_below_producer_epoch };

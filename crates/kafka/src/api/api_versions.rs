@@ -1,5 +1,6 @@
 //! ApiVersions: the API versions (KIP-35, KIP-511) and features (KIP-584) that this broker supports.
 use super::{Call, INTERNAL, SERVED};
+use crate::frontend::Frontend;
 use crate::quorum;
 use controller::features::{Features, METADATA_VERSION, SUPPORTED};
 use kafka_wire::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
@@ -11,7 +12,7 @@ const LEVEL_ZERO_SINCE: i16 = 4;
 
 pub(super) async fn handle(call: &Call<'_>, request: ApiVersionsRequest) -> ApiVersionsResponse {
     call.peer.software.note(&request);
-    respond(call.version, &request, Some(call.frontend.node.controller.view().features))
+    respond(call.version, &request, Some(call.frontend))
 }
 
 /// Builds the response, which is the same for all clients, authenticated or not. Feature levels are unknown until the node serves
@@ -19,8 +20,9 @@ pub(super) async fn handle(call: &Call<'_>, request: ApiVersionsRequest) -> ApiV
 pub(crate) fn respond(
     version: i16,
     request: &ApiVersionsRequest,
-    features: Option<Features>,
+    frontend: Option<&Frontend>,
 ) -> ApiVersionsResponse {
+    let features = frontend.map(|frontend| frontend.node.controller.view().features);
     if version >= 3
         && !(is_plain(&request.client_software_name) && is_plain(&request.client_software_version))
     {
@@ -42,13 +44,17 @@ pub(crate) fn respond(
         max_version_level: level,
         min_version_level: level,
     });
-    ApiVersionsResponse {
+    let mut response = ApiVersionsResponse {
         api_keys: advertised().map(range).collect(),
         supported_features: supported.collect(),
         finalized_features_epoch: features.map_or(-1, |features| features.epoch),
         finalized_features: finalized.collect(),
         ..Default::default()
+    };
+    if let Some(frontend) = frontend {
+        frontend.node.forwarder.limit_versions(&mut response);
     }
+    response
 }
 
 /// The response to an unsupported version, to be encoded as version 0. It lists the supported versions of this API, so that the

@@ -42,5 +42,16 @@ async fn beat(
     let client = Client { id: call.client_id(), host: &call.peer.host };
     let permissions = permissions.without_denial_log();
     let may_describe = |name: &str| permissions.on_topic(AclOperation::Describe, name);
+    if let Some(relay) = call.relay {
+        let mut response = relay.call_group(request.group_id.clone(), call.version, request).await?;
+        // The source resolves a regular expression with the permissions of the link.
+        if let Some(assignment) = &mut response.assignment {
+            let view = call.view();
+            assignment
+                .topic_partitions
+                .retain(|it| view.topic_by_id(it.topic_id).is_none_or(|topic| may_describe(&topic.name)));
+        }
+        return Ok(response);
+    }
     Ok(call.frontend.node.coordinators.groups().consumer_heartbeat(request, client, may_describe).await?)
 }

@@ -13,6 +13,14 @@ pub(super) async fn handle(call: &Call<'_>, request: CreateAclsRequest) -> Creat
     if !call.permissions().are_limited() {
         return refused(call, request, Failure::from(NO_AUTHORIZER));
     }
+    if let Some(relay) = call.relay {
+        match relay.administer(request.clone()).await {
+            // Without an authorizer at the source, the ACLs are this cluster's own.
+            Ok(response) if response.results.iter().all(|it| it.error_code == NO_AUTHORIZER) => {}
+            Ok(response) => return response,
+            Err(failure) => return refused(call, request, failure),
+        }
+    }
     let wanted: Vec<_> =
         request.creations.iter().map(|it| binding(it).and_then(|it| check_level(call, it))).collect();
     let good = wanted.iter().flatten().cloned().collect();

@@ -67,6 +67,9 @@ async fn grow(
         controller.create_partitions(name, count, assignments.as_deref(), true, timeout_ms).await?;
         mutations.take(count.saturating_sub(present))?;
     }
+    if let Some(relay) = call.relay.filter(|relay| relay.handles(name)) {
+        return relay.create_partitions(name, count, validate_only).await;
+    }
     controller.create_partitions(name, count, assignments.as_deref(), validate_only, timeout_ms).await?;
     if !validate_only {
         let shows =

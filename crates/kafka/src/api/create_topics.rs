@@ -112,7 +112,11 @@ async fn create(
     validate_only: bool,
     timeout_ms: u64,
 ) -> Result<CreatedTopic, Failure> {
-    let created = call.frontend.node.controller.create_topic(&admitted?, validate_only, timeout_ms).await?;
+    let topic = admitted?;
+    if let Some(relay) = call.relay.filter(|relay| relay.creates(&topic.name)) {
+        return Box::pin(relay.create_topic(&topic, validate_only)).await;
+    }
+    let created = call.frontend.node.controller.create_topic(&topic, validate_only, timeout_ms).await?;
     if !validate_only {
         let shows = |view: &std::sync::Arc<controller::ClusterView>| {
             view.topic(&created.name).is_some_and(|topic| {

@@ -4,15 +4,32 @@ use super::Call;
 use super::acls::{NO_AUTHORIZER, fields, filter};
 use super::alter_configs::TIMEOUT_MS;
 use crate::errors::Failure;
-use kafka_wire::Str;
 use kafka_wire::messages::delete_acls::{DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl};
 use kafka_wire::messages::{DeleteAclsRequest, DeleteAclsResponse};
+use kafka_wire::{ErrorCode, Str};
 use security::authorizer::{AclBinding, AclBindingFilter};
 
 pub(super) async fn handle(call: &Call<'_>, request: DeleteAclsRequest) -> DeleteAclsResponse {
     if !call.permissions().are_limited() {
         return refused(call, request, Failure::from(NO_AUTHORIZER));
     }
+    let Some(relay) = call.relay else { return delete(call, &request).await };
+    let at_source = match relay.administer(request.clone()).await {
+        Ok(response) => response.filter_results,
+        Err(failure) => return refused(call, request, failure),
+    };
+    // A revocation takes effect at once, and includes the ACLs that only this cluster has.
+    let mut response = delete(call, &request).await;
+    for (local, source) in response.filter_results.iter_mut().zip(at_source) {
+        let has_more = !local.error_code.is_error() && source.matching_acls.len() > local.matching_acls.len();
+        if has_more || !matches!(source.error_code, ErrorCode::NONE | NO_AUTHORIZER) {
+            *local = source;
+        }
+    }
+    response
+}
+
+async fn delete(call: &Call<'_>, request: &DeleteAclsRequest) -> DeleteAclsResponse {
     let wanted: Vec<_> = request.filters.iter().map(to_domain).collect();
     let good: Vec<_> = wanted.iter().flatten().cloned().collect();
     let mut deleted = call.frontend.node.controller.delete_acls(&good, TIMEOUT_MS).await.into_iter();

@@ -11,7 +11,10 @@ pub(super) async fn handle(call: &Call<'_>, mut request: DeleteGroupsRequest) ->
         permissions.on_group(AclOperation::Delete, id)
     });
     let ids: Vec<Arc<str>> = request.groups_names.iter().map(|id| Arc::from(&**id)).collect();
-    let errors = call.frontend.node.coordinators.groups().delete(&ids).await;
+    let errors = match call.relay {
+        Some(relay) => relay.delete_groups(&request.groups_names).await,
+        None => call.frontend.node.coordinators.groups().delete(&ids).await,
+    };
     let refused = refused.into_iter().map(|id| (id, ErrorCode::GROUP_AUTHORIZATION_FAILED));
     let result = |(group_id, error_code): (Str, _)| DeletableGroupResult { group_id, error_code };
     DeleteGroupsResponse {

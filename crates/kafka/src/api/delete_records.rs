@@ -31,7 +31,11 @@ pub(super) async fn handle(call: &Call<'_>, mut request: DeleteRecordsRequest) -
             offset: partition.offset,
         })
     });
-    let deleted = call.frontend.node.broker.delete_records(wanted.collect(), request.timeout_ms).await;
+    let wanted = wanted.collect();
+    let deleted = match call.relay {
+        Some(relay) => relay.delete_records(wanted, request.timeout_ms).await,
+        None => call.frontend.node.broker.delete_records(wanted, request.timeout_ms).await,
+    };
     let mut deleted = deleted.into_iter();
     let topics = request.topics.into_iter().map(|topic| {
         let of_topic = topic.partitions.iter().zip(&mut deleted);

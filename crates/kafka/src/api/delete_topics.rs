@@ -115,6 +115,11 @@ async fn delete(
     let (name, id) = admitted?;
     let name = name.as_str();
     let to_delete = id.or_else(|| call.view().topic(name).map(|topic| topic.id));
+    if let Some(relay) = call.relay.filter(|relay| relay.handles(name))
+        && call.view().broker_config.topics.delete_enable
+    {
+        Box::pin(relay.delete_topic(name)).await?;
+    }
     match call.frontend.node.controller.delete_topic(name, id, timeout_ms).await {
         Ok(()) => {
             let gone =

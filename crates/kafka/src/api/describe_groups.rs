@@ -22,15 +22,31 @@ pub(super) async fn handle(call: &Call<'_>, mut request: DescribeGroupsRequest) 
             group_id,
             ..Default::default()
         });
-    let ids: Vec<Arc<str>> = request.groups.iter().map(|id| Arc::from(&**id)).collect();
-    let groups = call.frontend.node.coordinators.groups().describe(&ids);
-    let groups = groups.into_iter().map(|group| {
-        let mut group = to_wire(call.version, group);
+    let groups = describe(call, request.groups).await.into_iter().map(|mut group| {
         let is_shown = request.include_authorized_operations && !group.error_code.is_error();
         group.authorized_operations = operations::on_group(&permissions, is_shown, &group.group_id);
         group
     });
     DescribeGroupsResponse { groups: groups.chain(refused).collect(), ..Default::default() }
+}
+
+async fn describe(call: &Call<'_>, ids: Vec<Str>) -> Vec<DescribedGroup> {
+    let Some(relay) = call.relay else {
+        let ids: Vec<Arc<str>> = ids.iter().map(|id| Arc::from(&**id)).collect();
+        let groups = call.frontend.node.coordinators.groups().describe(&ids);
+        return groups.into_iter().map(|group| to_wire(call.version, group)).collect();
+    };
+    let mut groups = Vec::with_capacity(ids.len());
+    for group_id in ids {
+        let request = DescribeGroupsRequest { groups: vec![group_id.clone()], ..Default::default() };
+        match relay.call_group(group_id.clone(), call.version, request).await {
+            Ok(mut response) => groups.extend(response.groups.pop()),
+            Err(failure) => {
+                groups.push(DescribedGroup { error_code: failure.code, group_id, ..Default::default() })
+            }
+        }
+    }
+    groups
 }
 
 fn to_wire(version: i16, group: Group) -> DescribedGroup {

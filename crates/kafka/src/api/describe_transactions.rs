@@ -26,6 +26,16 @@ async fn describe(call: &Call<'_>, id: &str) -> Result<TransactionState, ErrorCo
     if !permissions.on_transactional_id(AclOperation::Describe, id) {
         return Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
     }
+    if let Some(relay) = call.relay {
+        let request = DescribeTransactionsRequest { transactional_ids: vec![id.into()] };
+        let mut response =
+            relay.call_transaction(id.into(), call.version, request).await.map_err(|it| it.code)?;
+        let mut state = response.transaction_states.pop().ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?;
+        state
+            .topics
+            .retain(|it| permissions.without_denial_log().on_topic(AclOperation::Describe, &it.topic));
+        return Ok(state);
+    }
     let status = call.frontend.node.coordinators.transactions().describe(&Arc::from(id)).await?;
     let shown = status
         .topics

@@ -17,9 +17,17 @@ pub(super) async fn handle(call: &Call<'_>, request: EndTxnRequest) -> EndTxnRes
     };
     let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
     let ended = match call.permissions().on_transactional_id(AclOperation::Write, &within.id) {
-        true => {
-            call.frontend.node.coordinators.transactions().end(&within, producer, request.committed).await
-        }
+        true => match call.relay {
+            Some(relay) => {
+                match relay.call_transaction(request.transactional_id.clone(), call.version, request).await {
+                    Ok(response) => return response,
+                    Err(failure) => Err(failure.code),
+                }
+            }
+            None => {
+                call.frontend.node.coordinators.transactions().end(&within, producer, request.committed).await
+            }
+        },
         false => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
     };
     match ended {

@@ -2,6 +2,7 @@
 use super::nodes::{self, NodeAddress};
 use super::{Call, keep_first};
 use crate::errors::Failure;
+use crate::link::CoordinatorKind;
 use controller::ClusterLevel;
 use kafka_wire::messages::find_coordinator::Coordinator;
 use kafka_wire::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
@@ -45,10 +46,14 @@ async fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<NodeAddress, F
         allowed.map_err(|reason| Failure::new(ErrorCode::COORDINATOR_NOT_AVAILABLE, reason))
     };
     let id = match key_type {
-        GROUP if permissions.on_group(AclOperation::Describe, key) => coordinators.groups().find(key).await?,
+        GROUP if permissions.on_group(AclOperation::Describe, key) => {
+            prepare_link(call, CoordinatorKind::Group, key).await?;
+            coordinators.groups().find(key).await?
+        }
         GROUP => return Err(Failure::from(ErrorCode::GROUP_AUTHORIZATION_FAILED)),
         TRANSACTION if permissions.on_transactional_id(AclOperation::Describe, key) => {
             require_level("Transactions")?;
+            prepare_link(call, CoordinatorKind::Transaction, key).await?;
             coordinators.transactions().find(key).await?
         }
         TRANSACTION => return Err(Failure::from(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)),
@@ -66,6 +71,13 @@ async fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<NodeAddress, F
     };
     let found = nodes::one(&call.view(), &call.peer.listener, id);
     found.ok_or_else(|| Failure::from(ErrorCode::COORDINATOR_NOT_AVAILABLE))
+}
+
+async fn prepare_link(call: &Call<'_>, kind: CoordinatorKind, key: &str) -> Result<(), Failure> {
+    match call.relay {
+        Some(relay) => Box::pin(relay.prepare_coordinator(kind, key)).await,
+        None => Ok(()),
+    }
 }
 
 fn to_wire(key: Str, found: Result<NodeAddress, Failure>) -> Coordinator {

@@ -10,6 +10,11 @@ pub(super) async fn handle(call: &Call<'_>, request: HeartbeatRequest) -> Heartb
         let error_code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
         return HeartbeatResponse { error_code, ..Default::default() };
     }
+    if let Some(relay) = call.relay {
+        let response = relay.call_group(request.group_id.clone(), call.version, request).await;
+        return response
+            .unwrap_or_else(|failure| HeartbeatResponse { error_code: failure.code, ..Default::default() });
+    }
     let error_code =
         call.frontend.node.coordinators.groups().heartbeat(&coordinators::groups::api::HeartbeatRequest {
             group_id: Arc::from(&*request.group_id),

@@ -33,6 +33,11 @@ pub(super) async fn handle(
     IncrementalAlterConfigsResponse { responses, ..Default::default() }
 }
 
+/// Whether a key refers to the brokers or the bucket of one cluster, so that a cluster link does not forward it.
+fn is_per_cluster(key: &str) -> bool {
+    key.ends_with(".replication.throttled.replicas") || key == "remote.storage.enable"
+}
+
 async fn alter(call: &Call<'_>, wanted: &AlterConfigsResource, validate_only: bool) -> Result<(), Failure> {
     let (kind, name) = (wanted.resource_type, &wanted.resource_name);
     config_resources::check(&call.permissions(), AclOperation::AlterConfigs, kind, name)?;
@@ -52,5 +57,15 @@ async fn alter(call: &Call<'_>, wanted: &AlterConfigsResource, validate_only: bo
     }
     let resource = config_resources::from_wire(kind, name)?;
     let changes = ConfigChanges::Incremental(&changes);
+    if let Some(relay) = call.relay
+        && relay.configures(&resource)
+        && !wanted.configs.iter().all(|it| is_per_cluster(&it.name))
+    {
+        let request = IncrementalAlterConfigsRequest { resources: vec![wanted.clone()], validate_only };
+        let topic = (kind == config_resources::TOPIC).then_some(&**name);
+        return relay
+            .change(topic, request, |mut it| it.responses.pop().map(|it| (it.error_code, it.error_message)))
+            .await;
+    }
     apply(call, &resource, changes, validate_only).await
 }

@@ -11,20 +11,24 @@ use std::sync::Arc;
 pub(super) async fn handle(call: &Call<'_>, request: InitProducerIdRequest) -> InitProducerIdResponse {
     let given = async {
         check(&call.permissions(), request.transactional_id.as_deref())?;
+        if let Some(relay) = call.relay {
+            return relay.init_producer_id(call.version, request).await.map_err(|failure| failure.code);
+        }
         let request = InitProducerId {
             transactional_id: request.transactional_id.as_deref().map(Arc::from),
             transaction_timeout_ms: request.transaction_timeout_ms,
             producer_id: request.producer_id,
             producer_epoch: request.producer_epoch,
         };
-        call.frontend.node.coordinators.init_producer_id(&request).await
-    };
-    match given.await {
-        Ok(given) => InitProducerIdResponse {
+        let given = call.frontend.node.coordinators.init_producer_id(&request).await?;
+        Ok(InitProducerIdResponse {
             producer_id: given.id,
             producer_epoch: given.epoch,
             ..Default::default()
-        },
+        })
+    };
+    match given.await {
+        Ok(response) => response,
         Err(error) => {
             let error_code = for_version(error, call.api, call.version);
             InitProducerIdResponse { error_code, producer_epoch: -1, ..Default::default() }

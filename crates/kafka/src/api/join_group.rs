@@ -25,6 +25,14 @@ pub(super) async fn handle(call: &Call<'_>, request: JoinGroupRequest) -> JoinGr
             ..Default::default()
         };
     }
+    if let Some(relay) = call.relay {
+        let response = relay.call_group(request.group_id.clone(), call.version, request).await;
+        return response.unwrap_or_else(|failure| JoinGroupResponse {
+            error_code: failure.code,
+            protocol_name: no_protocol(call.version),
+            ..Default::default()
+        });
+    }
     let reply = call.frontend.node.coordinators.groups().join(to_domain(call, &request)).await;
     to_wire(call.version, reply)
 }

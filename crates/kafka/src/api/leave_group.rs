@@ -15,6 +15,11 @@ pub(super) async fn handle(call: &Call<'_>, request: LeaveGroupRequest) -> Leave
         let error_code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
         return LeaveGroupResponse { error_code, ..Default::default() };
     }
+    if let Some(relay) = call.relay {
+        let response = relay.call_group(request.group_id.clone(), call.version, request).await;
+        return response
+            .unwrap_or_else(|failure| LeaveGroupResponse { error_code: failure.code, ..Default::default() });
+    }
     let leaving_members = match call.version < BATCHED_SINCE {
         true => vec![LeavingMember { member_id: Arc::from(&*request.member_id), instance_id: None }],
         false => request

@@ -1,5 +1,6 @@
 //! ListTransactions: the transactional IDs that this node coordinates, that match the filters, and that the client may describe.
 use super::Call;
+use crate::link::{CoordinatorKind, Relay};
 use coordinators::transactions::api::{Status, TransactionState as State};
 use kafka_wire::messages::list_transactions::TransactionState;
 use kafka_wire::messages::{ListTransactionsRequest, ListTransactionsResponse};
@@ -10,12 +11,35 @@ use std::collections::HashSet;
 pub(super) async fn handle(call: &Call<'_>, request: ListTransactionsRequest) -> ListTransactionsResponse {
     let is_unknown = |name: &&Str| State::ALL.iter().all(|state| state.name() != name.as_str());
     let unknown_state_filters = request.state_filters.iter().filter(is_unknown).cloned().collect();
-    match list(call, &request) {
+    let listed = match call.relay {
+        Some(relay) => list_at_source(call, relay, request).await,
+        None => list(call, &request),
+    };
+    match listed {
         Ok(transaction_states) => {
             ListTransactionsResponse { unknown_state_filters, transaction_states, ..Default::default() }
         }
         Err(error_code) => ListTransactionsResponse { error_code, ..Default::default() },
     }
+}
+
+async fn list_at_source(
+    call: &Call<'_>,
+    relay: &Relay<'_>,
+    request: ListTransactionsRequest,
+) -> Result<Vec<TransactionState>, ErrorCode> {
+    let (permissions, mut states) = (call.permissions().without_denial_log(), Vec::new());
+    for response in relay.call_all(call.version, request).await.map_err(|failure| failure.code)? {
+        if response.error_code.is_error() {
+            return Err(response.error_code);
+        }
+        states.extend(response.transaction_states);
+    }
+    states.retain(|it| {
+        relay.coordinates(CoordinatorKind::Transaction, &it.transactional_id)
+            && permissions.on_transactional_id(AclOperation::Describe, &it.transactional_id)
+    });
+    Ok(states)
 }
 
 fn list(call: &Call<'_>, request: &ListTransactionsRequest) -> Result<Vec<TransactionState>, ErrorCode> {

@@ -199,7 +199,8 @@ async fn create(call: &Call<'_>, name: Arc<str>) -> ErrorCode {
         Some(creating) => creating,
         None => return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
     };
-    if &*name == coordinators::groups::OFFSETS_TOPIC {
+    let forwarder = &call.frontend.node.forwarder;
+    if &*name == coordinators::groups::OFFSETS_TOPIC && !forwarder.has_link() {
         // The coordinator creates this topic with its own settings.
         let _found = call.frontend.node.coordinators.groups().find("").await;
     }
@@ -208,6 +209,9 @@ async fn create(call: &Call<'_>, name: Arc<str>) -> ErrorCode {
     }
     if call.mutations(0).take(call.view().broker_config.topics.partitions).is_err() {
         // The client retries, as below.
+        return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+    }
+    if Box::pin(forwarder.auto_create(&name)).await {
         return ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
     }
     let topic =

@@ -56,6 +56,7 @@ mod join_group;
 mod leave_group;
 mod levels;
 mod linked_tree;
+pub(crate) mod linked;
 mod list_config_resources;
 mod list_groups;
 mod list_offsets;
@@ -82,7 +83,7 @@ mod share_group_state;
 mod streams_group_describe;
 mod streams_group_heartbeat;
 mod sync_group;
-mod topics;
+pub(crate) mod topics;
 mod txn_offset_commit;
 mod unregister_broker;
 mod update_features;
@@ -95,6 +96,7 @@ use crate::access::Permissions;
 use crate::errors::Failure;
 use crate::exchange::{HandlerFuture, Peer};
 use crate::frontend::Frontend;
+use crate::link::Relay;
 use crate::quorum;
 use crate::quotas::{Client, Mutations};
 use bytes::Bytes;
@@ -115,12 +117,21 @@ pub(crate) struct Call<'a> {
     pub(crate) version: i16,
     api: ApiKey,
     client_id: Option<Str>,
+    /// Set if a cluster link keeps this cluster from executing the request. Handlers call it after authorization.
+    relay: Option<&'a Relay<'a>>,
 }
 
 impl<'a> Call<'a> {
     /// Creates the context for a request with this header.
     pub(crate) fn new(frontend: &'a Frontend, peer: &'a Peer, header: &RequestHeader) -> Call<'a> {
-        Call { frontend, peer, version: header.version, api: header.api, client_id: header.client_id.clone() }
+        Call {
+            frontend,
+            peer,
+            version: header.version,
+            api: header.api,
+            client_id: header.client_id.clone(),
+            relay: None,
+        }
     }
 
     /// The client ID, or an empty string.

@@ -25,6 +25,15 @@ pub(super) async fn handle(call: &Call<'_>, mut request: OffsetDeleteRequest) ->
                 .collect(),
             name: topic.name,
         });
+    if let Some(relay) = call.relay {
+        return match relay.call_group(request.group_id.clone(), call.version, request).await {
+            Ok(mut response) => {
+                response.topics.extend(closed);
+                response
+            }
+            Err(failure) => OffsetDeleteResponse { error_code: failure.code, ..Default::default() },
+        };
+    }
     let view = call.view();
     let mut wanted = Vec::new();
     let mut exists = Vec::new();

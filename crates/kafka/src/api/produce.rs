@@ -2,6 +2,7 @@
 use super::{Call, HandlerResult, nodes, topics};
 use crate::errors::{for_version, text};
 use crate::frontend::Frontend;
+use crate::link::{Connections, ForwardedBatches, Relay};
 use broker::{Acks, ProducePartition, ProducedPartition, TopicKey};
 use coordinators::transactions::api::InTransaction;
 use kafka_wire::messages::produce::{
@@ -38,6 +39,9 @@ pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> HandlerR
     if lacks_records(&request) {
         return HandlerResult::Close("a Produce request has a partition without records");
     }
+    if let Some(relay) = call.relay {
+        return Box::pin(handle_relayed(call, relay, request)).await;
+    }
     let admitted = Admitted::new(call, request);
     let results = match admitted.acks {
         Ok(acks) => {
@@ -60,6 +64,74 @@ pub(super) async fn handle(call: &Call<'_>, request: ProduceRequest) -> HandlerR
         Err(error) => refuse_all(&admitted.request, error),
     };
     admitted.respond(call, results)
+}
+
+async fn handle_relayed(call: &Call<'_>, relay: &Relay<'_>, request: ProduceRequest) -> HandlerResult {
+    let relayed = Relayed::send(call, relay, request, &mut Connections::default()).await;
+    relayed.respond(call, relay).await
+}
+
+/// A request whose batches for linked topics were passed to the relay.
+pub(crate) struct Relayed {
+    admitted: Admitted,
+    /// One entry per partition; `None` where the relay has the result.
+    results: Vec<Option<ProducedPartition>>,
+    forwarded: ForwardedBatches,
+}
+
+impl Relayed {
+    /// Authorizes a request, forwards the batches of linked topics, and appends the others.
+    pub(crate) async fn send(
+        call: &Call<'_>,
+        relay: &Relay<'_>,
+        request: ProduceRequest,
+        connections: &mut Connections,
+    ) -> Relayed {
+        let (admitted, view) = (Admitted::new(call, request), call.view());
+        let mut local = to_domain(call, &admitted.request, admitted.acks.unwrap_or(Acks::All));
+        let (mut linked, mut local_positions, mut results) = (Vec::new(), Vec::new(), Vec::new());
+        for (position, batch) in std::mem::take(&mut local.partitions).into_iter().enumerate() {
+            let topic = match &batch.topic {
+                TopicKey::Name(name) => view.topic(name),
+                TopicKey::Id(id) => view.topic_by_id(*id),
+            };
+            results.push(match (admitted.acks, topic) {
+                (Err(error), _) => Some(ProducedPartition::refused(error, None)),
+                (_, None) => Some(ProducedPartition::refused(batch.topic.unknown(), None)),
+                (_, Some(topic)) if relay.handles(&topic.name) => {
+                    linked.push(((topic.name.clone(), batch.partition), batch.records));
+                    None
+                }
+                _ if admitted.request.transactional_id.is_some() => {
+                    let reason = "The source of the cluster link coordinates transactions, and the topic is not linked.";
+                    Some(ProducedPartition::refused(ErrorCode::POLICY_VIOLATION, Some(reason.to_owned())))
+                }
+                _ => {
+                    local_positions.push(position);
+                    local.partitions.push(batch);
+                    None
+                }
+            });
+        }
+        let forwarded = relay.send_batches(&admitted.request, call.version, linked, connections).await;
+        if !local_positions.is_empty() {
+            let appended = Box::pin(append_validated(call, local, Vec::new())).await;
+            for (position, result) in local_positions.into_iter().zip(appended) {
+                results[position] = Some(result);
+            }
+        }
+        Relayed { admitted, results, forwarded }
+    }
+
+    /// Waits for the source and builds the response.
+    pub(crate) async fn respond(self, call: &Call<'_>, relay: &Relay<'_>) -> HandlerResult {
+        let mut forwarded = relay.await_batches(self.forwarded).await.into_iter();
+        if relay.has_version_mismatch() {
+            return HandlerResult::Close(super::linked::VERSION_MISMATCH);
+        }
+        let results = self.results.into_iter().filter_map(|result| result.or_else(|| forwarded.next()));
+        self.admitted.respond(call, results.collect())
+    }
 }
 
 /// Whether the request has a topic with schema validation. It uses the controller's view, which is never older than a partition.

@@ -11,32 +11,47 @@ pub(super) async fn handle(
     mut request: StreamsGroupDescribeRequest,
 ) -> StreamsGroupDescribeResponse {
     keep_first(&mut request.group_ids, Str::clone);
-    let groups = request.group_ids.into_iter().map(|group_id| match describe(call, &group_id) {
-        Ok(group) => DescribedGroup {
-            authorized_operations: operations::on_group(
-                &call.permissions(),
-                request.include_authorized_operations,
-                &group_id,
-            ),
-            group_id,
-            ..group
-        },
-        Err(failure) => DescribedGroup {
-            error_code: failure.code,
-            error_message: failure.message,
-            group_id,
-            ..Default::default()
-        },
-    });
-    StreamsGroupDescribeResponse { groups: groups.collect(), ..Default::default() }
+    let mut groups = Vec::with_capacity(request.group_ids.len());
+    for group_id in request.group_ids {
+        groups.push(match describe(call, &group_id).await {
+            Ok(group) => DescribedGroup {
+                authorized_operations: operations::on_group(
+                    &call.permissions(),
+                    request.include_authorized_operations,
+                    &group_id,
+                ),
+                group_id,
+                ..group
+            },
+            Err(failure) => DescribedGroup {
+                error_code: failure.code,
+                error_message: failure.message,
+                group_id,
+                ..Default::default()
+            },
+        });
+    }
+    StreamsGroupDescribeResponse { groups, ..Default::default() }
 }
 
-fn describe(call: &Call<'_>, group_id: &str) -> Result<DescribedGroup, Failure> {
+async fn describe(call: &Call<'_>, group_id: &str) -> Result<DescribedGroup, Failure> {
     let permissions = call.permissions();
     if !permissions.on_group(AclOperation::Describe, group_id) {
         return Err(ErrorCode::GROUP_AUTHORIZATION_FAILED.into());
     }
-    let group = call.frontend.node.coordinators.groups().describe_streams_group(group_id)?;
+    let group = match call.relay {
+        Some(relay) => {
+            let request =
+                StreamsGroupDescribeRequest { group_ids: vec![group_id.into()], ..Default::default() };
+            relay
+                .call_group(group_id.into(), call.version, request)
+                .await?
+                .groups
+                .pop()
+                .ok_or(ErrorCode::UNKNOWN_SERVER_ERROR)?
+        }
+        None => call.frontend.node.coordinators.groups().describe_streams_group(group_id)?,
+    };
     if !topics(&group).all(|name| permissions.on_topic(AclOperation::Describe, name)) {
         let reason = "The group has topics that the client may not describe.";
         return Err(Failure::new(ErrorCode::TOPIC_AUTHORIZATION_FAILED, reason));

@@ -41,6 +41,10 @@ async fn beat(
     if !topology_topics(subtopologies).all(|name| permissions.on_topic(AclOperation::Describe, name)) {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED.into());
     }
+    if let Some(relay) = call.relay {
+        check_creations(call, &request)?;
+        return relay.call_group(request.group_id.clone(), call.version, request).await;
+    }
     let client = Client { id: call.client_id(), host: &call.peer.host };
     let StreamsReply { mut response, missing } =
         call.frontend.node.coordinators.groups().streams_heartbeat(&request, client).await?;
@@ -56,6 +60,24 @@ async fn beat(
             text(format!("{}; Creation failed: {}.", status.status_detail, failures.join(", ")));
     }
     Ok(response)
+}
+
+/// The source of a cluster link creates missing internal topics with the link's permissions, so the member's are checked first.
+fn check_creations(call: &Call<'_>, request: &StreamsGroupHeartbeatRequest) -> Result<(), Failure> {
+    let (view, permissions) = (call.view(), call.permissions());
+    for subtopology in request.topology.iter().flat_map(|it| &it.subtopologies) {
+        for TopicInfo { name, .. } in
+            subtopology.state_changelog_topics.iter().chain(&subtopology.repartition_source_topics)
+        {
+            if view.topic(name).is_none() && !permissions.on_cluster_or_topic(AclOperation::Create, name) {
+                return Err(Failure::new(
+                    ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+                    format!("Unauthorized to CREATE on the topic {name}."),
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Creates an internal topic, or returns the reason for the failure.

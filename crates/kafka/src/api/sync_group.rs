@@ -21,6 +21,11 @@ pub(super) async fn handle(call: &Call<'_>, request: SyncGroupRequest) -> SyncGr
         let error_code = ErrorCode::GROUP_AUTHORIZATION_FAILED;
         return SyncGroupResponse { error_code, ..Default::default() };
     }
+    if let Some(relay) = call.relay {
+        let response = relay.call_group(request.group_id.clone(), call.version, request).await;
+        return response
+            .unwrap_or_else(|failure| SyncGroupResponse { error_code: failure.code, ..Default::default() });
+    }
     let reply = call.frontend.node.coordinators.groups().sync(to_domain(request)).await;
     let text = |text: Arc<str>| Str::from(&*text);
     SyncGroupResponse {

@@ -34,7 +34,7 @@ pub(super) fn resolve(view: &ClusterView, by_id: bool, given: &str, id: Uuid) ->
 }
 
 /// Groups adjacent `items` that have the same key.
-pub(super) fn group<T, K: PartialEq, G>(
+pub(crate) fn group<T, K: PartialEq, G>(
     items: impl IntoIterator<Item = (K, T)>,
     mut make: impl FnMut(K, Vec<T>) -> G,
 ) -> Vec<G> {

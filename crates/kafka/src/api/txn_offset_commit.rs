@@ -82,6 +82,9 @@ async fn stage(
     if offsets.is_empty() {
         return Vec::new();
     }
+    if let Some(relay) = call.relay {
+        return Box::pin(relay.commit_in_transaction(call.version, request, &offsets)).await;
+    }
     let within = InTransaction {
         id: Arc::from(&*request.transactional_id),
         is_v2: call.version >= TRANSACTIONS_V2_SINCE,

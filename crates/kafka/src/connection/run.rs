@@ -38,7 +38,11 @@ impl Connection {
         };
         let mut run = vec![first];
         let behind = self.gather(&frontend, &mut run);
-        if !self.handle_together(&frontend, run).await? {
+        let stays_open = match frontend.node.forwarder.has_link() {
+            true => Box::pin(self.handle_linked(&frontend, run)).await?,
+            false => self.handle_together(&frontend, run).await?,
+        };
+        if !stays_open {
             return Ok(false);
         }
         match behind? {
@@ -84,6 +88,24 @@ impl Connection {
                 return Ok(None);
             }
         }
+    }
+
+    async fn handle_linked(&mut self, frontend: &Frontend, run: Vec<Arrived>) -> Result<bool, Fault> {
+        self.is_client = true;
+        self.flush().await?;
+        let (requests, shares): (Vec<_>, Vec<_>) =
+            run.into_iter().map(|one| (one.inbound, one.share)).unzip();
+        let outcomes = exchange::with_linked_producer(frontend, &self.peer, requests).await?;
+        drop(shares);
+        for outcome in outcomes {
+            self.acceptor.counters.requests.fetch_add(1, Relaxed);
+            match outcome {
+                Outcome::Respond(pieces) => _ = self.held.push(pieces),
+                Outcome::NoResponse => {}
+                Outcome::End => return Ok(false),
+            }
+        }
+        self.flush().await.map(|()| true)
     }
 
     async fn handle_together(&mut self, frontend: &Frontend, run: Vec<Arrived>) -> Result<bool, Fault> {

@@ -1,0 +1,55 @@
+//! Dispatches requests while the cluster has a link; see [`crate::link`].
+use super::{Call, HandlerResult};
+use crate::exchange::HandlerFuture;
+use crate::link::{Admission, RequestKind};
+use kafka_wire::{ApiKey, Request, Response};
+
+/// Why a connection is closed so that its client sends ApiVersions again.
+pub(super) const VERSION_MISMATCH: &str = "the source of the cluster link lacks this version of the API";
+
+/// Decides how requests of one API and one client are handled.
+pub(crate) async fn admit<'a>(call: &Call<'a>, requests: &[&Request]) -> Admission<'a> {
+    let kind = requests.iter().find_map(|request| RequestKind::of(request, &call.view()));
+    let Some(kind) = kind.filter(|_| !is_from_node(call)) else { return Admission::default() };
+    let mut admission = call.frontend.node.forwarder.admit(kind).await;
+    if let Some(relay) = &mut admission.relay {
+        relay.client_id = call.client_id.clone().unwrap_or_default();
+    }
+    admission
+}
+
+/// Whether a node asks about this cluster's own logs or coordinators.
+fn is_from_node(call: &Call<'_>) -> bool {
+    use ApiKey::*;
+    let is_between_brokers = matches!(
+        call.api,
+        ListOffsets | OffsetForLeaderEpoch | ListTransactions | DescribeTransactions | InitProducerId
+    );
+    call.peer.is_link || (is_between_brokers && call.permissions().is_broker(call.client_id()))
+}
+
+/// Like [`super::serve`], with the relay that the link's state requires.
+pub(crate) fn serve<'a>(call: Call<'a>, request: Request) -> HandlerFuture<'a> {
+    Box::pin(async move {
+        let forwarder = &call.frontend.node.forwarder;
+        let is_transactional =
+            matches!(&request, Request::InitProducerId(it) if it.transactional_id.is_some());
+        let admission = admit(&call, &[&request]).await;
+        let result = super::serve(Call { relay: admission.relay.as_ref(), ..call }, request).await;
+        if admission.relay.as_ref().is_some_and(|relay| relay.has_version_mismatch()) {
+            return HandlerResult::Close(VERSION_MISMATCH);
+        }
+        drop(admission);
+        let precedes_transaction = match &result {
+            HandlerResult::Response(Response::EndTxn(it)) => !it.error_code.is_error(),
+            HandlerResult::Response(Response::InitProducerId(it)) => {
+                is_transactional && !it.error_code.is_error()
+            }
+            _ => false,
+        };
+        if precedes_transaction {
+            forwarder.delay_next_transaction().await;
+        }
+        result
+    })
+}

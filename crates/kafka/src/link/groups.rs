@@ -1,0 +1,363 @@
+//! Forwards the requests of groups and transactions to the source's coordinators.
+//!
+//! Invariant: a request is forwarded by the node that becomes its coordinator at a promotion, so clients keep their connection.
+use super::relay::{REQUEST_TIMEOUT, Relay, typed};
+use super::upstream::{CoordinatorKind, LOOKUP_TIMEOUT, PartitionName, unavailable};
+use crate::api::topics::group;
+use crate::errors::Failure;
+use client::kafka::Call;
+use controller::link::LinkState;
+use coordinators::groups::api::{FetchedOffset, OffsetFetchRequest as OffsetQuery, OffsetToCommit};
+use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_wire::messages::offset_fetch::{
+    OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics,
+};
+use kafka_wire::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
+use kafka_wire::messages::{
+    AddPartitionsToTxnRequest, DeleteGroupsRequest, InitProducerIdRequest, InitProducerIdResponse,
+    OffsetCommitRequest, OffsetFetchRequest, TxnOffsetCommitRequest,
+};
+use kafka_wire::{ErrorCode, Request, Response, Str, abs_java_hash};
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const UNAVAILABLE: ErrorCode = ErrorCode::COORDINATOR_NOT_AVAILABLE;
+/// The last version of OffsetCommit and OffsetFetch with topic names. It is the first with member epochs.
+const OFFSETS_BY_NAME_UNTIL: i16 = 9;
+/// How long a request may wait for the other members of its group, unless it has a longer rebalance timeout.
+const REBALANCE_TIMEOUT: Duration = Duration::from_secs(300);
+
+impl Relay<'_> {
+    /// Prepares FindCoordinator. If the coordinator's topic is copied, the source must create it, and not this cluster.
+    pub(crate) async fn prepare_coordinator(&self, kind: CoordinatorKind, key: &str) -> Result<(), Failure> {
+        let is_standby = matches!(self.link.state, LinkState::Starting | LinkState::Following);
+        // This is the only response to a transactional producer that can carry the reason.
+        if is_standby && kind == CoordinatorKind::Transaction {
+            return Err(self.read_only());
+        }
+        if self.link.copies_coordinators && self.forwarder.view().topic(kind.topic()).is_none() {
+            self.check(UNAVAILABLE)?;
+            self.upstream.coordinator(kind, key).await?;
+            return Err(UNAVAILABLE.into());
+        }
+        Ok(())
+    }
+
+    /// Whether this node forwards the requests for a group or transactional ID.
+    pub(crate) fn coordinates(&self, kind: CoordinatorKind, key: &str) -> bool {
+        let view = self.forwarder.view();
+        let leader = match view.topic(kind.topic()) {
+            Some(topic) => {
+                topic.partition(abs_java_hash(key) % topic.partitions.len().max(1) as i32).map(|it| it.leader)
+            }
+            None => view.controller,
+        };
+        leader == Some(self.forwarder.node_id)
+    }
+
+    /// Forwards a request to a group's coordinator.
+    pub(crate) async fn call_group<C: Call>(
+        &self,
+        id: Str,
+        version: i16,
+        request: C,
+    ) -> Result<C::Reply, Failure> {
+        typed::<C>(
+            Box::pin(self.call_coordinator(CoordinatorKind::Group, &id, version, request.into())).await?,
+        )
+    }
+
+    /// Forwards a request to the coordinator of a transactional ID.
+    pub(crate) async fn call_transaction<C: Call>(
+        &self,
+        id: Str,
+        version: i16,
+        request: C,
+    ) -> Result<C::Reply, Failure> {
+        typed::<C>(
+            Box::pin(self.call_coordinator(CoordinatorKind::Transaction, &id, version, request.into()))
+                .await?,
+        )
+    }
+
+    async fn call_coordinator(
+        &self,
+        kind: CoordinatorKind,
+        key: &str,
+        version: i16,
+        request: Request,
+    ) -> Result<Response, Failure> {
+        self.check(UNAVAILABLE)?;
+        if !self.coordinates(kind, key) {
+            return Err(ErrorCode::NOT_COORDINATOR.into());
+        }
+        self.upstream.activity.lock().on_group_request(&request, self.forwarder.now_ms());
+        let rebalance_timeout = match &request {
+            Request::JoinGroup(join) => {
+                Some(REBALANCE_TIMEOUT.max(Duration::from_millis(join.rebalance_timeout_ms.max(0) as u64)))
+            }
+            Request::SyncGroup(_) => Some(REBALANCE_TIMEOUT),
+            _ => None,
+        };
+        let timeout = REQUEST_TIMEOUT + rebalance_timeout.unwrap_or_default();
+        let to = self.upstream.coordinator(kind, key).await?;
+        let outcome = tokio::select! {
+            biased;
+            // The source may complete the rebalance after the cut, so the member must join again.
+            () = self.forwarder.while_link(|link| link.state.forwards()), if rebalance_timeout.is_some() => {
+                Err(UNAVAILABLE.into())
+            }
+            () = self.until_coordinator_moves(kind, key, &to) => Err(UNAVAILABLE.into()),
+            outcome = self.exchange(&to, version, request, timeout, UNAVAILABLE) => outcome,
+        };
+        if outcome.as_ref().map_or(true, has_moved) {
+            self.upstream.forget_coordinator(kind, key);
+        }
+        outcome
+    }
+
+    /// Completes when the source names another coordinator. Members would lose their sessions while waiting for a frozen one.
+    async fn until_coordinator_moves(&self, kind: CoordinatorKind, key: &str, from: &net::Address) {
+        loop {
+            tokio::time::sleep(LOOKUP_TIMEOUT).await;
+            self.upstream.forget_coordinator(kind, key);
+            if self.upstream.coordinator(kind, key).await.is_ok_and(|current| current != *from) {
+                return;
+            }
+        }
+    }
+
+    /// Sends a request to every broker of the source, to list groups or transactions.
+    pub(crate) async fn call_all<C: Call>(&self, version: i16, request: C) -> Result<Vec<C::Reply>, Failure> {
+        self.check(UNAVAILABLE)?;
+        let (_, brokers) =
+            self.upstream.metadata(&[], false).await.map_err(|it| unavailable(UNAVAILABLE, &it))?;
+        let (request, mut responses): (Request, _) = (request.into(), Vec::new());
+        for to in brokers.values() {
+            responses.push(self.exchange(to, version, request.clone(), REQUEST_TIMEOUT, UNAVAILABLE).await?);
+        }
+        responses.into_iter().map(typed::<C>).collect()
+    }
+
+    /// Deletes groups, and returns an error code for each.
+    pub(crate) async fn delete_groups(&self, ids: &[Str]) -> Vec<ErrorCode> {
+        let mut codes = Vec::with_capacity(ids.len());
+        for id in ids {
+            let request = DeleteGroupsRequest { groups_names: vec![id.clone()] };
+            codes.push(match self.call_group(id.clone(), DeleteGroupsRequest::VERSION_MAX, request).await {
+                Ok(response) => response.results.first().map_or(UNAVAILABLE, |it| it.error_code),
+                Err(failure) => failure.code,
+            });
+        }
+        codes
+    }
+
+    /// Gets a producer ID from the source.
+    pub(crate) async fn init_producer_id(
+        &self,
+        version: i16,
+        request: InitProducerIdRequest,
+    ) -> Result<InitProducerIdResponse, Failure> {
+        match request.transactional_id.clone() {
+            Some(id) => self.call_transaction(id, version, request).await,
+            // An idempotent producer has no coordinator to look up, so it needs another retriable code.
+            None => typed::<InitProducerIdRequest>(
+                self.call_controller(version, request.into(), ErrorCode::COORDINATOR_LOAD_IN_PROGRESS)
+                    .await?,
+            ),
+        }
+    }
+
+    /// Adds partitions to a transaction, and returns an error code for each of `names`.
+    pub(crate) async fn add_partitions(
+        &self,
+        version: i16,
+        request: &AddPartitionsToTxnRequest,
+        names: &[PartitionName],
+    ) -> Vec<ErrorCode> {
+        if !names.iter().all(|(topic, _)| self.handles(topic)) {
+            let view = self.forwarder.view();
+            let code = |(topic, _): &PartitionName| match view.topic(topic) {
+                None => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+                Some(_) if self.handles(topic) => ErrorCode::OPERATION_NOT_ATTEMPTED,
+                Some(_) => ErrorCode::POLICY_VIOLATION,
+            };
+            return names.iter().map(code).collect();
+        }
+        let response = self
+            .call_transaction(request.v3_and_below_transactional_id.clone(), version, request.clone())
+            .await;
+        let mut codes = HashMap::new();
+        for topic in response.iter().flat_map(|it| &it.results_by_topic_v3_and_below) {
+            let results = topic.results_by_partition.iter();
+            codes.extend(results.map(|it| ((&*topic.name, it.partition_index), it.partition_error_code)));
+        }
+        let missing = response.as_ref().err().map_or(UNAVAILABLE, |failure| failure.code);
+        names
+            .iter()
+            .map(|(topic, index)| codes.get(&(&**topic, *index)).copied().unwrap_or(missing))
+            .collect()
+    }
+
+    /// Commits the authorized `offsets` of a request, and returns an error code for each.
+    pub(crate) async fn commit(
+        &self,
+        version: i16,
+        request: &OffsetCommitRequest,
+        offsets: &[OffsetToCommit],
+    ) -> Vec<ErrorCode> {
+        let partitions = offsets.iter().map(|it| {
+            let partition = OffsetCommitRequestPartition {
+                partition_index: it.partition,
+                committed_offset: it.offset,
+                committed_leader_epoch: self.source_epoch(it.leader_epoch),
+                committed_metadata: it.metadata.as_deref().map(Str::from),
+            };
+            (Str::from(&*it.topic), partition)
+        });
+        let topics = group(partitions, |name, partitions| OffsetCommitRequestTopic {
+            name,
+            partitions,
+            ..Default::default()
+        });
+        let request = OffsetCommitRequest { topics, ..request.clone() };
+        let response =
+            self.call_group(request.group_id.clone(), version.min(OFFSETS_BY_NAME_UNTIL), request).await;
+        let mut codes = HashMap::new();
+        for topic in response.iter().flat_map(|it| &it.topics) {
+            codes.extend(
+                topic.partitions.iter().map(|it| ((&*topic.name, it.partition_index), it.error_code)),
+            );
+        }
+        codes_in_order(offsets, &codes, response.as_ref().err())
+    }
+
+    /// Like [`Relay::commit`], within a transaction.
+    pub(crate) async fn commit_in_transaction(
+        &self,
+        version: i16,
+        request: &TxnOffsetCommitRequest,
+        offsets: &[OffsetToCommit],
+    ) -> Vec<ErrorCode> {
+        let partitions = offsets.iter().map(|it| {
+            let partition = TxnOffsetCommitRequestPartition {
+                partition_index: it.partition,
+                committed_offset: it.offset,
+                committed_leader_epoch: self.source_epoch(it.leader_epoch),
+                committed_metadata: it.metadata.as_deref().map(Str::from),
+            };
+            (Str::from(&*it.topic), partition)
+        });
+        let topics = group(partitions, |name, partitions| TxnOffsetCommitRequestTopic { name, partitions });
+        let request = TxnOffsetCommitRequest { topics, ..request.clone() };
+        let response = self.call_group(request.group_id.clone(), version, request).await;
+        let mut codes = HashMap::new();
+        for topic in response.iter().flat_map(|it| &it.topics) {
+            codes.extend(
+                topic.partitions.iter().map(|it| ((&*topic.name, it.partition_index), it.error_code)),
+            );
+        }
+        codes_in_order(offsets, &codes, response.as_ref().err())
+    }
+
+    /// Removes a leader epoch that may be this cluster's. A consumer that moves back would wait for the source to reach it.
+    fn source_epoch(&self, epoch: i32) -> i32 {
+        if self.link.demotions > 0 || epoch >= self.link.leader_epoch_floor { -1 } else { epoch }
+    }
+
+    /// A group's offsets at the source. `member` is the ID and epoch of a member of a consumer or streams group.
+    pub(crate) async fn fetch_offsets(
+        &self,
+        member: Option<(&str, i32)>,
+        query: OffsetQuery,
+    ) -> Result<Vec<FetchedOffset>, ErrorCode> {
+        let group_id = Str::from(&*query.group_id);
+        let mut request = OffsetFetchRequest { require_stable: query.require_stable, ..Default::default() };
+        let version = if let Some((member_id, member_epoch)) = member {
+            let topic = |name: Arc<str>, partition_indexes| OffsetFetchRequestTopics {
+                name: Str::from(&*name),
+                partition_indexes,
+                ..Default::default()
+            };
+            let topics = query.partitions.map(|partitions| group(partitions, topic));
+            let member_id = Some(member_id.into());
+            request.groups =
+                vec![OffsetFetchRequestGroup { group_id: group_id.clone(), member_id, member_epoch, topics }];
+            OFFSETS_BY_NAME_UNTIL
+        } else {
+            let topic = |name: Arc<str>, partition_indexes| OffsetFetchRequestTopic {
+                name: Str::from(&*name),
+                partition_indexes,
+            };
+            request.topics = query.partitions.map(|partitions| group(partitions, topic));
+            request.group_id = group_id.clone();
+            OffsetFetchRequest::VERSION_MAX
+        };
+        let mut response =
+            self.call_group(group_id, version, request).await.map_err(|failure| failure.code)?;
+        let batched = response.groups.pop().unwrap_or_default();
+        if let Some(error) = [response.error_code, batched.error_code].into_iter().find(|it| it.is_error()) {
+            return Err(error);
+        }
+        let mut offsets = Vec::new();
+        // The two forms of the response have different types with the same fields.
+        macro_rules! add {
+            ($topics:expr) => {
+                for topic in $topics {
+                    let name: Arc<str> = Arc::from(&*topic.name);
+                    offsets.extend(topic.partitions.into_iter().map(|it| FetchedOffset {
+                        topic: name.clone(),
+                        partition: it.partition_index,
+                        offset: it.committed_offset,
+                        leader_epoch: self.source_epoch(it.committed_leader_epoch),
+                        metadata: it.metadata.as_deref().unwrap_or_default().into(),
+                        error: it.error_code,
+                    }));
+                }
+            };
+        }
+        add!(response.topics);
+        add!(batched.topics);
+        Ok(offsets)
+    }
+}
+
+fn codes_in_order(
+    offsets: &[OffsetToCommit],
+    codes: &HashMap<(&str, i32), ErrorCode>,
+    failure: Option<&Failure>,
+) -> Vec<ErrorCode> {
+    let missing = failure.map_or(UNAVAILABLE, |failure| failure.code);
+    offsets.iter().map(|it| codes.get(&(&*it.topic, it.partition)).copied().unwrap_or(missing)).collect()
+}
+
+/// Whether a response says that the broker is no longer the coordinator.
+fn has_moved(response: &Response) -> bool {
+    let is_moved = |code| matches!(code, ErrorCode::NOT_COORDINATOR | UNAVAILABLE);
+    match response {
+        Response::JoinGroup(it) => is_moved(it.error_code),
+        Response::SyncGroup(it) => is_moved(it.error_code),
+        Response::Heartbeat(it) => is_moved(it.error_code),
+        Response::ConsumerGroupHeartbeat(it) => is_moved(it.error_code),
+        Response::StreamsGroupHeartbeat(it) => is_moved(it.error_code),
+        Response::InitProducerId(it) => is_moved(it.error_code),
+        Response::AddOffsetsToTxn(it) => is_moved(it.error_code),
+        Response::EndTxn(it) => is_moved(it.error_code),
+        Response::OffsetFetch(it) => {
+            is_moved(it.error_code) || it.groups.iter().any(|it| is_moved(it.error_code))
+        }
+        Response::OffsetCommit(it) => {
+            it.topics.iter().flat_map(|it| &it.partitions).any(|it| is_moved(it.error_code))
+        }
+        Response::TxnOffsetCommit(it) => {
+            it.topics.iter().flat_map(|it| &it.partitions).any(|it| is_moved(it.error_code))
+        }
+        Response::AddPartitionsToTxn(it) => {
+            let mut results = it.results_by_topic_v3_and_below.iter().flat_map(|it| &it.results_by_partition);
+            results.any(|it| is_moved(it.partition_error_code))
+        }
+        // The other requests are rare, so the next one can look up the coordinator again.
+        _ => true,
+    }
+}

@@ -1,0 +1,157 @@
+//! A handler's access to the source of a cluster link, for one request or one run of produce requests.
+//!
+//! Invariant: a response of the source is returned only if this broker still has its lease and the registration under which the
+//! request was admitted. Otherwise a promotion may have chosen its cut without waiting for this node.
+use super::upstream::{Sent, Upstream, unavailable};
+use super::{Forwarder, versions};
+use crate::errors::Failure;
+use client::kafka::{Call, SourceConnection};
+use controller::ClusterView;
+use controller::link::{LinkState, LinkView};
+use controller::view::is_internal_topic;
+use kafka_wire::{ErrorCode, Request, Response, Str};
+use net::Address;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+/// The timeout of a forwarded request. It is below the default request timeout of clients, so that they receive the error.
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(25);
+
+/// What a relay does with a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// It sends the request to the source.
+    Forward,
+    /// It returns an error that clients do not retry.
+    ReadOnly,
+    /// It returns a retriable error.
+    Paused,
+}
+
+/// Forwards or refuses the parts of a request that concern the source.
+pub(crate) struct Relay<'a> {
+    pub(super) forwarder: &'a Forwarder,
+    pub(super) upstream: Arc<Upstream>,
+    pub(super) link: Arc<LinkView>,
+    pub(super) mode: Mode,
+    /// The client ID that the source sees.
+    pub(crate) client_id: Str,
+    broker_epoch: Option<i64>,
+    has_version_mismatch: AtomicBool,
+}
+
+impl<'a> Relay<'a> {
+    pub(super) fn new(
+        forwarder: &'a Forwarder,
+        view: &ClusterView,
+        link: Arc<LinkView>,
+        mode: Mode,
+    ) -> Relay<'a> {
+        Relay {
+            forwarder,
+            upstream: forwarder.upstream(&link),
+            link,
+            mode,
+            client_id: Str::default(),
+            broker_epoch: view.brokers.get(&forwarder.node_id).map(|broker| broker.epoch),
+            has_version_mismatch: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether requests about an existing topic go through the relay. Internal topics do not: the local rules refuse writes.
+    pub(crate) fn handles(&self, topic: &str) -> bool {
+        // The topic may be newer than the request's admission.
+        self.forwarder.views.borrow().link.as_ref().is_some_and(|link| link.links(topic))
+            && !is_internal_topic(topic)
+    }
+
+    /// Whether the client used a version that the source lacks, and must reconnect to learn the current ones.
+    pub(crate) fn has_version_mismatch(&self) -> bool {
+        self.has_version_mismatch.load(Relaxed)
+    }
+
+    /// Checks that a request may be sent, or its response returned. `retriable` is the API's code for a temporary failure.
+    pub(super) fn check(&self, retriable: ErrorCode) -> Result<(), Failure> {
+        let forwarder = self.forwarder;
+        let is_current = || {
+            // The lease comes first, because it applies to the view that was current when it was granted.
+            forwarder.broker.has_lease() && {
+                let view = forwarder.views.borrow();
+                view.brokers.get(&forwarder.node_id).map(|broker| broker.epoch) == self.broker_epoch
+                    && view
+                        .link
+                        .as_ref()
+                        .is_some_and(|it| it.state.copies() || it.state == LinkState::Starting)
+            }
+        };
+        match self.mode {
+            Mode::Forward if is_current() => Ok(()),
+            Mode::Forward => Err(retriable.into()),
+            Mode::Paused => {
+                Err(Failure::new(retriable, "Writes are paused while the cluster link switches."))
+            }
+            Mode::ReadOnly => Err(self.read_only()),
+        }
+    }
+
+    /// The error for a write to a standby.
+    pub(super) fn read_only(&self) -> Failure {
+        let message = format!(
+            "This cluster is a read-only standby that follows {} through a cluster link. Write to that cluster, or run \
+             `zoolog link forward`, `promote` or `failover`.",
+            self.link.source
+        );
+        Failure::new(ErrorCode::POLICY_VIOLATION, message)
+    }
+
+    /// Queues a request with the highest common version up to `version_max`.
+    pub(super) fn send(
+        &self,
+        connection: &SourceConnection,
+        version_max: i16,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Sent, client::Error> {
+        let api = request.api();
+        let version = connection.version(api, version_max);
+        if versions::must_match(&request) && version != Ok(version_max) {
+            self.upstream.versions.lock().intersect(connection.versions());
+            self.has_version_mismatch.store(true, Relaxed);
+            return Err(client::Error::Missing(format!("version {version_max} of {api} at the source")));
+        }
+        Ok(connection.forward(self.client_id.clone(), version?, request, timeout))
+    }
+
+    /// Sends a request to one broker and waits for the response.
+    pub(super) async fn exchange(
+        &self,
+        to: &Address,
+        version_max: i16,
+        request: Request,
+        timeout: Duration,
+        retriable: ErrorCode,
+    ) -> Result<Response, Failure> {
+        let connection = self.upstream.source.connect(to).await.map_err(|it| unavailable(retriable, &it))?;
+        self.check(retriable)?;
+        let sent = self.send(&connection, version_max, request, timeout);
+        let sent = sent.map_err(|error| Failure::new(ErrorCode::UNSUPPORTED_VERSION, error.to_string()))?;
+        let response = self.unless_failing_over(sent).await.ok_or(retriable)?;
+        self.check(retriable)?;
+        response.map_err(|error| unavailable(retriable, &error))
+    }
+
+    /// Stops waiting for the source when a failover begins, because the source is then usually unreachable.
+    pub(super) async fn unless_failing_over<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            output = work => Some(output),
+            () = self.forwarder.while_link(|link| link.state != LinkState::Detaching) => None,
+        }
+    }
+}
+
+/// Converts a response to the type of its request.
+pub(super) fn typed<C: Call>(response: Response) -> Result<C::Reply, Failure> {
+    C::from_response(response).ok_or_else(|| ErrorCode::UNKNOWN_SERVER_ERROR.into())
+}
