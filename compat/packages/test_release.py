@@ -19,7 +19,8 @@ DEBIAN = {"x86_64": "amd64", "aarch64": "arm64"}
 def names(architecture):
     binary = f"zoolog-{VERSION}-{architecture}"
     packages = {f"zoolog_{VERSION}_{DEBIAN[architecture]}.deb", f"zoolog-{VERSION}-1.{architecture}.rpm"}
-    return {binary + suffix for suffix in ("", ".debug", "-image.tar", ".cdx.json")} | packages | {f"zoolog-sql-{VERSION}-{architecture}"}
+    sql = f"zoolog-sql-{VERSION}-{architecture}"
+    return {binary + suffix for suffix in ("", ".debug", "-image.tar", ".cdx.json")} | packages | {sql}
 
 
 def release(files, *step, tag=f"v{VERSION}"):
