@@ -130,24 +130,7 @@ impl Kafka {
     /// # Errors
     /// Its coordinator does not respond, or returns an error.
     pub async fn committed(&self, group: &str) -> Result<BTreeMap<(String, i32), Committed>, Error> {
-        let request = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
-        self.with_retries(|| async {
-            let response = self.call(&self.coordinator(group).await?, &request).await?;
-            check_group(response.error_code, group)?;
-            let mut all = BTreeMap::new();
-            for topic in response.topics {
-                for found in topic.partitions {
-                    check_group(found.error_code, group)?;
-                    let metadata = found.metadata.map(String::from).unwrap_or_default();
-                    if found.committed_offset >= 0 {
-                        let committed = Committed { offset: found.committed_offset, metadata };
-                        all.insert((topic.name.to_string(), found.partition_index), committed);
-                    }
-                }
-            }
-            Ok(all)
-        })
-        .await
+        self.with_retries(|| async { self.at(self.coordinator(group).await?).committed(group).await }).await
     }
 
     /// Commits offsets for a group without members.
@@ -237,6 +220,25 @@ impl BrokerClient<'_> {
             groups.extend(described.map(|group| (group.group_id.to_string(), consumer_group_of(group))));
         }
         groups
+    }
+
+    /// The committed offsets of a group that this broker coordinates.
+    pub async fn committed(&self, group: &str) -> Result<BTreeMap<(String, i32), Committed>, Error> {
+        let request = OffsetFetchRequest { group_id: group.into(), topics: None, ..Default::default() };
+        let response = self.call(&request).await?;
+        check_group(response.error_code, group)?;
+        let mut all = BTreeMap::new();
+        for topic in response.topics {
+            for found in topic.partitions {
+                check_group(found.error_code, group)?;
+                let metadata = found.metadata.map(String::from).unwrap_or_default();
+                if found.committed_offset >= 0 {
+                    let committed = Committed { offset: found.committed_offset, metadata };
+                    all.insert((topic.name.to_string(), found.partition_index), committed);
+                }
+            }
+        }
+        Ok(all)
     }
 
     /// The committed offsets of several groups. Groups with an error are omitted. It needs Kafka 3.0 or later.

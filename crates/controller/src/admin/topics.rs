@@ -6,11 +6,12 @@ use super::names::{collide, validate_topic_name};
 use crate::config::{AlteredResource, ConfigMap, TopicConfig, validate_topic_config};
 use crate::controller::Controller;
 use crate::layout::{self, ConfigEntity, TopicAssignment};
+use crate::link::{LinkView, LinkedTopic};
 use crate::reconcile::{assignment_data, create};
 use crate::view::{ClusterView, is_internal_topic};
 use base::CollectBTree as _;
 use ensemble::{Coordinator, CoordinatorError, Write};
-use log::id::random_id;
+use log::id::{format_id, random_id};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,10 +65,39 @@ impl Controller {
         validate_only: bool,
         timeout_ms: u64,
     ) -> Result<CreatedTopic, AdminError> {
+        self.create_topic_with(topic, None, Vec::new(), validate_only, timeout_ms).await
+    }
+
+    /// Creates the copy of a topic of the link's source, with the source's topic ID if there is one. The same transaction links
+    /// it, so that it never accepts a local write.
+    pub async fn create_linked_topic(
+        &self,
+        link: &LinkView,
+        topic: &NewTopic,
+        id: Option<Uuid>,
+        timeout_ms: u64,
+    ) -> Result<(), AdminError> {
+        if let Some(other) = id.and_then(|id| self.view().topic_by_id(id).cloned()) {
+            return Err(AdminError::InvalidRequest(format!("The topic {} has the same ID.", other.name)));
+        }
+        let entry = LinkedTopic { source_id: id.map(format_id), ..LinkedTopic::default() };
+        let writes = vec![link.check(), link.topic_write(&topic.name, Some(&entry))];
+        self.create_topic_with(topic, id, writes, false, timeout_ms).await.map(drop)
+    }
+
+    /// Creates a topic in one transaction with `writes`.
+    async fn create_topic_with(
+        &self,
+        topic: &NewTopic,
+        id: Option<Uuid>,
+        mut writes: Vec<Write>,
+        validate_only: bool,
+        timeout_ms: u64,
+    ) -> Result<CreatedTopic, AdminError> {
         let view = self.view();
         let overrides = check_new(&view, topic)?;
         let partitions = self.assignment_of(&view, topic, &overrides)?;
-        let id = random_id(&*self.shared.options.world.random);
+        let id = id.unwrap_or_else(|| random_id(&*self.shared.options.world.random));
         let created = CreatedTopic {
             name: topic.name.clone(),
             id,
@@ -87,7 +117,8 @@ impl Controller {
             None => create(config_path, Some(config)),
         };
         let topic_write = create(layout::topic_path(&topic.name), Some(assignment_data(id, partitions)));
-        match coordinator.multi(vec![config_write, topic_write]).await {
+        writes.extend([config_write, topic_write]);
+        match coordinator.multi(writes).await {
             Ok(_) => {}
             Err(error) if error.refused() == Some(TreeError::NodeExists) => {
                 return Err(AdminError::TopicExists(topic.name.clone()));

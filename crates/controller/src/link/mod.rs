@@ -5,6 +5,7 @@
 //!
 //! The crate `mirror` runs the link. Invariant: in every state at most one of the two clusters orders the writes that this
 //! cluster acknowledges.
+mod copied;
 mod record;
 mod request;
 mod status;

@@ -2,7 +2,8 @@
 pub mod check;
 mod context;
 pub mod data;
-pub mod tree;
 pub mod direct;
+pub mod sync;
+pub mod tree;
 
 pub use context::LinkContext;

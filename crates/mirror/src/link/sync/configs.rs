@@ -1,0 +1,246 @@
+//! Copies the configuration of linked topics.
+//!
+//! Invariants: a copy keeps its records at least as long as its source, whatever the defaults of the two clusters. On a standby, a
+//! change that would remove records takes effect only after a delay, because it may be an accident.
+use super::{Report, Result, Round, TIMEOUT_MS};
+use crate::error::check;
+use client::kafka::Kafka;
+use controller::admin::{ConfigChanges, ConfigResource};
+use controller::config::{
+    self, BrokerConfig, ConfigMap, DescribedResource, TopicConfig, validate_topic_config,
+};
+use controller::link::LinkState;
+use controller::view::TopicView;
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::DescribeConfigsRequest;
+use kafka_wire::messages::describe_configs::DescribeConfigsResource;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The resource type of topics in DescribeConfigs.
+pub(super) const OF_TOPIC: i8 = 2;
+/// An ordinary round sends one request, so its cost does not grow with the number of topics.
+pub(super) const TOPICS_PER_REQUEST: usize = 200;
+/// DYNAMIC_TOPIC_CONFIG and DYNAMIC_GROUP_CONFIG, as DescribeConfigs numbers the sources of values.
+const OVERRIDE_SOURCES: [i8; 2] = [1, 8];
+const RETENTION_KEYS: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+/// Clients depend on these, as on the retention, so they are also copied if the source's brokers only have another default.
+const CLIENT_VISIBLE_KEYS: [&str; 8] = [
+    "compression.type",
+    "delete.retention.ms",
+    "max.compaction.lag.ms",
+    "max.message.bytes",
+    "message.timestamp.after.max.ms",
+    "message.timestamp.before.max.ms",
+    "message.timestamp.type",
+    "min.compaction.lag.ms",
+];
+
+/// The configuration of a resource at the source.
+#[derive(Default)]
+pub(super) struct SourceConfig {
+    pub(super) overrides: ConfigMap,
+    inherited: ConfigMap,
+}
+
+/// Describes resources of one type in one request. The results have the order of `names`.
+pub(super) async fn describe(
+    source: &Kafka,
+    resource_type: i8,
+    names: &[&str],
+) -> Result<Vec<Result<SourceConfig>>> {
+    let resources = names
+        .iter()
+        .map(|name| DescribeConfigsResource {
+            resource_type,
+            resource_name: (*name).into(),
+            configuration_keys: None,
+        })
+        .collect();
+    let results = source.call_any(&DescribeConfigsRequest { resources, ..Default::default() }).await?.results;
+    let config_of = |name: &&str| {
+        let result = results.iter().find(|it| *it.resource_name == **name);
+        check(result.map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |it| it.error_code), "the source")?;
+        let mut config = SourceConfig::default();
+        for entry in result.iter().flat_map(|it| &it.configs) {
+            let map = if OVERRIDE_SOURCES.contains(&entry.config_source) {
+                &mut config.overrides
+            } else {
+                &mut config.inherited
+            };
+            map.extend(entry.value.as_ref().map(|value| (entry.name.to_string(), value.to_string())));
+        }
+        Ok(config)
+    };
+    Ok(names.iter().map(config_of).collect())
+}
+
+/// The overrides of a copy whose source does not reveal its configuration.
+pub(super) fn unlimited_retention() -> ConfigMap {
+    RETENTION_KEYS
+        .into_iter()
+        .zip(["delete", "-1", "-1"])
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .collect()
+}
+
+/// The overrides of a copy that now has `current`, and the source's entries that this cluster rejects.
+pub(super) fn translate(
+    broker: &BrokerConfig,
+    source: &SourceConfig,
+    current: &ConfigMap,
+    replicas: usize,
+) -> (ConfigMap, ConfigMap) {
+    let mut wanted = source.overrides.clone();
+    let keys = [&RETENTION_KEYS[..], &CLIENT_VISIBLE_KEYS[..]].concat();
+    for default in config::describe(broker, DescribedResource::Topic(&ConfigMap::new()), Some(&keys)) {
+        if let Some(value) =
+            source.inherited.get(&default.name).filter(|it| Some(*it) != default.value.as_ref())
+        {
+            wanted.insert(default.name, value.clone());
+        }
+    }
+    // Throttles name the brokers of one cluster, and disabling tiered storage would delete this cluster's objects.
+    let is_throttle = |key: &str| key.ends_with(".replication.throttled.replicas");
+    wanted.retain(|key, _| !is_throttle(key));
+    for (key, value) in current {
+        if is_throttle(key) || (key == "remote.storage.enable" && value.eq_ignore_ascii_case("true")) {
+            wanted.insert(key.clone(), value.clone());
+        }
+    }
+    // This value is the fence of a promotion.
+    if wanted.get("max.message.bytes").is_some_and(|it| it == "0") {
+        keep(&mut wanted, current, "max.message.bytes");
+    }
+    if let Some(value) =
+        wanted.get_mut("min.insync.replicas").filter(|it| it.parse().is_ok_and(|n: usize| n > replicas))
+    {
+        *value = replicas.to_string();
+    }
+    if validate_topic_config(broker, &wanted).is_ok() {
+        return (wanted, ConfigMap::new());
+    }
+    let mut accepted = ConfigMap::new();
+    // A value can be valid only together with a later one, so rejected entries get a second try.
+    for _ in 0..2 {
+        wanted.retain(|key, value| {
+            accepted.insert(key.clone(), value.clone());
+            validate_topic_config(broker, &accepted).is_err() && accepted.remove(key).is_some()
+        });
+    }
+    if RETENTION_KEYS.iter().any(|key| wanted.contains_key(*key)) {
+        accepted.extend(unlimited_retention());
+    }
+    (accepted, wanted)
+}
+
+fn keep(wanted: &mut ConfigMap, current: &ConfigMap, key: &str) {
+    wanted.remove(key);
+    wanted.extend(current.get(key).map(|value| (key.to_owned(), value.clone())));
+}
+
+fn removes_more(old: &TopicConfig, new: &TopicConfig) -> bool {
+    let is_lower = |old: i64, new: i64| new >= 0 && (old < 0 || new < old);
+    let is_shorter =
+        is_lower(old.retention_ms, new.retention_ms) || is_lower(old.retention_bytes, new.retention_bytes);
+    (new.cleanup_policy.compact && !old.cleanup_policy.compact)
+        || (new.cleanup_policy.delete && (is_shorter || !old.cleanup_policy.delete))
+}
+
+/// What is remembered about the topics between rounds.
+#[derive(Default)]
+pub(super) struct TopicConfigs {
+    rounds: usize,
+    warnings: BTreeMap<Arc<str>, Vec<String>>,
+    /// The values of the retention keys that wait, and when they take effect.
+    delayed: BTreeMap<Arc<str>, ([Option<String>; 3], u64)>,
+}
+
+impl TopicConfigs {
+    pub(super) fn end_delay(&mut self, topic: &str) {
+        if let Some((_, due_ms)) = self.delayed.get_mut(topic) {
+            *due_ms = 0;
+        }
+    }
+
+    pub(super) async fn copy(&mut self, round: &Round<'_>, report: &mut Report) -> Result<()> {
+        let (link, view) = (round.link, round.context.controller.view());
+        self.warnings.retain(|name, _| link.links(name));
+        self.delayed.retain(|name, _| link.links(name));
+        let topics: Vec<&Arc<TopicView>> = link
+            .topics
+            .iter()
+            .filter(|(_, it)| it.hold.is_none())
+            .filter_map(|(name, _)| view.topic(name))
+            .collect();
+        let mut chunks: Vec<_> = topics.chunks(TOPICS_PER_REQUEST).collect();
+        self.rounds += 1;
+        if matches!(link.state, LinkState::Following | LinkState::Forwarding) && !chunks.is_empty() {
+            chunks = vec![chunks[self.rounds % chunks.len()]];
+        }
+        for chunk in chunks {
+            let names: Vec<&str> = chunk.iter().map(|topic| &*topic.name).collect();
+            for (topic, config) in chunk.iter().zip(describe(round.source, OF_TOPIC, &names).await?) {
+                let outcome = match config {
+                    Ok(config) => self.apply(round, topic, &config).await,
+                    Err(error) if error.is_limitation() => {
+                        Ok(vec![format!("cannot read the topic configuration ({error})")])
+                    }
+                    Err(error) => Err(error),
+                };
+                let outcome =
+                    outcome.map(|warnings| drop(self.warnings.insert(topic.name.clone(), warnings)));
+                report.add(&format!("the configuration of topic {}", topic.name), outcome);
+            }
+        }
+        for (name, warnings) in &self.warnings {
+            warnings.iter().for_each(|warning| report.warn(warning, name));
+        }
+        Ok(())
+    }
+
+    /// Returns the warnings about the topic.
+    async fn apply(
+        &mut self,
+        round: &Round<'_>,
+        topic: &TopicView,
+        config: &SourceConfig,
+    ) -> Result<Vec<String>> {
+        let (controller, now_ms) = (&round.context.controller, round.context.world.clock.monotonic_ms());
+        let broker = controller.view().broker_config.clone();
+        let replicas = topic.partitions.first().map_or(1, |it| it.target_replicas().len());
+        let (mut wanted, rejected) = translate(&broker, config, &topic.overrides, replicas);
+        let mut warnings: Vec<String> =
+            rejected.keys().map(|key| format!("this cluster does not accept the source's {key}")).collect();
+        let is_standby = matches!(round.link.state, LinkState::Starting | LinkState::Following);
+        let earlier = self.delayed.remove(&topic.name);
+        if is_standby && removes_more(&topic.config, &TopicConfig::effective(&broker, &wanted).0) {
+            let values = RETENTION_KEYS.map(|key| wanted.get(key).cloned());
+            let due_ms = earlier
+                .filter(|(it, _)| *it == values)
+                .map_or(now_ms.saturating_add(round.link.delete_delay_ms), |(_, due_ms)| due_ms);
+            self.delayed.insert(topic.name.clone(), (values, due_ms));
+            if now_ms < due_ms {
+                RETENTION_KEYS.iter().for_each(|key| keep(&mut wanted, &topic.overrides, key));
+                warnings.push(
+                    "a shorter retention or a new cleanup.policy takes effect after the delete delay, or after `zoolog link release TOPIC`".to_owned(),
+                );
+            }
+        }
+        if wanted != *topic.overrides {
+            round.replace_config(ConfigResource::Topic(topic.name.to_string()), &wanted).await?;
+        }
+        Ok(warnings)
+    }
+}
+
+impl Round<'_> {
+    pub(super) async fn replace_config(&self, resource: ConfigResource, config: &ConfigMap) -> Result<()> {
+        let pairs: Vec<_> = config.iter().map(|(key, value)| (key.as_str(), Some(value.as_str()))).collect();
+        Ok(self
+            .context
+            .controller
+            .alter_configs(&resource, ConfigChanges::Replacement(&pairs), false, TIMEOUT_MS)
+            .await?)
+    }
+}

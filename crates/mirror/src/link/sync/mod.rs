@@ -1,0 +1,137 @@
+//! Copies the source's metadata in rounds: `topics` and their `configs`, the ACLs, quotas and group configuration in `resources`,
+//! and polled group `offsets`. Schemas are the records of a linked topic.
+//!
+//! Invariants: a round can be cancelled or repeated at any point. Only [`MetadataSync::release`] deletes records. Whatever is not
+//! copied is reported.
+mod configs;
+mod offsets;
+mod resources;
+mod topics;
+
+pub use resources::fence_acls;
+
+use super::LinkContext;
+use client::kafka::Kafka;
+use controller::admin::AdminError;
+use controller::link::{LinkState, LinkView};
+use futures_util::{StreamExt as _, stream};
+use kafka_wire::messages::MetadataRequest;
+use std::collections::BTreeMap;
+use takeover::examples;
+
+/// How long a local change may take to appear in the view.
+const TIMEOUT_MS: u64 = 10_000;
+/// The most requests or local changes in progress at a time.
+const CONCURRENCY: usize = 8;
+
+#[derive(Debug, thiserror::Error)]
+enum SyncError {
+    #[error(transparent)]
+    Request(#[from] client::Error),
+    #[error(transparent)]
+    Local(#[from] AdminError),
+    #[error("{0}")]
+    Refused(String),
+}
+
+impl SyncError {
+    /// Whether the source does not support or permit the request, so that the link has to work without it.
+    fn is_limitation(&self) -> bool {
+        matches!(self, SyncError::Request(error) if !error.is_retriable())
+    }
+}
+
+type Result<T, E = SyncError> = std::result::Result<T, E>;
+
+/// The state that the link's driver keeps between rounds. Losing it only causes more work or a longer delay.
+pub struct MetadataSync {
+    context: LinkContext,
+    configs: configs::TopicConfigs,
+}
+
+/// The inputs of one round.
+struct Round<'a> {
+    context: &'a LinkContext,
+    source: &'a Kafka,
+    link: &'a LinkView,
+}
+
+/// The affected resources by message, so that thousands of topics with one problem take one line.
+#[derive(Default)]
+struct Report {
+    warnings: BTreeMap<String, Vec<String>>,
+    errors: Vec<String>,
+}
+
+impl Report {
+    fn warn(&mut self, message: impl Into<String>, subject: impl ToString) {
+        self.warnings.entry(message.into()).or_default().push(subject.to_string());
+    }
+
+    fn add(&mut self, what: &str, outcome: Result<()>) {
+        match outcome {
+            Ok(()) => {}
+            Err(error) if error.is_limitation() => self.warn(format!("cannot copy {what}"), error),
+            Err(error) => self.errors.push(format!("cannot copy {what}: {error}")),
+        }
+    }
+}
+
+impl MetadataSync {
+    /// The state before the first round.
+    pub fn new(context: LinkContext) -> MetadataSync {
+        MetadataSync { context, configs: configs::TopicConfigs::default() }
+    }
+
+    /// Runs one round and returns its warnings. A failure of one resource does not keep the others from being copied.
+    pub async fn run(&mut self, source: &Kafka, link: &LinkView) -> Result<Vec<String>, String> {
+        let request = MetadataRequest { topics: None, ..MetadataRequest::default() };
+        let metadata = source.call_any(&request).await.map_err(|error| error.to_string())?;
+        let link = self.with_current_topics(link)?;
+        let (round, mut report) = (Round { context: &self.context, source, link: &link }, Report::default());
+        // ACLs come first, so that a new topic is protected from the start.
+        round.copy_resources(&metadata, &mut report).await;
+        round.copy_topics(&metadata, &mut report).await.map_err(|error| error.to_string())?;
+        let link = self.with_current_topics(&link)?;
+        let round = Round { link: &link, ..round };
+        let outcome = self.configs.copy(&round, &mut report).await;
+        report.add("topic configuration", outcome);
+        if !link.copies_coordinators {
+            round.copy_offsets(&metadata, &mut report).await;
+        }
+        // A link starts although single resources fail. Its next round reports them.
+        if !report.errors.is_empty() && link.state != LinkState::Starting {
+            return Err(examples(report.errors));
+        }
+        Ok(report
+            .warnings
+            .iter()
+            .map(|(message, subjects)| format!("{message}: {}", examples(subjects)))
+            .collect())
+    }
+
+    /// Applies what the source did to a topic, although that removes records here.
+    pub async fn release(&mut self, source: &Kafka, link: &LinkView, topic: &str) -> Result<(), String> {
+        let link = self.with_current_topics(link)?;
+        let round = Round { context: &self.context, source, link: &link };
+        round.release(topic).await.map_err(|error| error.to_string())?;
+        self.configs.end_delay(topic);
+        Ok(())
+    }
+
+    /// The same generation of the link, with the topics that were linked since the caller read it.
+    fn with_current_topics(&self, link: &LinkView) -> Result<std::sync::Arc<LinkView>, String> {
+        let current =
+            self.context.controller.view().link.clone().filter(|it| it.generation == link.generation);
+        current.ok_or_else(|| "the link changed while metadata was being copied".to_owned())
+    }
+}
+
+/// The results of the futures, in order.
+async fn concurrently<F: Future>(futures: Vec<F>) -> Vec<F::Output> {
+    stream::iter(futures).buffered(CONCURRENCY).collect().await
+}
+
+fn broker_address(broker: &kafka_wire::messages::metadata::MetadataResponseBroker) -> net::Address {
+    net::Address { host: broker.host.to_string(), port: u16::try_from(broker.port).unwrap_or(0) }
+}

@@ -1,0 +1,211 @@
+//! Creates and grows the copies of the source's topics, and holds those that the source has deleted or replaced.
+//!
+//! Invariants: a copy has its source's topic ID and is linked from the moment it exists. A hold that stale metadata or a missing
+//! permission caused ends by itself, if the topic ID proves that the topic is still the same.
+use super::configs::{self, SourceConfig, TOPICS_PER_REQUEST};
+use super::{Report, Result, Round, SyncError, TIMEOUT_MS, concurrently};
+use crate::error::check;
+use client::kafka::{Isolation, OffsetSpec};
+use controller::admin::NewTopic;
+use controller::config::ConfigMap;
+use controller::link::LinkedTopic;
+use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, TopicView, is_internal_topic};
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
+use kafka_wire::messages::{MetadataRequest, MetadataResponse};
+use log::id::format_id;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+const SCHEMAS_TOPIC: &str = "_schemas";
+/// Apache Kafka's list of tiered segments, which it does not mark as internal.
+const REMOTE_LOG_METADATA_TOPIC: &str = "__remote_log_metadata";
+/// The most partitions that a source can make this cluster create.
+const LINKED_PARTITIONS_MAX: usize = 100_000;
+
+const DELETED: &str = "the source has deleted the topic, or hides it from the link's principal";
+const RECREATED: &str = "the source has recreated the topic";
+const CONFLICT: &str = "this cluster has a different topic with the same name";
+
+impl Round<'_> {
+    pub(super) async fn copy_topics(&self, metadata: &MetadataResponse, report: &mut Report) -> Result<()> {
+        let (controller, view) = (&self.context.controller, self.context.controller.view());
+        let selected: BTreeMap<&str, &MetadataResponseTopic> = metadata
+            .topics
+            .iter()
+            .filter_map(|topic| Some((topic.name.as_deref()?, topic)))
+            .filter(|(name, topic)| self.selects(name, topic))
+            .collect();
+        let partitions: usize = selected.values().map(|topic| topic.partitions.len()).sum();
+        if partitions > LINKED_PARTITIONS_MAX {
+            return Err(SyncError::Refused(format!(
+                "the source has {partitions} partitions, but a link copies at most {LINKED_PARTITIONS_MAX}; select fewer with --topics"
+            )));
+        }
+        let mut ids = BTreeSet::new();
+        if let Some(topic) = selected.values().find(|it| !it.topic_id.is_nil() && !ids.insert(it.topic_id)) {
+            return Err(SyncError::Refused(format!(
+                "the source has two topics with the ID {}",
+                format_id(topic.topic_id)
+            )));
+        }
+        let mut entries: Vec<(Arc<str>, Option<LinkedTopic>)> = Vec::new();
+        for (name, entry) in self.link.topics.iter().filter(|(name, _)| !selected.contains_key(&***name)) {
+            let held = LinkedTopic { hold: Some(DELETED.to_owned()), ..(**entry).clone() };
+            entries.push((name.clone(), view.topic(name).map(|_| held)));
+        }
+        let (mut new, mut existing) = (Vec::new(), Vec::new());
+        for (name, topic) in selected {
+            if topic.partitions.is_empty() {
+                report
+                    .add(&format!("topic {name}"), check(topic.error_code, "the source").map_err(Into::into));
+            } else if let Some(local) = view.topic(name) {
+                let mut entry = entry_for(local, self.link.topics.get(name).map(|it| &**it), topic);
+                entry.is_released |= self.link.is_failback && !self.link.links(name) && entry.hold.is_none();
+                existing.push((local, topic, entry.hold.clone()));
+                entries.push((name.into(), Some(entry)));
+            } else {
+                new.push((name, topic));
+            }
+        }
+        entries.retain(|(name, entry)| self.link.topics.get(name).map(|it| &**it) != entry.as_ref());
+        controller.update_linked_topics(self.link, &entries).await?;
+        for (local, topic, hold) in existing {
+            let outcome = match hold.as_deref() {
+                None if topic.partitions.len() > local.partitions.len() => {
+                    let count = topic.partitions.len() as i32;
+                    controller
+                        .create_partitions(&local.name, count, None, false, TIMEOUT_MS)
+                        .await
+                        .map_err(Into::into)
+                }
+                // The hold is from an earlier round, so clients no longer write to the topic.
+                Some(CONFLICT) if self.link.links(&local.name) => self.delete_if_unused(local).await,
+                _ => continue,
+            };
+            report.add(&format!("topic {}", local.name), outcome);
+        }
+        for chunk in new.chunks(TOPICS_PER_REQUEST) {
+            let names: Vec<&str> = chunk.iter().map(|(name, _)| *name).collect();
+            let described = configs::describe(self.source, configs::OF_TOPIC, &names).await?;
+            let creations =
+                chunk.iter().zip(described).map(|((name, topic), config)| self.create(name, topic, config));
+            let creations: Vec<_> = creations.collect();
+            for (name, outcome) in names.iter().zip(concurrently(creations).await) {
+                report.add(&format!("topic {name}"), outcome);
+            }
+        }
+        Ok(())
+    }
+
+    fn selects(&self, name: &str, topic: &MetadataResponseTopic) -> bool {
+        match name {
+            OFFSETS_TOPIC | TRANSACTIONS_TOPIC => self.link.copies_coordinators,
+            SCHEMAS_TOPIC => true,
+            REMOTE_LOG_METADATA_TOPIC => false,
+            _ => !topic.is_internal && !is_internal_topic(name) && self.link.matches(name),
+        }
+    }
+
+    async fn create(
+        &self,
+        name: &str,
+        topic: &MetadataResponseTopic,
+        config: Result<SourceConfig>,
+    ) -> Result<()> {
+        let (controller, view) = (&self.context.controller, self.context.controller.view());
+        // A reassignment adds replicas temporarily, so the smallest list counts.
+        let at_source = topic.partitions.iter().map(|it| it.replica_nodes.len()).min().unwrap_or(1);
+        let default = usize::try_from(view.broker_config.topics.replication_factor).unwrap_or(1);
+        let wanted = i16::try_from(at_source.max(default)).unwrap_or(i16::MAX);
+        let replication_factor = controller.factor_of_internal_topic(&view, name, wanted)?;
+        let overrides = match config {
+            Ok(config) => {
+                configs::translate(
+                    &view.broker_config,
+                    &config,
+                    &ConfigMap::new(),
+                    replication_factor.unsigned_abs().into(),
+                )
+                .0
+            }
+            Err(error) if error.is_limitation() => configs::unlimited_retention(),
+            Err(error) => return Err(error),
+        };
+        let new = NewTopic {
+            name: name.to_owned(),
+            partitions: topic.partitions.len() as i32,
+            replication_factor,
+            assignments: Vec::new(),
+            configs: overrides.into_iter().map(|(key, value)| (key, Some(value))).collect(),
+        };
+        let id = Some(topic.topic_id).filter(|id| !id.is_nil());
+        Ok(controller.create_linked_topic(self.link, &new, id, TIMEOUT_MS).await?)
+    }
+
+    /// A read-only request can make a cluster create these topics, which then must not block the link.
+    async fn delete_if_unused(&self, local: &TopicView) -> Result<()> {
+        if ![OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SCHEMAS_TOPIC].contains(&&*local.name) {
+            return Ok(());
+        }
+        let partitions: Vec<i32> = (0..local.partitions.len() as i32).collect();
+        let ends = self
+            .context
+            .local
+            .offsets(&local.name, &partitions, OffsetSpec::End, Isolation::Uncommitted)
+            .await?;
+        if ends.values().all(|end| *end == 0) {
+            self.context.controller.delete_topic(&local.name, Some(local.id), TIMEOUT_MS).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes a held topic, which the next round copies again if the source has it. Any other topic may follow a truncation.
+    pub(super) async fn release(&self, name: &str) -> Result<()> {
+        let (controller, view) = (&self.context.controller, self.context.controller.view());
+        let (Some(entry), Some(local)) = (self.link.topics.get(name), view.topic(name)) else {
+            return Err(SyncError::Refused(format!("the link does not copy a topic named {name}")));
+        };
+        let entry = match entry.hold {
+            None => Some(LinkedTopic { is_released: true, ..(**entry).clone() }),
+            Some(_) => {
+                let found = self.find(name).await?;
+                found.map(|topic| entry_for(local, Some(entry), &topic)).filter(|entry| entry.hold.is_none())
+            }
+        };
+        if entry.is_none() {
+            controller.delete_topic(name, Some(local.id), TIMEOUT_MS).await?;
+        }
+        Ok(controller.update_linked_topics(self.link, &[(name.into(), entry)]).await?)
+    }
+
+    /// Unlike the list of all topics, this distinguishes a deleted topic from a forbidden one.
+    async fn find(&self, name: &str) -> Result<Option<MetadataResponseTopic>> {
+        let topics = Some(vec![MetadataRequestTopic { name: Some(name.into()), ..Default::default() }]);
+        let request = MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() };
+        let topic = self.source.call_any(&request).await?.topics.pop();
+        match topic.as_ref().map_or(ErrorCode::UNKNOWN_SERVER_ERROR, |it| it.error_code) {
+            ErrorCode::UNKNOWN_TOPIC_OR_PARTITION => Ok(None),
+            code => Ok(check(code, format!("topic {name} at the source")).map(|()| topic)?),
+        }
+    }
+}
+
+/// The link's entry for a topic that both clusters have.
+fn entry_for(local: &TopicView, known: Option<&LinkedTopic>, source: &MetadataResponseTopic) -> LinkedTopic {
+    let source_id = Some(source.topic_id).filter(|id| !id.is_nil()).map(format_id);
+    let mut entry = known.cloned().unwrap_or_default();
+    if source.topic_id == local.id || (source_id.is_some() && source_id == entry.source_id) {
+        return LinkedTopic { source_id, hold: None, ..entry };
+    }
+    let has_other_id = source_id.is_some() && entry.source_id.is_some();
+    if known.is_none() {
+        entry.hold = Some(CONFLICT.to_owned());
+    } else if has_other_id || entry.hold.as_deref() == Some(DELETED) {
+        entry.hold = Some(RECREATED.to_owned());
+    } else if entry.hold.is_none() {
+        // An upgrade of the source can give its topics IDs.
+        entry.source_id = entry.source_id.or(source_id);
+    }
+    entry
+}
