@@ -21,6 +21,8 @@ mod history;
 mod kafka_acl;
 mod kafka_znodes;
 mod lines;
+mod link;
+mod link_report;
 mod lock;
 mod members;
 mod migration;
@@ -80,7 +82,8 @@ pub struct Program {
 }
 
 /// Runs a parsed command.
-pub fn run(verb: ClientCommand, program: Program) -> ExitCode {
+pub fn run(mut verb: ClientCommand, program: Program) -> ExitCode {
+    verb.separate_source_flags();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::Failed(format!("the command cannot be started: {error}")));
     let done = runtime.and_then(|runtime| {

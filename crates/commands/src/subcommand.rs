@@ -82,6 +82,9 @@ pub(crate) enum Known {
     Snapshot(WithTarget<snapshot::Snapshots>),
     /// Takes over the bucket of tiered storage and backups
     Bucket(WithTarget<crate::bucket::Bucket>),
+    /// Follows another cluster, as a standby or for a migration without downtime
+    #[command(after_help = crate::link::EXAMPLES)]
+    Link(WithTarget<crate::link::Link>),
     /// Completes a migration from Apache ZooKeeper
     Migration(WithTarget<crate::migration::Migration>),
     /// Collects the state of a cluster for a bug report
@@ -149,11 +152,19 @@ impl ClientCommand {
             Known::Lock(it) => it.common(),
             Known::Snapshot(it) => it.common(),
             Known::Bucket(it) => it.common(),
+            Known::Link(it) => it.common(),
             Known::Migration(it) => it.common(),
             Known::Debug(it) => it.common(),
             Known::Profile(it) => (None, it.output, it.template.as_ref()),
             Known::Shell(target) => (Some(target), Format::Table, None),
             Known::Completions(_) => (None, Format::Table, None),
+        }
+    }
+
+    /// Removes the flags that describe the source of a link from the target.
+    pub(crate) fn separate_source_flags(&mut self) {
+        if let ClientCommand::Any(Known::Link(it)) = self {
+            it.what.take_source_config(&mut it.target);
         }
     }
 
@@ -212,6 +223,7 @@ impl ClientCommand {
             Known::Quota(it) => it.what.run(context, out).await,
             Known::Snapshot(it) => it.what.run(context, out).await,
             Known::Bucket(it) => it.what.run(context, out).await,
+            Known::Link(it) => it.what.run(context, out).await,
             Known::Migration(it) => it.what.run(context, out).await,
             Known::Debug(it) => it.what.run(context, out).await,
             Known::Lock(it) => it.what.run(context).await,

@@ -68,6 +68,8 @@ pub struct Node {
     pub coordinators: Arc<coordinators::Coordinators>,
     /// Refuses or forwards writes while the cluster has a link.
     pub forwarder: Arc<crate::Forwarder>,
+    /// The cluster link.
+    pub link: Arc<dyn controller::link::LinkService>,
     /// The schema registry.
     pub registry: Arc<registry::Registry>,
     /// The metrics that clients push.

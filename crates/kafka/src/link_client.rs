@@ -100,8 +100,7 @@ impl LinkTransport {
 
 /// Handles a request of the link on another node.
 pub(crate) async fn respond(acceptor: &Arc<Acceptor>, envelope: EnvelopeRequest) -> EnvelopeResponse {
-    let has_link = acceptor.frontend().is_some_and(|it| it.node.controller.view().link.is_some());
-    let response_data = if has_link { serve(acceptor, envelope.request_data).await } else { None };
+    let response_data = serve(acceptor, envelope.request_data).await;
     let error_code = if response_data.is_some() { ErrorCode::NONE } else { ErrorCode::BROKER_NOT_AVAILABLE };
     EnvelopeResponse { response_data, error_code }
 }

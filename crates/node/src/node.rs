@@ -33,6 +33,7 @@ use controller::{ClusterLevel, Controller, ControllerOptions, layout};
 use coordinators::Coordinators;
 use ensemble::{Chroot, ClusterConfig, Coordinator, EmbeddedClient, Ensemble, RunningEnsemble, ZnodeTopic};
 use log::TailBudget;
+use mirror::link::{LinkContext, LinkRuntime};
 use net::Address;
 use std::io;
 use std::net::SocketAddr;
@@ -485,12 +486,23 @@ impl Node {
         let telemetry = Arc::new(kafka::telemetry::Telemetry::new(self.world.clone()));
         let forwarder = kafka::Forwarder::new(controller.node_id(), broker.clone(), &self.source_connector);
         forwarder.start();
+        let context = LinkContext {
+            world: self.world.clone(),
+            controller: controller.clone(),
+            broker: broker.clone(),
+            coordinators: coordinators.clone(),
+            ensemble: self.ensemble().clone(),
+            connector: self.source_connector.clone(),
+            local: self.kafka.link_client(),
+        };
+        let link = LinkRuntime::start(context, forwarder.clone());
         let serving = kafka::Node {
             world: self.world.clone(),
             controller,
             broker,
             coordinators,
             forwarder,
+            link,
             registry,
             telemetry,
         };

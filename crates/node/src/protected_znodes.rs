@@ -63,6 +63,10 @@ fn is_protected_path(tree: &Tree, path: &str) -> bool {
         return true;
     }
     let Ok(Some(chroot)) = recorded_kafka_chroot(tree) else { return false };
+    // A link replaces znodes regardless of their ACLs.
+    if path == chroot.full(layout::LINK) {
+        return true;
+    }
     let is_restricted = |path: &str| {
         let znode = tree.get(&chroot.full(path));
         znode.is_some_and(|it| !tree::permits(it.acl(), &[], Perms::CREATE, &Options::default()))

@@ -70,6 +70,8 @@ pub struct StartOptions {
     pub topic_filter: Option<String>,
     /// The most bytes per second that each node copies.
     pub throttle_bytes_per_second: Option<u64>,
+    /// How long a standby keeps the records that the source has deleted; `None` selects the default.
+    pub delete_delay_ms: Option<u64>,
     /// Polls group offsets even if the coordinators' topics are readable.
     pub poll_offsets: bool,
     /// Copies no znodes from a Zoolog source.
@@ -107,8 +109,17 @@ impl Default for PromoteOptions {
 pub enum NodeRequest {
     /// The response is a [`NodeStatus`].
     Status,
-    /// Waits for [`LinkComponent::confirm`] of all components. The response is `null`.
+    /// Waits for [`LinkComponent::confirm`]. The response is `null`.
     Confirm,
+    /// Resolves transactions and group offsets. The response is the sum of the node's leader epochs and a `FailoverReport`.
+    FailOver {
+        /// Only reports.
+        is_dry_run: bool,
+        /// The highest lag of a partition.
+        lag_ms: i64,
+    },
+    /// Aborts open transactions and raises producer epochs at the source. The response is `null`.
+    PrepareDemotion,
 }
 
 /// The host and port under which the link's client of its own cluster reaches a node.
@@ -127,7 +138,7 @@ pub trait LinkService: Send + Sync {
     fn node_status(&self) -> NodeStatus;
 }
 
-/// A part of a node that acts on the link's state: copying records, forwarding writes, or copying znodes.
+/// The Kafka front end's part of a link. The crate `mirror` cannot depend on the front end.
 pub trait LinkComponent: Send + Sync {
     /// Completes when the component acts on this state and nothing that the state forbids is still in flight.
     fn confirm<'a>(&'a self, link: &'a LinkView) -> LinkFuture<'a, ()>;

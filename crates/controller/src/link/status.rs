@@ -1,4 +1,4 @@
-//! The reports about a cluster link. Their JSON is the output of `zoolog link ... --json`.
+//! The reports about a cluster link. Their JSON is the output of `zoolog link ... -o json`.
 use super::LinkRecord;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

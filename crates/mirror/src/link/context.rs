@@ -7,7 +7,7 @@ use controller::{Controller, layout};
 use coordinators::Coordinators;
 use ensemble::Ensemble;
 use futures_util::future::try_join_all;
-use net::{Address, Peers};
+use net::Address;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,8 +31,6 @@ pub struct LinkContext {
     pub coordinators: Arc<Coordinators>,
     /// The tree.
     pub ensemble: Ensemble,
-    /// The transport to other brokers.
-    pub peers: Option<Peers>,
     /// Opens the source.
     pub connector: SourceConnector,
     /// A client of this cluster. Its requests bypass ACLs and are never forwarded to the source.

@@ -1,0 +1,308 @@
+//! `link`: starts, inspects, switches and ends a cluster link. The controller's node does the work, so an interrupted command
+//! leaves no step half done.
+use crate::balance::items;
+use crate::failure::Failure;
+use crate::link_report::{print_failover, print_notices, print_status};
+use crate::output::{Output, counted, note};
+use crate::quota::parse_byte_rate;
+use crate::target::{Context, Target};
+use crate::terminal::Confirmation;
+use client::kafka::Kafka;
+use serde_json::{Value, json};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The default of `--timeout` for changes, which wait for all nodes and the source.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(180);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+pub(crate) const EXAMPLES: &str = "\
+Examples:
+  zoolog link start --from primary:9092     make this cluster a standby
+  zoolog link failover --dry-run            show what a failover would lose
+  zoolog link forward                       let clients move here one at a time
+  zoolog link promote                       switch to this cluster without loss";
+
+/// The arguments of `link`.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Link {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Clone, Debug, clap::Subcommand)]
+enum Action {
+    /// Reports what would prevent or limit a link, and changes nothing
+    Check(Source),
+    /// Makes this cluster a read-only copy of a Kafka or Zoolog cluster
+    Start {
+        #[command(flatten)]
+        source: Source,
+        /// Limits the copying to this many bytes per second and node, such as 50MB
+        #[arg(long, value_name = "RATE", value_parser = parse_byte_rate)]
+        throttle: Option<u64>,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Shows the state, the lag, stopped partitions and the source's direct clients
+    Status {
+        /// Lists every partition instead of every topic
+        #[arg(long)]
+        partitions: bool,
+        /// First waits until the copy has caught up, for at most this long [default: 300]
+        #[arg(long, value_name = "SECONDS", num_args = 0..=1, default_missing_value = "300")]
+        wait: Option<u64>,
+    },
+    /// Stops copying
+    Pause,
+    /// Continues copying
+    Resume,
+    /// Changes the limit of the copying
+    Throttle {
+        /// Bytes per second and node, such as 50MB, or `none`
+        rate: String,
+    },
+    /// Applies the source's deletion, recreation or truncation of a topic to the copy
+    Release {
+        /// The topic, or __znodes for the tree
+        topic: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Lets clients write through this cluster to the source
+    Forward,
+    /// Stops forwarding, so that clients can only read
+    Follow,
+    /// Switches writes from the source to this cluster, without loss
+    Promote {
+        /// Refuses if a direct client has written to the source within this time
+        #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_ms)]
+        quiet_period: i64,
+        /// Does not write new records back to the source, so that the link cannot be demoted
+        #[arg(long)]
+        no_write_back: bool,
+        /// Does not change ACLs or topic settings at the source to stop its clients
+        #[arg(long)]
+        no_fence: bool,
+        #[command(flatten)]
+        switch: Switch,
+    },
+    /// Switches writes back to the source, and returns to forwarding
+    Demote(Switch),
+    /// Makes this cluster writable without the source; records that were not copied are missing
+    Failover {
+        /// Reports what would be missing, and changes nothing
+        #[arg(long)]
+        dry_run: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
+    /// Ends the link after a promotion or a failover
+    Finalize(Confirmation),
+}
+
+#[derive(Clone, Debug, clap::Args)]
+struct Source {
+    /// The source's bootstrap servers
+    #[arg(long, value_name = "HOST:PORT")]
+    from: String,
+    /// The client properties for the source, at the same path on every node. Without this flag, --command-config names that
+    /// file and does not apply to this cluster
+    #[arg(long, value_name = "FILE")]
+    source_config: Option<PathBuf>,
+    /// Copies only the topics whose whole name matches
+    #[arg(long, value_name = "REGEX")]
+    topics: Option<String>,
+    /// Keeps records for this long after the source has deleted them [default: 1h]
+    #[arg(long, value_name = "DURATION", value_parser = parse_ms)]
+    delete_delay: Option<i64>,
+    /// Polls group offsets instead of copying the state of groups and transactions
+    #[arg(long)]
+    poll_offsets: bool,
+    /// Copies no znodes from a Zoolog source
+    #[arg(long)]
+    no_tree: bool,
+    /// Follows the cluster that replaced this one, and sets aside the records and znodes that only this one has
+    #[arg(long, alias = "fail-back")]
+    failback: bool,
+}
+
+#[derive(Clone, Copy, Debug, clap::Args)]
+struct Switch {
+    /// Cancels the switch if writes are paused for longer
+    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_ms)]
+    pause_timeout: i64,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+fn parse_ms(text: &str) -> Result<i64, String> {
+    let ms = if text == "0" { Some(0) } else { crate::time::parse_duration(text) };
+    ms.ok_or_else(|| "expected a duration such as 30s".to_owned())
+}
+
+impl Source {
+    fn request(&self, action: &str, throttle: Option<u64>) -> Result<Value, Failure> {
+        let path = self.source_config.as_ref().map(std::path::absolute).transpose()?;
+        Ok(json!({
+            "action": action,
+            "source": self.from,
+            "command_config": path.as_ref().map(|path| path.to_string_lossy()),
+            "topic_filter": self.topics,
+            "throttle_bytes_per_second": throttle,
+            "delete_delay_ms": self.delete_delay,
+            "poll_offsets": self.poll_offsets,
+            "no_tree": self.no_tree,
+            "failback": self.failback,
+        }))
+    }
+}
+
+impl Link {
+    /// Beside `--from`, the flag `--command-config` describes the source, as it does for `import`.
+    pub(crate) fn take_source_config(&mut self, target: &mut Target) {
+        if let Action::Check(source) | Action::Start { source, .. } = &mut self.action
+            && source.source_config.is_none()
+        {
+            source.source_config = target.command_config.take();
+        }
+    }
+
+    pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
+        let kafka = &context.new_kafka(CHANGE_TIMEOUT)?;
+        let (request, outcome) = match self.action {
+            Action::Check(source) => return check(kafka, &source, out).await,
+            Action::Status { partitions, wait } => {
+                return show_status(&context.kafka()?, partitions, wait, out).await;
+            }
+            Action::Failover { dry_run, confirmation } => {
+                return fail_over(kafka, dry_run, confirmation, out).await;
+            }
+            Action::Start { source, throttle, confirmation } => {
+                if source.failback {
+                    confirmation
+                        .to("make this cluster read-only and set aside the data that the source lacks")?;
+                }
+                (
+                    source.request("start", throttle)?,
+                    "The link is started. `zoolog link status` shows the lag.",
+                )
+            }
+            Action::Pause => (json!({"action": "pause"}), "The link is paused."),
+            Action::Resume => (json!({"action": "resume"}), "The link is resumed."),
+            Action::Throttle { rate } => {
+                let rate = (rate != "none")
+                    .then(|| parse_byte_rate(&rate))
+                    .transpose()
+                    .map_err(|it| Failure::Usage(it.to_owned()))?;
+                (json!({"action": "throttle", "bytes_per_second": rate}), "The throttle is changed.")
+            }
+            Action::Release { topic, confirmation } => {
+                confirmation.to(&format!("remove the records of {topic} that the source no longer has"))?;
+                (json!({"action": "release", "topic": topic}), "The topic is released.")
+            }
+            Action::Forward => {
+                (json!({"action": "forward"}), "Writes to this cluster are forwarded to the source.")
+            }
+            Action::Follow => (json!({"action": "follow"}), "The linked topics are read-only."),
+            Action::Promote { quiet_period, no_write_back, no_fence, switch } => {
+                switch.confirmation.to("switch all writes from the source to this cluster")?;
+                let request = json!({
+                    "action": "promote",
+                    "quiet_ms": quiet_period,
+                    "pause_timeout_ms": switch.pause_timeout,
+                    "no_write_back": no_write_back,
+                    "no_fence": no_fence,
+                });
+                (request, "This cluster is promoted and accepts writes.")
+            }
+            Action::Demote(Switch { pause_timeout, confirmation }) => {
+                confirmation.to("abort open transactions and switch all writes back to the source")?;
+                let outcome = "Writes are forwarded to the source again. Restart transactional producers.";
+                (json!({"action": "demote", "pause_timeout_ms": pause_timeout}), outcome)
+            }
+            Action::Finalize(confirmation) => {
+                status(kafka).await?;
+                confirmation.to("end the link permanently")?;
+                (json!({"action": "finalize"}), "The link is finalized.")
+            }
+        };
+        let status = send(kafka, &request).await?;
+        print_notices(&status);
+        out.done(outcome, &status)
+    }
+}
+
+/// Sends a request. The server's reason for a refusal is a complete message.
+async fn send(kafka: &Kafka, request: &Value) -> Result<Value, Failure> {
+    kafka.alter_link(request).await.map_err(|error| match error {
+        client::Error::Kafka { message: Some(reason), .. } if !error.is_cluster_authorization_error() => {
+            Failure::Failed(reason)
+        }
+        error => error.into(),
+    })
+}
+
+async fn status(kafka: &Kafka) -> Result<Value, Failure> {
+    let missing = || Failure::Missing("this cluster has no link; `zoolog link start` creates one".to_owned());
+    Some(kafka.link_status().await?).filter(Value::is_object).ok_or_else(missing)
+}
+
+async fn show_status(
+    kafka: &Kafka,
+    lists_partitions: bool,
+    wait: Option<u64>,
+    out: &mut Output,
+) -> Result<(), Failure> {
+    let started = tokio::time::Instant::now();
+    loop {
+        let (waited, status) = (started.elapsed(), status(kafka).await?);
+        let is_done = wait.is_none() || has_caught_up(&status, waited);
+        if is_done || wait.is_some_and(|limit| waited.as_secs() >= limit) {
+            print_status(out, &status, lists_partitions)?;
+            return is_done
+                .then_some(())
+                .ok_or_else(|| Failure::Failed("the copy has not caught up".to_owned()));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Whether the copy has everything that the source had when the wait began.
+fn has_caught_up(status: &Value, waited: Duration) -> bool {
+    let is_current = |part: &Value| {
+        let is_recent =
+            part["lag_ms"].as_u64().is_some_and(|lag| Duration::from_millis(lag) + POLL_INTERVAL <= waited);
+        part["lag_records"].is_number() && part["stopped"].is_null() && is_recent
+    };
+    status["state"] != "starting"
+        && items(status, "partitions").iter().all(is_current)
+        && (status["tree"].is_null() || is_current(&status["tree"]))
+}
+
+async fn check(kafka: &Kafka, source: &Source, out: &mut Output) -> Result<(), Failure> {
+    let findings = send(kafka, &source.request("check", None)?).await?;
+    out.show(&findings)?;
+    match findings.as_array().into_iter().flatten().filter(|it| it["severity"] == "error").count() {
+        0 => Ok(()),
+        errors => Err(Failure::Failed(format!("the link cannot start: {}", counted(errors, "error")))),
+    }
+}
+
+async fn fail_over(
+    kafka: &Kafka,
+    dry_run: bool,
+    confirmation: Confirmation,
+    out: &mut Output,
+) -> Result<(), Failure> {
+    if !dry_run && !confirmation.yes {
+        let status = status(kafka).await?;
+        let behind = items(&status, "partitions").iter().filter(|it| it["lag_records"] != 0).count();
+        note(&format!(
+            "{} may be behind the source; --dry-run shows the details",
+            counted(behind, "partition")
+        ));
+        confirmation.to("stop copying permanently and make this cluster writable")?;
+    }
+    print_failover(out, &send(kafka, &json!({"action": "failover", "dry_run": dry_run})).await?, dry_run)
+}

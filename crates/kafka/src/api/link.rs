@@ -1,0 +1,77 @@
+//! Requests about the cluster link, an extension of AlterPartitionReassignments.
+//!
+//! They require Alter on the cluster, like that API. Naming a source requires a super user, because nodes then read a file, send
+//! its credentials to that address, and accept ACLs and znodes from there.
+use super::Call;
+use crate::errors::Failure;
+use bytes::Bytes;
+use controller::link::{LinkRequest, LinkStatus, StartOptions};
+use controller::{ClusterLevel, layout};
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::AlterPartitionReassignmentsRequest;
+use security::authorizer::AclOperation;
+
+/// Returns the response as JSON.
+pub(super) async fn alter(
+    call: &Call<'_>,
+    request: &AlterPartitionReassignmentsRequest,
+) -> Result<Bytes, Failure> {
+    let invalid = |reason: String| Failure::new(ErrorCode::INVALID_REQUEST, reason);
+    if request.balancer_action != 0 || request.bucket_take_over != 0 || !request.topics.is_empty() {
+        return Err(invalid("A link request cannot be combined with another request.".to_owned()));
+    }
+    let mut request: LinkRequest = layout::decode("link request", "", &request.link_request_json)
+        .map_err(|error| invalid(format!("The link request is invalid: {}", error.reason)))?;
+    match &mut request {
+        LinkRequest::Node { .. } if !call.peer.is_link => {
+            return Err(ErrorCode::CLUSTER_AUTHORIZATION_FAILED.into());
+        }
+        LinkRequest::Start(options) | LinkRequest::Check(options) => authorize_source(call, options)?,
+        _ => {}
+    }
+    if !call.peer.is_link {
+        tracing::info!(principal = %call.peer.subject.principal(), ?request, "received a cluster link request");
+    }
+    Ok(call.frontend.node.link.handle(request).await?)
+}
+
+/// The status for ListPartitionReassignments, without the topics, groups and transactions that the client may not describe.
+pub(super) async fn status(call: &Call<'_>) -> Result<Bytes, Failure> {
+    let json = call.frontend.node.link.handle(LinkRequest::Status).await?;
+    let permissions = call.permissions().without_denial_log();
+    // A client that may alter the cluster can grant itself any permission.
+    if permissions.on_cluster(AclOperation::Alter) {
+        return Ok(json);
+    }
+    let mut status: Option<LinkStatus> =
+        layout::decode("link status", "", &json).map_err(|_| ErrorCode::UNKNOWN_SERVER_ERROR)?;
+    if let Some(status) = &mut status {
+        let is_visible = |topic: &str| permissions.on_topic(AclOperation::Describe, topic);
+        status.partitions.retain(|it| is_visible(&it.topic));
+        status.held_topics.retain(|topic, _| is_visible(topic));
+        status.direct_clients.retain(|it| {
+            it.topic.as_deref().is_none_or(is_visible)
+                && it.group.as_deref().is_none_or(|group| permissions.on_group(AclOperation::Describe, group))
+        });
+        (status.link.failover, status.link.command_config) = (None, None);
+        // Messages can name any resource.
+        for messages in [&mut status.errors, &mut status.warnings] {
+            messages.truncate(1);
+            messages.fill("the details require Alter on the cluster".to_owned());
+        }
+    }
+    Ok(layout::encode(&status))
+}
+
+fn authorize_source(call: &Call<'_>, options: &mut StartOptions) -> Result<(), Failure> {
+    let is_unsecured = call.peer.can_be_node
+        && !call.permissions().are_limited()
+        && call.frontend.ensemble.config().client_policy.check(&call.peer.identities).is_ok();
+    options.is_by_super_user = call.peer.subject.is_super();
+    if !is_unsecured && !options.is_by_super_user {
+        let reason = "On a secured cluster, only a user in super.users can start or check a link.";
+        return Err(Failure::new(ErrorCode::CLUSTER_AUTHORIZATION_FAILED, reason.to_owned()));
+    }
+    let allowed = call.view().level.require(ClusterLevel::LINKS, "Cluster links");
+    allowed.map_err(|reason| Failure::new(ErrorCode::UNSUPPORTED_VERSION, reason))
+}

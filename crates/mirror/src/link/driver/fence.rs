@@ -1,0 +1,179 @@
+//! Keeps the source from accepting the writes of other clients. Kafka has no read-only mode, so this uses ACLs or a topic setting.
+//!
+//! Invariants: a change completes only when every broker of the source shows it. Removing a fence restores what this cluster had
+//! copied before it.
+use super::cut::POLL_INTERVAL;
+use super::{Result, SOURCE_TIMEOUT};
+use crate::link::LinkContext;
+use client::Error;
+use client::kafka::{Kafka, check};
+use controller::link::{LinkView, SourceFence, node_address};
+use controller::view::is_internal_topic;
+use kafka_wire::ErrorCode;
+use kafka_wire::messages::describe_configs::DescribeConfigsResource;
+use kafka_wire::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
+use kafka_wire::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRequest};
+use net::Address;
+use security::authorizer::{
+    AccessControlEntry, AclBinding, AclOperation, AclPermissionType, PatternType, ResourcePattern,
+    ResourceType,
+};
+use std::collections::BTreeMap;
+
+const SIZE_KEY: &str = "max.message.bytes";
+/// The resource type of topics in the config APIs.
+const TOPIC: i8 = 2;
+/// A topic name that is only used to find out whether a DENY ACL applies to the link's principal.
+const PROBE_TOPIC: &str = "__zoolog_link_probe";
+
+/// The best fence that the source allows and that does not block the write-back.
+pub(super) async fn choose(source: &Kafka, writes_back: bool) -> Result<Option<SourceFence>> {
+    Ok(match is_super_user(source).await? {
+        true => Some(SourceFence::Acls),
+        false => (!writes_back).then_some(SourceFence::MessageSize),
+    })
+}
+
+async fn is_super_user(source: &Kafka) -> Result<bool> {
+    let probe = [deny(ResourceType::Topic, PROBE_TOPIC, AclOperation::All)];
+    match set_acls(source, &probe, true).await {
+        // There is no authorizer, or the link may not change ACLs.
+        Err(error) if error.downcast_ref::<Error>().is_some_and(|it| !it.is_retriable()) => return Ok(false),
+        outcome => outcome?,
+    }
+    let described = source.cluster_with(&[PROBE_TOPIC]).await;
+    set_acls(source, &probe, false).await?;
+    Ok(described.is_err_and(|error| error.is_missing()))
+}
+
+/// Adds or removes the fence that the record names.
+pub(super) async fn set(
+    context: &LinkContext,
+    source: &Kafka,
+    link: &LinkView,
+    is_fenced: bool,
+) -> Result<()> {
+    let topics: Vec<&str> = link.topics.keys().map(|it| &**it).filter(|it| !is_internal_topic(it)).collect();
+    let outcome = match link.fence {
+        None => Ok(()),
+        Some(SourceFence::Acls) => {
+            let mut acls = match link.topic_filter {
+                Some(_) => {
+                    topics.iter().map(|name| deny(ResourceType::Topic, name, AclOperation::Write)).collect()
+                }
+                None => crate::link::sync::fence_acls(),
+            };
+            let (host, port) = node_address(context.controller.node_id());
+            match context.local.at(Address { host, port }).acls().await {
+                Ok(copied) => acls.retain(|acl| is_fenced || copied.binary_search(acl).is_err()),
+                Err(error) if error.is_security_disabled() => {}
+                Err(error) => return Err(error.into()),
+            }
+            set_acls(source, &acls, is_fenced).await
+        }
+        Some(SourceFence::MessageSize) => {
+            let view = context.controller.view();
+            let copied = |name| view.topic(name)?.overrides.get(SIZE_KEY).map(String::as_str);
+            let limits = topics
+                .into_iter()
+                .map(|name| (name, if is_fenced { Some("0") } else { copied(name) }))
+                .collect();
+            set_size_limits(source, limits, is_fenced).await
+        }
+    };
+    let action = if is_fenced {
+        "fence the source (--no-fence skips this)"
+    } else {
+        "remove the fence from the source"
+    };
+    Ok(outcome.map_err(|error| format!("cannot {action}: {error}"))?)
+}
+
+fn deny(resource_type: ResourceType, name: &str, operation: AclOperation) -> AclBinding {
+    AclBinding {
+        pattern: ResourcePattern { resource_type, pattern_type: PatternType::Literal, name: name.to_owned() },
+        entry: AccessControlEntry {
+            principal: "User:*".parse().expect("the wildcard is a valid principal"),
+            host: "*".to_owned(),
+            operation,
+            permission_type: AclPermissionType::Deny,
+        },
+    }
+}
+
+async fn set_acls(source: &Kafka, acls: &[AclBinding], are_wanted: bool) -> Result<()> {
+    if acls.is_empty() {
+        return Ok(());
+    }
+    let change = || async {
+        let brokers = source.cluster_with(&[]).await?.brokers;
+        let broker = brokers.into_iter().next().ok_or_else(|| Error::Missing("running broker".to_owned()))?;
+        let broker = source.at(broker.address);
+        if are_wanted { broker.create_acls(acls).await } else { broker.delete_acls(acls).await.map(drop) }
+    };
+    source.with_retries(change).await?;
+    until_all_brokers(source, |broker| async move {
+        let shown = source.at(broker).acls().await?;
+        Ok(acls.iter().all(|acl| shown.binary_search(acl).is_ok() == are_wanted))
+    })
+    .await
+}
+
+async fn set_size_limits(
+    source: &Kafka,
+    limits: BTreeMap<&str, Option<&str>>,
+    is_fenced: bool,
+) -> Result<()> {
+    let (mut change, mut query) =
+        (IncrementalAlterConfigsRequest::default(), DescribeConfigsRequest::default());
+    for (&name, limit) in &limits {
+        let config = AlterableConfig {
+            name: SIZE_KEY.into(),
+            config_operation: i8::from(limit.is_none()),
+            value: limit.map(Into::into),
+        };
+        change.resources.push(AlterConfigsResource {
+            resource_type: TOPIC,
+            resource_name: name.into(),
+            configs: vec![config],
+        });
+        query.resources.push(DescribeConfigsResource {
+            resource_type: TOPIC,
+            resource_name: name.into(),
+            configuration_keys: Some(vec![SIZE_KEY.into()]),
+        });
+    }
+    for result in source.with_retries(|| source.call_any(&change)).await?.responses {
+        // A topic that cannot be changed has no fence to remove. The query below verifies that.
+        if is_fenced {
+            check(result.error_code, result.error_message.as_ref(), &result.resource_name)?;
+        }
+    }
+    let (query, limits) = (&query, &limits);
+    until_all_brokers(source, |broker| async move {
+        Ok(source.call(&broker, query).await?.results.iter().all(|result| {
+            let is_zero =
+                result.configs.iter().any(|it| it.name == SIZE_KEY && it.value.as_deref() == Some("0"));
+            result.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                || is_zero == (limits.get(&*result.resource_name) == Some(&Some("0")))
+        }))
+    })
+    .await
+}
+
+async fn until_all_brokers<F: Future<Output = Result<bool, Error>>>(
+    source: &Kafka,
+    shows: impl Fn(Address) -> F,
+) -> Result<()> {
+    let waiting = source.with_retries(|| async {
+        for broker in source.cluster_with(&[]).await?.brokers {
+            while !shows(broker.address.clone()).await? {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        }
+        Ok(())
+    });
+    Ok(tokio::time::timeout(SOURCE_TIMEOUT, waiting)
+        .await
+        .map_err(|_| "not all brokers have applied the change")??)
+}

@@ -1,0 +1,255 @@
+//! Creates a link.
+//!
+//! Invariants: a refused start changes nothing. Nothing is copied or set aside until every node refuses local writes.
+use super::{Driver, Result, SOURCE_TIMEOUT, check_throttle, listed};
+use crate::link::LinkRuntime;
+use client::kafka::{Cluster, Isolation, Kafka, OffsetSpec, PORT_DEFAULT};
+use controller::link::{Finding, LinkRecord, LinkState, LinkView, Severity, StartOptions};
+use controller::view::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC, is_internal_topic};
+use kafka_wire::messages::MetadataRequest;
+use std::sync::Arc;
+
+/// The distance between the source's leader epochs and this cluster's.
+const EPOCH_GAP: i32 = 1 << 20;
+const DELETE_DELAY_DEFAULT_MS: u64 = 3_600_000;
+
+impl LinkRuntime {
+    /// Everything that would prevent or limit a link with these options.
+    pub(in crate::link) async fn check(&self, options: &StartOptions) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        if let Err(error) = self.plan(options, &mut findings).await {
+            findings.insert(0, Finding { severity: Severity::Error, message: error.to_string() });
+        }
+        findings
+    }
+
+    /// The record of a new link.
+    async fn plan(&self, options: &StartOptions, findings: &mut Vec<Finding>) -> Result<LinkRecord> {
+        client::parse_servers(&options.source, PORT_DEFAULT)?;
+        check_throttle(options.throttle_bytes_per_second)?;
+        let mut record = LinkRecord {
+            version: 1,
+            state_since_ms: self.context.world.clock.wall_ms(),
+            source: options.source.clone(),
+            started_ms: self.context.world.clock.wall_ms(),
+            delete_delay_ms: options.delete_delay_ms.unwrap_or(DELETE_DELAY_DEFAULT_MS),
+            command_config: options.command_config.clone(),
+            topic_filter: options.topic_filter.clone(),
+            throttle_bytes_per_second: options.throttle_bytes_per_second,
+            is_failback: options.failback,
+            ..LinkRecord::default()
+        };
+        let pool = self.context.source(&record);
+        let source = pool.kafka().with_timeout(SOURCE_TIMEOUT);
+        let cluster =
+            source.cluster().await.map_err(|error| format!("cannot connect to the source: {error}"))?;
+        record.source_cluster_id = cluster.id.clone().unwrap_or_default();
+        let own_id = self.context.controller.view().cluster_id.clone();
+        if *record.source_cluster_id == *own_id {
+            return Err(format!(
+                "the source has this cluster's ID, {own_id}; a cluster cannot follow itself"
+            )
+            .into());
+        }
+        *findings =
+            crate::link::check::inspect(&self.context, &pool, &mut record, options.poll_offsets).await?;
+        check_source_link(&source, &own_id).await?;
+        self.check_local_topics(&record, &cluster).await?;
+        record.follows_tree = !options.no_tree && self.tree.probe(&source).await?;
+        if record.follows_tree && !options.failback && self.tree.has_own_znodes() {
+            return Err("this cluster has znodes of its own; keep them with --no-tree, or set them aside with --failback".into());
+        }
+        if record.follows_tree && !options.is_by_super_user && self.has_restricted_znodes().await? {
+            return Err(
+                "this cluster has znodes with ACLs; only a user in super.users can let a link replace them"
+                    .into(),
+            );
+        }
+        record.leader_epoch_floor = self.epoch_floor_above(highest_epoch(&source).await?)?;
+        Ok(record)
+    }
+
+    /// Refuses to mix the source's records with those of a local topic.
+    async fn check_local_topics(&self, record: &LinkRecord, source: &Cluster) -> Result<()> {
+        let view = self.context.controller.view();
+        let pattern = record.topic_pattern()?;
+        let (mut unrelated, mut related) = (Vec::new(), Vec::new());
+        let topics: Vec<_> = view.topics.values().collect();
+        for topic in topics {
+            let (name, id) = (&*topic.name, source.topic(&topic.name).ok().map(|it| it.id));
+            let is_copied_state =
+                record.copies_coordinators && [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&name);
+            // A read-only request can create these topics. The link replaces them if they are empty.
+            if (is_copied_state || name == "_schemas") && id != Some(topic.id) {
+                let partitions: Vec<i32> = (0..).take(topic.partitions.len()).collect();
+                let ends = self
+                    .context
+                    .local
+                    .offsets(name, &partitions, OffsetSpec::End, Isolation::Uncommitted)
+                    .await?;
+                if ends.values().all(|end| *end == 0) {
+                    continue;
+                }
+            }
+            if is_copied_state && id != Some(topic.id) {
+                return Err(format!(
+                    "this cluster has its own {name}; use a new cluster, or add --poll-offsets"
+                )
+                .into());
+            }
+            if is_copied_state
+                || (id.is_some()
+                    && !is_internal_topic(name)
+                    && pattern.as_ref().is_none_or(|it| it.matches(name)))
+            {
+                if id == Some(topic.id) { &mut related } else { &mut unrelated }.push(name.to_owned());
+            }
+        }
+        if !record.is_failback && !related.is_empty() {
+            return Err(format!(
+                "this cluster has an earlier copy of {}; add --failback to set aside the records that the source lacks",
+                listed(&related)
+            )
+            .into());
+        }
+        if !record.is_failback && !unrelated.is_empty() {
+            return Err(format!(
+                "both clusters have topics named {}; delete them here, or exclude them with --topics",
+                listed(&unrelated)
+            )
+            .into());
+        }
+        Ok(())
+    }
+
+    /// Whether an application has a znode that not every client may change.
+    async fn has_restricted_znodes(&self) -> Result<bool> {
+        let ensemble = self.context.ensemble.clone();
+        let search = self.context.world.workers.blocking(move || {
+            let (scope, open) = (ensemble.read(|view| history::link::Scope::of(view.tree())), tree::AclList::open());
+            let mut is_found = false;
+            let copied = ensemble.copy_tree(|item| {
+                is_found |= matches!(item, tree::View::Node(node) if scope.includes(node.path) && *node.acl != open);
+            });
+            copied.map(|_| is_found)
+        });
+        Ok(search.await??)
+    }
+
+    /// A leader epoch far above this one and all of this cluster's.
+    pub(super) fn epoch_floor_above(&self, epoch: i32) -> Result<i32> {
+        let view = self.context.controller.view();
+        let ours = view.topics.values().flat_map(|topic| &topic.partitions).map(|it| it.leader_epoch);
+        let highest = ours.fold(epoch, i32::max);
+        if highest > i32::MAX - 2 * EPOCH_GAP {
+            return Err(format!(
+                "a partition has leader epoch {highest}, which leaves no room for higher ones"
+            )
+            .into());
+        }
+        Ok(highest + EPOCH_GAP)
+    }
+}
+
+async fn highest_epoch(source: &Kafka) -> Result<i32> {
+    let metadata = source.call_any(&MetadataRequest { topics: None, ..Default::default() }).await?;
+    match metadata
+        .topics
+        .iter()
+        .flat_map(|topic| &topic.partitions)
+        .map(|it| it.leader_epoch)
+        .fold(0, i32::max)
+    {
+        // A faulty source must not use up the epochs that a failover needs.
+        epoch if epoch > i32::MAX - 16 * EPOCH_GAP => {
+            Err(format!("the source's leader epoch {epoch} is too high").into())
+        }
+        epoch => Ok(epoch),
+    }
+}
+
+/// Refuses chains and cycles of links.
+async fn check_source_link(source: &Kafka, own_id: &str) -> Result<()> {
+    // Apache Kafka does not know the request.
+    let status = source.link_status().await.ok();
+    let Some(link) = status.and_then(|it| serde_json::from_value::<LinkRecord>(it).ok()) else {
+        return Ok(());
+    };
+    if !link.state.accepts_writes() {
+        return Err(
+            format!("the source is itself a copy of {}; promote it or fail over first", link.source).into()
+        );
+    }
+    if link.state == LinkState::Promoted && link.source_cluster_id == own_id {
+        return Err(
+            "the source still has a link from this cluster; run `zoolog link finalize` there first".into()
+        );
+    }
+    Ok(())
+}
+
+impl Driver {
+    pub(super) async fn start(
+        &mut self,
+        existing: Option<Arc<LinkView>>,
+        options: &StartOptions,
+    ) -> Result<()> {
+        if let Some(link) = existing.clone().filter(|link| link.state != LinkState::FailedOver) {
+            if is_repetition(&link, options) {
+                return self.recover(link).await.map(drop);
+            }
+            let (source, state) = (&link.source, link.state.as_str());
+            return Err(format!("this cluster already has a link from {source}, which is {state}").into());
+        }
+        let mut findings = Vec::new();
+        let record = self.runtime.plan(options, &mut findings).await?;
+        findings.retain(|finding| finding.severity == Severity::Error);
+        if !findings.is_empty() {
+            return Err(findings.into_iter().map(|it| it.message).collect::<Vec<_>>().join("; ").into());
+        }
+        if let Some(link) = existing {
+            self.finalize(link).await?;
+        }
+        let link = self.context.controller.create_link(&record).await?;
+        let started = self.complete_start(link).await.map(drop);
+        Ok(started.map_err(|error| {
+            format!(
+                "the link was created and keeps trying to start; `zoolog link finalize` cancels it: {error}"
+            )
+        })?)
+    }
+
+    /// Raises the leader epochs when the source's come close, as they do after it is restored from a backup.
+    pub(super) async fn keep_epochs_ahead(&mut self, link: &LinkView) -> Result<()> {
+        let highest = highest_epoch(&self.source(link)).await?;
+        if highest.saturating_add(EPOCH_GAP / 2) > link.leader_epoch_floor {
+            let floor = self.runtime.epoch_floor_above(highest)?;
+            self.change(link, |it| it.leader_epoch_floor = floor).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn complete_start(&mut self, link: Arc<LinkView>) -> Result<Arc<LinkView>> {
+        if link.follows_tree {
+            self.runtime.tree.begin(&link.source_cluster_id).await?;
+        }
+        self.confirm(&link).await?;
+        let link = self.copy_metadata(&link).await?;
+        // A node that confirms a new generation has also applied the topics that were linked before it.
+        let link = self.change_everywhere(&link, |_| {}).await?;
+        self.change_everywhere(&link, |it| it.state = LinkState::Following).await
+    }
+}
+
+/// Whether the options describe the existing link, as when a client repeats its request.
+fn is_repetition(link: &LinkRecord, options: &StartOptions) -> bool {
+    matches!(link.state, LinkState::Starting | LinkState::Following)
+        && link.source == options.source
+        && link.command_config == options.command_config
+        && link.topic_filter == options.topic_filter
+        && link.throttle_bytes_per_second == options.throttle_bytes_per_second
+        && options.delete_delay_ms.is_none_or(|delay| delay == link.delete_delay_ms)
+        && link.is_failback == options.failback
+        && !(link.follows_tree && options.no_tree)
+        && !(link.copies_coordinators && options.poll_offsets)
+}

@@ -1,0 +1,190 @@
+//! The link's entry point on a node: dispatches requests, and runs the link's tasks while a link exists.
+use super::LinkContext;
+use super::data::DataLink;
+use super::driver::{Command, Driver, Result, leader_epoch_sum};
+use super::status;
+use super::tree::TreeLink;
+use base::Mutex;
+use bytes::Bytes;
+use controller::admin::AdminError;
+use controller::layout::encode;
+use controller::link::{
+    LinkComponent, LinkFuture, LinkRequest, LinkService, LinkState, LinkView, NodeRequest, NodeStatus,
+};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{mpsc, oneshot};
+
+/// The maximum number of changes that wait for the driver.
+const COMMANDS_MAX: usize = 8;
+/// How long this node works on another node's request before that node has to repeat it.
+const NODE_REQUEST_TIMEOUT_MS: u64 = 20_000;
+
+/// The link's runtime on one node.
+pub struct LinkRuntime {
+    pub(super) context: LinkContext,
+    pub(super) tree: TreeLink,
+    /// The errors and warnings of the driver.
+    pub(super) driver_status: Mutex<NodeStatus>,
+    data: Mutex<Option<Arc<DataLink>>>,
+    front_end: Arc<dyn LinkComponent>,
+    commands: mpsc::Sender<Command>,
+}
+
+impl LinkRuntime {
+    /// Starts the link's tasks, which end with the broker. Without a link they only wait for one.
+    pub fn start(context: LinkContext, front_end: Arc<dyn LinkComponent>) -> Arc<LinkRuntime> {
+        let (commands, received) = mpsc::channel(COMMANDS_MAX);
+        let runtime = Arc::new(LinkRuntime {
+            tree: TreeLink::new(context.ensemble.clone()),
+            data: Mutex::default(),
+            driver_status: Mutex::default(),
+            context,
+            front_end,
+            commands,
+        });
+        runtime.context.broker.spawn(base::boxed(Driver::new(runtime.clone()).run(received)));
+        runtime.context.broker.spawn(base::boxed(runtime.clone().copy_records()));
+        runtime.context.broker.spawn(base::boxed(runtime.clone().copy_tree()));
+        runtime
+    }
+
+    async fn copy_records(self: Arc<Self>) {
+        let LinkRuntime { context, data: slot, .. } = &*self;
+        let copy = |link: Arc<LinkView>| async move {
+            let data =
+                DataLink::new(context.broker.clone(), context.coordinators.clone(), context.source(&link));
+            *slot.lock() = Some(data.clone());
+            let _clear = ClearOnDrop(slot);
+            data.run().await;
+        };
+        self.run_while(|_, _| true, copy).await;
+    }
+
+    async fn copy_tree(self: Arc<Self>) {
+        let is_wanted = |link: &LinkView, is_controller| {
+            is_controller && link.follows_tree && link.state.copies() && !link.is_paused
+        };
+        let copy = |link: Arc<LinkView>| {
+            let (source, tree) = (self.context.source(&link).kafka(), self.tree.clone());
+            async move {
+                tree.follow(&source).await;
+            }
+        };
+        self.run_while(is_wanted, copy).await;
+    }
+
+    /// Runs a task whenever there is a link that satisfies `is_wanted`, which also learns whether this node is the controller.
+    async fn run_while<F: Future<Output = ()>>(
+        &self,
+        is_wanted: impl Fn(&LinkView, bool) -> bool,
+        task: impl Fn(Arc<LinkView>) -> F,
+    ) {
+        let (node, mut views) = (self.context.controller.node_id(), self.context.controller.subscribe());
+        let wanted = |view: &controller::ClusterView| {
+            view.link.clone().filter(|link| is_wanted(link, view.controller == Some(node)))
+        };
+        loop {
+            let found = views.wait_for(|view| wanted(view).is_some()).await.map(|view| wanted(&view));
+            let Ok(Some(link)) = found else { return };
+            let id = link.id;
+            let running = async {
+                task(link).await;
+                std::future::pending().await
+            };
+            tokio::select! {
+                biased;
+                _ = views.wait_for(|view| wanted(view).is_none_or(|link| link.id != id)) => {}
+                () = running => {}
+            }
+        }
+    }
+
+    async fn dispatch(&self, request: LinkRequest) -> Result<Bytes, AdminError> {
+        let outcome = match request {
+            LinkRequest::Status => return Ok(self.status_json().await),
+            LinkRequest::Check(options) => Ok(encode(&self.check(&options).await)),
+            LinkRequest::Failover { dry_run: true } => self.preview_failover().await.map(|it| encode(&it)),
+            LinkRequest::Node { generation, request } => {
+                let limit = Duration::from_millis(NODE_REQUEST_TIMEOUT_MS);
+                let served = tokio::time::timeout(limit, self.serve_node(generation, request)).await;
+                served.map_err(|_| AdminError::RequestTimedOut(NODE_REQUEST_TIMEOUT_MS))?
+            }
+            request => {
+                let (response, received) = oneshot::channel();
+                let is_queued = self.commands.try_send(Command { request, response });
+                is_queued
+                    .map_err(|_| AdminError::Unavailable("too many link requests are waiting".to_owned()))?;
+                match received.await.map_err(|_| AdminError::NotController)? {
+                    Ok(Some(report)) => Ok(encode(&report)),
+                    Ok(None) => Ok(self.status_json().await),
+                    Err(error) => Err(error),
+                }
+            }
+        };
+        // Failures of coordination keep their retriable error codes.
+        outcome.map_err(|error| {
+            error.downcast().map_or_else(|it| AdminError::InvalidRequest(it.to_string()), |it| *it)
+        })
+    }
+
+    fn data(&self) -> Result<Arc<DataLink>, AdminError> {
+        self.data.lock().clone().ok_or_else(|| AdminError::Unavailable("the link is starting".to_owned()))
+    }
+
+    async fn status_json(&self) -> Bytes {
+        let Some(link) = self.context.controller.view().link.clone() else { return encode(&()) };
+        encode(&status::with_direct_clients(&self.context, &link).await)
+    }
+
+    async fn serve_node(&self, generation: i64, request: NodeRequest) -> Result<Bytes> {
+        let mut views = self.context.broker.applied();
+        let is_applied = |link: &Arc<LinkView>| link.generation >= generation;
+        let link = views.wait_for(|view| view.link.as_ref().is_some_and(is_applied)).await?.link.clone();
+        let link = link.ok_or("the link was deleted")?;
+        Ok(match request {
+            NodeRequest::Status => encode(&self.node_status()),
+            NodeRequest::PrepareDemotion => encode(&self.data()?.prepare_demotion().await?),
+            NodeRequest::FailOver { is_dry_run, lag_ms } => {
+                let epochs = leader_epoch_sum(&views.borrow());
+                encode(&(epochs, self.data()?.fail_over(is_dry_run, lag_ms).await?))
+            }
+            NodeRequest::Confirm => {
+                self.front_end.confirm(&link).await;
+                if matches!(link.state, LinkState::Switching | LinkState::Detaching) {
+                    let ids = self.context.broker.partitions().highest_producer_ids();
+                    self.context.controller.raise_producer_ids(&ids).await?;
+                }
+                encode(&())
+            }
+        })
+    }
+}
+
+/// Drops the data path, and with it the connections to the source, when its task is cancelled.
+struct ClearOnDrop<'a>(&'a Mutex<Option<Arc<DataLink>>>);
+
+impl Drop for ClearOnDrop<'_> {
+    fn drop(&mut self) {
+        *self.0.lock() = None;
+    }
+}
+
+impl LinkService for LinkRuntime {
+    fn handle(&self, request: LinkRequest) -> LinkFuture<'_, Result<Bytes, AdminError>> {
+        Box::pin(self.dispatch(request))
+    }
+
+    fn node_status(&self) -> NodeStatus {
+        let mut status = self.data().map(|data| data.status()).unwrap_or_default();
+        let Some(link) = self.context.controller.view().link.clone() else { return status };
+        if self.context.controller.is_active() {
+            let NodeStatus { errors, warnings, .. } = self.driver_status.lock().clone();
+            status.errors.extend(errors);
+            status.warnings.extend(warnings);
+            status.tree = (link.follows_tree && link.state.is_mirror()).then(|| self.tree.status());
+        }
+        self.front_end.report(&mut status);
+        status
+    }
+}
