@@ -108,19 +108,35 @@ def test_a_planned_switch_fences_the_source_in_both_directions(cluster):
     assert values(old) == ["first", "fourth", "second", "third"]
 
 
-def test_a_demotion_removes_the_acls_that_fenced_the_source(cluster):
+def test_a_demotion_removes_the_fence_and_keeps_the_changes_since_the_promotion(cluster):
     source, target = linked(cluster, settings=AUTHORIZER | {"super.users": "User:ANONYMOUS"})
     source.cli("acl", "create", "--allow", "ann", "--operation", "write", "--topic", "orders")
     before = source.cli.json("acl", "list")
+    revoked = ("--allow", "bob", "--operation", "read", "--topic", "orders")
+    source.cli("acl", "create", *revoked)
+    source.cli("quota", "set", "--client-id", "app", "producer_byte_rate=1000000")
     target.link("forward")
     assert target.cli.json(*PROMOTE)["fence"] == "acls"
     assert source.cli("acl", "list").lower().count("deny") == 3
     target.cli("write", "orders", "second")
+    target.cli("acl", "delete", *revoked, "--yes")
+    target.cli("quota", "set", "--client-id", "app", "producer_byte_rate=2000000")
+    target.cli("topic", "set", "orders", "retention.ms=987654321", "--partitions", 4, "--yes")
+    target.cli("topic", "create", "new")
+    target.cli("write", "new", "promoted")
+    target.cli("read", "new", "--group", "billing")
     target.link("demote", "--yes")
+    target.cli("write", "new", "demoted")
+    logs.wait_equal(source.kafka, target.kafka, "orders", "new", "__consumer_offsets", epochs=False)
+    assert source.cli("read", "new", "--group", "billing").split() == ["demoted"]
+    for one in (source, target):
+        assert "987654321" in one.cli("topic", "show", "orders")
+        assert "2000000" in one.cli("quota", "list")
     assert source.cli.json("acl", "list") == target.cli.json("acl", "list") == before
     assert values(source) == ["first", "second"]
 
 
+@pytest.mark.long
 def test_a_promotion_that_times_out_returns_to_forwarding(cluster):
     source, target = linked(cluster)
     target.link("forward")
@@ -168,3 +184,34 @@ def test_a_failover_completes_after_all_nodes_were_killed_in_it(cluster):
     assert [it["transactional_id"] for it in target.status()["failover"]["transactions"]] == ["slow"]
     target.cli("write", "orders", "second")
     assert values(target) == ["first", "second"]
+
+
+@pytest.mark.long
+def test_a_failover_names_an_offline_topic_and_completes_without_it(cluster):
+    source, target = cluster(), cluster(count=3, settings={"default.replication.factor": 1, "min.insync.replicas": 1})
+    source.cli("topic", "create", "lost", "--partitions", 3)
+    source.cli("topic", "create", "orders", "--partitions", 1)
+    target.link("start", "--from", source.kafka, "--no-tree")
+    topics = AdminClient({"bootstrap.servers": target.kafka}).list_topics(timeout=SECONDS).topics
+    source.kill_all()
+    target.kill(next(it.leader for it in topics["lost"].partitions.values() if it.leader != topics["orders"].partitions[0].leader))
+    assert "zoolog link release lost" in target.cli.fails(1, "link", "failover", "--yes")
+    assert "offline partition" in target.cli.fails(1, "link", "release", "orders", "--yes")
+    target.link("release", "lost", "--yes")
+    assert "topic lost" in str(target.cli.json("link", "failover", "--yes")["warnings"])
+    target.cli("write", "orders", "here")
+
+
+@pytest.mark.long
+def test_a_recovered_cluster_writes_nothing_back_until_it_is_resumed(cluster):
+    source, target = linked(cluster)
+    target.cli(*PROMOTE)
+    target.terminate(1)
+    target.cli("recover", *target.nodes[1].arguments(), "--restored", "--yes")
+    target.start_node(1)
+    target.cli("write", "orders", "second")
+    assert "was restored" in target.cli.fails(1, "link", "status", "--wait", 5)
+    assert "paused" in target.cli.fails(1, "link", "demote", "--yes")
+    assert values(source) == ["first"]
+    target.link("resume")
+    logs.wait_equal(source.kafka, target.kafka, "orders", epochs=False)

@@ -62,7 +62,7 @@ enum Action {
         /// Bytes per second and node, such as 50MB, or `none`
         rate: String,
     },
-    /// Applies the source's deletion, recreation or truncation of a topic to the copy
+    /// Applies the source's deletion, recreation or truncation of a topic to the copy; during a failover, deletes an offline topic
     Release {
         /// The topic, or __znodes for the tree
         topic: String,
@@ -198,7 +198,10 @@ impl Link {
                 (json!({"action": "throttle", "bytes_per_second": rate}), "The throttle is changed.")
             }
             Action::Release { topic, confirmation } => {
-                confirmation.to(&format!("remove the records of {topic} that the source no longer has"))?;
+                confirmation.to(&match status(kafka).await?["failover"].is_null() {
+                    true => format!("remove the records of {topic} that the source no longer has"),
+                    false => format!("delete the topic {topic} with all its partitions"),
+                })?;
                 (json!({"action": "release", "topic": topic}), "The topic is released.")
             }
             Action::Forward => {

@@ -7,6 +7,7 @@ use crate::source::{Converted, Position};
 use base::World;
 use bytes::Bytes;
 use controller::layout::{self, PartitionState, TopicAssignment};
+use controller::link::LinkRecord;
 use controller::timeline::{advanced_producer_ids, advanced_state};
 use ensemble::{Chroot, LEVELS_ZNODE, TIMELINE_ZNODE, Timeline, TimelineCause, Used, ZNODES_TOPIC};
 use history::Znodes;
@@ -56,7 +57,7 @@ pub fn timeline_changes(tree: &Tree, timeline: &Timeline) -> Vec<(String, Bytes)
     changes(tree, timeline)
 }
 
-/// The controller epoch, the producer ID counter and the partition states in a new timeline.
+/// The controller epoch, the producer ID counter, the cluster link and the partition states in a new timeline.
 fn changes(znodes: &dyn ReadZnodes, timeline: &Timeline) -> Vec<(String, Bytes)> {
     let Some(chroot) = znodes.kafka_chroot() else { return Vec::new() };
     let read = |path: &str| znodes.read(&chroot.full(path));
@@ -68,6 +69,11 @@ fn changes(znodes: &dyn ReadZnodes, timeline: &Timeline) -> Vec<(String, Bytes)>
     }
     if let Some((data, _)) = read(layout::PRODUCER_ID_BLOCK) {
         change(layout::PRODUCER_ID_BLOCK, advanced_producer_ids(data, timeline.time_ms));
+    }
+    if let Some(Ok(link)) =
+        read(layout::LINK).map(|(data, _)| layout::decode::<LinkRecord>("link", layout::LINK, data))
+    {
+        change(layout::LINK, layout::encode(&link.restored()));
     }
     for topic in znodes.child_names(&chroot.full(layout::TOPICS)) {
         let path = layout::topic_path(topic);

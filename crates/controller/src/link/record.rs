@@ -106,6 +106,9 @@ pub struct LinkRecord {
     pub topic_filter: Option<String>,
     /// Whether an operator has paused copying.
     pub is_paused: bool,
+    /// Whether it was paused because this cluster was restored.
+    #[serde(default)]
+    pub is_restored: bool,
     /// The most bytes per second that each node copies.
     pub throttle_bytes_per_second: Option<u64>,
     /// Whether `__consumer_offsets` and `__transaction_state` are copied. Otherwise group offsets are polled.
@@ -128,6 +131,20 @@ pub struct LinkRecord {
     pub failover: Option<FailoverReport>,
 }
 
+impl LinkRecord {
+    /// The record in a restored tree. The link may have had later states, and the original cluster may still run, so it changes
+    /// nothing at the source until an operator resumes it.
+    pub fn restored(self) -> LinkRecord {
+        let state = match self.state {
+            LinkState::Promoted | LinkState::Demoting => LinkState::Promoted,
+            LinkState::Starting => LinkState::Starting,
+            state if state.copies() => LinkState::Following,
+            _ => return self,
+        };
+        LinkRecord { state, is_paused: true, is_restored: true, ..self }
+    }
+}
+
 /// How the source is kept from accepting the writes of other clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -144,6 +161,8 @@ pub enum SourceFence {
 pub struct LinkedTopic {
     /// The topic's ID at the source, base64 without padding; `None` if the source has no topic IDs.
     pub source_id: Option<String>,
+    /// Its ID in this cluster while records are written back, by which a recreated topic is recognized.
+    pub local_id: Option<String>,
     /// Why the topic is kept unchanged until an operator releases it.
     pub hold: Option<String>,
     /// Whether diverging records may be set aside, and the source's deletions apply without delay. It is set by a release, a

@@ -3,7 +3,9 @@
 //! Invariant: every linked partition is listed. One whose leader has not reported has an unknown lag, never none.
 use super::LinkContext;
 use controller::ClusterView;
-use controller::link::{DirectClient, LinkStatus, LinkView, NodeRequest, NodeStatus, PartitionStatus};
+use controller::link::{
+    DirectClient, LinkState, LinkStatus, LinkView, NodeRequest, NodeStatus, PartitionStatus,
+};
 use futures_util::future::{join, join_all};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,6 +56,16 @@ pub(super) async fn direct_clients(
 
 fn combine(view: &ClusterView, link: &LinkView, reports: Vec<(i32, NodeStatus)>) -> LinkStatus {
     let mut status = LinkStatus { link: link.record.clone(), ..LinkStatus::default() };
+    if link.is_restored {
+        let advice = "this cluster was restored, so the link is paused and its state may be outdated. Find out which cluster has the \
+                      latest writes, and make sure that the original of this one is stopped, before `zoolog link resume`";
+        status.errors.push(advice.to_owned());
+    }
+    if link.state == LinkState::Promoted && link.fence.is_none() {
+        status.warnings.push(
+            "the source is not fenced: it still accepts writes, which are reported but not copied".to_owned(),
+        );
+    }
     let mut reported = BTreeMap::new();
     for (node, report) in reports {
         reported.extend(report.partitions.into_iter().map(|it| ((node, it.topic.clone(), it.partition), it)));

@@ -64,6 +64,11 @@ pub(super) fn client_znodes(tree: &Tree) -> Znodes {
     znodes.remove_all(ensemble::MIGRATION_ZNODE);
     znodes.remove_all(ensemble::link::STATE_ZNODE);
     znodes.remove_all(tree::READ_ONLY);
+    if let Ok(Some(chroot)) = crate::recorded_kafka_chroot(tree)
+        && tree.get(&chroot.full(controller::layout::LINK_TOPICS)).is_some()
+    {
+        znodes.remove_all(&chroot.full(controller::layout::LINK));
+    }
     znodes
 }
 

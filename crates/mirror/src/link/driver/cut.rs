@@ -67,9 +67,15 @@ impl Driver {
     }
 
     pub(super) async fn store_cut(&self, link: &LinkView, cut: Cut) -> Result<()> {
+        let view = self.context.controller.view();
         let entry = |(name, cut): (Arc<str>, Vec<i64>)| {
-            let topic =
-                LinkedTopic { cut, is_released: false, ..LinkedTopic::clone(link.topics.get(&name)?) };
+            let local_id = view.topic(&name).map(|it| log::id::format_id(it.id));
+            let topic = LinkedTopic {
+                cut,
+                local_id,
+                is_released: false,
+                ..LinkedTopic::clone(link.topics.get(&name)?)
+            };
             Some((name, Some(topic)))
         };
         let entries: Vec<_> = cut.into_iter().filter_map(entry).collect();

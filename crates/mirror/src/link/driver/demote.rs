@@ -3,7 +3,7 @@
 //! Invariant: the source orders writes again only when it has every record at the same offset, and every group offset. Any
 //! failure before that leaves this cluster promoted.
 use super::cut::{POLL_INTERVAL, pause_limit};
-use super::{Driver, Result, hand_back, require};
+use super::{Driver, Result, hand_back, require, require_resumed};
 use controller::link::{LinkRecord, LinkState, LinkView, LinkedTopic, NodeRequest};
 use controller::view::is_coordinator_topic;
 use std::sync::Arc;
@@ -21,9 +21,11 @@ impl Driver {
                         link and run `zoolog link start --failback` there"
                 .into());
         }
+        require_resumed(&link)?;
         self.require_forwardable(&link).await?;
-        self.require_low_lag(&link, limit).await?;
         let source = self.source(&link);
+        self.sync.write_back(&source, &link, true).await?;
+        self.require_low_lag(&link, limit).await?;
         let leader_epoch_floor = self.runtime.epoch_floor_above(link.leader_epoch_floor)?;
         hand_back::remove_members(&self.context.local, &source, &link).await?;
         let link = self.change(&link, |it| it.state = LinkState::Demoting).await?;
@@ -58,6 +60,9 @@ impl Driver {
             *obstacle = error;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+        "the source has not received the metadata".clone_into(obstacle);
+        self.sync.write_back(&source, link, true).await?;
+        let link = &*self.current(link)?;
         "the source has not received the group offsets".clone_into(obstacle);
         hand_back::commit_offsets(&local, &source, link).await?;
         let cut = self.find_cut(link, obstacle).await;

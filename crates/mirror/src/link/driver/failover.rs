@@ -14,12 +14,25 @@ use tokio::time::Instant;
 /// The maximum size of the report in the link's znode.
 const STORED_BYTES_MAX: usize = 256 << 10;
 /// How long a step is retried before the client gets an error. The driver continues afterwards.
-const STEP_TIMEOUT: Duration = Duration::from_secs(60);
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A number that changes with every partition leader election.
 pub(in crate::link) fn leader_epoch_sum(view: &ClusterView) -> i64 {
     view.topics.values().flat_map(|topic| &topic.partitions).map(|it| i64::from(it.leader_epoch)).sum()
+}
+
+fn require_leaders(view: &ClusterView, link: &LinkView) -> Result<(), String> {
+    for topic in view.topics.values().filter(|topic| link.links(&topic.name)) {
+        if let Some((index, partition)) = topic.partitions.iter().enumerate().find(|(_, it)| it.leader < 0) {
+            let (name, replicas) = (&topic.name, &partition.replicas);
+            return Err(format!(
+                "{name}-{index} has no leader. Start one of the nodes {replicas:?}, run `zoolog partition elect --unclean`, or \
+                 delete the topic during the failover with `zoolog link release {name}`"
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn require_copy(link: &LinkView) -> Result<()> {
@@ -47,6 +60,7 @@ impl LinkRuntime {
         is_dry_run: bool,
         lag_ms: i64,
     ) -> Result<FailoverReport, String> {
+        require_leaders(&self.context.controller.view(), link)?;
         let request = NodeRequest::FailOver { is_dry_run, lag_ms };
         let responses = self.context.call_nodes::<(i64, FailoverReport)>(link, request).await?;
         let (view, mut report) = (self.context.controller.view(), FailoverReport::default());
@@ -56,7 +70,7 @@ impl LinkRuntime {
                 !responses.contains_key(&it.leader) || it.leader_epoch < link.leader_epoch_floor
             });
             if let Some(index) = missed {
-                return Err(format!("{}-{index} has no leader", topic.name));
+                return Err(format!("{}-{index} is changing its leader", topic.name));
             }
         }
         for (epochs, response) in responses.into_values() {
@@ -129,6 +143,20 @@ impl Driver {
         Ok((link, report))
     }
 
+    /// Gives up a topic that keeps the failover from completing.
+    pub(super) async fn delete_unavailable_topic(&self, link: &LinkView, name: &str) -> Result<()> {
+        let (controller, view) = (&self.context.controller, self.context.controller.view());
+        let topic =
+            view.topic(name).filter(|it| link.links(name) && it.partitions.iter().any(|it| it.leader < 0));
+        let topic = topic
+            .ok_or("during a failover, only a linked topic with an offline partition can be released")?;
+        let mut report = link.failover.clone().unwrap_or_default();
+        report.warnings.push(format!("an operator released the offline topic {name} for deletion"));
+        let link = self.change(link, |it| it.failover = Some(report)).await?;
+        controller.delete_topic(name, Some(topic.id), STEP_TIMEOUT.as_millis() as u64).await?;
+        Ok(controller.update_linked_topics(&link, &[(name.into(), None)]).await?)
+    }
+
     async fn advance(
         &self,
         link: &LinkView,
@@ -142,7 +170,7 @@ impl Driver {
         };
         self.change(link, |record| {
             (record.state, record.leader_epoch_floor) = (state, floor);
-            (record.is_paused, record.writes_back) = (false, false);
+            (record.is_paused, record.is_restored, record.writes_back) = (false, false, false);
             record.failover = Some(shortened(report.clone()));
         })
         .await

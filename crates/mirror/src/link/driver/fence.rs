@@ -5,6 +5,7 @@
 use super::cut::POLL_INTERVAL;
 use super::{Result, SOURCE_TIMEOUT};
 use crate::link::LinkContext;
+use crate::link::sync::PROBE_TOPIC;
 use client::Error;
 use client::kafka::{Kafka, check};
 use controller::link::{LinkView, SourceFence, node_address};
@@ -23,8 +24,6 @@ use std::collections::BTreeMap;
 const SIZE_KEY: &str = "max.message.bytes";
 /// The resource type of topics in the config APIs.
 const TOPIC: i8 = 2;
-/// A topic name that is only used to find out whether a DENY ACL applies to the link's principal.
-const PROBE_TOPIC: &str = "__zoolog_link_probe";
 
 /// The best fence that the source allows and that does not block the write-back.
 pub(super) async fn choose(source: &Kafka, writes_back: bool) -> Result<Option<SourceFence>> {

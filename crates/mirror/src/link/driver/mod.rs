@@ -111,8 +111,9 @@ impl Driver {
             self.end_releases(&link).await?;
             self.copy_metadata(&link).await?;
             self.keep_epochs_ahead(&link).await?;
-        } else if link.state.accepts_writes() {
-            self.runtime.driver_status.lock().warnings = self.promotion_warnings(&link);
+        } else if link.state == LinkState::Promoted && link.writes_back && !link.is_paused {
+            let source = self.source(&link);
+            self.sync.write_back(&source, &link, false).await?;
         }
         Ok(())
     }
@@ -148,8 +149,12 @@ impl Driver {
                 self.change_everywhere(&link, |it| it.is_paused = true).await?;
             }
             (LinkRequest::Resume, Some(link)) => {
-                require(&link, "resume", &[LinkState::Following, LinkState::Forwarding])?;
-                self.change_everywhere(&link, |it| it.is_paused = false).await?;
+                require(
+                    &link,
+                    "resume",
+                    &[LinkState::Following, LinkState::Forwarding, LinkState::Promoted],
+                )?;
+                self.change_everywhere(&link, |it| (it.is_paused, it.is_restored) = (false, false)).await?;
             }
             (LinkRequest::Throttle { bytes_per_second }, Some(link)) => {
                 check_throttle(bytes_per_second)?;
@@ -178,6 +183,9 @@ impl Driver {
     }
 
     async fn release(&mut self, link: Arc<LinkView>, name: &str) -> Result<()> {
+        if matches!(link.state, LinkState::Detaching | LinkState::FailingOver) {
+            return self.delete_unavailable_topic(&link, name).await;
+        }
         let link = self.recover(link).await?;
         require_copying(&link, "release")?;
         if name == ensemble::ZNODES_TOPIC && link.follows_tree {
@@ -304,6 +312,10 @@ fn require(link: &LinkView, command: &str, states: &[LinkState]) -> Result<()> {
 
 fn require_copying(link: &LinkView, command: &str) -> Result<()> {
     require(link, command, &[LinkState::Following, LinkState::Forwarding])?;
+    require_resumed(link)
+}
+
+fn require_resumed(link: &LinkView) -> Result<()> {
     if link.is_paused { Err("the link is paused; run `zoolog link resume` first".into()) } else { Ok(()) }
 }
 

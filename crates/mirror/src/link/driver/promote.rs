@@ -39,7 +39,7 @@ impl Driver {
         let reason = match timeout(limit, self.switch(link, fence, options.quiet_ms, &mut obstacle)).await {
             Ok(Ok(link)) => {
                 let link = self.change(&link, |it| it.state = LinkState::Promoted).await?;
-                self.runtime.driver_status.lock().warnings = self.promotion_warnings(&link);
+                self.reset();
                 return self.complete_promotion(link).await.map(drop);
             }
             Ok(Err(error)) => error.to_string(),
@@ -171,7 +171,7 @@ impl Driver {
 
     /// Ends the pause of an unfinished promotion, and removes what a promotion has changed at the source.
     pub(super) async fn return_to_source(&mut self, mut link: Arc<LinkView>) -> Result<Arc<LinkView>> {
-        let Some(fallback) = link.fallback_state else { return Ok(link) };
+        let Some(fallback) = link.fallback_state.filter(|_| !link.is_restored) else { return Ok(link) };
         let state = if matches!(link.state, LinkState::Draining | LinkState::Switching) {
             fallback
         } else {
@@ -190,27 +190,6 @@ impl Driver {
             (it.state, it.fence, it.fallback_state, it.writes_back) = (state, None, None, false)
         })
         .await
-    }
-
-    /// The risks of a promoted link.
-    pub(super) fn promotion_warnings(&self, link: &LinkView) -> Vec<String> {
-        let mut warnings = Vec::new();
-        if link.state != LinkState::Promoted {
-            return warnings;
-        }
-        if link.fence.is_none() {
-            warnings.push(
-                "the source is not fenced: it still accepts writes, which are reported but not copied"
-                    .to_owned(),
-            );
-        }
-        let view = self.context.controller.view();
-        let is_new = |name: &&Arc<str>| !is_internal_topic(name) && !link.links(name) && link.matches(name);
-        let new: Vec<String> = view.topics.keys().filter(is_new).map(ToString::to_string).collect();
-        if link.writes_back && !new.is_empty() {
-            warnings.push(format!("these topics exist only here and are not written back: {}", listed(&new)));
-        }
-        warnings
     }
 }
 

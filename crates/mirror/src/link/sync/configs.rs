@@ -150,7 +150,7 @@ fn removes_more(old: &TopicConfig, new: &TopicConfig) -> bool {
 /// What is remembered about the topics between rounds.
 #[derive(Default)]
 pub(super) struct TopicConfigs {
-    rounds: usize,
+    pub(super) rounds: usize,
     warnings: BTreeMap<Arc<str>, Vec<String>>,
     /// The values of the retention keys that wait, and when they take effect.
     delayed: BTreeMap<Arc<str>, ([Option<String>; 3], u64)>,

@@ -1,13 +1,15 @@
 //! Copies the source's metadata in rounds: `topics` and their `configs`, the ACLs, quotas and group configuration in `resources`,
-//! and polled group `offsets`. Schemas are the records of a linked topic.
+//! and polled group `offsets`. Schemas are the records of a linked topic. After a promotion, `reverse` copies in the other direction.
 //!
 //! Invariants: a round can be cancelled or repeated at any point. Only [`MetadataSync::release`] deletes records. Whatever is not
 //! copied is reported.
 mod configs;
 mod offsets;
 mod resources;
+mod reverse;
 mod topics;
 
+pub(super) use resources::PROBE_TOPIC;
 pub use resources::fence_acls;
 
 use super::LinkContext;
@@ -108,6 +110,20 @@ impl MetadataSync {
             .iter()
             .map(|(message, subjects)| format!("{message}: {}", examples(subjects)))
             .collect())
+    }
+
+    /// Repeats local changes at the source. ACLs, quotas and group configuration are included only if `is_complete`.
+    pub async fn write_back(
+        &mut self,
+        source: &Kafka,
+        link: &LinkView,
+        is_complete: bool,
+    ) -> Result<(), String> {
+        let link = self.with_current_topics(link)?;
+        let round = Round { context: &self.context, source, link: &link };
+        self.configs.rounds += 1;
+        let outcome = round.write_back((!is_complete).then_some(self.configs.rounds)).await;
+        outcome.map_err(|error| format!("cannot repeat a change at the source: {error}"))
     }
 
     /// Applies what the source did to a topic, although that removes records here.

@@ -21,9 +21,11 @@ use takeover::kafka::{OF_GROUP, quota_entity};
 
 /// The most bytes that the names of one kind of entry may add to the tree. That is enough for about 200,000 ACLs.
 const NAME_BYTES_MAX: usize = 16 << 20;
-const ACLS: &str = "acls";
+/// The name in the temporary ACL that shows whether DENY ACLs apply to the link's principal. That ACL is never copied.
+pub(in crate::link) const PROBE_TOPIC: &str = "__zoolog_link_probe";
+pub(super) const ACLS: &str = "acls";
 const QUOTAS: &str = "quotas";
-const GROUPS: &str = "group-configs";
+pub(super) const GROUPS: &str = "group-configs";
 
 /// The ACLs with which a promotion fences the source. They are never copied.
 pub fn fence_acls() -> Vec<AclBinding> {
@@ -72,7 +74,7 @@ impl Round<'_> {
             Err(error) if error.is_security_disabled() => return Ok(()),
             listed => listed?.into_iter().collect(),
         };
-        wanted.retain(|acl| !fence.contains(acl));
+        wanted.retain(|acl| !fence.contains(acl) && acl.pattern.name != PROBE_TOPIC);
         let removed = self.record(ACLS, wanted.iter().map(acl_name).collect()).await?;
         let present: BTreeSet<AclBinding> =
             controller.view().access.authorizer.bindings(&AclBindingFilter::default()).collect();
@@ -170,7 +172,7 @@ impl Round<'_> {
 }
 
 /// Identifies an ACL in messages and in the tree, so the form must not change.
-fn acl_name(AclBinding { pattern, entry }: &AclBinding) -> String {
+pub(super) fn acl_name(AclBinding { pattern, entry }: &AclBinding) -> String {
     let ResourcePattern { resource_type, pattern_type, name } = pattern;
     let AccessControlEntry { principal, host, operation, permission_type } = entry;
     format!("{permission_type} {principal} from {host} {operation} on {resource_type}:{pattern_type}:{name}")

@@ -99,11 +99,15 @@ impl Round<'_> {
     }
 
     fn selects(&self, name: &str, topic: &MetadataResponseTopic) -> bool {
+        self.selects_name(name) && (!topic.is_internal || is_internal_topic(name) || name == SCHEMAS_TOPIC)
+    }
+
+    pub(super) fn selects_name(&self, name: &str) -> bool {
         match name {
             OFFSETS_TOPIC | TRANSACTIONS_TOPIC => self.link.copies_coordinators,
             SCHEMAS_TOPIC => true,
             REMOTE_LOG_METADATA_TOPIC => false,
-            _ => !topic.is_internal && !is_internal_topic(name) && self.link.matches(name),
+            _ => !is_internal_topic(name) && self.link.matches(name),
         }
     }
 
