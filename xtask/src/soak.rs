@@ -87,6 +87,8 @@ impl Part {
             Part::Nodes => vec![
                 format!("cargo xtask sim --nodes --seeds 200 --seed {seed}"),
                 format!("cargo xtask sim --nodes --scenario bucket-history --seeds 10 --seed {seed}"),
+                format!("cargo xtask sim --nodes --scenario standby --seeds 30 --seed {seed}"),
+                format!("cargo xtask sim --nodes --scenario migration --seeds 30 --seed {seed}"),
                 format!("cargo xtask sim --nodes --scenario no-quorum --seeds 16 --seed {seed}"),
                 format!("cargo xtask sim --nodes --scenario balancing --count 30 --seeds 2 --seed {seed}"),
             ],

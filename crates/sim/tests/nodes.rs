@@ -41,6 +41,14 @@ fn copies_and_older_states_never_mix_histories_in_the_bucket() {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
 }
 
+#[test]
+fn linked_clusters_get_through_every_change_of_state() {
+    for scenario in ["standby", "migration"] {
+        let output = nodes(&["--scenario", scenario, "--count", "1", "--seed", "0"]);
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+    }
+}
+
 /// The first line that differs.
 fn difference(first: &[u8], second: &[u8]) -> String {
     let (first, second) = (String::from_utf8_lossy(first), String::from_utf8_lossy(second));

@@ -12,6 +12,7 @@ mod damage;
 mod disk;
 mod executor;
 mod kafka;
+mod link;
 mod mutant;
 mod network;
 mod node;

@@ -107,11 +107,23 @@ pub enum Mutant {
     RecordsUncompared,
     /// Each node relies on its own wall clock.
     OwnClockTrusted,
+    /// A link omits a batch of its source.
+    CopySkipsBatch,
+    /// A link applies only a part of a znode transaction.
+    ZnodeTransactionTorn,
+    /// A source accepts znode writes again after its standby was promoted.
+    TreeFenceRemoved,
+    /// A forwarded commit reaches the source as an abort.
+    ForwardedCommitAborts,
+    /// The write-back commits aborted transactions.
+    WriteBackCommitsAborted,
+    /// A demotion does not return the group offsets to the source.
+    DemotionLosesOffsets,
 }
 
 impl Mutant {
     /// All of them.
-    pub const ALL: [Mutant; 40] = [
+    pub const ALL: [Mutant; 46] = [
         Mutant::WatchBeforeApply,
         Mutant::ExpireOnFollowerClock,
         Mutant::ErrorBeforeCommitted,
@@ -152,6 +164,12 @@ impl Mutant {
         Mutant::GapsUnchecked,
         Mutant::RecordsUncompared,
         Mutant::OwnClockTrusted,
+        Mutant::CopySkipsBatch,
+        Mutant::ZnodeTransactionTorn,
+        Mutant::TreeFenceRemoved,
+        Mutant::ForwardedCommitAborts,
+        Mutant::WriteBackCommitsAborted,
+        Mutant::DemotionLosesOffsets,
     ];
 
     /// Its name on the command line.
@@ -197,6 +215,12 @@ impl Mutant {
             Mutant::GapsUnchecked => "gaps-unchecked",
             Mutant::RecordsUncompared => "records-uncompared",
             Mutant::OwnClockTrusted => "own-clock-trusted",
+            Mutant::CopySkipsBatch => "copy-skips-batch",
+            Mutant::ZnodeTransactionTorn => "znode-transaction-torn",
+            Mutant::TreeFenceRemoved => "tree-fence-removed",
+            Mutant::ForwardedCommitAborts => "forwarded-commit-aborts",
+            Mutant::WriteBackCommitsAborted => "write-back-commits-aborted",
+            Mutant::DemotionLosesOffsets => "demotion-loses-offsets",
         }
     }
 
@@ -242,6 +266,12 @@ impl Mutant {
             Mutant::DirectoryUnchecked => Scenario::SwappedDisks,
             Mutant::GapsUnchecked | Mutant::RecordsUncompared => Scenario::ChangedLogs,
             Mutant::OwnClockTrusted => Scenario::ClockJumps,
+            Mutant::CopySkipsBatch | Mutant::ZnodeTransactionTorn | Mutant::TreeFenceRemoved => {
+                Scenario::Standby
+            }
+            Mutant::ForwardedCommitAborts
+            | Mutant::WriteBackCommitsAborted
+            | Mutant::DemotionLosesOffsets => Scenario::Migration,
             _ => Scenario::Mixed,
         }
     }
@@ -260,6 +290,9 @@ impl Mutant {
     pub(super) fn inject(self, node: i32, ensemble: &Ensemble) {
         if self == Mutant::ExpireOnFollowerClock {
             drop(tokio::spawn(end_sessions(node, ensemble.clone())));
+        }
+        if self == Mutant::TreeFenceRemoved {
+            drop(tokio::spawn(super::link::mutants::remove_fences(ensemble.clone())));
         }
     }
 

@@ -4,6 +4,7 @@
 //! a connection but not across connections. As with TCP, lost bytes block everything after them on that connection, until a
 //! call's timeout causes a reconnect. Data sent to a process never reaches its successor. Frames are encoded and decoded with the
 //! real codec.
+use super::link::mutants;
 use super::mutant::Mutant;
 use super::random::SeededRandom;
 use super::trace::Trace;
@@ -242,6 +243,20 @@ impl Network {
         }
         state.calls.retain(|_, call| call.line.from.node != node || Some(call.line.from.number) == run);
         state.lines.retain(|(from, _, _), _| from.node != node || Some(from.number) == run);
+    }
+
+    /// Resets the connections to a process that has ended, as its kernel does.
+    pub(super) fn reset_connections_to(&self, to: usize) {
+        let calls: Vec<Line> = self.state.lock().calls.values().map(|call| call.line).collect();
+        calls.iter().filter(|line| line.to == to).for_each(|line| self.close(line));
+    }
+
+    /// The called node closes a connection.
+    pub(super) fn close(&self, line: &Line) {
+        let mut state = self.state.lock();
+        if !state.is_cut(line.to, line.from.node, line.lane) {
+            state.reset(line);
+        }
     }
 
     /// Lets a second process of a node make calls, or stops that.
@@ -521,6 +536,18 @@ impl Transport for SimPeers {
         if let Some(mutant) = self.network.mutant() {
             mutant.change_peer_request(&mut request);
         }
+        let is_node = self.run.node < self.nodes;
+        let crosses = node_at(to).is_some_and(|to| (to < self.nodes / 2) != (self.run.node < self.nodes / 2));
+        let is_link = is_node && crosses && matches!(lane, Lane::Link(_));
+        let link_mutant = self.network.mutant().filter(|_| is_link);
+        link_mutant.into_iter().for_each(|mutant| mutants::change_request(mutant, &mut request));
+        let name = if is_link {
+            "zoolog-link"
+        } else if is_node {
+            "broker"
+        } else {
+            "client"
+        };
         let to = to.clone();
         let lost = |reason: &str| CallError::Lost { to: to.clone(), reason: reason.to_owned() };
         let api = request.api();
@@ -528,7 +555,7 @@ impl Transport for SimPeers {
             api,
             version,
             correlation_id: 1,
-            client_id: Some(Str::from(format!("broker-{}", self.run.node))),
+            client_id: Some(Str::from(format!("{name}-{}", self.run.node))),
         };
         let Some(node) = node_at(&to).filter(|node| *node < self.nodes) else {
             return Box::pin(std::future::ready(Err(CallError::Refused(to))));
@@ -554,7 +581,10 @@ impl Transport for SimPeers {
                 biased;
                 reply = responding => match reply {
                     Ok(Ok(frame)) => match decode_response(api, version, frame) {
-                        Ok((_, response)) => Ok(response),
+                        Ok((_, mut response)) => {
+                            link_mutant.into_iter().for_each(|it| mutants::change_response(it, &mut response));
+                            Ok(response)
+                        }
                         Err(error) => Err(lost(&error.to_string())),
                     },
                     Ok(Err(Loss::Refused)) => Err(CallError::Refused(to)),

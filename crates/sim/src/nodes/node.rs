@@ -168,7 +168,8 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
         ("transaction.state.log.replication.factor", replicas.as_str()),
         ("transaction.state.log.min.isr", if nodes > 1 { "2" } else { "1" }),
         ("transaction.abort.timed.out.transaction.cleanup.interval.ms", "300"),
-        ("group.consumer.session.timeout.ms", "1000"),
+        // With a link, only a switch may remove a member.
+        ("group.consumer.session.timeout.ms", if parts.settings.has_two_clusters { "60000" } else { "1000" }),
         ("group.consumer.min.session.timeout.ms", "1000"),
         ("group.consumer.heartbeat.interval.ms", "100"),
         ("group.consumer.min.heartbeat.interval.ms", "100"),
@@ -238,9 +239,10 @@ pub(super) fn rack(node: usize, nodes: usize) -> Option<&'static str> {
 }
 
 fn ensemble_config(node: usize, nodes: usize, settings: &Settings) -> EnsembleConfig {
+    let first = node - node % nodes;
     let voters: Vec<ConfiguredVoter> = match nodes {
         1 => Vec::new(),
-        _ => (0..settings.voters)
+        _ => (first..first + settings.voters)
             .map(|node| ConfiguredVoter { id: node as i32, address: address(node) })
             .collect(),
     };

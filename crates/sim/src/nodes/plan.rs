@@ -35,6 +35,8 @@ pub(super) struct Plan {
 pub(super) struct Settings {
     /// How many nodes, from the first on, are configured as voters.
     pub(super) voters: usize,
+    /// Whether a second cluster of the same size runs on the node numbers after the first one's.
+    pub(super) has_two_clusters: bool,
     pub(super) tick_ms: u64,
     pub(super) snapshot_every: u64,
     pub(super) segment_bytes: u32,
@@ -169,6 +171,7 @@ impl Plan {
         let fair = NetworkConditions::fair((1, 2));
         let settings = Settings {
             voters: if nodes < 5 { 3 } else { 5 },
+            has_two_clusters: false,
             tick_ms: 200,
             snapshot_every: 100_000,
             segment_bytes: 1 << 20,
@@ -226,6 +229,7 @@ impl Plan {
         let settings = Settings {
             // With an even number the last one is an observer: another voter would add nothing.
             voters: nodes - (nodes + 1) % 2,
+            has_two_clusters: false,
             tick_ms: rng.between(50, 200),
             snapshot_every: rng.between(20, 400),
             segment_bytes: rng.between(8, 128) as u32 * 1024,

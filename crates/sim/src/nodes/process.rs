@@ -88,8 +88,9 @@ impl Process {
             workers: Workers::Tasks,
             problems: base::Problems::default(),
         };
-        let transport = SimPeers { network: start.network.clone(), run, nodes: start.nodes };
-        let peers: Option<Peers> = (start.nodes > 1).then(|| Arc::new(transport) as Peers);
+        let nodes = start.nodes * (1 + usize::from(start.settings.has_two_clusters));
+        let transport = SimPeers { network: start.network.clone(), run, nodes };
+        let peers: Option<Peers> = (nodes > 1).then(|| Arc::new(transport) as Peers);
         let parts = Parts {
             world,
             node: start.node,
@@ -251,7 +252,7 @@ impl Process {
                     drop(tokio::spawn(served));
                     send
                 });
-                // The task ends with the process only.
+                // The task ends with the process, or after it has closed the connection.
                 let _served = line_of.send((call, again, frame));
             }
             Packet::Return { call, result } => self.network.finish(call, result),
@@ -357,6 +358,9 @@ async fn serve_peer_connection(
             continue;
         };
         let frame = frontend.call(frame).await.map(|chunks| chunks.concat());
+        if frame.is_none() && matches!(line.lane, Lane::Link(_)) {
+            return network.close(&line);
+        }
         if let Some(frame) = frame.filter(|frame| frame.len() > 4 && !again) {
             network.respond(&line, call, Bytes::from(frame).slice(4..));
         }

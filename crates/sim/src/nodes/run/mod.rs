@@ -173,11 +173,8 @@ struct Simulation {
 /// The invariant that was violated, and how.
 pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
     let mut rng = SeededRandom::new(seed);
-    let brokers = options
-        .mutant
-        .map(Mutant::needs_brokers)
-        .or(options.brokers)
-        .or(options.tiered.filter(|tiered| *tiered));
+    let for_tiering = options.tiered.filter(|tiered| *tiered);
+    let brokers = options.mutant.map(Mutant::needs_brokers).or(options.brokers).or(for_tiering);
     let without_brokers = (brokers == Some(false)).then_some(Scenario::Mixed);
     let scenario = options.scenario.or(options.mutant.map(Mutant::scenario)).or(without_brokers);
     let mut plan = scenario.unwrap_or(Scenario::of_seed(seed)).plan(&mut rng.fork(), options.nodes, brokers);
@@ -191,8 +188,10 @@ pub fn run(seed: u64, options: &Options) -> Result<Clean, String> {
     }
     let network = Network::new(rng.fork(), plan.faulty.clone(), options.mutant, Trace::new(options.loud));
     network.note(format_args!("{plan:?}"));
-    if plan.scenario == Scenario::BucketHistory {
-        return super::bucket_history::run(plan, options.mutant, rng, &network);
+    match plan.scenario {
+        Scenario::BucketHistory => return super::bucket_history::run(plan, options.mutant, rng, &network),
+        Scenario::Standby | Scenario::Migration => return super::link::run(plan, rng, &network),
+        _ => {}
     }
     let mut simulation = Simulation::new(plan, options.mutant, rng, network.clone());
     match simulation.plan.scenario {
