@@ -43,7 +43,7 @@ async fn beat(
     let permissions = permissions.without_denial_log();
     let may_describe = |name: &str| permissions.on_topic(AclOperation::Describe, name);
     if let Some(relay) = call.relay {
-        let mut response = relay.call_group(request.group_id.clone(), call.version, request).await?;
+        let mut response = relay.consumer_heartbeat(call.version, request).await?;
         // The source resolves a regular expression with the permissions of the link.
         if let Some(assignment) = &mut response.assignment {
             let view = call.view();

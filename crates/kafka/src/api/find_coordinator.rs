@@ -11,6 +11,8 @@ use security::authorizer::AclOperation;
 
 /// The first version that supports several keys per request.
 const BATCHED_SINCE: i16 = 4;
+/// The highest version that librdkafka sends.
+const LIBRDKAFKA_VERSION: i16 = 2;
 
 /// Coordinator types.
 const GROUP: i8 = 0;
@@ -74,10 +76,14 @@ async fn find(call: &Call<'_>, key_type: i8, key: &str) -> Result<NodeAddress, F
 }
 
 async fn prepare_link(call: &Call<'_>, kind: CoordinatorKind, key: &str) -> Result<(), Failure> {
-    match call.relay {
-        Some(relay) => Box::pin(relay.prepare_coordinator(kind, key)).await,
-        None => Ok(()),
-    }
+    let Some(relay) = call.relay else { return Ok(()) };
+    Box::pin(relay.prepare_coordinator(kind, key)).await.map_err(|failure| match failure.code {
+        // librdkafka retries every other code until its timeout, and never shows the message.
+        ErrorCode::POLICY_VIOLATION if call.version <= LIBRDKAFKA_VERSION => {
+            Failure { code: ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED, ..failure }
+        }
+        _ => failure,
+    })
 }
 
 fn to_wire(key: Str, found: Result<NodeAddress, Failure>) -> Coordinator {

@@ -21,10 +21,8 @@ pub(crate) async fn admit<'a>(call: &Call<'a>, requests: &[&Request]) -> Admissi
 /// Whether a node asks about this cluster's own logs or coordinators.
 fn is_from_node(call: &Call<'_>) -> bool {
     use ApiKey::*;
-    let is_between_brokers = matches!(
-        call.api,
-        ListOffsets | OffsetForLeaderEpoch | ListTransactions | DescribeTransactions | InitProducerId
-    );
+    let is_between_brokers =
+        matches!(call.api, ListOffsets | ListTransactions | DescribeTransactions | InitProducerId);
     call.peer.is_link || (is_between_brokers && call.permissions().is_broker(call.client_id()))
 }
 

@@ -46,11 +46,7 @@ pub(super) async fn handle(
             })
         })
         .collect();
-    let mut ends = call.frontend.node.broker.epoch_ends(&wanted);
-    if let Some(relay) = call.relay {
-        Box::pin(relay.correct_epoch_ends(&wanted, &mut ends)).await;
-    }
-    let mut ends = ends.into_iter();
+    let mut ends = call.frontend.node.broker.epoch_ends(&wanted).into_iter();
     let topics = request.topics.into_iter().map(|topic| {
         let of_topic = topic.partitions.iter().zip(&mut ends);
         OffsetForLeaderTopicResult {

@@ -99,8 +99,14 @@ impl Relayed {
                 (Err(error), _) => Some(ProducedPartition::refused(error, None)),
                 (_, None) => Some(ProducedPartition::refused(batch.topic.unknown(), None)),
                 (_, Some(topic)) if relay.handles(&topic.name) => {
-                    linked.push(((topic.name.clone(), batch.partition), batch.records));
-                    None
+                    let mut rejection = None;
+                    if topic.config.validates_schemas() {
+                        rejection = Box::pin(call.frontend.node.registry.validate(topic, &batch.records)).await.err();
+                    }
+                    if rejection.is_none() {
+                        linked.push(((topic.name.clone(), batch.partition), batch.records));
+                    }
+                    rejection
                 }
                 _ if admitted.request.transactional_id.is_some() => {
                     let reason = "The source of the cluster link coordinates transactions, and the topic is not linked.";

@@ -14,8 +14,9 @@ use kafka_wire::messages::offset_fetch::{
 };
 use kafka_wire::messages::txn_offset_commit::{TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic};
 use kafka_wire::messages::{
-    AddPartitionsToTxnRequest, DeleteGroupsRequest, InitProducerIdRequest, InitProducerIdResponse,
-    OffsetCommitRequest, OffsetFetchRequest, TxnOffsetCommitRequest,
+    AddPartitionsToTxnRequest, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
+    DeleteGroupsRequest, InitProducerIdRequest, InitProducerIdResponse, OffsetCommitRequest,
+    OffsetFetchRequest, TxnOffsetCommitRequest,
 };
 use kafka_wire::{ErrorCode, Request, Response, Str, abs_java_hash};
 use std::collections::HashMap;
@@ -138,6 +139,30 @@ impl Relay<'_> {
             responses.push(self.exchange(to, version, request.clone(), REQUEST_TIMEOUT, UNAVAILABLE).await?);
         }
         responses.into_iter().map(typed::<C>).collect()
+    }
+
+    /// Forwards a KIP-848 heartbeat. A topic that was created here before a demotion has another ID at the source.
+    pub(crate) async fn consumer_heartbeat(
+        &self,
+        version: i16,
+        mut request: ConsumerGroupHeartbeatRequest,
+    ) -> Result<ConsumerGroupHeartbeatResponse, Failure> {
+        let view = self.forwarder.view();
+        let source_id = |name: &str| log::id::parse_id(self.link.topics.get(name)?.source_id.as_deref()?);
+        for owned in request.topic_partitions.iter_mut().flatten() {
+            owned.topic_id =
+                view.topic_by_id(owned.topic_id).and_then(|it| source_id(&it.name)).unwrap_or(owned.topic_id);
+        }
+        let mut response = self.call_group(request.group_id.clone(), version, request).await?;
+        for assigned in response.assignment.iter_mut().flat_map(|it| &mut it.topic_partitions) {
+            if view.topic_by_id(assigned.topic_id).is_none()
+                && let Some(topic) =
+                    view.topics.values().find(|it| source_id(&it.name) == Some(assigned.topic_id))
+            {
+                assigned.topic_id = topic.id;
+            }
+        }
+        Ok(response)
     }
 
     /// Deletes groups, and returns an error code for each.

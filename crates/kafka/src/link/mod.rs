@@ -137,7 +137,7 @@ impl RequestKind {
             | ListGroups(_)
             | DescribeTransactions(_)
             | ListTransactions(_) => RequestKind::CoordinatorRead,
-            ListOffsets(_) | OffsetForLeaderEpoch(_) => RequestKind::Read,
+            ListOffsets(_) => RequestKind::Read,
             _ => return None,
         })
     }

@@ -8,16 +8,13 @@ use super::upstream::{
 };
 use crate::api::topics::group;
 use crate::errors::Failure;
-use broker::{
-    DeleteRecords, DeletedRecords, EpochEnd, EpochEndRequest, ListOffset, ListedOffset, ProducedPartition,
-};
+use broker::{DeleteRecords, DeletedRecords, ListOffset, ListedOffset, ProducedPartition};
 use client::kafka::{Call, SourceConnection, list_offsets};
 use kafka_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
-use kafka_wire::messages::offset_for_leader_epoch::{OffsetForLeaderPartition, OffsetForLeaderTopic};
 use kafka_wire::messages::produce::{PartitionProduceData, TopicProduceData};
 use kafka_wire::messages::{
-    DeleteRecordsRequest, DeleteRecordsResponse, ListOffsetsRequest, ListOffsetsResponse,
-    OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse, ProduceRequest, ProduceResponse,
+    DeleteRecordsRequest, DeleteRecordsResponse, ListOffsetsRequest, ListOffsetsResponse, ProduceRequest,
+    ProduceResponse,
 };
 use kafka_wire::{ApiKey, Bytes, ErrorCode};
 use log::BatchHeader;
@@ -143,50 +140,8 @@ impl Relay<'_> {
         }
     }
 
-    /// Replaces the copy's ends of leader epochs with the source's. A consumer whose position is beyond the copy would otherwise
-    /// conclude that the log was truncated.
-    pub(crate) async fn correct_epoch_ends(&self, wanted: &[EpochEndRequest], ends: &mut [EpochEnd]) {
-        let (mut queries, mut slots) = (Vec::new(), Vec::new());
-        for (wanted, slot) in wanted.iter().zip(ends) {
-            // After a demotion, the local log has epochs that the source does not know.
-            if self.link.demotions == 0 && self.asks_source(&wanted.topic, slot.error) {
-                queries.push(wanted);
-                slots.push(slot);
-            }
-        }
-        let send = |connection: &SourceConnection, positions: &[usize]| {
-            let partitions = positions.iter().map(|position| {
-                let EpochEndRequest { topic, partition, leader_epoch, .. } = queries[*position];
-                (
-                    &**topic,
-                    OffsetForLeaderPartition {
-                        partition: *partition,
-                        leader_epoch: *leader_epoch,
-                        ..Default::default()
-                    },
-                )
-            });
-            let topics = group(partitions, |topic, partitions| OffsetForLeaderTopic {
-                topic: topic.into(),
-                partitions,
-            });
-            let request = OffsetForLeaderEpochRequest { replica_id: -1, topics };
-            self.send(connection, OffsetForLeaderEpochRequest::VERSION_MAX, request.into(), LOOKUP_TIMEOUT)
-        };
-        let names = queries.iter().map(|it| (it.topic.clone(), it.partition)).collect();
-        let requests = self.upstream.send_to_leaders(names, &mut Connections::default(), &send).await;
-        let found = self.upstream.collect::<OffsetForLeaderEpochRequest, _>(requests, split_epoch_ends).await;
-        for (slot, end) in slots.into_iter().zip(found) {
-            match self.check(NOT_LEADER).and(end) {
-                Ok(end) if end.end_offset < 0 && !end.error.is_error() => {}
-                Ok(end) => *slot = end,
-                Err(_) => *slot = EpochEnd { error: NOT_LEADER, leader_epoch: -1, end_offset: -1 },
-            }
-        }
-    }
-
     fn asks_source(&self, topic: &str, local_error: ErrorCode) -> bool {
-        !local_error.is_error() && self.handles(topic) && self.link.copies(topic)
+        !local_error.is_error() && self.handles(topic) && self.check_topic(topic).is_ok()
     }
 
     /// Deletes records of linked topics at the source, and those of other topics here. The copy follows the source's log start.
@@ -286,18 +241,6 @@ fn split_listed(response: ListOffsetsResponse) -> Vec<PartitionResult<ListedOffs
             let listed =
                 ListedOffset { error: it.error_code, timestamp: -1, offset: it.offset, leader_epoch: -1 };
             results.push((topic.name.clone(), it.partition_index, it.error_code, listed));
-        }
-    }
-    results
-}
-
-fn split_epoch_ends(response: OffsetForLeaderEpochResponse) -> Vec<PartitionResult<EpochEnd>> {
-    let mut results = Vec::new();
-    for topic in response.topics {
-        for it in topic.partitions {
-            let end =
-                EpochEnd { error: it.error_code, leader_epoch: it.leader_epoch, end_offset: it.end_offset };
-            results.push((topic.topic.clone(), it.partition, it.error_code, end));
         }
     }
     results

@@ -256,6 +256,20 @@ fn the_table_covers_every_api() {
 #[tokio::test]
 async fn every_api_and_version_rejects_an_unauthorized_client_without_side_effects() {
     let (node, admin) = prepared_node().await;
+    assert_rejects_unauthorized_clients(node, admin).await;
+}
+
+#[tokio::test]
+async fn no_client_gains_a_permission_through_a_forwarding_link() {
+    let (source, node) = crate::forwarding::forwarding(AUTHORIZER).await;
+    let (admin, before) =
+        (TestUser::new(&node, "admin"), state(&source, &TestUser::new(&source, "admin")).await);
+    assert_rejects_unauthorized_clients(node, admin).await;
+    assert_eq!(state(&source, &TestUser::new(&source, "admin")).await, before);
+    source.stop().await;
+}
+
+async fn assert_rejects_unauthorized_clients(node: Node, admin: TestUser) {
     let describe = [Topic, Group, TransactionalId, Cluster];
     create(&admin, describe.map(|kind| allow("guest", (Describe, kind), name_of(kind))).to_vec()).await;
     let (unprivileged, internal_client) = (TestUser::new(&node, "nobody"), TestUser::new(&node, "guest"));

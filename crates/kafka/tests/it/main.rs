@@ -10,6 +10,7 @@ mod dynamic_sasl;
 mod dynamic_tls;
 mod features;
 mod fetching;
+mod forwarding;
 mod from_files;
 mod groups;
 mod hostile;

@@ -90,6 +90,18 @@ impl Client {
         Some(kafka.call(&address, &request).await.expect("a response"))
     }
 
+    pub(super) async fn link(self, node: &Node, action: &str) -> Option<ErrorCode> {
+        use kafka_wire::messages::{AlterPartitionReassignmentsRequest, ListPartitionReassignmentsRequest};
+        if action == "status" {
+            let request =
+                ListPartitionReassignmentsRequest { include_link_status: true, ..Default::default() };
+            return Some(self.kafka(node, request).await?.error_code);
+        }
+        let link_request_json = json!({ "action": action }).to_string().into();
+        let request = AlterPartitionReassignmentsRequest { link_request_json, ..Default::default() };
+        Some(self.kafka(node, request).await?.error_code)
+    }
+
     pub(super) async fn fetch(self, node: &Node, topic: &str) -> Option<ErrorCode> {
         let partitions = vec![FetchPartition { partition_max_bytes: 1 << 10, ..Default::default() }];
         let topics = vec![FetchTopic { topic: topic.into(), partitions, ..Default::default() }];

@@ -42,6 +42,8 @@ enum Probe {
     Fetch(&'static str),
     Produce(&'static str),
     Quorum,
+    /// Link requests with these actions. Their source is empty, so nothing connects anywhere.
+    Link(&'static str),
     /// The routes of the schema registry that read global settings, or all its other routes.
     Registry {
         is_global: bool,
@@ -60,7 +62,9 @@ enum Route {
     Console,
     Topic,
 }
-use Probe::{Create, Delete, Deleted, Fetch, Get, History, Http, Produce, Quorum, Referenced, Registry};
+use Probe::{
+    Create, Delete, Deleted, Fetch, Get, History, Http, Link, Produce, Quorum, Referenced, Registry,
+};
 
 const ZNODE_CALLS: &str = "children znode znode/export znode/create znode/set znode/acl znode/delete \
     znode/import znode/search sessions session locks";
@@ -74,6 +78,7 @@ const PUBLIC_COMMANDS: &str = "\
     configuration dirs environment get_trace_mask hash initial_configuration is_read_only \
     last_snapshot leader monitor observer_connection_stat_reset observers ruok server_stats \
     set_trace_mask system_properties voting_view watch_summary zabstate";
+const LINK_SOURCE_ROW: &str = "Cluster link: start and check, which read a file and connect to a source";
 const PUBLIC_ROW: &str = "Health checks, other commands, console assets and login";
 /// The rows that `standalone` checks, because they need other settings.
 const EXTERNAL_REGISTRY_ROW: &str = "Schemas of an external registry: console, `/sql`";
@@ -136,6 +141,8 @@ const ROWS: &[(&str, &[Probe])] = &[
     ("Reading global settings: schema registry", &[Registry { is_global: true }]),
     ("`/sql`, with the access of the console", &[Http("/", "sql", "")]),
     ("Cluster overview: console", &[Http(CONSOLE, "overview nodes", "")]),
+    ("Cluster link: status and state changes", &[Link("status pause resume forward follow finalize")]),
+    (LINK_SOURCE_ROW, &[Link("check start")]),
     ("Quorum requests and voter changes on a client listener", &[Quorum]),
     ("Remote: names in `/metrics`", &[Http("/", "metrics", "")]),
     ("Remote: commands that list paths or clients", &[Http(COMMANDS, PRIVATE_COMMANDS, "")]),
@@ -253,6 +260,16 @@ impl Target<'_> {
             History(path) => return self.assert_history(client, path, expected).await,
             Registry { is_global } => return self.assert_registry(client, is_global, expected).await,
             Referenced { is_needed } => return self.assert_referenced(client, is_needed, expected).await,
+            Link(actions) => {
+                for action in actions.split(' ') {
+                    let granted = client
+                        .link(node, action)
+                        .await
+                        .is_some_and(|it| it != ErrorCode::CLUSTER_AUTHORIZATION_FAILED);
+                    assert_eq!(granted, expected, "link {action} {client:?}");
+                }
+                return;
+            }
             Quorum => return self.assert_quorum(client, expected).await,
             Http(prefix, names, subject) => {
                 for name in names.split(' ') {
@@ -549,14 +566,15 @@ async fn check_column(column: usize, setup: Setup, skip_acl: bool) {
         for (&(title, probes), cells) in ROWS.iter().zip(documented_rows()) {
             let outsider =
                 Client { is_remote: outsider.is_remote || title.starts_with("Remote"), ..outsider };
-            let permitted = if ["SCRAM credentials", "History of SCRAM credentials", "Snapshot"]
-                .contains(&title)
-                || DELETED_ROWS.contains(&title)
-            {
-                privileged
-            } else {
-                permitted
-            };
+            let permitted =
+                if ["SCRAM credentials", "History of SCRAM credentials", "Snapshot", LINK_SOURCE_ROW]
+                    .contains(&title)
+                    || DELETED_ROWS.contains(&title)
+                {
+                    privileged
+                } else {
+                    permitted
+                };
             for &probe in probes {
                 match cells[column] {
                     cell @ ("yes" | "no") => target.assert(outsider, probe, cell == "yes").await,
