@@ -151,7 +151,7 @@ impl Registry {
 }
 
 /// Parses the complete batches of `data`, and advances `position` past them.
-fn parse(data: Bytes, position: &mut Position) -> Result<Vec<Record>> {
+pub(crate) fn parse(data: Bytes, position: &mut Position) -> Result<Vec<Record>> {
     let (mut records, mut scratch, start) = (Vec::new(), Scratch::new(), position.offset);
     for batch in CheckedBatches::new(data) {
         // The batches before a corrupt one are applied. The next read starts with it, and fails below.

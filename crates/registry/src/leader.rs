@@ -16,13 +16,13 @@ use log::BatchBuilder;
 use std::sync::Arc;
 use std::time::Duration;
 
-const FETCH_BYTES: usize = 1 << 20;
+pub(crate) const FETCH_BYTES: usize = 1 << 20;
 /// `max.message.bytes` of a new topic. It fits the largest schema as an escaped JSON string.
 const BATCH_BYTES_MAX: usize = 8 << 20;
 /// The first level at which all nodes can parse Protobuf editions.
 const EDITIONS_LEVEL: ClusterLevel = ClusterLevel::TIMELINES;
 /// The time limit of each step of a change.
-const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Registry {
     fn led_partition(&self, call: &RegistryCall) -> Result<Arc<Partition>> {

@@ -17,6 +17,7 @@ mod audit;
 mod catalog;
 mod changes;
 mod error;
+mod failover;
 mod follower;
 mod leader;
 mod memory;
@@ -32,6 +33,7 @@ mod validation;
 
 pub use access::{Access, Client};
 pub use error::{Code, Error};
+pub use failover::skip_ids_of_source;
 pub use peers::is_for_registry;
 pub use request::{Request, routes};
 pub use service::{Cluster, Registry};

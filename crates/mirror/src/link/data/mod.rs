@@ -106,7 +106,11 @@ impl DataLink {
         let options = FailoverOptions { is_dry_run, complete_until_ms };
         let outcome = self.coordinators.fail_over(&self.broker, options, report).await;
         merge_reports(report, FailoverReport::default());
-        outcome.map(|()| report.clone())
+        outcome?;
+        if !is_dry_run {
+            registry::skip_ids_of_source(&self.broker).await.map_err(|error| error.message)?;
+        }
+        Ok(report.clone())
     }
 
     fn view(&self) -> Arc<ClusterView> {
