@@ -40,6 +40,8 @@ pub(super) struct Activity {
     commits: BTreeMap<i32, u64>,
     /// The time of the last direct write. It can precede the start of the monotonic clock.
     writers: BTreeMap<Writer, i64>,
+    /// When the last complete scan began. Clients are known to be idle only until then.
+    scanned_ms: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -116,11 +118,13 @@ impl Activity {
         times.insert(abs_java_hash(id), now_ms);
     }
 
-    pub(super) fn report(&self, now_ms: u64, status: &mut NodeStatus) {
+    pub(super) fn report(&self, status: &mut NodeStatus) {
         status.forwarded_members.extend(self.members.keys());
         status.direct_clients.extend(self.writers.iter().map(|(writer, at_ms)| {
-            let client =
-                DirectClient { idle_ms: now_ms.saturating_add_signed(-*at_ms), ..Default::default() };
+            let client = DirectClient {
+                idle_ms: self.scanned_ms.saturating_add_signed(-*at_ms),
+                ..Default::default()
+            };
             match writer {
                 Writer::Producer { topic, id } => {
                     DirectClient { topic: Some(topic.to_string()), producer_id: *id, ..client }
@@ -130,7 +134,9 @@ impl Activity {
         }));
     }
 
-    fn expire(&mut self, now_ms: u64) {
+    /// Ends a scan that began at `now_ms`, and forgets old clients.
+    fn complete_scan(&mut self, now_ms: u64) {
+        self.scanned_ms = now_ms;
         self.members.retain(|_, at_ms| *at_ms + RETENTION_MS > now_ms);
         self.commits.retain(|_, at_ms| *at_ms + COMMIT_MATCH_MS > now_ms);
         self.writers.retain(|_, at_ms| *at_ms + RETENTION_MS as i64 > now_ms as i64);
@@ -198,7 +204,7 @@ pub(super) async fn monitor(forwarder: &Forwarder, upstream: &Upstream) {
 }
 
 async fn scan(forwarder: &Forwarder, upstream: &Upstream) {
-    let view = forwarder.view();
+    let (view, begun_ms) = (forwarder.view(), forwarder.now_ms());
     let Some(link) = &view.link else { return };
     let mut led: Vec<PartitionName> = Vec::new();
     for topic in view.topics.values() {
@@ -220,7 +226,7 @@ async fn scan(forwarder: &Forwarder, upstream: &Upstream) {
             tracing::debug!(topic = &*name.0, partition = name.1, %error, "cannot look for direct writes");
         }
     }
-    upstream.activity.lock().expire(forwarder.now_ms());
+    upstream.activity.lock().complete_scan(begun_ms);
 }
 
 async fn scan_partition(

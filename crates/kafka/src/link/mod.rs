@@ -301,7 +301,7 @@ impl LinkComponent for Forwarder {
 
     fn report(&self, status: &mut NodeStatus) {
         if let Some(link) = self.link().filter(|link| link.state.copies()) {
-            self.upstream(&link).activity.lock().report(self.now_ms(), status);
+            self.upstream(&link).activity.lock().report(status);
         }
     }
 }
