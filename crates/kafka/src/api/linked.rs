@@ -33,6 +33,12 @@ pub(crate) fn serve<'a>(call: Call<'a>, request: Request) -> HandlerFuture<'a> {
         let is_transactional =
             matches!(&request, Request::InitProducerId(it) if it.transactional_id.is_some());
         let admission = admit(&call, &[&request]).await;
+        if let (None, Request::OffsetCommit(commit)) = (&admission.relay, &request)
+            && call.view().topic(controller::view::OFFSETS_TOPIC).is_some()
+        {
+            // This waits while the coordinator loads after a promotion. Clients do not retry an asynchronous commit.
+            let _loaded = call.frontend.node.coordinators.groups().find(&commit.group_id).await;
+        }
         let result = super::serve(Call { relay: admission.relay.as_ref(), ..call }, request).await;
         if admission.relay.as_ref().is_some_and(|relay| relay.has_version_mismatch()) {
             return HandlerResult::Close(VERSION_MISMATCH);
