@@ -6,6 +6,7 @@ from confluent_kafka.admin import AdminClient
 from kazoo.exceptions import NoAuthError
 
 from harness import ports
+from harness.command import Zoolog
 from harness.waiting import wait_until
 from links import logs
 from links.clusters import SECONDS
@@ -15,8 +16,9 @@ pytestmark = pytest.mark.timeout(600)
 PROMOTE = ("link", "promote", "--yes", "--quiet-period", "0s")
 
 
-def linked(cluster, count=1, settings=None):
-    source, target = cluster(settings=settings), cluster(count=count, settings=settings)
+def linked(cluster, count=1, settings=None, kind="zoolog"):
+    source, target = cluster(kind, settings=settings), cluster(count=count, settings=settings)
+    source.cli = Zoolog(ZOOLOG_KAFKA=source.kafka)
     source.cli("topic", "create", "orders", "--partitions", 3)
     source.cli("write", "orders", "first")
     target.link("start", "--from", source.kafka, "--no-tree")
@@ -37,7 +39,10 @@ def controller_of(one):
 
 
 def open_transaction(one):
-    producer = Producer({"bootstrap.servers": one.kafka, "transactional.id": "slow", "transaction.timeout.ms": 300_000})
+    producer = Producer({
+        "bootstrap.servers": one.kafka, "transactional.id": "slow", "transaction.timeout.ms": 300_000,
+        # With the defaults, librdkafka waits for a frozen coordinator for longer than the test does.
+        "socket.timeout.ms": 10_000, "socket.connection.setup.timeout.ms": 5_000})
     producer.init_transactions(SECONDS)
     producer.begin_transaction()
     producer.produce("orders", b"open")
@@ -108,8 +113,9 @@ def test_a_planned_switch_fences_the_source_in_both_directions(cluster):
     assert values(old) == ["first", "fourth", "second", "third"]
 
 
-def test_a_demotion_removes_the_fence_and_keeps_the_changes_since_the_promotion(cluster):
-    source, target = linked(cluster, settings=AUTHORIZER | {"super.users": "User:ANONYMOUS"})
+@pytest.mark.parametrize("kind", ["zoolog", pytest.param("kafka-4.3.1", marks=pytest.mark.long)])
+def test_a_demotion_removes_the_fence_and_keeps_the_changes_since_the_promotion(cluster, kind):
+    source, target = linked(cluster, settings=AUTHORIZER | {"super.users": "User:ANONYMOUS"}, kind=kind)
     source.cli("acl", "create", "--allow", "ann", "--operation", "write", "--topic", "orders")
     before = source.cli.json("acl", "list")
     revoked = ("--allow", "bob", "--operation", "read", "--topic", "orders")
@@ -215,3 +221,18 @@ def test_a_recovered_cluster_writes_nothing_back_until_it_is_resumed(cluster):
     assert values(source) == ["first"]
     target.link("resume")
     logs.wait_equal(source.kafka, target.kafka, "orders", epochs=False)
+
+
+def test_each_command_requires_its_permission(cluster):
+    source, target = linked(cluster)
+    target.terminate(1)
+    target.nodes[1].settings |= AUTHORIZER | {"super.users": "User:admin", "allow.everyone.if.no.acl.found": "true"}
+    target.start_node(1)
+    for command in ("check", "start"):
+        assert "super.users" in target.cli.fails(1, "link", command, "--from", source.kafka)
+    target.link("pause")
+    assert "orders" in target.link("status")
+    target.cli("acl", "create", "--allow", "ann", "--operation", "read", "--topic", "orders")
+    target.cli("acl", "create", "--allow", "ANONYMOUS", "--operation", "describe", "--cluster")
+    assert "CLUSTER_AUTHORIZATION_FAILED" in target.cli.fails(1, "link", "failover", "--yes")
+    assert "orders" not in target.link("status", "-o", "json")
