@@ -200,7 +200,8 @@ def test_a_failover_names_an_offline_topic_and_completes_without_it(cluster):
     target.link("start", "--from", source.kafka, "--no-tree")
     topics = AdminClient({"bootstrap.servers": target.kafka}).list_topics(timeout=SECONDS).topics
     source.kill_all()
-    target.kill(next(it.leader for it in topics["lost"].partitions.values() if it.leader != topics["orders"].partitions[0].leader))
+    survivor = topics["orders"].partitions[0].leader
+    target.kill(next(it.leader for it in topics["lost"].partitions.values() if it.leader != survivor))
     assert "zoolog link release lost" in target.cli.fails(1, "link", "failover", "--yes")
     assert "offline partition" in target.cli.fails(1, "link", "release", "orders", "--yes")
     target.link("release", "lost", "--yes")

@@ -129,21 +129,24 @@ impl Driver {
             if let Some((topic, reason)) = status.held_topics.first_key_value() {
                 return Err(format!("the topic {topic} is held: {reason}").into());
             }
-            let mut lagging = Vec::new();
+            let (mut lagging, is_last_attempt) = (Vec::new(), Instant::now() >= deadline);
             for partition in
                 status.partitions.iter().filter(|it| link.state.copies() || !is_internal_topic(&it.topic))
             {
                 if let Some(reason) = partition.stopped.as_ref().or(partition.write_back_lost.as_ref()) {
-                    return Err(format!("{} is stopped: {reason}", name_of(partition)).into());
-                }
-                if partition.lag_records.is_none_or(|lag| lag > 0 && partition.lag_ms > LAG_MAX_MS) {
+                    // A leader election or a partition that the source has only just created resolves itself.
+                    if partition.has_stray_write || is_last_attempt {
+                        return Err(format!("{} is stopped: {reason}", name_of(partition)).into());
+                    }
+                    lagging.push(name_of(partition));
+                } else if partition.lag_records.is_none_or(|lag| lag > 0 && partition.lag_ms > LAG_MAX_MS) {
                     lagging.push(name_of(partition));
                 }
             }
             if lagging.is_empty() {
                 return Ok(());
             }
-            if Instant::now() >= deadline {
+            if is_last_attempt {
                 return Err(format!(
                     "the lag of {} is too high or unknown; see `zoolog link status`",
                     listed(&lagging)
