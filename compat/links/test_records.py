@@ -162,22 +162,23 @@ def test_a_failover_gives_each_open_transaction_its_own_outcome(cluster):
 def test_a_fail_back_replaces_diverging_records_that_were_uploaded(cluster, tmp_path_factory):
     buckets = [FileBucket(tmp_path_factory.mktemp("bucket")) for _ in range(2)]
     old, new = (cluster(settings=SHORT_INTERVALS | it.settings) for it in buckets)
-    topics.create(old.kafka, "tiered", remote_storage_enable="true", internal_segment_bytes=200)
+    topics.create(old.kafka, "tiered", remote_storage_enable="true", local_retention_bytes=1, internal_segment_bytes=200)
+
+    def local_start():
+        return min((int(it.stem) for it in (old.data / "tiered-0").glob("*.log")), default=0)
+
     write(old, "tiered", "common")
     follow(new, old)
     logs.wait_equal(old.kafka, new.kafka, "tiered")
     new.link("failover", "--yes")
     for one, value in ((old, "diverging"), (new, "new")):
         topics.produce(one.kafka, "tiered", [("k", value)] * 10, batch_num_messages=1)
-    eventually(
-        lambda: any(b"diverging" in it.read_bytes() for it in tmp_path_factory.getbasetemp().glob("bucket*/**/*.log")), True
-    )
+    eventually(lambda: local_start() > 4, True)
     follow(old, new, "--failback", "--yes")
     logs.wait_equal(new.kafka, old.kafka, "tiered")
     assert set_aside(old, "tiered").count(b"diverging") == 10
     old.link(*PROMOTE, "--no-write-back")
-    old.cli("topic", "set", "tiered", "local.retention.bytes=1", "--yes")
-    eventually(lambda: (old.data / "tiered-0" / f"{0:020}.log").exists(), False)
+    eventually(lambda: local_start() > 4, True)
     assert transactions.committed(old.kafka, "tiered") == ["common"] + ["new"] * 10
 
 

@@ -1,7 +1,7 @@
 //! Reads a range of a partition's committed batches, for background work such as uploads and backups.
 //!
 //! Invariant: batches are returned only if their CRCs are valid, they are below the high watermark, and the replica
-//! still has the role of the fence after the read. A replica is truncated only in a new role, so they are of one history.
+//! still has the role of the fence after the read and was not truncated, so they are of one history.
 use crate::ErrorCode;
 use crate::partition::Partition;
 use base::Workers;
@@ -91,13 +91,21 @@ pub struct Cursor<'a> {
     offsets: Range<i64>,
     fence: Fence,
     workers: Workers,
+    truncations: u64,
     reads_remote: bool,
 }
 
 impl<'a> Cursor<'a> {
     /// A cursor over both tiers. `offsets` must end between two batches, at or below the high watermark.
     pub fn new(partition: &'a Partition, offsets: Range<i64>, fence: Fence, workers: Workers) -> Cursor<'a> {
-        Cursor { partition, offsets, fence, workers, reads_remote: true }
+        Cursor {
+            partition,
+            offsets,
+            fence,
+            workers,
+            truncations: partition.truncation_count(),
+            reads_remote: true,
+        }
     }
 
     /// Treats the offsets that are only in the bucket as out of range.
@@ -141,7 +149,8 @@ impl<'a> Cursor<'a> {
 
     fn check(&self) -> Result<(), CursorError> {
         self.fence.check(self.partition).map_err(CursorError::Fenced)?;
-        let is_committed = self.offsets.end <= self.partition.high_watermark();
+        let is_committed = self.offsets.end <= self.partition.high_watermark()
+            && self.truncations == self.partition.truncation_count();
         is_committed.then_some(()).ok_or(CursorError::Fenced(ErrorCode::OFFSET_NOT_AVAILABLE))
     }
 

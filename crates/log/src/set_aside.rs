@@ -119,6 +119,16 @@ impl Log {
         Ok(())
     }
 
+    /// Durably sets aside batches that start at `offset` and are not in the local log, such as uploaded ones.
+    pub fn set_aside_batches(&self, offset: i64, batches: &[u8], time_ms: i64) -> Result<(), LogError> {
+        let _admission = self.admit(Priority::Low, batches.len() as u64)?;
+        let path = self.set_aside_path(offset, time_ms);
+        self.world
+            .disk
+            .write_file_atomic(&path, batches)
+            .map_err(|error| LogError::io("writing", &path, error))
+    }
+
     /// The files that were set aside in the log's directory.
     pub fn set_aside_files(&self) -> Result<Vec<SetAsideFile>, LogError> {
         if !self.integrity.has_set_aside.load(Ordering::Acquire) {

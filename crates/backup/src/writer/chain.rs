@@ -18,6 +18,7 @@ const INCREMENT_BYTES_MIN: u64 = 16 << 20;
 /// The chain that this broker appends to.
 pub(super) struct OpenChain {
     id: ChainId,
+    truncations: u64,
     end_offset: i64,
     /// When that was last seen to be the high watermark.
     current_ms: u64,
@@ -49,6 +50,7 @@ impl ChainWriter<'_> {
         let usable = open.as_mut().filter(|chain| {
             (chain.id.history(), chain.id.epoch, &chain.id.topic_id)
                 == (history, source.epoch, &source.topic_id)
+                && chain.truncations == source.truncations
                 && chain.remaining_bytes > 0
                 && source.continues(chain.end_offset, now_ms - chain.current_ms)
         });
@@ -78,7 +80,13 @@ impl ChainWriter<'_> {
         }
         let (end_offset, cost) = self.upload(source, &id, None).await?;
         let remaining_bytes = cost.max(INCREMENT_BYTES_MIN);
-        let chain = open.insert(OpenChain { id, end_offset, current_ms: now_ms, remaining_bytes });
+        let chain = open.insert(OpenChain {
+            id,
+            truncations: source.truncations,
+            end_offset,
+            current_ms: now_ms,
+            remaining_bytes,
+        });
         if newest.is_some() { self.check_and_prune(source, chain).await } else { Ok(()) }
     }
 

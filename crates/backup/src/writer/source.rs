@@ -15,6 +15,8 @@ pub(super) struct Source {
     pub(super) topic_id: String,
     /// The epoch since which this broker has had the role.
     pub(super) epoch: i32,
+    /// How often the log was truncated. The leader of a cluster link's copy can do that within its epoch.
+    pub(super) truncations: u64,
     log: SourceLog,
 }
 
@@ -32,12 +34,18 @@ pub(super) enum Batches<'a> {
 impl Source {
     pub(super) fn tree(ensemble: &Ensemble, epoch: i32) -> Source {
         let (name, topic_id) = (TopicPartition::new(ZNODES_TOPIC, 0), format_id(Uuid::nil()));
-        Source { name, topic_id, epoch, log: SourceLog::Tree(ensemble.clone()) }
+        Source { name, topic_id, epoch, truncations: 0, log: SourceLog::Tree(ensemble.clone()) }
     }
 
     pub(super) fn partition(partition: Arc<Partition>) -> Source {
         let (name, topic_id) = (partition.log().partition().clone(), format_id(partition.topic_id()));
-        Source { name, topic_id, epoch: partition.leading_since(), log: SourceLog::Partition(partition) }
+        Source {
+            name,
+            topic_id,
+            epoch: partition.leading_since(),
+            truncations: partition.truncation_count(),
+            log: SourceLog::Partition(partition),
+        }
     }
 
     /// Confirms with the quorum that this broker has the role, and that it can read all that its predecessors could.

@@ -272,6 +272,10 @@ impl Partition {
         if offset < 0 || offset > high_watermark {
             return Err(ErrorCode::OFFSET_OUT_OF_RANGE);
         }
+        if offset > self.retention_limit() {
+            // A cluster link has yet to write these records back. Clients retry.
+            return Err(ErrorCode::REQUEST_TIMED_OUT);
+        }
         if self.is_tiered() {
             return Ok(offset);
         }

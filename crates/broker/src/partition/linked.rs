@@ -67,11 +67,9 @@ pub enum MirrorError {
     /// Followers would reject the batch.
     #[error("a batch has leader epoch {0}, which the partition has not reached in this cluster")]
     EpochAhead(i32),
-    /// The records to be set aside are not on the local disk.
-    #[error(
-        "the records from offset {0} on are only in tiered storage and cannot be set aside; copy them to another topic and delete this one"
-    )]
-    OnlyRemote(i64),
+    /// Uploaded records could not be read, and so not be set aside.
+    #[error(transparent)]
+    Read(#[from] crate::CursorError),
     /// The disk failed, or the batches are invalid.
     #[error(transparent)]
     Log(#[from] LogError),
@@ -149,6 +147,13 @@ impl Partition {
         } else {
             (epoch, i64::MAX)
         }
+    }
+
+    /// Whether this is a mirror whose leader may truncate it. Its records must stay in their tiers meanwhile.
+    pub(crate) fn is_released(&self) -> bool {
+        let view = self.view();
+        let link = view.link.as_ref().filter(|link| link.state.is_mirror());
+        link.and_then(|link| link.topics.get(&self.topic)).is_some_and(|topic| topic.is_released)
     }
 
     fn was_demoted(&self) -> bool {

@@ -160,7 +160,7 @@ impl Partition {
     }
 
     /// The number of truncations. If it has changed, records that were read earlier may be gone.
-    pub(crate) fn truncation_count(&self) -> u64 {
+    pub fn truncation_count(&self) -> u64 {
         self.truncation_count.load(Ordering::Acquire)
     }
 

@@ -110,6 +110,7 @@ impl Partition {
         // A follower of an older version can copy only local records.
         let keeps_all = self.view().level < ClusterLevel::TIERED_STORAGE
             || self.diverges_from(&remote)
+            || self.is_released()
             || tier.service.distrusts_bucket()
             || self.missing_producers().is_some();
         let gap = remote.gaps().find(|gap| gap.end > self.log.log_start_offset());

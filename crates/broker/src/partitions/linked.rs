@@ -1,8 +1,10 @@
 //! The changes of a cluster link that affect many partitions, or both tiers of a mirror.
 use super::Partitions;
 use crate::partition::{MirrorError, MirrorPosition, Partition};
-use crate::tiering;
+use crate::{Cursor, Fence, tiering};
 use controller::view::ClusterView;
+use log::Notice;
+use remote::CHUNK_BYTES;
 use std::sync::Arc;
 
 /// Whether the link mode of any topic may differ between two views.
@@ -20,14 +22,38 @@ impl Partitions {
         offset: i64,
         reason: &str,
     ) -> Result<(), MirrorError> {
-        let offset = offset.max(partition.log_start_offset());
-        if partition.tier().is_none_or(|tier| tier.log.load().end_offset() <= offset) {
+        let uploaded_end = partition.tier().map_or(0, |tier| tier.log.load().end_offset());
+        if offset >= uploaded_end.max(partition.log_start_offset()) {
             return self.change_mirror(partition, at, offset, None, reason).await;
         }
-        if offset < partition.log().log_start_offset() {
-            return Err(MirrorError::OnlyRemote(offset));
-        }
+        self.set_aside_uploaded(partition, at, offset.max(partition.log_start_offset())).await?;
         self.restart_mirror(partition, at, 0, reason).await
+    }
+
+    /// Downloads the records from `offset` on that are only in the bucket into `.set-aside` files.
+    async fn set_aside_uploaded(
+        &self,
+        partition: &Partition,
+        at: MirrorPosition,
+        offset: i64,
+    ) -> Result<(), MirrorError> {
+        let (log, workers, time_ms) = (partition.log(), self.world.workers, self.world.clock.wall_ms());
+        let offsets = offset..log.log_start_offset();
+        if offsets.is_empty() {
+            return Ok(());
+        }
+        let text = format!(
+            "the uploaded offsets {offset} to {} of {partition} were set aside by the cluster link",
+            offsets.end - 1
+        );
+        Notice::RecordsSetAside.report(&self.world, log.dir(), &text);
+        let mut cursor = Cursor::new(partition, offsets, Fence::Leader(at.leader_epoch), workers);
+        loop {
+            let (log, first) = (log.clone(), cursor.position());
+            let Some(read) = cursor.read(CHUNK_BYTES).await? else { return Ok(()) };
+            let write = workers.blocking(move || log.set_aside_batches(first, &read.bytes, time_ms));
+            write.await.map_err(|_| MirrorError::Outdated)??;
+        }
     }
 
     /// Sets aside all local records of a mirror, discards its remote log, and continues at `offset`.

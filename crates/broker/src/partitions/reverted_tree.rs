@@ -27,10 +27,14 @@ impl Partitions {
         self.epochs_ahead.take_all().await
     }
 
-    /// The highest producer ID of each replica.
+    /// The highest producer ID of each replica, except in the copies of a cluster link, whose IDs are the source's.
     pub fn highest_producer_ids(&self) -> Vec<i64> {
         let highest = |partition: &Partition| partition.log().producers().into_iter().map(|(id, _)| id).max();
-        self.replicas().iter().filter_map(|replica| highest(&replica.partition)).collect()
+        self.replicas()
+            .iter()
+            .filter(|it| it.partition.link_mode().is_writable())
+            .filter_map(|replica| highest(&replica.partition))
+            .collect()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The replication of a cluster link's partitions, whose batches have the source's leader epochs.
 use super::cluster::{TestCluster, consumer_fetch, record};
-use crate::{Acks, ErrorCode, Isolation, MirrorError, MirrorPosition, Partition};
+use crate::{Acks, Cursor, ErrorCode, Fence, Isolation, MirrorError, MirrorPosition, Partition};
 use controller::link::{LinkState, LinkView};
 use log::Batch;
 use std::sync::Arc;
@@ -107,12 +107,14 @@ async fn followers_set_aside_what_their_leader_truncates() {
         copy(&leader, &[3, 3, 4]).unwrap();
         cluster.until("the follower knows the commit", || cluster.high_watermark(2) == 3).await;
         cluster.shared.cut(1, 2, true);
+        let mut cursor = Cursor::new(&leader, 0..offset + 1, Fence::Leader(EPOCH), base::Workers::Tasks);
         leader.truncate_mirror(position(&leader), offset, None, "test").unwrap();
         assert!(!leader.is_fully_replicated());
         copy(&leader, &[9]).unwrap();
         assert_eq!(leader.high_watermark(), offset, "the follower has another record there");
         cluster.shared.cut(1, 2, false);
         cluster.until("the follower has truncated", || leader.is_fully_replicated()).await;
+        assert!(cursor.read(1).await.is_err(), "a backup must not mix the two histories");
         assert!(cluster.content(1) == cluster.content(2));
         assert!([1, 2].iter().all(|id| replica(&cluster, *id).log().set_aside_files().unwrap().len() == 1));
     }
@@ -130,6 +132,7 @@ async fn retention_waits_for_the_source() {
     assert_eq!(leader.enforce_retention().unwrap(), 0);
     set_state(&cluster, LinkState::Promoted).await;
     leader.set_written_back(1);
+    assert_eq!(leader.delete_records(2), Err(ErrorCode::REQUEST_TIMED_OUT));
     assert_eq!((leader.enforce_retention().unwrap(), leader.compaction_limit()), (1, 1));
     set_state(&cluster, LinkState::Finalizing).await;
     assert_eq!(leader.enforce_retention().unwrap(), 2);

@@ -11,7 +11,6 @@ use crate::partitions::{Partitions, millis};
 use crate::runner::{Lag, PartitionTask, Step};
 use base::Mutex;
 use controller::ClusterLevel;
-use controller::link::LinkView;
 use controller::tiering::{LeaderFence, TieringError};
 use futures_util::future::BoxFuture;
 use log::{Batch, Log};
@@ -232,12 +231,8 @@ fn has_work(partition: &Partition, tier: &Tier) -> bool {
 
 /// Whether this replica is the one that should upload.
 pub(super) fn uploads(partition: &Partition) -> bool {
-    // The leader of a released mirror may truncate its log within its epoch.
-    let is_released = |link: &Arc<LinkView>| {
-        link.state.is_mirror() && link.topics.get(partition.topic()).is_some_and(|it| it.is_released)
-    };
     partition.log().config().local_retention.is_some()
-        && !partition.view().link.as_ref().is_some_and(is_released)
+        && !partition.is_released()
         && partition.check_leader(-1).is_ok()
         && partition
             .view()

@@ -107,12 +107,10 @@ impl DataLink {
             )));
         }
         let reason = "the source of the cluster link does not have these records";
-        if offset < partition.log_start_offset() {
-            return self.restart(assigned, at, 0, reason).await;
-        }
+        let first = offset.max(partition.log_start_offset());
         assigned.progress.lock().is_truncated = true;
         self.broker.partitions().truncate_mirror(partition, at, offset, reason).await?;
-        note_set_aside(assigned, offset..at.end_offset, reason);
+        note_set_aside(assigned, first..at.end_offset, reason);
         Ok(())
     }
 
