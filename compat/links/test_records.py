@@ -107,7 +107,7 @@ def test_a_throttle_holds_the_copy_back_until_it_is_removed(cluster):
     source, standby = cluster(), cluster()
     topics.create(source.kafka, "orders")
     topics.produce(source.kafka, "orders", [("k", "x" * 500_000)] * 5, batch_num_messages=1)
-    follow(standby, source, "--throttle", "1KB")
+    follow(standby, source, "--throttle", "1kB")
     eventually(lambda: partition(standby, "orders").get("lag_ms", 0) > 2000, True)
     eventually(lambda: partition(standby, "orders")["lag_records"], 4)
     standby.link("throttle", "none")
@@ -227,6 +227,29 @@ def test_records_keep_their_offsets_through_two_promotions_and_demotions(cluster
         work(target, "demoted")
         logs.wait_equal(source.kafka, target.kafka, "__transaction_state", "__consumer_offsets")
     assert not any(set_aside(node, "orders") for node in target.nodes.values())
+
+
+@pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1"])
+def test_a_backlog_of_interleaved_transactions_is_written_back(cluster, kind):
+    source, target = cluster(kind), cluster()
+    topics.create(source.kafka, "orders", 4)
+    follow(target, source)
+    target.link(*PROMOTE)
+    source.kill_all()
+    writers = [transactions.producer(target.kafka, f"writer-{it}") for it in range(3)]
+    for turn in range(6):
+        for number, writer in enumerate(writers):
+            writer.begin_transaction()
+            for index in (number, number + 1):
+                writer.produce("orders", f"{turn}-{number}", partition=index)
+            writer.flush(SECONDS)
+        for number, writer in enumerate(writers):
+            (writer.commit_transaction if (turn + number) % 2 else writer.abort_transaction)(SECONDS)
+    source.start()
+    expected = sorted(transactions.wait_for(target.kafka, "orders", 18, 4))
+    eventually(lambda: sorted(transactions.committed(source.kafka, "orders", 4)), expected)
+    eventually(lambda: target.status()["lag_records"], 0)
+    assert records_of(source.kafka, "orders") == records_of(target.kafka, "orders")
 
 
 @pytest.mark.parametrize("options", [(), ("--no-write-back",)])

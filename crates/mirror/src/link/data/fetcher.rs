@@ -44,6 +44,8 @@ pub(super) struct Fetcher {
     link: Arc<DataLink>,
     leader: SourceLeader,
     session: FollowerSession,
+    /// When the last successful fetch was sent.
+    fetched_ms: Option<i64>,
 }
 
 /// The lookups between local partitions and the topics in requests and responses.
@@ -72,14 +74,23 @@ impl<'a> Index<'a> {
 
 impl Fetcher {
     pub(super) fn new(link: Arc<DataLink>, leader: SourceLeader) -> Fetcher {
-        Fetcher { link, leader, session: FollowerSession::default() }
+        Fetcher { link, leader, session: FollowerSession::default(), fetched_ms: None }
     }
 
     pub(super) async fn run(mut self, mut assignments: watch::Receiver<Assignment>) {
         loop {
             let assignment = assignments.borrow_and_update().clone();
-            // A release or a new leader ends the backoff.
-            assignment.iter().for_each(|it| it.progress.lock().retry_ms = 0);
+            let is_recent = self
+                .fetched_ms
+                .is_some_and(|at_ms| self.link.now_ms() - at_ms <= 2 * i64::from(FETCH_WAIT_MS));
+            for assigned in assignment.iter() {
+                // The source can have replaced a log that was not being fetched, as during a pause.
+                let is_continuous = is_recent && self.session.requested(&assigned.key(), None).is_some();
+                let mut progress = assigned.progress.lock();
+                progress.compared.take_if(|_| !is_continuous);
+                // A release or a new leader ends the backoff.
+                progress.retry_ms = 0;
+            }
             self.session.restart();
             let outcome = tokio::select! {
                 biased;
@@ -127,6 +138,7 @@ impl Fetcher {
             }
             check(response.error_code, None, "Fetch")?;
             self.leader.note_success();
+            self.fetched_ms = Some(sent_ms);
             let bytes = self.apply(&response, &index, sent_ms, &mut changes).await;
             self.link.throttle.record(bytes);
             self.session.on_response(response.session_id);

@@ -33,7 +33,7 @@ const IN_FLIGHT_WAIT_MS: i64 = 1_000;
 /// How much one round reads in total, and from one partition.
 const ROUND_BYTES_MAX: usize = 16 << 20;
 const PARTITION_BYTES_MAX: usize = 1 << 20;
-/// The maximum number of pipelined requests. Each has at most one batch per partition.
+/// The maximum number of pipelined requests.
 const PIPELINE_MAX: usize = 256;
 /// The source authorizes transactional batches by the request's transactional ID.
 const TRANSACTIONAL_ID: &str = "zoolog-link";
@@ -270,45 +270,51 @@ impl WriteBack {
 
     /// Sends each partition's batches up to its next marker.
     async fn produce(&self, connection: &Connection, queues: &mut [Queue]) -> Result<(), Error> {
-        let lengths: Vec<usize> = queues.iter().map(Queue::pipeline_length).collect();
-        let mut pending = Vec::new();
-        for depth in 0..lengths.iter().copied().max().unwrap_or(0) {
-            let batches = || {
-                queues
-                    .iter()
-                    .zip(&lengths)
-                    .filter(|(_, length)| depth < **length)
-                    .map(|(it, _)| (&it.assigned, &it.batches[depth]))
-            };
-            let entries = batches().map(|(it, batch)| {
-                (it, PartitionProduceData { index: it.partition.index(), records: Some(as_produced(batch)) })
-            });
-            pending.push(
-                connection.send(ProduceRequest {
-                    transactional_id: batches()
-                        .any(|(_, it)| it.header().is_transactional())
-                        .then(|| Str::from_static(TRANSACTIONAL_ID)),
-                    acks: 1,
-                    timeout_ms: 0,
-                    topic_data: by_topic(entries, |name, partition_data| TopicProduceData {
-                        name,
-                        partition_data,
-                        ..Default::default()
-                    }),
-                }),
-            );
+        // A request has one batch per partition, and its transactional batches must have the same producer.
+        let mut requests: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        for (index, queue) in queues.iter().enumerate() {
+            for (depth, header) in
+                queue.batches.iter().take(queue.pipeline_length()).map(Batch::header).enumerate()
+            {
+                let producer =
+                    header.is_transactional().then_some((header.producer_id, header.producer_epoch));
+                requests.entry((depth, producer)).or_default().push(index);
+            }
         }
-        for (depth, response) in pending.into_iter().enumerate() {
+        let mut pending = Vec::new();
+        for ((depth, producer), indexes) in requests.into_iter().take(PIPELINE_MAX) {
+            let entries =
+                indexes.iter().map(|index| &queues[*index]).map(|Queue { assigned, batches, .. }| {
+                    (
+                        assigned,
+                        PartitionProduceData {
+                            index: assigned.partition.index(),
+                            records: Some(as_produced(&batches[depth])),
+                        },
+                    )
+                });
+            let topic_data = by_topic(entries, |name, partition_data| TopicProduceData {
+                name,
+                partition_data,
+                ..Default::default()
+            });
+            let transactional_id = producer.map(|_| Str::from_static(TRANSACTIONAL_ID));
+            pending.push((
+                indexes,
+                connection.send(ProduceRequest { transactional_id, acks: 1, timeout_ms: 0, topic_data }),
+            ));
+        }
+        for (indexes, response) in pending {
             let (response, mut found) = (response.await?, Found::default());
             for topic in &response.responses {
                 for it in &topic.partition_responses {
                     found.add(&topic.name, it.index, it.error_code, Some(it.base_offset));
                 }
             }
-            for (Queue { assigned, batches, .. }, _) in
-                queues.iter_mut().zip(&lengths).filter(|(_, it)| depth < **it)
-            {
-                self.note_result(assigned, batches, found.take(assigned));
+            let results: Vec<_> = indexes.iter().map(|index| found.take(&queues[*index].assigned)).collect();
+            for (index, result) in indexes.into_iter().zip(results) {
+                let Queue { assigned, batches, .. } = &mut queues[index];
+                self.note_result(assigned, batches, result);
             }
         }
         Ok(())
