@@ -15,6 +15,7 @@ from moving.clients import records_of, results
 from transactions import clients as transactions
 
 pytestmark = [pytest.mark.timeout(900), pytest.mark.long]
+UNVERIFIED = {"transaction.partition.verification.enable": "false"}
 PROMOTE = ("promote", "--quiet-period", "0s", "--pause-timeout", "60s", "--yes")
 
 
@@ -184,7 +185,7 @@ def test_a_fail_back_replaces_diverging_records_that_were_uploaded(cluster, tmp_
 
 @pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1", "kafka-3.9.1"])
 def test_records_keep_their_offsets_through_two_promotions_and_demotions(cluster, kind):
-    source, target, expected = cluster(kind), cluster(count=3), []
+    source, target, expected = cluster(kind, 1, UNVERIFIED), cluster(count=3), []
     topics.create(source.kafka, "orders")
     topics.create(source.kafka, "stamped", message_timestamp_type="LogAppendTime", compression_type="lz4")
 
@@ -231,7 +232,7 @@ def test_records_keep_their_offsets_through_two_promotions_and_demotions(cluster
 
 @pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1"])
 def test_a_backlog_of_interleaved_transactions_is_written_back(cluster, kind):
-    source, target = cluster(kind), cluster()
+    source, target = cluster(kind, 1, UNVERIFIED), cluster()
     topics.create(source.kafka, "orders", 4)
     follow(target, source)
     target.link(*PROMOTE)
