@@ -2,7 +2,7 @@
 use super::{Call, HandlerResult};
 use crate::exchange::HandlerFuture;
 use crate::link::{Admission, RequestKind};
-use kafka_wire::{ApiKey, Request, Response};
+use kafka_wire::{ApiKey, ErrorCode, Request, Response};
 
 /// Why a connection is closed so that its client sends ApiVersions again.
 pub(super) const VERSION_MISMATCH: &str = "the source of the cluster link lacks this version of the API";
@@ -39,11 +39,19 @@ pub(crate) fn serve<'a>(call: Call<'a>, request: Request) -> HandlerFuture<'a> {
             // This waits while the coordinator loads after a promotion. Clients do not retry an asynchronous commit.
             let _loaded = call.frontend.node.coordinators.groups().find(&commit.group_id).await;
         }
-        let result = super::serve(Call { relay: admission.relay.as_ref(), ..call }, request).await;
+        let is_member = match &request {
+            Request::ConsumerGroupHeartbeat(it) => it.member_epoch > 0,
+            Request::StreamsGroupHeartbeat(it) => it.member_epoch > 0,
+            _ => false,
+        };
+        let mut result = super::serve(Call { relay: admission.relay.as_ref(), ..call }, request).await;
         if admission.relay.as_ref().is_some_and(|relay| relay.has_version_mismatch()) {
             return HandlerResult::Close(VERSION_MISMATCH);
         }
         drop(admission);
+        if is_member {
+            ask_to_rejoin(&mut result);
+        }
         let precedes_transaction = match &result {
             HandlerResult::Response(Response::EndTxn(it)) => !it.error_code.is_error(),
             HandlerResult::Response(Response::InitProducerId(it)) => {
@@ -56,4 +64,17 @@ pub(crate) fn serve<'a>(call: Call<'a>, request: Request) -> HandlerFuture<'a> {
         }
         result
     })
+}
+
+/// After a demotion, or a promotion with polled offsets, the coordinator may have only the offsets of a member's group. Clients
+/// treat GROUP_ID_NOT_FOUND as fatal, but join again after UNKNOWN_MEMBER_ID.
+fn ask_to_rejoin(result: &mut HandlerResult) {
+    let code = match result {
+        HandlerResult::Response(Response::ConsumerGroupHeartbeat(it)) => &mut it.error_code,
+        HandlerResult::Response(Response::StreamsGroupHeartbeat(it)) => &mut it.error_code,
+        _ => return,
+    };
+    if *code == ErrorCode::GROUP_ID_NOT_FOUND {
+        *code = ErrorCode::UNKNOWN_MEMBER_ID;
+    }
 }
