@@ -83,6 +83,8 @@ pub struct TreeReplay {
     until_ms: Option<i64>,
     /// While the snapshot is read. The summary counts the records that are still to come.
     snapshot: Option<(TreeBuilder, Summary)>,
+    /// How many of those will not come.
+    omitted: u64,
     tree: Option<Tree>,
     epoch: i32,
     memory: DecodeMemory,
@@ -93,6 +95,11 @@ impl TreeReplay {
     /// With `until_ms`, it stops at the first snapshot or transaction after that time.
     pub fn new(until_ms: Option<i64>) -> TreeReplay {
         TreeReplay { until_ms, ..TreeReplay::default() }
+    }
+
+    /// Announces that records were removed from the next batches.
+    pub fn omit(&mut self, records: u64) {
+        self.omitted = self.omitted.saturating_add(records);
     }
 
     /// Applies the next batch, unless it is after the time limit.
@@ -107,10 +114,12 @@ impl TreeReplay {
                 builder.add(&image).map_err(invalid)?;
                 summary.records = summary.records.saturating_sub(1);
             }
-            match summary.records {
+            match summary.records.saturating_sub(self.omitted) {
                 0 => self.tree = Some(builder.finish(summary.last_zxid).map_err(invalid)?),
                 _ => self.snapshot = Some((builder, summary)),
             }
+        } else if batch.header().record_count == 0 {
+            return Ok(ControlFlow::Continue(()));
         } else if self.until_ms.is_some_and(|until_ms| batch.header().base_timestamp > until_ms) {
             return Ok(ControlFlow::Break(()));
         } else if let Some(entry) = decode_txn(batch, &mut self.memory).map_err(invalid)? {

@@ -56,8 +56,10 @@ pub async fn serve(ensemble: &Ensemble, auth: &Identities, request: TreeRequest)
     ZnodeTopic::new(ensemble).check_access(auth).map_err(|reason| Rejection::Refused(reason.to_string()))?;
     let promotion = match &request {
         TreeRequest::Read(cursor) => {
-            let chunk = ensemble.read_for_link(auth, *cursor).await?;
-            return Ok(Chunk { kafka_chroot: ensemble.read(|view| kafka_chroot(view.tree())), ..chunk });
+            let chroot = ensemble.read(|view| Reserved::chroot_of(view.tree())).unwrap_or_default();
+            let own_link = chroot.full(controller::layout::LINK).into_owned();
+            let chunk = ensemble.read_for_link(auth, *cursor, own_link).await?;
+            return Ok(Chunk { kafka_chroot: chroot.to_string(), ..chunk });
         }
         TreeRequest::Fence(it) | TreeRequest::EndSessions(it) | TreeRequest::Unfence(it) => it.clone(),
     };

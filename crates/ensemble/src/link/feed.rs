@@ -1,12 +1,12 @@
 //! Reads the snapshot and the log of `__znodes` for a standby.
 //!
-//! Invariants: a reader gets every batch unchanged or an error, and never a record that a consumer with its identities would not get.
+//! Invariants: a reader gets every record that it needs or an error, and never a record that a consumer with its identities would not get.
 //! The source keeps no state for it.
 use super::{Chunk, Cursor, Position, Rejection, StoredState};
 use crate::log::{DecodeMemory, decode_txn};
 use crate::{Ensemble, Identities, ZnodeTopic};
 use bytes::Bytes;
-use log::{Batch, CheckedBatches};
+use log::{Batch, BatchBuilder, CheckedBatches, Scratch};
 use std::time::Duration;
 use tree::{AuthId, Txn};
 
@@ -25,8 +25,13 @@ fn unavailable(cause: impl std::fmt::Display) -> Rejection {
 }
 
 impl Ensemble {
-    /// Serves [`super::TreeRequest::Read`].
-    pub async fn read_for_link(&self, auth: &Identities, cursor: Cursor) -> Result<Chunk, Rejection> {
+    /// Serves [`super::TreeRequest::Read`]. `private` is the subtree of this cluster's own link, which is always restricted and never copied.
+    pub async fn read_for_link(
+        &self,
+        auth: &Identities,
+        cursor: Cursor,
+        private: String,
+    ) -> Result<Chunk, Rejection> {
         if let Cursor::Log(Position { offset, .. }) = cursor {
             let mut applied = self.core.state.subscribe();
             if !tokio::time::timeout(WAIT, applied.wait_for(|end| *end > offset))
@@ -40,12 +45,12 @@ impl Ensemble {
         let (ensemble, auth) = (self.clone(), auth.clone());
         self.world()
             .workers
-            .blocking(move || ensemble.read_chunk(&auth, cursor))
+            .blocking(move || ensemble.read_chunk(&auth, cursor, &private))
             .await
             .map_err(unavailable)?
     }
 
-    fn read_chunk(&self, auth: &[AuthId], cursor: Cursor) -> Result<Chunk, Rejection> {
+    fn read_chunk(&self, auth: &[AuthId], cursor: Cursor, private: &str) -> Result<Chunk, Rejection> {
         let (end, told_from, state) = {
             let shared = self.core.state.read();
             (shared.applied_end, shared.secrecy.told_from, StoredState::of(&shared.tree).state)
@@ -56,6 +61,7 @@ impl Ensemble {
             ));
         }
         let (batches, next) = self.batches_at(cursor, end)?;
+        let (batches, omitted) = without_subtree(batches, private)?;
         if !tree::is_super(auth) && !self.core.config.tree.skip_acl {
             let filtered = ZnodeTopic::new(self).filter(auth, std::slice::from_ref(&batches), told_from);
             match filtered.map_err(unavailable)? {
@@ -69,7 +75,15 @@ impl Ensemble {
             }
         }
         let fenced_by = state.fence.filter(|it| it.is_active).map(|it| it.promotion);
-        Ok(Chunk { batches, next: Some(next), end, fenced_by, origin: state.origin, ..Chunk::default() })
+        Ok(Chunk {
+            batches,
+            omitted,
+            next: Some(next),
+            end,
+            fenced_by,
+            origin: state.origin,
+            ..Chunk::default()
+        })
     }
 
     fn batches_at(&self, cursor: Cursor, applied_end: i64) -> Result<(Bytes, Cursor), Rejection> {
@@ -111,4 +125,31 @@ impl Ensemble {
 fn end_of(bytes: Bytes, offset: i64) -> Result<i64, Rejection> {
     CheckedBatches::new(bytes)
         .try_fold(offset, |_, batch| Ok(batch.map_err(unavailable)?.header().next_offset()))
+}
+
+/// Removes the records of a subtree from verified batches, which keep their offsets. Also returns how many there were.
+fn without_subtree(bytes: Bytes, root: &str) -> Result<(Bytes, u64), Rejection> {
+    let is_within = |key: Option<&[u8]>| {
+        matches!(key.and_then(|key| key.strip_prefix(root.as_bytes())), Some([] | [b'/', ..]))
+    };
+    let (mut kept, mut omitted, mut scratch) = (Vec::with_capacity(bytes.len()), 0, Scratch::new());
+    for batch in CheckedBatches::without_crc(bytes) {
+        let mut batch = batch.map_err(unavailable)?;
+        let records = batch.records(&mut scratch).map_err(unavailable)?;
+        let count = records.map_while(Result::ok).filter(|record| is_within(record.key)).count();
+        if count > 0 {
+            let mut builder = BatchBuilder::in_place_of(batch.header());
+            for record in batch.records(&mut scratch).map_err(unavailable)? {
+                let record = record.map_err(unavailable)?;
+                if !is_within(record.key) {
+                    builder.append_view(&record).map_err(unavailable)?;
+                }
+            }
+            batch = builder.build().map_err(unavailable)?;
+            omitted += count as u64;
+        }
+        kept.extend_from_slice(batch.head());
+        kept.extend_from_slice(batch.body());
+    }
+    Ok((kept.into(), omitted))
 }

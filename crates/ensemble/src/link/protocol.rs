@@ -61,6 +61,8 @@ pub struct Chunk {
     /// Whole batches. They follow the JSON.
     #[serde(skip)]
     pub batches: Bytes,
+    /// How many records about the source's own link were removed from them.
+    pub omitted: u64,
     /// Where the next read starts.
     pub next: Option<Cursor>,
     /// The source's high watermark.

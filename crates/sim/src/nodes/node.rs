@@ -191,6 +191,11 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
         ("group.share.min.record.lock.duration.ms", "1000"),
         ("group.share.record.lock.duration.ms", "1000"),
         ("group.share.max.delivery.count.limit", "25"),
+        // A link needs this at its source to write transactions back.
+        (
+            "transaction.partition.verification.enable",
+            if parts.settings.has_two_clusters && node < nodes { "false" } else { "true" },
+        ),
         ("unclean.leader.election.enable", "false"),
     ];
     let throttle = parts.settings.balancer_throttle.map(|rate| rate.to_string());

@@ -63,6 +63,7 @@ async fn download(
             return Err(Rejection::Refused(format!("the source's znodes exceed {DOWNLOAD_BYTES_MAX} bytes")));
         }
         let batches = std::mem::take(&mut chunk.batches);
+        replay.omit(chunk.omitted);
         replay = blocking(ensemble, move |_| {
             for batch in CheckedBatches::new(batches) {
                 let batch = batch.map_err(|error| error.to_string())?;
