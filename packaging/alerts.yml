@@ -1,4 +1,5 @@
 # Prometheus alert rules for one Zoolog cluster, with the job names of prometheus.yml. Adjust the thresholds to your workload.
+# An alert with the label `cause` reports a finding that `zoolog status` and the console show under the same name.
 groups:
   - name: zoolog
     rules:
@@ -8,80 +9,101 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Prometheus cannot scrape {{ $labels.instance }}."}
       - alert: ZoologBrokerDown
-        expr: kafka_controller_kafkacontroller_fencedbrokercount{job="kafka-broker"} > 0
+        expr: max by (cause, node_id, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="node_down"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "Node {{ $labels.node_id }} is down. Start it, or remove it with zoolog node remove."}
+      - alert: ZoologNodeUnresponsive
+        expr: max by (cause, node_id, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="node_unresponsive"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "Node {{ $labels.node_id }} is unresponsive. Check its host and the network, and restart it if its process is frozen."}
+      - alert: ZoologNodeDisconnected
+        expr: max by (cause, node_id, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="node_disconnected"}) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations: {summary: "Node {{ $labels.node_id }} runs, but does not fetch from the quorum leader. Check its log and the network."}
+      - alert: ZoologBrokerFenced
+        expr: max by (cause, node_id, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="broker_fenced"}) > 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "{{ $value }} brokers are down. Start them, or remove them with zoolog node remove."}
+        annotations: {summary: "Node {{ $labels.node_id }} runs, but its broker is not registered. Check its log."}
+      - alert: ZoologNodeProblem
+        expr: zoolog_node_problems{job="kafka-broker",kind!~"log_directory_failed|replica_corrupt|link_.*"} > 0
+        for: 5m
+        labels: {severity: warning, cause: "{{ $labels.kind }}"}
+        annotations: {summary: "{{ $labels.instance }} reports {{ $labels.kind }}. zoolog status prints the details and the next step."}
+      # A single node without a leader is cut off from the others, which report it as unresponsive or disconnected.
       - alert: ZoologNoQuorum
-        expr: zoolog_quorum_has_leader{job="kafka-broker"} == 0
+        expr: min by (cause, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="no_quorum"}) > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "{{ $labels.instance }} cannot reach a majority of the voters."}
+        annotations: {summary: "The cluster has no quorum. Leave the running nodes running; zoolog status names the voters to start."}
       - alert: ZoologNoActiveController
         expr: (sum(kafka_controller_kafkacontroller_activecontrollercount{job="kafka-broker"}) or vector(0)) != 1
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "The cluster does not have exactly one controller. It may have lost its quorum."}
       - alert: ZoologOfflinePartitions
-        expr: kafka_controller_kafkacontroller_offlinepartitionscount{job="kafka-broker"} > 0
+        expr: max by (cause, node_id, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="partitions_offline"}) > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "{{ $value }} partitions have no leader."}
+        annotations: {summary: "Partitions have no leader. zoolog status names them and the cause."}
       - alert: ZoologUnderMinIsr
-        expr: kafka_server_replicamanager_underminisrpartitioncount{job="kafka-broker"} > 0
+        expr: max by (cause, node_id, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="partitions_under_min_isr"}) > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "{{ $value }} partitions on {{ $labels.instance }} reject writes with acks=all."}
+        annotations: {summary: "Partitions reject writes with acks=all. zoolog status names the cause."}
       # The first operand covers a new series that starts above 0.
       - alert: ZoologUncleanLeaderElection
         expr: ((kafka_controller_controllerstats_uncleanleaderelections_total{job="kafka-broker"} unless kafka_controller_controllerstats_uncleanleaderelections_total{job="kafka-broker"} offset 15m) or increase(kafka_controller_controllerstats_uncleanleaderelections_total{job="kafka-broker"}[15m])) > 0
         labels: {severity: critical}
         annotations: {summary: "Acknowledged records may be lost. The log of {{ $labels.instance }} names the partitions."}
       - alert: ZoologOfflineLogDirectory
-        expr: kafka_log_logmanager_offlinelogdirectorycount{job="kafka-broker"} > 0
+        expr: zoolog_health_finding{job="kafka-broker",cause="log_directory_failed"} > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "A log directory of {{ $labels.instance }} has failed."}
+        annotations: {summary: "A log directory of node {{ $labels.node_id }} has failed. zoolog status names it."}
       - alert: ZoologDiskFull
-        expr: zoolog_disk_full{job="kafka-broker"} > 0
+        expr: zoolog_health_finding{job="kafka-broker",cause="disk_full"} > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "A disk of {{ $labels.instance }} is full, and producers are rejected."}
+        annotations: {summary: "The disk of node {{ $labels.node_id }} is full, and producers are rejected. Delete data or enlarge the disk."}
       - alert: ZoologDiskSpaceLow
-        expr: (zoolog_disk_free_bytes{job="kafka-broker"} - zoolog_disk_reserved_bytes{job="kafka-broker"}) / zoolog_disk_size_bytes{job="kafka-broker"} < 0.1
+        expr: zoolog_health_finding{job="kafka-broker",cause="disk_space_low"} > 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Less than 10% of {{ $labels.directory }} on {{ $labels.instance }} is left for producers."}
+        annotations: {summary: "Less than 10% of a disk of node {{ $labels.node_id }} is left for producers."}
       - alert: ZoologDiskUnresponsive
         expr: zoolog_metrics_incomplete{job="kafka-broker"} > 0
         for: 2m
         labels: {severity: warning}
         annotations: {summary: "Metrics that need disk access time out on {{ $labels.instance }}."}
       - alert: ZoologUploadStalled
-        expr: zoolog_remote_stalled_partitions{job="kafka-broker"} > 0
+        expr: zoolog_health_finding{job="kafka-broker",cause="uploads_stalled"} > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "{{ $value }} partitions on {{ $labels.instance }} cannot upload to tiered storage, so their local size grows."}
+        annotations: {summary: "Node {{ $labels.node_id }} cannot upload to tiered storage, so its disk fills up. Check the bucket."}
       - alert: ZoologCertificateExpiring
         expr: zoolog_certificate_expiry_timestamp_seconds{job="kafka-broker"} - time() < 14 * 86400
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "The certificate {{ $labels.subject }} in {{ $labels.setting }} of {{ $labels.instance }} expires within 14 days, or has expired."}
       - alert: ZoologCorruptReplicas
-        expr: zoolog_corrupt_replicas{job="kafka-broker"} > 0
+        expr: zoolog_health_finding{job="kafka-broker",cause="replica_corrupt"} > 0
         for: 1m
         labels: {severity: critical}
-        annotations: {summary: "{{ $value }} replicas on {{ $labels.instance }} are corrupt and not repaired."}
+        annotations: {summary: "Replicas on node {{ $labels.node_id }} are corrupt and not repaired. zoolog status names them."}
       - alert: ZoologUnderReplicatedPartitions
-        expr: kafka_server_replicamanager_underreplicatedpartitions{job="kafka-broker"} > 0
+        expr: max by (cause, node_id, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="partitions_under_replicated"}) > 0
         for: 10m
         labels: {severity: warning}
-        annotations: {summary: "{{ $value }} partitions on {{ $labels.instance }} have a replica outside the ISR."}
+        annotations: {summary: "Partitions have a replica outside the ISR. zoolog status names them and the cause."}
       - alert: ZoologVoterOutOfSync
-        expr: zoolog_quorum_replica_in_sync{job="zookeeper",role="voter"} == 0
+        expr: max by (cause, node_id, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="voter_missing"}) > 0
         for: 5m
         labels: {severity: warning}
-        annotations: {summary: "Voter {{ $labels.node_id }} is not in sync with the quorum leader."}
+        annotations: {summary: "Voter {{ $labels.node_id }} is missing. Do not stop another voter until it is back."}
       - alert: ZoologFrequentElections
         expr: increase(looking_count{job="zookeeper"}[15m]) > 3
         labels: {severity: warning}
@@ -105,3 +127,31 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations: {summary: "Group {{ $labels.consumergroup }} is {{ $value }} records behind on {{ $labels.topic }}."}
+      - alert: ZoologLinkFailing
+        expr: max by (cause, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="link_failing"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The cluster link has an error, such as an unreachable source. Run zoolog link status."}
+      - alert: ZoologLinkLag
+        expr: max by (cause, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="link_lag"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations: {summary: "The cluster link is more than a minute behind. Run zoolog link status."}
+      - alert: ZoologLinkStopped
+        expr: max by (cause, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="link_stopped"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The cluster link has stopped copying a partition or the znodes. zoolog link status gives the reason."}
+      - alert: ZoologLinkTopicHeld
+        expr: max by (cause, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="link_topic_held"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations: {summary: "A linked topic is held until an operator releases it. zoolog link status gives the reason."}
+      - alert: ZoologLinkStrayWrite
+        expr: max by (cause, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="link_stray_write"}) > 0
+        labels: {severity: critical}
+        annotations: {summary: "A client has written to the old cluster after the promotion. Move it to this cluster."}
+      - alert: ZoologLinkWayBackLost
+        expr: max by (cause, namespace, job) (zoolog_health_finding{job="kafka-broker",cause="link_write_back_lost"}) > 0
+        labels: {severity: critical}
+        annotations: {summary: "Records can no longer be written back to the old cluster, so the link cannot be demoted."}

@@ -1,7 +1,8 @@
-"""`acl`, `user`, `quota`, `profile`, `snapshot` and `debug bundle`."""
+"""`acl`, `user`, `token`, `quota`, `profile`, `snapshot` and `debug bundle`."""
 
 import base64
 import hashlib
+import hmac
 import json
 
 import pytest
@@ -26,7 +27,7 @@ def secured():
             'org.apache.kafka.common.security.plain.PlainLoginModule required user_x="hunter2";',
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "superDigest": f"root:{ROOT_DIGEST}",
         "sasl.oauthbearer.token.endpoint.url": f"http://x:hunter2@127.0.0.1:{port}", "custom.key": "hunter2",
-        "admin.rateLimiterIntervalInMS": 0,
+        "admin.rateLimiterIntervalInMS": 0, "delegation.token.secret.key": "hunter2",
     }) as node:
         yield Zoolog(ZOOLOG_KAFKA=f"127.0.0.1:{port}", ZOOLOG_ZK=node.zk, ZOOLOG_ADMIN=node.http), f"127.0.0.1:{port + 1}"
 
@@ -138,3 +139,31 @@ def test_a_debug_bundle_has_no_secrets_and_tolerates_a_missing_node(secured, tmp
     assert {"status", "partitions", "groups", "acls", "settings/topic/private", f"metrics/http://{http}"} <= set(bundle)
     assert {"key": "sasl.oauthbearer.token.endpoint.url", "source": "file", "value": "(secret)"} in bundle["settings/node/0"]
     assert Zoolog(ZOOLOG_ADMIN=http)("config", "show", "tickTime", "--template", "{value}") == "2000\n"
+
+
+def test_a_token_is_created_renewed_and_expired_by_those_who_may(secured):
+    admin, listener = secured
+    names = ("owner", "renewer", "other")
+    for name in names:
+        admin("user", "create", name, stdin=b"secret")
+    owner, renewer, other = (Zoolog(ZOOLOG_KAFKA=listener, ZOOLOG_USER=name, ZOOLOG_PASSWORD="secret") for name in names)
+    assert "authenticate" in admin.fails(1, "token", "create")
+    assert "AUTHORIZATION_FAILED" in other.fails(1, "token", "create", "--owner", "owner")
+    owner.fails(2, "token", "create", "--max-lifetime", "0s")
+    token = owner.json("token", "create", "--renewer", "User:renewer", "--max-lifetime", "2h")
+    assert base64.b64decode(token["hmac"]) == hmac.digest(b"hunter2", token["token"].encode(), "sha512")
+    assert renewer.json("token", "show", token["token"]) == token
+    assert owner.json("token", "list") == [{key: value for key, value in token.items() if key != "hmac"}]
+    assert renewer.json("token", "renew", token["token"], "--period", "1h")["expires"] < token["expires"]
+    assert renewer.json("token", "renew", token["token"])["expires"] == token["renewable_until"]
+    other.fails(3, "token", "expire", token["token"], "-y")
+    owner.fails(3, "token", "show", "-bAnIdCanStartWithAHyphen")
+    owner.fails(2, "token", "expire", token["token"])
+    owner("token", "expire", token["token"], "-y")
+    assert owner.json("token", "list") == []
+
+    # Without Describe on the cluster, `status` reveals neither roles nor disks.
+    status = other.json("status")
+    assert ([it["role"] for it in status["nodes"]], status["disks"]) == ([None], [])
+    for name in names:
+        admin("user", "delete", name, "-y")

@@ -75,7 +75,7 @@ def test_a_frozen_node_that_is_still_registered_is_named_and_blocks_no_command()
         zoolog("status", "--wait")
         assert "auto.join.enable" in zoolog.fails(1, "node", "remove", 3, "-y")
         cluster.nodes[1].pause()
-        assert "node 1 does not respond" in zoolog.fails(1, "status", "--timeout", 2)
+        assert "node 1 is unresponsive" in zoolog.fails(1, "status", "--timeout", 2)
         for words in (["topic", "list"], ["node", "list"], ["topic", "create", "t", "-r", 2], ["group", "list"], ["ls"]):
             zoolog(*words, "--timeout", 3600)
         cluster.nodes[1].resume()

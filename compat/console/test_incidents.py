@@ -5,6 +5,7 @@ import shutil
 import tempfile
 
 import pytest
+from kazoo.client import KazooClient
 from playwright.sync_api import expect
 
 from console.actions import api, screenshot
@@ -105,3 +106,23 @@ def test_the_record_rate_is_that_of_the_cluster(browser):
         for partition in range(3):
             topics.produce(cluster.kafka, "counted", [(None, b"x")] * 100, partition)
         wait_until(lambda: all(sum(produced(node)) == 300 for node in cluster.nodes.values()), 60, "300 records", every=1)
+
+
+def test_the_overview_has_one_row_per_transaction_and_none_for_kafka(visit, new_console_node):
+    node = new_console_node({})
+    topics.create(node.kafka, "_schemas", cleanup_policy="compact")
+    topics.create(node.kafka, "orders", 12)
+    client = KazooClient(node.zk)
+    client.start(30)
+    client.create("/first")
+    transaction = client.transaction()
+    for _ in range(12):
+        transaction.set_data("/first", b"")
+    zxid = transaction.commit()[0].mzxid
+    client.stop()
+    client.close()
+    rows = visit(node, "overview").locator(".feed tbody tr").filter(has_text=re.compile("/first|/brokers"))
+    expect(rows).to_contain_text([f"{zxid:#x}update and 11 more/first", "create/first"])
+    expect(rows).to_have_count(2)
+    listed = [(row["name"], row["internal"]) for row in api(node, "topics")["rows"]]
+    assert (listed[0], listed[-1]) == (("orders", False), ("_schemas", True))

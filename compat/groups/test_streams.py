@@ -9,6 +9,7 @@ from groups.members import CLASSIC as CLASSIC_MEMBER
 from groups.members import QUICK, wait_for_shares
 from groups.word_count import WordCount
 from harness import java
+from harness.command import Zoolog
 from harness.waiting import wait_until
 
 STREAMS = {"group.protocol": "streams"}
@@ -82,6 +83,11 @@ def test_the_tool_lists_describes_and_deletes_a_streams_group(application, addre
     assert re.search(rf"{name}\s+Stable", groups("--list", "--state"))
     members = groups("--describe", "--group", name, "--members")
     assert len(re.findall(r"ACTIVE: 0:\[\d\]; 1:\[\d\]; STANDBY: 1:\[\d\]", members)) == 2, members
+    shown = Zoolog(ZOOLOG_KAFKA=address).json("group", "show", name)
+    assert (shown["type"], shown["state"]) == ("streams", "Stable")
+    assert sorted(task for it in shown["members"] for task in it["active_tasks"]) == ["0_0", "0_1", "1_0", "1_1"]
+    assert sorted(task for it in shown["members"] for task in it["standby_tasks"]) == ["1_0", "1_1"]
+    assert [bool(it["member"]) for it in shown["partitions"]] == [True] * 4
     assert len(re.findall(rf"{name}\s+{name}\s+\d\s+0", groups("--describe", "--group", name))) == 2, "no lag"
     application.stop_all()
     wait_until(lambda: "Empty" in groups("--describe", "--group", name, "--state"), 120)

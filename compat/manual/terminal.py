@@ -2,11 +2,14 @@
 
 import contextlib
 import os
+import pty
+import re
 import shlex
 import signal
 import subprocess
 import sys
 import threading
+from collections.abc import Iterator
 from pathlib import Path
 
 from harness import java
@@ -33,6 +36,17 @@ TOOLS = {
     "kafka-reassign-partitions.sh": ("kafka-4.3.1", "org.apache.kafka.tools.reassign.ReassignPartitionsCommand"),
     "kafka-topics.sh": ("kafka-4.3.1", "org.apache.kafka.tools.TopicCommand"),
 }
+# These commands print units and other names on a terminal than to a pipe, and the pages show what a reader sees.
+ON_TERMINAL = re.compile(r"\S*zoolog (status|watch|(node|topic|quota|transaction) list|(topic|config|transaction) show)\b[^|>]*")
+# Colours, progress lines, and the carriage returns that a terminal adds.
+DECORATION = re.compile(r"\x1b\[\d*m|\r[^\r\n]*\x1b\[K|\r")
+
+
+def read_lines(descriptor: int) -> Iterator[str]:
+    """The lines of a pipe or a terminal, which reports its end as an error."""
+    with open(descriptor, encoding="utf-8", newline="\n") as stream, contextlib.suppress(OSError):
+        for line in stream:
+            yield DECORATION.sub("", line)
 
 
 class Server:
@@ -41,15 +55,17 @@ class Server:
     def __init__(self, line: str, folder: Path, environment: dict[str, str]) -> None:
         """Starts it."""
         self.line = line
+        self._output, writer = pty.openpty() if ON_TERMINAL.fullmatch(line) else os.pipe()
         self.process = subprocess.Popen(
-            ["bash", "-c", f"exec {line}"], cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT, text=True)
+            ["bash", "-c", f"exec {line}"], cwd=folder, env=environment, stdin=subprocess.DEVNULL, stdout=writer,
+            stderr=writer)
+        os.close(writer)
         self.printed = ""
         self._reader = threading.Thread(target=self._read, daemon=True)
         self._reader.start()
 
     def _read(self) -> None:
-        for line in self.process.stdout or ():
+        for line in read_lines(self._output):
             self.printed += line
             print(f"  | {line}", end="", flush=True)
 
@@ -104,6 +120,15 @@ class Terminal:
         """A command to its end, once every server serves; returns what it printed."""
         self.wait_ready()
         print(f"$ {line}", flush=True)
+        if ON_TERMINAL.fullmatch(line):
+            command = Server(line, self.folder, self.environment)
+            try:
+                command.process.wait(COMMAND_SECONDS)
+                assert command.end() == 0, f"`{line}` ended with {command.process.returncode}"
+            finally:
+                command.kill()
+            self._printed.append(command.printed)
+            return command.printed
         done = subprocess.run(
             ["bash", "-o", "pipefail", "-c", line], cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=COMMAND_SECONDS, check=False)

@@ -1,66 +1,29 @@
 """promtool evaluates the unmodified alert rules over scrapes of real nodes, taken before and after a failure."""
 
-import json
 import re
 import shutil
-import subprocess
-import time
 
 import pytest
 from confluent_kafka import Consumer, ElectionType, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
+from service.alerts import assert_firing, promtool, snapshot
 from service.monitoring import HTTP, get, key_store, scrape
 
 from harness import topics
 from harness.bucket import SHORT_INTERVALS
 from harness.cluster import Cluster
 from harness.node import from_environment
-from harness.paths import ROOT, TOOLS
 from harness.waiting import wait_until
 
-RULES = ROOT / "packaging" / "alerts.yml"
 # These depend on the disk and load of the host that runs the test.
 HOST_DEPENDENT = "Zoolog(SlowFsync|DiskSpaceLow|FrequentElections)"
+# The controller reports a blocked election only after a delay.
+BLOCKED = "|ZoologNodeProblem"
 UNCLEAN = "kafka_controller_controllerstats_uncleanleaderelections_total"
 
 
-def promtool(*arguments, stdin=""):
-    program = shutil.which("promtool") or TOOLS / "prometheus" / "usr" / "bin" / "promtool"
-    return subprocess.run([program, *arguments], input=stdin, capture_output=True, text=True, check=False)
-
-
-def snapshot(*nodes):
-    """The series that the rules use, with the labels that prometheus.yml adds."""
-    used, series = set(re.findall(r'(\w+)\{job="([a-z-]+)"', RULES.read_text())), {}
-    for instance, node in enumerate(nodes):
-        for written, value in (scrape(node) | {"up": 1} if node.alive() else {"up": 0}).items():
-            name, _, labels = written.removesuffix("}").partition("{")
-            for job in (job for other, job in used if other == name):
-                # promtool's clock starts at 0.
-                origin = time.time() if name.endswith("_timestamp_seconds") else 0
-                series[f'{name}{{job="{job}",instance="{instance}",{labels}}}'] = int(value - origin)
-    return series
-
-
-@pytest.fixture
-def assert_alerts(tmp_path):
-    """Checks which alerts fire if `before` holds for 20 minutes and `after` for the next 20."""
-    def check(before, after, expected, ignored=HOST_DEPENDENT):
-        def values(state, name):
-            return f"{state[name]}x20" if name in state else "stale _x20"
-
-        series = [{"series": name, "values": f"{values(before, name)} {values(after, name)}"} for name in before | after]
-        query = {
-            "expr": f'group by (alertname) (last_over_time(ALERTS{{alertstate="firing",alertname!~"{ignored}"}}[20m]))',
-            "eval_time": "41m",
-            "exp_samples": [{"labels": f'{{alertname="Zoolog{name}"}}', "value": 1} for name in expected.split()],
-        }
-        test = {"interval": "1m", "input_series": series, "promql_expr_test": [query]}
-        (tmp_path / "test.yml").write_text(json.dumps({"rule_files": [str(RULES)], "tests": [test]}))
-        result = promtool("test", "rules", tmp_path / "test.yml")
-        assert result.returncode == 0, result.stdout + result.stderr
-
-    return check
+def assert_alerts(before, after, expected, ignored=HOST_DEPENDENT):
+    assert_firing(before, after, "alertname", f'alertname!~"{ignored}"', [f'alertname="Zoolog{it}"' for it in expected.split()])
 
 
 def assert_well_formed(node):
@@ -70,7 +33,7 @@ def assert_well_formed(node):
     assert not re.findall(r"(\w+) no help text", result.stderr), "add them to crates/admin/src/metrics/help.txt"
 
 
-def test_alerts_follow_the_failures_of_a_cluster(assert_alerts):
+def test_alerts_follow_the_failures_of_a_cluster():
     if from_environment():
         pytest.skip("needs its own nodes")
     with Cluster(settings={**HTTP, "offsets.topic.num.partitions": "1"}) as cluster:
@@ -78,6 +41,10 @@ def test_alerts_follow_the_failures_of_a_cluster(assert_alerts):
 
         def wait_for(series, value):
             wait_until(lambda: sum(scrape(it).get(series, 0) for it in nodes if it.alive()) == value, 60, series, every=0.2)
+
+        def wait_for_finding(cause, node):
+            series = f'zoolog_health_finding{{cause="{cause}",node_id="{node}"}}'
+            wait_until(lambda: any(series in scrape(it) for it in nodes if it.alive()), 60, series, every=0.2)
 
         admin = AdminClient({"bootstrap.servers": nodes[0].kafka, "log_level": 0})
         unclean = {"unclean.leader.election.enable": "true"}
@@ -103,14 +70,15 @@ def test_alerts_follow_the_failures_of_a_cluster(assert_alerts):
         wait_for("synced_followers", 1)
         wait_for('kafka_consumergroup_lag{consumergroup="g",topic="manual",partition="0"}', 100_001)
         assert scrape(cluster.nodes[cluster.wait_leader()])['zoolog_quorum_replica_lag{node_id="3",role="voter"}'] > 0
+        wait_for_finding("voter_missing", 3)
         one_down = "NodeDown BrokerDown VoterOutOfSync UnderReplicatedPartitions UnderMinIsr"
-        assert_alerts(healthy, snapshot(*nodes), f"{one_down} OfflinePartitions ConsumerLag")
+        assert_alerts(healthy, snapshot(*nodes), f"{one_down} OfflinePartitions ConsumerLag", HOST_DEPENDENT + BLOCKED)
 
         cluster.kill(2)
         wait_for("zoolog_quorum_has_leader", 0)
         assert get(nodes[0], "/readyz/isr")[0] == 503
         # The remaining node's view of the partitions is no longer updated.
-        stale = "|Zoolog(Under.*|OfflinePartitions|BrokerDown|NoActiveController|ConsumerLag)"
+        stale = "|Zoolog(Under.*|OfflinePartitions|BrokerDown|NoActiveController|ConsumerLag)" + BLOCKED
         assert_alerts(healthy, snapshot(*nodes), "NodeDown NoQuorum", HOST_DEPENDENT + stale)
 
         # A restarted node leads nothing that it may have lost, except by an unclean election.
@@ -126,7 +94,7 @@ def test_alerts_follow_the_failures_of_a_cluster(assert_alerts):
     assert_alerts(healthy, snapshot(*nodes), "NodeDown NoActiveController")
 
 
-def test_a_full_disk_and_an_expiring_certificate_raise_alerts(new_node, assert_alerts, tmp_path):
+def test_a_full_disk_and_an_expiring_certificate_raise_alerts(new_node, tmp_path):
     store = key_store(tmp_path / "node.pem", days=90)
     node = new_node({**HTTP, "admin.portUnification": "true", "ssl.quorum.keyStore.location": store}).start()
     healthy = snapshot(node)
@@ -138,24 +106,27 @@ def test_a_full_disk_and_an_expiring_certificate_raise_alerts(new_node, assert_a
     assert_well_formed(node)
 
 
-def test_a_stalled_upload_raises_an_alert(bucket, new_node, assert_alerts):
+def test_a_stalled_upload_raises_an_alert(bucket, new_node):
     bucket.stop()
     node = new_node(HTTP | SHORT_INTERVALS | bucket.settings).start()
     topics.create(node.kafka, "tiered", remote_storage_enable="true", internal_segment_bytes=1500)
     before = snapshot(node)
     topics.produce(node.kafka, "tiered", [(None, bytes(1000))] * 2, batch_num_messages=1)
     wait_until(lambda: scrape(node)["zoolog_remote_stalled_partitions"] == 1)
-    assert_alerts(before, snapshot(node), "UploadStalled")
+    wait_until(lambda: 'zoolog_node_problems{kind="bucket_upload_failed"}' in scrape(node))
+    assert_alerts(before, snapshot(node), "UploadStalled NodeProblem")
     assert_well_formed(node)
 
 
-def test_the_remaining_alerts_fire_on_modified_scrapes(new_node, assert_alerts):
+def test_the_remaining_alerts_fire_on_modified_scrapes(new_node):
     healthy = snapshot(new_node(HTTP).start())
     changes = {
-        "kafka_log_logmanager_offlinelogdirectorycount": 1, "zoolog_corrupt_replicas": 1, "zoolog_metrics_incomplete": 1,
-        "zoolog_disk_free_bytes": 0, "process_max_fds": 1, "looking_count": "0+1",
+        "zoolog_metrics_incomplete": 1, "process_max_fds": 1, "looking_count": "0+1",
         "fsynctime_sum": "0+500", "fsynctime_count": "0+1",
     }
     failing = {series: changes.get(series.partition("{")[0], value) for series, value in healthy.items()}
+    causes = "log_directory_failed|replica_corrupt|disk_space_low|node_disconnected|broker_fenced|link_.*"
+    failing |= {series: 1 for series in healthy if re.search(f'cause="({causes})"', series)}
     expected = "OfflineLogDirectory CorruptReplicas DiskUnresponsive DiskSpaceLow OpenFilesNearLimit FrequentElections SlowFsync"
+    expected += " NodeDisconnected BrokerFenced LinkFailing LinkLag LinkStopped LinkTopicHeld LinkStrayWrite LinkWayBackLost"
     assert_alerts(healthy, failing, expected, ignored="")

@@ -109,5 +109,5 @@ def test_every_alert_rule_has_data_and_none_holds_for_a_healthy_cluster(query):
         assert count == 1, expression
         wait_until(lambda comparison=comparison: query(comparison), 60, comparison, every=0.5)
         # Fsync latency and free space depend on the host that runs the test.
-        if "fsynctime" not in expression and "disk_free" not in expression:
+        if "fsynctime" not in expression and "disk_space_low" not in expression:
             wait_until(lambda comparison=comparison: set(query(comparison) or ()) == {0}, 60, comparison, every=0.5)

@@ -70,7 +70,7 @@ pub(crate) fn require(tools: &[Tool]) -> Result<()> {
 /// Installs the missing programs that a suite needs.
 pub(crate) fn for_suite(root: &Path, dir: &str) -> Result<()> {
     match dir {
-        "console" => require(&[CHROMIUM]),
+        "console" => prometheus(root).and_then(|()| require(&[CHROMIUM])),
         "disks" => require(&[STRACE]),
         "packages" => helm(root).and_then(|()| actionlint(root)),
         "service" => prometheus(root),
@@ -94,7 +94,7 @@ fn prometheus(root: &Path) -> Result<()> {
     let download = || process::run(apt().current_dir(&dir).args(["download", "prometheus"]));
     download()
         .or_else(|_| process::run(apt().arg("update")).and_then(|()| download()))
-        .context("the suite `service` needs Prometheus; put it on the PATH")?;
+        .context("this suite needs Prometheus; put it on the PATH")?;
     for entry in fs::read_dir(&dir).context("cannot list the Prometheus directory")? {
         let package = entry.context("cannot list the Prometheus directory")?.path();
         if package.extension().is_some_and(|extension| extension == "deb") {

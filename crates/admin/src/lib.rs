@@ -4,7 +4,7 @@
 //!
 //! 1. `http`, the server core, which knows no route.
 //! 2. `config`, `state` and `caller`: the settings, the shared state and the client's identity.
-//! 3. `health`, `rejoin`, `metrics`, `console` (with its browser assets in `web/`) and `backup`: the handlers.
+//! 3. `facts`, `rejoin`, `metrics`, `console` (with its browser assets in `web/`) and `backup`: the handlers.
 //! 4. `routes`, which maps paths to handlers, `registry`, which does so for the schema registry's listeners,
 //!    and `service`, which starts and stops the port.
 //!
@@ -14,7 +14,7 @@ mod backup;
 mod caller;
 mod config;
 mod console;
-mod health;
+mod facts;
 mod http;
 mod metrics;
 mod registry;

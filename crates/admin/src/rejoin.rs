@@ -2,7 +2,7 @@
 //!
 //! Invariants: ISR membership and the vote are required only once after startup, because readiness also controls whether clients can reach the node.
 //! The reasons name no topics, because the route needs no authentication.
-use crate::health;
+use crate::facts;
 use crate::state::AdminState;
 use controller::ClusterView;
 use controller::view::PartitionView;
@@ -20,14 +20,11 @@ pub(crate) struct Rejoin {
 impl Rejoin {
     /// The reasons why the node is not ready.
     pub(crate) fn missing(&mut self, state: &AdminState) -> Vec<String> {
-        let mut reasons = health::missing(state);
+        let mut reasons = facts::missing(state);
         if !reasons.is_empty() {
             return reasons;
         }
         let ensemble = &state.sources.ensemble;
-        if !health::has_leader(ensemble) {
-            return vec!["this node has lost contact with the quorum".to_owned()];
-        }
         self.has_configured_role = self.has_configured_role || !awaits_vote(ensemble);
         if !self.has_configured_role {
             reasons.push("this node is configured as a voter, but is still an observer".to_owned());

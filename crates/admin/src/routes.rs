@@ -5,7 +5,7 @@ use crate::console::{self, Console};
 use crate::http::{ConnectionInfo, HTML, JSON, Page, Response, TEXT, page, pretty, with};
 use crate::rejoin::Rejoin;
 use crate::state::AdminState;
-use crate::{health, metrics, safe_to_stop};
+use crate::{facts, metrics, safe_to_stop};
 use http_body_util::Either;
 use hyper::body::Incoming;
 use hyper::header::{ALLOW, LOCATION, WWW_AUTHENTICATE};
@@ -150,7 +150,7 @@ impl Router {
                 with(refused, ALLOW, "GET, HEAD")
             }
             Some(Route::Liveness) => page(StatusCode::OK, TEXT, "ok\n"),
-            Some(Route::Readiness) => readiness(&health::missing(state)),
+            Some(Route::Readiness) => readiness(&facts::missing(state)),
             Some(Route::IsrReadiness) => readiness(&self.rejoin.lock().missing(state)),
             Some(Route::Metrics) => {
                 let with_names = caller.may_see_metric_names(state, &head.headers).await;

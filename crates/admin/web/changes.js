@@ -1,18 +1,20 @@
 // The topic __znodes, shown as the list of changes to the tree.
 import { h, link } from "./dom.js";
-import { inline, number, time } from "./format.js";
+import { hex, inline, time } from "./format.js";
 import { feed, pause } from "./records.js";
 import { badge, header, search } from "./widgets.js";
 
 const TOPIC = "__znodes";
+/** The names that `zoolog history` and `zoolog watch` use. */
+const NAMES = { node: "snapshot", set: "update", setacl: "update ACL" };
 const TONES = { create: "good", open: "good", set: "info", setacl: "warn", hidden: "warn", delete: "bad", close: "bad" };
 
 const headerOf = (row, name) => row.headers.find(([key]) => key.text === name)?.[1]?.text;
-const path = ({ key }) => (key?.text?.startsWith("/") ? h("a.path", { href: link("znodes", key.text) }, key.text) : inline(key));
+const path = ({ key }) => (key?.text?.startsWith("/") ? h("a.path", { href: link("znodes", key.text), title: key.text }, key.text) : inline(key));
 
 function operation(row) {
   const name = headerOf(row, "op");
-  return badge(name === "node" ? "snapshot" : name, TONES[name]);
+  return badge(NAMES[name] ?? name, TONES[name]);
 }
 
 function session(row) {
@@ -22,15 +24,22 @@ function session(row) {
 
 const zxid = (row) => row.offset - Number(headerOf(row, "index") ?? 0);
 
+/** One row for each transaction, which counts its other changes. */
+export function byTransaction(rows) {
+  const groups = new Map();
+  rows.forEach((row) => (groups.has(zxid(row)) ? groups.get(zxid(row)).push(row) : groups.set(zxid(row), [row])));
+  return [...groups.values()].map(([first, ...others]) => Object.assign(first, { others: (first.others ?? 0) + others.length }));
+}
+
 function comparison(row) {
   const isChange = row.key?.text?.startsWith("/") && headerOf(row, "op") !== "node";
-  return isChange && h("a", { href: link("history", row.key.text, { at: zxid(row) - 1 }), title: "Compare with the state before this change" }, "Diff");
+  return isChange && h("a", { href: link("history", row.key.text, { at: hex(zxid(row) - 1) }), title: "Compare with the state before this change" }, "Diff");
 }
 
 const columns = (withPath) => [
   ["Time", (row) => time(row.time), "tight.note"],
-  ["Zxid", (row) => number(zxid(row)), "number.tight"],
-  ["Change", operation, "tight"],
+  ["Zxid", (row) => hex(zxid(row)), "number.tight"],
+  ["Change", (row) => [operation(row), row.others > 0 && h("span.note", ` and ${row.others} more`)], "tight"],
   ...(withPath ? [["Znode", path, "clip.half"]] : []),
   ["Data", (row) => inline(row.value, ""), "clip"],
   ["Session", session, "tight"],

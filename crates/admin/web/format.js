@@ -7,6 +7,8 @@ const COLOURED_MAX = 50_000;
 
 export const number = (value) => (value == null ? UNKNOWN : value.toLocaleString("en-US"));
 export const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
+/** A zxid in hexadecimal, as ZooKeeper and the command line print it. */
+export const hex = (value) => (value == null ? UNKNOWN : value < 0 ? String(value) : `0x${value.toString(16)}`);
 export const rate = (value) => (value == null ? UNKNOWN : value < 10 && !Number.isInteger(value) ? value.toFixed(1) : number(Math.round(value)));
 
 export function bytes(value) {

@@ -2,7 +2,7 @@
 import { call } from "./api.js";
 import { formDialog, details, field, form } from "./dialogs.js";
 import { h, link } from "./dom.js";
-import { bytes, count, number, span, time } from "./format.js";
+import { bytes, count, hex, span, time } from "./format.js";
 import { action, badge, card, empty, header, notice, problem, table } from "./widgets.js";
 
 const TONES = { create: "good", update: "info", delete: "bad", conflict: "warn", denied: "warn" };
@@ -61,7 +61,7 @@ const truncation = ({ truncated, rows }) => truncated && notice(`Only the first 
 
 function diffView(diff, restore) {
   return h("div.stack",
-    h("div.tools", h("p", `${count(diff.changes, "znode")} changed since zxid ${number(diff.zxid)}.`), diff.changes > 0 && action("Restore", restore)),
+    h("div.tools", h("p", `${count(diff.changes, "znode")} changed since zxid ${hex(diff.zxid)}.`), diff.changes > 0 && action("Restore", restore)),
     truncation(diff),
     diff.rows.map((row) => card([kind(row), h("a.path", { href: link("znodes", row.path) }, row.path), h("span.note", row.detail)], values(row))));
 }
@@ -98,16 +98,16 @@ const plan = (result) => [
 ];
 
 async function confirmRestore(signal, path, zxid, refresh) {
-  const title = `Restore ${path} to zxid ${number(zxid)}`;
+  const title = `Restore ${path} to zxid ${hex(zxid)}`;
   const preview = await call("history/preview", { path, zxid }).catch((error) => details(title, problem(error)));
   if (!preview || signal.aborted) return;
   const summary = h("p", `This changes ${count(preview.changes, "znode")}. Watching clients are notified immediately.`);
   const { point } = preview;
-  const written = h("p", "This state was written at ", time(point.time), ` (${span(point.age_ms)} ago), at zxid ${number(zxid)}`, point.session ? `, by session ${point.session}.` : ".");
+  const written = h("p", "This state was written at ", time(point.time), ` (${span(point.age_ms)} ago), at zxid ${hex(zxid)}`, point.session ? `, by session ${point.session}.` : ".");
   formDialog(title, "Restore", [written, summary, plan(preview)], async () => {
     const result = await call("history/restore", { path, zxid, current_zxid: preview.current_zxid });
     refresh();
     if (result.failures + result.skipped) details(`${count(result.failures + result.skipped, "znode")} could not be restored`, plan(result));
-    return `Changed ${count(result.changes, "znode")}. The previous state is at zxid ${number(result.current_zxid)}.`;
+    return `Changed ${count(result.changes, "znode")}. The previous state is at zxid ${hex(result.current_zxid)}.`;
   }, "danger");
 }

@@ -1,7 +1,7 @@
 // The nodes with their roles, versions and disks, and past elections.
 import { call, me } from "./api.js";
 import { h, link } from "./dom.js";
-import { ago, bytes, count, number, span, time } from "./format.js";
+import { ago, bytes, count, hex, number, span, time } from "./format.js";
 import { partitionsLink } from "./partitions.js";
 import { diskTone, diskUse, failure } from "./problems.js";
 import { badge, card, crumb, empty, facts, header, live, meter, ordering, table } from "./widgets.js";
@@ -18,7 +18,7 @@ export function nodesPage(signal, { name }) {
         ["Epoch", (row) => row.epoch, "number.tight", "epoch"],
         ["Elected", (row) => h("strong", `node ${row.leader}`), "", "leader"],
         ["Voted by", (row) => row.votes.map((id) => badge(id))],
-        ["Zxid", (row) => number(row.zxid), "number", "zxid"],
+        ["Zxid", (row) => hex(row.zxid), "number", "zxid"],
         ["Time", (row) => time(row.time), "number", "time"],
         ["", (row) => ago(row.time), "number.note"],
       ], order.apply(cluster.elections), undefined, order)),
@@ -35,7 +35,7 @@ const outOfSync = ({ id, out_of_sync }) => out_of_sync > 0 && h("a.badge.warn", 
 
 function role(row, { leader, has_quorum }) {
   const isActive = has_quorum && !failure(row);
-  const name = !row.votes ? "observer" : !isActive ? "voter" : row.id === leader ? "leader" : "follower";
+  const name = !row.votes ? "observer" : isActive && row.id === leader ? "leader" : "follower";
   return isActive && row.broker?.controls ? `${name}, controller` : name;
 }
 

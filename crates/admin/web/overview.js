@@ -1,9 +1,9 @@
 // The cluster's problems, counts, charts and nodes, and the latest znode changes.
 import { call, me } from "./api.js";
-import { changes } from "./changes.js";
+import { byTransaction, changes } from "./changes.js";
 import { chart } from "./charts.js";
 import { h, link } from "./dom.js";
-import { bytes, count, number, span } from "./format.js";
+import { bytes, count, hex, number, span } from "./format.js";
 import { nodeTable } from "./nodes.js";
 import { partitionsLink } from "./partitions.js";
 import { failure, problems } from "./problems.js";
@@ -28,7 +28,7 @@ export function overviewPage(signal) {
   };
   const view = live(signal, PAUSE_MS, () => call("overview"), draw);
   const title = ["Znode changes", h("a.more", { href: link("changes") }, "All changes")];
-  return [view, me.sees_kafka && card(title, changes(signal, { prefix: "/" }, { rowsMax: 10 }))];
+  return [view, me.sees_kafka && card(title, changes(signal, { prefix: "/", without_kafka: true }, { rowsMax: 10, arrange: byTransaction, nothing: "No changes outside Kafka's metadata." }))];
 }
 
 function top({ leader, has_quorum, uptime, nodes }, found) {
@@ -56,7 +56,7 @@ function zookeeper(tree) {
     h("div.figures", figure("znodes", tree.znodes, link("znodes")), figure("ephemeral", tree.ephemerals, link("locks")),
       figure("client sessions", tree.sessions, link("sessions", null, { of_node: false })),
       figure("local watches", tree.watches, link("sessions", null, { sort: "-watches" }))),
-    chart("transactions/s", tree.transaction_history, { aside: `zxid ${number(tree.zxid)} · ${bytes(tree.bytes)}` }));
+    chart("transactions/s", tree.transaction_history, { aside: `zxid ${hex(tree.zxid)} · ${bytes(tree.bytes)}` }));
 }
 
 const lagAndReplication = ({ history, lagging }) => [

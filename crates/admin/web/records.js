@@ -19,9 +19,9 @@ const hasAny = (object) => Object.keys(object).length > 0;
 
 /**
  * An element with the records of a query, drawn by `columns`. When it is live and starts at the newest record, new ones appear on top. `isLast` marks
- * a record at which the automatic search for older ones stops.
+ * a record at which the automatic search for older ones stops. `arrange` can merge rows before `rowsMax` applies.
  */
-export function feed(signal, columns, { rowsMax, isLast = () => false, nothing = "No records." } = {}) {
+export function feed(signal, columns, { rowsMax, arrange = (rows) => rows, isLast = () => false, nothing = "No records." } = {}) {
   const element = h("div.stack.feed");
   let state;
   let reading = new AbortController();
@@ -32,12 +32,12 @@ export function feed(signal, columns, { rowsMax, isLast = () => false, nothing =
     const rest = Object.values(left ?? {}).reduce((sum, { start, end }) => sum + end - start, 0);
     show(element,
       error && problem(error),
-      silent.length > 0 && notice(["No leader is available for ", h("a", { href: partitionsLink({ sort: "-severity" }, query.topic) }, `partition ${silent.join(", ")}`), "."]),
+      silent.length > 0 && notice(["No leader is available for ", h("a", { href: partitionsLink({ sort: "-severity" }, query.topic) }, `partition ${silent.join(", ")}`), ` of ${query.topic}.`]),
       loading && notice("Some records are not shown yet: they are in tiered storage, and the bucket is slow or unavailable."),
       undecoded && notice(`Some records are not decoded: ${undecoded}`),
       unread > 0 && notice(`${number(unread)} more partitions are not read. Choose one to see it.`),
       rows.length ? table(columns, rows, (row) => opening(keyOf(row), () => open(query.topic, row), fresh.has(row) ? "fresh" : ""))
-        : !error && empty(isBusy ? "Searching…" : rest ? "No matches yet." : nothing),
+        : !error && !silent.length && empty(isBusy ? "Searching…" : rest ? "No matches yet." : nothing),
       !rowsMax && rest > 0 && h("footer.pager", h("span.note", `${number(rest)} more offsets`),
         h("button", { disabled: isBusy, onclick: () => more(state) }, isBusy ? "Searching…" : "Search further")));
   };
@@ -48,10 +48,10 @@ export function feed(signal, columns, { rowsMax, isLast = () => false, nothing =
       for (let [calls, found] = [0, 0]; calls < CALLS_MAX && found < (rowsMax ?? ENOUGH) && own === state && !signal.aborted; calls++) {
         draw();
         const { rows, left, ends, silent, unread, loading, undecoded } = await call("records", { ...own.query, left: own.left });
-        const all = [...own.rows, ...rows];
+        const all = arrange([...own.rows, ...rows]);
+        found += all.length - own.rows.length;
         const isStuck = !loading && JSON.stringify(left) === JSON.stringify(own.left);
         Object.assign(own, { rows: all.slice(0, rowsMax), left, silent, unread, loading, undecoded: undecoded ?? own.undecoded, ends: own.ends ?? ends });
-        found += rows.length;
         if (!hasAny(left) || isStuck || rows.some(isLast)) break;
       }
     } catch (error) {
@@ -63,7 +63,7 @@ export function feed(signal, columns, { rowsMax, isLast = () => false, nothing =
 
   /** Prepends new records. If more than a page has arrived, the list restarts, so that it never has a gap. */
   const add = (own, { rows, left, ends, silent }) => {
-    const all = hasAny(left) ? rows : [...rows, ...own.rows];
+    const all = arrange(hasAny(left) ? rows : [...rows, ...own.rows]);
     const dropped = hasAny(left) ? [] : all.splice(rowsMax ?? Math.max(ROWS_MAX, own.rows.length));
     const reopen = (partition, start, end) => {
       const before = own.left[partition] ?? { start, end };

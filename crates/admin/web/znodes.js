@@ -3,7 +3,7 @@ import { call, me } from "./api.js";
 import { history as changesOf } from "./changes.js";
 import { formDialog, confirm, confirmation, field, toast } from "./dialogs.js";
 import { h, link } from "./dom.js";
-import { bytes, count, editable, number, time, whole } from "./format.js";
+import { bytes, count, editable, hex, number, time, whole } from "./format.js";
 import { download, readJson, taskButton } from "./transfer.js";
 import { treeSearchPage } from "./tree-search.js";
 import { ancestry, childOf, parentOf, tree } from "./tree.js";
@@ -47,7 +47,7 @@ function znode(signal, path, go) {
     whole(node.data),
     facts([
       ["Size", bytes(node.data?.size ?? 0)], ["Version", number(node.version)], ["Children", number(node.children)],
-      ["Changed", [time(node.mtime), h("small", `mzxid ${number(node.mzxid)}`)]], ["Created", [time(node.ctime), h("small", `czxid ${number(node.czxid)}`)]],
+      ["Changed", [time(node.mtime), h("small", `mzxid ${hex(node.mzxid)}`)]], ["Created", [time(node.ctime), h("small", `czxid ${hex(node.czxid)}`)]],
       node.owner && ["Session", h("a.path", { href: link("sessions", node.owner) }, node.owner)],
       ["ACL", node.acl.length ? node.acl.map((entry) => h("code.line", entry)) : "none"],
     ]));

@@ -1,4 +1,5 @@
 //! `balance`: starts, previews and follows the moves of the balancer.
+use crate::diagnosis;
 use crate::failure::Failure;
 use crate::output::{Output, note};
 use crate::progress::Progress;
@@ -31,7 +32,7 @@ pub(crate) struct Balance {
 
 impl Balance {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
-        let kafka = context.kafka()?;
+        let kafka = diagnosis::client(context, self.dry_run || self.status).await?;
         if self.dry_run || self.status {
             let kind = if self.dry_run { BalancerQuery::DryRun } else { BalancerQuery::Status };
             return show(out, query(&kafka, kind).await?);
@@ -129,7 +130,7 @@ impl Pending {
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Waiting {
     /// Waits for the result, and exits with 1 if that takes longer than SECONDS [default: no limit]
-    #[arg(long, value_name = "SECONDS")]
+    #[arg(long, value_name = "SECONDS", value_parser = crate::units::seconds(0..=u64::MAX))]
     wait: Option<Option<u64>>,
 }
 

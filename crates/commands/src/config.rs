@@ -1,8 +1,9 @@
 //! `config`: shows and changes the settings of running nodes, and checks configuration files.
+use crate::diagnosis;
 use crate::failure::Failure;
 use crate::output::{Output, note};
 use crate::target::Context;
-use crate::{setting_effects, zookeeper_settings};
+use crate::{setting_effects, units, zookeeper_settings};
 use client::kafka::{Resource, Setting, Source};
 use serde_json::{Value, json};
 use std::path::PathBuf;
@@ -64,11 +65,11 @@ impl Scope {
 /// Keys to be set, and keys to be taken back.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Changes {
-    /// The settings to change
-    #[arg(value_name = "KEY=VALUE", value_parser = parse_setting)]
+    /// The settings to change; sizes and durations can have units, as in 7d or 1GiB
+    #[arg(value_name = "KEY=VALUE", value_parser = units::parse_setting)]
     settings: Vec<(String, String)>,
     /// The same as a KEY=VALUE argument
-    #[arg(short, long, value_name = "KEY=VALUE", value_parser = parse_setting)]
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = units::parse_setting)]
     config: Vec<(String, String)>,
     /// Resets a key to its default
     #[arg(long, alias = "delete-config", value_name = "KEY", value_delimiter = ',')]
@@ -161,7 +162,7 @@ async fn shown(
     let (mut of, mut rows) = (scope.resource(), Vec::new());
     // A ZooKeeper key needs no broker.
     if !has_zookeeper || settings::broker_configs().iter().any(|def| def.name.contains(&text)) {
-        let kafka = context.kafka()?;
+        let kafka = diagnosis::client(context, true).await?;
         if of == Resource::Cluster {
             let lowest =
                 kafka.cluster_with(&[]).await?.brokers.first().map(|broker| Resource::Broker(broker.id));

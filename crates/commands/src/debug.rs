@@ -100,8 +100,9 @@ impl Diagnostics {
             return Err(Failure::Failed(format!("{name} exists; choose another name")));
         }
         let destination = NewFile::create(&file)?;
-        let status::Findings { mut facts, problems } = status::collect_findings(context).await?;
-        facts["status"] = if problems.is_empty() { "healthy" } else { "unhealthy" }.into();
+        let report = status::check(context).await?;
+        let (problems, facts) = (report.problems(), report.fields);
+        problems.iter().take(1).for_each(warn);
         let mut bundle = Bundle(
             json!({"time": now, "client_version": env!("CARGO_PKG_VERSION"), "errors": {}, "problems": problems, "status": facts}),
         );

@@ -70,6 +70,11 @@ pub fn explained(error: &client::Error) -> String {
             format!("{error}; pass the CA certificate with --ca")
         }
         client::Error::Unreachable { reason, .. } if reason.starts_with("no response") => error.to_string(),
+        client::Error::Unreachable { to, .. }
+            if to.host != net::LOCAL_HOST || ![2181, 8080, 9092].contains(&to.port) =>
+        {
+            format!("{error}; check the address, and whether the node is running")
+        }
         client::Error::Unreachable { .. } => {
             format!("{error}; start a node with `zoolog serve`, or specify a cluster with --kafka and --zk")
         }

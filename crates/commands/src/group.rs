@@ -1,4 +1,5 @@
-//! `group`: lists consumer groups, shows their lag, moves their offsets, deletes them.
+//! `group`: lists groups of every type, shows their lag, moves their offsets, deletes them.
+use crate::diagnosis;
 use crate::failure::Failure;
 use crate::output::{Output, counted, listed, warn};
 use crate::position::{self, Position};
@@ -6,10 +7,13 @@ use crate::target::Context;
 use crate::terminal::Confirmation;
 use base::CollectBTree as _;
 use client::kafka::list_offsets::{LATEST, Offsets};
-use client::kafka::{Committed, Isolation, Kafka, Member, OffsetSpec};
+use client::kafka::{Committed, Isolation, Kafka, OffsetSpec};
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The type of group that has delivery state instead of committed offsets.
+const SHARE: &str = "share";
 
 /// The arguments of `group`.
 #[derive(Clone, Debug, clap::Args)]
@@ -31,6 +35,15 @@ enum Action {
     },
     /// Resets the offsets of a group whose consumers are stopped
     Seek(Seek),
+    /// Deletes a group's offsets in a topic that it no longer reads
+    DeleteOffsets {
+        /// The group
+        group: String,
+        /// The topic
+        topic: String,
+        #[command(flatten)]
+        confirmation: Confirmation,
+    },
     /// Deletes groups with their offsets
     #[command(alias = "rm")]
     Delete {
@@ -62,11 +75,17 @@ struct Seek {
 
 impl Groups {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
-        let kafka = context.kafka()?;
+        let kafka =
+            diagnosis::client(context, matches!(self.action, Action::List | Action::Show { .. })).await?;
         match self.action {
             Action::List => out.show(&list(&kafka).await?),
             Action::Show { group } => out.show(&details(&kafka, &group).await?),
             Action::Seek(seek) => out.show(&seek.run(&kafka).await?),
+            Action::DeleteOffsets { group, topic, confirmation } => {
+                delete_offsets(&kafka, &group, &topic, confirmation).await?;
+                let result = json!({"group": group, "topic": topic, "deleted": true});
+                out.done(&format!("Deleted the offsets of {group} in {topic}."), &result)
+            }
             Action::Delete { groups, confirmation } => {
                 if !confirmation.yes {
                     let mut topics = Vec::new();
@@ -100,7 +119,43 @@ impl Groups {
     }
 }
 
-/// The groups with their lag, in two requests per broker. A lag is null unless the ends of all its partitions are known.
+/// A group's committed offsets, or the start offsets of a share group.
+async fn offsets(
+    kafka: &Kafka,
+    group: &str,
+    is_share: bool,
+) -> Result<BTreeMap<(String, i32), Option<i64>>, Failure> {
+    Ok(match is_share {
+        true => {
+            kafka.share_offsets(group).await?.into_iter().map(|(key, it)| (key, it.start)).collect_btree()
+        }
+        false => {
+            kafka.committed(group).await?.into_iter().map(|(key, it)| (key, Some(it.offset))).collect_btree()
+        }
+    })
+}
+
+async fn delete_offsets(
+    kafka: &Kafka,
+    group: &str,
+    topic: &str,
+    confirmation: Confirmation,
+) -> Result<(), Failure> {
+    let is_share = kafka.group(group).await?.kind == SHARE;
+    let keys = offsets(kafka, group, is_share).await?.into_keys();
+    let partitions: Vec<i32> = keys.filter(|key| key.0 == topic).map(|key| key.1).collect();
+    if partitions.is_empty() {
+        return Err(Failure::Missing(format!("the group {group} has no offsets in {topic}")));
+    }
+    confirmation.to(&format!("delete {} of {group} in {topic}", counted(partitions.len(), "offset")))?;
+    match is_share {
+        true => Ok(kafka.delete_share_offsets(group, topic).await?),
+        false => Ok(kafka.delete_offsets(group, topic, &partitions).await?),
+    }
+}
+
+/// The groups with their lag, in two requests per broker and two per share group.
+/// A lag is null unless the ends of all its partitions are known.
 pub(crate) async fn list(kafka: &Kafka) -> Result<Value, Failure> {
     let (groups, cluster) = (kafka.groups().await?, kafka.cluster().await?);
     let requests = cluster.brokers.iter().map(async |broker| {
@@ -126,43 +181,66 @@ pub(crate) async fn list(kafka: &Kafka) -> Result<Value, Failure> {
         .map(async |(leader, partitions)| kafka.at(leader).offsets(&partitions, LATEST).await);
     let mut ends = Offsets::default();
     join_all(requests).await.into_iter().flat_map(|it| it.map_err(incomplete)).for_each(|it| ends.merge(it));
+    let (mut share_lags, client) = (BTreeMap::new(), kafka.clone().with_timeout(crate::status::TIMEOUT));
+    for group in groups.iter().filter(|group| group.kind == SHARE) {
+        let offsets =
+            client.share_offsets(&group.name).await.map_err(incomplete).ok().filter(|it| !it.is_empty());
+        share_lags.extend(
+            offsets
+                .and_then(|all| all.values().map(|it| it.lag).sum::<Option<i64>>())
+                .map(|lag| (&group.name, lag)),
+        );
+    }
     let rows = groups.iter().map(|group| {
         let lag = committed.get(&group.name).filter(|it| !it.is_empty()).and_then(|offsets| {
             let existing = offsets.iter().filter(|((topic, _), _)| cluster.topic(topic).is_ok());
             existing.map(|((topic, index), offset)| Some(ends.get(topic, *index)?.saturating_sub(*offset).max(0))).sum::<Option<i64>>()
         });
+        let lag = lag.or(share_lags.get(&group.name).copied());
         json!({"group": group.name, "type": group.kind, "state": group.state, "coordinator": group.coordinator, "lag": lag})
     });
     Ok(rows.collect())
 }
 
 async fn details(kafka: &Kafka, name: &str) -> Result<Value, Failure> {
-    let (group, committed) = (kafka.group(name).await?, kafka.committed(name).await?);
-    let mut readers: BTreeMap<&(String, i32), Option<&Member>> =
-        committed.keys().map(|key| (key, None)).collect_btree();
+    let group = kafka.group(name).await?;
+    let (shared, committed) = match group.kind {
+        SHARE => (kafka.share_offsets(name).await?, BTreeMap::new()),
+        _ => (BTreeMap::new(), kafka.committed(name).await?),
+    };
+    let mut readers: BTreeMap<&(String, i32), Vec<&str>> =
+        committed.keys().chain(shared.keys()).map(|key| (key, Vec::new())).collect_btree();
     for member in &group.members {
-        readers.extend(member.partitions.iter().map(|key| (key, Some(member))));
+        member.partitions.iter().for_each(|key| readers.entry(key).or_default().push(&member.id));
     }
     let mut ends = BTreeMap::new();
     for topic in readers.keys().map(|(topic, _)| topic).collect_btree::<BTreeSet<_>>() {
         ends.insert(topic, ends_of(kafka, topic).await?);
     }
-    let partitions = readers.iter().map(|(key @ (topic, partition), member)| {
+    let partitions = readers.iter().map(|(key @ (topic, partition), members)| {
         let (offset, end) =
             (committed.get(*key).map(|it| it.offset), ends.get(topic).and_then(|it| it.get(partition)));
-        json!({
-            "topic": topic,
-            "partition": partition,
-            "offset": offset,
-            "end": end,
-            "lag": offset.zip(end).map(|(offset, end)| end.saturating_sub(offset).max(0)),
-            "member": member.map(|member| &member.id),
-        })
+        let lag = offset.zip(end).map(|(offset, end)| end.saturating_sub(offset).max(0));
+        let (offset, lag) = shared.get(*key).map_or((offset, lag), |it| (it.start, it.lag));
+        let mut row =
+            json!({"topic": topic, "partition": partition, "offset": offset, "end": end, "lag": lag});
+        match group.kind {
+            SHARE => row["members"] = members.len().into(),
+            _ => row["member"] = json!(members.last()),
+        }
+        row
     });
     let partitions: Vec<Value> = partitions.collect();
-    let members = group.members.iter().map(
-        |it| json!({"member": it.id, "client": it.client, "host": it.host, "partitions": it.partitions.len()}),
-    );
+    let members = group.members.iter().map(|it| {
+        let mut row =
+            json!({"member": it.id, "client": it.client, "host": it.host, "partitions": it.partitions.len()});
+        if let Some(tasks) = &it.tasks {
+            row["process"] = json!(tasks.process);
+            row["active_tasks"] = json!(tasks.active);
+            row["standby_tasks"] = json!(tasks.standby);
+        }
+        row
+    });
     Ok(json!({
         "group": name,
         "type": group.kind,
@@ -188,7 +266,7 @@ async fn ends_of(kafka: &Kafka, topic: &str) -> Result<BTreeMap<i32, i64>, clien
 impl Seek {
     async fn run(self, kafka: &Kafka) -> Result<Value, Failure> {
         let Seek { group, place, mut topics, partition: chosen, dry_run } = self;
-        match kafka.group(&group).await {
+        let is_share = match kafka.group(&group).await {
             Ok(found) if !found.members.is_empty() => {
                 return Err(Failure::Failed(format!(
                     "the group {group} has members; stop its consumers first"
@@ -196,9 +274,9 @@ impl Seek {
             }
             // If topics are given, a group's offsets can be set before its first consumer joins.
             Err(error) if !error.is_missing() || topics.is_empty() => return Err(error.into()),
-            _ => {}
-        }
-        let before = kafka.committed(&group).await?;
+            found => found.is_ok_and(|it| it.kind == SHARE),
+        };
+        let before = offsets(kafka, &group, is_share).await?;
         if topics.is_empty() {
             topics.extend(before.keys().map(|(topic, _)| topic.clone()));
             topics.dedup();
@@ -216,11 +294,18 @@ impl Seek {
                 );
             }
         }
-        if !dry_run {
+        if !dry_run && is_share {
+            kafka
+                .set_share_offsets(
+                    &group,
+                    &after.iter().map(|(key, it)| (key.clone(), it.offset)).collect_btree(),
+                )
+                .await?;
+        } else if !dry_run {
             kafka.commit(&group, &after).await?;
         }
         let rows = after.iter().map(|(key @ (topic, partition), to)| {
-            json!({"topic": topic, "partition": partition, "from": before.get(key).map(|it| it.offset), "to": to.offset})
+            json!({"topic": topic, "partition": partition, "from": before.get(key), "to": to.offset})
         });
         Ok(rows.collect())
     }

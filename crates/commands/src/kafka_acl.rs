@@ -1,6 +1,7 @@
 //! `acl`: lists, creates and deletes Kafka ACLs, with the flags of `kafka-acls.sh`.
 //!
 //! Invariant: `delete` removes exactly the ACLs that `list` prints for the same flags.
+use crate::diagnosis;
 use crate::failure::Failure;
 use crate::output::{Output, counted, listed, note, warn};
 use crate::target::Context;
@@ -112,7 +113,7 @@ fn parse_operation(text: &str) -> Result<AclOperation, String> {
 
 impl Acls {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
-        let kafka = context.kafka()?;
+        let kafka = diagnosis::client(context, matches!(self.action, Action::List { .. })).await?;
         let find = async |selection: &Selection| {
             let mut acls = kafka.on_controller(async |broker| broker.acls().await).await?;
             acls.retain(|acl| selection.matches(acl));

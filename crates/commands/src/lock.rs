@@ -34,7 +34,7 @@ pub(crate) struct Lock {
     #[arg(value_parser = parse_path)]
     path: String,
     /// Fails if the lock is not free within this time [default: no limit]
-    #[arg(short, long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(..=SECONDS_MAX))]
+    #[arg(short, long, value_name = "SECONDS", value_parser = crate::units::seconds(0..=SECONDS_MAX))]
     wait: Option<u64>,
     /// The ACL of new znodes
     #[arg(long, value_delimiter = ',', default_value = acl::OPEN, value_parser = acl::parse)]

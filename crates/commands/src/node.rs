@@ -1,15 +1,15 @@
 //! `node`: manages the cluster's members and voters.
+use crate::diagnosis;
 use crate::failure::Failure;
 use crate::node_state::NodeStateCommand;
 use crate::output::{Output, note};
 use crate::target::Context;
 use crate::terminal::Confirmation;
 use crate::voters;
-use base::CollectBTree as _;
 use client::kafka::{Cluster, Kafka, Quorum};
+use health::NodeState;
 use net::Address;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -53,8 +53,15 @@ impl Nodes {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
         let kafka = context.kafka()?;
         match self.action {
-            Action::List => out.show(&list(&kafka).await?),
-            Action::State(command) => command.run(&kafka, out).await,
+            Action::List => {
+                let rows = list(context, out.is_json || out.is_terminal).await?;
+                out.show(&rows)
+            }
+            Action::State(command) => {
+                let kafka =
+                    diagnosis::client(context, matches!(command, NodeStateCommand::SafeToStop(_))).await?;
+                command.run(&kafka, out).await
+            }
             Action::Add { id, address } => {
                 add(&kafka, id, address).await?;
                 out.done(&format!("Node {id} is a voter."), &json!({"node": id, "votes": true}))
@@ -73,28 +80,47 @@ impl Nodes {
     }
 }
 
-async fn list(kafka: &Kafka) -> Result<Value, Failure> {
-    let (cluster, quorum) = (kafka.cluster_with(&[]).await?, kafka.quorum().await?);
-    let replicas = quorum.as_ref().map_or(&[][..], |quorum| &quorum.replicas);
-    let ids: BTreeSet<i32> =
-        cluster.brokers.iter().map(|it| it.id).chain(replicas.iter().map(|it| it.id)).collect_btree();
-    let rows = ids.into_iter().map(|id| {
-        let broker = cluster.brokers.iter().find(|broker| broker.id == id);
-        let replica = replicas.iter().find(|replica| replica.id == id);
-        let role = match (&quorum, replica) {
-            (Some(quorum), _) if quorum.leader == id => "leader",
-            (_, Some(replica)) if replica.is_voter => "voter",
-            (_, Some(_)) => "observer",
-            (None, _) if cluster.controller == id => "controller",
-            _ => "broker",
+/// Piped tables keep their released columns, so they are printed without the state.
+async fn list(context: &mut Context, with_state: bool) -> Result<Value, Failure> {
+    let (kafka, mut facts) = diagnosis::announce(context).await?;
+    let is_waiting = facts.survey.as_ref().is_some_and(|it| it.readiness.lacks_broker && !it.has_quorum());
+    let cluster = if is_waiting { None } else { Some(kafka.cluster_with(&[]).await?) };
+    let surveyor = facts.survey.as_ref().and_then(|survey| cluster.as_ref()?.address_of(survey.node));
+    let quorum = match surveyor {
+        _ if facts
+            .survey
+            .as_ref()
+            .is_some_and(|survey| !survey.has_quorum() && !survey.members.is_empty()) =>
+        {
+            None
+        }
+        // The controller may be the node that has failed.
+        Some(address) => {
+            Some(kafka.with_retries(|| async { kafka.at(address.clone()).quorum().await }).await?)
+        }
+        None => kafka.quorum().await?,
+    };
+    facts.survey = facts.survey.or(quorum.as_ref().map(|quorum| quorum.survey(&[])));
+    facts.metadata = cluster.as_ref().map(|cluster| cluster.health_facts(|_| 0));
+    let rows = facts.node_ids().into_iter().map(|id| {
+        let (state, mut brokers) = (facts.state_of(id), cluster.iter().flat_map(|cluster| &cluster.brokers));
+        let broker = brokers.find(|broker| broker.id == id && state != Some(NodeState::Down));
+        let replica = quorum.iter().flat_map(|quorum| &quorum.replicas).find(|replica| replica.id == id);
+        let role = match &facts.survey {
+            Some(survey) => diagnosis::role(survey, id),
+            None => cluster.as_ref().filter(|cluster| cluster.controller == id).map(|_| "controller"),
         };
-        json!({
+        let mut row = json!({
             "node": id,
-            "role": role,
+            "role": role.unwrap_or("broker"),
             "kafka": broker.map(|broker| broker.address.to_string()),
             "rack": broker.and_then(|broker| broker.rack.as_ref()),
             "lag": replica.and_then(|replica| replica.lag),
-        })
+        });
+        if with_state {
+            row["state"] = json!(state);
+        }
+        row
     });
     Ok(rows.collect())
 }

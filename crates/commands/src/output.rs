@@ -5,6 +5,7 @@ use crate::failure::Failure;
 use crate::template::Template;
 use crate::terminal::wants_colour;
 use base64::Engine as _;
+pub(crate) use health::{counted, listed};
 use serde_json::{Map, Value};
 use std::borrow::Cow;
 use std::io::{self, BufWriter, IsTerminal as _, Stdout, Write};
@@ -47,6 +48,8 @@ impl Output {
         if self.is_json {
             return self.json(value);
         }
+        let converted = self.is_terminal.then(|| crate::terminal_form::convert(value));
+        let value = converted.as_ref().unwrap_or(value);
         Ok(self.out.write_all(human_readable(value, wants_colour(self.is_terminal)).as_bytes())?)
     }
 
@@ -102,22 +105,6 @@ pub(crate) fn note(text: &str) {
 /// Prints a warning to stderr.
 pub(crate) fn warn(text: impl std::fmt::Display) {
     note(&format!("warning: {text}"));
-}
-
-/// A count with its noun, such as `1 record` or `2 records`.
-pub(crate) fn counted(count: impl ToString, noun: &str) -> String {
-    let count = count.to_string();
-    format!("{count} {noun}{}", if count == "1" { "" } else { "s" })
-}
-
-/// The first names of a list for a message, and the number of the others.
-pub(crate) fn listed(names: impl IntoIterator<Item = impl ToString>) -> String {
-    let mut names = names.into_iter();
-    let first = names.by_ref().take(10).map(|it| it.to_string()).collect::<Vec<_>>().join(", ");
-    match names.count() {
-        0 => first,
-        more => format!("{first} and {more} more"),
-    }
 }
 
 /// Puts bytes into an object: as text under `name`, or else under `name_base64`.

@@ -1,4 +1,5 @@
 //! `partition`: lists and moves partitions, cancels moves and elects leaders.
+use crate::diagnosis;
 use crate::failure::Failure;
 use crate::output::{Output, counted, listed, note, warn};
 use crate::replication::{self, ReassignOptions, Targets};
@@ -6,6 +7,7 @@ use crate::target::Context;
 use crate::terminal::Confirmation;
 use base::CollectBTree as _;
 use client::kafka::{Kafka, Partition};
+use health::PartitionState;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -82,8 +84,8 @@ impl Health {
 
     pub(crate) fn matches(self, partition: &Partition) -> bool {
         !self.is_set()
-            || (self.offline && partition.leader < 0)
-            || (self.under_replicated && partition.in_sync.len() < partition.replicas.len())
+            || (self.offline && partition.replication(0).is(PartitionState::Offline))
+            || (self.under_replicated && partition.replication(0).is(PartitionState::UnderReplicated))
     }
 }
 
@@ -165,7 +167,7 @@ pub(crate) fn row(topic: &str, partition: &Partition) -> Value {
 
 impl Partitions {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
-        let kafka = context.kafka()?;
+        let kafka = diagnosis::client(context, matches!(self.action, Action::List(_))).await?;
         match self.action {
             Action::List(list) => out.show(&list.rows(&kafka).await?),
             Action::Move { topic, partitions, to, options, confirmation } => {

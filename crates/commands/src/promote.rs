@@ -49,7 +49,7 @@ pub(crate) struct Promote {
     #[arg(long, value_name = "COMMAND")]
     stop_command: Option<String>,
     /// Aborts if a majority of the old voters still runs after this time [default: half of the shortest session timeout, at most 15]
-    #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
+    #[arg(long, value_name = "SECONDS", value_parser = crate::units::seconds(1..=SECONDS_MAX))]
     max_pause: Option<u64>,
 }
 

@@ -1,5 +1,6 @@
 //! `quota`: lists, sets and deletes client quotas.
 use crate::config::parse_setting;
+use crate::diagnosis;
 use crate::failure::Failure;
 use crate::output::{Output, listed};
 use crate::target::Context;
@@ -75,18 +76,8 @@ fn parse_quota(text: &str) -> Result<(String, Option<f64>), String> {
 
 /// Reads bytes per second. A fraction needs a unit, because `1.000` may mean a thousand.
 pub(crate) fn parse_byte_rate(text: &str) -> Result<u64, &'static str> {
-    let units = [
-        ("kB", 1_000),
-        ("MB", 1_000_000),
-        ("GB", 1_000_000_000),
-        ("KiB", 1 << 10),
-        ("MiB", 1 << 20),
-        ("GiB", 1 << 30),
-    ];
-    let scaled = units.into_iter().find_map(|(unit, factor)| {
-        Some((text.strip_suffix(unit)?.trim().parse::<f64>().ok()? * f64::from(factor)).round() as u64)
-    });
-    let rate = scaled.or(text.parse().ok()).filter(|it| (1..=i64::MAX as u64).contains(it));
+    let rate = crate::units::parse_bytes(text.trim_end_matches("/s")).or(text.parse().ok());
+    let rate = rate.filter(|it| (1..=i64::MAX as u64).contains(it));
     rate.ok_or("expected a positive number of bytes, optionally with kB, MB, GB, KiB, MiB or GiB")
 }
 
@@ -114,7 +105,7 @@ fn describe(entity: &QuotaEntity) -> String {
 
 impl Quotas {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
-        let kafka = context.kafka()?;
+        let kafka = diagnosis::client(context, matches!(self.action, Action::List(_))).await?;
         let (entity, changes) = match self.action {
             Action::List(entity) => return out.show(&list(&kafka, &entity.names()?).await?),
             Action::Set { quotas, entity } => {

@@ -59,7 +59,12 @@ impl Snapshots {
                 check_complete(&response.body, "the response")?;
                 destination.commit(&response.body)?;
                 let (bytes, zxid) = (response.body.len(), response.header("last_zxid"));
-                let sentence = format!("Saved {name}: {bytes} bytes, zxid {}.", zxid.unwrap_or("unknown"));
+                let sentence = match zxid.and_then(|it| it.parse::<i64>().ok()).filter(|_| out.is_terminal) {
+                    Some(zxid) => {
+                        format!("Saved {name}: {}, zxid {zxid:#x}.", crate::units::format_bytes(bytes as u64))
+                    }
+                    None => format!("Saved {name}: {bytes} bytes, zxid {}.", zxid.unwrap_or("unknown")),
+                };
                 out.done(&sentence, &json!({"file": name, "bytes": bytes, "zxid": zxid}))
             }
             Action::Restore { file, confirmation } => {

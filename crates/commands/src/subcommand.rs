@@ -34,9 +34,12 @@ pub(crate) enum Known {
     /// Writes records to a topic, from arguments or stdin
     #[command(visible_alias = "produce", after_help = write::EXAMPLES)]
     Write(WithTarget<write::Write>),
-    /// Lists and deletes consumer groups, shows lag and resets offsets
+    /// Lists and deletes consumer, share and streams groups, shows lag and resets offsets
     #[command(alias = "groups")]
     Group(WithTarget<group::Groups>),
+    /// Lists, shows and aborts transactions
+    #[command(aliases = ["transactions", "txn"])]
+    Transaction(WithTarget<crate::transaction::Transactions>),
     /// Lists, shows, registers, checks and deletes schemas
     #[command(alias = "schemas")]
     Schema(WithTarget<schema::Schemas>),
@@ -73,6 +76,9 @@ pub(crate) enum Known {
     /// Lists, creates, changes and deletes SCRAM users
     #[command(alias = "users")]
     User(WithTarget<user::Users>),
+    /// Creates, lists, renews and expires delegation tokens
+    #[command(alias = "tokens")]
+    Token(WithTarget<crate::token::Tokens>),
     /// Lists, sets and deletes client quotas
     #[command(alias = "quotas")]
     Quota(WithTarget<quota::Quotas>),
@@ -131,6 +137,8 @@ impl ClientCommand {
             Known::Read(it) => (Some(&it.target), it.format(), it.template.as_ref()),
             Known::Write(it) => it.common(),
             Known::Group(it) => it.common(),
+            Known::Transaction(it) => it.common(),
+            Known::Token(it) => it.common(),
             Known::Schema(it) => it.common(),
             Known::Ls(it) => it.common(),
             Known::Get(it) => it.common(),
@@ -203,6 +211,8 @@ impl ClientCommand {
             Known::Read(it) => it.run(context, out).await,
             Known::Write(it) => it.what.run(context, out).await,
             Known::Group(it) => it.what.run(context, out).await,
+            Known::Transaction(it) => it.what.run(context, out).await,
+            Known::Token(it) => it.what.run(context, out).await,
             Known::Schema(it) => it.what.run(context, out).await,
             Known::Ls(it) => it.what.run(context, out).await,
             Known::Get(it) => it.what.run(context, out).await,

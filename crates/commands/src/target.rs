@@ -73,7 +73,7 @@ pub struct Target {
     pub(crate) command_config: Option<PathBuf>,
 
     /// The request timeout [default: 30]
-    #[arg(long, global = true, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=SECONDS_MAX))]
+    #[arg(long, global = true, value_name = "SECONDS", value_parser = crate::units::seconds(1..=SECONDS_MAX))]
     pub(crate) timeout: Option<u64>,
 
     /// The content of `command_config`. It is read once, because it may be a pipe.

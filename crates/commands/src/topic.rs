@@ -1,5 +1,6 @@
 //! `topic`: lists, shows, creates, changes and deletes topics.
-use crate::config::{self, Changes, parse_setting};
+use crate::config::{self, Changes};
+use crate::diagnosis;
 use crate::failure::Failure;
 use crate::output::{Output, counted, warn};
 use crate::partition::Health;
@@ -7,6 +8,7 @@ use crate::replication::{self, ReassignOptions};
 use crate::setting_effects::{self, Change};
 use crate::target::Context;
 use crate::terminal::Confirmation;
+use crate::units::parse_setting;
 use base::{Clock as _, SystemClock};
 use client::kafka::{Cluster, Isolation, Kafka, NewTopic, OffsetSpec, Resource, Size, Sizes, Source, Topic};
 use futures_util::future::join_all;
@@ -51,6 +53,9 @@ enum Action {
     /// Changes a topic's settings, partition count or replication factor
     #[command(alias = "alter")]
     Set(Set),
+    /// Deletes the records before an offset or a time
+    #[command(alias = "trim-prefix")]
+    DeleteRecords(crate::delete_records::DeleteRecords),
     /// Deletes topics with their records
     #[command(alias = "rm")]
     Delete {
@@ -66,7 +71,7 @@ enum Action {
 struct Create {
     /// The topic name
     topic: String,
-    /// Topic settings, such as retention.ms=60000
+    /// Topic settings, such as retention.ms=7d
     #[arg(value_name = "KEY=VALUE", value_parser = parse_setting)]
     settings: Vec<(String, String)>,
     /// The same as a KEY=VALUE argument
@@ -105,7 +110,9 @@ struct Set {
 
 impl Topics {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
-        let kafka = context.kafka()?;
+        let kafka =
+            diagnosis::client(context, matches!(self.action, Action::List { .. } | Action::Show { .. }))
+                .await?;
         match self.action {
             Action::List { pattern, health, all } => {
                 let mut cluster = kafka.cluster().await?;
@@ -121,6 +128,7 @@ impl Topics {
             }
             Action::Show { topic, all } => out.show(&details(&kafka, &topic, all).await?),
             Action::Create(create) => create.run(&kafka, out).await,
+            Action::DeleteRecords(deletion) => deletion.run(&kafka, out).await,
             Action::Set(set) => set.run(&kafka, out).await,
             Action::Delete { topics, confirmation } => {
                 let cluster =
@@ -291,7 +299,12 @@ async fn leader_sizes(kafka: &Kafka, cluster: &Cluster) -> Sizes {
             .ok()?
             .ok()
     });
-    join_all(requests).await.into_iter().flatten().collect()
+    let sizes: Sizes = join_all(requests).await.into_iter().flatten().collect();
+    if sizes.has_stalled() {
+        let _in_time =
+            tokio::time::timeout(SIZE_TIMEOUT, diagnosis::announce_stalled_uploads(kafka, cluster)).await;
+    }
+    sizes
 }
 
 fn summary(topic: &Topic) -> Value {

@@ -1,6 +1,7 @@
 //! `user`: lists, creates, changes and deletes SCRAM credentials.
 //!
 //! Invariant: after a password change, no mechanism accepts the old password, unless `--scram` selects one.
+use crate::diagnosis;
 use crate::failure::Failure;
 use crate::lines::Lines;
 use crate::output::{Output, listed};
@@ -64,7 +65,7 @@ fn parse_mechanism(text: &str) -> Result<ScramMechanism, &'static str> {
 
 impl Users {
     pub(crate) async fn run(self, context: &mut Context, out: &mut Output) -> Result<(), Failure> {
-        let kafka = context.kafka()?;
+        let kafka = diagnosis::client(context, matches!(self.action, Action::List)).await?;
         let users = kafka.on_controller(async |broker| broker.scram_users().await).await?;
         let find = |name: &str, only: Option<ScramMechanism>| {
             let found: Vec<_> = users

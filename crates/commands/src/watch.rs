@@ -9,6 +9,7 @@ use crate::znodes::parse_path;
 use client::zookeeper::{Ensemble, ZooKeeper};
 use client::{Access, Error, ZooKeeperLogin};
 use jute::EventType;
+use jute::history::EntryKind;
 use serde_json::json;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -70,12 +71,13 @@ impl Watch {
         }
         while self.count != Some(0) {
             let event = session.event().await?;
-            let name = match event.kind {
-                EventType::NodeCreated => "created",
-                EventType::NodeDataChanged => "changed",
-                EventType::NodeDeleted => "deleted",
+            let (kind, released_name) = match event.kind {
+                EventType::NodeCreated => (EntryKind::Create, "created"),
+                EventType::NodeDataChanged => (EntryKind::Update, "changed"),
+                EventType::NodeDeleted => (EntryKind::Delete, "deleted"),
                 _ => continue,
             };
+            let name = if out.is_terminal && !out.is_json { kind.name() } else { released_name };
             // An event has no data, so this is the newest, if the znode is still there and may be read.
             let data = match event.kind {
                 EventType::NodeDeleted => None,

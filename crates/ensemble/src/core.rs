@@ -151,6 +151,7 @@ impl Core {
             true => tracing::info!("{reason}"),
             false => tracing::error!(%reason, "fatal error; stopping the node"),
         }
+        self.measures().fatal_errors.add(1);
         self.failure.send_modify(|failure| {
             failure.get_or_insert(reason);
         });

@@ -3,7 +3,7 @@
 //!
 //! Invariant: metrics that are updated for each write take no lock.
 use base::{Counter, Histogram, Mutex, Sizes};
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 /// The measures since the start, or the last [`Metrics::reset`].
 #[derive(Debug, Default)]
@@ -14,6 +14,14 @@ pub struct Metrics {
     pub snapshot_ms: Histogram,
     /// How long this node was without a leader each time, in milliseconds (`election_time`).
     pub election_ms: Histogram,
+    /// How long it took to load the snapshot and open the log, in milliseconds (`dbinittime`).
+    pub load_ms: Histogram,
+    /// The age of transactions when they were applied, in milliseconds (`propagation_latency`).
+    pub propagation_ms: Histogram,
+    /// The timestamp of the last transaction that was considered for `propagation_ms`.
+    pub(crate) sampled_time_ms: AtomicI64,
+    /// Errors that stop the node (`unrecoverable_error_count`).
+    pub fatal_errors: Counter,
     /// How often this node started looking for a leader (`looking_count`).
     pub searches: Counter,
     /// Transactions committed while it was the leader of other nodes (`commit_count`).
@@ -28,7 +36,7 @@ pub struct Metrics {
     pub caught_up_by_log: Counter,
     /// Snapshots that it sent to other nodes (`snap_count`).
     pub caught_up_by_snapshot: Counter,
-    /// Logs that were set aside at startup because their committed entries differed from the leader's.
+    /// Logs that were set aside at startup because their committed entries differed from the leader's (`digest_mismatches_count`).
     pub logs_set_aside: Counter,
     /// The sizes of the transactions that it has proposed since it became the leader.
     pub proposal_bytes: Sizes,
@@ -75,7 +83,7 @@ impl Metrics {
 
     /// Resets the metrics (`srst`).
     pub fn reset(&self) {
-        for histogram in [&self.flush_ms, &self.snapshot_ms, &self.election_ms] {
+        for histogram in [&self.flush_ms, &self.snapshot_ms, &self.election_ms, &self.propagation_ms] {
             histogram.reset();
         }
         for counter in [

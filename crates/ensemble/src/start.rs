@@ -84,7 +84,7 @@ impl RunningEnsemble {
         // cluster and is dropped.
         let vote =
             vote.map(|vote| VoteState { leader: vote.leader.filter(|_| !config.is_transplanted), ..vote });
-        let mut builder = TreeBuilder::new();
+        let (mut builder, begun_ms) = (TreeBuilder::new(), world.clock.monotonic_ms());
         let (segment_bytes, history) = (config.segment_bytes, config.snapshot_every);
         let (local, configured) = (ReplicaId::new(config.node_id, config.directory_id), configured(&config));
         let may_be_new =
@@ -129,6 +129,7 @@ impl RunningEnsemble {
             },
         };
         let core = Arc::new(assemble(world, config, peers, vote, diverged, znode_log, restored)?);
+        core.measures().load_ms.add(core.world.clock.monotonic_ms().saturating_sub(begun_ms));
         core.handle_updates(&mut core.replica.turn(&core.log)).map_err(StartError::Failed)?;
         let (workers, tasks) = tasks::start(&core).map_err(failed_to_spawn)?;
         // The leader's first control batch is already appended and must be flushed.

@@ -43,6 +43,7 @@ mod quotas;
 mod rejections;
 mod software;
 pub mod stop_check;
+pub mod survey;
 pub mod telemetry;
 mod tls;
 mod tokens;

@@ -37,6 +37,6 @@ pub use request::{Request, routes};
 pub use service::{Cluster, Registry};
 
 /// The topic that stores the registry.
-const TOPIC: &str = "_schemas";
+pub const TOPIC: &str = "_schemas";
 
 type Result<T, E = Error> = std::result::Result<T, E>;

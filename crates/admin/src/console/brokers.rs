@@ -34,7 +34,10 @@ impl<'a> Brokers<'a> {
 
     /// The brokers, with these topics or all that the user may describe.
     pub(super) async fn metadata(self, names: Option<&[&str]>) -> Result<Cluster, Problem> {
-        self.local().cluster(names).await.map_err(about("Metadata"))
+        let mut cluster = self.local().cluster(names).await.map_err(about("Metadata"))?;
+        // Kafka clients see the registry's topic as an ordinary one.
+        cluster.topics.iter_mut().for_each(|topic| topic.is_internal |= topic.name == registry::TOPIC);
+        Ok(cluster)
     }
 
     pub(super) async fn topic(self, name: &str) -> Result<Topic, Problem> {

@@ -162,7 +162,7 @@ pub(super) async fn show(
             "reader": reader.map(|member| &*member.client),
         })
     });
-    let members = member_order.page(members.iter().collect(), |Member { id, client, host, partitions }| {
+    let members = member_order.page(members.iter().collect(), |Member { id, client, host, partitions, .. }| {
         // The released format is that of DescribeGroups, with the slash that the client removes.
         json!({ "id": &**id, "client": &**client, "host": format!("/{host}"), "partitions": partitions.len() })
     });

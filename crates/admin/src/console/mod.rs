@@ -18,7 +18,6 @@ mod files;
 mod groups;
 mod guard;
 mod history;
-mod liveness;
 mod locks;
 mod logins;
 mod nodes;

@@ -1,16 +1,16 @@
 //! The cluster overview, its nodes, and the election history.
 use super::RequestContext;
 use super::brokers::{Brokers, PartitionTarget};
-use super::liveness::{self, Liveness, TIMEOUT};
 use super::paging::NoParameters;
-use super::partitions::{Health, State, is_out_of_sync};
+use super::partitions::{Health, State};
 use super::problem::{CallResult, Problem};
 use super::scan;
-use crate::health;
-use base::reserve::Priority;
+use crate::facts;
 use client::kafka::Cluster;
-use ensemble::{Mode, ZNODES_TOPIC, ZnodeTopic};
+use ensemble::{ZNODES_TOPIC, ZnodeTopic};
 use futures_util::future::join_all;
+use health::{Facts, NodeReport, NodeState};
+use kafka::survey::TIMEOUT;
 use kafka_wire::messages::control_records::LeaderChangeMessage;
 use kafka_wire::{Bytes, Decoder, Message};
 use log::{Batch, Scratch};
@@ -40,7 +40,8 @@ pub(super) async fn overview(context: &RequestContext<'_>, _: NoParameters) -> C
     check_internal_client(context)?;
     let sources = &context.state.sources;
     let metadata = metadata(context).await;
-    let nodes = rows(context, metadata.as_ref()).await;
+    let (nodes, facts) = rows(context, metadata.as_ref()).await;
+    let findings = facts.diagnose();
     let (status, now_ms) = (sources.ensemble.status(), sources.world.clock.monotonic_ms());
     let tree = context.internal_clients.zookeeper.as_ref().map(|_| {
         json!({
@@ -58,14 +59,21 @@ pub(super) async fn overview(context: &RequestContext<'_>, _: NoParameters) -> C
     Ok(json!({
         "now": now_ms,
         "uptime": now_ms - context.state.begun_ms,
-        "has_quorum": health::has_leader(&sources.ensemble),
+        "has_quorum": has_quorum(&facts),
+        "healthy": health::is_healthy(&findings),
+        "findings": findings,
         "nodes": nodes,
         "leader": sources.ensemble.leader(),
         "voters": status.voters,
-        "missing": health::missing(context.state),
+        "missing": facts::missing(context.state),
         "tree": tree,
         "kafka": kafka,
     }))
+}
+
+/// Whether this node is part of a quorum.
+fn has_quorum(facts: &Facts) -> bool {
+    facts.survey.as_ref().is_some_and(|survey| survey.has_quorum() && !survey.readiness.lacks_leader)
 }
 
 async fn metadata(context: &RequestContext<'_>) -> Option<Cluster> {
@@ -121,7 +129,7 @@ fn row(rows: &mut Rows, id: i32) -> &mut Value {
 pub(super) async fn list(context: &RequestContext<'_>, _: NoParameters) -> CallResult {
     check_internal_client(context)?;
     let ensemble = &context.state.sources.ensemble;
-    let rows = rows(context, metadata(context).await.as_ref()).await;
+    let (rows, facts) = rows(context, metadata(context).await.as_ref()).await;
     let elections = match describable(context) {
         Some(brokers) => timeout(TIMEOUT, past_elections(&ZnodeTopic::new(ensemble), brokers))
             .await
@@ -131,7 +139,7 @@ pub(super) async fn list(context: &RequestContext<'_>, _: NoParameters) -> CallR
     };
     Ok(json!({
         "leader": ensemble.leader(),
-        "has_quorum": health::has_leader(ensemble),
+        "has_quorum": has_quorum(&facts),
         "epoch": ensemble.status().epoch,
         "now": ensemble.world().clock.wall_ms(),
         "rows": rows,
@@ -139,15 +147,15 @@ pub(super) async fn list(context: &RequestContext<'_>, _: NoParameters) -> CallR
     }))
 }
 
-/// One row for each member, running or not. A source that fails or times out leaves its fields out.
-async fn rows(context: &RequestContext<'_>, metadata: Option<&Cluster>) -> Vec<Value> {
+/// One row for each member, running or not, and the facts behind the rows. A source that fails or times out leaves its fields out.
+async fn rows(context: &RequestContext<'_>, metadata: Option<&Cluster>) -> (Vec<Value>, Facts) {
     let (sources, mut rows) = (&context.state.sources, Rows::new());
     let (own, brokers) = (sources.ensemble.config().node_id, describable(context));
     let quorum = async { timeout(TIMEOUT, brokers?.local().quorum()).await.ok()?.ok() };
-    let ((states, covers_observers), quorum, storage) =
-        tokio::join!(liveness::probe(sources), quorum, storage(context, metadata));
-    row(&mut rows, own)["votes"] = (sources.ensemble.standing().0 != Mode::Observer).into();
-    sources.ensemble.voter_ids().into_iter().for_each(|id| row(&mut rows, id)["votes"] = true.into());
+    let (facts, quorum) = tokio::join!(collect(context, metadata), quorum);
+    for member in facts.survey.iter().flat_map(|survey| &survey.members) {
+        row(&mut rows, member.id)["votes"] = member.is_voter.into();
+    }
     if let Ok(internal_client) = context.tree() {
         let config =
             internal_client.read(|tree_view| tree_view.node(tree::CONFIG).ok()?.data().map(<[u8]>::to_vec));
@@ -161,15 +169,12 @@ async fn rows(context: &RequestContext<'_>, metadata: Option<&Cluster>) -> Vec<V
         }
     }
     row(&mut rows, own)["version"] = env!("CARGO_PKG_VERSION").into();
-    for (id, Storage { disks, stalled_uploads, problems }) in storage {
-        row(&mut rows, id)["disks"] = disks;
-        row(&mut rows, id)["stalled_uploads"] = stalled_uploads;
-        row(&mut rows, id)["problems"] = problems;
+    facts.reports.iter().for_each(|(id, report)| add_report(row(&mut rows, *id), report));
+    for (id, state) in facts.node_ids().into_iter().filter_map(|id| Some((id, facts.state_of(id)?))) {
+        // The released field `state` does not have the value `fenced`.
+        row(&mut rows, id)["state"] = json!(if state == NodeState::Fenced { NodeState::Up } else { state });
+        row(&mut rows, id)["failure"] = json!((state != NodeState::Up).then_some(state));
     }
-    if covers_observers {
-        rows.values_mut().for_each(|row| row["state"] = json!(Liveness::Unresponsive));
-    }
-    states.into_iter().for_each(|(id, state)| row(&mut rows, id)["state"] = json!(state));
     // Voters come first. In reverse order they take precedence over an observer with the same ID.
     for replica in quorum.iter().flat_map(|quorum| quorum.replicas.iter().rev()) {
         let row = row(&mut rows, replica.id);
@@ -177,50 +182,57 @@ async fn rows(context: &RequestContext<'_>, metadata: Option<&Cluster>) -> Vec<V
         row["behind"] = replica.lag.into();
         row["heard"] = replica.last_fetch_ms.into();
     }
-    rows.into_values().collect()
+    (rows.into_values().collect(), facts)
 }
 
-/// The fields of a node's row that come from DescribeLogDirs.
-struct Storage {
-    disks: Value,
-    stalled_uploads: Value,
-    problems: Value,
-}
-
-/// The state of the brokers, or of this node if it has no broker.
-async fn storage(context: &RequestContext<'_>, metadata: Option<&Cluster>) -> Vec<(i32, Storage)> {
-    let sources = &context.state.sources;
+/// The facts that the user may see.
+async fn collect(context: &RequestContext<'_>, metadata: Option<&Cluster>) -> Facts {
+    let (sources, health) = (&context.state.sources, Health::new(context));
+    let own = sources.ensemble.config().node_id;
+    let mut facts = Facts {
+        survey: Some(facts::probe(context.state).await),
+        metadata: metadata.map(|cluster| cluster.health_facts(|topic| health.min_isr(topic))),
+        ..Facts::default()
+    };
+    let timed_out =
+        || NodeReport { error: Some(format!("no response within {TIMEOUT:?}")), ..NodeReport::default() };
     if sources.internal_connector.is_none() {
         let disk = sources.world.disk.clone();
-        let own = context.console.disks.clone().run(sources.world.workers, move || {
-            let directories = disk.reserves().iter().filter_map(|reserve| {
-                let (path, status) = (reserve.dir().to_string_lossy(), reserve.status()?);
-                Some(json!({ "path": path, "size": status.space.total, "free": status.space.usable, "full": status.is_stopped(Priority::Low) }))
+        let disks = context.console.disks.clone().run(sources.world.workers, move || facts::disks(&*disk));
+        let (disks, problems) = (disks.await.unwrap_or_default(), facts::problems(&sources.world));
+        facts.reports.insert(own, NodeReport { disks, problems, ..NodeReport::default() });
+    } else if let Some((brokers, metadata)) = describable(context).zip(metadata) {
+        let (mut requests, levels) =
+            (Vec::new(), context.view().map(|view| view.member_levels()).unwrap_or_default());
+        // An older node does not accept the console's requests, which is no failure.
+        let is_old =
+            |id: &i32| levels.get(id).is_some_and(|it| it.level < controller::ClusterLevel::TRANSACTIONS);
+        for id in metadata
+            .brokers
+            .iter()
+            .map(|broker| broker.id)
+            .filter(|id| !facts.is_unavailable(*id) && !is_old(id))
+        {
+            requests.push(async move {
+                (id, timeout(TIMEOUT, brokers.at(id).node_report()).await.unwrap_or_else(|_| timed_out()))
             });
-            directories.collect::<Value>()
-        });
-        let problems = sources.world.problems.list().into_iter().take(PROBLEMS_MAX);
-        let problems = problems.map(|it| json!({ "kind": it.kind, "message": it.message })).collect();
-        let own = Storage { disks: own.await.unwrap_or_default(), stalled_uploads: Value::Null, problems };
-        return vec![(sources.ensemble.config().node_id, own)];
+        }
+        facts.reports.extend(join_all(requests).await);
+    } else if metadata.is_none() && context.brokers().is_ok() && facts.is_current() {
+        facts.reports.insert(own, timed_out());
     }
-    let Some((brokers, metadata)) = describable(context).zip(metadata) else { return Vec::new() };
-    let mut requests = Vec::new();
-    for broker in &metadata.brokers {
-        requests.push(timeout(TIMEOUT, async move {
-            let health = brokers.kafka.storage_health(&super::carrier::address_of(broker.id)).await.ok()?;
-            let directories = health.data_directories.iter().map(|it| {
-                json!({ "path": &*it.path, "size": it.total_bytes, "free": it.usable_bytes, "full": it.is_full })
-            });
-            let topics = health.remote_logs.chunk_by(|one, next| one.topic == next.topic);
-            let topics: Value = topics.take(STALLED_TOPICS_MAX).map(|all| &*all[0].topic).collect();
-            let stalled = json!({ "partitions": health.remote_logs.len(), "topics": topics });
-            let problems = health.problems.iter().take(PROBLEMS_MAX);
-            let problems = problems.map(|it| json!({ "kind": &*it.kind, "message": &*it.message })).collect();
-            Some((broker.id, Storage { disks: directories.collect(), stalled_uploads: stalled, problems }))
-        }));
-    }
-    join_all(requests).await.into_iter().flatten().flatten().collect()
+    facts
+}
+
+fn add_report(row: &mut Value, report: &NodeReport) {
+    let disks = report.disks.iter().map(|it| {
+        json!({ "path": it.path, "size": it.size_bytes, "free": it.free_bytes, "full": it.is_full, "low": it.is_low() })
+    });
+    let topics = report.stalled_uploads.chunk_by(String::eq).take(STALLED_TOPICS_MAX);
+    let topics: Value = topics.map(|same| &*same[0]).collect();
+    row["disks"] = disks.collect();
+    row["stalled_uploads"] = json!({ "partitions": report.stalled_uploads.len(), "topics": topics });
+    row["problems"] = report.problems.iter().take(PROBLEMS_MAX).map(|it| json!(it)).collect();
 }
 
 /// Parses server entries such as `server.1=host:2888:3888:participant;0.0.0.0:2181`.
@@ -242,7 +254,7 @@ fn add_brokers(rows: &mut Rows, metadata: &Cluster) {
             let [replicas, leaders, out_of_sync] = totals.entry(node).or_default();
             *replicas += 1;
             *leaders += usize::from(partition.leader == node);
-            *out_of_sync += usize::from(is_out_of_sync(partition, node));
+            *out_of_sync += usize::from(partition.replication(0).is_out_of_sync(node));
         }
     }
     for (id, counts) in totals {

@@ -6,18 +6,10 @@ use super::paging::Paging;
 use super::problem::CallResult;
 use client::kafka::{Partition, Topic};
 use controller::ClusterView;
-use ensemble::ZNODES_TOPIC;
+pub(super) use health::PartitionState as State;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
-
-#[derive(Clone, Copy, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub(super) enum State {
-    Offline,
-    UnderMinIsr,
-    UnderReplicated,
-}
 
 /// Determines the states of partitions. The view provides `min.insync.replicas`.
 pub(super) struct Health(Option<Arc<ClusterView>>);
@@ -28,21 +20,11 @@ impl Health {
     }
 
     pub(super) fn is(&self, state: State, topic: &Topic, partition: &Partition) -> bool {
-        let is_under_replicated = partition.in_sync.len() < partition.replicas.len();
-        match state {
-            State::Offline => partition.leader < 0,
-            State::UnderReplicated => is_under_replicated,
-            // The quorum, not the ISR, commits the znode log.
-            State::UnderMinIsr
-                if !is_under_replicated || partition.leader < 0 || topic.name == ZNODES_TOPIC =>
-            {
-                false
-            }
-            State::UnderMinIsr => {
-                let topic = self.0.as_ref().and_then(|view| view.topic(&topic.name));
-                topic.is_some_and(|it| partition.in_sync.len() < it.config.min_insync_replicas as usize)
-            }
-        }
+        partition.replication(self.min_isr(&topic.name)).is(state)
+    }
+
+    pub(super) fn min_isr(&self, topic: &str) -> usize {
+        self.0.as_ref().map_or(0, |view| kafka::survey::min_isr(view, topic))
     }
 
     pub(super) fn count(&self, state: State, topic: &Topic) -> usize {
@@ -65,11 +47,6 @@ impl Health {
             "severity": self.severity(topic, partition),
         })
     }
-}
-
-/// Whether a node has a replica that is outside the ISR or has no leader.
-pub(super) fn is_out_of_sync(partition: &Partition, node: i32) -> bool {
-    partition.replicas.contains(&node) && (partition.leader < 0 || !partition.in_sync.contains(&node))
 }
 
 #[derive(Deserialize)]
@@ -96,7 +73,7 @@ pub(super) async fn list(
     let matching = all.filter(|(topic, partition)| {
         state.is_none_or(|state| health.is(state, topic, partition))
             && node.is_none_or(|node| partition.replicas.contains(&node))
-            && out_of_sync.is_none_or(|node| is_out_of_sync(partition, node))
+            && out_of_sync.is_none_or(|node| partition.replication(0).is_out_of_sync(node))
     });
     Ok(paging.page(matching.collect(), |(topic, partition)| health.row(topic, partition)))
 }

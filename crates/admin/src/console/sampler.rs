@@ -46,7 +46,7 @@ pub(crate) async fn sample(state: &AdminState, console: &Console) {
         let mut sample = Sample { time_ms, transaction_rate, ..Sample::default() };
         let (node, previous) = (state.kafka.lock().clone(), last_ends.take());
         // Without a quorum, the view is stale.
-        if let Some(node) = node.filter(|_| crate::health::has_leader(&sources.ensemble)) {
+        if let Some(node) = node.filter(|_| kafka::survey::leader(&sources.ensemble).is_some()) {
             let view = node.controller.view();
             let cluster = Cluster { state, node: &node, view: &view, collector: &collector };
             let ends = cluster.ends(previous.as_ref()).await;

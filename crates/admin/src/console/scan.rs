@@ -42,6 +42,8 @@ pub(super) struct Filter {
     prefix: String,
     /// A field path in a JSON value, such as `order.items.0.id`, and its expected value.
     field: Option<(String, String)>,
+    /// Omits the records of `__znodes` about Kafka's metadata.
+    without_kafka: bool,
 }
 
 impl Filter {
@@ -50,11 +52,20 @@ impl Filter {
         let has_text = |bytes: Option<&[u8]>| contains(bytes.unwrap_or_default(), self.text.as_bytes());
         self.key.as_ref().is_none_or(|wanted| key == wanted.as_bytes())
             && key.starts_with(self.prefix.as_bytes())
+            && !(self.without_kafka && is_kafka_znode(key))
             && (has_text(record.key)
                 || has_text(record.value)
                 || record.headers().any(|it| has_text(it.value)))
             && self.field.as_ref().is_none_or(|(path, wanted)| has_field(record.value, path, wanted))
     }
+}
+
+/// Whether a path belongs to Kafka's layout at the root, or to its brokers and topics under a chroot. Applications use the other
+/// names too.
+fn is_kafka_znode(path: &[u8]) -> bool {
+    let path = std::str::from_utf8(path).unwrap_or_default();
+    client::zookeeper::kafka_layout::classify(path)
+        .any(|(root, rest, _)| root.is_empty() || rest.starts_with("/brokers/"))
 }
 
 fn has_field(value: Option<&[u8]>, path: &str, wanted: &str) -> bool {

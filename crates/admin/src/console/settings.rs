@@ -1,8 +1,8 @@
 //! The settings of a topic, of one broker, and of all brokers. Brokers never return passwords.
 use super::RequestContext;
 use super::brokers::Brokers;
+use super::confirmation;
 use super::problem::{CallResult, about};
-use super::{confirmation, liveness};
 use client::kafka::{Resource, Source};
 use controller::config::{self, AlteredResource, ConfigDef, ConfigMap, Effect};
 use futures_util::future::join_all;
@@ -134,7 +134,7 @@ pub(super) async fn set(
 async fn nodes_with_own_value(brokers: Brokers<'_>, key: &str) -> Vec<i32> {
     let mut requests = Vec::new();
     for broker in brokers.metadata(Some(&[])).await.map(|cluster| cluster.brokers).unwrap_or_default() {
-        requests.push(tokio::time::timeout(liveness::TIMEOUT, async move {
+        requests.push(tokio::time::timeout(kafka::survey::TIMEOUT, async move {
             let settings = brokers.at(broker.id).settings(Resource::Broker(broker.id), false).await.ok()?;
             settings.iter().any(|it| it.key == key && it.source == Source::Broker).then_some(broker.id)
         }));

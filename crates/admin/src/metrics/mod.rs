@@ -10,6 +10,7 @@ mod collector;
 mod consistency;
 mod disks;
 mod exposition;
+mod findings;
 mod groups;
 mod help;
 mod node;
@@ -29,10 +30,20 @@ pub(crate) struct Collectors {
     partitions: Collector,
     groups: Collector,
     space: Collector,
+    storage: Collector,
 }
 
 /// The whole page. Topic and group names are omitted for a caller that may not see them.
 pub(crate) async fn text(state: &AdminState, collectors: &Collectors, with_names: bool) -> String {
+    let (mut out, findings) = tokio::join!(
+        measurements(state, collectors, with_names),
+        findings::collect(state, &collectors.storage)
+    );
+    findings::put(&mut out, &findings);
+    out.into_text()
+}
+
+async fn measurements(state: &AdminState, collectors: &Collectors, with_names: bool) -> Exposition {
     let empty = if with_names { Exposition::default } else { Exposition::without_names };
     let mut out = empty();
     if let Some(frontend) = &state.sources.zookeeper {
@@ -91,5 +102,5 @@ pub(crate) async fn text(state: &AdminState, collectors: &Collectors, with_names
     out.one(Kind::Gauge, "zoolog_metrics_incomplete", u8::from(!is_complete || space.is_none()));
     out.append(space.unwrap_or_default());
     process::put(&mut out, &state.sources.world, state.begun_ms);
-    out.into_text()
+    out
 }

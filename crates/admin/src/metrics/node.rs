@@ -11,7 +11,7 @@ pub(super) async fn put(out: &mut Exposition, ensemble: &Ensemble) {
         "zoolog_build_info",
         [([("version", env!("CARGO_PKG_VERSION")), ("node_id", &id)], 1)],
     );
-    out.one(Kind::Gauge, "zoolog_quorum_has_leader", u8::from(crate::health::has_leader(ensemble)));
+    out.one(Kind::Gauge, "zoolog_quorum_has_leader", u8::from(kafka::survey::leader(ensemble).is_some()));
     let mut problems = ensemble.world().problems.counts();
     // A healthy node has a series too, so that a missing one is not mistaken for health.
     problems.extend(problems.is_empty().then_some(("", 0)));

@@ -5,7 +5,8 @@ use ensemble::{Ensemble, Mode};
 use std::collections::BTreeMap;
 
 /// The counters. The provider does not add `_total` to them.
-const COUNTERS: [&str; 15] = [
+const COUNTERS: [&str; 16] = [
+    "digest_mismatches_count",
     "bytes_received_count",
     "commit_count",
     "connection_drop_count",
@@ -52,7 +53,8 @@ pub(super) fn put(out: &mut Exposition, text: &str) {
     let lines = text.lines().filter_map(|line| line.strip_prefix("zk_")?.split_once('\t'));
     let mut numbers: BTreeMap<&str, &str> =
         lines.filter(|(_, value)| value.parse::<f64>().is_ok()).collect_btree();
-    // `put_measures` reports it, also where `mntr` does not.
+    // `put_measures` reports these, also where `mntr` does not.
+    numbers.remove("unrecoverable_error_count");
     numbers.remove("quorum_size");
     for set in SUMMARY_SETS {
         let samples = numbers.iter().filter_map(|(key, count)| {
@@ -88,9 +90,13 @@ pub(super) fn put(out: &mut Exposition, text: &str) {
     }
 }
 
-/// The measures that `mntr` shows without percentiles are put by [`put_measures`].
+/// The measures that are not in [`SUMMARIES`] are put by [`put_measures`].
 fn is_summary(name: &str) -> bool {
-    SUMMARIES.contains(&name) || matches!(name, "fsynctime" | "snapshottime" | "election_time")
+    SUMMARIES.contains(&name)
+        || matches!(
+            name,
+            "fsynctime" | "snapshottime" | "election_time" | "dbinittime" | "propagation_latency"
+        )
 }
 
 /// Converts a key to a valid Prometheus name. Quota metrics contain user-defined paths.
@@ -112,9 +118,12 @@ pub(super) fn put_measures(out: &mut Exposition, ensemble: &Ensemble) {
         ("fsynctime", &measures.flush_ms),
         ("snapshottime", &measures.snapshot_ms),
         ("election_time", &measures.election_ms),
+        ("dbinittime", &measures.load_ms),
+        ("propagation_latency", &measures.propagation_ms),
     ] {
         put_histogram(out, name, histogram);
     }
+    out.one(Kind::Counter, "unrecoverable_error_count", measures.fatal_errors.count());
     let (mode, voters) = ensemble.standing();
     // A standalone node is its own quorum.
     let voters = if mode == Mode::Standalone { 1 } else { voters };

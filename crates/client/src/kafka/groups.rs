@@ -1,14 +1,15 @@
 //! Consumer group administration: members and committed offsets.
-use super::{BrokerClient, Kafka, address, check, only};
+use super::{BrokerClient, Kafka, Tasks, address, check, only};
 use crate::Error;
 use futures_util::future::try_join_all;
 use kafka_wire::messages::consumer_protocol::ConsumerProtocolAssignment;
 use kafka_wire::messages::describe_groups::{DescribedGroup, DescribedGroupMember};
 use kafka_wire::messages::offset_commit::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
+use kafka_wire::messages::offset_delete::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
 use kafka_wire::messages::offset_fetch::OffsetFetchRequestGroup;
 use kafka_wire::messages::{
     ConsumerGroupDescribeRequest, DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest,
-    ListGroupsRequest, OffsetCommitRequest, OffsetFetchRequest, consumer_group_describe,
+    ListGroupsRequest, OffsetCommitRequest, OffsetDeleteRequest, OffsetFetchRequest, consumer_group_describe,
 };
 use kafka_wire::{Bytes, Decoder, ErrorCode, Message as _};
 use net::Address;
@@ -38,7 +39,7 @@ pub struct ListedGroup {
 /// A group with its members.
 #[derive(Clone, Debug)]
 pub struct Group {
-    /// `classic` or `consumer`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
     /// Such as `Stable` or `Empty`.
     pub state: String,
@@ -59,6 +60,8 @@ pub struct Member {
     pub host: String,
     /// Its assigned partitions.
     pub partitions: Vec<(String, i32)>,
+    /// Its tasks, in a streams group.
+    pub tasks: Option<Tasks>,
 }
 
 /// A committed offset.
@@ -93,9 +96,15 @@ impl Kafka {
     pub async fn group(&self, name: &str) -> Result<Group, Error> {
         self.with_retries(|| async {
             let coordinator = self.coordinator(name).await?;
-            match self.consumer_group(&coordinator, name).await? {
-                Some(group) => Ok(group),
-                None => self.classic_group(&coordinator, name).await,
+            if let Some(group) = self.consumer_group(&coordinator, name).await? {
+                return Ok(group);
+            }
+            match self.classic_group(&coordinator, name).await {
+                Err(error) if error.is_missing() => match self.share_group(&coordinator, name).await? {
+                    Some(group) => Ok(group),
+                    None => self.streams_group(&coordinator, name).await?.ok_or(error),
+                },
+                result => result,
             }
         })
         .await
@@ -108,11 +117,7 @@ impl Kafka {
         }
         let request = ConsumerGroupDescribeRequest { group_ids: vec![name.into()], ..Default::default() };
         let group = only(self.call(coordinator, &request).await?.groups, name)?;
-        match group.error_code {
-            ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::UNSUPPORTED_VERSION => return Ok(None),
-            code => check_group(code, name)?,
-        }
-        Ok(Some(consumer_group_of(group)))
+        Ok(is_described(group.error_code, name)?.then(|| consumer_group_of(group)))
     }
 
     async fn classic_group(&self, coordinator: &Address, name: &str) -> Result<Group, Error> {
@@ -153,6 +158,26 @@ impl Kafka {
     pub async fn delete_group(&self, group: &str) -> Result<(), Error> {
         self.with_retries(|| async { self.at(self.coordinator(group).await?).delete_group(group).await })
             .await
+    }
+
+    /// Deletes a group's committed offsets in partitions of a topic.
+    ///
+    /// # Errors
+    /// There is no such group, or a member subscribes to the topic.
+    pub async fn delete_offsets(&self, group: &str, topic: &str, partitions: &[i32]) -> Result<(), Error> {
+        let partitions =
+            partitions.iter().map(|&partition_index| OffsetDeleteRequestPartition { partition_index });
+        let topics = vec![OffsetDeleteRequestTopic { name: topic.into(), partitions: partitions.collect() }];
+        let request = OffsetDeleteRequest { group_id: group.into(), topics };
+        self.with_retries(|| async {
+            let response = self.call(&self.coordinator(group).await?, &request).await?;
+            check_group(response.error_code, group)?;
+            only(response.topics, topic)?
+                .partitions
+                .iter()
+                .try_for_each(|it| check_group(it.error_code, group))
+        })
+        .await
     }
 
     /// The address of a group's coordinator. The lookup is not retried.
@@ -315,6 +340,7 @@ fn consumer_group_of(group: consumer_group_describe::DescribedGroup) -> Group {
     let members = group.members.into_iter().map(|member| {
         let topics = member.assignment.topic_partitions.iter();
         Member {
+            tasks: None,
             partitions: topics.flat_map(|it| each_of(&it.topic_name, &it.partitions)).collect(),
             id: member.member_id.into(),
             client: member.client_id.into(),
@@ -328,6 +354,7 @@ fn consumer_group_of(group: consumer_group_describe::DescribedGroup) -> Group {
 fn classic_group_of(group: DescribedGroup) -> Group {
     let are_consumers = group.protocol_type == "consumer";
     let member = |member: DescribedGroupMember| Member {
+        tasks: None,
         id: member.member_id.into(),
         client: member.client_id.into(),
         host: member.client_host.trim_start_matches('/').to_owned(),
@@ -341,7 +368,15 @@ fn classic_group_of(group: DescribedGroup) -> Group {
     }
 }
 
-fn check_group(code: ErrorCode, group: &str) -> Result<(), Error> {
+/// Whether a request for one type of group has found a group of that type.
+pub(super) fn is_described(code: ErrorCode, group: &str) -> Result<bool, Error> {
+    match code {
+        ErrorCode::GROUP_ID_NOT_FOUND | ErrorCode::UNSUPPORTED_VERSION => Ok(false),
+        code => check_group(code, group).map(|()| true),
+    }
+}
+
+pub(super) fn check_group(code: ErrorCode, group: &str) -> Result<(), Error> {
     match code {
         ErrorCode::GROUP_ID_NOT_FOUND => Err(Error::Missing(format!("group {group}"))),
         code => check(code, None, format_args!("group {group}")),
@@ -355,6 +390,6 @@ pub(super) fn assigned(assignment: &Bytes) -> Vec<(String, i32)> {
     topics.iter().flat_map(|it| each_of(&it.topic, &it.partitions)).collect()
 }
 
-fn each_of(topic: &str, partitions: &[i32]) -> impl Iterator<Item = (String, i32)> {
+pub(super) fn each_of(topic: &str, partitions: &[i32]) -> impl Iterator<Item = (String, i32)> {
     partitions.iter().map(|index| (topic.to_owned(), *index))
 }

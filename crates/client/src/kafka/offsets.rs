@@ -1,9 +1,10 @@
-//! Looks up the start and end offsets of partitions, and offsets by time.
-use super::{Kafka, check, list_offsets};
+//! Looks up the start and end offsets of partitions, and offsets by time. Advances start offsets.
+use super::{Kafka, check, list_offsets, only};
 use crate::Error;
 use futures_util::future::try_join_all;
 use kafka_wire::ErrorCode;
-use kafka_wire::messages::ListOffsetsRequest;
+use kafka_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
+use kafka_wire::messages::{DeleteRecordsRequest, ListOffsetsRequest};
 use net::Address;
 use std::collections::BTreeMap;
 
@@ -52,6 +53,24 @@ impl Kafka {
                 Ok(offsets)
             }
         }
+    }
+
+    /// Deletes the records of a partition before an offset, and returns the new start offset.
+    ///
+    /// # Errors
+    /// The partition has no leader, or the leader rejects the request.
+    pub async fn delete_records(&self, topic: &str, partition: i32, offset: i64) -> Result<i64, Error> {
+        let partitions = vec![DeleteRecordsPartition { partition_index: partition, offset }];
+        let topics = vec![DeleteRecordsTopic { name: topic.into(), partitions }];
+        let request = DeleteRecordsRequest { topics, timeout_ms: self.timeout_ms() };
+        self.with_retries(|| async {
+            let cluster = self.fetch_metadata(Some(&[topic]), false).await?;
+            let response = self.call(cluster.leader(topic, partition)?, &request).await?;
+            let result = only(only(response.topics, topic)?.partitions, topic)?;
+            check(result.error_code, None, format_args!("partition {topic}-{partition}"))?;
+            Ok(result.low_watermark)
+        })
+        .await
     }
 
     async fn query_leaders(

@@ -7,7 +7,8 @@ use kafka_wire::messages::describe_quorum::{
     DescribeQuorumRequestPartitionData, DescribeQuorumRequestTopicData, ReplicaState,
 };
 use kafka_wire::messages::{
-    AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, UnregisterBrokerRequest,
+    AddRaftVoterRequest, DescribeQuorumRequest, DescribeQuorumResponse, RemoveRaftVoterRequest,
+    UnregisterBrokerRequest,
 };
 use net::Address;
 
@@ -41,6 +42,8 @@ pub struct Replica {
     pub lag: Option<i64>,
     /// The Unix time of its last fetch in milliseconds, if the leader knows it.
     pub last_fetch_ms: Option<i64>,
+    /// The age of that fetch in milliseconds.
+    pub fetched_ms_ago: Option<i64>,
     /// How many milliseconds ago it last had the leader's whole log; none if it never had in this epoch.
     pub caught_up_ms_ago: Option<i64>,
 }
@@ -123,7 +126,14 @@ impl BrokerClient<'_> {
         let partitions = vec![DescribeQuorumRequestPartitionData { partition_index: 0 }];
         let topics = vec![DescribeQuorumRequestTopicData { topic_name: METADATA_TOPIC.into(), partitions }];
         let request = DescribeQuorumRequest { topics };
-        let response = self.call(&request).await?;
+        self.call(&request).await?.try_into()
+    }
+}
+
+impl TryFrom<DescribeQuorumResponse> for Quorum {
+    type Error = Error;
+
+    fn try_from(response: DescribeQuorumResponse) -> Result<Quorum, Error> {
         check(response.error_code, response.error_message.as_ref(), SUBJECT)?;
         let log = only(only(response.topics, SUBJECT)?.partitions, SUBJECT)?;
         check(log.error_code, log.error_message.as_ref(), SUBJECT)?;
@@ -134,6 +144,8 @@ impl BrokerClient<'_> {
             directory: state.replica_directory_id,
             is_voter,
             last_fetch_ms: (state.last_fetch_timestamp >= 0).then_some(state.last_fetch_timestamp),
+            fetched_ms_ago: (state.last_fetch_timestamp >= 0)
+                .then(|| now.saturating_sub(state.last_fetch_timestamp)),
             lag: (state.log_end_offset >= 0)
                 .then(|| log.high_watermark.saturating_sub(state.log_end_offset).max(0)),
             caught_up_ms_ago: (state.last_caught_up_timestamp >= 0)

@@ -44,6 +44,11 @@ impl Sizes {
         self.0.values().any(|size| size.remote_bytes.is_some())
     }
 
+    /// Whether the uploads of any partition are stalled.
+    pub fn has_stalled(&self) -> bool {
+        self.0.values().any(|size| size.is_stalled)
+    }
+
     /// The size of a partition, if it was reported.
     pub fn get(&self, topic: &str, partition: i32) -> Option<Size> {
         self.0.get(&(topic.to_owned(), partition)).copied()

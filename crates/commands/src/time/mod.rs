@@ -23,12 +23,17 @@ pub(crate) fn format(ms: i64) -> String {
 
 /// An age such as `42s ago` or `3h 5m ago`.
 pub(crate) fn format_age(ms: i64) -> String {
+    format!("{} ago", format_duration(ms))
+}
+
+/// A duration in its two largest units, such as `42s` or `3h 5m`.
+pub(crate) fn format_duration(ms: i64) -> String {
     let ms = ms.max(0);
     match (ms / DAY_MS, ms % DAY_MS / HOUR_MS, ms % HOUR_MS / MINUTE_MS, ms % MINUTE_MS / 1000) {
-        (0, 0, 0, seconds) => format!("{seconds}s ago"),
-        (0, 0, minutes, seconds) => format!("{minutes}m {seconds}s ago"),
-        (0, hours, minutes, _) => format!("{hours}h {minutes}m ago"),
-        (days, hours, ..) => format!("{days}d {hours}h ago"),
+        (0, 0, 0, seconds) => format!("{seconds}s"),
+        (0, 0, minutes, seconds) => format!("{minutes}m {seconds}s"),
+        (0, hours, minutes, _) => format!("{hours}h {minutes}m"),
+        (days, hours, ..) => format!("{days}d {hours}h"),
     }
 }
 

@@ -10,6 +10,7 @@ use crate::order::forwards::Matched;
 use crate::order::sequencer::{Sequencer, Waiting, Work, results_of};
 use crate::state::{Outcome, Recipients, Refusal, State, Writing, complete};
 use std::ops::Range;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// How many transactions are applied before the tree lock is released for readers.
 const APPLIED_AT_ONCE_MAX: usize = 256;
@@ -52,6 +53,7 @@ impl Order {
                 Work::Txn(txn, plan) => {
                     room -= 1;
                     writing.apply(&txn, true)?;
+                    self.sample_propagation(txn.time_ms);
                     if let Some(done) = done {
                         let results = results_of(&plan, &txn, writing.stats());
                         done(Outcome { zxid: txn.zxid, result: Ok(results) }, &writing.view());
@@ -181,6 +183,18 @@ impl Order {
         Ok(true)
     }
 
+    /// Measures the first transaction of each millisecond, so that the others cost one comparison. A replay at startup is not measured.
+    fn sample_propagation(&self, time_ms: i64) {
+        if self.measures.sampled_time_ms.load(Relaxed) != time_ms {
+            self.measures.sampled_time_ms.store(time_ms, Relaxed);
+            if self.service().is_on() {
+                self.measures
+                    .propagation_ms
+                    .add(self.clock.wall_ms().saturating_sub(time_ms).try_into().unwrap_or(0));
+            }
+        }
+    }
+
     /// Applies one transaction from the log, and completes its request if this node forwarded it.
     fn apply_entry(
         &self,
@@ -205,6 +219,7 @@ impl Order {
             waiting = Some((done, plan));
         }
         writing.apply(txn, is_observed || waiting.is_some()).map_err(Halt::Failed)?;
+        self.sample_propagation(txn.time_ms);
         writing.note_acls_logged(*acls_logged);
         if let Some((done, plan)) = waiting {
             let result = plan.map(|plan| results_of(&plan, txn, writing.stats()));

@@ -1,7 +1,10 @@
-//! DescribeCluster: the brokers (KIP-700, KIP-1073) or voters (KIP-919), and for `zoolog status` the cluster level and the version of each member.
+//! DescribeCluster: the brokers (KIP-700, KIP-1073) or voters (KIP-919), and for `zoolog status` the cluster level and the
+//! version and state of each member.
 use super::{Call, nodes, operations};
 use crate::quorum::bootstrap::{CONTROLLERS, describe_controllers};
-use controller::ClusterView;
+use crate::survey;
+use bytes::Bytes;
+use controller::{ClusterView, layout};
 use kafka_wire::messages::describe_cluster::{DescribeClusterBroker, DescribeClusterNodeLevel};
 use kafka_wire::messages::{DescribeClusterRequest, DescribeClusterResponse};
 use kafka_wire::{ErrorCode, Str};
@@ -40,12 +43,14 @@ pub(super) async fn handle(call: &Call<'_>, request: DescribeClusterRequest) -> 
             );
         }
     }
+    let health_json = if request.include_health { Box::pin(survey_json(call)).await } else { Bytes::new() };
     let view = call.view();
     let brokers = nodes::all(&view, &call.peer.listener);
     let fenced = if request.include_fenced_brokers { fenced_brokers(call, &view).await } else { Vec::new() };
     let controller = view.controller.filter(|id| brokers.iter().any(|broker| broker.id == *id));
     DescribeClusterResponse {
         cluster_id: Str::from(&*view.cluster_id),
+        health_json,
         controller_id: controller.unwrap_or(-1),
         brokers: brokers
             .into_iter()
@@ -108,6 +113,17 @@ fn levels(call: &Call<'_>) -> DescribeClusterResponse {
         configured_voters: voters.map(|voter| voter.id).collect(),
         ..Default::default()
     }
+}
+
+/// Without DESCRIBE on the cluster, the survey has only what `/readyz` shows, and the leader.
+async fn survey_json(call: &Call<'_>) -> Bytes {
+    let (frontend, ensemble) = (call.frontend, &call.frontend.ensemble);
+    if !call.permissions().without_denial_log().on_cluster(AclOperation::Describe) {
+        return layout::encode(&survey::local(ensemble));
+    }
+    let mut survey = survey::probe(ensemble, frontend.peers.as_ref(), Some(&frontend.node)).await;
+    survey.under_min_isr = survey::metadata(&call.view(), &ensemble.voter_ids()).partitions.under_min_isr;
+    layout::encode(&survey)
 }
 
 fn refused(error_code: ErrorCode, reason: String) -> DescribeClusterResponse {

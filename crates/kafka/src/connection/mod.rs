@@ -308,10 +308,12 @@ impl Connection {
         let acceptor = self.acceptor.clone();
         let frontend = match acceptor.frontend() {
             Some(frontend) => frontend,
-            None if acceptor.has_no_broker.load(Relaxed) => {
+            None if quorum::bootstrap::needs_no_broker(&acceptor, &inbound) => {
                 let header = &inbound.header;
-                let Some(pieces) = quorum::bootstrap::respond_without_broker(&acceptor, &self.peer, &inbound)
-                    .map(|it| it.to_pieces(header.version, header.correlation_id))
+                let Some(pieces) =
+                    Box::pin(quorum::bootstrap::respond_without_broker(&acceptor, &self.peer, &inbound))
+                        .await
+                        .map(|it| it.to_pieces(header.version, header.correlation_id))
                 else {
                     return Ok(false);
                 };

@@ -2,11 +2,13 @@
 use crate::acceptor::Acceptor;
 use crate::api::{self, Inbound};
 use crate::exchange::Peer;
+use crate::survey;
 use controller::layout::{self, CLUSTER_ID, ClusterId};
 use ensemble::Ensemble;
 use kafka_wire::messages::DescribeClusterResponse;
 use kafka_wire::messages::describe_cluster::DescribeClusterBroker;
 use kafka_wire::{ApiKey, ErrorCode, Request, Response, Str};
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The endpoint type of controllers in DescribeCluster.
 pub(crate) const CONTROLLERS: i8 = 2;
@@ -36,8 +38,14 @@ fn cluster_id(ensemble: &Ensemble) -> Option<String> {
     })
 }
 
-/// The response of a node without a broker, if the request is one that a tool sends before those about the quorum.
-pub(crate) fn respond_without_broker(
+/// Whether a request is handled although the broker is not running, instead of waiting for it.
+pub(crate) fn needs_no_broker(acceptor: &Acceptor, inbound: &Inbound) -> bool {
+    acceptor.has_no_broker.load(Relaxed)
+        || inbound.header.client_id.as_deref() == Some(client::kafka::SURVEY_CLIENT_ID)
+}
+
+/// The response of a node without a running broker to a health survey, or to what a tool sends before its requests about the quorum.
+pub(crate) async fn respond_without_broker(
     acceptor: &Acceptor,
     peer: &Peer,
     inbound: &Inbound,
@@ -47,6 +55,16 @@ pub(crate) fn respond_without_broker(
         Request::DescribeCluster(request) if request.endpoint_type == CONTROLLERS => {
             let is_authorized = acceptor.refusal(peer, ApiKey::DescribeQuorum).is_none();
             Some(describe_controllers(&acceptor.ensemble, is_authorized).into())
+        }
+        Request::DescribeCluster(request) if request.include_health => {
+            let mut survey = match acceptor.refusal(peer, ApiKey::DescribeQuorum) {
+                None => survey::probe(&acceptor.ensemble, acceptor.peers.as_ref(), None).await,
+                Some(_) => survey::local(&acceptor.ensemble),
+            };
+            survey.readiness.lacks_broker = !acceptor.has_no_broker.load(Relaxed);
+            Some(
+                DescribeClusterResponse { health_json: layout::encode(&survey), ..Default::default() }.into(),
+            )
         }
         _ => None,
     }

@@ -73,6 +73,10 @@ fn put_measures(text: &mut String, measures: &Metrics) {
     put_line(text, "snap_count", measures.caught_up_by_snapshot.count());
     put_line(text, "looking_count", measures.searches.count());
     put_line(text, "revalidate_count", measures.revalidations.count());
+    put_line(text, "unrecoverable_error_count", measures.fatal_errors.count());
+    put_line(text, "digest_mismatches_count", measures.logs_set_aside.count());
+    put_histogram(text, "propagation_latency", &measures.propagation_ms);
+    put_tally(text, "dbinittime", measures.load_ms.tally());
     put_tally(text, "election_time", measures.election_ms.tally());
     put_tally(text, "fsynctime", measures.flush_ms.tally());
     put_tally(text, "snapshottime", measures.snapshot_ms.tally());

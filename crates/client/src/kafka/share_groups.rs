@@ -1,0 +1,128 @@
+//! Share group administration: members and start offsets (KIP-932).
+use super::groups::{check_group, each_of, is_described};
+use super::{Group, Kafka, Member, check, only};
+use crate::Error;
+use kafka_wire::messages::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
+};
+use kafka_wire::messages::delete_share_group_offsets::DeleteShareGroupOffsetsRequestTopic;
+use kafka_wire::messages::describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup;
+use kafka_wire::messages::{
+    AlterShareGroupOffsetsRequest, DeleteShareGroupOffsetsRequest, DescribeShareGroupOffsetsRequest,
+    ShareGroupDescribeRequest,
+};
+use net::Address;
+use std::collections::BTreeMap;
+
+/// The progress of a share group in a partition.
+#[derive(Clone, Copy, Debug)]
+pub struct ShareOffset {
+    /// The offset before which all records are complete; `None` before the first fetch.
+    pub start: Option<i64>,
+    /// The number of incomplete records, if the server reports it.
+    pub lag: Option<i64>,
+}
+
+impl Kafka {
+    pub(super) async fn share_group(
+        &self,
+        coordinator: &Address,
+        name: &str,
+    ) -> Result<Option<Group>, Error> {
+        if !self.offers::<ShareGroupDescribeRequest>(coordinator).await? {
+            return Ok(None);
+        }
+        let request = ShareGroupDescribeRequest { group_ids: vec![name.into()], ..Default::default() };
+        let group = only(self.call(coordinator, &request).await?.groups, name)?;
+        let members = group.members.iter().map(|member| Member {
+            id: member.member_id.to_string(),
+            client: member.client_id.to_string(),
+            host: member.client_host.trim_start_matches('/').to_owned(),
+            partitions: (member.assignment.topic_partitions.iter())
+                .flat_map(|it| each_of(&it.topic_name, &it.partitions))
+                .collect(),
+            tasks: None,
+        });
+        let (state, assignor) = (group.group_state.to_string(), group.assignor_name.to_string());
+        Ok(is_described(group.error_code, name)?.then(|| Group {
+            kind: "share",
+            state,
+            assignor,
+            members: members.collect(),
+        }))
+    }
+
+    /// A share group's progress, by topic and partition.
+    ///
+    /// # Errors
+    /// Its coordinator does not respond, or returns an error.
+    pub async fn share_offsets(&self, group: &str) -> Result<BTreeMap<(String, i32), ShareOffset>, Error> {
+        let groups = vec![DescribeShareGroupOffsetsRequestGroup { group_id: group.into(), topics: None }];
+        let request = DescribeShareGroupOffsetsRequest { groups };
+        self.with_retries(|| async {
+            let found = only(self.call(&self.coordinator(group).await?, &request).await?.groups, group)?;
+            check_group(found.error_code, group)?;
+            let (mut all, known) = (BTreeMap::new(), |value: i64| (value >= 0).then_some(value));
+            for topic in &found.topics {
+                for it in &topic.partitions {
+                    let key = (topic.topic_name.to_string(), it.partition_index);
+                    check(
+                        it.error_code,
+                        it.error_message.as_ref(),
+                        format_args!("partition {}-{}", key.0, key.1),
+                    )?;
+                    all.insert(key, ShareOffset { start: known(it.start_offset), lag: known(it.lag) });
+                }
+            }
+            Ok(all)
+        })
+        .await
+    }
+
+    /// Sets the start offsets of a share group without members.
+    ///
+    /// # Errors
+    /// It has members, or its coordinator does not respond.
+    pub async fn set_share_offsets(
+        &self,
+        group: &str,
+        offsets: &BTreeMap<(String, i32), i64>,
+    ) -> Result<(), Error> {
+        let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        for ((topic, index), offset) in offsets {
+            let partition =
+                AlterShareGroupOffsetsRequestPartition { partition_index: *index, start_offset: *offset };
+            topics.entry(topic).or_default().push(partition);
+        }
+        let topics = topics.into_iter().map(|(name, partitions)| AlterShareGroupOffsetsRequestTopic {
+            topic_name: name.into(),
+            partitions,
+        });
+        let request = AlterShareGroupOffsetsRequest { group_id: group.into(), topics: topics.collect() };
+        self.with_retries(|| async {
+            let response = self.call(&self.coordinator(group).await?, &request).await?;
+            check(response.error_code, response.error_message.as_ref(), format_args!("group {group}"))?;
+            let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+            partitions.try_for_each(|it| {
+                check(it.error_code, it.error_message.as_ref(), format_args!("group {group}"))
+            })
+        })
+        .await
+    }
+
+    /// Deletes the delivery state of a share group without members in one topic.
+    ///
+    /// # Errors
+    /// It has members, or its coordinator does not respond.
+    pub async fn delete_share_offsets(&self, group: &str, topic: &str) -> Result<(), Error> {
+        let topics = vec![DeleteShareGroupOffsetsRequestTopic { topic_name: topic.into() }];
+        let request = DeleteShareGroupOffsetsRequest { group_id: group.into(), topics };
+        self.with_retries(|| async {
+            let response = self.call(&self.coordinator(group).await?, &request).await?;
+            check_group(response.error_code, group)?;
+            let result = only(response.responses, topic)?;
+            check(result.error_code, result.error_message.as_ref(), format_args!("topic {topic}"))
+        })
+        .await
+    }
+}

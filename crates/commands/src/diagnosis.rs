@@ -1,0 +1,64 @@
+//! Lets the commands that show a cluster's state name a lost quorum or a failed node first. Their results would otherwise be
+//! stale or incomplete without an explanation.
+use crate::failure::Failure;
+use crate::output::{note, warn};
+use crate::target::Context;
+use client::kafka::Kafka;
+use futures_util::future::join_all;
+use health::{Facts, Finding, Severity, Survey, cause};
+use std::time::Duration;
+
+/// The default request timeout while voters are missing for a quorum, when retries are unlikely to help.
+const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) fn print(finding: &Finding) {
+    match finding.severity {
+        Severity::Notice => warn(finding),
+        Severity::Error | Severity::Warning => note(&finding.to_string()),
+    }
+}
+
+/// Prints the cause if the cluster has lost its quorum or a node. Returns the client for the command, and the facts.
+pub(crate) async fn announce(context: &mut Context) -> Result<(Kafka, Facts), Failure> {
+    let mut kafka = context.kafka()?;
+    let survey = match kafka.clone().with_timeout(crate::status::TIMEOUT).survey().await {
+        // The command has its own retries and timeout.
+        Err(error) if error.is_retriable() => None,
+        survey => survey?,
+    };
+    let facts = Facts { survey, ..Facts::default() };
+    facts.diagnose().iter().take(1).filter(|it| it.cause != cause::VOTER_MISSING).for_each(warn);
+    // A cluster that is starting is worth waiting for.
+    if let Some(survey) = facts.survey.as_ref().filter(|it| !it.is_current() && !it.readiness.lacks_broker) {
+        warn(format!("the metadata of node {} may be out of date", survey.node));
+        let missing = survey.voters().filter(|it| facts.is_unavailable(it.id)).count();
+        if context.target.timeout.is_none() && missing * 2 >= survey.voters().count().max(1) {
+            kafka = kafka.with_timeout(NO_QUORUM_TIMEOUT);
+        }
+    }
+    Ok((kafka, facts))
+}
+
+/// The client for a command. If the command only shows state, a failure of the cluster is announced first.
+pub(crate) async fn client(context: &mut Context, shows_state: bool) -> Result<Kafka, Failure> {
+    if shows_state { Ok(announce(context).await?.0) } else { context.kafka() }
+}
+
+/// Prints why uploads to tiered storage are stalled.
+pub(crate) async fn announce_stalled_uploads(kafka: &Kafka, cluster: &client::kafka::Cluster) {
+    let reports =
+        cluster.brokers.iter().map(async |it| (it.id, kafka.at(it.address.clone()).node_report().await));
+    let mut facts = Facts::default();
+    facts.reports.extend(join_all(reports).await);
+    let is_relevant = |it: &&Finding| it.cause.starts_with("bucket_") || it.cause == cause::UPLOADS_STALLED;
+    facts.diagnose().iter().filter(is_relevant).take(1).for_each(warn);
+}
+
+/// A member's role in JSON and in piped output.
+pub(crate) fn role(survey: &Survey, id: i32) -> Option<&'static str> {
+    Some(match survey.member(id)?.is_voter {
+        true if survey.has_quorum() && survey.leader == Some(id) => "leader",
+        true => "voter",
+        false => "observer",
+    })
+}

@@ -1,0 +1,102 @@
+//! Diagnoses of facts that are hard to produce with real processes.
+use crate::NodeState::{Disconnected, Down, Unresponsive, Up};
+use crate::*;
+
+/// Node 1's view of three voters, with one partition on all of them.
+fn cluster(leader: Option<i32>, states: [NodeState; 3], brokers: &[i32]) -> Facts {
+    let members = (1..).zip(states).map(|(id, state)| Member {
+        id,
+        is_voter: true,
+        state: Some(state),
+        is_fenced: !brokers.contains(&id),
+        ..Member::default()
+    });
+    let mut partitions = Partitions::default();
+    partitions.add(
+        "t",
+        0,
+        Replication { leader: brokers[0], replicas: &[1, 2, 3], isr: brokers, min_isr: 2 },
+    );
+    Facts {
+        survey: Some(Survey { node: 1, leader, members: members.collect(), ..Survey::default() }),
+        metadata: Some(Metadata { brokers: brokers.to_vec(), has_controller: true, partitions }),
+        ..Facts::default()
+    }
+}
+
+fn causes(facts: &Facts) -> Vec<String> {
+    facts
+        .diagnose()
+        .into_iter()
+        .map(|it| it.cause + &it.node.map_or(String::new(), |id| format!(" {id}")))
+        .collect()
+}
+
+#[test]
+fn without_a_quorum_stale_metadata_does_not_blame_the_surviving_node() {
+    // The second leader has not noticed the loss yet.
+    for leader in [None, Some(1)] {
+        let facts = cluster(leader, [Up, Down, Down], &[2]);
+        assert_eq!(causes(&facts), ["no_quorum", "node_down 2", "node_down 3"]);
+        assert_eq!(
+            facts.diagnose()[0].to_string(),
+            "no quorum: node 1 reaches 1 of 3 voters, and a leader needs 2; leave node 1 running, and start nodes 2, 3"
+        );
+    }
+}
+
+#[test]
+fn a_failed_node_precedes_its_effects() {
+    assert_eq!(causes(&cluster(Some(1), [Up; 3], &[1, 2, 3])), [""; 0]);
+    for (state, cause) in [
+        (Down, "node_down 3"),
+        (Unresponsive, "node_unresponsive 3"),
+        (Disconnected, "node_disconnected 3"),
+        (Up, "broker_fenced 3"),
+    ] {
+        assert_eq!(
+            causes(&cluster(Some(1), [Up, Up, state], &[1, 2])),
+            [cause, "partitions_under_replicated"]
+        );
+    }
+}
+
+#[test]
+fn a_server_without_a_survey_is_diagnosed_from_its_metadata() {
+    let facts = Facts { survey: None, ..cluster(Some(1), [Up; 3], &[1, 2]) };
+    assert_eq!(causes(&facts), ["node_down 3", "partitions_under_replicated"]);
+}
+
+#[test]
+fn zookeeper_servers_alone_reveal_a_lost_quorum() {
+    let of = |states: [ServerState; 2]| {
+        let servers = states.map(|state| Server { address: "host:2181".to_owned(), state }).into();
+        causes(&Facts { servers, ..Facts::default() })
+    };
+    let failed = || ServerState::Failed("connection refused".to_owned());
+    assert_eq!(of([failed(), ServerState::NoLeader]), ["no_quorum", "unreachable"]);
+    assert_eq!(of([ServerState::Serving, ServerState::NoLeader]), ["node_disconnected"]);
+    assert_eq!(of([failed(), failed()]), ["unreachable"; 2]);
+}
+
+#[test]
+fn an_unused_observer_and_low_space_leave_the_cluster_healthy() {
+    let mut facts = cluster(Some(1), [Up; 3], &[1, 2, 3]);
+    facts.survey.as_mut().unwrap().members.push(Member { id: 4, is_fenced: true, ..Member::default() });
+    let disk = Disk { size_bytes: 100, free_bytes: 12, reserved_bytes: 5, ..Disk::default() };
+    facts.reports.entry(1).or_default().disks.push(disk);
+    assert_eq!(causes(&facts), ["node_down 4", "disk_space_low 1"]);
+    assert!(is_healthy(&facts.diagnose()));
+}
+
+#[test]
+fn the_messages_of_one_kind_are_limited() {
+    let problem = |kind: &str, message| NodeProblem { kind: kind.to_owned(), subject: None, message };
+    let mut facts = Facts::default();
+    let disks = (0..7).map(|n| problem("disk", Some(n.to_string())));
+    facts.reports.entry(2).or_default().problems =
+        [problem("clock", None)].into_iter().chain(disks).collect();
+    let lines: Vec<_> = facts.diagnose().into_iter().map(|it| it.summary).collect();
+    assert_eq!(lines[..3], ["node 2 reports the problem clock", "node 2: 0", "node 2: 1"]);
+    assert_eq!(lines[6..], ["node 2: 2 more of the kind disk"]);
+}
