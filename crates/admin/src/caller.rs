@@ -26,7 +26,7 @@ pub(crate) struct Caller {
     pub(crate) is_local: bool,
 }
 
-/// The identities established by a user name and password.
+/// The identities established by a password or by single sign-on.
 #[derive(Clone, Debug)]
 pub(crate) struct Login {
     pub(crate) name: String,
@@ -35,7 +35,7 @@ pub(crate) struct Login {
 }
 
 impl Login {
-    /// Whether a protocol front end verified the password.
+    /// Whether the user is authenticated for at least one protocol front end.
     pub(crate) fn is_known(&self) -> bool {
         self.kafka.is_some() || self.zookeeper.is_known()
     }
@@ -118,6 +118,19 @@ impl Caller {
             tokio::time::sleep(REFUSAL_DELAY).await;
         }
         Some(login)
+    }
+
+    /// The login of a user whom the identity provider has authenticated.
+    pub(crate) fn log_in_verified(self, sources: &Sources, name: String) -> Login {
+        let kafka = sources
+            .internal_connector
+            .as_ref()
+            .and_then(|it| it.verified_user(&name, |address| self.reaches(address)));
+        let zookeeper =
+            sources.zookeeper.as_ref().and_then(|it| it.internal_connector().verified_user(&name));
+        let mut zookeeper = zookeeper.unwrap_or_default();
+        kafka.iter().for_each(|credentials| zookeeper.add(credentials.subject()));
+        Login { name, kafka, zookeeper }
     }
 
     /// Whether `/metrics` may include the names of topics, groups and znodes.

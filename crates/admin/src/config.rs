@@ -1,5 +1,7 @@
 //! The settings of one HTTP port.
 use crate::http::Https;
+use security::Secret;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// The settings of the admin server.
@@ -21,6 +23,8 @@ pub struct AdminConfig {
     pub has_console: bool,
     /// `admin.console.hosts`
     pub console_hosts: Vec<String>,
+    /// Single sign-on for the console, if it is enabled.
+    pub oidc: Option<OidcConfig>,
     /// `admin.snapshot.enabled`
     pub has_snapshot: bool,
     /// `admin.restore.enabled`
@@ -31,8 +35,31 @@ pub struct AdminConfig {
     pub is_for_metrics: bool,
     /// Whether this is one of `schema.registry.listeners`, which serves nothing else.
     pub is_schema_registry: bool,
-    /// `audit.enable`: whether the changes that a listener of the schema registry receives are logged.
+    /// `audit.enable`: whether changes to the schema registry are logged.
     pub audits: bool,
+}
+
+/// The `admin.console.oidc.*` settings.
+#[derive(Clone, Debug)]
+pub struct OidcConfig {
+    /// The provider's issuer URL.
+    pub issuer: String,
+    /// The console's ID at the provider.
+    pub client_id: String,
+    /// `None` for a public client.
+    pub client_secret: Option<Secret>,
+    /// The requested scopes. `openid` is always added.
+    pub scopes: Vec<String>,
+    /// The claim with the user name.
+    pub username_claim: String,
+    /// The prefix of all user names.
+    pub username_prefix: String,
+    /// The claim with the user's groups.
+    pub groups_claim: String,
+    /// If empty, all users of the provider may log in.
+    pub allowed_groups: Vec<String>,
+    /// `None` for the system's CAs.
+    pub trust_store: Option<PathBuf>,
 }
 
 impl AdminConfig {
@@ -60,6 +87,7 @@ impl Default for AdminConfig {
             https: None,
             has_console: true,
             console_hosts: Vec::new(),
+            oidc: None,
             has_snapshot: true,
             has_restore: true,
             backup_interval_ms: 300_000,

@@ -3,7 +3,7 @@
 //! Each layer imports only those before it:
 //!
 //! 1. `http`, the server core, which knows no route.
-//! 2. `config`, `state` and `caller`: the settings, the shared state and the client's identity.
+//! 2. `config`, `oidc`, `state` and `caller`: the settings, the identity provider, the shared state and the client's identity.
 //! 3. `facts`, `rejoin`, `metrics`, `console` (with its browser assets in `web/`) and `backup`: the handlers.
 //! 4. `routes`, which maps paths to handlers, `registry`, which does so for the schema registry's listeners,
 //!    and `service`, which starts and stops the port.
@@ -17,6 +17,7 @@ mod console;
 mod facts;
 mod http;
 mod metrics;
+mod oidc;
 mod registry;
 mod rejoin;
 mod routes;
@@ -24,7 +25,7 @@ mod safe_to_stop;
 mod service;
 mod state;
 
-pub use config::AdminConfig;
+pub use config::{AdminConfig, OidcConfig};
 pub use console::sql::{SQL_IS_MISSING, sql_program};
 pub use http::Https;
 pub use routes::routes;

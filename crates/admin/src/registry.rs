@@ -3,6 +3,7 @@
 //! Invariants: a client has the identity that the console would give it for Kafka. Large request and response bodies share one
 //! memory budget. Requests from web pages are rejected.
 use crate::caller::{self, Caller};
+use crate::config::AdminConfig;
 use crate::http::{self, ConnectionInfo, Response};
 use crate::state::AdminState;
 use base::Mutex;
@@ -73,9 +74,9 @@ impl registry::Client for KafkaClient {
     }
 }
 
-/// The permissions of a client of the console, which changes nothing in the registry.
-pub(crate) fn access(client: Arc<kafka::InternalClient>) -> Access {
-    Access::new(KafkaClient { client, is_audited: false })
+/// The permissions of a client of the registry or the console.
+pub(crate) fn access(client: Arc<kafka::InternalClient>, config: &AdminConfig) -> Access {
+    Access::new(KafkaClient { client, is_audited: config.audits })
 }
 
 impl RegistryRouter {
@@ -211,6 +212,6 @@ impl RegistryRouter {
             None => None,
         };
         let client = caller.admit(&self.state.sources, login.as_ref()).kafka.ok_or_else(denied)?;
-        Ok(Access::new(KafkaClient { client, is_audited: self.state.config.audits }))
+        Ok(access(client, &self.state.config))
     }
 }

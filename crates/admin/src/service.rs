@@ -1,6 +1,7 @@
 //! Starts and stops the admin port: an HTTP server with the routes of this crate.
 use crate::config::AdminConfig;
 use crate::http::{Limits, Listener};
+use crate::oidc::Provider;
 use crate::registry::RegistryRouter;
 use crate::routes::Router;
 use crate::state::{AdminState, Sources};
@@ -20,6 +21,7 @@ const REGISTRY_LIMITS: Limits = Limits { total: 2_048, per_address: 1_024 };
 pub struct Port {
     config: AdminConfig,
     listener: Listener,
+    oidc: Option<Provider>,
 }
 
 /// A port that is being served. Dropping it does not close it; [`RunningAdmin::stop`] does.
@@ -37,20 +39,22 @@ pub struct RunningAdmin {
 pub async fn bind(config: &AdminConfig) -> io::Result<Port> {
     let limits = if config.is_schema_registry { REGISTRY_LIMITS } else { ADMIN_LIMITS };
     let listener = Listener::bind(config.host.as_deref(), config.port, config.https.as_ref(), limits).await?;
-    Ok(Port { config: config.clone(), listener })
+    let oidc = config.oidc.clone().map(Provider::new).transpose()?;
+    Ok(Port { config: config.clone(), listener, oidc })
 }
 
 /// Starts to serve a port.
 ///
 /// # Errors
 /// The local address of the socket is unavailable.
-pub fn open(Port { mut config, listener }: Port, sources: Sources) -> io::Result<RunningAdmin> {
+pub fn open(Port { mut config, listener, oidc }: Port, sources: Sources) -> io::Result<RunningAdmin> {
     let address = listener.local_addr()?;
     config.commands_path = format!("/{}", config.commands_path.trim_matches('/'));
     let state = Arc::new(AdminState {
         begun_ms: sources.world.clock.monotonic_ms(),
         sources,
         config,
+        oidc,
         kafka: Mutex::default(),
         passwords: Semaphore::new(1),
     });

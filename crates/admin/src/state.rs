@@ -32,6 +32,7 @@ pub struct Sources {
 pub(crate) struct AdminState {
     pub(crate) sources: Sources,
     pub(crate) config: AdminConfig,
+    pub(crate) oidc: Option<crate::oidc::Provider>,
     /// The node's Kafka side, once it serves.
     pub(crate) kafka: Mutex<Option<kafka::Node>>,
     /// Serializes password checks, so that password guessing cannot use more than one CPU.

@@ -14,6 +14,7 @@ import { schemasPage } from "./schemas.js";
 import { sessionsPage } from "./sessions.js";
 import { securityPage } from "./security.js";
 import { settingsPage } from "./settings.js";
+import { finishSignOn, startSignOn } from "./single-sign-on.js";
 import { sqlPage } from "./sql.js";
 import { topicsPage } from "./topics.js";
 import { button, card, facts, notice, problem } from "./widgets.js";
@@ -76,6 +77,12 @@ function menu(current) {
 const gate = () => h("div.gate", card("Log in", h("p.note", "This node requires authentication."), login()));
 
 function login() {
+  if (!me.has_oidc) return passwordForm();
+  return h("div.stack.sign-on", form([], h("button.primary", "Log in with single sign-on"), startSignOn),
+    h("details", h("summary", "Use a password"), passwordForm()));
+}
+
+function passwordForm() {
   return form([
     field("Name", "name", { required: true, autocomplete: "username", autofocus: true }),
     field("Password", "password", { type: "password", autocomplete: "current-password" }),
@@ -135,4 +142,4 @@ async function begin() {
 document.documentElement.dataset.theme = localStorage.getItem(THEME) ?? "";
 addEventListener("hashchange", route);
 addEventListener("login", begin);
-begin();
+finishSignOn().then((token) => (token ? setToken(token) : begin()), (error) => begin().then(() => details("Login failed", problem(error))));

@@ -33,7 +33,7 @@ export function details(title, ...content) {
 /** A field of a form: an input, or with `lines` a longer text, or with `options` a choice. */
 export function field(label, name, { hint, lines, options, value, ...attributes } = {}) {
   const common = { name, spellcheck: "false", autocomplete: "off", ...attributes };
-  const control = options ? h("select", common, options.map(([value, text]) => h("option", { value }, text)))
+  const control = options ? h("select", common, options.map(([option, text]) => h("option", { value: option, selected: option === value }, text)))
     : lines ? h("textarea", { rows: lines, ...common }, value ?? "") : h("input", { value, ...common });
   return h(attributes.type === "checkbox" ? "label.check" : "label.field", h("span", label), control, hint && h("small", hint));
 }

@@ -1,12 +1,15 @@
-// The subjects of the schema registry, and the differences between their versions.
-import { call } from "./api.js";
+// The subjects of the schema registry: their versions and differences, registration, and compatibility levels.
+import { call, me } from "./api.js";
+import { field, formDialog } from "./dialogs.js";
 import { h, link } from "./dom.js";
-import { badge, card, crumb, empty, facts, header, live, opening, paged, select, table } from "./widgets.js";
+import { action, badge, card, creation, crumb, empty, facts, header, live, opening, paged, select, table } from "./widgets.js";
 
 /** The largest table of a line comparison. A larger change is shown as one removal and one addition. */
 const CELLS_MAX = 4_000_000;
 const LINES_MAX = 20_000;
 const INDENT_MAX = 40;
+const TYPES = [["AVRO", "Avro"], ["PROTOBUF", "Protobuf"], ["JSON", "JSON Schema"]];
+const LEVELS = ["BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE", "NONE"].map((it) => [it, it]);
 
 export const schemasPage = (signal, query) => (query.name ? one(signal, query) : all(signal));
 
@@ -18,17 +21,29 @@ function all(signal) {
     ["ID", (row) => row.id, "number"],
   ], rows, (row) => opening(row.name, () => (location.hash = link("schemas", row.name))))
     : empty(enabled ? "No subjects." : "No schema registry is configured. Set schema.registry.listeners, or schema.registry.url for an external one.");
-  return [header("Schemas"), paged(signal, { name: "subjects", label: "Search subjects", pauseMs: 10_000 }, draw)];
+  const list = paged(signal, { name: "subjects", label: "Search subjects", pauseMs: 10_000 }, (page) => [
+    page.compatibility && h("div.tools", h("span.note", `Global compatibility: ${page.compatibility}`),
+      action("Change compatibility", () => changeCompatibility(null, page.compatibility, list.refresh))),
+    draw(page),
+  ]);
+  return [header("Schemas", null, me.has_built_in_registry && creation("Register schema", () => register({}, list.refresh))), list];
 }
 
 function one(signal, { name, version, base: baseVersion }) {
   const go = (query) => (location.hash = link("schemas", name, query));
   const draw = ({ versions, compatibility, shown, base }) => {
-    const choice = (label, value, changed) => Object.assign(select(label, versions.map((it) => [it, `${label} ${it}`]), changed), { value });
+    const choice = (label, value, changed) => {
+      const control = Object.assign(select(label, versions.map((it) => [it, `${label} ${it}`]), changed), { value });
+      // A new key replaces the element, which would otherwise keep its selection when a version is added.
+      control.dataset.key = `${label} ${value} ${shown.version}`;
+      return control;
+    };
     const rows = difference(lines(base ?? shown), lines(shown));
     return [
       h("div.tools", choice("Version", shown.version, (version) => go({ version })),
-        choice("Compare with", (base ?? shown).version, (base) => go({ version: shown.version, base }))),
+        choice("Compare with", (base ?? shown).version, (base) => go({ version: shown.version, base })),
+        me.has_built_in_registry && [action("Change compatibility", () => changeCompatibility(name, compatibility, view.refresh)),
+          creation("New version", () => register(shown, view.refresh))]),
       facts([["Type", shown.schemaType], ["ID", shown.id], ["Compatibility", compatibility ?? "unknown"],
         ...(shown.references ?? []).map((it) => [it.name, h("a", { href: link("schemas", it.subject, { version: it.version }) }, `${it.subject} version ${it.version}`)])]),
       card(base ? `Changes from version ${base.version} to ${shown.version}` : `Version ${shown.version}`,
@@ -37,7 +52,44 @@ function one(signal, { name, version, base: baseVersion }) {
     ];
   };
   const load = () => call("subject", { name, version: Number(version) || null, base: Number(baseVersion) || null });
-  return [header(crumb("Schemas", link("schemas"), name)), live(signal, 10_000, load, draw)];
+  const view = live(signal, 10_000, load, draw);
+  return [header(crumb("Schemas", link("schemas"), name)), view];
+}
+
+/** Registers a schema. The form starts with the fields of `from`, which is a version or empty. */
+function register(from, refresh) {
+  formDialog(from.subject ? "New version" : "Register schema", "Register", [
+    field("Subject", "name", { required: true, value: from.subject, readonly: Boolean(from.subject), hint: "For a topic, use TOPIC-value or TOPIC-key." }),
+    field("Type", "schemaType", { options: TYPES, value: from.schemaType }),
+    field("Schema", "schema", { required: true, lines: 12, value: from.schema && lines(from).join("\n") }),
+    field("References", "references", {
+      lines: 2, value: from.references?.map((it) => `${it.name}=${it.subject}@${it.version}`).join("\n"), hint: "Optional. One NAME=SUBJECT@VERSION per line.",
+    }),
+  ], async ({ references, ...values }) => {
+    const { id, version } = await call("subject/register", { ...values, references: references.split("\n").filter((line) => line.trim()).map(parseReference) });
+    location.hash = link("schemas", values.name);
+    refresh();
+    return `The schema is version ${version} of ${values.name}, with ID ${id}.`;
+  });
+}
+
+function parseReference(line) {
+  const [, name, subject, version] = line.trim().match(/^(.+?)=(.+)@(\d+)$/) ?? [];
+  if (!name) throw new Error(`The reference "${line}" must have the form NAME=SUBJECT@VERSION.`);
+  return { name, subject, version: Number(version) };
+}
+
+/** Changes the level of a subject, or the global level if `name` is null. */
+function changeCompatibility(name, current, refresh) {
+  formDialog(name ? `Compatibility of ${name}` : "Global compatibility", "Save", field("Level", "level", {
+    options: name ? [...LEVELS, ["", "Use the global level"]] : LEVELS,
+    value: current,
+    hint: "BACKWARD: the new schema can read old records. FORWARD: the old schema can read new records. FULL: both. TRANSITIVE checks all earlier versions.",
+  }), async ({ level, confirm }) => {
+    await call("compatibility/set", { name, level: level || null, confirm });
+    refresh();
+    return "Changed the compatibility level.";
+  });
 }
 
 /** Indents JSON token by token, so that numbers keep their digits. */

@@ -203,7 +203,8 @@ fn read_text(path: &str) -> Result<String, Error> {
     content.map(|it| text_of(&it)).map_err(|error| Error::Settings(format!("{path} cannot be read: {error}")))
 }
 
-fn system_authorities() -> Option<PathBuf> {
+/// The file with the system's CA certificates.
+pub fn system_authorities() -> Option<PathBuf> {
     SYSTEM_AUTHORITIES.iter().map(PathBuf::from).find(|path| SystemDisk.exists(path))
 }
 

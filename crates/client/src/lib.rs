@@ -16,5 +16,5 @@ pub mod properties;
 pub mod registry;
 pub mod zookeeper;
 
-pub use access::{Access, KafkaLogin, TIMEOUT_DEFAULT, ZooKeeperLogin, parse_servers};
+pub use access::{Access, KafkaLogin, TIMEOUT_DEFAULT, ZooKeeperLogin, parse_servers, system_authorities};
 pub use error::Error;

@@ -3,7 +3,8 @@
 //! Invariant: a node that is configured for HTTPS either serves it or does not start.
 use super::loading::Loading;
 use super::tls::store;
-use admin::{AdminConfig, Https};
+use admin::{AdminConfig, Https, OidcConfig};
+use client::http::WebAddress;
 use net::{ClientAuth, TlsOptions, is_unspecified};
 use settings::ServerSettings;
 use std::time::Duration;
@@ -28,6 +29,8 @@ pub(super) fn ports(settings: &ServerSettings, has_port: bool) -> Vec<AdminConfi
         has_restore: settings.admin_restores,
         backup_interval_ms: u64::try_from(settings.admin_interval_ms).unwrap_or(0),
         has_console: settings.console_enabled,
+        oidc: oidc(settings).filter(|_| settings.console_enabled),
+        audits: settings.audits,
         ..at(&settings.admin_address, settings.admin_port)
     });
     let for_metrics = settings.metrics_provider.ends_with("PrometheusMetricsProvider").then(|| AdminConfig {
@@ -39,6 +42,30 @@ pub(super) fn ports(settings: &ServerSettings, has_port: bool) -> Vec<AdminConfi
         ..at(&settings.metrics_address, settings.metrics_port)
     });
     own.into_iter().chain(for_metrics).collect()
+}
+
+/// Any key without a default enables single sign-on, so that an incomplete configuration is rejected instead of ignored.
+fn oidc(settings: &ServerSettings) -> Option<OidcConfig> {
+    let texts = [
+        &settings.oidc_issuer,
+        &settings.oidc_client_id,
+        &settings.oidc_username_prefix,
+        &settings.oidc_truststore_location,
+    ];
+    let is_enabled = texts.into_iter().any(Option::is_some)
+        || settings.oidc_client_secret.is_some()
+        || settings.oidc_allowed_groups.is_some();
+    is_enabled.then(|| OidcConfig {
+        issuer: settings.oidc_issuer.clone().unwrap_or_default(),
+        client_id: settings.oidc_client_id.clone().unwrap_or_default(),
+        client_secret: settings.oidc_client_secret.clone(),
+        scopes: settings.oidc_scopes.clone(),
+        username_claim: settings.oidc_username_claim.clone(),
+        username_prefix: settings.oidc_username_prefix.clone().unwrap_or_default(),
+        groups_claim: settings.oidc_groups_claim.clone(),
+        allowed_groups: settings.oidc_allowed_groups.clone().unwrap_or_default(),
+        trust_store: settings.oidc_truststore_location.as_ref().map(Into::into),
+    })
 }
 
 /// The AdminServer uses the quorum's TLS settings (`JettyAdminServer`).
@@ -66,6 +93,20 @@ fn https(settings: &ServerSettings) -> Option<Https> {
 }
 
 impl Loading {
+    /// Rejects incomplete or insecure settings for single sign-on.
+    pub(super) fn check_oidc(&mut self, ports: &[AdminConfig]) {
+        for OidcConfig { issuer, client_id, .. } in ports.iter().filter_map(|port| port.oidc.as_ref()) {
+            if !WebAddress::parse(issuer).is_some_and(|it| it.is_encrypted() || net::is_loopback(it.host())) {
+                self.refuse(
+                    "single sign-on requires an https:// URL in admin.console.oidc.issuer".to_owned(),
+                );
+            }
+            if client_id.is_empty() {
+                self.refuse("single sign-on requires admin.console.oidc.client.id".to_owned());
+            }
+        }
+    }
+
     /// Rejects an HTTPS configuration with a missing file.
     pub(super) fn https(&mut self, ports: &[AdminConfig]) {
         for Https { options, .. } in ports.iter().filter_map(|port| port.https.as_ref()) {

@@ -128,6 +128,7 @@ impl Loading {
         let (broker, cluster) = self.cluster(disk, &zoo, broker, pairs, id, zookeeper.client_port);
         self.tls(&zoo.tls, &mut zookeeper);
         self.https(&admin);
+        self.check_oidc(&admin);
         admin.extend(self.schema_registry(&broker, frontends.kafka != PortSetting::Closed, zookeeper.audits));
         self.logins(&zoo, &broker, &mut zookeeper);
         let jaas = self.kafka_logins(&zoo, &broker);

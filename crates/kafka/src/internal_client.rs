@@ -142,6 +142,22 @@ impl InternalConnector {
         })
     }
 
+    /// The credentials of a user whom the caller has authenticated, as if with SASL. A listener without authentication is used only if
+    /// all listeners are open, and one that requires a certificate is never used.
+    pub fn verified_user(&self, name: &str, reaches: impl Fn(IpAddr) -> bool) -> Option<Credentials> {
+        let are_all_open = !self.requires_authentication();
+        let listener = self
+            .within(reaches)
+            .find(|it| are_all_open || !(self.is_open(it) || self.demands_certificates(it)))?;
+        let subject = self.acceptor.subjects.subject(&Proof::Sasl { name: name.to_owned() }).ok()?;
+        Some(Credentials {
+            subject: Arc::new(subject),
+            listener: listener.into(),
+            lifetime_ms: None,
+            account: None,
+        })
+    }
+
     /// Whether the listener would still accept the password of a login: its credential is unchanged, and its mechanism is enabled.
     pub fn is_current(&self, Credentials { listener, account, .. }: &Credentials) -> bool {
         let Some((name, credential)) = account else { return true };

@@ -140,6 +140,13 @@ impl InternalConnector {
         pass
     }
 
+    /// The credentials of a user whom the caller has authenticated, as if with SASL.
+    pub fn verified_user(&self, name: &str) -> Option<Credentials> {
+        let subject = self.frontend.config.subjects.subject(&Proof::Sasl { name: name.to_owned() }).ok()?;
+        let identities = ensemble::proven_identities(&subject).collect();
+        Some(Credentials { identities, schemes: vec![SASL], is_known: true })
+    }
+
     /// The credentials from `addauth digest`.
     pub fn digest(&self, credentials: Bytes, remote: IpAddr) -> Credentials {
         let packet = AuthPacket { auth_type: 0, scheme: "digest".into(), auth: Some(credentials) };

@@ -28,6 +28,8 @@ calls! {
     at_once "me" => logins::me;
     at_once "login" => logins::log_in;
     at_once "logout" => logins::log_out;
+    at_once "oidc/start" => super::single_sign_on::start;
+    at_once "oidc/finish" => super::single_sign_on::finish;
     read "overview" => nodes::overview;
     read "nodes" => nodes::list;
     read "balancer" => super::balancer::report;
@@ -44,6 +46,8 @@ calls! {
     change "record/create" => records::create;
     read "subjects" => schemas::list;
     read "subject" => schemas::show;
+    change "subject/register" => super::schema_changes::register;
+    change "compatibility/set" => super::schema_changes::set_compatibility;
     read "groups" => groups::list;
     read "group" => groups::show;
     change "group/seek" => groups::seek;

@@ -17,7 +17,7 @@ const FILES: &[(&str, &str)] = files! {
     "balancing.js"
     "api.js" "app.js" "changes.js" "dialogs.js" "dom.js" "format.js" "groups.js" "icons.js" "locks.js" "nodes.js" "overview.js" "records.js"
     "schemas.js" "sessions.js" "settings.js" "sql.js" "topics.js" "tree.js" "widgets.js" "znodes.js"
-    "charts.js" "partitions.js" "problems.js" "security.js" "transfer.js" "tree-search.js"
+    "charts.js" "partitions.js" "problems.js" "security.js" "single-sign-on.js" "transfer.js" "tree-search.js"
 };
 
 /// Looks up a file by name. The index page has the empty name.

@@ -6,7 +6,7 @@ use super::RequestContext;
 use super::blob::hex;
 use super::paging::NoParameters;
 use super::problem::{CallResult, Problem};
-use crate::caller::{self, Login};
+use crate::caller::Login;
 use crate::state::Sources;
 use base::{Mutex, World};
 use hyper::StatusCode;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// How many logins are remembered.
 const LOGINS_MAX: usize = 256;
-/// How long one lasts, unless `connections.max.reauth.ms` is shorter.
+/// How long a login with a password lasts, unless `connections.max.reauth.ms` is shorter.
 const LIFETIME_MS: u64 = 8 * 3_600_000;
 /// How long a name and a password may be together.
 const CREDENTIALS_BYTES_MAX: usize = 4096;
@@ -46,7 +46,7 @@ impl Logins {
         (world.clock.monotonic_ms() < *ends_ms).then(|| login.clone())
     }
 
-    fn add(&self, login: Login, world: &World) -> Result<String, Problem> {
+    pub(super) fn add(&self, login: Login, lifetime_max_ms: u64, world: &World) -> Result<String, Problem> {
         let (mut logins, now_ms) = (self.0.lock(), world.clock.monotonic_ms());
         logins.retain(|_, (_, ends_ms)| now_ms < *ends_ms);
         if logins.len() >= LOGINS_MAX {
@@ -55,9 +55,9 @@ impl Logins {
             let token = least.ok_or_else(|| Problem::unavailable("Too many console sessions."))?.0.clone();
             logins.remove(&token);
         }
-        let lifetime_ms = login.kafka.as_ref().and_then(|pass| pass.lifetime_ms).unwrap_or(LIFETIME_MS);
+        let lifetime_ms = login.kafka.as_ref().and_then(|pass| pass.lifetime_ms).unwrap_or(lifetime_max_ms);
         let token = hex(&world.random.bytes16());
-        logins.insert(token.clone(), (Arc::new(login), now_ms + lifetime_ms.min(LIFETIME_MS)));
+        logins.insert(token.clone(), (Arc::new(login), now_ms + lifetime_ms.min(lifetime_max_ms)));
         Ok(token)
     }
 }
@@ -70,10 +70,12 @@ pub(super) async fn me(context: &RequestContext<'_>, _: NoParameters) -> CallRes
         "version": env!("CARGO_PKG_VERSION"),
         "name": context.login.as_ref().map(|login| &login.name),
         "may_write": context.may_write(),
-        "demands_login": caller::requires_authentication(sources),
+        "demands_login": context.requires_login(),
+        "has_oidc": context.state.oidc.is_some(),
         "has_kafka": sources.internal_connector.is_some(),
         "has_zookeeper": sources.zookeeper.is_some(),
         "has_sql": super::sql::sql_program().is_some(),
+        "has_built_in_registry": super::schema_changes::writable(context).is_some(),
         "sees_kafka": context.internal_clients.kafka.is_some(),
         "sees_zookeeper": context.internal_clients.zookeeper.is_some(),
     }))
@@ -103,7 +105,7 @@ pub(super) async fn log_in(
         tracing::info!(remote = %caller.address(), "console authentication failed");
         return Err(Problem::forbidden("Invalid username or password."));
     };
-    Ok(json!({ "token": context.console.logins.add(login, &state.sources.world)? }))
+    Ok(json!({ "token": context.console.logins.add(login, LIFETIME_MS, &state.sources.world)? }))
 }
 
 pub(super) async fn log_out(context: &RequestContext<'_>, _: NoParameters) -> CallResult {
@@ -123,7 +125,7 @@ mod tests {
         let made_up =
             || Login { name: "ann".to_owned(), kafka: None, zookeeper: zookeeper::Credentials::default() };
         let tokens: Vec<String> =
-            (0..2 * LOGINS_MAX).map(|_| logins.add(made_up(), &world).expect("room")).collect();
+            (0..2 * LOGINS_MAX).map(|_| logins.add(made_up(), LIFETIME_MS, &world).expect("room")).collect();
         assert_eq!(
             tokens.iter().filter(|token| logins.unexpired(token, &world).is_some()).count(),
             LOGINS_MAX

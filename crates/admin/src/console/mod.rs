@@ -30,9 +30,11 @@ mod relay;
 mod remote_reads;
 mod sampler;
 mod scan;
+mod schema_changes;
 mod schemas;
 mod sessions;
 mod settings;
+mod single_sign_on;
 pub(crate) mod sql;
 mod timeline;
 mod topics;
@@ -147,7 +149,13 @@ impl<'a> RequestContext<'a> {
         token: Option<&'a str>,
         login: Option<Arc<Login>>,
     ) -> RequestContext<'a> {
-        let internal_clients = caller.admit(&state.sources, login.as_deref());
+        // Single sign-on restricts the console even if the client ports are open.
+        let is_admitted =
+            state.oidc.is_none() || caller.is_local || login.as_deref().is_some_and(Login::is_known);
+        let internal_clients = match is_admitted {
+            true => caller.admit(&state.sources, login.as_deref()),
+            false => InternalClients { kafka: None, zookeeper: None },
+        };
         let kafka = internal_clients
             .kafka
             .clone()
@@ -158,6 +166,10 @@ impl<'a> RequestContext<'a> {
     /// The broker's metadata, which no ACL has filtered.
     fn view(&self) -> Option<Arc<controller::ClusterView>> {
         self.state.kafka.lock().as_ref().map(|node| node.controller.view())
+    }
+
+    fn requires_login(&self) -> bool {
+        self.state.oidc.is_some() || caller::requires_authentication(&self.state.sources)
     }
 
     fn may_write(&self) -> bool {
@@ -190,7 +202,7 @@ impl<'a> RequestContext<'a> {
     fn access_denied(&self, frontend: &str, has_frontend: bool) -> Problem {
         if !has_frontend {
             Problem::new(StatusCode::NOT_FOUND, format!("This node has no listener for {frontend} clients."))
-        } else if self.login.is_none() && caller::requires_authentication(&self.state.sources) {
+        } else if self.login.is_none() && self.requires_login() {
             Problem::new(StatusCode::UNAUTHORIZED, "This node requires authentication. Log in to continue.")
         } else {
             Problem::forbidden(format!("No {frontend} listener accepts your identity from your address."))

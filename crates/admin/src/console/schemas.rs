@@ -42,7 +42,8 @@ fn external(urls: &str, config: &BrokerConfig) -> Result<Registry, client::Error
 pub(super) fn registry_of(context: &RequestContext<'_>) -> Result<Option<Registry>, Problem> {
     context.brokers()?;
     let (node, client) = (context.state.kafka.lock().clone(), context.internal_clients.kafka.clone());
-    let Some((node, access)) = node.zip(client.map(crate::registry::access)) else { return Ok(None) };
+    let Some((node, client)) = node.zip(client) else { return Ok(None) };
+    let access = crate::registry::access(client, &context.state.config);
     let (config, memory) = (node.controller.view().broker_config.clone(), node.registry.clone());
     let (mut registry, timeout) = match config.schema_registry.url.as_deref().filter(|it| !it.is_empty()) {
         Some(urls) => {
@@ -90,7 +91,10 @@ pub(super) async fn list(context: &RequestContext<'_>, paging: Paging) -> CallRe
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(json!({ "enabled": true, "total": names.len(), "rows": rows }))
+    let config: Value = registry.request("GET", "/config", None).await.unwrap_or_default();
+    Ok(
+        json!({ "enabled": true, "total": names.len(), "rows": rows, "compatibility": config["compatibilityLevel"] }),
+    )
 }
 
 #[derive(Deserialize)]

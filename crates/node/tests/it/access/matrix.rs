@@ -127,7 +127,10 @@ const ROWS: &[(&str, &[Probe])] = &[
     ("Kafka ACLs, SCRAM users, quotas: console", &[Http(CONSOLE, ACCESS_CALLS, "")]),
     (
         "Subjects and all changes: schema registry, console",
-        &[Registry { is_global: false }, Http(CONSOLE, "subjects subject", "")],
+        &[
+            Registry { is_global: false },
+            Http(CONSOLE, "subjects subject subject/register compatibility/set", ""),
+        ],
     ),
     ("A schema version that a readable subject references", &[Referenced { is_needed: true }]),
     ("The rest of that version's subject; new references to it", &[Referenced { is_needed: false }]),
@@ -144,7 +147,7 @@ const ROWS: &[(&str, &[Probe])] = &[
         &[
             Http("", "/ /console /console/ /commands /livez /readyz /readyz/isr", ""),
             Http(COMMANDS, PUBLIC_COMMANDS, ""),
-            Http(CONSOLE, "me login logout", ""),
+            Http(CONSOLE, "me login logout oidc/start oidc/finish", ""),
             Http("/", "safe-to-stop", ""),
         ],
     ),
@@ -390,6 +393,7 @@ impl Target<'_> {
             "topic/delete" | "group/delete" => "missing",
             "setting/set" => "retention.ms",
             "subject" => "orders-value",
+            "subject/register" | "compatibility/set" => "console-value",
             "login" => "ann",
             _ => "orders",
         };
@@ -403,7 +407,7 @@ impl Target<'_> {
             "name": name, "password": "ann", "path": subject, "topic": subject, "of": { "topic": subject },
             "partition": 0, "offset": 0, "to": "oldest", "key": { "text": "/missing" }, "version": -1,
             "acl": ["world:anyone:r"], "znodes": [{ "path": "/a" }], "id": "0x1", "sql": "SELECT 1",
-            "text": "x", "count": 1, "acls": [acl],
+            "text": "x", "count": 1, "acls": [acl], "schema": "\"string\"", "level": "FULL",
             // The user is missing and stays so: the first credential would restrict `/config/users`.
             "replace": true,
             "entity": { "user": "bob" }, "values": { "producer_byte_rate": null },
