@@ -58,4 +58,4 @@ pub use link::Forwarder;
 pub use logins::{Logins, LoginsError, Sources as LoginSources};
 pub use meters::{QUANTILES, RequestMetrics, RequestTime};
 pub use ports::{BindError, BoundListener, ExtraPorts, bind};
-pub use tls::options as tls_options;
+pub use tls::{demands_certificates, options as tls_options};

@@ -48,7 +48,7 @@ fn is_encrypted(config: &BrokerConfig, listener: &str) -> bool {
 }
 
 /// Whether a listener requires client certificates.
-pub(crate) fn demands_certificates(config: &BrokerConfig, listener: &str) -> bool {
+pub fn demands_certificates(config: &BrokerConfig, listener: &str) -> bool {
     is_encrypted(config, listener) && client_auth(config, listener) == ClientAuth::Required
 }
 

@@ -570,7 +570,13 @@ impl Node {
             self.listeners.iter().partition(|(name, _)| is_for_peers(name));
         let protocol = |name: &str| self.settings.broker.listener_protocol(name);
         let has_logins = |name: &str| protocol(name).is_some_and(SecurityProtocol::has_logins);
-        let with_logins = self.listeners.iter().filter(|(name, _)| has_logins(name));
+        // A port with port unification also accepts plaintext.
+        let unified = self.settings.own_server_entry.as_ref().filter(|_| self.settings.unifies_peer_port);
+        let with_logins = self.listeners.iter().filter(|(name, address)| {
+            has_logins(name)
+                || (kafka::demands_certificates(&self.settings.broker, name)
+                    && unified.is_none_or(|own| own.port != address.port()))
+        });
         let zookeeper = self.zookeeper.as_ref().and_then(zookeeper::RunningFrontend::local_addr);
         let must_prove = |frontend: &ZooKeeperConfig| {
             !frontend.required_schemes.is_empty()
