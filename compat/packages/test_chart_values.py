@@ -149,3 +149,19 @@ def test_pod_options_do_not_change_immutable_fields():
     assert {"name": "ZOOLOG_LOG_FORMAT", "value": "json"} in container["env"] and container["resources"]["requests"]
     assert (spec["serviceAccountName"], spec["priorityClassName"]) == ("account", "high")
     assert spec["securityContext"].get("runAsUser") is None
+
+
+def test_ports_follow_the_listeners():
+    settings = {
+        "listeners": ["secure://:9095", "CONTROLLER://:9093", "QUORUM://[::]:9096"],
+        "controller.listener.names": "quorum, CONTROLLER",
+        "schema.registry.listeners": "http://0.0.0.0:8081",
+        "secureClientPort": 2281,
+    }
+    objects = render(settings=settings, upgradeCheck={"job": True}, external=EXTERNAL | {"domain": "example.com"})
+    assert [it["port"] for it in objects["Service"]["spec"]["ports"]] == [2181, 9092, 8080, 2281, 8081, 9095]
+    assert "cluster.local:9096,1@" in objects["ConfigMap"]["data"]["zoolog.properties"]
+    assert "shop-zoolog:9095" in json.dumps(objects["Job-check"])
+    objects = render(settings={"controller.quorum.voters": "0@own:1"})
+    assert "voters=0@own:1\n" in objects["ConfigMap"]["data"]["zoolog.properties"]
+    assert "Job-check" not in objects

@@ -24,6 +24,6 @@ def run(*words: object) -> str:
     return done.stdout
 
 
-def package(kind: str, into: Path) -> Path:
-    """Packages the binary under test."""
-    return Path(run("cargo", "xtask", "package", kind, "--binary", server_binary(), "--into", into).splitlines()[-1])
+def package(kind: str, into: Path, binary: Path | None = None) -> Path:
+    """Packages a binary, by default the one under test."""
+    return Path(run("cargo", "xtask", "package", kind, "--binary", binary or server_binary(), "--into", into).splitlines()[-1])

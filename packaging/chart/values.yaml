@@ -21,6 +21,13 @@ scaling:
   # Flags for the `zoolog` commands of these hooks, such as [--command-config, /etc/zoolog/secrets/admin.properties].
   cliArgs: []
 
+upgradeCheck:
+  # Whether `helm upgrade` fails while a pod is not ready. Disable it for an upgrade that repairs that pod.
+  enabled: true
+  # Also runs `zoolog status` with scaling.cliArgs in a pre-upgrade job. Set it after the installation if you use Argo CD,
+  # which cannot look up pods.
+  job: false
+
 # Keys of zoo.cfg and server.properties, such as `num.partitions: 3`. They override the chart's defaults.
 # Nested keys are joined with dots, and lists with commas.
 settings: {}

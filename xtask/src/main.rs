@@ -8,6 +8,7 @@ mod chaos;
 mod compat;
 mod debug;
 mod guard;
+mod kubernetes;
 mod model;
 mod package;
 mod plan;
@@ -92,6 +93,12 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         pytest: Vec<String>,
     },
+    /// Run the Helm chart on a local Kubernetes cluster; requires root
+    Kubernetes {
+        /// Arguments for pytest
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        pytest: Vec<String>,
+    },
     /// Measure how time and memory grow with sessions, znodes, groups and partitions, and write bench/results/scale.md
     Scale {
         /// Arguments for the measuring program, such as --only sessions; --help lists them
@@ -137,6 +144,7 @@ fn main() -> ExitCode {
         Command::Guard(arguments) => guard::run(&root, &arguments),
         Command::Chaos { arguments } => chaos::run(&root, &arguments),
         Command::Upgrade { pytest } => upgrade::run(&root, &pytest),
+        Command::Kubernetes { pytest } => kubernetes::run(&root, &pytest),
         Command::MigrationPause { arguments } => chaos::migration_pause(&root, &arguments),
         Command::Scale { arguments } => chaos::scale(&root, &arguments),
         Command::Compat { suite: Some(suite), pytest } => compat::run(&root, &suite, &pytest),

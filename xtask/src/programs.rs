@@ -70,7 +70,7 @@ pub(crate) fn require(tools: &[Tool]) -> Result<()> {
 /// Installs the missing programs that a suite needs.
 pub(crate) fn for_suite(root: &Path, dir: &str) -> Result<()> {
     match dir {
-        "console" => prometheus(root).and_then(|()| require(&[CHROMIUM])),
+        "console" => prometheus(root).and_then(|()| require(&[CHROMIUM, NPM, OPENSSL])),
         "disks" => require(&[STRACE]),
         "packages" => helm(root).and_then(|()| actionlint(root)),
         "service" => prometheus(root),
@@ -89,16 +89,41 @@ fn prometheus(root: &Path) -> Result<()> {
     if runs("prometheus") || runs(dir.join("usr/bin/prometheus")) {
         return Ok(());
     }
-    println!("unpacking Prometheus");
-    fs::create_dir_all(&dir).context("cannot create the directory for Prometheus")?;
-    let download = || process::run(apt().current_dir(&dir).args(["download", "prometheus"]));
-    download()
-        .or_else(|_| process::run(apt().arg("update")).and_then(|()| download()))
-        .context("this suite needs Prometheus; put it on the PATH")?;
-    for entry in fs::read_dir(&dir).context("cannot list the Prometheus directory")? {
-        let package = entry.context("cannot list the Prometheus directory")?.path();
+    unpack("prometheus", &dir).context("this suite needs Prometheus; put it on the PATH")
+}
+
+/// A Kubernetes cluster with a container runtime, and the tools that build the image.
+pub(crate) fn kubernetes(root: &Path) -> Result<()> {
+    require(&[
+        OPENSSL,
+        Tool { probe: "command -v buildah && command -v runc", packages: &["buildah", "runc"] },
+        Tool { probe: "command -v busybox && ! ldd $(command -v busybox)", packages: &["busybox-static"] },
+        Tool { probe: "command -v bash-static", packages: &["bash-static"] },
+        Tool { probe: "command -v ip && command -v nft", packages: &["iproute2", "nftables"] },
+        Tool { probe: "test -x /usr/lib/cni/bridge", packages: &["containernetworking-plugins"] },
+    ])?;
+    let [containerd, prefix] = ["containerd", "kubernetes"].map(|name| toolbox::directory(root).join(name));
+    if !runs(containerd.join("usr/bin/containerd")) {
+        unpack("containerd", &containerd)?;
+    }
+    if prefix.join("bin/kubelet").exists() {
+        return Ok(());
+    }
+    conda_forge("kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm=4 etcd coredns", &prefix)
+        .context("cannot install Kubernetes; put `micromamba` on the PATH")
+}
+
+/// Extracts a Debian package into a directory, without installing its service.
+fn unpack(name: &str, dir: &Path) -> Result<()> {
+    println!("unpacking {name}");
+    fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    let download = || process::run(apt().current_dir(dir).args(["download", name]));
+    download().or_else(|_| process::run(apt().arg("update")).and_then(|()| download()))?;
+    let cannot_list = || format!("cannot list {}", dir.display());
+    for entry in fs::read_dir(dir).with_context(cannot_list)? {
+        let package = entry.with_context(cannot_list)?.path();
         if package.extension().is_some_and(|extension| extension == "deb") {
-            process::run(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(&dir))?;
+            process::run(Command::new("dpkg-deb").arg("--extract").arg(&package).arg(dir))?;
         }
     }
     Ok(())
@@ -134,10 +159,11 @@ pub(crate) fn seaweedfs(root: &Path) -> Result<()> {
         .context("cannot install SeaweedFS; put `weed` or `micromamba` on the PATH")
 }
 
-fn conda_forge(package: &str, prefix: &Path) -> Result<()> {
-    println!("installing {package}");
-    let arguments = ["create", "--yes", "--quiet", "--channel", "conda-forge", package, "--prefix"];
-    process::run(Command::new("micromamba").args(arguments).arg(prefix))
+/// Installs `packages`, which are separated by spaces.
+fn conda_forge(packages: &str, prefix: &Path) -> Result<()> {
+    println!("installing {packages}");
+    let arguments = ["create", "--yes", "--quiet", "--channel", "conda-forge", "--prefix"];
+    process::run(Command::new("micromamba").args(arguments).arg(prefix).args(packages.split(' ')))
 }
 
 fn apt() -> Command {

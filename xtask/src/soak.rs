@@ -38,6 +38,8 @@ enum Part {
     Chaos,
     /// Rolling upgrades from each release, under load
     Upgrade,
+    /// The Helm chart on a local Kubernetes cluster
+    Kubernetes,
     /// Tiered storage on a real S3 server
     S3,
     /// The Flink examples
@@ -58,13 +60,14 @@ enum Part {
 
 impl Part {
     /// In the order of a round: parts that find the most bugs per minute come first.
-    const ALL: [Part; 13] = [
+    const ALL: [Part; 14] = [
         Part::Builds,
         Part::FaultSimulation,
         Part::Nodes,
         Part::Properties,
         Part::Chaos,
         Part::Upgrade,
+        Part::Kubernetes,
         Part::S3,
         Part::Flink,
         Part::Clickhouse,
@@ -93,6 +96,7 @@ impl Part {
             Part::Properties => one(format!("env PROPTEST_RNG_SEED={seed} cargo xtask test --only unit")),
             Part::Chaos => one(format!("cargo xtask chaos --rounds 5 --seed {seed}")),
             Part::Upgrade => one("cargo xtask upgrade".to_owned()),
+            Part::Kubernetes => one("cargo xtask kubernetes".to_owned()),
             Part::S3 => one("env ZOOLOG_BUCKET=s3 cargo xtask compat tiered".to_owned()),
             Part::Flink => one("cargo xtask compat examples -k flink".to_owned()),
             Part::Clickhouse => one("cargo xtask compat clickhouse -k chdb".to_owned()),

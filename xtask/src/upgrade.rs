@@ -34,7 +34,7 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
 }
 
 /// Builds a commit as `releases/COMMIT`, unless that file exists.
-fn build(root: &Path, releases: &Path, commit: &str) -> Result<()> {
+pub(crate) fn build(root: &Path, releases: &Path, commit: &str) -> Result<()> {
     let binary = releases.join(commit);
     if binary.exists() {
         return Ok(());

@@ -1,4 +1,4 @@
-{{/* The labels of the scale-down jobs. They must not match the selector of the Services. */}}
+{{/* The labels of the jobs. They must not match the selector of the Services. */}}
 {{- define "zoolog.jobLabels" -}}
 app.kubernetes.io/name: zoolog-scaling
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
@@ -7,7 +7,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{/* The preStop script. Kubernetes stops the pod when it ends, whatever its exit code. */}}
 {{- define "zoolog.preStop" -}}
 {{- if eq (include "zoolog.scheme" .) "HTTPS" -}}
-ZOOLOG_KAFKA=$HOST:9092 exec zoolog node safe-to-stop "${POD_NAME##*-}" --wait "$@"
+ZOOLOG_KAFKA=$HOST:{{ include "zoolog.hookPort" . }} exec zoolog node safe-to-stop "${POD_NAME##*-}" --wait "$@"
 {{- else -}}
 until wget -q -O /dev/null http://127.0.0.1:8080/safe-to-stop; do sleep 1; done
 {{- end }}
@@ -27,4 +27,8 @@ done
 for id in $NODE_IDS; do
   until zoolog node remove "$id" --yes "$@"; [ $? = 3 ]; do sleep 1; done
 done
+{{- end }}
+
+{{- define "zoolog.job.check" -}}
+exec zoolog status --wait 30 "$@"
 {{- end }}

@@ -28,10 +28,6 @@
 {{/* The settings that all pods share, as a JSON object of strings. */}}
 {{- define "zoolog.settings" -}}
 {{- $name := include "zoolog.name" . }}
-{{- $voters := list }}
-{{- range until (int (min .Values.replicas .Values.voters)) }}
-{{- $voters = append $voters (printf "%d@%s-%d.%s:9093" . $name . (include "zoolog.domain" $)) }}
-{{- end }}
 {{- $factor := min .Values.replicas 3 }}
 {{- $settings := dict
   "log.dirs" "/var/lib/kafka/data/zoolog"
@@ -39,10 +35,17 @@
   "admin.serverPort" "8080"
   "listeners" "PLAINTEXT://:9092,CONTROLLER://:9093"
   "controller.listener.names" "CONTROLLER"
-  "controller.quorum.voters" (join "," $voters)
+  "controller.quorum.voters" "generated"
   "default.replication.factor" (toString $factor)
   "min.insync.replicas" (toString (max 1 (sub $factor 1))) }}
 {{- include "zoolog.flatten" (dict "from" .Values.settings "into" $settings "prefix" "") }}
+{{- if eq (get $settings "controller.quorum.voters") "generated" }}
+{{- $voters := list }}
+{{- range until (int (min .Values.replicas .Values.voters)) }}
+{{- $voters = append $voters (printf "%d@%s-%d.%s:%s" . $name . (include "zoolog.domain" $) (include "zoolog.quorumPort" $settings)) }}
+{{- end }}
+{{- $_ := set $settings "controller.quorum.voters" (join "," $voters) }}
+{{- end }}
 {{- $service := print $name "." .Release.Namespace }}
 {{- $hosts := list $name $service (print $service ".svc") (print $service ".svc." .Values.clusterDomain) }}
 {{- $_ := set $settings "admin.console.hosts" (concat $hosts (get $settings "admin.console.hosts" | nospace | splitList ",") | compact | uniq | join ",") }}

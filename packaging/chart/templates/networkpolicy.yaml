@@ -31,11 +31,11 @@ spec:
         {{- end }}
       {{- end }}
     {{- end }}
-    {{- if .Values.scaling.drain }}
+    {{- if or .Values.scaling.drain (.Values.upgradeCheck).job }}
     - from:
         - podSelector:
             matchLabels: {{- include "zoolog.jobLabels" . | nindent 14 }}
-      ports: [{port: 9092}]
+      ports: [{port: {{ include "zoolog.hookPort" . }}}]
     {{- end }}
     {{- range .Values.networkPolicy.extraIngress }}
     - {{ toJson . }}

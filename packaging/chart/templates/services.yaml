@@ -10,6 +10,7 @@ spec:
     - {name: zookeeper, port: 2181}
     - {name: kafka, port: 9092}
     - {name: http, port: 8080}
+    {{- include "zoolog.addedPorts" (dict "root" . "fixed" (list 2181 9092 8080)) | indent 4 }}
 ---
 # Publishes each pod's DNS name before it is ready, because readiness requires a quorum.
 apiVersion: v1
@@ -27,3 +28,4 @@ spec:
     - {name: kafka, port: 9092}
     - {name: nodes, port: 9093}
     - {name: http, port: 8080}
+    {{- include "zoolog.addedPorts" (dict "root" . "fixed" (list 2181 9092 9093 8080)) | indent 4 }}

@@ -3,6 +3,7 @@ kind: StatefulSet
 metadata:
   name: {{ include "zoolog.name" . }}
   labels: {{- include "zoolog.allLabels" . | nindent 4 }}
+  annotations: {zoolog/storage-size: {{ quote .Values.storage.size }}}
 spec:
   serviceName: {{ include "zoolog.name" . }}-nodes
   replicas: {{ .Values.replicas }}

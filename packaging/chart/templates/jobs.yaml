@@ -2,9 +2,16 @@
 {{- $replicas := int .Values.replicas }}
 {{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "replicas" 0 }}
 {{- $previous := int (max $installed .Values.scaling.previousReplicas) }}
+{{- $jobs := dict }}
 {{- /* Scaling to 0 suspends the cluster and keeps its data. */}}
 {{- if and .Values.scaling.drain (gt $replicas 0) (gt $previous $replicas) }}
-{{- range $job, $hook := dict "drain" "pre-upgrade" "remove" "post-upgrade" }}
+{{- $jobs = dict "drain" "pre-upgrade" "remove" "post-upgrade" }}
+{{- end }}
+{{- /* Hooks run in the order of their names, so the check precedes the drain. */}}
+{{- if and (include "zoolog.checksUpgrades" $) (.Values.upgradeCheck).job (gt $replicas 0) }}
+{{- $_ := set $jobs "check" "pre-upgrade" }}
+{{- end }}
+{{- range $job, $hook := $jobs }}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -40,7 +47,7 @@ spec:
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
           command: {{ concat (list "sh" "-c" (include (print "zoolog.job." $job) $) "sh") $.Values.scaling.cliArgs | toJson }}
           env:
-            - {name: ZOOLOG_KAFKA, value: "{{ $name }}:9092"}
+            - {name: ZOOLOG_KAFKA, value: "{{ $name }}:{{ include "zoolog.hookPort" $ }}"}
             - {name: NODE_IDS, value: {{ untilStep $replicas $previous 1 | join " " | quote }}}
           resources: {requests: {cpu: 10m, memory: 32Mi}}
           securityContext:
@@ -51,5 +58,4 @@ spec:
           volumeMounts: [{name: secrets, mountPath: /etc/zoolog/secrets, readOnly: true}]
       volumes: [{name: secrets, secret: {secretName: {{ quote . }}}}]
           {{- end }}
-{{- end }}
 {{- end }}
