@@ -4,6 +4,7 @@ import subprocess
 from collections.abc import Mapping, Sequence
 
 from harness.node import Node
+from harness.paths import server_binary
 from harness.waiting import wait_until
 from moving.rolling import WAIT_SECONDS, Ensemble, srvr
 from moving.servers import node_on, zoolog
@@ -37,6 +38,34 @@ class NewHosts(Ensemble):
     def __init__(self, old: Ensemble, count: int = 3, settings: Mapping[str, object] | None = None):
         super().__init__(count, settings=settings)
         self.old = old
+        self.fences: list[subprocess.Popen[bytes]] = []
+
+    def fence(self, *numbers: int) -> "NewHosts":
+        """Starts `zoolog fence` for these old servers, or all of them, and waits until each waits or has fenced."""
+        overrides = [f"--override={key}={value}" for key, value in self.old.overrides.items() if value is not None]
+        for number in numbers or self.old.places:
+            place = self.old.places[number]
+            log, line = place.folder / "fence.txt", [str(server_binary()), "fence", str(place.file), *overrides]
+            with open(log, "wb") as output:
+                self.fences.append(subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=output, stderr=output))
+            wait_until(lambda it=log: "next_step" in it.read_text() or self.fences[-1].poll(), WAIT_SECONDS, "zoolog fence")
+            assert self.fences[-1].poll() is None, log.read_text()
+        return self
+
+    def kill_fences(self) -> None:
+        """Kills the processes of `zoolog fence`."""
+        while self.fences:
+            with self.fences.pop() as process:
+                process.kill()
+
+    def unfence(self, number: int) -> subprocess.CompletedProcess[str]:
+        """Runs `zoolog fence --remove` for an old server."""
+        return zoolog("fence", self.old.places[number].file, "--remove", "--zk", self.hosts)
+
+    def close(self) -> None:
+        """Ends all processes and removes the directories."""
+        self.kill_fences()
+        super().close()
 
     def follow(self, *numbers: int, flags: Sequence[str] = ()) -> "NewHosts":
         """Starts these nodes, or all of them, without waiting."""

@@ -14,6 +14,7 @@ import sys
 import threading
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 
 from kazoo.client import KazooClient
 from kazoo.exceptions import KazooException
@@ -81,15 +82,9 @@ def seed(ensemble: Ensemble, count: int) -> None:
         (place.data / "version-2" / "snapshot.1").write_bytes(snapshot)
 
 
-def leader_last(ensemble: Ensemble) -> list[int]:
-    """The order of every rolling procedure."""
-    leader = ensemble.leader()
-    return sorted(ensemble.places, key=lambda number: number == leader)
-
-
 def restart(ensemble: Ensemble) -> None:
     """Restarts the Apache servers one at a time."""
-    for number in leader_last(ensemble):
+    for number in ensemble.leader_last():
         ensemble.stop(number)
         ensemble.launch_apache(number)
         ensemble.wait_serving(*ensemble.places)
@@ -97,8 +92,9 @@ def restart(ensemble: Ensemble) -> None:
 
 def replace(ensemble: Ensemble) -> None:
     """Replaces them with prepared nodes."""
-    for number, stage in zip(leader_last(ensemble), ["waiting", "switched", "replaced"], strict=True):
+    for number in ensemble.places:
         prepare(ensemble, number)
+    for number, stage in zip(ensemble.leader_last(), ["waiting", "switched", "replaced"], strict=True):
         ensemble.places[number].end_apache()
         ensemble.wait_stage(stage)
 
@@ -117,22 +113,26 @@ def start_apache(ensemble: Ensemble, number: int) -> float:
     return time.monotonic() - started
 
 
-def go_back(ensemble: Ensemble, writers: Writers) -> float:
-    """Reverts the nodes, and returns the longest pause without the start time of the server that restores the majority."""
+def go_back(ensemble: Ensemble, writers: Writers, together: bool) -> float:
+    """Reverts the nodes, and returns the longest pause without the start time of the first server that restores the majority."""
+    first, second, leader = ensemble.leader_last()
     pauses, start_times = [], []
 
-    def revert(number: int) -> None:
-        ensemble.stop(number)
-        succeeded("revert", ensemble.places[number].file)
-        start_times.append(start_apache(ensemble, number))
+    def revert(numbers: list[int]) -> None:
+        for number in numbers:
+            ensemble.stop(number)
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(lambda number: succeeded("revert", ensemble.places[number].file), numbers))
+            start_times.append(min(pool.map(lambda number: start_apache(ensemble, number), numbers)))
 
-    for number in leader_last(ensemble):
-        pauses.append(writers.longest_pause(lambda it=number: revert(it)))  # type: ignore[misc]
+    for numbers in [[first], [leader, second]] if together else [[first], [second], [leader]]:
+        pauses.append(writers.longest_pause(lambda it=numbers: revert(it)))  # type: ignore[misc]
     ensemble.wait_serving(*ensemble.places)
-    return max(pauses[0], pauses[1] - start_times[1], pauses[2])
+    pauses[1] -= start_times[1]
+    return max(pauses)
 
 
-def measure(count: int) -> dict[str, float]:
+def measure(count: int, together: bool) -> dict[str, float]:
     """Runs all procedures on one ensemble."""
     with contextlib.closing(Ensemble(3, settings=SETTINGS)) as ensemble, contextlib.closing(NewHosts(ensemble)) as new:
         ensemble.java_options = ["-Xmx2g", "-XX:TieredStopAtLevel=4"]
@@ -140,8 +140,8 @@ def measure(count: int) -> dict[str, float]:
         with contextlib.closing(Writers(ensemble.start())) as writers:
             pauses = {RESTART: writers.longest_pause(lambda: restart(ensemble))}
             pauses[REPLACEMENT] = writers.longest_pause(lambda: replace(ensemble))
-            pauses[WAY_BACK] = go_back(ensemble, writers)
-        new.follow().wait_state("relaying")
+            pauses[WAY_BACK] = go_back(ensemble, writers, together)
+        new.follow().fence().wait_state("relaying")
         with contextlib.closing(Writers(new)) as writers:
             options = ["--stop-command", new.stop_command()]
             pauses[NEW_HOSTS] = writers.longest_pause(lambda: new.promote(*options).check_returncode())
@@ -153,12 +153,13 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("znodes", type=int, nargs="*", default=[1_000, 1_000_000])
     parser.add_argument("--runs", type=int, default=3)
+    parser.add_argument("--one-at-a-time", action="store_true", help="do not revert the last two nodes together")
     arguments = parser.parse_args()
     logging.getLogger("kazoo").setLevel(logging.CRITICAL)
     print(f"| Znodes | {RESTART} | {REPLACEMENT} | {WAY_BACK} | {NEW_HOSTS} |\n|---|---|---|---|---|")
     is_met = True
     for count in arguments.znodes:
-        runs = [measure(count) for _ in range(arguments.runs)]
+        runs = [measure(count, not arguments.one_at_a_time) for _ in range(arguments.runs)]
         pauses = {name: statistics.median(run[name] for run in runs) for name in runs[0]}
         cells = [f"{pause:.2f} s ({pause / pauses[RESTART]:.2f})" for pause in pauses.values()]
         print(f"| {count:,} | {' | '.join(cells)} |", flush=True)

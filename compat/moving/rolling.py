@@ -20,9 +20,11 @@ from harness.paths import jars
 from harness.waiting import wait_until
 from moving.clients import Worker
 from moving.servers import START_SECONDS, ZOOKEEPER_MAIN, ZooKeeperPlace, succeeded, zoolog
+from security.authority import PASSWORD, Authority
 
 CURATOR_JARS = "curator-5.9.0"
 COUNTER = "/rolling/counter"
+FENCE = "version-2/log.7fffffffffffffff"
 WAIT_SECONDS = 150.0
 # Curator gives up a session after one timeout without a connection, and a JVM starts slowly on a busy machine.
 LONG_SESSION_SECONDS = 100
@@ -124,6 +126,11 @@ class Ensemble:
 
         return wait_until(leaders, WAIT_SECONDS, "a leader", every=0.2)[0]
 
+    def leader_last(self) -> list[int]:
+        """The order of a rolling procedure."""
+        leader = self.leader()
+        return sorted(self.places, key=lambda number: number == leader)
+
     def wait_stage(self, stage: str, is_safe: bool = True) -> dict[str, Any]:
         """Waits until `zoolog status` reports a stage, and returns its output."""
 
@@ -138,6 +145,28 @@ class Ensemble:
         """Ends all processes and removes the directories."""
         for place in self.places.values():
             place.close()
+
+
+def secure_quorum(directory: Path, *ensembles: Ensemble) -> None:
+    """Configures sslQuorum and quorum SASL, with the same certificate and account everywhere."""
+    authority, jaas = Authority(directory / "authority"), directory / "jaas.conf"
+    module = "org.apache.zookeeper.server.auth.DigestLoginModule required"
+    jaas.write_text(
+        f'QuorumServer {{ {module} user_zk="secret"; }};\nQuorumLearner {{ {module} username="zk" password="secret"; }};\n'
+    )
+    settings = {
+        "sslQuorum": "true",
+        "ssl.quorum.keyStore.location": authority.sign("server"),
+        "ssl.quorum.keyStore.password": PASSWORD,
+        "ssl.quorum.trustStore.location": authority.file,
+        **{f"quorum.auth.{key}": "true" for key in ("enableSasl", "learnerRequireSasl", "serverRequireSasl")},
+    }
+    for ensemble in ensembles:
+        for place in ensemble.places.values():
+            place.configure(settings)
+        # Apache ZooKeeper refuses DIGEST-MD5 in its FIPS mode.
+        ensemble.java_options = [f"-Djava.security.auth.login.config={jaas}", "-Dzookeeper.fips-mode=false"]
+        ensemble.overrides["java.security.auth.login.config"] = jaas
 
 
 def connect(hosts: str, timeout: float = LONG_SESSION_SECONDS) -> KazooClient:
@@ -184,12 +213,12 @@ class KazooCounter(Worker):
 class CuratorCounter:
     """The process of LockedCounter.java, and what it has printed."""
 
-    def __init__(self, hosts: str):
+    def __init__(self, hosts: str, timeout: int):
         self.classes = tempfile.TemporaryDirectory(prefix="zoolog-curator-")
         source, options = Path(__file__).with_name("LockedCounter.java"), [f"-J{option}" for option in java.TOOL_OPTIONS]
         compiler = ["javac", *options, "-proc:none", "-cp", jars(CURATOR_JARS), "-d", self.classes.name, str(source)]
         subprocess.run(compiler, check=True, timeout=WAIT_SECONDS)
-        line = java.command(CURATOR_JARS, "LockedCounter", hosts, LONG_SESSION_SECONDS * 1000, class_path=[self.classes.name])
+        line = java.command(CURATOR_JARS, "LockedCounter", hosts, timeout * 1000, class_path=[self.classes.name])
         self.process = subprocess.Popen(line, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
         self.lines: list[list[str]] = []
         threading.Thread(target=self.read, daemon=True).start()
@@ -221,7 +250,7 @@ class CuratorCounter:
 class Workload:
     """Curator and kazoo share a lock and a counter, and watch the counter. More sessions hold a lock each."""
 
-    def __init__(self, hosts: str):
+    def __init__(self, hosts: str, curator_timeout: int = LONG_SESSION_SECONDS):
         self.hosts = hosts
         self.sessions: list[tuple[KazooClient, int, str]] = []
         self.client = self.open_session(LONG_SESSION_SECONDS)
@@ -229,7 +258,7 @@ class Workload:
         self.client.create("/rolling/lock")
         self.seen: list[int] = []
         self.client.DataWatch(COUNTER, lambda _, stat: self.seen.append(stat.version))
-        self.curator = CuratorCounter(hosts)
+        self.curator = CuratorCounter(hosts, curator_timeout)
         self.kazoo = KazooCounter(self.client)
         try:
             self.progress()

@@ -16,7 +16,7 @@ from harness.paths import server_binary
 from harness.waiting import wait_until
 from moving.clients import Creator
 from moving.new_hosts import NewHosts, log_of
-from moving.rolling import WAIT_SECONDS, Ensemble, Workload, connect, srvr
+from moving.rolling import FENCE, WAIT_SECONDS, Ensemble, Workload, connect, secure_quorum, srvr
 from security.authority import PASSWORD, Authority
 
 pytestmark = pytest.mark.timeout(900)
@@ -27,7 +27,7 @@ LONG_PAUSE = ("--max-pause", 30)
 
 def following(owned, old_count=3, new_count=3):
     old = owned(Ensemble(old_count, settings={"standaloneEnabled": "false"}).start())
-    new = owned(NewHosts(old, new_count)).follow()
+    new = owned(NewHosts(old, new_count)).follow().fence()
     new.wait_state("relaying")
     return old, new
 
@@ -58,7 +58,7 @@ def test_clients_move_one_at_a_time_and_one_command_promotes(owned, kazoo):
     client = kazoo(old.hosts)
     client.create("/alive", ephemeral=True)
     session, creator = client.client_id, Creator(client)
-    new = owned(NewHosts(old)).follow()
+    new = owned(NewHosts(old)).follow().fence()
     new.wait_state("relaying")
     assert "zoolog migration promote" in new.wait_stage("relaying")["next_step"]
     refused = new.promote("--stop-command", new.stop_command())
@@ -81,6 +81,55 @@ def test_clients_move_one_at_a_time_and_one_command_promotes(owned, kazoo):
     assert (client.client_id, client.exists("/alive").ephemeralOwner) == (session, session[0])
     new.wait_stage("replaced")
     assert new.promote().returncode == 0, "the command can be repeated"
+    new.kill_fences()
+    assert old.launch_apache(1).wait(WAIT_SECONDS) != 0 and (old.places[1].data / FENCE).exists()
+
+
+@long
+def test_a_direct_write_that_no_node_has_received_is_not_lost(owned, kazoo):
+    old = owned(Ensemble(1, settings={"standaloneEnabled": "false"}).start())
+    new = owned(NewHosts(old)).follow()
+    new.wait_state("relaying")
+    with start_promotion(new, "--max-pause", 100) as command:
+        command.kill()
+    # The nodes miss a whole term of the old leader.
+    for place in new.places.values():
+        place.node.process.send_signal(signal.SIGSTOP)
+    old.stop(1, "kill")
+    with contextlib.closing(connect(old.start().hosts)) as direct:
+        direct.create("/direct")
+        direct.delete("/zoolog-promotion")
+        direct.stop()
+    old.stop(1, "kill")
+    new.fence()
+    for place in new.places.values():
+        place.node.process.send_signal(signal.SIGCONT)
+    new.wait_state("blocked")
+    assert "transactions that this node has not received" in srvr(new.places[1].port)
+    assert "stop it first" in new.unfence(1).stderr
+    new.kill_fences()
+    assert new.unfence(1).returncode == 0
+    old.start()
+    new.fence().wait_state("relaying")
+    assert new.promote("--stop-command", new.stop_command(), *LONG_PAUSE).returncode == 0
+    assert kazoo(new.hosts).exists("/direct")
+
+
+@long
+def test_an_ensemble_with_quorum_tls_and_sasl_moves_once_a_majority_is_fenced(owned, kazoo, tmp_path):
+    old = owned(Ensemble(3))
+    new = owned(NewHosts(old))
+    secure_quorum(tmp_path, old, new)
+    old.start()
+    new.follow().fence(1).wait_state("relaying")
+    client = kazoo(new.hosts)
+    client.create("/alive", bytes(200_000), ephemeral=True)
+    failed = new.promote("--stop-command", new.stop_command(), "--max-pause", 8)
+    assert failed.returncode == 1 and "run `zoolog fence` on each stopped old server" in failed.stderr
+    new.wait_state("ready")
+    new.kill_fences()
+    new.fence(1, 2).wait_serving(*new.places)
+    assert client.retry(client.exists, "/alive").ephemeralOwner == client.client_id[0]
 
 
 @long
@@ -93,10 +142,11 @@ def test_locks_and_watches_survive_the_move_and_the_way_back(owned):
     workload.progress()
     old.launch_apache(leader)
     old.wait_serving(leader)
-    new.wait_state("relaying")
+    assert new.fences[leader - 1].wait(WAIT_SECONDS) == 1, "a crash outside a promotion is not fenced"
+    new.fence(leader).wait_state("relaying")
 
     timed_out = new.promote("--max-pause", 8)
-    assert timed_out.returncode == 1 and "did not stop within --max-pause" in timed_out.stderr
+    assert timed_out.returncode == 1 and "not stopped and fenced within --max-pause" in timed_out.stderr
     workload.progress()
     new.wait_state("relaying")
 
@@ -132,10 +182,9 @@ def test_the_command_and_a_node_can_be_killed_during_the_pause(owned, kazoo):
     with start_promotion(new, *LONG_PAUSE) as command:
         command.kill()
     new.stop(3, "kill")
-    new.follow(3).wait_state("blocked", 3)
     for number in old.places:
         old.stop(number, "kill")
-    new.wait_serving(*new.places)
+    new.follow(3).wait_serving(*new.places)
     assert "the other nodes were promoted" in log_of(new.places[3].node)
     creator.progress(20)
     creator.end()
@@ -164,7 +213,7 @@ def test_a_direct_connection_during_the_pause_aborts_the_promotion(owned):
 
 
 @long
-def test_the_promotion_znode_is_as_protected_as_the_root_and_its_lease_is_limited(owned):
+def test_the_promotion_znode_is_as_protected_as_the_root(owned):
     old, new = following(owned, old_count=1, new_count=1)
     with contextlib.closing(connect(new.hosts)) as client:
         client.set_acls("/", [make_acl("ip", "127.0.0.1", all=True), make_acl("world", "anyone", read=True)])
@@ -177,9 +226,6 @@ def test_the_promotion_znode_is_as_protected_as_the_root_and_its_lease_is_limite
         command.send_signal(signal.SIGCONT)
     with contextlib.closing(direct):
         assert acl == [make_acl("ip", "127.0.0.1", read=True, write=True)]
-        new.wait_state("relaying")
-        direct.create("/zoolog-promotion", b"ready 999999999", ephemeral=True)
-        wait_until(lambda: "did not stop in time" in srvr(new.places[1].port), WAIT_SECONDS, "the lease to end", every=0.2)
         direct.stop()
 
 
@@ -196,8 +242,11 @@ def test_nothing_is_lost_if_all_nodes_are_killed_before_they_convert(owned, kazo
     old.stop(1, "kill")
     new.follow()
     wait_until(lambda: "no leader accepts an observer" in srvr(new.places[1].port), WAIT_SECONDS, "the reason")
-    old.launch_apache(1)
-    new.wait_state("relaying")
+    wait_until((old.places[1].data / FENCE).exists, WAIT_SECONDS, "the fence")
+    new.kill_fences()
+    assert new.unfence(1).returncode == 0
+    old.start()
+    new.fence().wait_state("relaying")
     creator.progress(20)
     assert new.promote("--stop-command", new.stop_command(), *LONG_PAUSE).returncode == 0
     creator.progress(20)
@@ -206,13 +255,16 @@ def test_nothing_is_lost_if_all_nodes_are_killed_before_they_convert(owned, kazo
 
 
 @long
-def test_a_restarted_old_ensemble_gets_no_clients_and_is_reported(owned, kazoo):
+def test_an_old_ensemble_whose_fence_was_deleted_gets_no_clients_and_is_reported(owned, kazoo):
     old, new = following(owned, old_count=1)
     with start_promotion(new, *LONG_PAUSE) as command:
         new.stop(3, "kill")
         old.stop(1, "kill")
         assert command.wait() == 0
     kazoo(new.hosts).create("/promoted")
+    new.kill_fences()
+    assert "the fence stays" in new.unfence(1).stderr
+    (old.places[1].data / FENCE).unlink()
     old.start()
     new.follow(3)
     wait_until(lambda: "the old ensemble has a leader" in srvr(new.places[3].port), WAIT_SECONDS, "the stage", every=0.1)
@@ -246,7 +298,7 @@ def test_tls_clients_are_relayed_and_keep_their_sessions(owned, tmp_path):
     netty = {"serverCnxnFactory": "org.apache.zookeeper.server.NettyServerCnxnFactory", "standaloneEnabled": "false"}
     old = owned(Ensemble(1, settings=tls | netty | {"secureClientPort": port}).start())
     new = owned(NewHosts(old, 1, tls | {"secureClientPort": port + 1}))
-    new.follow(flags=["--relay-tls-to", f"127.0.0.1:{port}"]).wait_state("relaying")
+    new.follow(flags=["--relay-tls-to", f"127.0.0.1:{port}"]).fence().wait_state("relaying")
     retry = {"max_tries": -1, "max_delay": 0.2}
     client = KazooClient(f"127.0.0.1:{port + 1}", timeout=100, connection_retry=retry, use_ssl=True, ca=str(authority.file))
     client.start(WAIT_SECONDS)

@@ -11,13 +11,22 @@ from kazoo.exceptions import NoAuthError, ReconfigInProcessError
 from kazoo.security import make_acl, make_digest_acl
 
 from harness.waiting import wait_until
-from moving.rolling import LONG_SESSION_SECONDS, WAIT_SECONDS, CuratorLock, Ensemble, Workload, connect, srvr
+from moving.new_hosts import prepare
+from moving.rolling import (
+    FENCE,
+    LONG_SESSION_SECONDS,
+    WAIT_SECONDS,
+    CuratorLock,
+    Ensemble,
+    Workload,
+    connect,
+    secure_quorum,
+    srvr,
+)
 from moving.servers import START_SECONDS, succeeded, zoolog
-from security.authority import PASSWORD, Authority
 
 pytestmark = pytest.mark.timeout(900)
 long = pytest.mark.long
-FENCE = "version-2/log.7fffffffffffffff"
 
 
 def by_role(ensemble):
@@ -96,24 +105,10 @@ def test_five_servers_there_and_back(owned):
 
 @long
 def test_tls_sasl_an_observer_dynamic_files_and_separate_log_directories(owned, tmp_path):
-    authority, jaas = Authority(tmp_path / "authority"), tmp_path / "jaas.conf"
-    module = "org.apache.zookeeper.server.auth.DigestLoginModule required"
-    jaas.write_text(
-        f'QuorumServer {{ {module} user_zk="secret"; }};\nQuorumLearner {{ {module} username="zk" password="secret"; }};\n'
-    )
-    settings = {
-        "sslQuorum": "true",
-        "ssl.quorum.keyStore.location": authority.sign("server"),
-        "ssl.quorum.keyStore.password": PASSWORD,
-        "ssl.quorum.trustStore.location": authority.file,
-        **{f"quorum.auth.{key}": "true" for key in ("enableSasl", "learnerRequireSasl", "serverRequireSasl")},
-    }
-    ensemble = owned(Ensemble(3, observers=1, settings=settings, dynamic=True))
+    ensemble = owned(Ensemble(3, observers=1, dynamic=True))
+    secure_quorum(tmp_path, ensemble)
     for place in ensemble.places.values():
         place.configure({"dataLogDir": place.folder / "logs"})
-    # Apache ZooKeeper refuses DIGEST-MD5 in its FIPS mode.
-    ensemble.java_options = [f"-Djava.security.auth.login.config={jaas}", "-Dzookeeper.fips-mode=false"]
-    ensemble.overrides["java.security.auth.login.config"] = jaas
     workload = owned(Workload(ensemble.start().hosts))
     for number, stage in [(4, "waiting"), (1, "waiting"), (2, "switched"), (3, "replaced")]:
         ensemble.replace(number)
@@ -258,6 +253,34 @@ def test_the_uncommitted_tail_of_a_deposed_leader_loses_in_both_directions(owned
     ensemble.wait_serving(second)
     workload.verify()
     assert not any(name.startswith("uncommitted") for name in assert_same_trees(ensemble))
+
+
+@long
+def test_prepared_nodes_survive_kill_and_drop_an_uncommitted_tail(owned):
+    ensemble = owned(Ensemble(3)).start()
+    workload = owned(Workload(ensemble.hosts))
+    nodes = {number: prepare(ensemble, number) for number in ensemble.places}
+    first, second, leader = by_role(ensemble)
+    workload.progress()
+    ensemble.places[first].end_apache()
+    ensemble.wait_stage("waiting")
+    ensemble.replace(first, "kill")
+    workload.progress()
+    client = connect(ensemble.places[leader].address)
+    ensemble.places[second].process.send_signal(signal.SIGSTOP)
+    client.create_async("/uncommitted")
+    patches = next(ensemble.places[leader].data.glob(".zoolog_prepared/*.log"))
+    wait_until(lambda: b"/uncommitted" in patches.read_bytes(), WAIT_SECONDS, "the leader to log the write")
+    for number, stage in [(second, "switched"), (leader, "replaced")]:
+        ensemble.places[number].end_apache("kill")
+        ensemble.wait_stage(stage)
+    client.stop()
+    client.close()
+    for number in nodes:
+        ensemble.replace(number, "kill")
+        ensemble.wait_serving(*nodes)
+    workload.verify()
+    assert "uncommitted" not in assert_same_trees(ensemble)
 
 
 @long

@@ -3,8 +3,8 @@
 //! The command drives the nodes through a znode in the old ensemble, and reads their state with `srvr`
 //! (`client::zookeeper::promotion`). If it is killed, the znode expires with its session and the nodes relay again.
 //!
-//! Invariants: `Ready` is written only while no client is connected anywhere. After that, the znode is deleted only when every
-//! node has confirmed that it will not convert; otherwise it outlives the nodes' leases.
+//! Invariant: `Ready` is written only while no client is connected anywhere. Safety does not depend on this command: a node converts
+//! only on the reports of `zoolog fence`. The command stops all writes first, so that those reports match the copies.
 use crate::acl;
 use crate::failure::Failure;
 use crate::output::{Output, counted, listed, note, warn};
@@ -32,9 +32,8 @@ const SESSION_MARGIN: Duration = Duration::from_secs(2);
 const DIRECT_CLIENT_GRACE: Duration = Duration::from_secs(1);
 /// How long the nodes may take to convert the tree and elect a leader.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
-const RESTART_ADVICE: &str = "If the old servers are stopped, count the new voters that have __znodes-0 in dataDir or dataLogDir. \
-    If a majority has it, start those nodes, and never the old servers. Only if fewer have it, stop those nodes, empty both \
-    directories except for myid, and start the old servers again";
+const RESTART_ADVICE: &str = "To complete the promotion, keep the new nodes running and run `zoolog fence` on each stopped old \
+    server. To cancel it, run `zoolog fence --remove` there and start the old servers again";
 /// ZooKeeper's permission bits.
 const CREATE: i32 = 4;
 const READ_WRITE: i32 = 3;
@@ -42,13 +41,13 @@ const READ_WRITE: i32 = 3;
 /// The arguments of `migration promote`.
 #[derive(Clone, Debug, clap::Args)]
 #[command(
-    after_help = "--zk must list the plaintext client port of every new voter. The TLS and authentication options apply to the old servers."
+    after_help = "Start `zoolog fence` on each old host first. --zk must list the plaintext client port of every new voter. The TLS and authentication options apply to the old servers."
 )]
 pub(crate) struct Promote {
     /// A shell command that stops the old servers; without it, stop them when prompted
     #[arg(long, value_name = "COMMAND")]
     stop_command: Option<String>,
-    /// Aborts if a majority of the old voters still runs after this time [default: half of the shortest session timeout, at most 15]
+    /// Aborts if a majority of the old voters is not stopped and fenced after this time [default: half of the shortest session timeout, at most 15]
     #[arg(long, value_name = "SECONDS", value_parser = crate::units::seconds(1..=SECONDS_MAX))]
     max_pause: Option<u64>,
 }
@@ -81,8 +80,6 @@ struct Attempt<'a> {
     deadline: Instant,
     /// The earliest time at which the session can expire.
     expiry: Instant,
-    /// Whether the nodes may have received `Ready`.
-    may_be_ready: bool,
 }
 
 impl Promote {
@@ -131,7 +128,7 @@ impl Promote {
             attempt.abort(&reason, has_started).await?;
             warn(format!("it was too late to abort the promotion, although {reason}"));
         }
-        note("a majority of the old voters has stopped; waiting for the new nodes");
+        note("a majority of the old voters is fenced; waiting for the new nodes");
         servers.until_serving(reports[0].voters.len()).await?;
         let pause_ms = started.elapsed().as_millis() as u64;
         if let Some(status) =
@@ -140,7 +137,7 @@ impl Promote {
             warn(format!("the stop command has failed ({status})"));
         }
         note(
-            "stop the remaining old servers and disable their services: they must never form a quorum again",
+            "stop the remaining old servers and `zoolog fence`; uninstall Apache ZooKeeper before you delete its directories",
         );
         out.done(
             &format!("Promoted the new nodes after a pause of {pause_ms} ms"),
@@ -305,7 +302,6 @@ impl<'a> Attempt<'a> {
                 id,
                 deadline: opened + max_pause.min(limit),
                 expiry: opened + granted,
-                may_be_ready: false,
             }),
             Err(error) => {
                 session.close().await;
@@ -321,11 +317,8 @@ impl<'a> Attempt<'a> {
         stopping: &mut Option<Child>,
     ) -> Result<(), String> {
         self.until_all(RelayState::Paused, self.deadline).await?;
-        // Every node saw the znode before now, so its lease ends before the session can expire.
-        let lease_ms = self.expiry.saturating_duration_since(Instant::now()).as_millis() as u64;
         self.servers.require_no_direct_clients(1).await?;
-        self.may_be_ready = true;
-        let ready = Request::Ready { lease_ms }.encode();
+        let ready = Request::Ready.encode();
         self.session.set(ZNODE, ready.into(), None).await.map_err(|error| error.to_string())?;
         self.until_all(RelayState::Ready, self.deadline).await?;
         self.servers.require_no_direct_clients(1).await?;
@@ -367,7 +360,9 @@ impl<'a> Attempt<'a> {
                 return Err(format!("the stop command has failed ({status})"));
             }
             if Instant::now() >= self.deadline {
-                return Err("a majority of the old voters did not stop within --max-pause".to_owned());
+                return Err(
+                    "a majority of the old voters was not stopped and fenced within --max-pause".to_owned()
+                );
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -382,8 +377,8 @@ impl<'a> Attempt<'a> {
             }
         };
         let written = async {
-            let data = Request::Abort.encode();
-            while session.set(ZNODE, data.clone().into(), None).await.is_err() {
+            // A committed write proves that the old ensemble still has a quorum.
+            while session.set(ZNODE, Request::Pause.encode().into(), None).await.is_err() {
                 sleep(POLL_INTERVAL).await;
                 let _retried = session.resume(&servers.old, &servers.access).await;
             }
@@ -395,17 +390,13 @@ impl<'a> Attempt<'a> {
                 return Err(Failure::Failed(format!("{reason}, and the old ensemble does not accept the abort. {RESTART_ADVICE}")));
             },
         }
-        if self.may_be_ready {
-            // After the expiry no node has a lease, whether it has confirmed or not.
-            let _unconfirmed = self.until_all(RelayState::Blocked, self.expiry).await;
-        }
         if self.servers.node_states().await.iter().any(has_converted) {
             return Ok(());
         }
         self.session.close().await;
         let advice = match has_started_stop_command {
             true => {
-                "The stop command was killed, but old servers may have stopped or may still stop. Check all of them, and start and enable them again"
+                "The stop command was killed, but old servers may have stopped or may still stop. Check all of them, and start them again; a fenced one needs `zoolog fence --remove` first"
             }
             false => "The old ensemble serves the clients again; keep it running",
         };

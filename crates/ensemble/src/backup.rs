@@ -20,11 +20,14 @@ pub struct TreeStream {
     snapshot: Option<(Arc<SnapshotFile>, i64)>,
     cursor: Cursor,
     end: i64,
+    /// Whether the log had patches, which a backup cannot contain.
+    has_patches: bool,
 }
 
 impl TreeStream {
     /// The log from an offset, or a full stream.
     pub fn new(ensemble: &Ensemble, from: Option<i64>) -> TreeStream {
+        let has_patches = ensemble.core.log.patches_end().is_some();
         let snapshot = ensemble.core.log.newest_snapshot_file().filter(|_| from.is_none());
         let start = snapshot.as_ref().map(|it| it.end.offset).or(from).unwrap_or(0);
         let end = ensemble.core.state.read().applied_end.max(start);
@@ -33,6 +36,7 @@ impl TreeStream {
             snapshot: snapshot.map(|it| (it, 0)),
             cursor: Cursor::at(start),
             end,
+            has_patches,
         }
     }
 
@@ -46,6 +50,9 @@ impl TreeStream {
     /// # Errors
     /// The log is corrupt, or retention has removed the offset.
     pub fn read(&mut self, max_bytes: usize) -> io::Result<Option<Bytes>> {
+        if self.has_patches {
+            return Err(io::Error::other(crate::log::patches::NOT_COMPACTED));
+        }
         if let Some((snapshot, offset)) = &mut self.snapshot
             && let Some(bytes) =
                 snapshot.read(*offset, max_bytes, true, self.ensemble.world().clock.monotonic_ms())?

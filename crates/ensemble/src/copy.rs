@@ -17,6 +17,7 @@ impl Ensemble {
     /// The node is stopping or is installing another node's snapshot.
     pub fn copy_tree(&self, take: impl FnMut(View<'_>)) -> Result<Zxid, String> {
         self.core.with_snapshot_lock(|| {
+            tasks::compact_patches(&self.core)?;
             let mut snapshot =
                 self.core.state.begin_snapshot().ok_or("a snapshot is already in progress")?.snapshot;
             let copied = self.hand_out(&mut snapshot, take);

@@ -297,7 +297,7 @@ impl Core {
         Ok(())
     }
 
-    fn stop_leading(&self) {
+    pub(crate) fn stop_leading(&self) {
         // The majority was already unreachable for about one fetch timeout before this node noticed.
         let now = self.world.clock.monotonic_ms();
         self.order.stop_leading(&self.state, now.saturating_sub(self.config.cluster.fetch_timeout_ms));

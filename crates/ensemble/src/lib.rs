@@ -56,7 +56,7 @@ mod voters;
 mod wakeups;
 mod wire_stat;
 
-pub use crate::log::ZNODES_TOPIC;
+pub use crate::log::{Preloaded, ZNODES_TOPIC};
 pub use backup::{TreeReplay, TreeStream};
 pub use chroot::Chroot;
 pub use client::EmbeddedClient;
@@ -74,7 +74,7 @@ pub use metrics::Metrics;
 pub use migration::{
     MIGRATION_ZNODE, MigrationStatus, StoppedReplica, WayBack, apache_password, migrated_voters,
 };
-pub use offline::{Head, stored_tree};
+pub use offline::{Head, encode_patch, stored_tree};
 pub use quorum::Conversion;
 pub use replica::{OtherVoter, Reachability};
 pub use retained_log::{HistoryStatus, RetainedLog, TxnInfo};

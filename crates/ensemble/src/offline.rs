@@ -59,6 +59,14 @@ impl Head {
     }
 }
 
+/// Encodes a patch, which continues a [`Head`] of the same epoch by one offset.
+///
+/// # Errors
+/// A record cannot be encoded.
+pub fn encode_patch(offset: i64, epoch: i32, time_ms: i64, edits: &[tree::Edit]) -> io::Result<log::Batch> {
+    crate::log::patches::encode(LogOffset::new(offset, epoch), time_ms, edits).map_err(io::Error::other)
+}
+
 /// Loads the tree of a stopped node. The log is opened as at startup: a torn tail is truncated, and corruption is an error.
 ///
 /// # Errors
@@ -83,18 +91,32 @@ pub(crate) fn open_with_tree(world: World, config: &EnsembleConfig) -> Result<(Z
         Some(snapshot) => (builder.finish(snapshot.last_zxid)?, snapshot.end.offset),
         None => (Tree::new(), 0),
     };
-    let (mut upcoming, mut applied) = (ApplyQueue::default(), Applied::default());
-    while next < log.end() {
-        upcoming.fill(&log, next, log.end()).map_err(StartError::Failed)?;
-        let missing = || StartError::Failed(format!("__znodes has no entry at offset {next}"));
-        let logged = upcoming.at(next).ok_or_else(missing)?;
-        if let Content::Entry(entry) = &logged.content {
-            applied.clear();
-            tree.replay(&entry.txn, &mut applied)
-                .map_err(|mismatch| StartError::Failed(mismatch.to_string()))?;
+    if let Some(end) = log.patches_end().filter(|end| *end > next) {
+        replay(&log, &mut tree, next..end).map_err(StartError::Failed)?;
+        tree.assign_converted_offsets();
+        next = end;
+    }
+    replay(&log, &mut tree, next..log.end()).map_err(StartError::Failed)?;
+    Ok((log, tree))
+}
+
+/// Applies a range of the log to a tree that no client uses.
+pub(crate) fn replay(log: &ZnodeLog, tree: &mut Tree, range: std::ops::Range<i64>) -> Result<(), String> {
+    let (mut upcoming, mut applied, mut next) = (ApplyQueue::default(), Applied::default(), range.start);
+    while next < range.end {
+        if upcoming.is_applied() {
+            upcoming.read(log, next, range.end)?;
         }
+        let logged = upcoming.at(next).ok_or_else(|| format!("__znodes has no entry at offset {next}"))?;
+        applied.clear();
+        let result = match &logged.content {
+            Content::Entry(entry) => tree.replay(&entry.txn, &mut applied),
+            Content::Patch(edits) => tree.patch(Zxid(next), edits),
+            Content::Control(_) => Ok(()),
+        };
+        result.map_err(|mismatch| mismatch.to_string())?;
         next = logged.end;
         upcoming.advance();
     }
-    Ok((log, tree))
+    Ok(())
 }

@@ -88,6 +88,7 @@ impl Ensemble {
 
 impl<'a> RetainedLog<'a> {
     pub(crate) fn open(core: &'a Core, check: &'a dyn Fn() -> io::Result<()>) -> io::Result<RetainedLog<'a>> {
+        core.log.require_no_patches()?;
         let catalog = core.log.catalog()?;
         if catalog.bases.is_empty() {
             return Err(io::Error::other("the node is installing a snapshot"));

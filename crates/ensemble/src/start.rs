@@ -2,7 +2,7 @@
 use crate::config::EnsembleConfig;
 use crate::core::Core;
 use crate::ensemble::Ensemble;
-use crate::log::{AclHorizon, DIR, Diverged, ZnodeLog};
+use crate::log::{AclHorizon, DIR, Diverged, Preloaded, ZnodeLog};
 use crate::metrics::Metrics;
 use crate::order::{Order, OrderContext};
 use crate::replica::{LISTENER, Replica};
@@ -21,6 +21,8 @@ use tree::{Tree, TreeBuilder};
 
 /// How long a stopping leader waits for the other nodes to acknowledge its resignation.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(100);
+/// How long a stopping leader waits for its log to be committed, during a migration.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// With a shorter timeout, fetches would time out on a busy host.
 const FETCH_TIMEOUT_MIN_MS: u64 = 100;
 
@@ -69,8 +71,18 @@ impl RunningEnsemble {
     /// Without `peers` the node is standalone, even if its configuration lists other nodes.
     pub fn start(
         world: World,
+        config: EnsembleConfig,
+        peers: Option<Peers>,
+    ) -> Result<RunningEnsemble, StartError> {
+        RunningEnsemble::start_preloaded(world, config, peers, None)
+    }
+
+    /// Like [`RunningEnsemble::start`], with a snapshot that was read in advance.
+    pub fn start_preloaded(
+        world: World,
         mut config: EnsembleConfig,
         peers: Option<Peers>,
+        preloaded: Option<Preloaded>,
     ) -> Result<RunningEnsemble, StartError> {
         let dir = config.dir.clone();
         let failed = |source: io::Error| StartError::Log { dir: dir.display().to_string(), source };
@@ -97,13 +109,14 @@ impl RunningEnsemble {
             let voters = newest.filter(|_| !config.is_transplanted).unwrap_or(&configured);
             voters.len() == 1 && voters.contains(local)
         };
-        let znode_log = ZnodeLog::open(
+        let znode_log = ZnodeLog::open_preloaded(
             world.clone(),
             &config.dir,
             segment_bytes,
             history,
             &is_only_voter,
             Some(&mut builder),
+            preloaded,
         )
         .map_err(failed)?;
         if znode_log.needs_new_timeline() {
@@ -162,6 +175,12 @@ impl RunningEnsemble {
         if core.replica.is_standalone() {
             return;
         }
+        if core.order.leading().is_some() && core.is_migrating() {
+            // On a timeout the logs may differ, which is slower but safe.
+            let _drained = tokio::time::timeout(DRAIN_TIMEOUT, drain(core)).await;
+            // Resigning would elect a successor with this node's vote, whose first entry makes the logs differ.
+            return;
+        }
         match resign(core) {
             // A node that does not respond in time detects the change by itself.
             Ok(stopped) => drop(tokio::time::timeout(HAND_OVER_TIMEOUT, stopped).await),
@@ -191,6 +210,17 @@ impl RunningEnsemble {
         }
         Ok(())
     }
+}
+
+/// Accepts no more writes, and waits until a majority has the whole log. If those nodes are reverted, their exports are equal, and Apache
+/// ZooKeeper transfers no snapshot between them.
+async fn drain(core: &Core) {
+    let end = {
+        let _turn = core.replica.turn(&core.log);
+        core.stop_leading();
+        core.log.end()
+    };
+    let _is_applied = core.state.subscribe().wait_for(|applied| *applied >= end).await.is_ok();
 }
 
 /// Resigns leadership. The receiver completes when the other nodes have been notified.

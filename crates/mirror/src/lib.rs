@@ -14,4 +14,5 @@ pub use error::MirrorError;
 pub use kafka::{Mirror, Progress};
 pub use zookeeper::client_import::import_tree;
 pub use zookeeper::observer::Observer;
+pub use zookeeper::observer::connection::QuorumSecurity;
 pub use zookeeper::observer::follower::{Attempt, Follower, SourceStatus};

@@ -8,7 +8,7 @@ use crate::data_dirs::DataDirectories;
 use crate::node::StartError;
 use crate::settings::{Network, Settings};
 use base::World;
-use ensemble::{Chroot, ForcedQuorum, MemberList, StoppedReplica};
+use ensemble::{Chroot, ForcedQuorum, MemberList, Preloaded, StoppedReplica};
 use std::path::Path;
 use takeover::zookeeper::Prepared;
 use takeover::{Directories, Report};
@@ -31,11 +31,12 @@ pub(crate) async fn import_apache_data(
     network: &Network,
     settings: &Settings,
     prepared: Option<Prepared>,
-) -> Result<(), StartError> {
+) -> Result<Option<Preloaded>, StartError> {
     let dirs = directories_of(settings);
     let needs_preparation = dirs.needs_preparation(&*world.disk)?;
     if !needs_preparation && !dirs.is_takeover_due(&*world.disk)? {
-        return Ok(dirs.require_one_history(&*world.disk)?);
+        dirs.require_one_history(&*world.disk)?;
+        return Ok(None);
     }
     let _held = match network {
         Network::Sockets => Some(open_ports(world, settings).await?),
@@ -44,12 +45,15 @@ pub(crate) async fn import_apache_data(
     if needs_preparation {
         dirs.prepare_start(world)?;
         if !dirs.is_takeover_due(&*world.disk)? {
-            return Ok(());
+            return Ok(None);
         }
     }
-    log_report(dirs.take_over_prepared(world, prepared)?);
-    world.workers.trim_memory();
-    Ok(())
+    let (report, preloaded) = dirs.take_over_prepared(world, prepared)?;
+    log_report(report);
+    if preloaded.is_none() {
+        world.workers.trim_memory();
+    }
+    Ok(preloaded)
 }
 
 /// Logs what was migrated, and what was not.

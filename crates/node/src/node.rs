@@ -204,13 +204,14 @@ impl Node {
         network: Network,
         settings: Settings,
     ) -> Step<'static, Result<Node, StartError>> {
-        Box::pin(Node::assemble(world, network, settings))
+        Node::open_preloaded(world, network, settings, None)
     }
 
-    async fn assemble(
+    pub(crate) async fn assemble(
         mut world: World,
         network: Network,
         mut settings: Settings,
+        preloaded: Option<ensemble::Preloaded>,
     ) -> Result<Node, StartError> {
         let logins = kafka::Logins::new(&kafka::LoginSources {
             config: &settings.broker,
@@ -296,7 +297,12 @@ impl Node {
         if let (Some((listener, _)), Some(_)) = (&startup_listener, &settings.ensemble.conversion) {
             listener.report_migration(&rolling::starting());
         }
-        let ensemble = RunningEnsemble::start(world.clone(), settings.ensemble.clone(), peers.clone())?;
+        let ensemble = RunningEnsemble::start_preloaded(
+            world.clone(),
+            settings.ensemble.clone(),
+            peers.clone(),
+            preloaded,
+        )?;
         node_query::serve(ensemble.ensemble(), clock.clone());
         if let Some(peers) = peers.clone() {
             if settings.ensemble.conversion.is_some() || !is_carried {

@@ -1,20 +1,23 @@
-//! `serve --prepare`: loads the tree of a running Apache ZooKeeper server, and converts it as soon as that server stops.
+//! `serve --prepare`: converts the tree of a running Apache ZooKeeper server, and replaces it as soon as that server stops.
 //!
-//! Invariant: no port is held and no file is written while the server runs, so the process can be stopped at any time.
+//! Invariant: no port is held and none of the server's files is changed while it runs, so the process can be stopped at any time.
 use crate::migration;
-use crate::node::{StartError, Step};
+use crate::node::{Node, StartError, Step};
 use crate::settings::{Network, Settings};
 use base::World;
+use ensemble::Preloaded;
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::time::Duration;
 use takeover::zookeeper::Prepared;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long to wait before loading again, and between two log lines about that.
 const RELOAD_DELAY_MS: u64 = 1_000;
+/// The first load can fail because the server is changing its files.
+const FIRST_LOAD_ATTEMPTS: u32 = 3;
 /// A process closes its sockets one after another when it exits.
-const EXIT_DELAY: Duration = Duration::from_millis(5);
+pub(crate) const EXIT_DELAY: Duration = Duration::from_millis(5);
 
 /// Waits until the server on this node's directories and ports has stopped, and converts its data. Returns at once if no
 /// server is running.
@@ -24,7 +27,7 @@ const EXIT_DELAY: Duration = Duration::from_millis(5);
 pub fn prepare_beside_server<'a>(
     world: &'a World,
     settings: &'a Settings,
-) -> Step<'a, Result<(), StartError>> {
+) -> Step<'a, Result<Option<Preloaded>, StartError>> {
     Box::pin(async move {
         if settings.zookeeper.is_none() {
             return Err(StartError::Failed(
@@ -32,7 +35,7 @@ pub fn prepare_beside_server<'a>(
             ));
         }
         if !is_server_running(settings).await {
-            return Ok(());
+            return Ok(None);
         }
         // These errors must not appear only after the server has stopped.
         if let Some(error) = crate::check_authentication(&*world.disk, settings).into_iter().next() {
@@ -41,8 +44,23 @@ pub fn prepare_beside_server<'a>(
         let prepared = follow_files(world, settings).await?;
         tracing::info!("the Apache ZooKeeper server has stopped; replacing it");
         tokio::time::sleep(EXIT_DELAY).await;
-        migration::import_apache_data(world, &Network::Sockets, settings, prepared).await
+        let preloaded = migration::import_apache_data(world, &Network::Sockets, settings, prepared).await?;
+        // A reverted node may have resumed its own log instead.
+        Prepared::delete_files(&*world.disk, &crate::directories_of(settings))?;
+        Ok(preloaded)
     })
+}
+
+impl Node {
+    /// Like [`Node::open`], with the result of [`prepare_beside_server`].
+    pub fn open_preloaded(
+        world: World,
+        network: Network,
+        settings: Settings,
+        preloaded: Option<Preloaded>,
+    ) -> Step<'static, Result<Node, StartError>> {
+        Box::pin(Node::assemble(world, network, settings, preloaded))
+    }
 }
 
 /// Returns when the server has stopped.
@@ -53,21 +71,28 @@ async fn follow_files(world: &World, settings: &Settings) -> Result<Option<Prepa
         "migration stage preparing: loading the tree of the running server"
     );
     let (mut prepared, mut load_at_ms) = (None::<Prepared>, 0);
-    let mut has_loaded = false;
+    let (mut has_loaded, mut failures) = (false, 0);
+    let _lock =
+        log::LogDir::open(world.clone(), &settings.ensemble.dir).map_err(takeover::TakeoverError::from)?;
     while is_server_running(settings).await {
         let is_loading = prepared.is_none();
         if !is_loading || world.clock.monotonic_ms() >= load_at_ms {
-            let (disk, directories, previous) =
-                (world.disk.clone(), crate::directories_of(settings), prepared.take());
-            let step = move || match previous {
-                Some(previous) => previous.update(&*disk, &directories),
-                None => Prepared::load(&*disk, &directories),
+            let (shared, directories, previous) =
+                (world.clone(), crate::directories_of(settings), prepared.take());
+            let step = move || {
+                let result = match previous {
+                    Some(previous) => previous.update(&*shared.disk, &directories),
+                    None => Prepared::load(&shared, &directories),
+                };
+                // The server may need the disk space.
+                result.or_else(|error| Prepared::delete_files(&*shared.disk, &directories).and(Err(error)))
             };
             match world.workers.blocking(step).await? {
                 Ok(current) => prepared = Some(current),
                 // Wrong directories or corrupt files would not improve by waiting.
-                Err(error) if !has_loaded => return Err(error.into()),
+                Err(error) if !has_loaded && failures + 1 >= FIRST_LOAD_ATTEMPTS => return Err(error.into()),
                 Err(error) => {
+                    failures += 1;
                     tracing::warn!(
                         %error,
                         safe_to_continue = false,
@@ -84,7 +109,7 @@ async fn follow_files(world: &World, settings: &Settings) -> Result<Option<Prepa
                 znodes = prepared.node_count(),
                 zxid = %prepared.last_zxid(),
                 safe_to_continue = true,
-                next_step = "stop the Apache server on this host, once all other servers and nodes are healthy",
+                next_step = "prepare all other servers too, then stop them one at a time, the leader last",
                 "migration stage prepared: following the transaction log of the running server"
             );
         }
@@ -95,7 +120,7 @@ async fn follow_files(world: &World, settings: &Settings) -> Result<Option<Prepa
 
 /// Whether a client port or the election port is in use. A follower does not listen on its quorum port, and `reconfig` can
 /// move the client port.
-async fn is_server_running(settings: &Settings) -> bool {
+pub(crate) async fn is_server_running(settings: &Settings) -> bool {
     let Some(config) = &settings.zookeeper else { return false };
     if zookeeper::bind(config).await.is_err_and(|failed| failed.error.kind() == ErrorKind::AddrInUse) {
         return true;

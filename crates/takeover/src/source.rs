@@ -13,7 +13,7 @@ use crate::zookeeper::data_dir::prepared::Prepared;
 use crate::zookeeper::data_dir::{self as zookeeper, Directory};
 use crate::zookeeper::fence::FENCE;
 use base::{Disk, World};
-use ensemble::Chroot;
+use ensemble::{Chroot, Preloaded};
 use history::znodes::Znodes;
 use log::LogDir;
 use std::path::{Path, PathBuf};
@@ -89,12 +89,8 @@ impl Source {
         disk: &dyn Disk,
         partitions: &Partitions,
         configured_chroot: Option<&Chroot>,
-        prepared: Option<Prepared>,
     ) -> Result<Converted> {
-        let mut converted = match (self, prepared) {
-            (Source::ZooKeeper(directory), Some(prepared)) => prepared.finish(disk, directory)?,
-            _ => self.convert(disk)?,
-        };
+        let mut converted = self.convert(disk)?;
         partitions.validate(&converted.znodes, configured_chroot, &mut converted.report)?;
         Ok(converted)
     }
@@ -134,14 +130,19 @@ impl Directories {
     /// # Errors
     /// The data is in use, corrupt or incomplete, or the disk fails. No log is created then.
     pub fn take_over(&self, world: &World) -> Result<Report> {
-        self.take_over_prepared(world, None)
+        self.take_over_prepared(world, None).map(|(report, _)| report)
     }
 
-    /// Like [`Directories::take_over`], but continues a tree that was loaded while the server was running.
+    /// Like [`Directories::take_over`], but completes a conversion that began while the server was running. Returns its snapshot
+    /// if it was still current.
     ///
     /// # Errors
     /// The same.
-    pub fn take_over_prepared(&self, world: &World, prepared: Option<Prepared>) -> Result<Report> {
+    pub fn take_over_prepared(
+        &self,
+        world: &World,
+        prepared: Option<Prepared>,
+    ) -> Result<(Report, Option<Preloaded>)> {
         let disk = &*world.disk;
         let lock = |dir: &PathBuf| LogDir::open(world.clone(), dir);
         let locked = distinct([&self.znodes].into_iter().chain(&self.log_dirs));
@@ -151,21 +152,42 @@ impl Directories {
         let Some(source) = self.convertible_source(disk)? else {
             // The tree comes from the other nodes, and the broker starts only if it matches these partitions.
             files::create_directory(disk, &own, |_| Result::Ok(()))?;
-            return Ok(Report { taken: vec![partitions.to_string()], left: Vec::new() });
+            return Ok((Report { taken: vec![partitions.to_string()], left: Vec::new() }, None));
         };
         if let Source::ZooKeeper(directory) = &source {
             directory.require_stopped(disk)?;
             self.require_no_unused_export(disk)?;
         }
         let changed_ms = source.changed_ms(disk)?;
-        let surveyed = source.survey(disk, &partitions, Some(&self.chroot), prepared);
-        if source.changed_ms(disk)? != changed_ms {
-            return Err(refused(
+        let require_unchanged = || match source.changed_ms(disk)? == changed_ms {
+            true => Ok(()),
+            false => Err(refused(
                 source.path(),
                 "its files changed while they were read",
                 "Stop Apache's server first.",
-            ));
+            )),
+        };
+        let location = format!(
+            "{} is unchanged; znodes are now stored in {}",
+            source.path().display(),
+            absolute(&own).display()
+        );
+        if let (Source::ZooKeeper(directory), Some(prepared)) = (&source, prepared) {
+            match prepared.complete(disk, directory) {
+                Ok(prepared) => {
+                    require_unchanged()?;
+                    let (mut report, snapshot) = prepared.install(world, self, &partitions, changed_ms)?;
+                    report.taken.push(location);
+                    return Ok((report, Some(snapshot)));
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "the prepared copy is outdated; reading the data directory again")
+                }
+            }
         }
+        Prepared::delete_files(disk, self)?;
+        let surveyed = source.survey(disk, &partitions, Some(&self.chroot));
+        require_unchanged()?;
         let mut converted = surveyed?;
         if matches!(&source, Source::ZooKeeper(directory) if directory.has_only_snapshots()) {
             converted = timeline::continue_own_snapshot(world, converted)
@@ -176,9 +198,8 @@ impl Directories {
             crate::znodes::write_log(&znodes, disk, part, end, epoch).map_err(failed("writing", part))?;
             MigrationMarker { last, changed_ms }.write(disk, part)
         })?;
-        let (old, new) = (source.path().display(), absolute(&own));
-        report.taken.push(format!("{old} is unchanged; znodes are now stored in {}", new.display()));
-        Ok(report)
+        report.taken.push(location);
+        Ok((report, None))
     }
 
     /// Like [`check_import`], for a node's own directories and chroot. `more` can add the ZooKeeper data that a broker depends
@@ -285,7 +306,7 @@ fn dry_run(disk: &dyn Disk, dirs: &[PathBuf], chroot: Option<&Chroot>) -> Result
     let (mut is_zookeeper, mut shortest_session_ms) = (false, None);
     let mut report = match Source::find(disk, &dirs)? {
         Some(source) => {
-            let converted = source.survey(disk, &partitions, chroot, None)?;
+            let converted = source.survey(disk, &partitions, chroot)?;
             is_zookeeper = matches!(source, Source::ZooKeeper(_));
             shortest_session_ms = converted.znodes.sessions.values().min().map(|ms| ms.unsigned_abs());
             converted.report

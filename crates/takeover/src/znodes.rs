@@ -4,7 +4,7 @@ use base::CollectBTree as _;
 use ensemble::{Head, MIGRATION_ZNODE, TIMELINE_ZNODE, Timeline, apache_password};
 use history::znodes::{QUOTA, QUOTA_STATS, ROOT, Znode, Znodes, parent_of};
 use sha2::{Digest, Sha256};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use tree::{AclList, NodeView, Owner, RawStat, SessionId, SessionImage, View, Zxid};
@@ -83,17 +83,29 @@ fn check(znodes: &Znodes) -> Result<(), Incomplete> {
 }
 
 /// Recounts quota usage. Apache does not log the counts, and recomputes them at each start (`DataTree.setupQuota`).
-fn count_quotas(znodes: &mut Znodes) {
+/// Returns the number of znodes and of bytes under each path that has a quota.
+pub(crate) fn count_quotas(znodes: &mut Znodes) -> BTreeMap<String, (usize, usize)> {
     let limited = znodes.below(QUOTA).filter_map(|(rest, _)| rest.strip_suffix(QUOTA_LIMITS));
+    let mut quotas = BTreeMap::new();
     for top in limited.map(|rest| format!("/{rest}")).collect::<Vec<_>>() {
         let own = znodes.nodes.get(&*top).map(|node| &**node);
         let all = own.into_iter().chain(znodes.below(&top).map(|(_, node)| node));
-        let length = |node: &Znode| node.data.as_ref().map_or(0, |data| data.len());
-        let (count, bytes) = all.fold((0, 0), |(count, bytes), node| (count + 1, bytes + length(node)));
-        if let Some(stats) = znodes.nodes.get_mut(&*format!("{QUOTA}{top}{QUOTA_STATS}")) {
-            stats.data = Some(format!("count={count},bytes={bytes}").into_bytes().into());
-        }
+        let usage = all.fold((0, 0), |(count, bytes), node| (count + 1, bytes + data_length(node)));
+        set_usage(znodes, &top, usage);
+        quotas.insert(top, usage);
     }
+    quotas
+}
+
+pub(crate) fn data_length(node: &Znode) -> usize {
+    node.data.as_ref().map_or(0, |data| data.len())
+}
+
+/// Writes the usage of the quota on `top`, and returns the path of the znode that holds it.
+pub(crate) fn set_usage(znodes: &mut Znodes, top: &str, (count, bytes): (usize, usize)) -> Option<String> {
+    let path = format!("{QUOTA}{top}{QUOTA_STATS}");
+    znodes.nodes.get_mut(&*path)?.data = Some(format!("count={count},bytes={bytes}").into_bytes().into());
+    Some(path)
 }
 
 fn unknown_schemes(znodes: &Znodes) -> Option<String> {
@@ -125,17 +137,19 @@ pub fn write_log(znodes: &Znodes, disk: &dyn base::Disk, dir: &Path, end: i64, e
 }
 
 fn session_images(znodes: &Znodes) -> Vec<SessionImage> {
-    let image = |(last_offset, (id, timeout_ms)): (i64, (&i64, &i32))| SessionImage {
-        id: SessionId(*id),
-        timeout_ms: *timeout_ms,
-        password_sha256: Sha256::digest(apache_password(*id)).into(),
-        last_offset,
-    };
-    (1..).zip(&znodes.sessions).map(image).collect()
+    (1..)
+        .zip(&znodes.sessions)
+        .map(|(offset, (id, timeout_ms))| session_image(offset, *id, *timeout_ms))
+        .collect()
+}
+
+pub(crate) fn session_image(last_offset: i64, id: i64, timeout_ms: i32) -> SessionImage {
+    let password_sha256 = Sha256::digest(apache_password(id)).into();
+    SessionImage { id: SessionId(id), timeout_ms, password_sha256, last_offset }
 }
 
 /// Assigns offsets to the znodes, after `others` other records. Each gets its mzxid if that is free; znodes of one multi share an
-/// mzxid.
+/// mzxid. [`tree::Tree::assign_converted_offsets`] must give the same result.
 fn in_order(znodes: &Znodes, others: usize) -> Vec<(i64, &str, &Znode)> {
     let mut all: Vec<_> =
         znodes.nodes.iter().map(|(path, node)| (node.stat.mzxid.0, &**path, &**node)).collect();
@@ -148,7 +162,12 @@ fn in_order(znodes: &Znodes, others: usize) -> Vec<(i64, &str, &Znode)> {
     all
 }
 
-fn view<'a>(last_offset: i64, path: &'a str, node: &'a Znode, unknown_acl: &'a AclList) -> View<'a> {
+pub(crate) fn view<'a>(
+    last_offset: i64,
+    path: &'a str,
+    node: &'a Znode,
+    unknown_acl: &'a AclList,
+) -> View<'a> {
     let (data, acl) = (node.data.as_deref(), node.acl.as_ref().unwrap_or(unknown_acl));
     View::Node(NodeView { path, data, acl, owner: Owner::from_raw(node.owner), stat: node.stat, last_offset })
 }

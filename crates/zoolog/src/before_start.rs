@@ -2,14 +2,14 @@
 use base::World;
 use clap::Args;
 use net::Address;
-use node::{OldEnsemble, Settings, StartError};
+use node::{OldEnsemble, Preloaded, Settings, StartError};
 
 const HEADING: &str = "Migration from Apache ZooKeeper";
 
 /// The migration options of `serve`.
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct MigrationOptions {
-    /// Loads the tree while the Apache server on these directories still runs, and replaces that server when it stops
+    /// Converts the tree while the Apache server on these directories still runs, and replaces that server when it stops
     #[arg(long, conflicts_with_all = ["follow", "join"], help_heading = HEADING)]
     prepare: bool,
 
@@ -28,22 +28,26 @@ pub(crate) struct MigrationOptions {
 
 impl MigrationOptions {
     /// Returns when the node can start.
-    pub(crate) async fn run(&self, world: &World, settings: &mut Settings) -> Result<(), StartError> {
+    pub(crate) async fn run(
+        &self,
+        world: &World,
+        settings: &mut Settings,
+    ) -> Result<Option<Preloaded>, StartError> {
         if self.prepare {
             return node::prepare_beside_server(world, settings).await;
         }
         if self.follow.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         let old = OldEnsemble {
             quorum_ports: self.follow.clone(),
             client_ports: self.relay_to.clone(),
             secure_client_ports: self.relay_tls_to.clone(),
         };
-        node::follow_until_promoted(world, settings, old).await
+        node::follow_until_promoted(world, settings, old).await.map(|()| None)
     }
 }
 
-fn parse(text: &str) -> Result<Address, &'static str> {
+pub(crate) fn parse(text: &str) -> Result<Address, &'static str> {
     net::parse_address(text).ok_or("expected host:port")
 }

@@ -120,6 +120,8 @@ enum Command {
     Import(crate::import::Import),
     /// Exports a stopped node's data for Apache ZooKeeper or Apache Kafka
     Export(crate::export::Export),
+    /// Stops an old Apache ZooKeeper server from starting again, during a move to new hosts
+    Fence(crate::fence::Fence),
     /// Returns a stopped node to Apache ZooKeeper during a rolling migration
     Revert(crate::revert::Revert),
 }
@@ -141,6 +143,8 @@ pub(crate) enum Task {
     Import(crate::import::Import),
     /// Export for Apache's servers.
     Export(crate::export::Export),
+    /// Fence an old server.
+    Fence(crate::fence::Fence),
     /// Return to Apache ZooKeeper in place.
     Revert(crate::revert::Revert),
 }
@@ -249,6 +253,7 @@ impl Cli {
             Some(Command::Recover(recover)) => Task::Recover(recover),
             Some(Command::Import(import)) => Task::Import(import),
             Some(Command::Export(export)) => Task::Export(export),
+            Some(Command::Fence(fence)) => Task::Fence(fence),
             Some(Command::Revert(revert)) => Task::Revert(revert),
             None => Task::Serve(Serve::default()),
         }

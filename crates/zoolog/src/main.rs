@@ -11,6 +11,7 @@ mod cli;
 mod dev;
 mod diagnostics;
 mod export;
+mod fence;
 mod import;
 mod import_bucket;
 mod import_keeper;
@@ -105,6 +106,7 @@ async fn execute(task: Task, log_level: Option<&str>) -> io::Result<ExitCode> {
         Task::Recover(recover) => recover::run(&recover),
         Task::Import(import) => import::run(&import).await?,
         Task::Export(export) => export::run(&export),
+        Task::Fence(fence) => fence::run(&fence, &mut Signals::listen()?).await,
         Task::Revert(revert) => revert::run(&revert),
     })
 }
@@ -175,9 +177,11 @@ async fn run_node(serve: &Serve, signals: &mut Signals) -> ExitCode {
     let mut settings = wiring::settings(config);
     let is_open = sql::is_open(&settings);
     let starting = async {
-        serve.migration.run(&world, &mut settings).await?;
+        let preloaded = serve.migration.run(&world, &mut settings).await?;
         // A node that is not stopped in order ends with the process, as in a crash. Dropping it would shut down runtimes that are in use.
-        let mut node = ManuallyDrop::new(Node::open(world.clone(), Network::Sockets, settings).await?);
+        let mut node = ManuallyDrop::new(
+            Node::open_preloaded(world.clone(), Network::Sockets, settings, preloaded).await?,
+        );
         let membership = membership.map(|membership| membership.start(&node));
         let served = node.serve().await;
         if node.ensemble().must_restart() {

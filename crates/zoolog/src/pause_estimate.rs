@@ -1,7 +1,7 @@
 //! Estimates how long a rolling replacement of Apache ZooKeeper pauses writes, for `import --check`.
 //!
 //! The pause starts when the old ensemble loses its majority. It ends when the last converted node has written and loaded its tree,
-//! an earlier node has fetched that tree, and clients have reconnected.
+//! an earlier node has fetched that tree, and clients have reconnected. With `--prepare`, only the election and the reconnect remain.
 use std::fmt;
 
 /// The election, and the Java client's delay before it reconnects.
@@ -17,24 +17,20 @@ pub(crate) struct PauseEstimate {
 }
 
 impl PauseEstimate {
-    fn prepared_ms(&self) -> u64 {
-        FIXED_MS + READS_PER_CONVERSION * self.read_ms
-    }
-
     fn unprepared_ms(&self) -> u64 {
-        self.prepared_ms() + self.read_ms
+        FIXED_MS + (1 + READS_PER_CONVERSION) * self.read_ms
     }
 
     /// What to do if sessions are at risk.
     pub(crate) fn warning(&self) -> Option<&'static str> {
         let timeout_ms = u64::from(self.shortest_session_ms?);
-        if self.prepared_ms() >= timeout_ms {
+        if FIXED_MS >= timeout_ms {
             Some(
                 "the pause may exceed the shortest session timeout, even with `zoolog serve --prepare`; raise the clients' session timeouts first",
             )
         } else if self.unprepared_ms() >= timeout_ms {
             Some(
-                "the pause may exceed the shortest session timeout; start each node with `zoolog serve --prepare` before you stop its server",
+                "the pause may exceed the shortest session timeout; start each node with `zoolog serve --prepare` before you stop the first server",
             )
         } else {
             None
@@ -45,7 +41,7 @@ impl PauseEstimate {
 impl fmt::Display for PauseEstimate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = |ms: u64| ms as f64 / 1_000.0;
-        let (unprepared, prepared) = (seconds(self.unprepared_ms()), seconds(self.prepared_ms()));
+        let (unprepared, prepared) = (seconds(self.unprepared_ms()), seconds(FIXED_MS));
         write!(
             f,
             "a rolling replacement would pause writes for about {unprepared:.1} s, or {prepared:.1} s with --prepare; "
@@ -67,7 +63,7 @@ mod tests {
         assert_eq!((warning(None), warning(Some(30_000))), (None, None));
         assert!(warning(Some(6_000)).is_some_and(|text| text.contains("start each node with")));
         assert!(
-            warning(Some(4_000)).is_some_and(|text| text.contains("raise the clients' session timeouts"))
+            warning(Some(1_000)).is_some_and(|text| text.contains("raise the clients' session timeouts"))
         );
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The command is a client of the old ensemble. It writes a [`Request`] to an ephemeral znode, which the nodes receive as
 //! observers, in order with all other transactions. Each node publishes a [`RelayReport`] in its response to `srvr`.
+//! `zoolog fence` publishes a [`FenceReport`] for each stopped old server.
 //!
 //! Invariant: a node relays clients only while the znode does not exist.
 use net::{Address, parse_address};
@@ -17,33 +18,44 @@ pub enum Request {
     /// Disconnect all clients.
     Pause,
     /// No client is connected, so this transaction follows every acknowledged write.
-    Ready {
-        /// How long a node may convert its copy, counted from when it first saw the znode. The command's session
-        /// cannot expire earlier, so no other node relays again within this time.
-        lease_ms: u64,
-    },
-    /// Do not convert.
-    Abort,
+    Ready,
 }
 
 impl Request {
     /// The znode's data.
-    pub fn encode(self) -> String {
+    pub fn encode(self) -> &'static str {
         match self {
-            Request::Pause => "pause".to_owned(),
-            Request::Ready { lease_ms } => format!("ready {lease_ms}"),
-            Request::Abort => "abort".to_owned(),
+            Request::Pause => "pause",
+            Request::Ready => "ready",
         }
     }
 
-    /// Reads the znode's data. Unknown data permits no conversion.
+    /// Reads the znode's data.
     pub fn decode(data: &[u8]) -> Request {
-        let text = str::from_utf8(data).unwrap_or_default();
-        match text.strip_prefix("ready ").and_then(|digits| digits.parse().ok()) {
-            Some(lease_ms) => Request::Ready { lease_ms },
-            None if text == "pause" => Request::Pause,
-            None => Request::Abort,
-        }
+        if data == b"ready" { Request::Ready } else { Request::Pause }
+    }
+}
+
+/// The line that each connection to the quorum port of a fenced old server receives.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FenceReport {
+    /// The server's ID.
+    pub server_id: i32,
+    /// The last transaction in its files.
+    pub last_zxid: i64,
+}
+
+impl FenceReport {
+    /// Parses a complete line.
+    pub fn parse(line: &str) -> Option<FenceReport> {
+        let (id, zxid) = line.strip_prefix("Fenced: server=")?.strip_suffix('\n')?.split_once(" zxid=0x")?;
+        Some(FenceReport { server_id: id.parse().ok()?, last_zxid: i64::from_str_radix(zxid, 16).ok()? })
+    }
+}
+
+impl fmt::Display for FenceReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "Fenced: server={} zxid={:#x}", self.server_id, self.last_zxid)
     }
 }
 
@@ -58,9 +70,9 @@ pub enum RelayState {
     Relaying,
     /// It has disconnected its clients.
     Paused,
-    /// It converts its copy as soon as a majority of the old voters has stopped.
+    /// It converts its copy as soon as a majority of the old voters is fenced.
     Ready,
-    /// It has no clients, and will not convert in this attempt.
+    /// It has no clients, and the attempt should be aborted.
     Blocked,
     /// It is converting its copy.
     Converting,
@@ -141,10 +153,12 @@ mod tests {
 
     #[test]
     fn requests_and_reports_survive_a_round_trip() {
-        for request in [Request::Pause, Request::Ready { lease_ms: 4_500 }, Request::Abort] {
+        for request in [Request::Pause, Request::Ready] {
             assert_eq!(Request::decode(request.encode().as_bytes()), request);
         }
-        assert_eq!(Request::decode(b"ready soon"), Request::Abort);
+        let fence = FenceReport { server_id: 3, last_zxid: 0x1_0000_002a };
+        assert_eq!(FenceReport::parse(&fence.to_string()), Some(fence));
+        assert_eq!(FenceReport::parse("Fenced: server=3 zxid=0x1000"), None, "a truncated zxid is too low");
         let report = RelayReport {
             node_id: 2,
             voters: vec![1, 2, 3],

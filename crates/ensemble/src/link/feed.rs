@@ -74,6 +74,7 @@ impl Ensemble {
 
     fn batches_at(&self, cursor: Cursor, applied_end: i64) -> Result<(Bytes, Cursor), Rejection> {
         let log = &self.core.log;
+        log.require_no_patches().map_err(unavailable)?;
         match cursor {
             Cursor::Start => {
                 let snapshot = log.newest_snapshot().map(|it| Cursor::Snapshot { end: it.offset, offset: 0 });

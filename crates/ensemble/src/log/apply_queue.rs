@@ -4,8 +4,8 @@
 //! Invariants: entries are committed, consecutive, and kept until they are applied or superseded by a
 //! snapshot. An entry with a wrong checksum or offset is never returned.
 use crate::log::ZnodeLog;
-use crate::log::control;
 use crate::log::records::{DecodeMemory, Entry, decode_txn};
+use crate::log::{control, patches};
 use log::{Batch, CheckedBatches};
 use quorum::VoterSet;
 
@@ -22,9 +22,10 @@ pub(crate) struct Logged {
     pub(crate) content: Content,
 }
 
-/// A transaction, or control records that may include a voter set.
+/// A transaction, a patch, or control records that may include a voter set.
 pub(crate) enum Content {
     Entry(Entry),
+    Patch(Vec<tree::Edit>),
     Control(Option<(i64, VoterSet)>),
 }
 
@@ -110,6 +111,9 @@ impl ApplyQueue {
     fn decode(&mut self, batch: &Batch) -> Result<(), String> {
         let content = match decode_txn(batch, &mut self.memory).map_err(|fault| fault.to_string())? {
             Some(entry) => Content::Entry(entry),
+            None if patches::is_patch(batch) => Content::Patch(patches::decode(batch).ok_or_else(|| {
+                format!("__znodes has an invalid patch at offset {}", batch.header().base_offset)
+            })?),
             None => Content::Control(control::voters(batch)),
         };
         let header = batch.header();

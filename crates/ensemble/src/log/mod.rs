@@ -17,6 +17,7 @@ mod fetched;
 mod last_acls;
 mod lineage;
 mod origin;
+pub(crate) mod patches;
 mod records;
 mod snapshot;
 mod text;
@@ -34,6 +35,7 @@ pub(crate) use origin::Origin;
 pub(crate) use records::{
     DecodeMemory, EncodeMemory, Entry, RecordFault, decode_snapshot_record, decode_txn, encode_txn,
 };
+pub use snapshot::Preloaded;
 pub(crate) use snapshot::{SnapshotFile, SnapshotReceiver, SnapshotWriter, Summary};
 pub(crate) use view::View;
 pub(crate) use znode_log::{DIR, ZnodeLog};

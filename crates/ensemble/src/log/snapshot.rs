@@ -84,6 +84,32 @@ pub(crate) struct SnapshotFile {
     read_ms: AtomicU64,
 }
 
+/// A snapshot that was read before the node starts.
+pub struct Preloaded {
+    file: SnapshotFile,
+    tree: TreeBuilder,
+}
+
+impl Preloaded {
+    /// Reads the newest snapshot in a directory that will become the log directory.
+    ///
+    /// # Errors
+    /// There is none, or it is unreadable.
+    pub fn load(world: &World, dir: &Path) -> io::Result<Preloaded> {
+        let (paths, mut tree) = (list(&*world.disk, dir)?, TreeBuilder::new());
+        let file = SnapshotFile::load(world, paths.first().ok_or(io::ErrorKind::NotFound)?, Some(&mut tree))?;
+        Ok(Preloaded { file, tree })
+    }
+
+    /// Has the effect of loading `path`, if that is the same snapshot.
+    pub(super) fn take_as(self, path: &Path, tree: &mut TreeBuilder) -> Option<SnapshotFile> {
+        (end_of(path) == Some(self.file.end)).then(|| {
+            *tree = self.tree;
+            SnapshotFile { path: path.to_owned(), ..self.file }
+        })
+    }
+}
+
 /// The decoded content of one chunk of the file.
 #[derive(Default)]
 struct Decoded {

@@ -12,7 +12,7 @@ use crate::log::corruption::{self, IsOnlyVoter, Known, RecoveryAction};
 use crate::log::epoch_history::EpochHistory;
 use crate::log::fetched::Fetched;
 use crate::log::lineage::NEW_TIMELINE_MARK;
-use crate::log::snapshot::{self, SnapshotFile, SnapshotWriter, Summary};
+use crate::log::snapshot::{self, Preloaded, SnapshotFile, SnapshotWriter, Summary};
 use base::{Disk, Mutex, RwLock, World};
 use bytes::Bytes;
 use log::{
@@ -22,7 +22,7 @@ use quorum::{ControlRecord, LogOffset, LogView, VoterSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use tree::TreeBuilder;
 
 /// How much of the tail is cached for readers: a few thousand transactions. Readers that are further behind use the page cache.
@@ -51,9 +51,11 @@ pub(crate) const DIR: &str = "__znodes-0";
 pub(crate) struct ZnodeLog {
     pub(super) world: World,
     dir: PathBuf,
-    log: Log,
+    pub(super) log: Log,
     /// Oldest first.
-    snapshots: RwLock<Vec<Arc<SnapshotFile>>>,
+    pub(super) snapshots: RwLock<Vec<Arc<SnapshotFile>>>,
+    /// The offset after the last patch, or 0.
+    pub(super) patches_end: AtomicI64,
     /// Fetched batches that are not yet applied.
     fetched: Mutex<Fetched>,
     /// Whether checkpoints may be written. The lock is held while one is written.
@@ -85,13 +87,26 @@ impl ZnodeLog {
         is_only_voter: IsOnlyVoter<'_>,
         tree: Option<&mut TreeBuilder>,
     ) -> io::Result<ZnodeLog> {
+        ZnodeLog::open_preloaded(world, dir, segment_bytes, history, is_only_voter, tree, None)
+    }
+
+    /// Like `open`, but does not read the snapshot again if `preloaded` has it.
+    pub(crate) fn open_preloaded(
+        world: World,
+        dir: &Path,
+        segment_bytes: u32,
+        history: u64,
+        is_only_voter: IsOnlyVoter<'_>,
+        tree: Option<&mut TreeBuilder>,
+        preloaded: Option<Preloaded>,
+    ) -> io::Result<ZnodeLog> {
         let (parent, dir) = (dir, dir.join(DIR));
         let disk = &*world.disk;
         disk.create_dir_all(&dir)?;
         // Always fsync, because the process that created the directory may have been killed before doing so.
         disk.sync_dir(parent)?;
         let was_set_aside = abandoned::set_aside_if_diverged(&world, &dir)?;
-        let Found { whole: snapshots, damaged } = find_snapshots(&world, &dir, tree)?;
+        let Found { whole: snapshots, damaged } = find_snapshots(&world, &dir, tree, preloaded)?;
         let end = snapshots.last().map_or(LogOffset::default(), |snapshot| snapshot.end);
         // The entries in a snapshot were flushed before the snapshot, so even a corrupt snapshot proves how far the log reached.
         let covered = damaged.iter().filter_map(|path| snapshot::end_of(path)).map(|end| end.offset);
@@ -135,8 +150,6 @@ impl ZnodeLog {
             disk.write_file_atomic(&dir.join(NEW_TIMELINE_MARK), b"")?;
         }
         let all_control_offsets = examined.control_offsets().to_vec();
-        let control_offsets =
-            all_control_offsets.iter().copied().filter(|offset| *offset >= end.offset).collect();
         let log = examined.open().map_err(io::Error::other)?;
         if log.log_end_offset() < end.offset {
             log.truncate_fully_and_start_at(end.offset).map_err(io::Error::other)?;
@@ -151,7 +164,7 @@ impl ZnodeLog {
         let snapshots = RwLock::new(snapshots);
         let fetched = Mutex::default();
         let noting = Mutex::new(true);
-        let znode_log = ZnodeLog {
+        let mut znode_log = ZnodeLog {
             world,
             dir,
             log,
@@ -161,12 +174,15 @@ impl ZnodeLog {
             history,
             appended,
             archiving: Mutex::default(),
-            control_offsets,
+            control_offsets: Vec::new(),
+            patches_end: AtomicI64::new(0),
             epochs: Mutex::default(),
             is_abandoned: AtomicBool::new(false),
             was_set_aside,
         };
-        znode_log.load_epoch_history(&all_control_offsets);
+        let control_offsets = znode_log.find_patches(&all_control_offsets);
+        znode_log.control_offsets.extend(control_offsets.iter().filter(|offset| **offset >= end.offset));
+        znode_log.load_epoch_history(control_offsets);
         if verdict == RecoveryAction::Fetch {
             tracing::error!(
                 end = znode_log.end(),
@@ -240,7 +256,7 @@ impl ZnodeLog {
     /// Appends fetched batches and caches them for [`ZnodeLog::take_fetched`] if they fit. Returns the voter sets that they
     /// contain.
     pub(crate) fn append_fetched(&self, batches: Vec<Batch>) -> Result<Vec<(i64, VoterSet)>, LogError> {
-        self.append(&batches)?;
+        self.append_with_patches(&batches)?;
         let mut voters = Vec::new();
         for batch in batches.iter().filter(|batch| batch.header().is_control()) {
             self.note_control_batch(batch);
@@ -259,7 +275,7 @@ impl ZnodeLog {
         let base = self.end();
         let batch =
             control::batch(base, epoch, &records, self.world.clock.wall_ms()).map_err(io::Error::other)?;
-        self.append(std::slice::from_ref(&batch)).map_err(io::Error::other)?;
+        self.append_with_patches(std::slice::from_ref(&batch)).map_err(io::Error::other)?;
         self.note_control_batch(&batch);
         Ok(control::voter_sets(base, records))
     }
@@ -295,6 +311,7 @@ impl ZnodeLog {
     pub(crate) fn truncate_to(&self, offset: i64) -> io::Result<()> {
         self.fetched.lock().forget();
         let end = self.log.truncate_to(offset).map_err(io::Error::other)?;
+        self.patches_end.fetch_min(end, Ordering::AcqRel);
         *self.epochs.lock() = self.epoch_history().before(end);
         self.log.flush().map_err(io::Error::other)?;
         self.note_flushed()
@@ -365,6 +382,7 @@ impl ZnodeLog {
         *self.epochs.lock() = snapshot.epochs.clone();
         let path = snapshot.path.clone();
         let replaced = std::mem::replace(&mut *self.snapshots.write(), vec![Arc::new(snapshot)]);
+        self.patches_end.store(0, Ordering::Release);
         // A snapshot that was received again has overwritten the old file of the same name.
         Ok(replaced.iter().map(|old| old.path.clone()).filter(|old| *old != path).collect())
     }
@@ -442,6 +460,9 @@ impl ZnodeLog {
         max_bytes: usize,
         at_least_one: bool,
     ) -> io::Result<Vec<Bytes>> {
+        if self.patches_end().is_some_and(|end| offset < end) {
+            return Ok(Vec::new());
+        }
         let start = self.log.log_start_offset();
         let mut from = offset;
         if offset < start {
@@ -469,6 +490,7 @@ impl ZnodeLog {
 
     /// Finds the first record at or after a timestamp, searching the head first. Returns its offset and timestamp.
     pub(crate) fn offset_for_timestamp(&self, timestamp_ms: i64) -> io::Result<Option<(i64, i64)>> {
+        self.require_no_patches()?;
         let start = self.log.log_start_offset();
         if let Some(head) = self.head_before(start).filter(|_| start > 0) {
             let found = head.offset_for_timestamp(timestamp_ms)?;
@@ -616,10 +638,16 @@ struct Found {
 
 /// Checks the snapshots in a directory and restores the newest intact one. A snapshot with its final name was complete and
 /// flushed, so an unreadable one is corrupt.
-fn find_snapshots(world: &World, dir: &Path, mut tree: Option<&mut TreeBuilder>) -> io::Result<Found> {
+fn find_snapshots(
+    world: &World,
+    dir: &Path,
+    mut tree: Option<&mut TreeBuilder>,
+    mut preloaded: Option<Preloaded>,
+) -> io::Result<Found> {
     let mut found = Found { whole: Vec::new(), damaged: Vec::new() };
     for path in snapshot::list(&*world.disk, dir)? {
-        match SnapshotFile::load(world, &path, tree.as_deref_mut()) {
+        let loaded = preloaded.take().and_then(|it| it.take_as(&path, tree.as_deref_mut()?));
+        match loaded.map_or_else(|| SnapshotFile::load(world, &path, tree.as_deref_mut()), Ok) {
             Ok(snapshot) => {
                 found.whole.push(Arc::new(snapshot));
                 tree = None;

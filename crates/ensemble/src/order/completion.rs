@@ -173,6 +173,9 @@ impl Order {
                 Content::Entry(entry) => {
                     self.apply_entry(&mut sequencer, &mut writing, entry, is_observed)?
                 }
+                Content::Patch(edits) => {
+                    writing.patch(quorum::LogOffset::new(*end, *epoch), edits).map_err(Halt::Failed)?
+                }
                 Content::Control(voters) => writing.pass(*end, voters.clone()),
             }
             writing.set_epoch(*epoch);

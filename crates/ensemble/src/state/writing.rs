@@ -2,13 +2,14 @@
 //!
 //! Invariants: the tree changes only here, in log order, one transaction at a time under its write lock. A watch event is in its
 //! outbox before the response to the transaction that caused it. Sessions open and close with their transactions.
+use crate::log::AclHorizon;
 use crate::state::reading::{ReadView, Recipients};
 use crate::state::{Shared, State};
 use base::lock::RwLockWriteGuard;
-use quorum::VoterSet;
+use quorum::{LogOffset, VoterSet};
 use std::ops::Deref;
 use std::sync::atomic::Ordering;
-use tree::{Change, Event, Perms, SessionId, Stat, Txn};
+use tree::{Change, Edit, Event, Image, Perms, SessionId, Stat, Txn, View, Zxid};
 
 /// A write lock on the tree.
 pub(crate) struct Writing<'a> {
@@ -62,6 +63,29 @@ impl<'a> Writing<'a> {
             self.state.membership.send_replace(());
         }
         Ok(())
+    }
+
+    /// Applies the patch that ends at `end`. The node has not served yet, so there are no watches.
+    #[cold]
+    pub(crate) fn patch(&mut self, end: LogOffset, edits: &[Edit]) -> Result<(), String> {
+        self.shared.tree.patch(Zxid(end.offset - 1), edits).map_err(|mismatch| mismatch.to_string())?;
+        (self.shared.applied_end, self.shared.secrecy) = (end.offset, AclHorizon::unknown(end));
+        for edit in edits {
+            match edit {
+                Edit::Put(Image::Session(session)) => {
+                    let now = self.state.clock.monotonic_ms();
+                    self.state.sessions.lock().track(session.id, session.timeout_ms as u64, now);
+                }
+                Edit::CloseSession(id) => self.state.end_session(*id),
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// See [`tree::Tree::adopt_offset`].
+    pub(crate) fn adopt_offset(&mut self, record: View<'_>, end: i64) {
+        self.shared.tree.adopt_offset(record, end);
     }
 
     /// Records for how many non-public znodes the last transaction logged the ACL. A leader of version 0.1.0 logs none.

@@ -23,6 +23,7 @@ mod forwarder;
 mod housekeeping;
 mod lease;
 mod members;
+mod patches;
 mod probes;
 mod reaper;
 mod reports;
@@ -31,6 +32,7 @@ mod snapshots;
 mod timer;
 mod writer;
 
+pub(crate) use patches::compact_patches;
 pub(crate) use snapshots::write_snapshot;
 
 pub(crate) use lease::lease_ms;

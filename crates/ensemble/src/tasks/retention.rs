@@ -53,6 +53,9 @@ fn free_bytes_min(core: &Core) -> u64 {
 
 /// Deletes the history that exceeds a limit. It blocks.
 pub(super) fn enforce(core: &Core) {
+    if core.log.patches_end().is_some() {
+        return;
+    }
     let _exclusive = core.enforcing_retention.lock();
     let status = try_enforce(core);
     if let Err(error) = &status

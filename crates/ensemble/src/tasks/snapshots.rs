@@ -54,6 +54,8 @@ pub(super) async fn run(core: Arc<Core>) {
                 }
                 core.timed(&core.measures().snapshot_ms, || write_snapshot(&core))
             })
+        } else if core.log.patches_end().is_some() && *serving.borrow() {
+            core.with_snapshot_lock(|| super::compact_patches(&core))
         } else {
             Ok(())
         };
@@ -88,6 +90,7 @@ pub(super) async fn run(core: Arc<Core>) {
 
 /// Writes a snapshot of the current state, unless the newest snapshot is up to date.
 pub(crate) fn write_snapshot(core: &Core) -> Result<(), String> {
+    super::compact_patches(core)?;
     let Some(mut begun) = core.state.begin_snapshot() else {
         return Err("a snapshot is already in progress".to_owned());
     };

@@ -1,10 +1,11 @@
 //! `serve --follow`: moves an Apache ZooKeeper ensemble to new hosts. Before its znode log exists, a node follows the old ensemble
 //! as an observer and relays clients to it. `zoolog migration promote` ends that.
 //!
-//! `probes` watches the old voters and the other nodes, and `stage` decides what the node does.
+//! `probes` watches the old voters and the other nodes, and `stage` decides what the node does. `fence` runs on the old hosts.
 //!
-//! Invariants: the node converts its copy only if it contains every acknowledged write and a majority of the old voters has
-//! stopped. A node without such a copy starts empty and does not vote until it has replicated the log.
+//! Invariants: the node converts its copy only if a majority of the old voters is fenced and has logged nothing that the copy
+//! lacks. A node without such a copy starts empty and does not vote until it has replicated the log.
+pub(crate) mod fence;
 mod probes;
 mod stage;
 
@@ -16,10 +17,10 @@ use crate::settings::Settings;
 use base::World;
 use client::zookeeper::promotion::{RelayReport, RelayState};
 use log::LogDir;
-use mirror::{Follower, SourceStatus};
+use mirror::{Follower, QuorumSecurity, SourceStatus};
 use net::Address;
 use probes::Probes;
-use stage::{Observations, Stage};
+use stage::Stage;
 use std::sync::Arc;
 use std::time::Duration;
 use takeover::TakeoverError;
@@ -86,13 +87,21 @@ async fn follow(world: &World, settings: &Settings, old: &OldEnsemble) -> Result
         secure_servers: targets.secure.clone(),
     };
     let relay = Relay::start(port, config, world, targets)?;
-    let follower = Arc::new(Follower::start(world.clone(), old.quorum_ports.clone())?);
-    let probes = Probes::start(&follower, settings);
+    let inter_node = settings.inter_node(&*world.random)?;
+    let listener =
+        inter_node.listener(crate::peer_transports::quorum_listener(settings)).cloned().unwrap_or_default();
+    let security = QuorumSecurity {
+        tls: listener.tls,
+        login: listener.login,
+        runtime: tokio::runtime::Handle::current(),
+    };
+    let follower = Arc::new(Follower::start(world.clone(), old.quorum_ports.clone(), security)?);
+    let probes = Probes::start(&follower, settings, &old.quorum_ports);
     let (mut logged, mut has_warned) = (None, false);
-    let attempt_id = loop {
+    let commit_bound = loop {
         let (source, found) = (follower.status(), probes.findings());
         let now_ms = world.clock.monotonic_ms();
-        let stage = Stage::of(&Observations { source: &source, found, now_ms });
+        let stage = Stage::of(&source, &found);
         relay.set_open(stage.is_relaying());
         report.connections = relay.connections();
         // The command must not see the attempt before the last client is gone.
@@ -119,16 +128,16 @@ async fn follow(world: &World, settings: &Settings, old: &OldEnsemble) -> Result
             warn_about_source(&source);
         }
         match stage {
-            Stage::Converting { attempt_id } => break Some(attempt_id),
+            Stage::Converting(bound) => break Some(bound),
             Stage::Joining => break None,
             _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     };
     probes.stop().await;
-    if let Some((attempt_id, follower)) = attempt_id.zip(Arc::into_inner(follower)) {
+    if let Some((bound, follower)) = commit_bound.zip(Arc::into_inner(follower)) {
         let disk = world.disk.clone();
         let convert = move || {
-            let (znodes, last) = follower.finish(attempt_id).map_err(|reason| {
+            let (znodes, last) = follower.finish(bound).map_err(|reason| {
                 StartError::Failed(format!(
                     "the copy was not converted, because {reason}; start this node again"
                 ))

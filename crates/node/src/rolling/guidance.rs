@@ -91,6 +91,12 @@ pub(super) fn status(servers: &[Server], is_going_back: bool, obstacle: Option<S
         let nodes = named(&ids(|it| matches!(it.state, State::Zoolog { .. })));
         match &obstacle {
             Some(obstacle) => (false, format!("do not revert another node: {obstacle}")),
+            None if converted == voters / 2 + 1 => (
+                true,
+                format!(
+                    "to go back, revert one more node: {nodes}. With a large tree, stop the leader and then the others, and revert them together"
+                ),
+            ),
             None if has_majority || apache_has_majority => {
                 (true, format!("to go back, revert one more node: {nodes}"))
             }

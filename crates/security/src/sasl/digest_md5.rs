@@ -6,13 +6,16 @@ use md5::{Digest, Md5};
 use subtle::ConstantTimeEq;
 
 use super::{Login, RANDOM_BYTES, SaslError, Step, nonce};
-use crate::secret::Passwords;
+use crate::secret::{Passwords, Secret};
 use crate::subject::Proof;
 
 const NAME: &str = "DIGEST-MD5";
 /// The realm and the service are fixed, regardless of the server's name.
 const REALM: &str = "zk-sasl-md5";
 const DIGEST_URI: &str = "zookeeper/zk-sasl-md5";
+/// The same for connections between ZooKeeper servers.
+const QUORUM_REALM: &str = "zk-quorum-sasl-md5";
+const QUORUM_DIGEST_URI: &str = "zookeeper-quorum/zk-quorum-sasl-md5";
 /// A nonce is used once, so this is always the count.
 const NONCE_COUNT: &str = "00000001";
 
@@ -50,6 +53,75 @@ impl DigestMd5Server {
             State::Over => Err(SaslError::Over),
         }
     }
+}
+
+/// A learner's response to the challenge of an Apache ZooKeeper leader.
+pub struct QuorumDigestResponse {
+    /// The message to send.
+    pub message: Vec<u8>,
+    rspauth: String,
+}
+
+impl QuorumDigestResponse {
+    /// Computes the response.
+    ///
+    /// # Errors
+    /// The challenge is malformed.
+    pub fn new(
+        challenge: &[u8],
+        name: &str,
+        password: &Secret,
+        random: &[u8; RANDOM_BYTES],
+    ) -> Result<QuorumDigestResponse, SaslError> {
+        let cnonce = nonce(random);
+        let nonce = Response::parse(challenge)?.nonce.and_then(|nonce| String::from_utf8(nonce).ok());
+        let nonce = nonce.ok_or_else(|| malformed("the server's nonce is missing"))?;
+        let (proof, rspauth) = proofs(
+            [name, QUORUM_REALM, password.expose()],
+            &nonce,
+            cnonce.as_bytes(),
+            QUORUM_DIGEST_URI.as_bytes(),
+            None,
+        );
+        let [name, nonce] = [name, &nonce].map(|text| text.replace('\\', r"\\").replace('"', "\\\""));
+        let message = format!(
+            "charset=utf-8,username=\"{name}\",realm=\"{QUORUM_REALM}\",nonce=\"{nonce}\",nc={NONCE_COUNT},\
+             cnonce=\"{cnonce}\",digest-uri=\"{QUORUM_DIGEST_URI}\",response={proof},qop=auth"
+        );
+        Ok(QuorumDigestResponse { message: message.into_bytes(), rspauth })
+    }
+
+    /// Checks the server's final message.
+    ///
+    /// # Errors
+    /// The server does not know the password.
+    pub fn verify(&self, message: &[u8]) -> Result<(), SaslError> {
+        bool::from(self.rspauth.as_bytes().ct_eq(message)).then_some(()).ok_or(SaslError::ServerNotProven)
+    }
+}
+
+/// The client's proof, and the server's final message.
+fn proofs(
+    [name, realm, password]: [&str; 3],
+    nonce: &str,
+    cnonce: &[u8],
+    uri: &[u8],
+    authzid: Option<Vec<u8>>,
+) -> (String, String) {
+    let user = [&hashed_form(name), realm.as_bytes(), &hashed_form(password)].join(&b':');
+    let mut session = [&Md5::digest(user)[..], nonce.as_bytes(), cnonce].join(&b':');
+    if let Some(id) = authzid {
+        session.push(b':');
+        session.extend(id);
+    }
+    let key = hex(&Md5::digest(session));
+    let response = |verb: &str| {
+        let action = hex(&Md5::digest([verb.as_bytes(), uri].concat()));
+        let parts =
+            [key.as_bytes(), nonce.as_bytes(), NONCE_COUNT.as_bytes(), cnonce, b"auth", action.as_bytes()];
+        hex(&Md5::digest(parts.join(&b':')))
+    };
+    (response("AUTHENTICATE:"), format!("rspauth={}", response(":")))
 }
 
 fn malformed(reason: &'static str) -> SaslError {
@@ -149,31 +221,12 @@ impl Response {
 
         let known = passwords.get(&name);
         let password = known.map_or("", |password| password.expose());
-        let user = [&hashed_form(&name), REALM.as_bytes(), &hashed_form(password)].join(&b':');
-        let mut session = [&Md5::digest(user)[..], nonce.as_bytes(), &cnonce].join(&b':');
-        if let Some(id) = self.authzid {
-            session.push(b':');
-            session.extend(id);
-        }
-        let key = hex(&Md5::digest(session));
-        let response = |verb: &str| {
-            let action = hex(&Md5::digest([verb.as_bytes(), &uri].concat()));
-            let parts = [
-                key.as_bytes(),
-                nonce.as_bytes(),
-                NONCE_COUNT.as_bytes(),
-                &cnonce,
-                b"auth",
-                action.as_bytes(),
-            ];
-            hex(&Md5::digest(parts.join(&b':')))
-        };
-        let fits: bool = response("AUTHENTICATE:").as_bytes().ct_eq(&proof).into();
+        let (expected, rspauth) = proofs([&name, REALM, password], nonce, &cnonce, &uri, self.authzid);
+        let fits: bool = expected.as_bytes().ct_eq(&proof).into();
         if !fits || known.is_none() {
             return Err(SaslError::InvalidCredentials(NAME));
         }
-        let reply = format!("rspauth={}", response(":")).into_bytes();
-        Ok(Login { response: reply, proof: Proof::Sasl { name }, expires_ms: None })
+        Ok(Login { response: rspauth.into_bytes(), proof: Proof::Sasl { name }, expires_ms: None })
     }
 }
 

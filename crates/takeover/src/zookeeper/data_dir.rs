@@ -9,7 +9,7 @@ use super::input::FormatError;
 use super::replay::Replay;
 use super::snappy::SnappyStream;
 use super::snapshot::{ApacheSnapshot, read_snapshot};
-use super::txn::count_of;
+use super::txn::{Txn, count_of};
 use super::txn_log::TxnLog;
 use crate::error::{Result, TakeoverError, absolute, failed, refused};
 use crate::files::{self, name_of};
@@ -35,6 +35,8 @@ const COMMAND_BYTES_MAX: u64 = 1 << 20;
 /// The highest epoch that is still a valid epoch when doubled.
 pub(super) const EPOCH_MAX: i64 = 1 << 29;
 
+const DIGEST_MATCHES: &str = "the tree's digest equals Apache's";
+const NO_DIGEST: &str = "the files have no digest to compare";
 const DAMAGED: &str = "If other servers in the ensemble have the data, start this one with empty \
                        directories. Otherwise restore the file from a backup, or start and stop Apache \
                        ZooKeeper to write a new snapshot of the readable data and then move this file \
@@ -60,8 +62,8 @@ pub(crate) struct Directory {
     /// The first `version-2` with data, used in messages.
     pub(crate) path: PathBuf,
     /// By the zxids in their names.
-    snapshots: Vec<(Zxid, PathBuf)>,
-    logs: Vec<(Zxid, PathBuf)>,
+    pub(super) snapshots: Vec<(Zxid, PathBuf)>,
+    pub(super) logs: Vec<(Zxid, PathBuf)>,
     /// Files whose names resemble those of snapshots or logs, but are not valid.
     unknown: Vec<PathBuf>,
     epoch_file: Option<PathBuf>,
@@ -183,11 +185,12 @@ impl Directory {
     fn replay(&self, disk: &dyn Disk, mut history: History) -> Result<Converted> {
         let (logs, mut count) = (self.logs_after(history.last), 0);
         for (_, path) in logs {
-            count += history.follow(disk, path, false)?;
+            count += history.follow(disk, path, false, &mut apply_only)?;
         }
         history.read.push(format!("{} of {}", counted(count, "transaction"), counted(logs.len(), "log")));
         let last = history.last;
-        let (mut znodes, proof) = history.prove(&self.path)?;
+        let proof = history.prove(&self.path)?;
+        let mut znodes = history.replay.finish();
         let left = crate::znodes::settle(&mut znodes)
             .map_err(|incomplete| refused(&self.path, incomplete, INCOMPLETE))?;
         let ephemerals = znodes.nodes.values().filter(|node| node.session().is_some()).count();
@@ -285,10 +288,18 @@ impl Directory {
     }
 }
 
+/// Applies a transaction to a tree.
+type Apply<'a> = &'a mut dyn FnMut(&mut Replay, Txn) -> Result<()>;
+
+fn apply_only(replay: &mut Replay, txn: Txn) -> Result<()> {
+    replay.apply(txn);
+    Ok(())
+}
+
 impl History {
     /// Applies a log's transactions after `last`, and returns their number. If a running server is appending to the log, reading
     /// stops at the first incomplete entry.
-    fn follow(&mut self, disk: &dyn Disk, path: &Path, is_growing: bool) -> Result<usize> {
+    fn follow(&mut self, disk: &dyn Disk, path: &Path, is_growing: bool, apply: Apply<'_>) -> Result<usize> {
         let log = match self.last_entry.as_ref().filter(|(file, _)| file == path) {
             Some((_, position)) => TxnLog::resume(disk, path, *position).map(Some),
             None => TxnLog::open(files::reader(disk, path).map_err(failed("reading", path))?),
@@ -326,7 +337,7 @@ impl History {
                 (None, before) => before.filter(|_| txn.changes.is_empty()),
             };
             self.last = txn.zxid;
-            self.replay.apply(txn);
+            apply(&mut self.replay, txn)?;
             (count, last_position) = (count + 1, Some(position));
         }
         if let Some(position) = last_position {
@@ -335,16 +346,17 @@ impl History {
         Ok(count)
     }
 
-    /// Verifies that the tree matches Apache's. Returns it with a description of how it was verified.
-    fn prove(self, dir: &Path) -> Result<(Znodes, String)> {
+    /// Verifies that the tree matches Apache's. Returns a description of how it was verified.
+    fn prove(&mut self, dir: &Path) -> Result<String> {
         let History { replay, last, digest, known: (known, witness), read, unproven, log_damage, .. } = self;
-        if let Some(damage) = log_damage {
+        let (last, known) = (*last, *known);
+        if let Some(damage) = log_damage.take() {
             return Err(damage);
         }
         if let Some(zxid) = unproven {
             return Err(refused(dir, format!("the logs lack transaction {zxid}"), INCOMPLETE));
         }
-        let znodes = replay.finish();
+        let znodes = replay.znodes();
         let shown = znodes.highest_zxid();
         for (zxid, path) in [(known, witness.as_path()), (shown, dir)] {
             if zxid > last && count_of(zxid) > 0 {
@@ -356,16 +368,16 @@ impl History {
             }
         }
         let verdict = match digest {
-            Some((digest, _)) if digest::matches(&znodes, digest) => "the tree's digest equals Apache's",
+            Some((digest, _)) if digest::matches(znodes, *digest) => DIGEST_MATCHES,
             Some((_, path)) => {
                 let what = format!(
                     "the digest of the tree at {last} does not match this file, so a file is missing or belongs to another server"
                 );
-                return Err(refused(&path, what, INCOMPLETE));
+                return Err(refused(path, what, INCOMPLETE));
             }
-            None => "the files have no digest to compare",
+            None => NO_DIGEST,
         };
-        Ok((znodes, format!("read from {}; {verdict}", read.join(", "))))
+        Ok(format!("read from {}; {verdict}", read.join(", ")))
     }
 }
 
@@ -378,7 +390,7 @@ fn open_snapshot(disk: &dyn Disk, path: &Path) -> std::result::Result<ApacheSnap
     }
 }
 
-fn unreadable(path: &Path, error: FormatError) -> TakeoverError {
+pub(super) fn unreadable(path: &Path, error: FormatError) -> TakeoverError {
     match error {
         FormatError::Io(source) => failed("reading", path)(source),
         other => refused(path, format!("this Apache ZooKeeper file is corrupt: {other}"), DAMAGED),

@@ -1,16 +1,17 @@
 //! Export to Apache ZooKeeper: a `dataDir` with one snapshot, which is all that its server needs.
 use super::data_dir::DIR;
-use super::snapshot::write_snapshot;
+use super::snapshot::{Entry, write_snapshot};
 use crate::error::{Result, absolute, failed};
 use crate::files;
 use crate::report::{Report, counted, examples};
 use base::Disk;
 use controller::layout;
 use ensemble::{Chroot, ZNODES_TOPIC, apache_password};
-use history::Znodes;
+use history::znodes::{ROOT, ZOOKEEPER, Znode, Znodes};
 use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
 use std::path::Path;
-use tree::{SessionId, Tree, Zxid};
+use tree::{Owner, SessionId, Tree, Zxid};
 
 /// Writes a tree into a new `dataDir` of server `node_id`, as a snapshot at zxid `last`.
 /// `kafka` is where the tree has this cluster's metadata: it stays, for a Kafka up to 3.9,
@@ -54,17 +55,53 @@ pub fn export_zookeeper(
 }
 
 /// A tree without the sessions and znodes that only nodes use.
-pub(super) fn client_znodes(tree: &Tree) -> Znodes {
-    let mut znodes = Znodes::of(tree);
-    let is_of_a_node = |id: i64| ensemble::is_of_a_node(SessionId(id));
-    znodes.sessions.retain(|id, _| !is_of_a_node(*id));
-    znodes.nodes.retain(|_, node| !node.session().is_some_and(is_of_a_node));
-    znodes.remove_all(ensemble::LEVELS_ZNODE);
-    znodes.remove_all(ensemble::TIMELINE_ZNODE);
-    znodes.remove_all(ensemble::MIGRATION_ZNODE);
-    znodes.remove_all(ensemble::link::STATE_ZNODE);
-    znodes.remove_all(tree::READ_ONLY);
+fn client_znodes(tree: &Tree) -> Znodes {
+    let mut znodes = Znodes { sessions: client_sessions(tree), ..Znodes::default() };
+    for Entry { path, data, acl, owner, stat } in client_entries(tree) {
+        znodes.nodes.insert(
+            path.into(),
+            Box::new(Znode { data: data.map(Box::from), acl: acl.cloned(), owner, stat }),
+        );
+    }
     znodes
+}
+
+/// The timeouts of the clients' sessions.
+pub(super) fn client_sessions(tree: &Tree) -> BTreeMap<i64, i32> {
+    let of_clients = tree.sessions().filter(|(id, _)| !ensemble::is_of_a_node(*id));
+    of_clients.map(|(id, session)| (id.0, session.timeout_ms)).collect()
+}
+
+/// All znodes except those that only nodes use, parents first.
+pub(super) fn client_entries(tree: &Tree) -> impl Iterator<Item = Entry<'_>> {
+    const INTERNAL: [&str; 5] = [
+        ensemble::LEVELS_ZNODE,
+        ensemble::TIMELINE_ZNODE,
+        ensemble::MIGRATION_ZNODE,
+        ensemble::link::STATE_ZNODE,
+        tree::READ_ONLY,
+    ];
+    let mut stack = Vec::from_iter(tree.get(ROOT).map(|root| (ROOT.to_owned(), root)));
+    let all = std::iter::from_fn(move || {
+        let (path, node) = stack.pop()?;
+        let below = |name: &str| [path.trim_end_matches('/'), "/", name].concat();
+        if path == ZOOKEEPER {
+            let paths = node.stored_children().map(below).filter(|path| !INTERNAL.contains(&path.as_str()));
+            stack.extend(paths.filter_map(|path| tree.get(&path).map(|child| (path, child))));
+        } else {
+            stack.extend(node.child_nodes().map(|child| (below(child.name()), child)));
+        }
+        Some((path, node))
+    });
+    all.filter(|(_, node)| !matches!(node.owner(), Owner::Session(id) if ensemble::is_of_a_node(id))).map(
+        |(path, node)| Entry {
+            path: path.into(),
+            data: node.data(),
+            acl: Some(node.acl()),
+            owner: node.owner().to_raw(),
+            stat: node.raw_stat(),
+        },
+    )
 }
 
 /// Describes the sessions that cannot continue on Apache ZooKeeper, if there are any.

@@ -15,7 +15,7 @@ use base::Disk;
 use history::Znodes;
 use tree::Zxid;
 
-const START_AGAIN: &str = "Start the old servers again.";
+const START_AGAIN: &str = "Start this node again. If no node converts its copy, run `zoolog fence --remove` and start the old servers.";
 
 impl Directories {
     /// Writes the znode log. The caller holds the directory's lock, and no client has seen a zxid above `last`.

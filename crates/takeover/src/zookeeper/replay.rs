@@ -29,6 +29,18 @@ impl Replay {
         &self.znodes
     }
 
+    /// The current state, for changes that affect no ephemeral znode.
+    pub(super) fn znodes_mut(&mut self) -> &mut Znodes {
+        &mut self.znodes
+    }
+
+    /// The ephemeral znodes of a session.
+    pub(super) fn ephemerals_of(&self, session: i64) -> impl Iterator<Item = Box<str>> {
+        let owned =
+            self.ephemerals.range((session, Box::default())..).take_while(move |(id, _)| *id == session);
+        owned.map(|(_, path)| path.clone())
+    }
+
     /// The final state.
     pub fn finish(self) -> Znodes {
         self.znodes
@@ -99,8 +111,7 @@ impl Replay {
 
     fn close_session(&mut self, session: i64, mut paths: Vec<Box<str>>, zxid: Zxid) {
         self.znodes.sessions.remove(&session);
-        let owned = self.ephemerals.range((session, Box::default())..).take_while(|(id, _)| *id == session);
-        paths.extend(owned.map(|(_, path)| path.clone()));
+        paths.extend(self.ephemerals_of(session));
         paths.iter().for_each(|path| self.delete(path, zxid));
     }
 

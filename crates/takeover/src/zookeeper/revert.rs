@@ -6,19 +6,18 @@
 //! Invariants: Apache ZooKeeper ranks two exports as the quorum ranks their logs, and different logs get different zxids. Its next epoch
 //! exceeds every epoch in which the node voted. The fence is removed only when the files are complete, so every step can be repeated.
 use super::data_dir::{CURRENT_EPOCH, Directory};
-use super::export::{client_znodes, lost_passwords};
+use super::export::{client_entries, client_sessions, lost_passwords};
 use super::fence::{ACCEPTED_EPOCH, EXPORTED_EPOCH, ServerFiles};
 use super::rolling::{Enrollment, Stage, move_directory};
-use super::snapshot::write_snapshot;
+use super::snapshot::write_entries;
 use crate::error::{Result, absolute, failed, refused};
 use crate::files;
 use crate::report::{Report, counted};
 use crate::source::{Directories, ZNODES_DIR};
 use base::{Disk, World};
 use ensemble::{EnsembleConfig, StoppedReplica, WayBack};
-use history::Znodes;
 use log::LogDir;
-use tree::Zxid;
+use tree::{Tree, Zxid};
 
 const STOP_ALL: &str = "Stop all nodes and use `zoolog export --to-zookeeper` instead.";
 const CATCH_UP: &str = "Start the node, and revert it after it has caught up. If Apache ZooKeeper already has a majority \
@@ -47,6 +46,10 @@ impl Directories {
         };
         let has_source = Directory::find(disk, &self.all())?.is_some();
         match (&stage, disk.exists(&own)) {
+            (Some(Stage::Retired), _) => {
+                let advice = "If the new nodes were not promoted, use `zoolog fence --remove`.";
+                return Err(refused(&self.znodes, "it was fenced for a move to new hosts", advice));
+            }
             (Some(Stage::Restored), _) => self.finish_restore(disk)?,
             (Some(Stage::Exported { .. }), false) => server.remove_fence()?,
             (None, false) if has_source && !server.is_fenced() => {}
@@ -108,10 +111,9 @@ impl Directories {
         }
         server.fence()?;
         self.set_stage(disk, &Stage::Exported { enrollment, current_epoch, accepted_epoch })?;
-        // Kafka's metadata stays complete, so that a later migration continues the same cluster.
-        let znodes = client_znodes(&replica.tree);
         server.raise_epoch(EXPORTED_EPOCH, current_epoch)?;
-        replace_data(server, &znodes, zxid)?;
+        // Kafka's metadata stays complete, so that a later migration continues the same cluster.
+        let (znodes, sessions) = replace_data(server, &replica.tree, zxid)?;
         server.raise_epoch(ACCEPTED_EPOCH, accepted_epoch)?;
         server.raise_epoch(CURRENT_EPOCH, current_epoch)?;
         move_directory(disk, &own, &self.saved_log())?;
@@ -119,8 +121,8 @@ impl Directories {
         let what = format!(
             "{} contains {} and {} for Apache ZooKeeper, at zxid {zxid}",
             absolute(&server.snapshots).display(),
-            counted(znodes.node_count(), "znode"),
-            counted(znodes.sessions.len(), "session"),
+            counted(znodes, "znode"),
+            counted(sessions, "session"),
         );
         Ok(Report { taken: vec![what], left: lost_passwords(&replica.tree).into_iter().collect() })
     }
@@ -150,11 +152,16 @@ impl Directories {
 }
 
 /// Makes one snapshot the only data of a fenced server. The old logs must go, or a leader would synchronize followers from them.
-fn replace_data(server: &ServerFiles<'_>, znodes: &Znodes, zxid: Zxid) -> Result<()> {
+/// Returns the numbers of znodes and sessions.
+fn replace_data(server: &ServerFiles<'_>, tree: &Tree, zxid: Zxid) -> Result<(usize, usize)> {
     let (disk, name) = (server.disk, format!("snapshot.{:x}", zxid.0));
     let part = server.snapshots.join("export.part");
-    files::write(disk, &part, |out| write_snapshot(out, znodes, zxid))?;
+    let (sessions, mut znodes) = (client_sessions(tree), 0);
+    files::write(disk, &part, |out| {
+        znodes = write_entries(out, &sessions, || client_entries(tree), zxid)?;
+        Ok(())
+    })?;
     let renamed = disk.rename(&part, &server.snapshots.join(&name));
     renamed.and_then(|()| disk.sync_dir(&server.snapshots)).map_err(failed("renaming", &part))?;
-    server.retire_data(Some(&name))
+    server.retire_data(Some(&name)).map(|()| (znodes, sessions.len()))
 }

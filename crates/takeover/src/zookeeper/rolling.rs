@@ -44,6 +44,8 @@ pub(super) enum Stage {
     Exported { enrollment: Enrollment, current_epoch: i32, accepted_epoch: i32 },
     /// Apache's own files are in effect again, and the conversion is being deleted.
     Restored,
+    /// The server is fenced because its ensemble moves to new hosts. No node has used the directories.
+    Retired,
 }
 
 impl Directories {
@@ -55,7 +57,7 @@ impl Directories {
         let has_log = disk.exists(&self.znodes.join(ZNODES_DIR));
         Ok(match self.stage(disk)? {
             Some(Stage::Enrolled(_)) => !has_log || !self.is_fenced(disk),
-            Some(Stage::Exported { .. } | Stage::Restored) => true,
+            Some(Stage::Exported { .. } | Stage::Restored | Stage::Retired) => true,
             None => has_log && self.can_enroll(disk),
         })
     }
@@ -69,6 +71,7 @@ impl Directories {
         let source = self.stopped_source(disk)?;
         let (server, own) = (ServerFiles::of(disk, self), self.znodes.join(ZNODES_DIR));
         match self.stage(disk)? {
+            Some(Stage::Retired) => self.end_migration(disk),
             Some(Stage::Restored) => self.finish_restore(disk),
             Some(Stage::Exported { current_epoch, .. })
                 if server.epoch(CURRENT_EPOCH) > i64::from(current_epoch) =>
@@ -112,10 +115,12 @@ impl Directories {
     pub fn can_enroll(&self, disk: &dyn Disk) -> bool {
         let (server, own) = (ServerFiles::of(disk, self), self.znodes.join(ZNODES_DIR));
         let is_unopened = || {
-            // The marker, the snapshot and an empty segment.
+            // The marker, the snapshot, an empty segment, and possibly one with patches.
             let files = files::named(disk, &own).unwrap_or_default();
             let is_empty = |path: &Path| disk.read_file(path, 1).is_ok_and(|content| content.is_empty());
-            files.len() == 3 && files.iter().any(|(name, path)| name.ends_with(".log") && is_empty(path))
+            let (segments, others): (Vec<_>, Vec<_>) =
+                files.iter().partition(|(name, _)| name.ends_with(".log"));
+            others.len() == 2 && segments.last().is_some_and(|(_, path)| is_empty(path))
         };
         !self.is_standalone
             && server.is_of_member()
@@ -143,7 +148,7 @@ impl Directories {
     pub fn enrollment(&self, disk: &dyn Disk) -> Result<Option<Enrollment>> {
         Ok(match self.stage(disk)? {
             Some(Stage::Enrolled(enrollment) | Stage::Exported { enrollment, .. }) => Some(enrollment),
-            Some(Stage::Restored) | None => None,
+            Some(Stage::Restored | Stage::Retired) | None => None,
         })
     }
 

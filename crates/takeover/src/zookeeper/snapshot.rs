@@ -9,8 +9,9 @@ use super::digest::{self, DIGEST_VERSION};
 use super::input::{FormatError, Input, Parsed, damaged};
 use adler2::Adler32;
 use history::znodes::{ROOT, Znode, Znodes};
-use std::collections::HashMap;
-use std::io::{self, Read, Write};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, HashMap};
+use std::io::{self, BufWriter, Read, Write};
 use tree::{AclList, RawStat, Zxid};
 
 const MAGIC: &[u8; 4] = b"ZKSN";
@@ -137,27 +138,57 @@ fn read_trailer(mut input: Input<Summed<&[u8]>>, snapshot: &mut ApacheSnapshot) 
     }
 }
 
-/// Writes znodes as the snapshot of a server whose last transaction is `last_zxid`, with their digest. Servers from 3.4 on read it. It writes in
-/// small pieces, so give it a buffered stream.
+/// Writes znodes as the snapshot of a server whose last transaction is `last_zxid`, with their digest. Servers from 3.4 on read it.
 ///
 /// # Errors
 /// A stream that fails.
 pub fn write_snapshot(stream: impl Write, znodes: &Znodes, last_zxid: Zxid) -> io::Result<()> {
-    let mut out = Summed { stream, sum: Adler32::new() };
+    let entries = || {
+        znodes.nodes.iter().map(|(path, node)| Entry {
+            path: Cow::Borrowed(path),
+            data: node.data.as_deref(),
+            acl: node.acl.as_ref(),
+            owner: node.owner,
+            stat: node.stat,
+        })
+    };
+    write_entries(stream, &znodes.sessions, entries, last_zxid).map(drop)
+}
+
+/// A znode to write.
+pub(super) struct Entry<'a> {
+    pub(super) path: Cow<'a, str>,
+    pub(super) data: Option<&'a [u8]>,
+    pub(super) acl: Option<&'a AclList>,
+    pub(super) owner: i64,
+    pub(super) stat: RawStat,
+}
+
+/// Like [`write_snapshot`], for znodes in any order that has parents first. Returns their number.
+pub(super) fn write_entries<'a, I: Iterator<Item = Entry<'a>>>(
+    stream: impl Write,
+    sessions: &BTreeMap<i64, i32>,
+    entries: impl Fn() -> I,
+    last_zxid: Zxid,
+) -> io::Result<usize> {
+    let mut out = Output(BufWriter::new(Summed { stream, sum: Adler32::new() }));
     out.put(MAGIC)?;
     out.int(2)?;
     out.long(-1)?;
-    out.count(znodes.sessions.len())?;
-    for (id, timeout_ms) in &znodes.sessions {
+    out.count(sessions.len())?;
+    for (id, timeout_ms) in sessions {
         out.long(*id)?;
         out.int(*timeout_ms)?;
     }
-    let numbers = out.acl_table(znodes)?;
-    for (path, node) in &znodes.nodes {
-        out.buffer(Some(if &**path == ROOT { b"" } else { path.as_bytes() }))?;
-        out.buffer(node.data.as_deref())?;
+    let numbers = out.acl_table(entries().filter_map(|node| node.acl))?;
+    let (mut count, mut sum) = (0, 0_u64);
+    for node in entries() {
+        count += 1;
+        sum = sum.wrapping_add(digest::of_znode(&node.path, node.data, node.stat, node.owner));
+        out.buffer(Some(if node.path == ROOT { b"" } else { node.path.as_bytes() }))?;
+        out.buffer(node.data)?;
         // Number 0 is in no table, so an unknown ACL stays unknown and does not become open.
-        out.long(node.acl.as_ref().map_or(0, |acl| numbers.get(acl).copied().unwrap_or(OPEN_ACL)))?;
+        out.long(node.acl.map_or(0, |acl| numbers.get(acl).copied().unwrap_or(OPEN_ACL)))?;
         let RawStat { czxid, mzxid, pzxid, ctime_ms, mtime_ms, version, cversion, aversion } = node.stat;
         [czxid.0, mzxid.0, ctime_ms, mtime_ms].into_iter().try_for_each(|long| out.long(long))?;
         [version, cversion, aversion].into_iter().try_for_each(|int| out.int(int))?;
@@ -167,16 +198,31 @@ pub fn write_snapshot(stream: impl Write, znodes: &Znodes, last_zxid: Zxid) -> i
     out.seal()?;
     out.long(last_zxid.0)?;
     out.int(DIGEST_VERSION)?;
-    out.long(digest::of(znodes) as i64)?;
+    out.long(sum as i64)?;
     out.seal()?;
     out.long(last_zxid.0)?;
-    out.seal()
+    out.seal()?;
+    out.0.flush().map(|()| count)
 }
 
-impl<W: Write> Summed<W> {
+impl<W: Write> Write for Summed<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let count = self.stream.write(bytes)?;
+        self.sum.write_slice(&bytes[..count]);
+        Ok(count)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.stream.flush()
+    }
+}
+
+/// The buffer precedes the checksum, which is slow on short slices.
+struct Output<W: Write>(BufWriter<Summed<W>>);
+
+impl<W: Write> Output<W> {
     fn put(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.sum.write_slice(bytes);
-        self.stream.write_all(bytes)
+        self.0.write_all(bytes)
     }
 
     fn int(&mut self, value: i32) -> io::Result<()> {
@@ -198,14 +244,18 @@ impl<W: Write> Summed<W> {
     }
 
     fn seal(&mut self) -> io::Result<()> {
-        self.long(i64::from(self.sum.checksum()))?;
+        self.0.flush()?;
+        self.long(i64::from(self.0.get_ref().sum.checksum()))?;
         self.buffer(Some(b"/"))
     }
 
     /// Writes every ACL but the open one once, and returns their numbers.
-    fn acl_table<'a>(&mut self, znodes: &'a Znodes) -> io::Result<HashMap<&'a AclList, i64>> {
+    fn acl_table<'a>(
+        &mut self,
+        acls: impl Iterator<Item = &'a AclList>,
+    ) -> io::Result<HashMap<&'a AclList, i64>> {
         let (mut numbers, mut lists) = (HashMap::new(), Vec::new());
-        for acl in znodes.nodes.values().flat_map(|node| &node.acl).filter(|acl| !acl.is_open()) {
+        for acl in acls.filter(|acl| !acl.is_open()) {
             numbers.entry(acl).or_insert_with(|| {
                 lists.push(acl);
                 lists.len() as i64

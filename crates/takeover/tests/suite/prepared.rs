@@ -1,7 +1,8 @@
 //! A tree that was loaded beside the running server must equal the one that is read after it has stopped.
 use crate::apache::{Operation, Server};
-use crate::home::{Files, Home};
+use crate::home::{Files, Home, files_in, state_of};
 use base::{SystemDisk, World};
+use ensemble::{EnsembleConfig, Preloaded, RunningEnsemble};
 use proptest::prelude::*;
 use proptest::sample::Index;
 use takeover::zookeeper::Prepared;
@@ -11,21 +12,67 @@ fn requests() -> impl Strategy<Value = Vec<Operation>> {
 }
 
 fn load(home: &Home) -> Prepared {
-    Prepared::load(&SystemDisk, &home.directories()).expect("the files are complete")
+    Prepared::load(&World::system(), &home.directories()).expect("the files are complete")
 }
 
 /// Converts these final files, compares the result with an unprepared conversion, and returns whether the copy was used.
 fn finish(home: &Home, prepared: Prepared, files: &Files) -> bool {
     std::fs::remove_dir_all(home.path("version-2")).expect("the directory exists");
     home.put(files);
-    let report = home
+    let (_, preloaded) = home
         .directories()
         .take_over_prepared(&World::system(), Some(prepared))
         .expect("the files are complete");
     let unprepared = Home::with(files);
     unprepared.take_over().expect("the files are complete");
+    let is_used = preloaded.is_some();
+    assert_eq!(offsets_after_election(home, preloaded), offsets_after_election(&unprepared, None));
     assert!(home.head() == unprepared.head(), "the two conversions differ");
-    report.taken.iter().any(|line| line.contains("the logs of the running server"))
+    let segments = files_in(&home.path("__znodes-0")).into_keys().filter(|name| name.ends_with(".log"));
+    assert_eq!(segments.count(), 1, "the patches are deleted");
+    is_used
+}
+
+/// Runs a node, and returns the offset of each record in its tree.
+#[tokio::main]
+async fn offsets_after_election(home: &Home, preloaded: Option<Preloaded>) -> Vec<(String, i64)> {
+    let config = EnsembleConfig::new(home.path(""), 1, uuid::Uuid::from_u128(1));
+    let node = RunningEnsemble::start_preloaded(World::system(), config, None, preloaded).expect("it starts");
+    node.ensemble().serving().await.expect("it is elected");
+    let mut offsets = Vec::new();
+    let copied = node.ensemble().copy_tree(|record| match record {
+        tree::View::Node(node) if node.path.starts_with("/zookeeper") => {}
+        tree::View::Node(node) => offsets.push((node.path.to_owned(), node.last_offset)),
+        tree::View::Session(session) => offsets.push((session.id.to_string(), session.last_offset)),
+    });
+    copied.expect("the patches are compacted");
+    node.stop().await.expect("it stops");
+    offsets
+}
+
+#[test]
+fn the_stop_of_the_server_writes_no_snapshot_and_survives_a_crash_at_any_step() {
+    for steps in 0.. {
+        let mut server = Server::used();
+        let home = Home::with(&server.files());
+        let prepared = load(&home);
+        let before = files_in(&home.path(".zoolog_prepared"));
+        server.serve(&[(3, 1, 1), (5, 2, 2), (0, 0, 1)]);
+        home.put(&server.files());
+        let is_done = home
+            .directories()
+            .take_over_prepared(&crate::crashes::dying_after(steps), Some(prepared))
+            .is_ok();
+        if !home.path("__znodes-0").exists() {
+            home.take_over().unwrap();
+        }
+        assert_eq!(state_of(&home.tree()), server.state);
+        assert!(!home.path(".zoolog_prepared").exists());
+        if is_done {
+            let (name, content) = home.head();
+            return assert!(before.get(&name) == Some(&content));
+        }
+    }
 }
 
 proptest! {

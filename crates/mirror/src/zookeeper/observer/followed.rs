@@ -13,6 +13,8 @@ pub(super) struct Followed {
     replay: Replay,
     /// The epoch of the last leader; 0 until one has responded in this run.
     pub(super) epoch: i64,
+    /// The epoch of the last leader that has reported this tree as up to date.
+    pub(super) synced_epoch: i64,
     pub(super) last: Zxid,
     /// The leader's digest of its tree after `last`.
     pub(super) digest: Option<u64>,
@@ -22,7 +24,14 @@ pub(super) struct Followed {
 
 impl Followed {
     pub(super) fn new(znodes: Znodes, last: Zxid) -> Followed {
-        Followed { replay: Replay::new(znodes), epoch: 0, last, digest: None, last_client_write: last }
+        Followed {
+            replay: Replay::new(znodes),
+            epoch: 0,
+            synced_epoch: 0,
+            last,
+            digest: None,
+            last_client_write: last,
+        }
     }
 
     /// What an earlier run has saved, or the tree of a server that has nothing.
@@ -42,6 +51,11 @@ impl Followed {
 
     pub(super) fn znodes(&self) -> &Znodes {
         self.replay.znodes()
+    }
+
+    /// The tree contains every committed transaction up to this zxid.
+    pub(super) fn complete_up_to(&self) -> Zxid {
+        self.last.max(Zxid(self.synced_epoch << 32))
     }
 
     pub(super) fn into_znodes(self) -> Znodes {

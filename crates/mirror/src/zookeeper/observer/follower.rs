@@ -3,8 +3,9 @@
 //! The promotion znode (`client::zookeeper::promotion`) arrives with the other transactions. While it exists, all other sessions
 //! are reported as active, because their clients cannot reach a server.
 //!
-//! Invariant: a tree is returned only if it matches the leader's digest and no client has written after [`Request::Ready`].
+//! Invariant: a tree is returned only if it matches the leader's digest and is complete up to the requested zxid.
 use super::FIRST_ID;
+use super::connection::QuorumSecurity;
 use super::followed::Followed;
 use super::link::{self, Link};
 use base::{Mutex, World};
@@ -32,7 +33,7 @@ pub struct SourceStatus {
     pub error: Option<String>,
     /// Whether the copy has been current at least once. Only then are the following fields valid.
     pub has_tree: bool,
-    /// The last applied transaction.
+    /// The copy contains every committed transaction up to this zxid.
     pub last_zxid: Zxid,
     /// The number of znodes, also while they are being copied.
     pub znodes: usize,
@@ -53,9 +54,7 @@ pub struct Attempt {
     pub id: i64,
     /// Its current data.
     pub request: Request,
-    /// When this process first saw it, on the monotonic clock.
-    pub seen_ms: u64,
-    /// Why this node's copy must not be converted in this attempt.
+    /// Why this attempt should be aborted.
     pub obstacle: Option<&'static str>,
 }
 
@@ -69,7 +68,7 @@ struct Shared {
 /// The handle of the thread. Dropping it stops the thread.
 pub struct Follower {
     shared: Arc<Mutex<Shared>>,
-    thread: Option<JoinHandle<Followed>>,
+    thread: Option<JoinHandle<Worker>>,
 }
 
 impl Follower {
@@ -77,7 +76,7 @@ impl Follower {
     ///
     /// # Errors
     /// The thread cannot be started.
-    pub fn start(world: World, servers: Vec<Address>) -> io::Result<Follower> {
+    pub fn start(world: World, servers: Vec<Address>, security: QuorumSecurity) -> io::Result<Follower> {
         let shared = Arc::<Mutex<Shared>>::default();
         let worker = Worker {
             id: FIRST_ID + (world.random.u64() >> 32) as i64,
@@ -85,6 +84,8 @@ impl Follower {
             shared: shared.clone(),
             followed: Followed::new(Znodes::new_tree(), Zxid(0)),
             attempt: None,
+            security,
+            verified: None,
         };
         let thread =
             std::thread::Builder::new().name("follower".to_owned()).spawn(move || worker.run(&servers))?;
@@ -99,22 +100,19 @@ impl Follower {
     /// Applies what has been received, and returns the tree with its last zxid. It blocks.
     ///
     /// # Errors
-    /// The copy is not ready for this attempt any more.
-    pub fn finish(mut self, attempt_id: i64) -> Result<(Znodes, Zxid), &'static str> {
+    /// The copy is not complete up to `required`, or differs from the leader's tree.
+    pub fn finish(mut self, required: Zxid) -> Result<(Znodes, Zxid), &'static str> {
         self.stop();
-        let followed = self
-            .thread
-            .take()
-            .and_then(|thread| thread.join().ok())
-            .ok_or("the follower thread has failed")?;
-        match self.status().attempt.filter(|attempt| attempt.id == attempt_id) {
-            Some(Attempt { obstacle: Some(obstacle), .. }) => Err(obstacle),
-            Some(Attempt { request: Request::Ready { .. }, .. }) => {
-                let last = followed.last;
-                Ok((followed.into_znodes(), last))
-            }
-            _ => Err("the promotion was aborted"),
+        let worker = self.thread.take().and_then(|thread| thread.join().ok());
+        let Worker { followed, verified, .. } = worker.ok_or("the follower thread has failed")?;
+        let last = followed.last;
+        if followed.complete_up_to() < required {
+            return Err("the leader has replaced its history");
         }
+        if verified != Some(last) && !followed.matches_leader() {
+            return Err("it does not match the leader's digest");
+        }
+        Ok((followed.into_znodes(), last))
     }
 
     fn stop(&self) {
@@ -137,12 +135,15 @@ struct Worker {
     world: World,
     id: i64,
     shared: Arc<Mutex<Shared>>,
+    security: QuorumSecurity,
     followed: Followed,
+    /// The zxid at which the copy was found to match the leader's digest.
+    verified: Option<Zxid>,
     attempt: Option<Attempt>,
 }
 
 impl Worker {
-    fn run(mut self, servers: &[Address]) -> Followed {
+    fn run(mut self, servers: &[Address]) -> Worker {
         loop {
             let mut reasons = Vec::new();
             for server in servers {
@@ -151,9 +152,11 @@ impl Worker {
                 self.update_attempt();
                 let mut shared = self.shared.lock();
                 (shared.status.leader, shared.status.attempt, shared.socket) = (None, self.attempt, None);
+                shared.status.last_zxid = self.followed.complete_up_to();
+                shared.status.config = self.followed.znodes().data(tree::CONFIG).unwrap_or_default().into();
                 if shared.is_stopping {
                     drop(shared);
-                    return self.followed;
+                    return self;
                 }
                 reasons.push(format!("{server}: {error}"));
             }
@@ -173,6 +176,7 @@ impl Worker {
             }
             shared.socket = Some(stream.try_clone()?);
         }
+        let stream = self.security.secure(stream, &server.host, &*self.world.random)?;
         let shared = self.shared.clone();
         let (mut link, _) = Link::join(stream, self.id, &mut self.followed, &mut |count| {
             let status = &mut shared.lock().status;
@@ -201,27 +205,21 @@ impl Worker {
         self.attempt = znode.map(|znode| {
             let (id, request) =
                 (znode.stat.czxid.0, Request::decode(znode.data.as_deref().unwrap_or_default()));
-            // The command's session cannot expire earlier than this, whatever the znode claims.
-            let timeout_ms =
-                self.followed.znodes().sessions.get(&znode.owner).map_or(0, |ms| ms.unsigned_abs());
-            let request = match request {
-                Request::Ready { lease_ms } => Request::Ready { lease_ms: lease_ms.min(timeout_ms.into()) },
-                other => other,
-            };
-            let mut attempt = previous.filter(|it| it.id == id).unwrap_or_else(|| Attempt {
+            let mut attempt = previous.filter(|it| it.id == id).unwrap_or(Attempt {
                 id,
                 request: Request::Pause,
-                seen_ms: self.world.clock.monotonic_ms(),
-                // Its lease could outlast the command's session.
-                obstacle: (!self.shared.lock().status.has_tree)
-                    .then_some("the node started during the promotion"),
+                obstacle: None,
             });
-            if matches!(request, Request::Ready { .. }) && attempt.obstacle.is_none() {
+            if request == Request::Ready && attempt.obstacle.is_none() {
                 if self.followed.last_client_write > znode.stat.mzxid {
                     attempt.obstacle =
                         Some("a client has written directly to an old server during the promotion");
-                } else if request != attempt.request && !self.followed.matches_leader() {
-                    attempt.obstacle = Some("the copy does not match the leader's digest; restart this node");
+                } else if request != attempt.request {
+                    self.verified = self.followed.matches_leader().then_some(self.followed.last);
+                    attempt.obstacle = self
+                        .verified
+                        .is_none()
+                        .then_some("the copy does not match the leader's digest; restart this node");
                 }
             }
             Attempt { request, ..attempt }
@@ -253,7 +251,7 @@ impl Worker {
             leader: joined.cloned().or(status.leader.take()),
             error: None,
             has_tree: true,
-            last_zxid: self.followed.last,
+            last_zxid: self.followed.complete_up_to(),
             znodes: znodes.node_count(),
             shortest_session_ms,
             config: znodes.data(tree::CONFIG).unwrap_or_default().into(),

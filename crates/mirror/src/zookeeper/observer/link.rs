@@ -1,6 +1,7 @@
 //! The connection of an observer to the leader of Apache ZooKeeper.
 //!
 //! Invariant: it never votes and never raises an epoch.
+use super::connection::Connection;
 use super::followed::Followed;
 use history::znodes::Znodes;
 use net::Address;
@@ -34,13 +35,13 @@ const PROPOSALS_MAX: usize = 100_000;
 const ACTIVE_SESSIONS_MAX: usize = 80_000;
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The read timeout. A leader sends a ping twice per tick.
-const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const LEADER_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum size of a response to `srvr`.
 const COMMAND_BYTES_MAX: u64 = 4 << 10;
 
 /// A connection to a leader.
 pub(super) struct Link {
-    input: Input<BufReader<TcpStream>>,
+    input: Input<BufReader<Connection>>,
     proposed: VecDeque<Txn>,
     /// The data of each response to a ping: IDs and timeouts of sessions that the leader must keep.
     active_sessions: Vec<u8>,
@@ -87,7 +88,7 @@ impl Link {
     /// Joins as the observer `id`, and reads until the leader reports that `followed` is up to date. During a full sync, `count`
     /// receives the number of znodes so far.
     pub(super) fn join(
-        stream: TcpStream,
+        stream: Connection,
         id: i64,
         followed: &mut Followed,
         count: &mut dyn FnMut(usize),
@@ -124,6 +125,7 @@ impl Link {
         };
         followed.epoch = epoch;
         while link.step(followed)? != UP_TO_DATE {}
+        followed.synced_epoch = epoch;
         match link.proposed.is_empty() {
             true => Ok((link, sent)),
             false => Err(damaged("the leader sent a proposal to an observer")),

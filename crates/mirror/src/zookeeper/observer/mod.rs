@@ -2,6 +2,7 @@
 //!
 //! `link` is the connection to the leader, and `followed` holds what it has sent. The result is an ordinary `version-2`, which a
 //! node then migrates. Invariant: it is written only at the end.
+pub(crate) mod connection;
 mod followed;
 pub(crate) mod follower;
 mod link;
@@ -102,7 +103,7 @@ impl Observer<'_> {
         let (begun_ms, mut total) = (clock.monotonic_ms(), None);
         let mut reported_ms = begun_ms;
         let (link, sent) = Link::join(
-            link::connect_to_leader(server, link::CONNECT_TIMEOUT)?,
+            connection::Connection::Plaintext(link::connect_to_leader(server, link::CONNECT_TIMEOUT)?),
             id,
             followed,
             &mut |count| {
