@@ -204,13 +204,14 @@ impl Node {
         network: Network,
         settings: Settings,
     ) -> Step<'static, Result<Node, StartError>> {
-        Box::pin(Node::assemble(world, network, settings))
+        Node::open_preloaded(world, network, settings, None)
     }
 
-    async fn assemble(
+    pub(crate) async fn assemble(
         mut world: World,
         network: Network,
         mut settings: Settings,
+        preloaded: Option<ensemble::Preloaded>,
     ) -> Result<Node, StartError> {
         let logins = kafka::Logins::new(&kafka::LoginSources {
             config: &settings.broker,
@@ -296,7 +297,12 @@ impl Node {
         if let (Some((listener, _)), Some(_)) = (&startup_listener, &settings.ensemble.conversion) {
             listener.report_migration(&rolling::starting());
         }
-        let ensemble = RunningEnsemble::start(world.clone(), settings.ensemble.clone(), peers.clone())?;
+        let ensemble = RunningEnsemble::start_preloaded(
+            world.clone(),
+            settings.ensemble.clone(),
+            peers.clone(),
+            preloaded,
+        )?;
         node_query::serve(ensemble.ensemble(), clock.clone());
         if let Some(peers) = peers.clone() {
             if settings.ensemble.conversion.is_some() || !is_carried {
@@ -570,7 +576,13 @@ impl Node {
             self.listeners.iter().partition(|(name, _)| is_for_peers(name));
         let protocol = |name: &str| self.settings.broker.listener_protocol(name);
         let has_logins = |name: &str| protocol(name).is_some_and(SecurityProtocol::has_logins);
-        let with_logins = self.listeners.iter().filter(|(name, _)| has_logins(name));
+        // A port with port unification also accepts plaintext.
+        let unified = self.settings.own_server_entry.as_ref().filter(|_| self.settings.unifies_peer_port);
+        let with_logins = self.listeners.iter().filter(|(name, address)| {
+            has_logins(name)
+                || (kafka::demands_certificates(&self.settings.broker, name)
+                    && unified.is_none_or(|own| own.port != address.port()))
+        });
         let zookeeper = self.zookeeper.as_ref().and_then(zookeeper::RunningFrontend::local_addr);
         let must_prove = |frontend: &ZooKeeperConfig| {
             !frontend.required_schemes.is_empty()
