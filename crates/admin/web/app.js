@@ -7,6 +7,7 @@ import { h, link, show } from "./dom.js";
 import { groupsPage } from "./groups.js";
 import { historyPage } from "./history.js";
 import { icon } from "./icons.js";
+import { linkPage } from "./link.js";
 import { locksPage } from "./locks.js";
 import { nodesPage } from "./nodes.js";
 import { overviewPage } from "./overview.js";
@@ -34,6 +35,7 @@ const PAGES = [
   ["sessions", "Sessions", "s", "ZooKeeper", "zookeeper", sessionsPage],
   ["nodes", "Nodes", "n", "Cluster", null, nodesPage],
   ["balancing", "Balancing", "b", "Cluster", "kafka", balancingPage],
+  ["link", "Link", "i", "Cluster", "kafka", linkPage],
   ["settings", "Settings", ",", "Cluster", "kafka", settingsPage],
   ["security", "Security", "a", "Cluster", "kafka", securityPage],
 ].map(([name, title, key, section, protocol, make]) => ({ name, title, key, section, protocol, make }));

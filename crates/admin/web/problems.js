@@ -20,6 +20,7 @@ function present({ cause, node: id, summary, advice }, { has_quorum, nodes, kafk
   }
   // What follows the first colon can be long.
   const [, head, rest] = summary.match(/^(.*?)(?:: (.*))?$/s);
+  if (cause.startsWith("link_")) return { href: link("link"), title: capitalized(rest.split(";")[0]), detail: `Reported by node ${id}.` };
   const outOfSync = partitionsLink({ out_of_sync: id });
   const hasReplicas = has_quorum && node?.out_of_sync > 0 && cause.endsWith(`_${node.failure}`);
   return {

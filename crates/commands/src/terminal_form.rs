@@ -26,7 +26,7 @@ fn field(row: &Map<String, Value>, name: &str, value: &Value) -> (String, Value)
         _ if name.ends_with("bytes_per_second") => number.map(|rate| units::format_bytes(rate) + "/s"),
         _ if has("bytes") => number.map(units::format_bytes),
         _ if has("percent") => number.map(|share| format!("{share}%")),
-        _ if has("seconds") => value.as_i64().and_then(|seconds| duration(seconds.checked_mul(1000)?)),
+        _ if has("seconds") => value.as_f64().and_then(|seconds| duration((seconds * 1000.0) as i64)),
         _ if name.ends_with("since_ms") => value.as_i64().map(time::format),
         _ if has("ms") => value.as_i64().and_then(duration),
         _ => None,
@@ -52,7 +52,7 @@ mod tests {
         let converted = json!([{"size": "1.5 KiB", "role": "follower"}, {"size": null, "role": "leader"}]);
         assert_eq!(
             convert(
-                &json!({"mzxid": 44, "age_seconds": 90, "lag": 7, "lag_ms": 5, "data": "voter", "rows": rows})
+                &json!({"mzxid": 44, "age_seconds": 90.5, "lag": 7, "lag_ms": 5, "data": "voter", "rows": rows})
             ),
             json!({"mzxid": "0x2c", "age": "1m 30s", "lag": 7, "lag_ms": "5ms", "data": "voter", "rows": converted})
         );

@@ -34,6 +34,7 @@ calls! {
     read "nodes" => nodes::list;
     read "balancer" => super::balancer::report;
     change "balancer/alter" => super::balancer::alter;
+    read "link" => super::link::status;
     read "topics" => topics::list;
     read "topic" => topics::show;
     read "partitions" => super::partitions::list;

@@ -18,6 +18,7 @@ mod files;
 mod groups;
 mod guard;
 mod history;
+mod link;
 mod locks;
 mod logins;
 mod nodes;

@@ -13,6 +13,7 @@ mod exposition;
 mod findings;
 mod groups;
 mod help;
+mod link;
 mod node;
 mod partitions;
 mod process;
@@ -64,7 +65,7 @@ async fn measurements(state: &AdminState, collectors: &Collectors, with_names: b
     if state.sources.internal_connector.is_some() {
         cluster::put_state(&mut out, kafka.is_some());
     }
-    if let Some(kafka::Node { controller, broker, coordinators, telemetry, .. }) = kafka {
+    if let Some(kafka::Node { controller, broker, coordinators, link, telemetry, .. }) = kafka {
         let own = state.sources.ensemble.config().node_id;
         let view = controller.view();
         cluster::put(&mut out, &view, own);
@@ -77,6 +78,9 @@ async fn measurements(state: &AdminState, collectors: &Collectors, with_names: b
                 partitions::put(&mut out, &view, znodes.as_ref(), &numbers, &broker, own);
                 disks::put_integrity(&mut out, &numbers);
                 tiering::put(&mut out, &broker, &numbers);
+                if let Some(record) = &view.link {
+                    link::put(&mut out, record, &link.node_status(), view.controller == Some(own));
+                }
                 (out, numbers)
             }
         });

@@ -8,6 +8,7 @@ mod context;
 pub mod data;
 pub mod direct;
 mod driver;
+mod problems;
 mod service;
 mod status;
 pub mod sync;

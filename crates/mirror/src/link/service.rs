@@ -45,8 +45,13 @@ impl LinkRuntime {
         });
         runtime.context.broker.spawn(base::boxed(Driver::new(runtime.clone()).run(received)));
         runtime.context.broker.spawn(base::boxed(runtime.clone().copy_records()));
+        runtime.context.broker.spawn(base::boxed(runtime.clone().report_problems()));
         runtime.context.broker.spawn(base::boxed(runtime.clone().copy_tree()));
         runtime
+    }
+
+    async fn report_problems(self: Arc<Self>) {
+        self.run_while(|_, _| true, |_| super::problems::report(&self.context, &*self)).await;
     }
 
     async fn copy_records(self: Arc<Self>) {

@@ -127,7 +127,7 @@ const ROWS: &[(&str, &[Probe])] = &[
     ("Topics: Kafka port", &[Fetch("orders"), Produce("orders")]),
     (
         "Topics, groups, settings: console",
-        &[Http(CONSOLE, KAFKA_CALLS, "orders"), Http(CONSOLE, "balancer balancer/alter", "")],
+        &[Http(CONSOLE, KAFKA_CALLS, "orders"), Http(CONSOLE, "balancer balancer/alter link", "")],
     ),
     ("Kafka ACLs, SCRAM users, quotas: console", &[Http(CONSOLE, ACCESS_CALLS, "")]),
     (
