@@ -140,11 +140,12 @@ async fn every_forwarded_api_and_version_has_the_result_that_it_has_without_a_li
     for api in [groups, members, transactions, reads, topics].concat() {
         // Later versions of AddPartitionsToTxn are for brokers.
         for version in api.versions().iter().filter(|version| api != AddPartitionsToTxn || *version < 4) {
-            assert_eq!(
-                errors(&target, api, version).await,
-                errors(&unlinked, api, version).await,
-                "{api} {version}"
-            );
+            let mut expected = errors(&unlinked, api, version).await;
+            if matches!(api, ConsumerGroupHeartbeat | StreamsGroupHeartbeat) {
+                // With a link, the member of an unknown group is asked to join again.
+                expected = vec![ErrorCode::UNKNOWN_MEMBER_ID];
+            }
+            assert_eq!(errors(&target, api, version).await, expected, "{api} {version}");
         }
     }
     let state = |node: &Node| {
