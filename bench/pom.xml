@@ -61,5 +61,15 @@
         </dependency>
       </dependencies>
     </profile>
+    <profile>
+      <id>mirror-maker-4.3.1</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>connect-mirror</artifactId>
+          <version>4.3.1</version>
+        </dependency>
+      </dependencies>
+    </profile>
   </profiles>
 </project>

@@ -22,6 +22,14 @@ pub(crate) fn migration_pause(root: &Path, arguments: &[String]) -> Result<()> {
     program(root, "moving.pause", arguments)
 }
 
+/// Measures a cluster link beside MirrorMaker 2.
+pub(crate) fn link_bench(root: &Path, arguments: &[String]) -> Result<()> {
+    toolbox::jars(root)?;
+    let pom = root.join("bench").join("pom.xml");
+    toolbox::copy_jars(&pom, &["mirror-maker-4.3.1"], &toolbox::directory(root).join("jars"))?;
+    program(root, "links.benchmark", arguments)
+}
+
 /// Builds the server unless `ZOOLOG_BIN` is set, and runs a Python module of compat/.
 fn program(root: &Path, module: &str, arguments: &[String]) -> Result<()> {
     compat::build_server_under_test(root)?;

@@ -111,6 +111,12 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         arguments: Vec<String>,
     },
+    /// Measure a cluster link beside MirrorMaker 2, the latency of forwarding, and the pause of a promotion
+    LinkBench {
+        /// --only copying|forwarding|promotion, --records N, --partitions N
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// Run all compatibility suites, or one of them, against the built server
     Compat {
         /// The suite's directory under compat/ [default: all]
@@ -146,6 +152,7 @@ fn main() -> ExitCode {
         Command::Upgrade { pytest } => upgrade::run(&root, &pytest),
         Command::Kubernetes { pytest } => kubernetes::run(&root, &pytest),
         Command::MigrationPause { arguments } => chaos::migration_pause(&root, &arguments),
+        Command::LinkBench { arguments } => chaos::link_bench(&root, &arguments),
         Command::Scale { arguments } => chaos::scale(&root, &arguments),
         Command::Compat { suite: Some(suite), pytest } => compat::run(&root, &suite, &pytest),
         Command::Compat { suite: None, .. } => plan::run_suites(&root),

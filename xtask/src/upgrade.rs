@@ -29,6 +29,7 @@ pub(crate) fn run(root: &Path, arguments: &[String]) -> Result<()> {
         "clickhouse/test_upgrade.py",
         "tiered/test_cluster.py::test_tiering_is_refused_until_the_upgrade_ends",
         "tiered/test_released.py",
+        "links/test_following.py::test_a_link_waits_for_its_own_upgrade_and_follows_through_that_of_the_source",
     ]);
     process::run(pytest.args(arguments))
 }
