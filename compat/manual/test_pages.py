@@ -15,7 +15,7 @@ PAGES = [
     "docs/using/schemas.md",
     "docs/operating/cluster-setup.md docs/operating/cluster-membership.md docs/operating/cluster-maintenance.md",
     "docs/operating/monitoring.md docs/operating/troubleshooting.md docs/operating/backup-and-restore.md",
-    "docs/operating/quotas.md", "docs/operating/tiered-storage.md",
+    "docs/operating/quotas.md", "docs/operating/tiered-storage.md", "docs/operating/disaster-recovery.md",
 ]
 LONG_PAGES = [
     "docs/operating/cluster-setup.md docs/operating/scaling.md",

@@ -1,0 +1,89 @@
+"""A link between clusters that both use TLS, SASL and an authorizer."""
+
+import pytest
+
+from harness import ports, topics
+from harness.command import Zoolog
+from links import logs
+from links.clusters import ApacheCluster, ZoologCluster
+from links.steps import cli, commit, committed, eventually, write
+from moving.servers import AUTHORIZER
+from security.authority import PASSWORD, Authority
+
+pytestmark = [pytest.mark.timeout(900), pytest.mark.long]
+LOGIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
+LISTENER_KEYS = ("listeners", "advertised.listeners")
+
+
+def secured(settings, plaintext, store):
+    """Settings with an additional SASL_SSL listener, and its address. The test administers clusters through the plaintext one."""
+    address = f"127.0.0.1:{ports.block(1)}"
+    users = " ".join(f'user_{it}="{it}-secret"' for it in ("link", "admin", "ann", "bob"))
+    listeners = {it: f"{settings.get(it, 'PLAINTEXT://' + plaintext)},SASL_SSL://{address}" for it in LISTENER_KEYS}
+    return address, AUTHORIZER | listeners | {
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SASL_SSL:SASL_SSL",
+        "super.users": "User:ANONYMOUS;User:admin", "sasl.enabled.mechanisms": "PLAIN",
+        "listener.name.sasl_ssl.plain.sasl.jaas.config": f"{LOGIN} {users};",
+        "ssl.keystore.location": store, "ssl.keystore.password": PASSWORD, "ssl.keystore.type": "PKCS12",
+    }
+
+
+@pytest.mark.parametrize("kind", ["zoolog", "kafka-4.3.1"])
+def test_a_standby_needs_only_the_documented_rights_and_enforces_the_copied_acls(owned, tmp_path, kind):
+    authority = Authority(tmp_path)
+    store = authority.sign("server")
+
+    def start(one):
+        if isinstance(one, ApacheCluster):
+            address, settings = secured(one.places[1].settings, one.kafka, store)
+            one.places[1].configure(settings)
+        else:
+            for node in one.nodes.values():
+                address, settings = secured(node.settings, node.kafka, store)
+                node.settings |= settings
+        return owned(one).start(), address
+
+    def properties(user, suffix="secret"):
+        file = tmp_path / f"{user}.properties"
+        file.write_text(
+            f"security.protocol=SASL_SSL\nssl.truststore.type=PEM\nssl.truststore.location={authority.file}\n"
+            f'sasl.mechanism=PLAIN\nsasl.jaas.config={LOGIN} username="{user}" password="{user}-{suffix}";\n')
+        return str(file)
+
+    source, source_address = start(ZoologCluster() if kind == "zoolog" else ApacheCluster(kind))
+    standby, address = start(ZoologCluster(3))
+    admin, ann, bob = (Zoolog(ZOOLOG_KAFKA=address, ZOOLOG_COMMAND_CONFIG=properties(it)) for it in ("admin", "ann", "bob"))
+    zoolog = cli(source)
+    topics.create(source.kafka, "orders")
+    write(source, "orders", "apples")
+    commit(source, "billing", "orders", 1)
+    zoolog("acl", "create", "--allow", "ann", "--operation", "read,write", "--topic", "orders")
+    zoolog("acl", "create", "--allow", "link", "--operation", "read,describe-configs", "--topic", "*")
+    zoolog("acl", "create", "--allow", "link", "--operation", "describe,describe-configs", "--group", "*", "--cluster")
+
+    line = ["link", "start", "--from", source_address, "--no-tree", "--source-config"]
+    assert "link-wrong" not in admin.fails(1, *line, properties("link", "wrong"))
+    assert ann.run(*line, properties("link"), code=None).returncode != 0
+    assert not standby.status()
+    admin(*line, properties("link"))
+    logs.wait_equal(source.kafka, standby.kafka, "orders", "__consumer_offsets")
+    assert "apples" in ann("read", "orders")
+    assert b"AUTHORIZATION_FAILED" in bob.run("read", "orders", code=None).stderr
+    eventually(lambda: [standby.status()[it] for it in ("errors", "warnings")], [[], []])
+
+    # A topic that the link may no longer see is not treated as deleted, even by an operator.
+    zoolog("acl", "create", "--deny", "link", "--operation", "all", "--topic", "orders")
+    eventually(lambda: list(standby.status()["held_topics"]), ["orders"])
+    assert "AUTHORIZATION_FAILED" in admin.fails(1, "link", "release", "orders", "--yes")
+    zoolog("acl", "delete", "--principal", "link", "--topic", "orders", "--yes")
+    write(source, "orders", "pears")
+    logs.wait_equal(source.kafka, standby.kafka, "orders")
+
+    source.kill_all()
+    assert b"AUTHORIZATION_FAILED" in ann.run("link", "failover", "--yes", code=None).stderr
+    admin("link", "failover", "--yes")
+    ann("write", "orders", "plums")
+    assert committed(standby, "billing", "orders") == 1
+    standby.kill_all()
+    files = [*standby.folder.rglob("*.log"), *standby.folder.rglob("stderr.txt")]
+    assert files and not [file for file in files if b"link-secret" in file.read_bytes()]
