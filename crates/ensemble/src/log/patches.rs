@@ -16,8 +16,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tree::{Edit, Image, NodeView, SessionId, SessionImage, Zxid};
 
-/// The key of the control record: version 0 and type 10000. Its value is a batch with one record per edit.
-const KEY: [u8; 4] = 10_000_i32.to_be_bytes();
+/// The key of the control record: version 0 and type 10001, because [`Batch::jump`] has 10000.
+/// Its value is a batch with one record per edit.
+const KEY: [u8; 4] = 10_001_i32.to_be_bytes();
 /// Why a log with patches cannot be read.
 pub(crate) const NOT_COMPACTED: &str =
     "the node is still completing its migration from Apache ZooKeeper; retry later";
