@@ -2,6 +2,7 @@
 
 import shutil
 import threading
+import uuid
 
 import pytest
 from kazoo.client import KazooClient
@@ -41,7 +42,7 @@ def dump(client, path="/app"):
 
 
 def assert_copied(source, copy):
-    mark = source.create("/mark-", sequence=True)
+    mark = source.create(f"/mark-{uuid.uuid4()}")
     wait_until(lambda: copy.exists(mark), SECONDS)
     assert dump(copy) == dump(source)
 
@@ -70,7 +71,7 @@ def test_failover_fail_back_and_a_planned_switch(cluster, connect):
     with pytest.raises(NotReadOnlyCallError):
         new.create("/app/locks/", ephemeral=True, sequence=True)
     assert "cluster link" in second.cli.fails(1, "write", "__znodes", "-k", "/app", "x")
-    assert "read-only" in second.cli.fails(1, "rm", "/zookeeper/read-only")
+    assert "read-only" in second.cli.fails(1, "rm", "/zookeeper/read-only", "--yes")
 
     second.link("failover", "--yes")
     old_lock, new_lock = change(old, "lost"), change(new, "after")
@@ -138,7 +139,7 @@ def test_a_restored_source_does_not_replace_the_copy_without_an_operator(cluster
 
     (file,) = standby.folder.rglob("before-link-*.zk")
     standby.link(*PROMOTE)
-    source.cli("rm", "/zookeeper/read-only")
+    source.cli("rm", "/zookeeper/read-only", "--yes")
     connect(source).set("/app", b"writable again")
     assert b"/app/lost" in file.read_bytes()
 
