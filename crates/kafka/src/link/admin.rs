@@ -20,6 +20,9 @@ use std::time::Duration;
 /// How long the source may take for a change, and how long the response then waits for its copy.
 const CHANGE_TIMEOUT_MS: u16 = 10_000;
 
+/// The error code and message of one resource in a response.
+type ResourceResult = (ErrorCode, Option<Str>);
+
 impl Forwarder {
     /// Passes the automatic creation of a topic to the source. Returns false if the topic is this cluster's to create.
     pub(crate) async fn auto_create(&self, name: &str) -> bool {
@@ -83,7 +86,7 @@ impl Relay<'_> {
         &self,
         topic: Option<&str>,
         request: C,
-        result: fn(C::Reply) -> Option<(ErrorCode, Option<Str>)>,
+        result: fn(C::Reply) -> Option<ResourceResult>,
     ) -> Result<(), Failure> {
         topic.map_or(Ok(()), |topic| self.check_topic(topic))?;
         let (code, message) =

@@ -66,6 +66,8 @@ pub(crate) struct Connections(BTreeMap<Arc<Address>, Result<SourceConnection, cl
 
 /// A request that was sent to the source.
 pub(super) type Sent = BoxFuture<'static, Result<Response, client::Error>>;
+/// Sends a request about the partitions at these positions.
+type SendPartitions<'a> = dyn Fn(&SourceConnection, &[usize]) -> Result<Sent, client::Error> + Sync + 'a;
 
 /// The requests to the leaders of some partitions, each with the positions of its partitions.
 pub(super) struct LeaderRequests {
@@ -169,7 +171,7 @@ impl Upstream {
         &self,
         partitions: Vec<PartitionName>,
         connections: &mut Connections,
-        send: &(dyn Fn(&SourceConnection, &[usize]) -> Result<Sent, client::Error> + Sync),
+        send: &SendPartitions<'_>,
     ) -> LeaderRequests {
         let found = self.find_leaders(&partitions).await;
         let mut by_leader: BTreeMap<Option<Arc<Address>>, Vec<usize>> = BTreeMap::new();

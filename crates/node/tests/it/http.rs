@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 
 /// The metric families that ZooKeeper and Kafka dashboards query, on a new broker that leads a topic.
-const FAMILIES: [&str; 56] = [
+const FAMILIES: [&str; 60] = [
     "avg_latency",
     "max_latency",
     "min_latency",
