@@ -141,7 +141,7 @@ async fn every_forwarded_api_and_version_has_the_result_that_it_has_without_a_li
         // Later versions of AddPartitionsToTxn are for brokers.
         for version in api.versions().iter().filter(|version| api != AddPartitionsToTxn || *version < 4) {
             let mut expected = errors(&unlinked, api, version).await;
-            if matches!(api, ConsumerGroupHeartbeat | StreamsGroupHeartbeat) {
+            if api == ConsumerGroupHeartbeat {
                 // With a link, the member of an unknown group is asked to join again.
                 expected = vec![ErrorCode::UNKNOWN_MEMBER_ID];
             }
