@@ -42,6 +42,8 @@ pub(super) struct Activity {
     writers: BTreeMap<Writer, i64>,
     /// When the last complete scan began. Clients are known to be idle only until then.
     scanned_ms: u64,
+    /// Held during a scan, which takes its ranges before it examines them.
+    scanning: Arc<tokio::sync::Mutex<()>>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -203,7 +205,10 @@ pub(super) async fn monitor(forwarder: &Forwarder, upstream: &Upstream) {
     }
 }
 
-async fn scan(forwarder: &Forwarder, upstream: &Upstream) {
+/// Examines everything that has been copied so far.
+pub(super) async fn scan(forwarder: &Forwarder, upstream: &Upstream) {
+    let scanning = upstream.activity.lock().scanning.clone();
+    let _scanning = scanning.lock().await;
     let (view, begun_ms) = (forwarder.view(), forwarder.now_ms());
     let Some(link) = &view.link else { return };
     let mut led: Vec<PartitionName> = Vec::new();
@@ -247,7 +252,7 @@ async fn scan_partition(
     let world = forwarder.broker.world();
     for gap in gaps {
         let offsets = gap.start.max(partition.log_start_offset())..gap.end;
-        let mut cursor = Cursor::new(&partition, offsets, fence, world.workers.clone());
+        let mut cursor = Cursor::new(&partition, offsets, fence, world.workers);
         while let Some(read) = cursor.read(SAMPLE_BYTES).await? {
             let mut activity = upstream.activity.lock();
             for batch in &read.batches {

@@ -296,6 +296,9 @@ impl LinkComponent for Forwarder {
             if !link.state.forwards() && !link.state.accepts_writes() {
                 self.drain().await;
             }
+            if link.state == controller::link::LinkState::Switching {
+                direct::scan(self, &self.upstream(link)).await;
+            }
         })
     }
 

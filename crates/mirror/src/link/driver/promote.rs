@@ -90,7 +90,9 @@ impl Driver {
             fence::set(&self.context, &source, &link, true).await?;
         }
         let cut = self.find_cut(&link, obstacle).await;
-        // Only the complete copy shows the last writes of direct clients.
+        // Only the complete copy shows the last writes of direct clients. A node looks for them before it confirms.
+        UNCONFIRMED.clone_into(obstacle);
+        self.confirm(&link).await?;
         let status = status::collect(&self.context, &link).await;
         refuse_recent(&status.direct_clients, quiet_ms)?;
         "the cut has not been stored".clone_into(obstacle);
