@@ -153,13 +153,13 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("znodes", type=int, nargs="*", default=[1_000, 1_000_000])
     parser.add_argument("--runs", type=int, default=3)
-    parser.add_argument("--one-at-a-time", action="store_true", help="do not revert the last two nodes together")
+    parser.add_argument("--together-from", type=int, default=100_000, help="revert the last two nodes together from this size")
     arguments = parser.parse_args()
     logging.getLogger("kazoo").setLevel(logging.CRITICAL)
     print(f"| Znodes | {RESTART} | {REPLACEMENT} | {WAY_BACK} | {NEW_HOSTS} |\n|---|---|---|---|---|")
     is_met = True
     for count in arguments.znodes:
-        runs = [measure(count, not arguments.one_at_a_time) for _ in range(arguments.runs)]
+        runs = [measure(count, count >= arguments.together_from) for _ in range(arguments.runs)]
         pauses = {name: statistics.median(run[name] for run in runs) for name in runs[0]}
         cells = [f"{pause:.2f} s ({pause / pauses[RESTART]:.2f})" for pause in pauses.values()]
         print(f"| {count:,} | {' | '.join(cells)} |", flush=True)
