@@ -19,8 +19,9 @@ from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, OffsetSpec
 
 from harness import java, ports, topics
+from harness.waiting import wait_until
 from links.clusters import SECONDS, START_SECONDS, ApacheCluster, ZoologCluster
-from links.steps import cli, config, eventually
+from links.steps import cli, config
 from moving.clients import results
 
 LINK, MIRROR_MAKER = "link", "MirrorMaker 2"
@@ -49,13 +50,13 @@ def cpu_seconds(process: Any) -> float:
 
 def mirror_maker(source: str, target: ZoologCluster, topic: str) -> list[str]:
     """The command line of a dedicated MirrorMaker 2 with large batches, and without heartbeats and checkpoints."""
-    internal = ("", "offset-syncs.topic.", "offset.storage.", "status.storage.", "config.storage.")
+    internal = ("", "heartbeats.topic.", "offset-syncs.topic.", "offset.storage.", "status.storage.", "config.storage.")
     settings = {
         "clusters": "a,b", "a.bootstrap.servers": source, "b.bootstrap.servers": target.kafka, "a->b.enabled": "true",
         "a->b.topics": topic, "tasks.max": 2,
         "replication.policy.class": "org.apache.kafka.connect.mirror.IdentityReplicationPolicy",
         "emit.heartbeats.enabled": "false", "emit.checkpoints.enabled": "false", "sync.topic.acls.enabled": "false",
-        "plugin.discovery": "service_load", "a.consumer.receive.buffer.bytes": -1,
+        "b.plugin.discovery": "service_load", "a.consumer.receive.buffer.bytes": -1,
     } | {f"{it}replication.factor": 1 for it in internal} | {f"b.producer.{key}": it for key, it in BATCHING.items()}
     file = target.folder / "mm2.properties"
     file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
@@ -85,6 +86,14 @@ def load(source: str, target: str, topic: str, records: int, rate: int = -1) -> 
     return samples[sum(sum(it[1]) == start for it in samples) - 1:]
 
 
+def copy_rate(samples: list[Sample]) -> int:
+    """The records per second in the second half of a load, when the producer's JVM has warmed up."""
+    counts = [(now, sum(copied)) for now, _, copied in samples]
+    (_, first), (ended, last) = counts[0], counts[-1]
+    started, middle = max(it for it in counts if 2 * it[1] <= first + last)
+    return int((last - middle) / (ended - started))
+
+
 def p99_lag(samples: list[Sample]) -> float:
     """The time until the copy was seen to have all that the source had, weighted by the new records of each sample."""
     lags = []
@@ -111,10 +120,10 @@ def copying(source: ApacheCluster, addresses: dict[int, str], records: int) -> b
                     process = target.nodes[1].process
                 else:
                     process = stack.enter_context(running(mirror_maker(address, target, topic)))
-                eventually(lambda it=target, name=topic: bool(config(it, name)), True)
+                wait_until(lambda it=target, name=topic: config(it, name), START_SECONDS, f"{copier} to start", every=0.5)
                 load(source.kafka, target.kafka, topic, records // 2)
                 samples = load(source.kafka, target.kafka, topic, records)
-                maximum, before = int(records / (samples[-1][0] - samples[0][0])), cpu_seconds(process)
+                maximum, before = copy_rate(samples), cpu_seconds(process)
                 key = copier, round_trip
                 lag[key] = p99_lag(load(source.kafka, target.kafka, topic, records, maximum // 2))
                 cpu[key] = (cpu_seconds(process) - before) / records
