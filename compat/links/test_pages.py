@@ -1,12 +1,12 @@
 """The Kafka procedure of the migration page works as written, against Apache Kafka."""
 
 import pytest
+from manual import pages
+from manual.terminal import Terminal
 
 from harness import topics
 from harness.paths import ROOT
 from links import logs
-from manual import pages
-from manual.terminal import Terminal
 from moving.clients import Sender, records_of
 
 
