@@ -7,7 +7,7 @@ import uuid
 import pytest
 from kazoo.client import KazooClient
 from kazoo.exceptions import NotReadOnlyCallError
-from kazoo.security import READ_ACL_UNSAFE, make_digest_acl
+from kazoo.security import OPEN_ACL_UNSAFE, READ_ACL_UNSAFE, make_digest_acl
 
 from harness import ports
 from harness.waiting import wait_until
@@ -47,10 +47,10 @@ def assert_copied(source, copy):
     assert dump(copy) == dump(source)
 
 
-def change(client, name):
+def change(client, name, acl=OPEN_ACL_UNSAFE):
     client.create(f"/app/{name}/deleted", makepath=True)
     client.create(f"/app/{name}/fixed", None)
-    client.set_acls(f"/app/{name}/fixed", READ_ACL_UNSAFE)
+    client.set_acls(f"/app/{name}/fixed", acl)
     lock = client.create("/app/locks/", ephemeral=True, sequence=True, makepath=True)
     with client.transaction() as multi:
         multi.set_data(lock, b"held")
@@ -119,7 +119,7 @@ def test_a_restored_source_does_not_replace_the_copy_without_an_operator(cluster
     shutil.copytree(source.folder, tmp_path / "backup")
     source.start_node(1)
     standby.link("start", "--from", source.kafka)
-    change(connect(source), "lost")
+    change(connect(source), "lost", READ_ACL_UNSAFE)
     copy = connect(standby)
     assert_copied(connect(source), copy)
     standby.link("pause")

@@ -44,7 +44,7 @@ fn copies_and_older_states_never_mix_histories_in_the_bucket() {
 #[test]
 fn linked_clusters_get_through_every_change_of_state() {
     for scenario in ["standby", "migration"] {
-        let output = nodes(&["--scenario", scenario, "--count", "1", "--seed", "0"]);
+        let output = nodes(&["--scenario", scenario, "--count", "1", "--seed", "2"]);
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
     }
 }

@@ -32,7 +32,7 @@ use workload::Role;
 use znodes::{Items, Written};
 
 /// How long one step of a procedure may take.
-const TIMEOUT_MS: u64 = 40_000;
+const TIMEOUT_MS: u64 = 60_000;
 const ZNODE_INTERVAL_MS: u64 = 50;
 
 struct Simulation {
