@@ -14,6 +14,8 @@ mod producer_epochs;
 mod replica;
 mod write_back;
 
+pub(super) use replica::CONFIRMED_MS;
+
 use base::{Counter, Mutex};
 use broker::{Broker, Throttle};
 use client::kafka::SourceCluster;

@@ -12,7 +12,7 @@ use std::sync::{Arc, Weak};
 use uuid::Uuid;
 
 /// A complete copy reports no lag if the source confirmed that within this time, which covers two idle fetches.
-const CONFIRMED_MS: i64 = 2_000;
+pub(in crate::link) const CONFIRMED_MS: i64 = 2_000;
 /// The backoff of a partition after a transient error.
 const RETRY_BACKOFF_MS: i64 = 100;
 /// How often a stopped partition is checked again, and how long a transient error lasts before it is reported.

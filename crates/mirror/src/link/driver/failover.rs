@@ -89,7 +89,10 @@ impl LinkRuntime {
             status.lag_ms =
                 status.lag_ms.max(self.context.world.clock.wall_ms().saturating_sub(link.started_ms));
         }
-        status.partitions.retain(|it| it.lag_records != Some(0) || it.stopped.is_some());
+        // The status shows no lag for a short time after the source's last response, but records of that time can be missing.
+        status.lag_ms = status.lag_ms.max(data::CONFIRMED_MS);
+        // A paused link does not know the source's end offsets.
+        status.partitions.retain(|it| link.is_paused || it.lag_records != Some(0) || it.stopped.is_some());
         let held =
             status.held_topics.iter().map(|(topic, reason)| format!("the topic {topic} was held: {reason}"));
         let tree = status
