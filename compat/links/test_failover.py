@@ -118,7 +118,8 @@ def test_a_fail_back_sets_aside_only_what_the_standby_never_had(cluster, zk_clie
     zk.stop()
     primary.kill_all()
 
-    standby.link("failover", "--yes")
+    report = standby.cli.json("link", "failover", "--yes")
+    assert report["lag_ms"] > 0 and "orders" in {it["topic"] for it in report["incomplete_partitions"]}, report
     assert write(standby, "orders", "during-outage") == [1]
     zk = zk_client(hosts=standby.zk)
     assert zk.set("/setting", b"during-outage").mzxid > token
