@@ -131,7 +131,7 @@ def test_a_fail_back_sets_aside_only_what_the_standby_never_had(cluster, zk_clie
     primary.link("start", "--from", standby.kafka, "--failback", "--yes")
     logs.wait_equal(standby.kafka, primary.kafka, "orders", "new")
     assert any(it["set_aside"] for it in primary.status()["partitions"] if it["topic"] == "orders")
-    assert any(b"never-copied-3" in file.read_bytes() for file in primary.folder.rglob("*.log"))
+    assert any(b"never-copied-3" in file.read_bytes() for file in primary.folder.rglob("*.set-aside"))
 
     # Planned switches, there and back, lose nothing that was acknowledged just before them.
     expected = ["copied", "during-outage"]
