@@ -233,6 +233,8 @@ fn broker_config(parts: &Parts) -> BrokerConfig {
     });
     let expiry =
         EXPIRY_INTERVALS.into_iter().filter(|_| parts.settings.expires_often).map(|key| (key, "200"));
+    // The timestamps of the workload can be years behind the clocks of linked clusters.
+    let expiry = expiry.chain(parts.settings.has_two_clusters.then_some(("log.retention.ms", "-1")));
     let read = BrokerConfig::from_file(pairs.into_iter().chain(balancer).chain(expiry).chain(tiering));
     let (config, _warnings) = read.expect("the simulator's settings are right");
     config
