@@ -1,5 +1,5 @@
 //! Advances leader epochs and producer IDs after the tree has gone back to an older state: in a new timeline, or when a broker finds that its
-//! partitions are newer than the tree.
+//! partitions are newer than the tree. A cluster that takes over from the source of a link also advances its producer IDs here.
 //!
 //! Invariant: a partition whose epoch is advanced has no leader. Its state proves nothing new about any replica, so the controller elects
 //! as after a restart of all of them.
@@ -11,9 +11,14 @@ use crate::layout::{self, PRODUCER_ID_BLOCK, PartitionState, ProducerIdBlock};
 use bytes::Bytes;
 use ensemble::{Write, ZNODES_TOPIC};
 use std::sync::Arc;
+use tree::TreeError;
 
 /// How far the producer IDs jump if the clock does not bound them.
 const PRODUCER_ID_JUMP: i64 = 1 << 36;
+/// How far the IDs of a link's source can be ahead of this clock and of the copied records: one hour.
+const SOURCE_ID_MARGIN: i64 = 3_600_000_000;
+/// A copied ID that is further ahead of the clock, over two years, was chosen by a client and not allocated.
+const SOURCE_ID_LEAD_MAX: i64 = 1 << 46;
 
 /// A replica's last record has a higher leader epoch than the tree knows.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -105,5 +110,31 @@ impl Controller {
             .multi(vec![Write::Set { path: PRODUCER_ID_BLOCK.to_owned(), data, version: stat.version }])
             .await?;
         Ok(Some(highest))
+    }
+
+    /// Moves the producer ID counter past the IDs that a link's source has allocated, including those without a copied record.
+    ///
+    /// # Errors
+    /// The counter could not be read or written; try again.
+    pub async fn skip_source_producer_ids(&self, copied: &[i64]) -> Result<(), AdminError> {
+        let (coordinator, by_clock) =
+            (self.coordinator()?, clock_id(self.shared.options.world.clock.wall_ms()));
+        let allocated = copied.iter().copied().filter(|id| id.saturating_sub(by_clock) < SOURCE_ID_LEAD_MAX);
+        let unused = allocated.fold(by_clock, i64::max).saturating_add(SOURCE_ID_MARGIN);
+        while let Some((data, stat)) = coordinator.get(PRODUCER_ID_BLOCK).await?
+            && next_start(&data.unwrap_or_default()).unwrap_or(0) < unused
+        {
+            // With a second margin, the first node's write usually suffices for all nodes.
+            let data = Some(block_ending_at(unused.saturating_add(SOURCE_ID_MARGIN)));
+            let write = Write::Set { path: PRODUCER_ID_BLOCK.to_owned(), data, version: stat.version };
+            match coordinator.multi(vec![write]).await {
+                Ok(_) => break,
+                Err(error) if error.refused() == Some(TreeError::BadVersion) => {
+                    coordinator.sync().await.map(drop)?
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
     }
 }

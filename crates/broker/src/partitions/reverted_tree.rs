@@ -29,10 +29,19 @@ impl Partitions {
 
     /// The highest producer ID of each replica, except in the copies of a cluster link, whose IDs are the source's.
     pub fn highest_producer_ids(&self) -> Vec<i64> {
+        self.highest_producer_ids_of(|partition| partition.link_mode().is_writable())
+    }
+
+    /// The highest producer ID of each copy of a cluster link.
+    pub fn highest_copied_producer_ids(&self) -> Vec<i64> {
+        self.highest_producer_ids_of(|partition| !partition.link_mode().is_writable())
+    }
+
+    fn highest_producer_ids_of(&self, is_wanted: fn(&Partition) -> bool) -> Vec<i64> {
         let highest = |partition: &Partition| partition.log().producers().into_iter().map(|(id, _)| id).max();
         self.replicas()
             .iter()
-            .filter(|it| it.partition.link_mode().is_writable())
+            .filter(|it| is_wanted(&it.partition))
             .filter_map(|replica| highest(&replica.partition))
             .collect()
     }

@@ -157,8 +157,8 @@ impl LinkRuntime {
             NodeRequest::Confirm => {
                 self.front_end.confirm(&link).await;
                 if matches!(link.state, LinkState::Switching | LinkState::Detaching) {
-                    let ids = self.context.broker.partitions().highest_producer_ids();
-                    self.context.controller.raise_producer_ids(&ids).await?;
+                    let ids = self.context.broker.partitions().highest_copied_producer_ids();
+                    self.context.controller.skip_source_producer_ids(&ids).await?;
                 }
                 encode(&())
             }
