@@ -588,11 +588,14 @@ async fn check_column(column: usize, setup: Setup, skip_acl: bool) {
                 let is_unsupported = setup == Setup::Certificates
                     && matches!(probe, Http(CONSOLE, ..))
                     && cells[column] == "no";
-                // Without SASL there is no super user, so only `skipACL` opens a restricted znode.
+                // Without SASL there is no super user, so only `skipACL` opens a restricted znode, and no client can start a link.
                 let is_unsupported = is_unsupported
                     || match probe {
                         Deleted(_, Route::Console) if setup == Setup::Certificates => true,
                         Deleted(..) => !skip_acl && permitted.user.is_none(),
+                        Link(_) => {
+                            title == LINK_SOURCE_ROW && matches!(setup, Setup::TlsOnly | Setup::Certificates)
+                        }
                         _ => false,
                     };
                 target.assert(permitted, probe, !is_unsupported).await;
