@@ -1,11 +1,12 @@
 //! The two subcommands: `run` selects and measures workloads, `report` regenerates the pages.
 //!
 //! Invariant: the published results come from one commit. A run of selected workloads writes to an untracked directory.
+use crate::network::Network;
 use crate::runner::Runner;
 use crate::server::Context;
 use crate::store::{Record, Setup, Store};
 use crate::workload::Workload;
-use crate::{etcd, flame_graph, integration, kafka, limits, nisshi, plots, regression, report, summary, zk};
+use crate::{flame_graph, kafka, limits, plots, regression, report, summary, zk};
 use anyhow::{Context as _, Result, bail, ensure};
 use base::{Clock, SystemClock};
 use serde_json::{Value, json};
@@ -28,13 +29,7 @@ pub(crate) struct Arguments {
     /// The directory with the jars of Apache's servers, in one subdirectory each
     #[arg(long)]
     jars: PathBuf,
-    /// The binary of bench/etcd, for the `etcd/` workloads
-    #[arg(long)]
-    etcd: Option<PathBuf>,
-    /// Nisshi's binary, for the `nisshi/` workloads
-    #[arg(long)]
-    nisshi: Option<PathBuf>,
-    /// A Python with the packages of compat/requirements.txt, for librdkafka and the `clients/` workloads
+    /// A Python with the packages of compat/requirements.txt, for librdkafka and the S3 server
     #[arg(long, default_value = "python3")]
     python: PathBuf,
     /// Where the servers' data directories are created; it decides which disk is measured
@@ -88,8 +83,6 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
         root: std::path::absolute(&arguments.out.root)?,
         binary: std::path::absolute(&arguments.binary)?,
         jars: std::path::absolute(&arguments.jars)?,
-        etcd: arguments.etcd.as_ref().map(std::path::absolute).transpose()?,
-        nisshi: arguments.nisshi.as_ref().map(std::path::absolute).transpose()?,
         python: if arguments.python.exists() {
             std::path::absolute(&arguments.python)?
         } else {
@@ -107,21 +100,19 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     if publishes || arguments.only.is_empty() {
         workloads.retain(is_published);
     }
-    let names: Vec<String> =
-        choose(&workloads, &arguments.only, &store).iter().map(|it| it.name.clone()).collect();
-    ensure!(!names.is_empty(), "no workload has one of {:?} in its name", arguments.only);
-    workloads.retain(|workload| publishes || names.contains(&workload.name));
-    let is_due = |workload: &&Workload| names.contains(&workload.name) && store.get(&workload.name).is_none();
+    let only = &arguments.only;
+    let is_selected = |it: &Workload| only.is_empty() || only.iter().any(|part| it.name.contains(part));
+    ensure!(workloads.iter().any(is_selected), "no workload has one of {only:?} in its name");
+    workloads.retain(|workload| publishes || is_selected(workload));
+    let is_due = |workload: &&Workload| is_selected(workload) && store.get(&workload.name).is_none();
     let chosen: Vec<&Workload> = workloads.iter().filter(is_due).collect();
-    if arguments.flames || arguments.before.is_some() {
-        // An open loop takes its rate from the last run against the peer.
-        store = report::read(&directory)?;
-    }
+    // Report missing privileges before anything is measured.
+    drop(chosen.iter().find_map(|workload| workload.round_trip).map(Network::enter).transpose()?);
     if arguments.flames {
-        return flame_graph::run(&context, &chosen, &store, root);
+        return flame_graph::run(&context, &chosen, root);
     }
     if let Some(earlier) = &arguments.before {
-        return regression::run(&context, earlier, &chosen, &store);
+        return regression::run(&context, earlier, &chosen);
     }
     fs::create_dir_all(&directory).with_context(|| format!("creating {}", directory.display()))?;
     eprintln!("limits of the machine");
@@ -131,7 +122,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<()> {
     for (number, workload) in chosen.iter().enumerate() {
         eprintln!("{}/{} {}", number + 1, chosen.len(), workload.name);
         let begun = crate::now_us(&context.clock);
-        match runner.measure(workload, &store) {
+        match runner.measure(workload) {
             Ok(turns) => {
                 append_raw(root, &json!({ "workload": workload.name, "setup": setup, "turns": turns }))?;
                 store.put(Record::new(workload, setup.clone(), &turns));
@@ -214,24 +205,8 @@ fn is_published(workload: &Workload) -> bool {
 
 fn workloads(quick: bool) -> Vec<Workload> {
     let mut workloads = zk::workloads(quick);
-    workloads.extend(integration::workloads(quick));
     workloads.extend(kafka::workloads(quick));
-    workloads.extend(etcd::workloads(quick));
-    workloads.extend(nisshi::workloads(quick));
     workloads
-}
-
-/// The workloads whose names contain one of `only` (all if it is empty), and those whose results they depend on.
-fn choose<'a>(workloads: &'a [Workload], only: &[String], store: &Store) -> Vec<&'a Workload> {
-    let named =
-        |workload: &&Workload| only.is_empty() || only.iter().any(|part| workload.name.contains(part));
-    let chosen: Vec<&Workload> = workloads.iter().filter(named).collect();
-    let needed = |workload: &&Workload| {
-        named(workload)
-            || store.get(&workload.name).is_none()
-                && chosen.iter().any(|other| other.half_of.as_ref() == Some(&workload.name))
-    };
-    workloads.iter().filter(needed).collect()
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! CPU profiles of Zoolog: `perf` samples its stacks during one run of a workload, and they are drawn as a flame graph.
 //!
 //! Invariant: the results of a profiled run are discarded, because sampling has overhead.
+use super::network::Network;
 use super::plots::{FONT, GAP, GRID, OURS, TEXT_COLOR, TITLE_FONT, write};
 use super::process::Process;
-use super::runner::{FULL, rate};
+use super::runner::FULL;
 use super::server::{Cluster, Context, Kind};
-use super::store::Store;
 use super::workload::{Plan, State, Workload};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use plotters::backend::SVGBackend;
@@ -44,12 +44,12 @@ const NARROWEST: f64 = 2.0;
 const KERNEL: RGBColor = RGBColor(217, 119, 6);
 
 /// Profiles one run of each workload and draws the graph.
-pub(crate) fn run(context: &Context, workloads: &[&Workload], store: &Store, root: &Path) -> Result<()> {
+pub(crate) fn run(context: &Context, workloads: &[&Workload], root: &Path) -> Result<()> {
     let directory = root.join(DIRECTORY);
     std::fs::create_dir_all(&directory).with_context(|| format!("creating {}", directory.display()))?;
     for workload in workloads {
         ensure!(workload.state != State::Prepared, "{} starts its servers itself", workload.name);
-        let stacks = sample(context, workload, store).with_context(|| workload.name.clone())?;
+        let stacks = sample(context, workload).with_context(|| workload.name.clone())?;
         let path = directory.join(format!("{}.svg", workload.name.replace('/', "-")));
         stacks.draw(&path, &workload.name)?;
         eprintln!("{}", path.display());
@@ -57,9 +57,10 @@ pub(crate) fn run(context: &Context, workloads: &[&Workload], store: &Store, roo
     Ok(())
 }
 
-fn sample(context: &Context, workload: &Workload, store: &Store) -> Result<Frame> {
+fn sample(context: &Context, workload: &Workload) -> Result<Frame> {
+    let _network = workload.round_trip.map(Network::enter).transpose()?;
     let mut cluster = Cluster::start(context, Kind::Zoolog, workload.nodes, workload.variant)?;
-    let mut plan = Plan { seconds: FULL.ours, rate: rate(workload, store)?, turn: 1, is_warm_up: true };
+    let mut plan = Plan { seconds: FULL.ours, turn: 1, is_warm_up: true };
     if workload.state == State::Warm {
         (workload.run)(&mut cluster, &plan).context("warming up")?;
         plan = Plan { seconds: FULL.turn, turn: 2, ..plan };

@@ -2,8 +2,8 @@
 //! use.
 //!
 //! Invariant: both sides of a comparison get the same settings where they have the same meaning; everything else stays at its default.
+use super::network::REMOTE;
 use super::server::{Context, Kind, Variant};
-use super::tls::Certificate;
 use anyhow::{Context as _, Result, ensure};
 use std::fmt::Write as _;
 use std::fs;
@@ -14,10 +14,6 @@ use std::process::{Command, Stdio};
 /// The directories of `Context::jars`, which are profiles of bench/pom.xml.
 pub(crate) const ZOOKEEPER: &str = "zookeeper-3.9.5";
 pub(crate) const KAFKA: &str = "kafka-4.3.1";
-/// The version that bench/etcd/go.mod requires.
-pub(crate) const ETCD: &str = "etcd-3.7.4";
-/// The version that xtask installs.
-pub(crate) const NISSHI: &str = "nisshi-0.8.1";
 /// The JVM options of zkServer.sh and zkEnv.sh.
 pub(crate) const ZOOKEEPER_JVM: &str = "-Xmx1000m -XX:+HeapDumpOnOutOfMemoryError -Dcom.sun.management.jmxremote \
      -Dcom.sun.management.jmxremote.local.only=false";
@@ -27,7 +23,6 @@ pub(crate) const KAFKA_JVM: &str = "-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGC
      -Dcom.sun.management.jmxremote.authenticate=false -Dcom.sun.management.jmxremote.ssl=false -XX:-UseDynamicNumberOfCompilerThreads";
 /// The base64 of 16 bytes, as Kafka wants it.
 const CLUSTER_ID: &str = "em9vbG9nLWJlbmNoLTAwMQ";
-const PROTOCOLS: &str = "PLAINTEXT:PLAINTEXT,SSL:SSL,CONTROLLER:PLAINTEXT";
 const REPLICAS_MAX: usize = 3;
 /// A run's data is deleted soon after it, so that the next run does not pay for that.
 const DELETE_DELAY_MS: &str = "500";
@@ -39,8 +34,6 @@ pub(crate) struct Layout {
     pub(crate) zookeeper: Vec<SocketAddr>,
     /// Where Kafka clients connect.
     pub(crate) kafka: Vec<SocketAddr>,
-    /// Where they connect with TLS, if there is a certificate.
-    pub(crate) secured: Vec<SocketAddr>,
     /// Where the peers' servers reach each other.
     pub(crate) quorum: Vec<SocketAddr>,
     /// Where ZooKeeper's servers elect their leader.
@@ -55,7 +48,6 @@ pub(crate) struct Launch {
     pub(crate) kind: Kind,
     pub(crate) variant: Variant,
     pub(crate) layout: Layout,
-    pub(crate) certificate: Option<Certificate>,
     pub(crate) directory: PathBuf,
 }
 
@@ -86,8 +78,6 @@ impl Launch {
             Kind::Zoolog => self.zoolog(node),
             Kind::ZooKeeper => self.zookeeper(node),
             Kind::Kafka | Kind::ZooKeeperAndKafka => self.kafka(node),
-            // These are configured entirely by flags.
-            Kind::Etcd | Kind::Nisshi => return Ok(()),
         };
         let mut text = settings.iter().fold(String::new(), |mut text, (key, value)| {
             let _infallible = writeln!(text, "{key}={value}");
@@ -99,7 +89,7 @@ impl Launch {
         let file = self.file(node);
         fs::write(&file, text).with_context(|| format!("writing {}", file.display()))?;
         match self.kind {
-            Kind::Zoolog | Kind::Etcd | Kind::Nisshi => Ok(()),
+            Kind::Zoolog => Ok(()),
             Kind::ZooKeeper => Ok(fs::write(data.join("myid"), (node + 1).to_string())?),
             Kind::Kafka | Kind::ZooKeeperAndKafka => self.format(node),
         }
@@ -117,38 +107,8 @@ impl Launch {
                 self.java(ZOOKEEPER, ZOOKEEPER_JVM, "org.apache.zookeeper.server.quorum.QuorumPeerMain")
             }
             Kind::Kafka | Kind::ZooKeeperAndKafka => self.java(KAFKA, KAFKA_JVM, "kafka.Kafka"),
-            Kind::Etcd => return self.etcd(node),
-            Kind::Nisshi => return self.nisshi(node),
         };
         command.arg(self.file(node)).current_dir(&self.directory);
-        Ok(command)
-    }
-
-    fn etcd(&self, node: usize) -> Result<Command> {
-        let members = self.layout.quorum.iter().enumerate();
-        let members: Vec<String> =
-            members.map(|(node, address)| format!("node{node}=http://{address}")).collect();
-        let (clients, peers) = (self.layout.zookeeper[node], self.layout.quorum[node]);
-        let mut command = Command::new(self.context.etcd()?);
-        command.args(["serve", "--log-level=error", "--data-dir"]).arg(self.data(node)).args([
-            format!("--name=node{node}"),
-            format!("--listen-client-urls=http://{clients}"),
-            format!("--advertise-client-urls=http://{clients}"),
-            format!("--listen-peer-urls=http://{peers}"),
-            format!("--initial-advertise-peer-urls=http://{peers}"),
-            format!("--initial-cluster={}", members.join(",")),
-        ]);
-        Ok(command)
-    }
-
-    fn nisshi(&self, node: usize) -> Result<Command> {
-        let program = self.context.nisshi.as_ref();
-        let program = program.context("Nisshi is not built; `cargo xtask bench --only nisshi/` builds it")?;
-        let url = format!("tcp://{}", self.layout.kafka[node]);
-        let mut command = Command::new(program);
-        command
-            .args(["--listener-url", &url, "--advertised-listener-url", &url])
-            .current_dir(&self.directory);
         Ok(command)
     }
 
@@ -161,7 +121,7 @@ impl Launch {
 
     /// The equivalent of kafka-storage.sh.
     fn format(&self, node: usize) -> Result<()> {
-        let mut command = self.java(KAFKA, "-Xmx256M", "kafka.tools.StorageTool");
+        let mut command = self.java(KAFKA, "-Xmx256M -XX:TieredStopAtLevel=1", "kafka.tools.StorageTool");
         command.args(["format", "-t", CLUSTER_ID, "-c"]).arg(self.file(node)).current_dir(&self.directory);
         let done = command.stdin(Stdio::null()).output().context("starting java")?;
         ensure!(
@@ -178,7 +138,7 @@ impl Launch {
         let mut settings = vec![
             ("clientPort", self.layout.zookeeper[node].port().to_string()),
             ("clientPortAddress", self.layout.zookeeper[node].ip().to_string()),
-            ("listeners", self.for_clients(node)),
+            ("listeners", format!("PLAINTEXT://{}", self.layout.kafka[node])),
             ("log.dirs", path(&self.data(node))),
             ("maxClientCnxns", "0".to_owned()),
             ("admin.enableServer", "false".to_owned()),
@@ -186,9 +146,9 @@ impl Launch {
         ];
         if self.nodes() > 1 {
             settings.push(("node.id", (node + 1).to_string()));
-            settings.push(("controller.quorum.voters", voters(&self.layout.kafka)));
+            settings.push(("controller.quorum.voters", self.voters(&self.layout.kafka)));
         }
-        settings.extend(self.broker());
+        settings.extend(self.broker(node));
         settings
     }
 
@@ -207,50 +167,50 @@ impl Launch {
         ];
         if self.nodes() > 1 {
             let ports = self.layout.quorum.iter().zip(&self.layout.election);
-            let lines = ports.map(|(quorum, election)| format!("{quorum}:{}", election.port()));
+            let lines =
+                ports.map(|(quorum, election)| format!("{}:{}", self.advertised(*quorum), election.port()));
             settings.extend(SERVERS.into_iter().zip(lines));
+            settings.push(("quorumListenOnAllIPs", self.variant.is_delayed.to_string()));
         }
         settings
     }
 
     fn kafka(&self, node: usize) -> Vec<(&'static str, String)> {
-        let (clients, controller) = (self.for_clients(node), self.layout.quorum[node]);
+        let (clients, controller) = (self.layout.kafka[node], self.layout.quorum[node]);
         let mut settings = vec![
             ("process.roles", "broker,controller".to_owned()),
             ("node.id", (node + 1).to_string()),
-            ("controller.quorum.voters", voters(&self.layout.quorum)),
-            ("listeners", format!("{clients},CONTROLLER://{controller}")),
-            ("advertised.listeners", clients),
+            ("controller.quorum.voters", self.voters(&self.layout.quorum)),
+            ("listeners", format!("PLAINTEXT://{clients},CONTROLLER://{controller}")),
             ("controller.listener.names", "CONTROLLER".to_owned()),
             ("log.dirs", path(&self.data(node))),
         ];
-        settings.extend(self.broker());
+        settings.extend(self.broker(node));
         settings
     }
 
-    /// The listeners for Kafka clients. Topics are always created through the plaintext one.
-    fn for_clients(&self, node: usize) -> String {
-        let secured = self.certificate.as_ref().map(|_| format!(",SSL://{}", self.layout.secured[node]));
-        format!("PLAINTEXT://{}{}", self.layout.kafka[node], secured.unwrap_or_default())
+    /// The address at which other nodes reach a listener.
+    fn advertised(&self, listener: SocketAddr) -> SocketAddr {
+        if self.variant.is_delayed { (REMOTE, listener.port()).into() } else { listener }
+    }
+
+    fn voters(&self, listeners: &[SocketAddr]) -> String {
+        let voters =
+            listeners.iter().zip(1..).map(|(listener, id)| format!("{id}@{}", self.advertised(*listener)));
+        voters.collect::<Vec<_>>().join(",")
     }
 
     /// The settings common to Zoolog and Kafka: internal topics with a replica on every node, and a short file deletion delay.
-    fn broker(&self) -> Vec<(&'static str, String)> {
+    fn broker(&self, node: usize) -> Vec<(&'static str, String)> {
         let replicas = self.nodes().min(REPLICAS_MAX).to_string();
         let mut settings = vec![
+            ("advertised.listeners", format!("PLAINTEXT://{}", self.advertised(self.layout.kafka[node]))),
             ("offsets.topic.replication.factor", replicas.clone()),
             ("transaction.state.log.replication.factor", replicas),
             ("transaction.state.log.min.isr", "1".to_owned()),
             ("group.initial.rebalance.delay.ms", "0".to_owned()),
-            ("group.consumer.assignment.interval.ms", "0".to_owned()),
             ("log.segment.delete.delay.ms", DELETE_DELAY_MS.to_owned()),
         ];
-        if let Some(certificate) = &self.certificate {
-            // With a TLS listener, Kafka doesn't infer the protocol of its controller listener.
-            settings.push(("listener.security.protocol.map", PROTOCOLS.to_owned()));
-            settings.push(("ssl.keystore.type", "PEM".to_owned()));
-            settings.push(("ssl.keystore.location", path(&certificate.file)));
-        }
         if self.variant.flush_each {
             settings.push(("log.flush.interval.messages", "1".to_owned()));
         }
@@ -260,9 +220,4 @@ impl Launch {
 
 fn path(path: &Path) -> String {
     path.display().to_string()
-}
-
-fn voters(addresses: &[SocketAddr]) -> String {
-    let voters = addresses.iter().enumerate().map(|(node, address)| format!("{}@{address}", node + 1));
-    voters.collect::<Vec<_>>().join(",")
 }

@@ -1,22 +1,19 @@
-//! Benchmarks Zoolog against Apache ZooKeeper, Apache Kafka, etcd and Nisshi, side by side on one host.
+//! Benchmarks Zoolog against Apache ZooKeeper and Apache Kafka, side by side on one host.
 //!
 //! `server` starts clusters, `workload` defines a measurement, and `runner` alternates between the two clusters. `store` holds the
 //! results, which `report`, `plots` and `summary` publish. `limits` measures the host, and `regression` compares two Zoolog builds.
-//! `zk`, `kafka`, `etcd` and `nisshi` contain the workloads and their load generators.
+//! `zk` and `kafka` contain the workloads and their load generators. `network` adds a delay between the nodes.
 //!
 //! Invariant: a wrong response fails a workload, but a missed goal is only reported.
 mod command;
-mod connection;
-mod consumer;
-mod etcd;
 mod figures;
 mod flame_graph;
-mod integration;
+mod independent;
 mod kafka;
 mod launch;
 mod limits;
 mod machine;
-mod nisshi;
+mod network;
 mod plots;
 mod process;
 mod ratios;
@@ -28,7 +25,6 @@ mod server;
 mod store;
 mod summary;
 mod tables;
-mod tls;
 mod workload;
 mod zk;
 
@@ -47,7 +43,7 @@ struct Arguments {
 /// The subcommands.
 #[derive(Subcommand)]
 enum Command {
-    /// Compare Zoolog with Apache ZooKeeper, Apache Kafka, etcd and Nisshi
+    /// Compare Zoolog with Apache ZooKeeper and Apache Kafka
     Run(command::Arguments),
     /// Regenerate the goals, plots and summary from the results page
     Report(command::ReportArguments),

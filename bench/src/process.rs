@@ -120,7 +120,8 @@ pub(crate) fn compiler_cpu(process: u32) -> Result<Duration> {
     for thread in fs::read_dir(format!("/proc/{process}/task"))? {
         let path = thread?.path();
         if fs::read_to_string(path.join("comm")).is_ok_and(|name| name.contains("CompilerThre")) {
-            let times = fs::read_to_string(path.join("schedstat"))?;
+            // A JVM with default options stops idle compiler threads.
+            let Ok(times) = fs::read_to_string(path.join("schedstat")) else { continue };
             total += Duration::from_nanos(times.split(' ').next().unwrap_or_default().parse()?);
         }
     }

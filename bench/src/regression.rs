@@ -4,18 +4,18 @@
 use super::ratios::compare;
 use super::runner::Runner;
 use super::server::Context;
-use super::store::{Store, Turns};
+use super::store::Turns;
 use super::tables::{NONE, number, spread};
 use super::workload::Workload;
 use anyhow::{Context as _, Result};
 use std::path::Path;
 
-/// Measures both builds and prints their figures. Open loops take their rates from the store.
-pub(crate) fn run(context: &Context, earlier: &Path, workloads: &[&Workload], store: &Store) -> Result<()> {
+/// Measures both builds and prints their figures.
+pub(crate) fn run(context: &Context, earlier: &Path, workloads: &[&Workload]) -> Result<()> {
     let earlier = Context { binary: std::path::absolute(earlier)?, ..context.clone() };
     let mut runner = Runner::beside(context, &earlier);
     for workload in workloads {
-        let turns = runner.measure(workload, store).with_context(|| workload.name.clone())?;
+        let turns = runner.measure(workload).with_context(|| workload.name.clone())?;
         print!("{}", lines(&workload.name, &turns));
     }
     Ok(())

@@ -1,6 +1,6 @@
 //! The results page: the goals, the peers, the plots, and then the tables of the store.
 use crate::figures::Better;
-use crate::launch::{ETCD, KAFKA, KAFKA_JVM, NISSHI, ZOOKEEPER, ZOOKEEPER_JVM};
+use crate::launch::{KAFKA, KAFKA_JVM, ZOOKEEPER, ZOOKEEPER_JVM};
 use crate::plots;
 use crate::ratios::{GoalResult, Spread, deciding, goal_results};
 use crate::server::Kind;
@@ -62,8 +62,6 @@ fn describe(peer: Kind) -> Option<String> {
             format!("{ZOOKEEPER}: `java {ZOOKEEPER_JVM} org.apache.zookeeper.server.quorum.QuorumPeerMain`")
         }
         Kind::Kafka => format!("{KAFKA}: `java {KAFKA_JVM} kafka.Kafka`"),
-        Kind::Etcd => format!("{ETCD}, with its Go client"),
-        Kind::Nisshi => format!("{NISSHI}, with its records in memory"),
         Kind::Zoolog | Kind::ZooKeeperAndKafka => return None,
     })
 }

@@ -3,9 +3,10 @@
 //! Consecutive workloads that need the same warm clusters share them. Both sides are warmed up by the workload itself before
 //! measurement, a JVM peer for longer because of JIT compilation. A workload that fails is reported and omitted, and its clusters
 //! are not reused.
-use super::figures::{Figure, PER_CPU_SECOND, PER_SECOND};
+use super::figures::{Figure, PER_CPU_SECOND};
+use super::network::{self, Network};
 use super::server::{Cluster, Context, Kind, Variant};
-use super::store::{Store, Turns};
+use super::store::Turns;
 use super::workload::{Plan, State, Workload};
 use anyhow::{Context as _, Result};
 use std::time::Duration;
@@ -17,7 +18,7 @@ pub(crate) const SETTLE: Duration = Duration::from_millis(100);
 const STILL_RISING: f64 = 1.1;
 /// This many consecutive runs must show no improvement: one may have been delayed, and slow improvements only show over several.
 const LEVEL_TURNS: usize = 2;
-/// The maximum warm-up time of a peer. Runs with thousands of partitions are so long that a few suffice.
+/// The maximum warm-up time of a peer.
 const WARM_UP_MAX_US: u64 = 60_000_000;
 
 /// The durations of runs and warm-ups.
@@ -74,29 +75,25 @@ struct Pair {
     key: (Kind, usize, Variant),
     ours: Cluster,
     theirs: Option<Cluster>,
+    /// The delayed link, which both clusters use.
+    network: Option<Network>,
     warmed: bool,
 }
 
 impl Pair {
     fn start(context: &Context, peer: Option<Peer<'_>>, workload: &Workload) -> Result<Pair> {
+        let network = workload.round_trip.map(Network::enter).transpose()?;
         let ours = Cluster::start(context, Kind::Zoolog, workload.nodes, workload.variant)?;
         let theirs = peer
             .map(|(context, kind)| Cluster::start(context, kind, workload.nodes, workload.variant))
             .transpose()?;
-        Ok(Pair { key: key(workload), ours, theirs, warmed: false })
+        Ok(Pair { key: key(workload), ours, theirs, network, warmed: false })
     }
 }
 
 /// Operations per second of CPU time, for workloads that have such a figure.
 fn throughput(figures: &[Figure]) -> Option<f64> {
     figures.iter().find(|figure| figure.name == PER_CPU_SECOND).map(|figure| figure.value)
-}
-
-/// The rate of an open loop, once the closed one that it depends on is measured.
-pub(crate) fn rate(workload: &Workload, store: &Store) -> Result<Option<f64>> {
-    let Some(other) = &workload.half_of else { return Ok(None) };
-    let whole = store.peer_median(other, PER_SECOND);
-    Ok(Some(whole.with_context(|| format!("{other} is not measured yet"))? / 2.0))
 }
 
 fn key(workload: &Workload) -> (Kind, usize, Variant) {
@@ -145,21 +142,20 @@ impl<'a> Runner<'a> {
         turns == 0 || turns < workload.rounds && !is_behind
     }
 
-    /// Measures one workload. The store has those that it depends on.
-    pub(crate) fn measure(&mut self, workload: &Workload, store: &Store) -> Result<Turns> {
-        let rate = rate(workload, store)?;
+    /// Measures one workload.
+    pub(crate) fn measure(&mut self, workload: &Workload) -> Result<Turns> {
         if let Some(schedule) = &mut self.schedule {
             schedule.begun += 1;
         }
         let mut turns = Turns::default();
         match workload.state {
-            State::Warm => self.warm(workload, rate, &mut turns)?,
-            State::Fresh | State::Prepared => self.fresh(workload, rate, &mut turns)?,
+            State::Warm => self.warm(workload, &mut turns)?,
+            State::Fresh | State::Prepared => self.fresh(workload, &mut turns)?,
         }
         Ok(turns)
     }
 
-    fn warm(&mut self, workload: &Workload, rate: Option<f64>, turns: &mut Turns) -> Result<()> {
+    fn warm(&mut self, workload: &Workload, turns: &mut Turns) -> Result<()> {
         let lengths = self.lengths();
         // The pair is only put back after a success.
         let pair = self.pair.take().filter(|pair| pair.key == key(workload));
@@ -167,24 +163,27 @@ impl<'a> Runner<'a> {
             Some(pair) => pair,
             None => Pair::start(self.context, self.peer(workload), workload)?,
         };
-        self.warm_up(workload, &mut pair.ours, lengths.ours, rate).context("warming up Zoolog")?;
+        if let Some((network, round_trip)) = pair.network.as_ref().zip(workload.round_trip) {
+            network.set_round_trip(round_trip);
+        }
+        self.warm_up(workload, &mut pair.ours, lengths.ours).context("warming up Zoolog")?;
         if let Some(theirs) = pair.theirs.as_mut().filter(|theirs| !theirs.kind().uses_jit()) {
-            self.warm_up(workload, theirs, lengths.ours, rate).context("warming up the peer")?;
+            self.warm_up(workload, theirs, lengths.ours).context("warming up the peer")?;
         } else if let Some(theirs) = &mut pair.theirs {
             // The nodes share the CPUs, and each must JIT-compile its code. One run of the total length would outlast idle
             // sessions.
             let (length, count) =
                 if pair.warmed { (lengths.peer_later, 1) } else { (lengths.peer_first, workload.nodes) };
             for _ in 1..count {
-                self.warm_up(workload, theirs, length, rate).context("warming up the peer")?;
+                self.warm_up(workload, theirs, length).context("warming up the peer")?;
             }
-            self.warm_peer(workload, theirs, length, rate).context("warming up the peer")?;
+            self.warm_peer(workload, theirs, length).context("warming up the peer")?;
         }
         pair.warmed = true;
         while self.needs_another_turn(workload, turns.ours.len()) {
-            turns.ours.push(self.shown_turn(workload, &mut pair.ours, rate)?);
+            turns.ours.push(self.shown_turn(workload, &mut pair.ours)?);
             if let Some(theirs) = &mut pair.theirs {
-                turns.theirs.push(self.shown_turn(workload, theirs, rate)?);
+                turns.theirs.push(self.shown_turn(workload, theirs)?);
             }
         }
         self.pair = Some(pair);
@@ -192,14 +191,8 @@ impl<'a> Runner<'a> {
     }
 
     /// Repeats the workload until the peer hardly improves. Its code is JIT-compiled, the hottest parts several times.
-    fn warm_peer(
-        &mut self,
-        workload: &Workload,
-        theirs: &mut Cluster,
-        length: Duration,
-        rate: Option<f64>,
-    ) -> Result<()> {
-        let first = throughput(&self.warm_up(workload, theirs, length, rate)?);
+    fn warm_peer(&mut self, workload: &Workload, theirs: &mut Cluster, length: Duration) -> Result<()> {
+        let first = throughput(&self.warm_up(workload, theirs, length)?);
         // The first run may have created a topic that later runs reuse.
         let begun = crate::now_us(&self.context.clock);
         // Without a rate, improvement can't be detected, and a run may take minutes.
@@ -209,7 +202,7 @@ impl<'a> Runner<'a> {
             if level == LEVEL_TURNS || crate::now_us(&self.context.clock) - begun > WARM_UP_MAX_US {
                 break;
             }
-            match throughput(&self.warm_up(workload, theirs, self.lengths().peer_later, rate)?) {
+            match throughput(&self.warm_up(workload, theirs, self.lengths().peer_later)?) {
                 Some(next) if next > best * STILL_RISING => (best, level) = (next, 0),
                 _ => level += 1,
             }
@@ -217,42 +210,35 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    fn fresh(&mut self, workload: &Workload, rate: Option<f64>, turns: &mut Turns) -> Result<()> {
+    fn fresh(&mut self, workload: &Workload, turns: &mut Turns) -> Result<()> {
         // Other clusters would compete for memory and CPU with those being measured.
         self.pair = None;
         while self.needs_another_turn(workload, turns.ours.len()) {
-            turns.ours.push(self.fresh_turn(workload, (self.context, Kind::Zoolog), rate)?);
+            turns.ours.push(self.fresh_turn(workload, (self.context, Kind::Zoolog))?);
             if let Some(peer) = self.peer(workload) {
-                turns.theirs.push(self.fresh_turn(workload, peer, rate)?);
+                turns.theirs.push(self.fresh_turn(workload, peer)?);
             }
         }
         Ok(())
     }
 
-    fn fresh_turn(
-        &mut self,
-        workload: &Workload,
-        (context, kind): Peer<'_>,
-        rate: Option<f64>,
-    ) -> Result<Vec<Figure>> {
+    fn fresh_turn(&mut self, workload: &Workload, (context, kind): Peer<'_>) -> Result<Vec<Figure>> {
         let start = if workload.state == State::Fresh { Cluster::start } else { Cluster::prepare };
         let mut cluster = start(context, kind, workload.nodes, workload.variant)?;
-        self.shown_turn(workload, &mut cluster, rate)
+        self.shown_turn(workload, &mut cluster)
     }
 
-    fn shown_turn(
-        &mut self,
-        workload: &Workload,
-        cluster: &mut Cluster,
-        rate: Option<f64>,
-    ) -> Result<Vec<Figure>> {
+    fn shown_turn(&mut self, workload: &Workload, cluster: &mut Cluster) -> Result<Vec<Figure>> {
         // Otherwise the previous run's dirty pages would be written during this run, and one server would pay for the other's
         // files.
         rustix::fs::sync();
         std::thread::sleep(SETTLE);
-        let figures = self.run(workload, cluster, self.lengths().turn, rate, false)?;
+        let mut figures = self.run(workload, cluster, self.lengths().turn, false)?;
+        if workload.round_trip.is_some() {
+            figures.extend(network::in_round_trips(cluster.clock(), &figures)?);
+        }
         let shown: Vec<String> =
-            figures.iter().map(|figure| format!("{} {:.1}", figure.name, figure.value)).collect();
+            figures.iter().map(|figure| format!("{} {:.2}", figure.name, figure.value)).collect();
         eprintln!("  {:?}: {}", cluster.kind(), shown.join(", "));
         Ok(figures)
     }
@@ -262,9 +248,8 @@ impl<'a> Runner<'a> {
         workload: &Workload,
         cluster: &mut Cluster,
         seconds: Duration,
-        rate: Option<f64>,
     ) -> Result<Vec<Figure>> {
-        self.run(workload, cluster, seconds, rate, true)
+        self.run(workload, cluster, seconds, true)
     }
 
     fn run(
@@ -272,11 +257,10 @@ impl<'a> Runner<'a> {
         workload: &Workload,
         cluster: &mut Cluster,
         seconds: Duration,
-        rate: Option<f64>,
         is_warm_up: bool,
     ) -> Result<Vec<Figure>> {
         self.turns += 1;
-        let plan = Plan { seconds, rate, turn: self.turns, is_warm_up };
+        let plan = Plan { seconds, turn: self.turns, is_warm_up };
         let figures = (workload.run)(cluster, &plan).with_context(|| format!("{:?}", cluster.kind()))?;
         cluster.check()?;
         Ok(figures)

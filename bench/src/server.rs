@@ -4,12 +4,11 @@
 use super::launch::{Launch, Layout};
 use super::process::{Process, Usage};
 use super::ready;
-use super::tls::Certificate;
 use anyhow::{Context as _, Result, bail, ensure};
 use base::SystemClock;
 use rustix::process::Signal;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -35,10 +34,6 @@ pub(crate) enum Kind {
     Kafka,
     /// A Kafka cluster and an independent ZooKeeper ensemble of the same size.
     ZooKeeperAndKafka,
-    /// etcd, whose clients connect where ZooKeeper's would.
-    Etcd,
-    /// Nisshi, a broker for Kafka's clients.
-    Nisshi,
 }
 
 impl Kind {
@@ -49,8 +44,6 @@ impl Kind {
             Kind::ZooKeeper => "ZooKeeper",
             Kind::Kafka => "Kafka",
             Kind::ZooKeeperAndKafka => "ZooKeeper and Kafka",
-            Kind::Etcd => "etcd",
-            Kind::Nisshi => "Nisshi",
         }
     }
 
@@ -65,8 +58,8 @@ impl Kind {
 pub(crate) struct Variant {
     /// Partitions flush every batch (`flush.messages=1`).
     pub(crate) flush_each: bool,
-    /// Records are produced and consumed over TLS 1.3.
-    pub(crate) tls: bool,
+    /// The nodes reach each other through the delayed link of `network`.
+    pub(crate) is_delayed: bool,
     /// The schema registry is enabled.
     pub(crate) schema_registry: bool,
 }
@@ -80,22 +73,11 @@ pub(crate) struct Context {
     pub(crate) binary: PathBuf,
     /// The directory with a directory of jars for each of Apache's servers.
     pub(crate) jars: PathBuf,
-    /// The binary of bench/etcd, if Go could build it.
-    pub(crate) etcd: Option<PathBuf>,
-    /// Nisshi's binary, if it was built.
-    pub(crate) nisshi: Option<PathBuf>,
     /// A Python with the client libraries of compat/requirements.txt.
     pub(crate) python: PathBuf,
     /// The directory in which clusters create their own; it decides which disk is measured.
     pub(crate) directory: PathBuf,
     pub(crate) clock: Arc<SystemClock>,
-}
-
-impl Context {
-    /// The binary of bench/etcd.
-    pub(crate) fn etcd(&self) -> Result<&Path> {
-        self.etcd.as_deref().context("etcd is not built; install Go")
-    }
 }
 
 /// One cluster.
@@ -106,7 +88,6 @@ pub(crate) struct Cluster {
     launch: Launch,
     /// The CPU time of nodes that were killed.
     ended: Duration,
-    spawned_us: u64,
     _directory: TempDir,
 }
 
@@ -128,20 +109,17 @@ impl Cluster {
         for ports in [
             &mut layout.zookeeper,
             &mut layout.kafka,
-            &mut layout.secured,
             &mut layout.quorum,
             &mut layout.election,
             &mut layout.schema_registry,
         ] {
             *ports = (0..nodes).map(|_| free_address()).collect::<Result<_>>()?;
         }
-        let certificate = variant.tls.then(|| Certificate::make(directory.path())).transpose()?;
         let launch = Launch {
             context: context.clone(),
             kind,
             variant,
             layout,
-            certificate,
             directory: directory.path().to_owned(),
         };
         for node in 0..nodes {
@@ -151,7 +129,7 @@ impl Cluster {
             .then(|| Cluster::start(context, Kind::ZooKeeper, nodes, variant).map(Box::new))
             .transpose()?;
         let nodes = (0..nodes).map(|_| None).collect();
-        Ok(Cluster { nodes, ensemble, launch, ended: Duration::ZERO, spawned_us: 0, _directory: directory })
+        Ok(Cluster { nodes, ensemble, launch, ended: Duration::ZERO, _directory: directory })
     }
 
     /// Appends lines to the configuration files of a prepared cluster.
@@ -164,7 +142,6 @@ impl Cluster {
 
     /// Starts the processes of a prepared cluster, without waiting for anything.
     pub(crate) fn spawn(&mut self) -> Result<()> {
-        self.spawned_us = crate::now_us(self.clock());
         (0..self.nodes.len()).try_for_each(|node| self.restart(node))
     }
 
@@ -194,16 +171,6 @@ impl Cluster {
         &self.launch.context.clock
     }
 
-    /// The same clock, for clients that run while the cluster is changed.
-    pub(crate) fn shared_clock(&self) -> Arc<SystemClock> {
-        Arc::clone(&self.launch.context.clock)
-    }
-
-    /// When [`Cluster::spawn`] began, in microseconds on the clock.
-    pub(crate) fn spawned_us(&self) -> u64 {
-        self.spawned_us
-    }
-
     /// The ZooKeeper client address of each node. Unused in a Kafka cluster.
     pub(crate) fn zookeeper(&self) -> &[SocketAddr] {
         &self.ensemble.as_deref().unwrap_or(self).launch.layout.zookeeper
@@ -212,11 +179,6 @@ impl Cluster {
     /// The Kafka client address of each node (node `i` has the ID `i + 1`). Unused in a ZooKeeper ensemble.
     pub(crate) fn kafka(&self) -> &[SocketAddr] {
         &self.launch.layout.kafka
-    }
-
-    /// A node's TLS address and certificate; `None` if the load uses plaintext.
-    pub(crate) fn secured(&self, node: usize) -> Option<(SocketAddr, &Certificate)> {
-        Some((self.launch.layout.secured[node], self.launch.certificate.as_ref()?))
     }
 
     pub(crate) fn schema_registry(&self, node: usize) -> SocketAddr {
@@ -274,12 +236,6 @@ impl Cluster {
     /// Shuts a node down cleanly.
     pub(crate) fn terminate(&mut self, node: usize) -> Result<()> {
         self.stop(node, Signal::TERM)
-    }
-
-    /// Gives a stopped node an empty data directory.
-    pub(crate) fn replace_disk(&self, node: usize) -> Result<()> {
-        std::fs::remove_dir_all(self.launch.data(node))?;
-        self.launch.prepare(node)
     }
 
     fn stop(&mut self, node: usize, signal: Signal) -> Result<()> {

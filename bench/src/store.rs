@@ -64,9 +64,4 @@ impl Store {
     pub(crate) fn get(&self, name: &str) -> Option<&Record> {
         self.records.iter().find(|record| record.name == name)
     }
-
-    /// The median of a figure over the peer's runs.
-    pub(crate) fn peer_median(&self, name: &str, figure: &str) -> Option<f64> {
-        self.get(name)?.comparison(figure)?.theirs
-    }
 }

@@ -1,5 +1,5 @@
 //! The headline figures: the generated sections of README.md and docs/internals/performance.md.
-use super::figures::{GET_P99_US, P50_US, PER_CPU_SECOND, PER_SECOND, RSS_MIB, SET_P99_US};
+use super::figures::{GET_P99_US, P50_US, P99_US, PER_CPU_SECOND, PER_SECOND, RSS_MIB, SET_P99_US};
 use super::plots;
 use super::server::Kind;
 use super::store::Store;
@@ -12,7 +12,7 @@ use std::path::Path;
 type Row = (&'static str, &'static str, &'static str);
 
 /// The rows of both pages.
-const HEADLINE: [Row; 6] = [
+const HEADLINE: [Row; 8] = [
     (
         "`kafka-producer-perf-test`, 12 partitions, 1 node",
         "kafka/java-produce/none/12p/1node",
@@ -35,9 +35,19 @@ const HEADLINE: [Row; 6] = [
         PER_CPU_SECOND,
     ),
     ("One synchronous znode write, median, 1 node", "zk/set/100B/1x1/1node", P50_US),
+    (
+        "16 producers with `acks=all`, median, 3 zones with a 2 ms round trip",
+        "distance/2ms/produce/16x1/1p",
+        P50_US,
+    ),
+    (
+        "16 sessions writing znodes at the leader, median, 3 zones with a 2 ms round trip",
+        "distance/2ms/zk-set/16x1/leader",
+        P50_US,
+    ),
 ];
 /// The additional rows of the performance page.
-const DETAILS: [Row; 12] = [
+const DETAILS: [Row; 18] = [
     (
         "`kafka-producer-perf-test`, 12 partitions, 3 nodes",
         "kafka/java-produce/none/12p/3nodes",
@@ -74,6 +84,28 @@ const DETAILS: [Row; 12] = [
     ("Pipelined znode creates, 3 nodes", "zk/create/100B/32x32/3nodes", PER_SECOND),
     ("Znode get beside saturated producers, p99, 1 node", "isolation/producers/1node", GET_P99_US),
     ("Znode set beside cold consumers, p99, 1 node", "isolation/cold-consumers/1node", SET_P99_US),
+    (
+        "End-to-end latency at 20,000 records per second, p99, 1 node",
+        "kafka/end-to-end/20k-per-s/100B/acks=all/1node",
+        P99_US,
+    ),
+    ("16 producers with `acks=all`, median, 40 ms round trip", "distance/40ms/produce/16x1/1p", P50_US),
+    (
+        "16 sessions writing znodes at the leader, median, 40 ms round trip",
+        "distance/40ms/zk-set/16x1/leader",
+        P50_US,
+    ),
+    (
+        "16 sessions writing znodes at a follower, median, 40 ms round trip",
+        "distance/40ms/zk-set/16x1/follower",
+        P50_US,
+    ),
+    ("Produce with `acks=all`, 12 partitions, 40 ms round trip", "distance/40ms/replication/12p", PER_SECOND),
+    (
+        "Pipelined znode writes of 100 kB, 40 ms round trip",
+        "distance/40ms/zk-pipelined/400x100kB",
+        PER_SECOND,
+    ),
 ];
 
 /// The generated text between two markers of a page.

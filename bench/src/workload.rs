@@ -15,8 +15,6 @@ pub(crate) const ROUNDS: usize = 5;
 pub(crate) struct Plan {
     /// How long to measure, for workloads whose length can be chosen.
     pub(crate) seconds: Duration,
-    /// Operations per second of an open loop: half of what the peer reached in the workload that `half_of` names.
-    pub(crate) rate: Option<f64>,
     /// Unique for each run on a cluster, including warm-ups, so that names derived from it are new.
     pub(crate) turn: usize,
     /// Whether the figures are discarded, so that baselines can be skipped.
@@ -78,8 +76,8 @@ pub(crate) struct Workload {
     pub(crate) variant: Variant,
     pub(crate) state: State,
     pub(crate) rounds: usize,
-    /// This workload runs at half of the rate ([`super::figures::PER_SECOND`]) that the peer reached in the named one.
-    pub(crate) half_of: Option<String>,
+    /// The round trip between the nodes, if they do not use plain loopback.
+    pub(crate) round_trip: Option<Duration>,
     pub(crate) goals: Vec<Goal>,
     pub(crate) run: Run,
 }
@@ -99,10 +97,22 @@ impl Workload {
             variant: Variant::default(),
             state: State::Warm,
             rounds: ROUNDS,
-            half_of: None,
+            round_trip: None,
             goals: Vec::new(),
             run: Box::new(run),
         }
+    }
+
+    /// A workload on three nodes with a delay between them.
+    pub(crate) fn at_distance(
+        name: &str,
+        peer: Kind,
+        round_trip: Duration,
+        run: impl Fn(&mut Cluster, &Plan) -> Result<Vec<Figure>> + 'static,
+    ) -> Workload {
+        let name = format!("distance/{}ms/{name}", round_trip.as_millis());
+        let variant = Variant { is_delayed: true, ..Variant::default() };
+        Workload { variant, round_trip: Some(round_trip), ..Workload::new(name, peer, 3, run) }
     }
 
     pub(crate) fn variant(mut self, variant: Variant) -> Workload {
@@ -112,16 +122,6 @@ impl Workload {
 
     pub(crate) fn state(mut self, state: State) -> Workload {
         self.state = state;
-        self
-    }
-
-    pub(crate) fn rounds(mut self, rounds: usize) -> Workload {
-        self.rounds = rounds;
-        self
-    }
-
-    pub(crate) fn half_of(mut self, name: impl Into<String>) -> Workload {
-        self.half_of = Some(name.into());
         self
     }
 

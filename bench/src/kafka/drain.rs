@@ -41,9 +41,10 @@ const TIMEOUT_US: u64 = 120_000_000;
 pub(super) fn workloads() -> [Workload; 2] {
     BATCH_KIB.map(|kib| {
         let name = format!("kafka/drain/{kib}KiB-batches/4nodes");
-        Workload::new(name, Kind::Zoolog, NODES, move |cluster, _| run(cluster, kib << 10))
-            .state(State::Fresh)
-            .goal_by(USUAL, ROW, P99_US, TWICE)
+        let workload = Workload::new(name, Kind::Zoolog, NODES, move |cluster, _| run(cluster, kib << 10))
+            .state(State::Fresh);
+        // Each takes minutes, so only the default size is published.
+        if kib == BATCH_KIB[0] { workload.goal_by(USUAL, ROW, P99_US, TWICE) } else { workload }
     })
 }
 

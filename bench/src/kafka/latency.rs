@@ -1,15 +1,14 @@
 //! End-to-end latency: from the intended send time of a record until a consumer at the tail has it.
 //!
 //! This is an open loop: a batch is due every millisecond, whether or not the server has responded to earlier ones, and its
-//! latency counts from when it was due. Producers without linger send batches this small. With linger, a batch is due at the end
-//! of the linger time, and its latency is that of its oldest record.
+//! latency counts from when it was due. Producers without linger send batches this small.
 use super::consumer::Consumer;
 use super::meter::{self, Meter};
 use super::payload::{Payload, Template};
 use super::producer::{Producer, ProducerOptions};
 use super::topic::Topic;
 use super::traffic::{Observer, Traffic};
-use crate::figures::Figure;
+use crate::figures::{Figure, PER_SECOND};
 use crate::server::Cluster;
 use crate::workload::Plan;
 use anyhow::{Result, ensure};
@@ -32,8 +31,6 @@ const TIMEOUT_US: u64 = 30_000_000;
 pub(super) struct Latency {
     pub(super) payload: Payload,
     pub(super) per_second: u64,
-    /// The linger time; 0 disables it.
-    pub(super) linger_us: u64,
     /// The number of partitions, each with its own producer. Batches are due at them in round-robin order.
     pub(super) partitions: usize,
     /// 1, or -1 for all.
@@ -44,27 +41,26 @@ impl Latency {
     /// One benchmark run.
     pub(super) fn run(&self, cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
         let topic = Topic::create(cluster, &format!("latency-{}", plan.turn), self.partitions)?;
-        // The batches of each partition are one linger time apart.
-        let cadence_us = CADENCE_US.max(self.linger_us / self.partitions as u64);
-        let records = usize::try_from(self.per_second * cadence_us / 1_000_000)?;
+        let records = usize::try_from(self.per_second * CADENCE_US / 1_000_000)?;
         let template = Template::with_records(cluster.clock(), self.payload, records)?;
         let mut traffic = self.traffic(cluster, &topic, &template)?;
         let meter = Meter::start(cluster)?;
         let begun = crate::now_us(cluster.clock());
         let mut arrivals = Arrivals {
             clock: cluster.clock(),
-            from: begun + SETTLE_US,
-            linger_us: self.linger_us,
+            from: if plan.is_warm_up { begun } else { begun + SETTLE_US },
             batch_records: records as i64,
             due: vec![Vec::new(); self.partitions],
             latencies: meter::histogram()?,
         };
-        let mut schedule =
-            Schedule { next: begun, cadence_us, end: begun + SETTLE_US + plan.seconds.as_micros() as u64 };
-        self.drive(cluster, &mut traffic, &mut schedule, &mut arrivals)?;
+        let mut schedule = Schedule { next: begun, end: begun + SETTLE_US + plan.seconds.as_micros() as u64 };
+        self.drive(cluster, plan, &mut traffic, &mut schedule, &mut arrivals)?;
         let latencies = arrivals.latencies;
         let mut figures = meter::percentiles(&latencies)?;
-        figures.extend(meter.throughput(cluster, traffic.consumed())?);
+        // The rate per second is fixed, so it is not a result.
+        figures.extend(
+            meter.throughput(cluster, traffic.consumed())?.into_iter().filter(|it| it.name != PER_SECOND),
+        );
         drop(traffic);
         topic.delete(cluster)?;
         Ok(figures)
@@ -96,6 +92,7 @@ impl Latency {
     fn drive(
         &self,
         cluster: &Cluster,
+        plan: &Plan,
         traffic: &mut Traffic,
         schedule: &mut Schedule,
         arrivals: &mut Arrivals<'_>,
@@ -119,6 +116,10 @@ impl Latency {
                 }
             }
             let over = schedule.is_over();
+            if over && plan.is_warm_up {
+                // A cold JVM may be too slow for the rate, and would need minutes for the backlog.
+                waiting.iter_mut().for_each(VecDeque::clear);
+            }
             if over && waiting.iter().all(VecDeque::is_empty) && traffic.consumed() == sent {
                 return Ok(());
             }
@@ -133,7 +134,6 @@ impl Latency {
 /// When batches are due.
 struct Schedule {
     next: u64,
-    cadence_us: u64,
     end: u64,
 }
 
@@ -141,7 +141,7 @@ impl Schedule {
     /// The time of the next batch, if it is due.
     fn take(&mut self, now: u64) -> Option<u64> {
         let due = (self.next <= now && !self.is_over()).then_some(self.next)?;
-        self.next += self.cadence_us;
+        self.next += CADENCE_US;
         Some(due)
     }
 
@@ -155,7 +155,6 @@ struct Arrivals<'a> {
     clock: &'a SystemClock,
     /// Only batches that were due from here on are recorded.
     from: u64,
-    linger_us: u64,
     batch_records: i64,
     /// The due times, by partition and batch number.
     due: Vec<Vec<u64>>,
@@ -169,7 +168,7 @@ impl Observer for Arrivals<'_> {
         let number = usize::try_from(offset / self.batch_records).ok();
         let due = number.and_then(|number| self.due.get(partition)?.get(number));
         if let Some(due) = due.filter(|due| **due >= self.from) {
-            self.latencies.saturating_record(crate::now_us(self.clock) - due + self.linger_us);
+            self.latencies.saturating_record(crate::now_us(self.clock) - due);
         }
     }
 }

@@ -1,6 +1,5 @@
 //! A non-blocking connection for load generation. Frames are sent from their own buffers, and responses are parsed in place.
 use crate::server::Cluster;
-use crate::tls::Session;
 use anyhow::{Context, Result, bail, ensure};
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -16,7 +15,6 @@ const RESPONSE_BYTES_MAX: usize = 128 << 20;
 /// One connection.
 pub(super) struct Link {
     stream: TcpStream,
-    tls: Option<Session>,
     inbox: Vec<u8>,
     /// The range of the inbox that was received and not consumed yet.
     filled: Range<usize>,
@@ -25,47 +23,35 @@ pub(super) struct Link {
 }
 
 impl Link {
-    /// Connects to a node, with TLS if the cluster has it.
+    /// Connects to a node.
     pub(super) fn open(cluster: &Cluster, node: usize) -> Result<Link> {
-        let secured = cluster.secured(node);
-        let mut stream = TcpStream::connect(secured.map_or(cluster.kafka()[node], |(address, _)| address))?;
+        let stream = TcpStream::connect(cluster.kafka()[node])?;
         stream.set_nodelay(true)?;
-        let tls = secured.map(|(_, certificate)| certificate.handshake(&mut stream)).transpose()?;
         stream.set_nonblocking(true)?;
-        Ok(Link { stream, tls, inbox: vec![0; READ_BYTES], filled: 0..0, full: false })
+        Ok(Link { stream, inbox: vec![0; READ_BYTES], filled: 0..0, full: false })
     }
 
     /// Writes as much of `bytes` as the socket accepts, and returns that length.
     pub(super) fn write(&mut self, bytes: &[u8]) -> Result<usize> {
         let mut written = 0;
         while written < bytes.len() {
-            let taken = match &mut self.tls {
-                Some(tls) => tls.write(&mut self.stream, &bytes[written..]),
-                None => self.stream.write(&bytes[written..]),
-            };
-            match taken {
+            match self.stream.write(&bytes[written..]) {
                 Ok(count) => written += count,
                 Err(error) if error.kind() == ErrorKind::WouldBlock => break,
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 Err(error) => return Err(error.into()),
             }
         }
-        let is_sent = self.tls.as_mut().map_or(Ok(true), |tls| tls.send(&mut self.stream))?;
-        self.full = written < bytes.len() || !is_sent;
+        self.full = written < bytes.len();
         Ok(written)
     }
 
     /// Performs one read.
     pub(super) fn fill(&mut self) -> Result<()> {
         self.make_room()?;
-        let end = &mut self.filled.end;
-        let read = match &mut self.tls {
-            Some(tls) => tls.read(&mut self.stream, &mut self.inbox, end),
-            None => self.stream.read(&mut self.inbox[*end..]).inspect(|count| *end += count),
-        };
-        match read {
+        match self.stream.read(&mut self.inbox[self.filled.end..]) {
             Ok(0) => bail!("the server closed a connection"),
-            Ok(_) => {}
+            Ok(count) => self.filled.end += count,
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             Err(error) => return Err(error.into()),
         }

@@ -16,7 +16,7 @@ const IDLE_LOAD: f64 = 0.25;
 const IDLE_POLLS_MAX: usize = 300;
 
 /// The moment at which a measurement began.
-pub(super) struct Meter {
+pub(crate) struct Meter {
     begun_us: u64,
     cpu: Duration,
 }
@@ -24,7 +24,7 @@ pub(super) struct Meter {
 impl Meter {
     /// Starts once the servers are idle. Followers create and fill their files after the responses, and that must not count
     /// towards the next measurement.
-    pub(super) fn start(cluster: &Cluster) -> Result<Meter> {
+    pub(crate) fn start(cluster: &Cluster) -> Result<Meter> {
         for _ in 0..IDLE_POLLS_MAX {
             let before = cluster.usage()?.cpu;
             std::thread::sleep(IDLE_POLL_INTERVAL);
@@ -37,22 +37,22 @@ impl Meter {
     }
 
     /// Starts immediately, for clients that must not pause.
-    pub(super) fn now(cluster: &Cluster) -> Result<Meter> {
+    pub(crate) fn now(cluster: &Cluster) -> Result<Meter> {
         Ok(Meter { cpu: serving_cpu(cluster)?, begun_us: crate::now_us(cluster.clock()) })
     }
 
     /// The time since the start.
-    pub(super) fn elapsed(&self, cluster: &Cluster) -> Duration {
+    pub(crate) fn elapsed(&self, cluster: &Cluster) -> Duration {
         Duration::from_micros(crate::now_us(cluster.clock()) - self.begun_us)
     }
 
     /// The servers' CPU time since the start.
-    pub(super) fn cpu(&self, cluster: &Cluster) -> Result<Duration> {
+    pub(crate) fn cpu(&self, cluster: &Cluster) -> Result<Duration> {
         Ok(serving_cpu(cluster)?.saturating_sub(self.cpu))
     }
 
     /// Records per second of wall time and per second of server CPU time.
-    pub(super) fn throughput(&self, cluster: &mut Cluster, records: u64) -> Result<Vec<Figure>> {
+    pub(crate) fn throughput(&self, cluster: &mut Cluster, records: u64) -> Result<Vec<Figure>> {
         cluster.check()?;
         ensure!(records > 0, "nothing was moved");
         let (wall, cpu) = (self.elapsed(cluster), self.cpu(cluster)?);
@@ -70,12 +70,12 @@ fn serving_cpu(cluster: &Cluster) -> Result<Duration> {
 }
 
 /// An empty histogram of microseconds.
-pub(super) fn histogram() -> Result<Histogram<u64>> {
+pub(crate) fn histogram() -> Result<Histogram<u64>> {
     Ok(Histogram::new_with_max(LATENCY_MAX_US, DIGITS)?)
 }
 
 /// Percentiles.
-pub(super) fn percentiles(latencies: &Histogram<u64>) -> Result<Vec<Figure>> {
+pub(crate) fn percentiles(latencies: &Histogram<u64>) -> Result<Vec<Figure>> {
     ensure!(!latencies.is_empty(), "no latency was recorded");
     let at = |quantile| latencies.value_at_quantile(quantile) as f64;
     Ok(vec![

@@ -1,11 +1,9 @@
 //! Producer throughput: a few producers, each with as many in-flight requests as Kafka's producer.
 //!
-//! The measurement starts once every partition has a batch; the time until then is reported separately. A partition's first batch
+//! The measurement starts once every partition has a batch. A partition's first batch
 //! costs Kafka up to a hundred times as much as later ones: its two 10 MiB index files are memory-mapped, and the first access to
 //! a mapped file triggers the disk's read-ahead (3 to 5 ms of CPU time each with a read-ahead of 8 MiB). Producers pay that once
-//! per 1 GiB segment, but it would dominate a two-second run over 100 or 2,000 new partitions. A topic of 2,000 partitions is
-//! reused for all runs, because Kafka needs more than a minute to create it, write its first batches and delete it.
-use super::MANY;
+//! per 1 GiB segment, but it would dominate a two-second run over 100 new partitions.
 use super::consume::NoObserver;
 use super::meter::{self, Meter};
 use super::payload::{Payload, Template};
@@ -23,8 +21,6 @@ use std::time::Duration;
 /// The maximum bytes written in one run, summed over all nodes. It fits into the page cache, so that no run pays for the previous
 /// one's disk writes.
 pub(super) const WRITTEN_MAX: u64 = 2 << 30;
-/// The time until every partition has its first batch.
-const BEGIN_MS: &str = "ms to the first batches";
 /// The run fails if there is no response for this long.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -40,20 +36,12 @@ pub(super) struct Produce {
     pub(super) producers: usize,
     /// 1, or -1 for all.
     pub(super) acks: i16,
-    pub(super) idempotent: bool,
 }
 
 impl Produce {
     /// One benchmark run.
     pub(super) fn run(&self, cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
-        let is_kept = self.partitions == MANY;
-        let name = if is_kept { "produce-many".to_owned() } else { format!("produce-{}", plan.turn) };
-        let (topic, is_new) = Topic::get_or_create(cluster, &name, self.partitions)?;
-        let template = Template::with_bytes(cluster.clock(), self.payload, self.batch_bytes)?;
-        let mut traffic = Traffic::new(self.producers(cluster, &topic, &template)?, Vec::new());
-        let begun = crate::now_us(cluster.clock());
-        begin(cluster, &mut traffic)?;
-        let took = crate::now_us(cluster.clock()) - begun;
+        let (topic, mut traffic) = self.prepare(cluster, plan)?;
         let (before, bytes_max) =
             (traffic.acknowledged(), traffic.bytes() + WRITTEN_MAX / cluster.kafka().len() as u64);
         let mut watch = Acks { clock: cluster.clock(), latencies: meter::histogram()? };
@@ -64,14 +52,18 @@ impl Produce {
         let latencies = watch.latencies;
         let mut figures = meter.throughput(cluster, traffic.acknowledged() - before)?;
         figures.extend(meter::percentiles(&latencies)?);
-        if is_new && self.partitions > 1 {
-            figures.push(Figure::lower(BEGIN_MS, took as f64 / 1e3));
-        }
         drop(traffic);
-        if !is_kept {
-            topic.delete(cluster)?;
-        }
+        topic.delete(cluster)?;
         Ok(figures)
+    }
+
+    /// Connects the producers to a new topic, and gives every partition a batch.
+    pub(super) fn prepare(&self, cluster: &Cluster, plan: &Plan) -> Result<(Topic, Traffic)> {
+        let topic = Topic::create(cluster, &format!("produce-{}", plan.turn), self.partitions)?;
+        let template = Template::with_bytes(cluster.clock(), self.payload, self.batch_bytes)?;
+        let mut traffic = Traffic::new(self.producers(cluster, &topic, &template)?, Vec::new());
+        begin(cluster, &mut traffic)?;
+        Ok((topic, traffic))
     }
 
     /// Each producer has a connection to every node that leads a partition.
@@ -84,7 +76,7 @@ impl Produce {
         let options = ProducerOptions {
             acks: self.acks,
             batches: self.batches,
-            idempotent: self.idempotent,
+            idempotent: false,
             is_only_producer: self.producers == 1,
             in_flight: IN_FLIGHT,
         };

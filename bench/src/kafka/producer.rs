@@ -165,8 +165,6 @@ impl Producer {
 
     /// Writes as much queued data as the socket accepts.
     pub(super) fn flush(&mut self) -> Result<()> {
-        // First send the data that TLS has buffered.
-        self.link.write(&[])?;
         while let Some(number) = self.queue.front() {
             let frame = &self.requests[*number].frame;
             self.written += self.link.write(&frame[self.written..])?;

@@ -25,6 +25,29 @@ const CATCH_UP_FACTOR: u64 = 4;
 /// A run of up to this length consists of one job. Longer ones, which are warm-ups, repeat it.
 const JOB_TIME: Duration = Duration::from_secs(2);
 
+/// A client, its action, the codec and the number of partitions.
+type Case = (Library, Action, &'static str, usize);
+
+/// The rows of the summary, and for each client and action the combination with Zoolog's smallest lead per CPU-second. `Tail` is
+/// first, so that the long initial warm-up covers both the produce and the fetch path.
+const SINGLE_NODE_CASES: &[Case] = &[
+    (Library::Java, Action::Tail, "none", SOME),
+    (Library::Java, Action::Produce, "lz4", SOME),
+    (Library::Librdkafka, Action::Produce, "lz4", SOME),
+    (Library::Java, Action::Produce, "none", FEW),
+    (Library::Java, Action::CatchUp, "none", SOME),
+];
+const CLUSTER_CASES: &[Case] = &[
+    (Library::Java, Action::Tail, "none", FEW),
+    (Library::Java, Action::Tail, "lz4", SOME),
+    (Library::Java, Action::Produce, "none", SOME),
+    (Library::Librdkafka, Action::Produce, "lz4", FEW),
+    (Library::Java, Action::Produce, "none", FEW),
+    (Library::Java, Action::CatchUp, "none", SOME),
+    // The smallest lead per second.
+    (Library::Java, Action::CatchUp, "lz4", SOME),
+];
+
 /// The client processes that all workloads share.
 pub(super) struct RealClients {
     java: Rc<Tool>,
@@ -37,27 +60,21 @@ impl RealClients {
         RealClients { java, librdkafka }
     }
 
-    pub(super) fn workloads(&self, nodes: usize, quick: bool) -> Vec<Workload> {
-        // `Tail` is first, so that the long initial warm-up covers both the produce and the fetch path.
-        let clients = [
-            ("java", &self.java, Action::Tail),
-            ("java", &self.java, Action::Produce),
-            ("librdkafka", &self.librdkafka, Action::Produce),
-            ("java", &self.java, Action::CatchUp),
-        ];
-        let topics = [(FEW, "none"), (FEW, "lz4"), (SOME, "none"), (SOME, "lz4")];
-        let mut workloads = Vec::new();
-        for (client, tool, action) in clients {
-            for &(partitions, codec) in if quick { &topics[..1] } else { &topics } {
-                let name = format!("kafka/{client}-{}/{codec}/{partitions}p/{}", action.name(), on(nodes));
-                let load =
-                    Load { tool: tool.clone(), action, topic: name.replace('/', "-"), partitions, codec };
-                let workload =
-                    Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| load.run(cluster, plan));
-                workloads.push(with_goals(workload, action));
-            }
-        }
-        workloads
+    pub(super) fn workloads(&self, nodes: usize) -> Vec<Workload> {
+        let cases = if nodes == SINGLE { SINGLE_NODE_CASES } else { CLUSTER_CASES };
+        let workload = |&(library, action, codec, partitions): &Case| {
+            let (client, tool) = match library {
+                Library::Java => ("java", &self.java),
+                Library::Librdkafka => ("librdkafka", &self.librdkafka),
+            };
+            let name = format!("kafka/{client}-{}/{codec}/{partitions}p/{}", action.name(), on(nodes));
+            let load = Load { tool: tool.clone(), action, topic: name.replace('/', "-"), partitions, codec };
+            with_goals(
+                Workload::new(name, Kind::Kafka, nodes, move |cluster, plan| load.run(cluster, plan)),
+                action,
+            )
+        };
+        cases.iter().map(workload).collect()
     }
 }
 

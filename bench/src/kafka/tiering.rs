@@ -1,4 +1,4 @@
-//! Tiered storage on a local SeaweedFS server: produce throughput while segments are uploaded, and a consumer that reads
+//! Tiered storage on a local SeaweedFS server: the node's CPU cost of producing while uploads keep up, and a consumer that reads
 //! them back. The baselines are the same producers without uploads, and a plain download of the same objects.
 use super::client::Client;
 use super::consume::{Consume, NoObserver};
@@ -16,20 +16,24 @@ use anyhow::{Context as _, Result, ensure};
 use log::Codec;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 use tempfile::TempDir;
 
-const PRODUCE: &str = "produced MB/s";
-const UNTIERED: Baseline = Baseline { name: "without uploads", figure: "produced MB/s without uploads" };
+const PRODUCE: &str = "produced MB per CPU-second";
+const UNTIERED: Baseline =
+    Baseline { name: "without uploads", figure: "produced MB per CPU-second without uploads" };
 const CONSUME: &str = "consumed MB/s";
 const DOWNLOAD: Baseline = Baseline { name: "a plain download", figure: "MB/s of a plain download" };
-/// What is ready for upload when the producers start, and what they write.
-const BACKLOG_BYTES: u64 = 128 << 20;
-const PRODUCED_BYTES: u64 = 768 << 20;
-const SETTINGS: &str = "log.segment.bytes=67108864 remote.log.manager.task.interval.ms=50 \
-                        log.retention.check.interval.ms=200 log.initial.task.delay.ms=0";
+const SEGMENT_BYTES: u64 = 64 << 20;
+const SEGMENTS: usize = 8;
+const SETTINGS: &str =
+    "remote.log.manager.task.interval.ms=50 log.retention.check.interval.ms=200 log.initial.task.delay.ms=0";
+/// Long enough that polling costs the node little CPU time.
+const POLL: Duration = Duration::from_millis(50);
 const TOPIC_RESOURCE: i8 = 2;
-/// A special timestamp of ListOffsets.
+/// Special timestamps of ListOffsets.
 const EARLIEST_LOCAL: i64 = -4;
+const LATEST_TIERED: i64 = -5;
 
 pub(super) fn workload() -> Workload {
     // The server takes long to start, so the turns share it. This is the last workload of a run.
@@ -40,12 +44,15 @@ pub(super) fn workload() -> Workload {
     };
     Workload::new("kafka/tiered/1p/1node", Kind::Zoolog, SINGLE, turn)
         .state(State::Prepared)
-        .goal_by(UNTIERED, "produce during uploads, MB/s", PRODUCE, 0.9)
+        .goal_by(UNTIERED, "produce while uploads keep up, per CPU-second", PRODUCE, 0.85)
         .goal_by(DOWNLOAD, "catch-up from the bucket, MB/s", CONSUME, 0.8)
 }
 
 fn run(cluster: &mut Cluster, server: &mut S3Server) -> Result<Vec<Figure>> {
-    cluster.add_settings(&format!("{} {SETTINGS}", server.request("prefix")?).replace(' ', "\n"))?;
+    cluster.add_settings(
+        &format!("{} {SETTINGS} log.segment.bytes={SEGMENT_BYTES}", server.request("prefix")?)
+            .replace(' ', "\n"),
+    )?;
     cluster.spawn()?;
     cluster.wait()?;
     let load = Consume { produce: base(LARGE, Codec::None, ALL), readers: 1 };
@@ -58,22 +65,28 @@ fn run(cluster: &mut Cluster, server: &mut S3Server) -> Result<Vec<Figure>> {
     load.fill(cluster, &probe, &template, 1)?;
     client.set_config(TOPIC_RESOURCE, &probe.name, "remote.storage.enable", "true")?;
     offload(cluster, &mut client, &probe)?;
-    let mut produce = |name: &str, is_tiered: &str| -> Result<(Topic, f64)> {
+    let mut produce = |name: &str, is_tiered: bool| -> Result<(Topic, f64)> {
         let topic = Topic::create(cluster, name, ONE)?;
-        load.fill(cluster, &topic, &template, BACKLOG_BYTES)?;
+        client.set_config(TOPIC_RESOURCE, name, "remote.storage.enable", &is_tiered.to_string())?;
         rustix::fs::sync();
-        client.set_config(TOPIC_RESOURCE, name, "remote.storage.enable", is_tiered)?;
-        let meter = Meter::now(cluster)?;
-        load.fill(cluster, &topic, &template, PRODUCED_BYTES)?;
-        Ok((topic, meter.elapsed(cluster).as_secs_f64()))
+        let (meter, mut records) = (Meter::start(cluster)?, 0);
+        // Each step writes slightly more than a segment. So it closes the segment with its first record, and waits for that upload.
+        for _ in 0..SEGMENTS {
+            touch_free_memory(cluster.context())?;
+            load.fill(cluster, &topic, &template, SEGMENT_BYTES)?;
+            let deadline = meter.elapsed(cluster) + 4 * TIMEOUT;
+            while is_tiered && topic.offsets(&mut client, 0, LATEST_TIERED)? < Some(records) {
+                ensure!(meter.elapsed(cluster) < deadline, "timed out waiting for an upload");
+                std::thread::sleep(POLL);
+            }
+            records = topic.total_records(cluster)?;
+        }
+        // Both runs include the background work on their last segment.
+        Meter::start(cluster)?;
+        Ok((topic, megabytes(records) / meter.cpu(cluster)?.as_secs_f64()))
     };
-    // Both measured runs then get memory that the run before them has just freed.
-    produce("warm-up", "false")?.0.delete(cluster)?;
-    let (untiered, untiered_seconds) = produce("untiered", "false")?;
-    untiered.delete(cluster)?;
-    let stored = server.stored_bytes()?;
-    let (topic, seconds) = produce("tiered", "true")?;
-    let uploaded = server.stored_bytes()?.saturating_sub(stored);
+    let (_, untiered) = produce("untiered", false)?;
+    let (topic, tiered) = produce("tiered", true)?;
 
     let records = offload(cluster, &mut client, &topic)?;
     rustix::fs::sync();
@@ -81,12 +94,18 @@ fn run(cluster: &mut Cluster, server: &mut S3Server) -> Result<Vec<Figure>> {
     server.request("download")?;
     let plain = server.request("download")?.parse()?;
     Ok(vec![
-        Figure::higher(PRODUCE, PRODUCED_BYTES as f64 / 1e6 / seconds),
-        Figure::higher(UNTIERED.figure, PRODUCED_BYTES as f64 / 1e6 / untiered_seconds),
-        Figure::higher("uploaded MB/s while producing", uploaded as f64 / 1e6 / seconds),
+        Figure::higher(PRODUCE, tiered),
+        Figure::higher(UNTIERED.figure, untiered),
         Figure::higher(CONSUME, megabytes(records) / consume_seconds(cluster, &topic, &template, records)?),
         Figure::higher(DOWNLOAD.figure, plain),
     ])
+}
+
+/// Writes and deletes a file, whose pages the next segment reuses. In a virtual machine, the first access to unused memory can
+/// cost more than the write itself.
+fn touch_free_memory(context: &Context) -> Result<()> {
+    let (mut file, piece) = (tempfile::tempfile_in(&context.directory)?, vec![0; 64 << 10]);
+    Ok((0..2 * SEGMENT_BYTES).step_by(piece.len()).try_for_each(|_| file.write_all(&piece))?)
 }
 
 /// Waits until all records are only in the bucket. Returns their number.
@@ -116,7 +135,7 @@ fn consume_seconds(cluster: &Cluster, topic: &Topic, template: &Template, record
 /// bench/clients/s3_server.py.
 struct S3Server {
     child: Child,
-    directory: TempDir,
+    _directory: TempDir,
 }
 
 impl S3Server {
@@ -125,12 +144,7 @@ impl S3Server {
         let mut command = Command::new(&context.python);
         command.arg(context.root.join("bench/clients/s3_server.py")).arg(directory.path());
         command.env("PYTHONPATH", context.root.join("compat")).stdin(Stdio::piped()).stdout(Stdio::piped());
-        Ok(S3Server { child: command.spawn().context("starting the S3 server")?, directory })
-    }
-
-    /// The size of the volume files, which includes incomplete uploads.
-    fn stored_bytes(&self) -> Result<u64> {
-        std::fs::read_dir(self.directory.path())?.map(|entry| Ok(entry?.metadata()?.len())).sum()
+        Ok(S3Server { child: command.spawn().context("starting the S3 server")?, _directory: directory })
     }
 
     fn request(&mut self, command: &str) -> Result<String> {

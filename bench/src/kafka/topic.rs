@@ -201,6 +201,13 @@ fn pause(waited: u64) -> Duration {
     Duration::from_micros((waited / PAUSES).max(PAUSE_US))
 }
 
+/// The number of brokers in a node's metadata.
+pub(crate) fn broker_count(address: SocketAddr) -> Result<usize> {
+    let request = MetadataRequest { topics: Some(Vec::new()), ..MetadataRequest::default() };
+    let response: MetadataResponse = Client::open(address)?.call(ApiKey::Metadata, &request)?;
+    Ok(response.brokers.len())
+}
+
 /// The address of the first node.
 pub(super) fn first(cluster: &Cluster) -> Result<SocketAddr> {
     cluster.kafka().first().copied().context("a cluster has nodes")

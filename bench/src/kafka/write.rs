@@ -24,7 +24,6 @@ pub(super) struct Write {
 
 /// A connection to a partition's leader.
 pub(super) struct Leader {
-    pub(super) node: usize,
     topic_id: Uuid,
     client: Client,
 }
@@ -49,7 +48,7 @@ impl Write {
         let partition = description.topic.partitions.first().context("the topic has a partition")?;
         let node = description.node(cluster, partition.leader_id).context("the partition has no leader")?;
         let client = Client::open_within(addresses[node], TIMEOUT)?;
-        Ok(Leader { node, topic_id: description.topic.topic_id, client })
+        Ok(Leader { topic_id: description.topic.topic_id, client })
     }
 
     /// Writes with acks=all, and returns the record's offset.

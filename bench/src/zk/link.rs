@@ -4,7 +4,6 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::event::epoll;
 use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::time::Duration;
 
 const INPUT_BYTES: usize = 256 << 10;
 const LENGTH_BYTES: usize = 4;
@@ -67,20 +66,10 @@ pub(super) struct Link {
 impl Link {
     /// A connection with a large input buffer, for pipelined responses.
     pub(super) fn new(stream: TcpStream) -> Result<Link> {
-        Link::with_room(stream, INPUT_BYTES)
-    }
-
-    /// A connection whose responses have at most `room` bytes.
-    pub(super) fn with_room(stream: TcpStream, room: usize) -> Result<Link> {
         stream.set_nonblocking(true)?;
         stream.set_nodelay(true)?;
-        let input = vec![0; room].into_boxed_slice();
+        let input = vec![0; INPUT_BYTES].into_boxed_slice();
         Ok(Link { stream, input, filled: 0, output: Vec::new(), sent: 0, blocked: false })
-    }
-
-    /// Resets the connection, so that its port does not enter TIME_WAIT.
-    pub(super) fn cut(self) -> Result<()> {
-        Ok(rustix::net::sockopt::set_socket_linger(&self.stream, Some(Duration::ZERO))?)
     }
 
     /// Where frames to be sent are appended.

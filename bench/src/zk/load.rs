@@ -1,35 +1,21 @@
-//! The load generator: one thread with many connections that keep requests in flight, in a closed loop (a window per connection)
-//! or an open one (a schedule that does not wait for responses). It checks the xid, error code and length of every response.
-//!
-//! Latency counts from the intended send time. In an open loop that is the scheduled time, regardless of when the request was
-//! really sent.
+//! The load generator: one thread with many connections that each keep a window of requests in flight. It checks the xid, error
+//! code and length of every response.
 use super::link::{Link, Readiness};
 use super::script::Script;
 use super::session::Session;
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use base::SystemClock;
 use hdrhistogram::Histogram;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// An open loop sends all requests that are due within this many microseconds together, and each has the group's time.
-const GROUP_US: u64 = 250;
 /// The run fails if there is no response for this long.
 const TIMEOUT_US: u64 = 30_000_000;
 /// The largest latency that the histogram distinguishes.
 const LATENCY_US_MAX: u64 = 60_000_000;
 /// xids wrap around and stay positive.
 const XIDS: u64 = 1 << 30;
-
-/// How requests are paced.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Pace {
-    /// This many in flight on each connection.
-    Window(usize),
-    /// This many per second over all connections.
-    Rate(f64),
-}
 
 /// When to stop sending. In-flight requests are still awaited.
 #[derive(Clone, Debug)]
@@ -127,14 +113,11 @@ impl<'a> Load<'a> {
     }
 
     /// Runs one script to its end.
-    pub(super) fn run(&mut self, script: &Script, pace: Pace, end: &End) -> Result<Outcome> {
+    pub(super) fn run(&mut self, script: &Script, window: usize, end: &End) -> Result<Outcome> {
         self.latency_us.reset();
         self.pipelines.iter_mut().for_each(|pipeline| pipeline.sent = 0);
         let begun = crate::now_us(self.clock);
-        let last = match pace {
-            Pace::Window(window) => self.closed(script, window, end, begun)?,
-            Pace::Rate(rate) => self.open_loop(script, rate, end, begun)?,
-        };
+        let last = self.closed(script, window, end, begun)?;
         let counts: Vec<u64> = self.pipelines.iter().map(|pipeline| pipeline.sent).collect();
         Ok(Outcome {
             operations: counts.iter().sum(),
@@ -184,42 +167,6 @@ impl<'a> Load<'a> {
             pipeline.send(script, number, now);
         }
         pipeline.link.flush(number, &self.readiness)
-    }
-
-    /// Sends requests on schedule, regardless of responses, until the end. Returns the time of the last response.
-    fn open_loop(&mut self, script: &Script, rate: f64, end: &End, begun: u64) -> Result<u64> {
-        let End::After(length) = end else { bail!("an open loop ends after a time") };
-        let groups = length.as_micros() as u64 / GROUP_US;
-        let (mut group, mut sent) = (0, 0);
-        let mut last = begun;
-        while group < groups || self.pipelines.iter().any(|pipeline| !pipeline.waiting.is_empty()) {
-            let mut now = crate::now_us(self.clock);
-            while group < groups && begun + group * GROUP_US <= now {
-                let time = begun + group * GROUP_US;
-                group += 1;
-                let due = ((group * GROUP_US) as f64 * rate / 1e6) as u64;
-                for request in sent..due {
-                    let number = (request % self.pipelines.len() as u64) as usize;
-                    self.pipelines[number].send(script, number, time);
-                }
-                sent = due;
-            }
-            for (number, pipeline) in self.pipelines.iter_mut().enumerate() {
-                pipeline.link.flush(number, &self.readiness)?;
-            }
-            now = crate::now_us(self.clock);
-            ensure!(now - last < TIMEOUT_US, "timed out waiting for responses");
-            let wake = if group < groups { begun + group * GROUP_US } else { now + TIMEOUT_US };
-            let ready: Vec<usize> = self.readiness.wait(wake.saturating_sub(now))?.collect();
-            for number in ready {
-                now = crate::now_us(self.clock);
-                if self.pipelines[number].receive(now, &mut self.latency_us)? > 0 {
-                    last = now;
-                }
-                self.pipelines[number].link.flush(number, &self.readiness)?;
-            }
-        }
-        Ok(last)
     }
 }
 

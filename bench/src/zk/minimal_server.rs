@@ -1,7 +1,7 @@
 //! A minimal server with durable writes: it reads the available requests, writes and fsyncs them, and responds. It parses no
 //! request and keeps no state, so its open-loop latency is the host's share of every server's latency.
 use super::link::{Link, Readiness};
-use super::load::{End, Load, Outcome, Pace};
+use super::load::{End, Load, Outcome};
 use super::script::Script;
 use super::session::{TIMEOUT_MS, read_frame};
 use crate::runner::SETTLE;
@@ -32,7 +32,7 @@ pub(super) fn run(
     dir: &Path,
     script: &Script,
     connections: usize,
-    pace: Pace,
+    window: usize,
     end: &End,
 ) -> Result<Outcome> {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
@@ -44,7 +44,7 @@ pub(super) fn run(
         let server = scope.spawn(|| serve(&listener, &file, connections, response_bytes));
         // The server ends with the load's connections.
         let outcome =
-            Load::open(clock, &[address], connections).and_then(|mut load| load.run(script, pace, end));
+            Load::open(clock, &[address], connections).and_then(|mut load| load.run(script, window, end));
         server.join().ok().context("the shortest program")??;
         outcome
     })
@@ -128,11 +128,13 @@ mod tests {
         const CONNECTIONS: usize = 3;
         let dir = tempfile::tempdir().expect("a directory");
         let clock = SystemClock::new();
-        for script in
-            [Script::create("/t", CONNECTIONS, 100, 0), Script::set("/t", 1_024), Script::multi("/t", 10)]
-        {
+        for script in [
+            Script::create("/t", CONNECTIONS, 100),
+            Script::set("/t", 1_024),
+            Script::create_many("/t", CONNECTIONS, 10),
+        ] {
             let end = End::Counts(vec![50; CONNECTIONS]);
-            let outcome = run(&clock, dir.path(), &script, CONNECTIONS, Pace::Window(4), &end);
+            let outcome = run(&clock, dir.path(), &script, CONNECTIONS, 4, &end);
             assert_eq!(outcome.expect("answers").counts, [50; CONNECTIONS]);
         }
     }

@@ -1,37 +1,54 @@
 //! Workloads of ZooKeeper clients, and the load generators behind them.
+mod distance;
 mod footprint;
 mod java_client;
 mod link;
 pub(crate) mod load;
 mod minimal_server;
-mod recovery;
-mod rejoin;
 mod script;
 pub(crate) mod session;
-mod sessions;
 mod throughput;
-mod watches;
 
-pub(crate) use footprint::{IDLE_TIME, RESTART_MS, ZNODES, memory};
-pub(crate) use recovery::leader;
-pub(crate) use script::MULTI_OPS;
 pub(crate) use throughput::warm_up;
-pub(crate) use watches::WATCHERS;
 
-use super::workload::{State, Workload};
+use crate::server::Cluster;
+use crate::workload::Workload;
+use anyhow::{Result, bail};
+use std::net::SocketAddr;
 
 /// All workloads, or those of a quick run.
 pub(crate) fn workloads(quick: bool) -> Vec<Workload> {
     let mut workloads = Vec::from(java_client::workloads());
-    workloads.extend(throughput::workloads(quick));
-    if !quick {
-        workloads.extend(sessions::workloads());
-        workloads.extend(rejoin::workloads());
-        workloads.extend(watches::workloads());
-    }
-    workloads.extend(footprint::workloads(quick));
-    workloads.extend(recovery::workloads(quick));
+    workloads.extend(throughput::workloads());
     // Workloads that need the same clusters run consecutively.
-    workloads.sort_by_key(|workload| (workload.state != State::Warm, workload.nodes));
+    workloads.sort_by_key(|workload| workload.nodes);
+    if !quick {
+        workloads.extend(distance::workloads());
+        workloads.push(footprint::workload());
+    }
     workloads
+}
+
+/// A follower forwards writes, so both sides must be measured at nodes with the same role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Leader,
+    Follower,
+}
+
+impl Role {
+    fn name(self) -> &'static str {
+        if self == Role::Leader { "leader" } else { "follower" }
+    }
+
+    /// The client address of a node with this role, or of the only node.
+    pub(crate) fn address(self, cluster: &Cluster) -> Result<SocketAddr> {
+        let mode = format!("Mode: {}", self.name());
+        for address in cluster.zookeeper() {
+            if cluster.zookeeper().len() == 1 || session::command(*address, "srvr")?.contains(&mode) {
+                return Ok(*address);
+            }
+        }
+        bail!("no node reports `{mode}`")
+    }
 }

@@ -1,5 +1,5 @@
 //! The requests of a load: frames that are encoded once, in which only the xid and the digits in the paths change.
-use super::session::{create, creation, delete, frame};
+use super::session::{create, creation, delete, frame, set};
 use bytes::Bytes;
 use jute::{MultiOp, MultiRequest, PathWatchRequest, Request, SetDataRequest};
 
@@ -70,11 +70,11 @@ pub(super) enum Script {
 
 impl Script {
     /// Every connection creates znodes under its own parent below `root`.
-    pub(super) fn create(root: &str, connections: usize, bytes: usize, flags: i32) -> Script {
+    pub(super) fn create(root: &str, connections: usize, bytes: usize) -> Script {
         let template = |connection| {
             let path = own_path(root, connection);
             let response_bytes = LENGTH_BYTES + path.len();
-            Template::new(&create(&path, &payload(bytes), flags), response_bytes)
+            Template::new(&create(&path, &payload(bytes), 0), response_bytes)
         };
         Script::Own((0..connections).map(template).collect())
     }
@@ -125,12 +125,9 @@ impl Script {
         Script::Mixed { get: get_template(root, bytes), set: set_template(root, bytes) }
     }
 
-    /// Multis that set ten keys below `root`.
-    pub(super) fn multi(root: &str, bytes: usize) -> Script {
-        let op = || MultiOp::SetData(set_request(root, bytes));
-        let request = Request::Multi(MultiRequest { ops: (0..MULTI_OPS).map(|_| op()).collect() });
-        let response_bytes = MULTI_OPS * (MULTI_HEADER_BYTES + STAT_BYTES) + MULTI_HEADER_BYTES;
-        Script::Keys(Template::new(&request, response_bytes))
+    /// Sets one znode repeatedly.
+    pub(super) fn set_one(path: &str, bytes: usize) -> Script {
+        Script::Keys(Template::new(&set(path, &payload(bytes)), STAT_BYTES))
     }
 
     /// Appends request `number` of `connection`, and returns the length of its response.
@@ -213,7 +210,7 @@ mod tests {
 
     #[test]
     fn creates_are_numbered_under_the_parent_of_the_connection() {
-        let (created, response_bytes) = request(&Script::create("/t", 3, 100, 0), 2, 12_345);
+        let (created, response_bytes) = request(&Script::create("/t", 3, 100), 2, 12_345);
         let Request::Create(create) = created else { panic!("a create") };
         assert_eq!(create.path, "/t/c02/n0000012345");
         assert_eq!(create.data.map(|data| data.len()), Some(100));
@@ -247,16 +244,6 @@ mod tests {
         assert_eq!(response_bytes, length(&Response::GetData(DataResponse { data, stat: Stat::default() })));
         let (_, response_bytes) = request(&Script::set("/t", 1_024), 0, 0);
         assert_eq!(response_bytes, length(&Response::SetData(StatResponse { stat: Stat::default() })));
-    }
-
-    #[test]
-    fn a_multi_sets_ten_keys() {
-        let (multi, response_bytes) = request(&Script::multi("/t", 100), 0, 5);
-        let Request::Multi(multi) = multi else { panic!("a multi") };
-        let last = multi.ops.last().expect("operations");
-        assert!(matches!(last, MultiOp::SetData(set) if set.path == "/t/k0000000014"));
-        let results = vec![MultiResult::SetData(Stat::default()); MULTI_OPS];
-        assert_eq!(response_bytes, length(&Response::Multi(MultiResponse { results })));
     }
 
     #[test]

@@ -23,25 +23,18 @@ const FRAME_BYTES_MAX: usize = 1 << 20;
 /// One session.
 pub(crate) struct Session {
     stream: TcpStream,
-    id: i64,
-    password: Bytes,
     xid: i32,
 }
 
 impl Session {
     /// Opens a new session.
     pub(crate) fn open(address: SocketAddr) -> Result<Session> {
-        Session::connect(address, 0, Bytes::from_static(&[0; 16]), TIMEOUT)
+        Session::handshake(dial(address, TIMEOUT)?)
     }
 
     /// Opens a new session on a server that may still be starting, and so may accept a connection and never respond.
     pub(crate) fn try_open(address: SocketAddr) -> Result<Session> {
-        Session::connect(address, 0, Bytes::from_static(&[0; 16]), TIMEOUT_STARTING)
-    }
-
-    /// Moves the session to a new connection with a response timeout of `timeout`.
-    pub(crate) fn attach(&self, address: SocketAddr, timeout: Duration) -> Result<Session> {
-        Session::connect(address, self.id, self.password.clone(), timeout)
+        Session::handshake(dial(address, TIMEOUT_STARTING)?)
     }
 
     /// Opens many sessions, a few at a time, round-robin over the nodes.
@@ -49,9 +42,7 @@ impl Session {
         let mut sessions = Vec::with_capacity(count);
         while sessions.len() < count {
             let dialled = (sessions.len()..count.min(sessions.len() + OPENED_AT_A_TIME))
-                .map(|number| {
-                    dial(addresses[number % addresses.len()], 0, Bytes::from_static(&[0; 16]), TIMEOUT)
-                })
+                .map(|number| dial(addresses[number % addresses.len()], TIMEOUT))
                 .collect::<Result<Vec<_>>>()?;
             for stream in dialled {
                 sessions.push(Session::handshake(stream)?);
@@ -60,22 +51,12 @@ impl Session {
         Ok(sessions)
     }
 
-    fn connect(address: SocketAddr, id: i64, password: Bytes, timeout: Duration) -> Result<Session> {
-        Session::handshake(dial(address, id, password, timeout)?)
-    }
-
     /// Reads the connect response.
     fn handshake(mut stream: TcpStream) -> Result<Session> {
         let mut response = read_frame(&mut stream).context("the response to a new session")?;
         let response = ConnectResponse::decode(&mut response)?;
         ensure!(response.session_id != 0, "the session failed");
-        let password = response.password.context("a session has a password")?;
-        Ok(Session { stream, id: response.session_id, password, xid: 0 })
-    }
-
-    /// Sets the response timeout.
-    pub(crate) fn set_timeout(&self, timeout: Duration) -> Result<()> {
-        Ok(self.stream.set_read_timeout(Some(timeout))?)
+        Ok(Session { stream, xid: 0 })
     }
 
     /// Sends a request and reads its response.
@@ -97,6 +78,14 @@ impl Session {
         ensure!(header.xid == self.xid, "response {} to request {}", header.xid, self.xid);
         ensure!(header.err == 0, "{op:?} failed with {}", header.err);
         Ok(Response::decode(op as i32, &mut response)?)
+    }
+
+    /// Waits for a watch event.
+    pub(crate) fn receive_event(&mut self) -> Result<()> {
+        let header =
+            ReplyHeader::decode(&mut read_frame(&mut self.stream).context("waiting for a watch event")?)?;
+        ensure!(header.xid == jute::xid::WATCH_EVENT, "response {} instead of a watch event", header.xid);
+        Ok(())
     }
 
     /// Sets a znode, whatever its version is.
@@ -126,20 +115,19 @@ impl Session {
 }
 
 /// Connects and sends a connect request.
-fn dial(address: SocketAddr, id: i64, password: Bytes, timeout: Duration) -> Result<TcpStream> {
+fn dial(address: SocketAddr, timeout: Duration) -> Result<TcpStream> {
     let mut stream = TcpStream::connect_timeout(&address, timeout)?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(timeout))?;
-    stream.write_all(&connect_frame(id, password))?;
+    stream.write_all(&connect_frame())?;
     Ok(stream)
 }
 
 /// The frame of a connect request.
-pub(crate) fn connect_frame(session_id: i64, password: Bytes) -> BytesMut {
+fn connect_frame() -> BytesMut {
     let request = ConnectRequest {
         timeout_ms: TIMEOUT_MS,
-        session_id,
-        password: Some(password),
+        password: Some(Bytes::from_static(&[0; 16])),
         read_only: Some(false),
         ..ConnectRequest::default()
     };

@@ -1,8 +1,8 @@
-//! Requests per second and per CPU-second, and their latency, for every operation in closed and open loops.
-use super::load::{End, Load, Outcome, Pace};
-use super::minimal_server;
+//! Requests per second and per CPU-second, and their latency, over loopback.
+use super::load::{End, Load, Outcome};
 use super::script::{KEYS, Script, own_parent};
 use super::session::{Session, command};
+use super::{Role, minimal_server};
 use crate::figures::{Figure, MINIMAL_P99_US, P50_US, P99_US, P999_US, PER_CPU_SECOND, PER_SECOND};
 use crate::process::own_cpu;
 use crate::server::{Cluster, Kind};
@@ -16,67 +16,25 @@ const MANY: (usize, usize) = (32, 32);
 /// One synchronous client.
 const ONE: (usize, usize) = (1, 1);
 /// Bytes of a znode's data.
-const SMALL: usize = 100;
-const LARGE: usize = 1_024;
+const DATA_BYTES: usize = 100;
 /// In-flight requests during setup and cleanup.
 const SETUP_WINDOW: usize = 64;
-const EPHEMERAL: i32 = 1;
 /// The load generator's CPU time, which shows that the server is the bottleneck.
 const GENERATOR_US: &str = "generator CPU us per operation";
 const WRITES_PER_FSYNC: &str = "writes per fsync";
 const SINGLE_WRITE_ROW: &str = "single synchronous znode write, median";
 const MINIMAL: Baseline = Baseline { name: "a minimal server", figure: "p50 us of the minimal server" };
 
-/// The whole matrix, or a subset that covers every goal.
-pub(super) fn workloads(quick: bool) -> Vec<Workload> {
-    let mut workloads = Vec::new();
-    for nodes in [1, 3] {
-        if quick {
-            quick_cases(nodes, &mut workloads);
-        } else {
-            full_cases(nodes, &mut workloads);
-        }
-    }
-    workloads
-}
-
-fn quick_cases(nodes: usize, workloads: &mut Vec<Workload>) {
-    let case = |op| Case::new(op, SMALL, MANY, nodes);
-    workloads.extend([Op::Create, Op::Set, Op::Multi].map(|op| case(op).closed()));
-    workloads.extend(single_client(Op::Set, SMALL, nodes));
-    if nodes == 1 {
-        workloads.push(case(Op::Set).open());
-        workloads.push(case(Op::Get).closed());
-    }
-}
-
-fn full_cases(nodes: usize, workloads: &mut Vec<Workload>) {
-    const ALL: [Op; 6] = [Op::Create, Op::Set, Op::Get, Op::Mixed, Op::Multi, Op::Ephemeral];
-    for bytes in [SMALL, LARGE] {
-        workloads.extend(ALL.map(|op| Case::new(op, bytes, MANY, nodes).closed()));
-        workloads.extend(ALL.map(|op| Case::new(op, bytes, MANY, nodes).open()));
-        workloads.extend(ALL.into_iter().flat_map(|op| single_client(op, bytes, nodes)));
-    }
-    if nodes == 1 {
-        // These show how group commit grows with the number of requests in flight.
-        workloads
-            .extend([10, 100, 1_000].map(|window| Case::new(Op::Create, SMALL, (1, window), nodes).closed()));
-    }
-}
-
-fn single_client(op: Op, bytes: usize, nodes: usize) -> Vec<Workload> {
-    let case = Case::new(op, bytes, ONE, nodes);
-    if nodes == 1 || !case.is_single_write() {
-        return vec![case.closed()];
-    }
-    [Role::Leader, Role::Follower].map(|role| Case { role: Some(role), ..case }.closed()).into()
+pub(super) fn workloads() -> Vec<Workload> {
+    let single_writes = [(1, None), (3, Some(Role::Leader)), (3, Some(Role::Follower))]
+        .map(|(nodes, role)| Case { role, ..Case::new(Op::Set, ONE, nodes) });
+    let saturating = [1, 3].map(|nodes| [Op::Create, Op::Set, Op::Get].map(|op| Case::new(op, MANY, nodes)));
+    saturating.into_iter().flatten().chain(single_writes).map(Case::workload).collect()
 }
 
 /// Runs gets and sets at full speed for one turn.
 pub(crate) fn warm_up(cluster: &mut Cluster, plan: &Plan) -> Result<()> {
-    Case::new(Op::Mixed, SMALL, MANY, cluster.zookeeper().len())
-        .measure(cluster, plan, Pace::Window(MANY.1))
-        .map(drop)
+    Case::new(Op::Mixed, MANY, cluster.zookeeper().len()).measure(cluster, plan).map(drop)
 }
 
 /// How often the first node has fsynced its transaction log.
@@ -90,54 +48,40 @@ fn fsyncs(cluster: &Cluster) -> Result<f64> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Op {
     Create,
-    Ephemeral,
     Set,
     Get,
     Mixed,
-    Multi,
 }
 
 impl Op {
     fn name(self) -> &'static str {
         match self {
             Op::Create => "create",
-            Op::Ephemeral => "ephemeral",
             Op::Set => "set",
             Op::Get => "get",
             Op::Mixed => "mixed90-10",
-            Op::Multi => "multi10",
         }
     }
 
     /// Whether every request creates a znode, which is removed after the run.
     fn creates(self) -> bool {
-        matches!(self, Op::Create | Op::Ephemeral)
+        self == Op::Create
     }
 
     fn script(self, root: &str, connections: usize, bytes: usize) -> Script {
         match self {
-            Op::Create => Script::create(root, connections, bytes, 0),
-            Op::Ephemeral => Script::create(root, connections, bytes, EPHEMERAL),
+            Op::Create => Script::create(root, connections, bytes),
             Op::Set => Script::set(root, bytes),
             Op::Get => Script::get(root, bytes),
             Op::Mixed => Script::mixed(root, bytes),
-            Op::Multi => Script::multi(root, bytes),
         }
     }
-}
-
-/// A follower forwards writes, so both sides must be measured at nodes with the same role.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Role {
-    Leader,
-    Follower,
 }
 
 /// One point of the matrix.
 #[derive(Clone, Copy, Debug)]
 struct Case {
     op: Op,
-    bytes: usize,
     connections: usize,
     window: usize,
     nodes: usize,
@@ -146,26 +90,24 @@ struct Case {
 }
 
 impl Case {
-    fn new(op: Op, bytes: usize, (connections, window): (usize, usize), nodes: usize) -> Case {
-        Case { op, bytes, connections, window, nodes, role: None }
+    fn new(op: Op, (connections, window): (usize, usize), nodes: usize) -> Case {
+        Case { op, connections, window, nodes, role: None }
     }
 
-    fn closed_name(self) -> String {
-        let Case { op, bytes, connections, window, nodes, role } = self;
-        let role = match role {
-            None => "",
-            Some(Role::Leader) => "leader/",
-            Some(Role::Follower) => "follower/",
-        };
-        format!("zk/{}/{}/{connections}x{window}/{role}{}", op.name(), size_name(bytes), nodes_name(nodes))
+    fn name(self) -> String {
+        let Case { op, connections, window, nodes, role } = self;
+        let role = role.map_or(String::new(), |role| format!("{}/", role.name()));
+        format!("zk/{}/{DATA_BYTES}B/{connections}x{window}/{role}{}", op.name(), nodes_name(nodes))
     }
 
-    fn closed(self) -> Workload {
-        let run =
-            move |cluster: &mut Cluster, plan: &Plan| self.measure(cluster, plan, Pace::Window(self.window));
-        let workload = Workload::new(self.closed_name(), Kind::ZooKeeper, self.nodes, run);
+    fn workload(self) -> Workload {
+        let run = move |cluster: &mut Cluster, plan: &Plan| self.measure(cluster, plan);
+        let workload = Workload::new(self.name(), Kind::ZooKeeper, self.nodes, run);
         if !self.is_single_write() {
             return workload;
+        }
+        if self.role == Some(Role::Follower) {
+            return workload.goal("single synchronous znode write at a follower, median", P50_US, 0.9);
         }
         let workload = workload.goal(SINGLE_WRITE_ROW, P50_US, 0.8);
         if self.is_standalone_write() {
@@ -177,17 +119,7 @@ impl Case {
 
     /// Whether this case has the latency goal.
     fn is_single_write(self) -> bool {
-        (self.op, self.bytes, (self.connections, self.window)) == (Op::Set, SMALL, ONE)
-    }
-
-    /// At half of the rate that the peer reaches in the closed loop.
-    fn open(self) -> Workload {
-        let run = move |cluster: &mut Cluster, plan: &Plan| {
-            let rate = plan.rate.unwrap_or_default();
-            self.measure(cluster, plan, Pace::Rate(rate))
-        };
-        let name = format!("zk/{}/{}/open/{}", self.op.name(), size_name(self.bytes), nodes_name(self.nodes));
-        Workload::new(name, Kind::ZooKeeper, self.nodes, run).half_of(self.closed_name())
+        (self.op, (self.connections, self.window)) == (Op::Set, ONE)
     }
 
     /// Whether the case has only writes to a single node, whose minimum latency the minimal server can show.
@@ -196,35 +128,30 @@ impl Case {
     }
 
     /// One run: sets up, measures, and cleans up.
-    fn measure(self, cluster: &mut Cluster, plan: &Plan, pace: Pace) -> Result<Vec<Figure>> {
+    fn measure(self, cluster: &mut Cluster, plan: &Plan) -> Result<Vec<Figure>> {
         let root = format!("/t{:05}", plan.turn);
         let mut setup = Setup::new(cluster, &root)?;
         if self.op.creates() {
             setup.create_own_parents(self.connections)?;
         } else {
-            setup.keys(cluster, self.bytes)?;
+            setup.keys(cluster, DATA_BYTES)?;
         }
         setup.everywhere(cluster)?;
-        let script = self.op.script(&root, self.connections, self.bytes);
-        let addresses = match self.role {
-            None => cluster.zookeeper(),
-            Some(role) => {
-                let node = (super::leader(cluster)? + usize::from(role == Role::Follower)) % self.nodes;
-                &cluster.zookeeper()[node..=node]
-            }
-        };
+        let script = self.op.script(&root, self.connections, DATA_BYTES);
+        let address = self.role.map(|role| role.address(cluster)).transpose()?;
+        let addresses = address.as_ref().map_or(cluster.zookeeper(), std::slice::from_ref);
         let mut load = Load::open(cluster.clock(), addresses, self.connections)?;
         let count_fsyncs = || self.is_standalone_write().then(|| fsyncs(cluster)).transpose();
         let fsyncs_before = count_fsyncs()?;
         let before = (cluster.usage()?.cpu, own_cpu()?);
         let end = End::After(plan.seconds);
-        let outcome = load.run(&script, pace, &end)?;
+        let outcome = load.run(&script, self.window, &end)?;
         let (server, own) = (cluster.usage()?.cpu - before.0, own_cpu()? - before.1);
         let fsyncs = count_fsyncs()?.zip(fsyncs_before).map(|(after, before)| (after - before).max(1.0));
         if self.op.creates() {
             load.run(
                 &Script::delete(&root, self.connections),
-                Pace::Window(SETUP_WINDOW),
+                SETUP_WINDOW,
                 &End::Counts(outcome.counts.clone()),
             )?;
         }
@@ -233,7 +160,7 @@ impl Case {
         figures.extend(
             fsyncs.map(|fsyncs| Figure::higher(WRITES_PER_FSYNC, outcome.operations as f64 / fsyncs)),
         );
-        if (matches!(pace, Pace::Rate(_)) || self.is_single_write())
+        if self.is_single_write()
             && self.is_standalone_write()
             && !plan.is_warm_up
             && cluster.kind() == Kind::Zoolog
@@ -242,16 +169,13 @@ impl Case {
             // As before every run: the dirty pages left by the deletes would otherwise be written during the measurement.
             rustix::fs::sync();
             let dir = cluster.data().next().context("a node's directory")?;
-            let floor = minimal_server::run(cluster.clock(), &dir, &script, self.connections, pace, &end)?;
+            let floor =
+                minimal_server::run(cluster.clock(), &dir, &script, self.connections, self.window, &end)?;
             figures.push(Figure::lower(MINIMAL.figure, floor.latency_us.value_at_quantile(0.5) as f64));
             figures.push(Figure::lower(MINIMAL_P99_US, floor.latency_us.value_at_quantile(0.99) as f64));
         }
         Ok(figures)
     }
-}
-
-fn size_name(bytes: usize) -> &'static str {
-    if bytes == SMALL { "100B" } else { "1KiB" }
 }
 
 pub(super) fn nodes_name(nodes: usize) -> &'static str {
@@ -295,7 +219,7 @@ impl<'a> Setup<'a> {
 
     fn once_per_key(&self, cluster: &Cluster, script: &Script) -> Result<()> {
         let mut load = Load::open(cluster.clock(), &cluster.zookeeper()[..1], 1)?;
-        load.run(script, Pace::Window(SETUP_WINDOW), &End::Counts(vec![KEYS])).map(drop)
+        load.run(script, SETUP_WINDOW, &End::Counts(vec![KEYS])).map(drop)
     }
 
     /// Removes what the run has left: the parents of `connections` connections, or else the keys.
